@@ -220,7 +220,7 @@ fn unclean_leader(partition: &Partition, lost: Option<NodeId>, rules: &Rules<'_>
     {
         return Some(leader);
     }
-    // A sole replica, or one of several that have all lost their logs, need not wait for another one with more records.
+    // No replica with all records can return if there is only one, or if all have lost their logs.
     let is_sole = partition.replicas.len() == 1 && partition.elr.is_empty();
     let is_lost = partition.replicas.iter().all(|node| partition.has_lost_log(*node));
     if rules.unclean == UncleanElections::Disabled && !is_sole && !is_lost {
@@ -228,10 +228,15 @@ fn unclean_leader(partition: &Partition, lost: Option<NodeId>, rules: &Rules<'_>
     }
     let known = live().find(|node| partition.last_known_elr.contains(node));
     let with_log = || live().find(|node| !partition.has_lost_log(*node));
+    let candidates = match rules.unclean {
+        UncleanElections::Requested => usize::MAX,
+        _ if !is_lost => 0,
+        // The replica that lost its log first may have fetched most records again before the others lost theirs.
+        _ if rules.version >= MetadataVersion::LostLogs => 1,
+        _ => usize::MAX,
+    };
     let without_log = || {
-        let mut lost_logs = partition.lost_logs.iter().copied();
-        let is_permitted = is_lost || rules.unclean == UncleanElections::Requested;
-        lost_logs.find(|node| is_permitted && live().any(|live| live == *node))
+        partition.lost_logs.iter().copied().take(candidates).find(|node| live().any(|live| live == *node))
     };
     known.or_else(with_log).or_else(without_log)
 }

@@ -154,3 +154,22 @@ fn a_disk_is_not_accepted_as_lost_while_only_its_replica_has_a_log() {
     };
     assert!(metadata.run(Command::RegisterBroker(command)).is_err());
 }
+
+#[test]
+fn after_the_loss_of_all_logs_the_replica_that_has_fetched_again_leads() {
+    for configs in [&[], UNCLEAN] {
+        let mut metadata = TestMetadata::with_brokers(2, &[]);
+        metadata.create("orders", &[&[1, 2]], configs);
+        metadata.fence(2);
+        replace_disk(&mut metadata, 2);
+        // Node 2 fetches records, and stops before it is in the ISR.
+        metadata.unfence(2);
+        metadata.fence(2);
+        metadata.fence(1);
+        replace_disk(&mut metadata, 1);
+        metadata.unfence(1);
+        assert_eq!(awaited(&metadata), [2], "node 1 is empty");
+        metadata.unfence(2);
+        assert_eq!(metadata.state("orders"), (2, vec![2], vec![]));
+    }
+}

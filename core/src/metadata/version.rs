@@ -36,11 +36,14 @@ pub enum MetadataVersion {
     GroupConfigs = 2,
     /// Partitions can be added to a topic.
     CreatePartitions = 3,
+    /// A registration has its intact replicas as a bitmap. If all replicas of a partition have lost their logs, the election
+    /// waits for the one that lost it first. Releases without this feature reject snapshots.
+    LostLogs = 4,
 }
 
 impl MetadataVersion {
     /// The highest level that this build supports. A new cluster starts with it.
-    pub const LATEST: Self = Self::CreatePartitions;
+    pub const LATEST: Self = Self::LostLogs;
 
     #[must_use]
     pub fn level(self) -> u32 {
@@ -56,7 +59,8 @@ pub fn of(image: &Image) -> MetadataVersion {
         0 => MetadataVersion::Initial,
         1 => MetadataVersion::LastKnownLeader,
         2 => MetadataVersion::GroupConfigs,
-        _ => MetadataVersion::CreatePartitions,
+        3 => MetadataVersion::CreatePartitions,
+        _ => MetadataVersion::LostLogs,
     }
 }
 
