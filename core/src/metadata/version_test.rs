@@ -110,3 +110,21 @@ fn rules_change_with_the_version_alone() {
         assert_eq!(metadata.state("orders").0, if is_latest { 1 } else { -1 });
     }
 }
+
+#[test]
+fn a_snapshot_has_a_record_that_releases_without_a_metadata_version_reject() {
+    const LAST_TYPE_OF_FIRST_RELEASE: u8 = 6;
+    let has_later_type = |metadata: TestMetadata| {
+        let bytes: Vec<u8> = Chunks::of(metadata.image).flatten().collect();
+        let mut records = &bytes[8..];
+        let mut types = Vec::new();
+        while let Some((length, rest)) = records.split_first_chunk() {
+            // The field number of protobuf.
+            types.push(rest[0] >> 3);
+            records = &rest[u32::from_be_bytes(*length) as usize..];
+        }
+        types.iter().any(|found| *found > LAST_TYPE_OF_FIRST_RELEASE)
+    };
+    assert!(has_later_type(TestMetadata::with_brokers(1, &[])));
+    assert!(!has_later_type(TestMetadata::of_initial_version(1, &[])));
+}

@@ -132,7 +132,7 @@ impl Reader {
                 self.verify(&trailer)?;
                 self.complete = true;
             }
-            Body::Header(_) | Body::Partitions(_) => {}
+            Body::Header(_) | Body::Partitions(_) | Body::MetadataVersion(_) => {}
         }
         Ok(())
     }

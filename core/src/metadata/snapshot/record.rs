@@ -12,7 +12,7 @@ use crate::{
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Record {
-    #[prost(oneof = "Body", tags = "1, 2, 3, 4, 5, 6")]
+    #[prost(oneof = "Body", tags = "1, 2, 3, 4, 5, 6, 7")]
     pub(super) body: Option<Body>,
 }
 
@@ -34,6 +34,9 @@ pub(super) enum Body {
     Partitions(PartitionsRecord),
     #[prost(message, tag = "6")]
     Trailer(Trailer),
+    /// Follows the header. Releases without a metadata version ignore it in the header, but reject this unknown record.
+    #[prost(uint32, tag = "7")]
+    MetadataVersion(u32),
 }
 
 #[derive(Clone, PartialEq, Message)]

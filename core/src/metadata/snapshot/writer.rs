@@ -18,6 +18,7 @@ use crate::{
     metadata::{
         command::ConfigEntry,
         image::{Configs, Image, Topic},
+        version::{self, MetadataVersion},
     },
 };
 
@@ -57,6 +58,10 @@ impl Chunks {
         self.next = match &self.next {
             Stage::Header => {
                 self.push(Body::Header(header(&image)));
+                let version = version::of(&image);
+                if version >= MetadataVersion::LostLogs {
+                    self.push(Body::MetadataVersion(version.level()));
+                }
                 self.push_configs(ConfigsOf::Cluster(true), &image.cluster_configs);
                 for (node, configs) in &image.broker_configs {
                     self.push_configs(ConfigsOf::Broker(node.0), configs);
