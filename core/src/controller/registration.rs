@@ -8,8 +8,9 @@ use crate::{
     ids::{DirectoryId, NodeId, PartitionId},
     metadata::{
         Command, Image,
-        command::{FeatureRange, ListenerEndpoint, PartitionKey, RegisterBroker},
+        command::{FeatureRange, ListenerEndpoint, PartitionKey, RegisterBroker, ReplicaBitmap},
         image::{Endpoint, ProcessRoles},
+        version::{self, MetadataVersion},
     },
     protocol::errors::ErrorCode,
 };
@@ -89,6 +90,13 @@ pub fn plan_registration(image: &Image, plan: &RegistrationPlan) -> Result<Comma
     let feature =
         |(name, min, max): &(String, u32, u32)| FeatureRange { name: name.clone(), min: *min, max: *max };
     let key = |id: &PartitionId| PartitionKey { topic: Some(id.topic.0.into()), partition: id.index };
+    let (intact, intact_bitmap) = match &plan.missing_directories {
+        MissingDirectories::MayReturn => (Vec::new(), None),
+        MissingDirectories::Lost { intact } if version::of(image) >= MetadataVersion::LostLogs => {
+            (Vec::new(), Some(ReplicaBitmap::of(image, plan.node, intact)))
+        }
+        MissingDirectories::Lost { intact } => (intact.iter().map(key).collect(), None),
+    };
     Ok(Command::RegisterBroker(RegisterBroker {
         node: plan.node.0,
         incarnation: Some(plan.incarnation.into()),
@@ -100,9 +108,71 @@ pub fn plan_registration(image: &Image, plan: &RegistrationPlan) -> Result<Comma
         page_cache_lost: plan.page_cache_lost,
         sync_failed: plan.sync_failed,
         directories_may_return: plan.missing_directories == MissingDirectories::MayReturn,
-        intact: match &plan.missing_directories {
-            MissingDirectories::Lost { intact } => intact.iter().map(key).collect(),
-            MissingDirectories::MayReturn => Vec::new(),
-        },
+        intact,
+        intact_bitmap,
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::{
+        Rejection,
+        testing::{TestMetadata, uuid},
+    };
+
+    /// Plans the registration of node 1 after the loss of a log directory.
+    fn after_loss(image: &Image, intact: Vec<PartitionId>) -> Command {
+        let plan = RegistrationPlan {
+            node: NodeId(1),
+            cluster: crate::ids::base64_id(image.bootstrap.unwrap().cluster),
+            incarnation: uuid(1, 1, 9),
+            directories: vec![DirectoryId(uuid(2, 1, 9))],
+            roles: ProcessRoles { broker: true, controller: false },
+            features: image.features.iter().map(|(name, level)| (name.to_string(), 0, *level)).collect(),
+            missing_directories: MissingDirectories::Lost { intact },
+            ..RegistrationPlan::default()
+        };
+        plan_registration(image, &plan).unwrap()
+    }
+
+    #[test]
+    fn the_intact_ones_of_100_000_replicas_fit_into_an_entry() {
+        let mut metadata = TestMetadata::with_brokers(1, &[]);
+        let is_intact = |index: &i32| index % 7 != 0;
+        let mut intact = Vec::new();
+        for name in 0..10 {
+            let topic = metadata.create(&name.to_string(), &vec![&[1][..]; 10_000], &[]);
+            intact.extend((0..10_000).filter(is_intact).map(|index| PartitionId { topic, index }));
+        }
+        metadata.fence(1);
+        let command = after_loss(&metadata.image, intact);
+        assert!(command.to_entry().len() < 16 << 10);
+        metadata.accept(command);
+        for (index, partition) in
+            metadata.image.topics.values().flat_map(|topic| (0..).zip(&topic.partitions))
+        {
+            assert_eq!(partition.has_lost_log(NodeId(1)), !is_intact(&index));
+        }
+    }
+
+    #[test]
+    fn a_registration_that_was_planned_for_other_replicas_is_rejected() {
+        let mut metadata = TestMetadata::with_brokers(1, &[]);
+        let intact = vec![PartitionId { topic: metadata.create("b", &[&[1]], &[]), index: 0 }];
+        let stale = after_loss(&metadata.image, intact.clone());
+        metadata.create("a", &[&[1]], &[]);
+        metadata.fence(1);
+        assert_eq!(metadata.run(stale), Err(Rejection::AssignmentChanged(NodeId(1))));
+        metadata.accept(after_loss(&metadata.image, intact));
+        assert_eq!(["a", "b"].map(|name| metadata.partition(name).has_lost_log(NodeId(1))), [true, false]);
+    }
+
+    #[test]
+    fn intact_replicas_are_a_list_while_earlier_releases_apply_the_entry() {
+        let mut metadata = TestMetadata::of_initial_version(1, &[]);
+        let intact = vec![PartitionId { topic: metadata.create("a", &[&[1]], &[]), index: 0 }];
+        let Command::RegisterBroker(command) = after_loss(&metadata.image, intact) else { panic!() };
+        assert_eq!((command.intact.len(), command.intact_bitmap), (1, None));
+    }
 }

@@ -32,6 +32,7 @@ impl From<Rejection> for RequestError {
                 ErrorCode::DUPLICATE_BROKER_REGISTRATION
             }
             Rejection::DirectoryMissing { .. } => ErrorCode::LOG_DIR_NOT_FOUND,
+            Rejection::AssignmentChanged(_) => ErrorCode::INVALID_UPDATE_VERSION,
             Rejection::UnknownBroker(_) => ErrorCode::BROKER_ID_NOT_REGISTERED,
             Rejection::StaleBrokerEpoch { .. } => ErrorCode::STALE_BROKER_EPOCH,
             Rejection::UnsupportedFeature { .. } | Rejection::MetadataVersion { .. } => {

@@ -295,6 +295,20 @@ pub struct RegisterBroker {
     /// Replicas in the remaining log directories, if others are lost.
     #[prost(message, repeated, tag = "11")]
     pub intact: Vec<PartitionKey>,
+    /// Replaces `intact` from metadata version 4 on: a list of more than 40,000 replicas exceeds an entry.
+    #[prost(message, optional, tag = "12")]
+    pub intact_bitmap: Option<ReplicaBitmap>,
+}
+
+/// A subset of the replicas that are assigned to a broker.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct ReplicaBitmap {
+    /// A bit for each assigned replica, in order of topic id and partition index, lowest bit first.
+    #[prost(bytes = "vec", tag = "1")]
+    pub bits: Vec<u8>,
+    /// Identifies the assigned replicas, which may change before the command is applied.
+    #[prost(bytes = "vec", tag = "2")]
+    pub assignment_sha256: Vec<u8>,
 }
 
 /// Advertised address of a listener.

@@ -235,9 +235,8 @@ fn unclean_leader(partition: &Partition, lost: Option<NodeId>, rules: &Rules<'_>
         _ if rules.version >= MetadataVersion::LostLogs => 1,
         _ => usize::MAX,
     };
-    let without_log = || {
-        partition.lost_logs.iter().copied().take(candidates).find(|node| live().any(|live| live == *node))
-    };
+    let without_log =
+        || partition.lost_logs.iter().copied().take(candidates).find(|node| live().any(|live| live == *node));
     known.or_else(with_log).or_else(without_log)
 }
 

@@ -188,6 +188,7 @@ pub(crate) fn registration(node: i32, process: i32) -> RegisterBroker {
         sync_failed: false,
         directories_may_return: false,
         intact: Vec::new(),
+        intact_bitmap: None,
     }
 }
 

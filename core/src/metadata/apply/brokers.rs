@@ -8,7 +8,7 @@ use super::{
     partitions::{Wanted, change_all, change_each, settle_leaderless},
 };
 use crate::{
-    ids::{BrokerEpoch, DirectoryId, NodeId},
+    ids::{BrokerEpoch, DirectoryId, NodeId, PartitionId, TopicId},
     metadata::{
         command::{BrokerShuttingDown, FenceBroker, ListenerEndpoint, RegisterBroker, UnfenceBroker, uuid},
         election::Loss,
@@ -55,9 +55,9 @@ pub(super) fn register(draft: &mut Image, command: RegisterBroker) -> Result<Com
     }
     let epoch = broker.epoch;
     draft.brokers.insert(node, Arc::new(broker));
-    let intact: BTreeSet<_> = command.intact.iter().map(|key| (uuid(key.topic), key.partition)).collect();
+    let intact = intact_replicas(draft, &command)?;
     let in_lost_directory = |topic: &Topic, index: usize| {
-        let key = i32::try_from(index).map(|index| (topic.id.0, index));
+        let key = i32::try_from(index).map(|index| PartitionId { topic: topic.id, index });
         missing.is_some() && !key.is_ok_and(|key| intact.contains(&key))
     };
     change_each(draft, |image, topic, index, partition| {
@@ -138,6 +138,18 @@ fn leaves(partition: &Partition, node: NodeId, loss: Option<Loss>) -> Option<Wan
         isr: partition.isr.iter().copied().filter(|member| *member != node).collect(),
         loss,
     })
+}
+
+/// Returns the replicas in the log directories that the broker has not lost.
+fn intact_replicas(draft: &Image, command: &RegisterBroker) -> Result<BTreeSet<PartitionId>, Rejection> {
+    let node = NodeId(command.node);
+    if let Some(bitmap) = &command.intact_bitmap
+        && version::of(draft) >= MetadataVersion::LostLogs
+    {
+        return bitmap.replicas(draft, node).ok_or(Rejection::AssignmentChanged(node));
+    }
+    let keys = command.intact.iter();
+    Ok(keys.map(|key| PartitionId { topic: TopicId(uuid(key.topic)), index: key.partition }).collect())
 }
 
 fn read(draft: &Image, command: &RegisterBroker) -> Result<BrokerRegistration, Rejection> {

@@ -67,6 +67,9 @@ pub enum Rejection {
          session ends soon: try again"
     )]
     DuplicateBroker(NodeId),
+    /// The broker repeats its registration.
+    #[error("the replicas that are assigned to node {0} have changed during its registration")]
+    AssignmentChanged(NodeId),
     /// Another node has registered one of the log directories.
     #[error(
         "log directory {directory} is registered by node {owner}: copies of a log directory must not be started"
