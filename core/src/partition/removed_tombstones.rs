@@ -3,6 +3,10 @@
 //! Replicas clean their logs on their own. A follower whose log ends before a removed tombstone may have the record that
 //! the tombstone deletes, and would bring it back as a leader. So it must copy the log from its start. While it copies,
 //! the leader removes no tombstone that it has not fetched yet.
+//!
+//! A copy continues with the next leader by its *cleaned end*: the lowest first dirty offset of the logs that it was fetched
+//! from, with the leader epoch of the record before it. The copy has no record that a tombstone below this offset deletes.
+//! Leaders compute it; the follower keeps it in memory and sends it with each fetch.
 
 use std::time::Duration;
 
@@ -28,16 +32,17 @@ struct Follower {
 impl TombstoneFollowers {
     /// Records a fetch from offset `end`, the follower's log end offset. Returns false if the log may lack a removed
     /// tombstone. `removed_end` is the leader's [`Log::removed_tombstones_end`](crate::log::Log::removed_tombstones_end).
+    /// `is_cleaned`: the log is empty, or its cleaned end is at least `removed_end`.
     #[must_use]
     pub fn fetched(
         &mut self,
         node: NodeId,
-        (end, is_empty): (Offset, bool),
+        (end, is_cleaned): (Offset, bool),
         removed_end: Offset,
         now: Moment,
     ) -> bool {
         let last = self.0.iter().position(|follower| follower.node == node).map(|at| self.0.remove(at));
-        let has_all = end >= removed_end || is_empty || last.is_some_and(|last| end >= last.end);
+        let has_all = end >= removed_end || is_cleaned || last.is_some_and(|last| end >= last.end);
         if has_all {
             self.0.push(Follower { node, end, fetched_at: now });
         }

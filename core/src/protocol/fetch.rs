@@ -4,6 +4,7 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 
 use super::{
     bodies::StrBytes,
+    fetch_response::{EpochEndOffset, TAG_CLEANED_END, read_epoch_end, write_epoch_end},
     primitives::{Malformed, Reader, Writer as _},
     topics::{TopicArrays, TopicFormat, TopicRef, read_string},
 };
@@ -100,6 +101,8 @@ pub struct FetchPartition {
     pub high_watermark: Option<Offset>,
     /// The follower's synced end.
     pub synced_end: Option<Offset>,
+    /// The cleaned end of a follower that copies a compacted log.
+    pub cleaned_end: Option<EpochEndOffset>,
 }
 
 impl FetchPartition {
@@ -117,6 +120,7 @@ impl FetchPartition {
             directory: DirectoryId::default(),
             high_watermark: None,
             synced_end: None,
+            cleaned_end: None,
         }
     }
 }
@@ -247,6 +251,7 @@ fn read_partition(
                 partition.high_watermark =
                     Some(value.i64()?).filter(|hw| *hw != NO_HIGH_WATERMARK).map(Offset);
             }
+            TAG_CLEANED_END => partition.cleaned_end = read_epoch_end(&mut value)?,
             TAG_SYNCED_END => partition.synced_end = Some(Offset(value.i64()?)),
             _ => return Ok(()),
         }
@@ -274,7 +279,12 @@ fn write_partition(buffer: &mut BytesMut, partition: &FetchPartition, version: i
     let directory = (version >= 17 && !partition.directory.0.is_nil()).then_some(partition.directory);
     let high_watermark = partition.high_watermark.filter(|_| version >= 18);
     let synced_end = partition.synced_end;
-    let present = [directory.is_some(), high_watermark.is_some(), synced_end.is_some()];
+    let present = [
+        directory.is_some(),
+        high_watermark.is_some(),
+        synced_end.is_some(),
+        partition.cleaned_end.is_some(),
+    ];
     buffer.unsigned_varint(present.iter().map(|present| u32::from(*present)).sum());
     if let Some(directory) = directory {
         buffer.tag(0, directory.0.as_bytes());
@@ -284,6 +294,9 @@ fn write_partition(buffer: &mut BytesMut, partition: &FetchPartition, version: i
     }
     if let Some(Offset(offset)) = synced_end {
         buffer.tag(TAG_SYNCED_END, &offset.to_be_bytes());
+    }
+    if let Some(cleaned_end) = partition.cleaned_end {
+        write_epoch_end(buffer, TAG_CLEANED_END, cleaned_end);
     }
 }
 #[cfg(test)]

@@ -14,6 +14,8 @@ use crate::ids::{LeaderEpoch, NodeId, Offset, ProducerId};
 
 /// Quorate's tag in a partition of a follower's response.
 const TAG_REMOVED_TOMBSTONES_END: u32 = 10_000;
+/// Quorate's tag in a partition of a follower's request and response.
+pub(super) const TAG_CLEANED_END: u32 = 10_001;
 
 #[derive(Clone, Debug, Default)]
 pub struct FetchResponse {
@@ -43,6 +45,8 @@ pub struct FetchedPartition {
     pub diverging: Option<EpochEndOffset>,
     /// For followers: the log cleaner of the leader has removed tombstones below this offset (version 12).
     pub removed_tombstones_end: Option<Offset>,
+    /// For followers that copy a compacted log: the cleaned end of the copy with these records (version 12).
+    pub cleaned_end: Option<EpochEndOffset>,
     /// The current leader (KIP-951, version 12).
     pub leader: Option<CurrentLeader>,
     /// For read_committed: the aborted transactions in the records. `None` where Kafka returns null.
@@ -80,6 +84,7 @@ impl FetchedPartition {
             log_start: Offset(-1),
             diverging: None,
             removed_tombstones_end: None,
+            cleaned_end: None,
             leader: None,
             aborted: Some(Vec::new()),
             preferred_replica: NodeId::NONE,
@@ -110,7 +115,13 @@ impl FetchedPartition {
         buffer.count(flexible, Some(self.records.len()));
         frame.push(self.records);
         if flexible {
-            write_partition_tags(frame.buffer(), self.diverging, self.leader, self.removed_tombstones_end);
+            write_partition_tags(
+                frame.buffer(),
+                self.diverging,
+                self.leader,
+                self.removed_tombstones_end,
+                self.cleaned_end,
+            );
         }
     }
 
@@ -155,6 +166,7 @@ impl FetchedPartition {
                     let hint = CurrentLeader::read(&mut value)?;
                     partition.leader = Some(hint).filter(|hint| hint.epoch != LeaderEpoch::NONE);
                 }
+                TAG_CLEANED_END => partition.cleaned_end = read_epoch_end(&mut value)?,
                 TAG_REMOVED_TOMBSTONES_END => partition.removed_tombstones_end = Some(Offset(value.i64()?)),
                 _ => {}
             }
@@ -231,15 +243,13 @@ fn write_partition_tags(
     diverging: Option<EpochEndOffset>,
     leader: Option<CurrentLeader>,
     removed_tombstones_end: Option<Offset>,
+    cleaned_end: Option<EpochEndOffset>,
 ) {
-    let present = [diverging.is_some(), leader.is_some(), removed_tombstones_end.is_some()];
+    let present =
+        [diverging.is_some(), leader.is_some(), removed_tombstones_end.is_some(), cleaned_end.is_some()];
     buffer.unsigned_varint(present.into_iter().map(u32::from).sum());
-    if let Some(EpochEndOffset { epoch, end }) = diverging {
-        let mut bytes = [0; 13];
-        let mut into = &mut bytes[..];
-        into.put_i32(epoch.0);
-        into.put_i64(end.0);
-        buffer.tag(0, &bytes);
+    if let Some(diverging) = diverging {
+        write_epoch_end(buffer, 0, diverging);
     }
     if let Some(leader) = leader {
         leader.write(buffer, 1);
@@ -247,9 +257,24 @@ fn write_partition_tags(
     if let Some(Offset(end)) = removed_tombstones_end {
         buffer.tag(TAG_REMOVED_TOMBSTONES_END, &end.to_be_bytes());
     }
+    if let Some(cleaned_end) = cleaned_end {
+        write_epoch_end(buffer, TAG_CLEANED_END, cleaned_end);
+    }
 }
 
-fn read_epoch_end(reader: &mut Reader<'_>) -> Result<Option<EpochEndOffset>, Malformed> {
+pub(super) fn write_epoch_end(
+    buffer: &mut BytesMut,
+    tag: u32,
+    EpochEndOffset { epoch, end }: EpochEndOffset,
+) {
+    let mut bytes = [0; 13];
+    let mut into = &mut bytes[..];
+    into.put_i32(epoch.0);
+    into.put_i64(end.0);
+    buffer.tag(tag, &bytes);
+}
+
+pub(super) fn read_epoch_end(reader: &mut Reader<'_>) -> Result<Option<EpochEndOffset>, Malformed> {
     let end = EpochEndOffset { epoch: LeaderEpoch(reader.i32()?), end: Offset(reader.i64()?) };
     reader.skip_tags(true)?;
     reader.finish().map_err(|_| Malformed::TagLength)?;

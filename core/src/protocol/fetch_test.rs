@@ -37,6 +37,7 @@ fn request(version: i16) -> FetchRequest {
     if version >= 12 {
         partition.last_epoch = LeaderEpoch(5);
         partition.synced_end = Some(Offset(40));
+        partition.cleaned_end = Some(EpochEndOffset { epoch: LeaderEpoch(5), end: Offset(90) });
     }
     if version >= 17 {
         partition.directory = DirectoryId(Uuid::from_bytes([8; 16]));
@@ -135,6 +136,7 @@ fn response(version: i16) -> FetchResponse {
     }
     if version >= 12 {
         full.diverging = Some(EpochEndOffset { epoch: LeaderEpoch(2), end: Offset(30) });
+        full.cleaned_end = Some(EpochEndOffset { epoch: LeaderEpoch(1), end: Offset(20) });
         moved.leader = Some(CurrentLeader { leader: NodeId(1), epoch: LeaderEpoch(9) });
     }
     if version >= 16 {

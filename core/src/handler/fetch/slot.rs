@@ -131,9 +131,9 @@ impl Slot {
             reader: match fetcher {
                 Fetcher::Consumer => Reader::Consumer,
                 Fetcher::Replica { node, broker_epoch } => {
-                    let (log_start, synced_end) = (wanted.log_start, wanted.synced_end);
+                    let FetchPartition { log_start, synced_end, cleaned_end, .. } = *wanted;
                     let last_request = last_request.clone();
-                    Reader::Replica { node, broker_epoch, log_start, synced_end, last_request }
+                    Reader::Replica { node, broker_epoch, log_start, synced_end, cleaned_end, last_request }
                 }
             },
             from: wanted.offset,
@@ -199,6 +199,7 @@ fn outcome(wanted: &FetchPartition, result: Result<LogReadResult, FetchError>, i
     fetched.log_start = result.log_start;
     fetched.diverging = result.diverging;
     fetched.removed_tombstones_end = result.removed_tombstones_end;
+    fetched.cleaned_end = result.cleaned_end;
     if let Some(region) = result.region {
         fetched.records = TransferableRecords([FramePart::File(region)].into_iter().collect());
     }

@@ -97,3 +97,53 @@ async fn a_deleted_key_does_not_return_with_a_follower_that_was_away() {
     let removed_end = |node| bench.at(node).with_log(|log, _| log.removed_tombstones_end());
     assert_eq!(removed_end(NODES[2]), removed_end(NODES[0]), "the copy lacks the tombstone as well");
 }
+
+/// The first two nodes delete a key and remove its tombstone.
+async fn delete_without_the_third(bench: &Bench, key: &str) {
+    put(bench.leader(), key, None);
+    for _ in 0..3 {
+        put(bench.leader(), "other", Some("1"));
+        replicate_and_clean(bench, &NODES[..2]).await;
+        bench.clock.sleep(DELETE_RETENTION).await;
+    }
+    assert!(keys(bench.leader()).iter().all(|(_, found)| found != key), "the tombstone is gone");
+}
+
+/// The third node has copied the first record of a log with a removed tombstone when the second node is elected.
+async fn with_an_interrupted_copy() -> Bench {
+    let mut bench = compacted();
+    bench.elect(NODES[0], &NODES[..2]);
+    bench.tell();
+    for key in ["copied", "kept", "deleted"] {
+        put(bench.leader(), key, Some("1"));
+    }
+    delete_without_the_third(&bench, "deleted").await;
+    bench.fetch(NODES[2]).unwrap();
+    assert_eq!(keys(bench.at(NODES[2])), [(0, "copied".to_owned())]);
+    bench.elect(NODES[1], &NODES[..2]);
+    bench.tell();
+    bench
+}
+
+/// Completes the copy of the third node, and returns how often it has begun again.
+fn complete_copy(bench: &Bench) -> u64 {
+    while bench.fetch(NODES[2]).unwrap() {}
+    assert_eq!(keys(bench.at(NODES[2])), keys(bench.leader()));
+    bench.at(NODES[2]).with_log(|log, _| log.full_truncations())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_continues_after_leader_changes() {
+    let mut bench = with_an_interrupted_copy().await;
+    bench.fetch(NODES[2]).unwrap();
+    bench.elect(NODES[0], &NODES[..2]);
+    bench.tell();
+    assert_eq!(complete_copy(&bench), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_begins_again_if_the_tombstone_of_a_copied_record_was_removed() {
+    let bench = with_an_interrupted_copy().await;
+    delete_without_the_third(&bench, "copied").await;
+    assert_eq!(complete_copy(&bench), 1);
+}

@@ -28,6 +28,8 @@ pub struct Position {
     pub last_epoch: LeaderEpoch,
     pub log_start: Offset,
     pub synced_end: Offset,
+    /// See [`removed_tombstones`](crate::partition::removed_tombstones).
+    pub cleaned_end: Option<EpochEndOffset>,
     pub high_watermark: Offset,
 }
 
@@ -39,6 +41,8 @@ pub struct FetchedData<'a> {
     pub log_start: Offset,
     /// The leader's log lacks tombstones below this offset.
     pub removed_tombstones_end: Option<Offset>,
+    /// The cleaned end of the log with these records.
+    pub cleaned_end: Option<EpochEndOffset>,
 }
 
 #[derive(Debug, Error)]
@@ -76,6 +80,7 @@ impl Replica {
             last_epoch: state.log.latest_epoch().unwrap_or(LeaderEpoch::NONE),
             log_start: state.log.start_offset(),
             synced_end: state.log.synced_end(),
+            cleaned_end: state.cleaned_end,
             high_watermark: state.high_watermark,
         })
     }
@@ -112,6 +117,7 @@ impl Replica {
         }
         if !records.headers().is_empty() {
             state.append_replicated(&records)?;
+            state.cleaned_end = response.cleaned_end;
         }
         state.follow_offsets(response)?;
         self.advance_and_notify(guard, self.clock.now());

@@ -24,6 +24,7 @@ use crate::{
     ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionId},
     log::{DeletedSegments, Log, ReadError, Unusable, producer_states::ProducerStates},
     metadata::image::Partition,
+    protocol::fetch_response::EpochEndOffset,
     runtime::{Clock, Moment},
 };
 
@@ -95,6 +96,8 @@ struct State {
     high_watermark: Offset,
     role: Role,
     damage_recovery: DamageRecovery,
+    /// Set while a follower copies a compacted log, see [`removed_tombstones`](super::removed_tombstones).
+    cleaned_end: Option<EpochEndOffset>,
     full_sync: Option<FullSync>,
 }
 
@@ -136,8 +139,15 @@ impl Replica {
         log.reconfigure(settings.log);
         let high_watermark = log.start_offset();
         let damage_recovery = DamageRecovery::opened(log.unusable().is_some_and(Unusable::is_damage));
-        let state =
-            State { log, producers, high_watermark, role: Role::None, damage_recovery, full_sync: None };
+        let state = State {
+            log,
+            producers,
+            high_watermark,
+            role: Role::None,
+            damage_recovery,
+            cleaned_end: None,
+            full_sync: None,
+        };
         let progress = watch::Sender::new(state.progress());
         Ok(Arc::new(Self {
             partition,

@@ -59,6 +59,8 @@ pub enum Reader {
         log_start: Offset,
         /// Synced end of the follower's log; `None` if the request does not have it.
         synced_end: Option<Offset>,
+        /// See [`removed_tombstones`](crate::partition::removed_tombstones).
+        cleaned_end: Option<EpochEndOffset>,
         /// The follower's fetch session.
         last_request: LastRequest,
     },
@@ -94,6 +96,8 @@ pub struct LogReadResult {
     /// The log lacks tombstones below this offset, see [`Log::removed_tombstones_end`](crate::log::Log). `None` if a
     /// follower has fetched beyond it.
     pub removed_tombstones_end: Option<Offset>,
+    /// The cleaned end of the follower's log with these records.
+    pub cleaned_end: Option<EpochEndOffset>,
 }
 
 #[derive(Debug, Error)]
@@ -167,6 +171,7 @@ impl Replica {
             high_watermark: state.high_watermark,
             log_start,
             removed_tombstones_end: None,
+            cleaned_end: None,
         };
         if let Some(diverging) = state.divergence(query)? {
             result.diverging = Some(diverging);
@@ -177,7 +182,9 @@ impl Replica {
             return Err(FetchError::OutOfRange { asked: query.from, start: log_start, end });
         }
         let mut below = state.high_watermark;
-        if let Reader::Replica { node, broker_epoch, log_start, synced_end, last_request } = &query.reader {
+        if let Reader::Replica { node, broker_epoch, log_start, synced_end, cleaned_end, last_request } =
+            &query.reader
+        {
             let settings = self.settings.load();
             let follower_end = if settings.is_synced() {
                 synced_end.unwrap_or_default().min(query.from)
@@ -197,7 +204,9 @@ impl Replica {
                 };
                 leader.fetched(fetch, ack_end, high_watermark, now)?;
             }
-            result.removed_tombstones_end = state.check_tombstones(*node, query.from, *log_start, now)?;
+            let cleaned_end = state.follower_cleaned_end(*cleaned_end, query.from == *log_start);
+            result.removed_tombstones_end = state.check_tombstones(*node, query.from, cleaned_end, now)?;
+            result.cleaned_end = state.next_cleaned_end(query.from, cleaned_end);
             state.advance(&settings, now);
             result.high_watermark = state.high_watermark;
             below = end;
@@ -264,17 +273,37 @@ impl State {
         Ok(leader)
     }
 
+    /// Returns the offset below which no record of this log supersedes one of the follower's. A reported end does not count
+    /// if it is that of other records, which an unclean election has truncated.
+    fn follower_cleaned_end(&self, reported: Option<EpochEndOffset>, is_empty: bool) -> Offset {
+        if is_empty {
+            return Offset(i64::MAX);
+        }
+        let in_this_log = |reported: EpochEndOffset| {
+            let own = self.log.end_offset_for_epoch(reported.epoch)?;
+            (own.epoch == reported.epoch).then_some(own.end.min(reported.end))
+        };
+        reported.and_then(in_this_log).unwrap_or(Offset(0))
+    }
+
+    /// Returns the cleaned end of a follower after it has appended records of this log; `None` once it has reached it.
+    fn next_cleaned_end(&self, from: Offset, cleaned_end: Offset) -> Option<EpochEndOffset> {
+        let end = Some(cleaned_end.min(self.log.first_dirty_offset())).filter(|end| from < *end)?;
+        Some(EpochEndOffset { epoch: self.log.epochs().epoch_for_offset(Offset(end.0 - 1))?, end })
+    }
+
     /// Checks that a follower has all tombstones that were removed here, or copies the log. Returns their end for a
     /// follower that has not reached it.
     fn check_tombstones(
         &mut self,
         node: NodeId,
         from: Offset,
-        follower_start: Offset,
+        cleaned_end: Offset,
         now: Moment,
     ) -> Result<Option<Offset>, FetchError> {
         let Role::Leader(leader) = &mut self.role else { return Ok(None) };
-        let (removed_end, position) = (self.log.removed_tombstones_end(), (from, from == follower_start));
+        let removed_end = self.log.removed_tombstones_end();
+        let position = (from, cleaned_end >= removed_end);
         let has_all = leader.tombstone_followers_mut().fetched(node, position, removed_end, now);
         // A member of the ISR had the tombstones, and keeps its records.
         if !has_all && !leader.in_sync().maximal().contains(&node) {

@@ -117,6 +117,7 @@ impl Bench {
                 broker_epoch: everybody(node).unwrap(),
                 log_start: position.log_start,
                 synced_end: self.settings.is_synced().then_some(position.synced_end),
+                cleaned_end: position.cleaned_end,
                 last_request: LastRequest::new(self.clock.now()),
             },
             from: position.offset,
@@ -141,9 +142,9 @@ impl Bench {
             return Ok(true);
         }
         let records = result.region.map_or_else(Vec::new, |region| region.read().unwrap().into());
-        let LogReadResult { high_watermark, log_start, removed_tombstones_end, .. } = result;
+        let LogReadResult { high_watermark, log_start, removed_tombstones_end, cleaned_end, .. } = result;
         let from_leader =
-            FetchedData { records: &records, high_watermark, log_start, removed_tombstones_end };
+            FetchedData { records: &records, high_watermark, log_start, removed_tombstones_end, cleaned_end };
         follower.append_as_follower(&position, &from_leader).unwrap();
         Ok(!records.is_empty())
     }
@@ -180,7 +181,7 @@ fn index(node: NodeId) -> usize {
 
 fn reader(node: NodeId, broker_epoch: BrokerEpoch) -> Reader {
     let (log_start, last_request) = (Offset(0), LastRequest::default());
-    Reader::Replica { node, broker_epoch, log_start, synced_end: None, last_request }
+    Reader::Replica { node, broker_epoch, log_start, synced_end: None, cleaned_end: None, last_request }
 }
 
 fn batch(value: &str) -> Vec<u8> {

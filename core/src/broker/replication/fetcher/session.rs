@@ -321,6 +321,7 @@ impl PartitionState {
             high_watermark: fetched.high_watermark,
             log_start: fetched.log_start,
             removed_tombstones_end: fetched.removed_tombstones_end,
+            cleaned_end: fetched.cleaned_end,
         };
         self.replica.append_as_follower(requested, &response)
     }
@@ -334,6 +335,7 @@ fn fetch_partition(partition: PartitionId, position: &Position, limits: &Limits)
         log_start: position.log_start,
         high_watermark: Some(position.high_watermark),
         synced_end: Some(position.synced_end),
+        cleaned_end: position.cleaned_end,
         ..FetchPartition::new(topic, partition.index, position.offset, limits.partition_bytes_max)
     }
 }
