@@ -23,6 +23,8 @@ pub(crate) enum State {
     Starting,
     /// The new cluster is not bootstrapped yet: voters are missing.
     Bootstrapping,
+    /// The cluster exists, and this controller has no consensus state: its disk was emptied, or it was not added yet.
+    Joining,
     /// There is no active controller.
     Electing,
     /// The metadata image is older than the epoch of the active controller.
@@ -169,6 +171,12 @@ fn state_and_reason(progress: &Progress) -> (State, Option<String>) {
     let Some(status) = status else {
         return (State::Starting, Some("starting the consensus backend".to_owned()));
     };
+    if let Some(bootstrap) = &status.bootstrap
+        && progress.cluster.is_some()
+    {
+        let peers: String = bootstrap.missing.iter().map(|peer| format!("; {peer}")).collect();
+        return (State::Joining, Some(format!("waiting to join the quorum of the existing cluster{peers}")));
+    }
     if status.bootstrap.is_some() {
         return (State::Bootstrapping, Some(format!("waiting for {}", status.waiting_for())));
     }
@@ -256,6 +264,17 @@ mod tests {
         assert_eq!(response.state, State::Bootstrapping);
         assert!(response.reason.unwrap().contains("node 3 at h:3 (connection refused)"));
         assert_eq!(response.awaited[0].node, Some(3));
+    }
+
+    #[test]
+    fn an_emptied_voter_of_an_existing_cluster_does_not_report_a_bootstrap() {
+        let bootstrap = BootstrapStatus { joined: vec![NodeId(1)], missing: vec![peer(3)] };
+        let status = Some(Status { bootstrap: Some(bootstrap), ..Status::default() });
+        let cluster = Some(Uuid::from_u128(1));
+        let response = readiness(NodeId(1), &Progress { status, cluster, ..with_leader() });
+        assert_eq!((response.ready, response.state), (false, State::Joining));
+        let reason = response.reason.unwrap();
+        assert!(reason.contains("node 3 at h:3") && !reason.contains("bootstrap"), "{reason}");
     }
 
     #[test]

@@ -113,6 +113,7 @@ fn a_log_directory_of_another_node_cluster_or_backend_is_rejected_with_the_reaso
     fs::remove_dir_all(&two).unwrap();
     cluster.node(2).start();
     wait_for_message(&mut cluster, 2, &["not with this empty one"]);
+    wait_for_message(&mut cluster, 2, &["join the quorum of the existing cluster"]);
     // The commands try the first broker, which is not in the cluster, and then the others.
     let servers = [2, 1, 3].map(|id| cluster.node(id).address()).join(",");
     let controller = cluster.node(2).port() + 1;
