@@ -74,10 +74,10 @@ differences: ## sends admin requests to Quorate and to Apache Kafka from its jar
 	$(MAKE) build
 	$(CARGO) run --release --locked -p quorate-tests --bin differences
 
-bench: ## measures against Apache Kafka from its jars; keep the machine otherwise idle
+bench: ## measures against Apache Kafka from its jars (STEPS="groups commits" selects steps); keep the machine otherwise idle
 	tests/install.sh bench
 	$(MAKE) build
-	$(CARGO) run --release --locked -p quorate-tests --bin measure
+	$(CARGO) run --release --locked -p quorate-tests --bin measure -- $(STEPS)
 
 backends: ## measures the consensus backends and writes docs/choosing-a-backend.md; keep the machine otherwise idle
 	tests/install.sh

@@ -442,12 +442,15 @@ impl Drop for Node {
     }
 }
 
-/// The path of the `quorate` binary of the same build profile as the test.
+/// The path of the `quorate` binary of the same build profile as the test, or the value of `QUORATE_BINARY`.
 ///
 /// # Panics
 /// If it was not built.
 #[must_use]
 pub fn binary() -> PathBuf {
+    if let Some(named) = std::env::var_os("QUORATE_BINARY") {
+        return named.into();
+    }
     let own = std::env::current_exe().expect("the program's own path");
     // Tests are in target/<profile>/deps, programs one folder above.
     let folder = own.parent().expect("a folder");

@@ -52,7 +52,7 @@ impl Kafka {
         let cluster = Self { folder, nodes: Vec::new(), ports: (1..=count).map(port).collect() };
         for id in 1..=count {
             let (client, controller) = (port(id), port(id) + 1);
-            let data = cluster.folder.path().join(format!("kafka-{id}"));
+            let data = cluster.data(id);
             let text = format!(
                 "node.id={id}\nprocess.roles=broker,controller\n\
                  listeners=PLAINTEXT://127.0.0.1:{client},CONTROLLER://127.0.0.1:{controller}\n\
@@ -93,6 +93,12 @@ impl Kafka {
         broker.arg(self.properties(id));
         broker.stdin(Stdio::null()).stdout(log.try_clone().expect("a second handle")).stderr(log);
         self.nodes.push(broker.spawn().expect("java"));
+    }
+
+    /// The log directory of a node.
+    #[must_use]
+    pub fn data(&self, id: u16) -> PathBuf {
+        self.folder.path().join(format!("kafka-{id}"))
     }
 
     fn properties(&self, id: u16) -> PathBuf {

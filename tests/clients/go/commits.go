@@ -9,13 +9,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-func commit(c *connection, topic, group string, offset int64) error {
-	partition := kmsg.NewOffsetCommitRequestTopicPartition()
-	partition.Offset = offset
+// commit commits an offset for the first partitions of a topic.
+func commit(c *connection, topic, group string, count int, offset int64) error {
+	partitions := make([]kmsg.OffsetCommitRequestTopicPartition, count)
+	for index := range partitions {
+		partitions[index].Default()
+		partitions[index].Partition, partitions[index].Offset = int32(index), offset
+	}
 	commit := kmsg.NewPtrOffsetCommitRequest()
 	commit.Group = group
 	commit.Generation = -1
-	commit.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: topic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{partition}}}
+	commit.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: topic, Partitions: partitions}}
 	response, err := c.request(commit, 7)
 	if err != nil {
 		return err
@@ -36,7 +40,7 @@ func commits(bootstrap, topic string, groups int, duration time.Duration) {
 			group := fmt.Sprintf("commits-%d", number)
 			c, _ := connectCoordinator(bootstrap, group)
 			for offset := int64(0); time.Now().Before(end); offset++ {
-				check(commit(c, topic, group, offset))
+				check(commit(c, topic, group, 1, offset))
 				count.Add(1)
 			}
 		})
@@ -46,14 +50,17 @@ func commits(bootstrap, topic string, groups int, duration time.Duration) {
 }
 
 // commitGap commits offsets one after the other. It prints the id of the first coordinator, and at the end the longest time
-// between two acknowledged commits in ms.
+// between two acknowledged commits in ms. It continues after the duration until a commit succeeds.
 func commitGap(bootstrap, topic, group string, duration time.Duration) {
 	c, node := connectCoordinator(bootstrap, group)
-	check(commit(c, topic, group, 0))
+	check(commit(c, topic, group, 1, 0))
 	fmt.Println(node)
 	last, longest := time.Now(), time.Duration(0)
-	for begun := last; time.Since(begun) < duration; {
-		if commit(c, topic, group, 1) == nil {
+	for begun := last; last.Sub(begun) < duration; {
+		if time.Since(last) > deadline {
+			fail("no commit is acknowledged")
+		}
+		if commit(c, topic, group, 1, 1) == nil {
 			longest = max(longest, time.Since(last))
 			last = time.Now()
 			continue

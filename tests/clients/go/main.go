@@ -15,6 +15,13 @@
 //	quorate-go-client commits    BOOTSTRAP TOPIC GROUPS SECONDS    prints the offset commits per second
 //	quorate-go-client commit-gap BOOTSTRAP TOPIC GROUP SECONDS     prints the coordinator, and the longest time without a commit
 //
+// To prepare measurements:
+//
+//	quorate-go-client fill-offsets BOOTSTRAP TOPIC GROUPS PARTITIONS  commits offsets
+//	quorate-go-client fill-members BOOTSTRAP TOPIC GROUPS MEMBERS     adds members to groups
+//	quorate-go-client fill-keys    BOOTSTRAP TOPIC RECORDS BYTES      produces two records for each key
+//	quorate-go-client set-config   BOOTSTRAP TOPIC NAME VALUE         sets a topic config
+//
 // A record is {"key", "value", "headers": [[name, value]], "timestamp"}; key, value and header values may be null.
 package main
 
@@ -69,6 +76,14 @@ func main() {
 		commits(bootstrap, topic, number(4), time.Duration(number(5))*time.Second)
 	case "commit-gap":
 		commitGap(bootstrap, topic, args[4], time.Duration(number(5))*time.Second)
+	case "fill-offsets":
+		fillOffsets(bootstrap, topic, number(4), number(5))
+	case "fill-members":
+		fillMembers(bootstrap, topic, number(4), number(5))
+	case "fill-keys":
+		fillKeys(bootstrap, topic, number(4), number(5))
+	case "set-config":
+		setConfig(bootstrap, topic, args[4], args[5])
 	case "dump":
 		dump(bootstrap, topic, number(4), args[5])
 	default:

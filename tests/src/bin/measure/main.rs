@@ -1,11 +1,14 @@
 //! `make bench`: measures Quorate and Apache Kafka on this machine and prints a table. With names of steps as arguments, only
-//! these run.
+//! these run. `QUORATE_BINARY` selects another build of Quorate.
 //!
 //! Clients and brokers share the cores of a small machine, so the ratios are meaningful, and the absolute numbers are not.
 #![expect(clippy::disallowed_methods, reason = "benchmarks measure real time")]
 #![expect(clippy::indexing_slicing, reason = "a panic here is a failed measurement")]
 
+mod compaction;
+mod durability;
 mod groups;
+mod single_node;
 
 use std::{
     fs,
@@ -25,14 +28,19 @@ use quorate_tests::{
 const REPEATS: usize = 5;
 
 /// The steps by name.
-const STEPS: [(&str, fn()); 7] = [
+const STEPS: [(&str, fn()); 12] = [
     ("start", start),
     ("memory", memory),
     ("throughput", throughput),
+    ("durability", durability::table),
+    ("partitions", durability::many_partitions),
     ("failover", our_failover),
     ("kafka-failover", kafka_failover),
+    ("subscribe", groups::subscribe),
     ("groups", groups::rebalances),
     ("commits", groups::commits),
+    ("group-memory", groups::memory),
+    ("compaction", compaction::rate),
 ];
 
 fn main() {
@@ -71,6 +79,31 @@ fn our_failover() {
     failover("raftrs", || Backend::Raftrs);
     let etcd = EtcdServer::start();
     failover("etcd", || Backend::etcd(&etcd.address()));
+}
+
+/// Runs a client and returns its output.
+fn output(client: &mut Command) -> String {
+    let out = run(client, "", Duration::from_mins(15));
+    assert!(out.ok, "{}{}", out.stdout, out.stderr);
+    out.stdout
+}
+
+/// Runs a client and returns the numbers that it prints.
+fn numbers(client: &mut Command) -> Vec<f64> {
+    output(client).split_whitespace().map(|number| number.parse().expect("a number")).collect()
+}
+
+/// A program of the Go client with its arguments after the bootstrap servers.
+fn go_client(bootstrap: &str, command: &str, args: &[&str]) -> Command {
+    let mut client = Command::new(installed("bin/quorate-go-client"));
+    client.args([command, bootstrap]).args(args);
+    client
+}
+
+fn create_topic(bootstrap: &str, topic: &str, partitions: usize) {
+    let mut create = Command::new(binary());
+    create.args(["topic", "create", topic, "--bootstrap-server", bootstrap]);
+    output(create.args(["--partitions", &partitions.to_string()]));
 }
 
 fn samples(mut measure: impl FnMut() -> f64) -> Vec<f64> {
@@ -195,18 +228,7 @@ fn throughput() {
         }
         let kafka = Kafka::start(u16::try_from(nodes).expect("few"), "num.partitions=1\n");
         first_acknowledged(&kafka.bootstrap());
-        let mut create = Command::new(binary());
-        create.args([
-            "topic",
-            "create",
-            "speed",
-            "--bootstrap-server",
-            &kafka.bootstrap(),
-            "--partitions",
-            "1",
-        ]);
-        let created = run(&mut create, "", Duration::from_secs(60));
-        assert!(created.ok, "{}", created.stderr);
+        create_topic(&kafka.bootstrap(), "speed", 1);
         // The first run is not counted, as the JVM compiles during it.
         rdkafka(
             &kafka.bootstrap(),
@@ -303,9 +325,7 @@ fn kafka_failover() {
     println!("kafka with default configs: from SIGKILL to the next success, ms");
     let mut cluster = Kafka::start(3, "");
     first_acknowledged(&cluster.bootstrap());
-    let mut create = Command::new(binary());
-    create.args(["topic", "create", "gap", "--bootstrap-server", &cluster.bootstrap(), "--partitions", "1"]);
-    assert!(run(&mut create, "", Duration::from_secs(60)).ok);
+    create_topic(&cluster.bootstrap(), "gap", 1);
     let metadata = run(
         Command::new("kcat").args(["-L", "-J", "-b", &cluster.bootstrap(), "-t", "gap"]),
         "",
