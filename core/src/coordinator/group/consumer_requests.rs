@@ -220,8 +220,8 @@ impl GroupShard {
     pub(super) fn begin_topics_update(&mut self, context: &Context<'_>) {
         self.is_topics_update_due = false;
         let mut at = context.now;
-        for id in self.consumer_groups.keys() {
-            if self.outdated_groups.insert(id.clone()) {
+        for (id, group) in &self.consumer_groups {
+            if group.may_be_outdated(context.image) && self.outdated_groups.insert(id.clone()) {
                 self.timers.schedule(at, Timeout::GroupTopicsUpdate(id.clone()));
                 at = at.plus(GROUP_UPDATE_INTERVAL);
             }

@@ -85,7 +85,7 @@ impl Decision<'_, '_> {
                 Ok(())
             }
             None if self.group.member(id).is_some() => Ok(()),
-            None if self.group.members().count() >= self.scope.config.consumer.members_max => {
+            None if self.group.size() >= self.scope.config.consumer.members_max => {
                 Err(ErrorCode::GROUP_MAX_SIZE_REACHED)
             }
             None => Ok(()),

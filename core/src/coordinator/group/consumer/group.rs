@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use imbl::{OrdMap, ordmap::Entry};
+use imbl::{OrdMap, OrdSet, ordmap::Entry};
 
 use crate::{
     coordinator::group::{
@@ -30,6 +30,11 @@ pub(in crate::coordinator::group) struct ConsumerGroup {
     regexes: OrdMap<Arc<str>, Arc<ConsumerGroupRegularExpression>>,
     /// The number of members that have each partition, those included that must revoke it. More than one is a bug.
     holders: OrdMap<PartitionId, u32>,
+    /// The number of members that subscribe to each topic by name.
+    subscribers: OrdMap<Arc<str>, u32>,
+    /// During the replay of a compacted log, an instance may have several members.
+    instances: OrdSet<(InstanceId, MemberId)>,
+    size: usize,
 }
 
 /// The records of a member. A missing assignment is an empty one.
@@ -48,6 +53,7 @@ impl ConsumerGroup {
             ConsumerRecord::Metadata(value) => self.metadata = value,
             ConsumerRecord::TargetAssignmentMetadata(value) => self.target = value,
             ConsumerRecord::MemberMetadata(id, value) => {
+                self.index_member(&id, value.as_ref());
                 self.update(id, |member| member.metadata = value.map(Arc::new));
             }
             ConsumerRecord::TargetAssignmentMember(id, value) => {
@@ -57,7 +63,7 @@ impl ConsumerGroup {
             ConsumerRecord::CurrentMemberAssignment(id, value) => {
                 let current = Arc::new(value.unwrap_or_default());
                 let before = self.members.get(&id).map(|member| member.current.clone()).unwrap_or_default();
-                before.held().for_each(|partition| self.release(partition));
+                before.held().for_each(|partition| decrement(&mut self.holders, partition));
                 current.held().for_each(|partition| *self.holders.entry(partition).or_default() += 1);
                 self.update(id, |member| member.current = current);
             }
@@ -80,12 +86,19 @@ impl ConsumerGroup {
         }
     }
 
-    fn release(&mut self, partition: PartitionId) {
-        if let Entry::Occupied(mut entry) = self.holders.entry(partition) {
-            *entry.get_mut() -= 1;
-            if *entry.get() == 0 {
-                entry.remove();
+    /// Replaces a member's metadata in the indexes, without which each request would visit all members.
+    fn index_member(&mut self, id: &MemberId, after: Option<&ConsumerGroupMemberMetadata>) {
+        if let Some(before) = self.members.get(id).and_then(|member| member.metadata.as_ref()) {
+            self.size -= 1;
+            before.topics.iter().for_each(|topic| decrement(&mut self.subscribers, topic.clone()));
+            if let Some(instance) = &before.instance {
+                self.instances.remove(&(instance.clone(), id.clone()));
             }
+        }
+        if let Some(after) = after {
+            self.size += 1;
+            after.topics.iter().for_each(|topic| *self.subscribers.entry(topic.clone()).or_default() += 1);
+            self.instances.extend(after.instance.clone().map(|instance| (instance, id.clone())));
         }
     }
 
@@ -94,7 +107,6 @@ impl ConsumerGroup {
         *self == Self::default()
     }
 
-    /// The group epoch.
     pub(in crate::coordinator::group) fn epoch(&self) -> i32 {
         self.metadata.map_or(0, |metadata| metadata.epoch)
     }
@@ -115,7 +127,12 @@ impl ConsumerGroup {
     }
 
     pub(in crate::coordinator::group) fn is_empty(&self) -> bool {
-        self.members().next().is_none()
+        self.size == 0
+    }
+
+    /// The number of members.
+    pub(super) fn size(&self) -> usize {
+        self.size
     }
 
     pub(super) fn member(&self, id: &MemberId) -> Option<(&ConsumerGroupMemberMetadata, &Member)> {
@@ -131,9 +148,8 @@ impl ConsumerGroup {
 
     /// The member id of a static member.
     pub(super) fn instance(&self, instance: &InstanceId) -> Option<&MemberId> {
-        self.members()
-            .find(|(_, metadata, _)| metadata.instance.as_ref() == Some(instance))
-            .map(|(id, ..)| id)
+        let (found, id) = self.instances.range((instance.clone(), MemberId::default())..).next()?;
+        (found == instance).then_some(id)
     }
 
     /// The regular expressions with the topics that match them.
@@ -200,8 +216,9 @@ impl ConsumerGroup {
 
     /// A hash of the partitions of all subscribed topics; 0 if none of them exists.
     pub(super) fn hash_of_topics(&self, image: &Image) -> i64 {
+        let used = self.regexes().filter(|(regex, _)| self.uses_regex(regex));
         let names: BTreeSet<&Arc<str>> =
-            self.members().flat_map(|(_, metadata, _)| self.subscription(metadata)).collect();
+            self.subscribers.keys().chain(used.flat_map(|(_, resolved)| &resolved.topics)).collect();
         let mut digest = Vec::with_capacity(names.len() * 24);
         for topic in names.into_iter().filter_map(|name| image.topic(name)) {
             digest.extend_from_slice(topic.id.0.as_bytes());
@@ -211,6 +228,11 @@ impl ConsumerGroup {
             return 0;
         }
         crc_fast::checksum(crc_fast::CrcAlgorithm::Crc64Nvme, &digest).cast_signed()
+    }
+
+    /// Returns whether the subscribed partitions may differ from those of the group epoch. Compiles no expression.
+    pub(in crate::coordinator::group) fn may_be_outdated(&self, image: &Image) -> bool {
+        !self.regexes.is_empty() || self.hash_of_topics(image) != self.metadata_hash()
     }
 
     /// Kafka's name of the group's state.
@@ -241,6 +263,15 @@ impl ConsumerGroup {
     }
 }
 
+fn decrement<K: Ord + Clone>(counts: &mut OrdMap<K, u32>, key: K) {
+    if let Entry::Occupied(mut entry) = counts.entry(key) {
+        *entry.get_mut() -= 1;
+        if *entry.get() == 0 {
+            entry.remove();
+        }
+    }
+}
+
 /// The records that delete a member.
 pub(super) fn member_tombstones(id: &MemberId) -> [ConsumerRecord; 3] {
     [
@@ -265,5 +296,44 @@ impl ConsumerGroupCurrentMemberAssignment {
 
     fn holds(&self, partition: PartitionId) -> bool {
         self.assigned.contains_key(&partition) || self.pending_revocation.contains_key(&partition)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::testing::TestMetadata;
+
+    fn member(id: &str, topic: Option<&str>) -> ConsumerRecord {
+        let metadata = topic.map(|topic| ConsumerGroupMemberMetadata {
+            instance: Some("instance".into()),
+            topics: [topic.into()].into(),
+            ..ConsumerGroupMemberMetadata::default()
+        });
+        ConsumerRecord::MemberMetadata(id.into(), metadata)
+    }
+
+    #[test]
+    fn the_indexes_follow_the_members() {
+        let mut group = ConsumerGroup::default();
+        for (id, topic) in [("old", Some("a")), ("new", Some("a")), ("new", Some("b")), ("old", None)] {
+            group.apply(member(id, topic));
+        }
+        assert_eq!((group.size(), group.subscribers.len()), (1, 1));
+        assert_eq!(group.instance(&"instance".into()), Some(&"new".into()));
+        assert_eq!(group.instance(&"another".into()), None);
+        group.apply(member("new", None));
+        assert!(group.is_deleted());
+    }
+
+    #[test]
+    fn a_new_topic_updates_only_the_groups_that_subscribe_to_it() {
+        let mut metadata = TestMetadata::with_brokers(1, &[]);
+        metadata.create("new", &[&[1]], &[]);
+        for topic in [None, Some("other"), Some("new")] {
+            let mut group = ConsumerGroup::default();
+            group.apply(member("a", topic));
+            assert_eq!(group.may_be_outdated(&metadata.image), topic == Some("new"));
+        }
     }
 }

@@ -77,7 +77,7 @@ impl Decision<'_, '_> {
             Some((metadata, _)) if instance.is_some() && metadata.instance.as_ref() != instance => {
                 Err(ErrorCode::INVALID_REQUEST)
             }
-            None if self.group.members().count() >= self.scope.config.consumer.members_max => {
+            None if self.group.size() >= self.scope.config.consumer.members_max => {
                 Err(ErrorCode::GROUP_MAX_SIZE_REACHED)
             }
             _ => Ok(()),

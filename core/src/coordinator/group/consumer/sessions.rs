@@ -149,7 +149,7 @@ impl Decision<'_, '_> {
             return interval;
         }
         let least = if is_reconciled { STABLE_INTERVAL_MIN } else { REBALANCE_INTERVAL_MIN };
-        let members = u32::try_from(self.group.members().count()).unwrap_or(u32::MAX);
+        let members = u32::try_from(self.group.size()).unwrap_or(u32::MAX);
         let interval = GROUP_INTERVAL_MIN.saturating_mul(members).max(least);
         interval.min(own.unwrap_or(configured.default))
     }

@@ -1,6 +1,9 @@
 //! Computes the target assignment of a group.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use super::Decision;
 use crate::{
@@ -47,19 +50,23 @@ impl Decision<'_, '_> {
         let mut members: Vec<_> = self.group.members().collect();
         // A static member keeps its place when it returns with another id.
         members.sort_by_key(|(id, metadata, _)| metadata.instance.as_ref().unwrap_or(id));
-        let subscribed = members.iter().map(|(_, metadata, _)| {
-            self.group.subscription(metadata).filter_map(|name| image.names.get(name).copied()).collect()
+        // Most members have the same subscription, which is looked up once.
+        let mut subscribed: BTreeMap<_, BTreeSet<TopicId>> = BTreeMap::new();
+        for (_, metadata, _) in &members {
+            subscribed.entry((&metadata.topics, &metadata.regex)).or_insert_with(|| {
+                self.group.subscription(metadata).filter_map(|name| image.names.get(name).copied()).collect()
+            });
+        }
+        let subscribers = members.iter().filter_map(|(_, metadata, member)| {
+            let topics = subscribed.get(&(&metadata.topics, &metadata.regex))?;
+            Some(Subscriber { topics, assigned: &member.target })
         });
-        let subscribed: Vec<BTreeSet<TopicId>> = subscribed.collect();
-        let subscribers = members.iter().zip(&subscribed);
-        let subscribers: Vec<Subscriber<'_>> = subscribers
-            .map(|((_, _, member), topics)| Subscriber { topics, assigned: &member.target })
-            .collect();
+        let subscribers: Vec<Subscriber<'_>> = subscribers.collect();
         let partitions = |topic: &TopicId| {
             let topic = image.topics.get(topic)?;
             Some((topic.id, i32::try_from(topic.partitions.len()).ok()?))
         };
-        let topics: Topics = subscribed.iter().flatten().filter_map(partitions).collect();
+        let topics: Topics = subscribed.values().flatten().filter_map(partitions).collect();
         let assignor = self.assignor();
         let assignments = assignor.assign(&topics, &subscribers);
         tracing::info!(
