@@ -17,8 +17,8 @@ use crate::{
     runtime::Moment,
 };
 
-/// The maximum time for which timeouts that have passed are handled before requests get a turn.
-const EXPIRY_TURN_MAX: Duration = Duration::from_millis(20);
+/// The maximum time for which timeouts, or requests, are handled before other work gets a turn.
+const TURN_MAX: Duration = Duration::from_millis(20);
 
 /// The same as a number of timeouts.
 const EXPIRY_TURN_COUNT_MAX: usize = 1000;
@@ -62,7 +62,12 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
                     self.update_image(epoch);
                 }
                 message = self.messages.recv() => match message {
-                    Some(message) => self.receive(message, epoch),
+                    Some(message) => {
+                        self.receive(message, epoch);
+                        if !self.messages.is_empty() {
+                            tokio::task::yield_now().await;
+                        }
+                    }
                     None => break,
                 },
                 () = timeout => {}
@@ -77,7 +82,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
         let begun = clock.now();
         for _ in 0..EXPIRY_TURN_COUNT_MAX {
             let is_due = self.shard.next_deadline().is_some_and(|deadline| deadline <= self.clock.now());
-            if !is_due || clock.now().since(begun) > EXPIRY_TURN_MAX {
+            if !is_due || clock.now().since(begun) > TURN_MAX {
                 return;
             }
             self.decide(epoch, S::expire);
@@ -112,9 +117,10 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
         // After a pause of the process, another node may have become the coordinator. Offset commits need no check: they are
         // acknowledged when the high watermark has passed them.
         let is_outdated = self.clock.has_paused_since(self.broker.last_heartbeat());
-        let mut next = Some(first);
+        let begun = self.broker.runtime.clock.now();
+        let mut first = Some(first);
         for _ in 0..BATCH_REQUESTS_MAX {
-            match next {
+            match first.take().or_else(|| self.messages.try_recv().ok()) {
                 Some(Message::Request { request, respond, .. })
                     if is_outdated && !S::is_independent(&request) =>
                 {
@@ -139,7 +145,9 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
                 }
                 None => break,
             }
-            next = self.messages.try_recv().ok();
+            if self.broker.runtime.clock.now().since(begun) > TURN_MAX {
+                break;
+            }
         }
         let _ = self.append(epoch);
     }
