@@ -2,12 +2,18 @@
 #![expect(clippy::disallowed_methods, reason = "an environment variable selects the clients")]
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic here is a failed test")]
 
-use std::{process::Command, time::Duration};
+use std::{
+    io::{Read as _, Write as _},
+    net::TcpStream,
+    process::Command,
+    time::Duration,
+};
 
 use quorate_tests::{
     clients::{java, kafka_tool, kcat_produce, python, script},
     cluster::{Backend, Cluster, installed, quorate, run},
 };
+use rustix::process::Signal;
 
 const PARTITIONS: usize = 4;
 
@@ -115,4 +121,23 @@ fn kafkas_tool_manages_groups(bootstrap: &str) {
     tool(&["--delete", "--group", "java"]);
     let listed = tool(&["--list"]);
     assert!(!listed.lines().any(|line| line.trim() == "java"), "{listed}");
+}
+
+#[test]
+fn a_paused_node_lists_its_groups_or_returns_an_error() {
+    const LIST_GROUPS_V0: [u8; 14] = [0, 0, 0, 10, 0, 16, 0, 0, 0, 0, 0, 1, 0, 0];
+    let configs = "offsets.topic.num.partitions=1\noffsets.topic.replication.factor=1\n";
+    let mut cluster = Cluster::start_with(1, &Backend::Raftrs, configs);
+    cluster.wait_ready();
+    let bootstrap = cluster.bootstrap();
+    assert!(quorate(&["produce", "t", "-b", &bootstrap], "a\n").ok);
+    assert!(quorate(&["consume", "t", "--group", "g", "-b", &bootstrap], "").ok);
+    let mut connection = TcpStream::connect(&bootstrap).unwrap();
+    cluster.node(1).signal(Signal::STOP);
+    std::thread::sleep(Duration::from_millis(1300));
+    connection.write_all(&LIST_GROUPS_V0).unwrap();
+    cluster.node(1).signal(Signal::CONT);
+    let mut response = [0; 14];
+    connection.read_exact(&mut response).unwrap();
+    assert_ne!(response[8..], [0; 6], "error code and number of groups");
 }

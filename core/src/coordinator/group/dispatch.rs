@@ -143,8 +143,8 @@ impl GroupShard {
             state: group.state_name(),
             group_type: CONSUMER,
         });
-        let is_simple =
-            |id| !self.active_classic_groups.contains_key(id) && !self.consumer_groups.contains_key(id);
+        let is_classic = |id| self.active_classic_groups.get(id).is_some_and(|group| self.exists(id, group));
+        let is_simple = |id| !is_classic(id) && !self.consumer_groups.contains_key(id);
         let simple = self.offsets.groups().filter(|(id, _)| is_simple(*id));
         let simple = simple.map(|(id, _)| ListedGroup {
             group: id.clone(),

@@ -42,10 +42,19 @@ async fn list(
     let topic = image.topic(CONSUMER_OFFSETS);
     let partitions = topic.into_iter().flat_map(|topic| (0_i32..).zip(&topic.partitions));
     let own = partitions.filter(|(_, partition)| partition.leader == broker.node());
+    let leads = |index| {
+        let image = broker.image();
+        let partition = image.topic(CONSUMER_OFFSETS).and_then(|topic| topic.partition(index));
+        partition.is_some_and(|partition| partition.leader == broker.node())
+    };
     let mut groups = Vec::new();
     for (index, _) in own {
         match broker.call_group_partition(index, ListGroups).await {
             Ok(found) => groups.extend(found),
+            // After a pause of the process, the coordinator waits for a heartbeat that confirms its leadership.
+            Err(ErrorCode::NOT_COORDINATOR) if leads(index) => {
+                return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+            }
             // Another node has become the leader, and lists the groups.
             Err(ErrorCode::NOT_COORDINATOR) => {}
             Err(error) => return Err(error),
