@@ -153,7 +153,10 @@ impl GroupShard {
             }
             upgrade.into_iter().for_each(|record| group.write(record));
             group.restore_sessions();
-            heartbeat(group)
+            let response = heartbeat(group)?;
+            // A static member that takes over begins no epoch, but the classic assignment may have been incomplete.
+            group.update_epoch();
+            Ok(response)
         });
         if output.records.is_empty() {
             self.sessions.remove(group);

@@ -98,9 +98,8 @@ impl ClassicGroup {
         metadata: GroupMetadata,
         scope: &mut Scope<'_>,
     ) -> Self {
-        let mut group = Self::restore(id.clone(), &metadata, scope);
+        let group = Self::restore(id.clone(), &metadata, scope);
         scope.output.records.push(GroupRecord::GroupMetadata(id, Some(metadata)).encode());
-        group.rebalance("the last member of the consumer protocol left", scope);
         group
     }
 }

@@ -172,6 +172,10 @@ impl ClassicGroup {
         }
         if !group.members.is_empty() {
             group.state = State::Stable;
+            // Only the record of a downgrade has no leader. It lacks the partitions of the member that left.
+            if logged.leader.is_none() {
+                group.rebalance("the last member of the consumer protocol left", scope);
+            }
         }
         group
     }

@@ -147,6 +147,11 @@ impl Decision<'_, '_> {
                 self.write(ConsumerRecord::RegularExpression(regex, Some(resolved)));
             }
         }
+        self.update_epoch();
+    }
+
+    /// Begins a group epoch unless the current one has the subscribed partitions.
+    pub(in crate::coordinator::group) fn update_epoch(&mut self) {
         if self.group.hash_of_topics(self.scope.context.image) != self.group.metadata_hash() {
             self.begin_epoch();
             self.update_target();
