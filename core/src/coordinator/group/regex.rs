@@ -1,6 +1,9 @@
 //! Regular expressions of subscriptions, in RE2's syntax. They are matched in linear time.
 
-use ::regex::bytes::{Regex, RegexBuilder};
+use ::regex::{
+    bytes::{Regex, RegexBuilder},
+    escape,
+};
 
 use crate::{
     metadata::{Image, internal_topics::is_internal},
@@ -22,7 +25,7 @@ impl TopicRegex {
     /// INVALID_REGULAR_EXPRESSION, also if the compiled expression is too large.
     pub(super) fn compile(regex: &str) -> Result<Self, ErrorCode> {
         // The anchors alone would make a valid expression of `a)|(b`.
-        build(&without_quotations(regex))?;
+        build(&translate(regex))?;
         Self::compile_valid(regex)
     }
 
@@ -31,13 +34,18 @@ impl TopicRegex {
     /// # Errors
     /// As [`TopicRegex::compile`].
     pub(super) fn compile_valid(regex: &str) -> Result<Self, ErrorCode> {
-        build(&format!(r"\A(?:{})\z", without_quotations(regex))).map(Self)
+        build(&format!(r"\A(?:{})\z", translate(regex))).map(Self)
     }
 
     /// The names of all matching topics. Internal ones match only an expression that begins with `__`, because a program that
     /// processes every topic would process its own offsets.
     pub(super) fn matching<'i>(&self, image: &'i Image) -> impl Iterator<Item = &'i std::sync::Arc<str>> {
-        let matches_internal = self.0.as_str().starts_with(r"\A(?:__");
+        let matches_internal = self
+            .0
+            .as_str()
+            .trim_start_matches(r"\A")
+            .trim_start_matches(['(', '?', ':', '^'])
+            .starts_with("__");
         let names = image.names.keys().filter(move |name| matches_internal || !is_internal(name));
         names.filter(|name| self.0.is_match(name.as_bytes()))
     }
@@ -49,29 +57,93 @@ fn build(regex: &str) -> Result<Regex, ErrorCode> {
     built.map_err(|_| ErrorCode::INVALID_REGULAR_EXPRESSION)
 }
 
-/// Replaces `\Q…\E`, which quotes text in RE2 and Java, by escaped text.
-fn without_quotations(regex: &str) -> String {
-    let (mut replaced, mut rest) = (String::with_capacity(regex.len()), regex);
-    while let Some(at) = rest.find('\\') {
-        let (before, escape) = rest.split_at(at);
-        replaced.push_str(before);
-        rest = match escape.strip_prefix(r"\Q") {
-            Some(quoted) => {
-                let (quoted, rest) = quoted.split_once(r"\E").unwrap_or((quoted, ""));
-                replaced.push_str(&::regex::escape(quoted));
-                rest
-            }
-            None => {
-                // The backslash may escape another one.
-                let end = escape.char_indices().nth(2).map_or(escape.len(), |(end, _)| end);
-                let (escaped, rest) = escape.split_at(end);
-                replaced.push_str(escaped);
-                rest
-            }
-        };
+/// Translates RE2's syntax to that of the `regex` crate, in which more characters have a meaning.
+fn translate(mut rest: &str) -> String {
+    let mut translated = String::with_capacity(rest.len());
+    while !rest.is_empty() {
+        if let Some(quoted) = rest.strip_prefix(r"\Q") {
+            let (quoted, after) = quoted.split_once(r"\E").unwrap_or((quoted, ""));
+            translated.push_str(&escape(quoted));
+            rest = after;
+            continue;
+        }
+        match next_token(&mut rest) {
+            "[" => translate_class(&mut rest, &mut translated),
+            "{" if !is_repetition(rest) => translated.push_str(r"\{"),
+            token => translated.push_str(&translate_escape(token)),
+        }
     }
-    replaced.push_str(rest);
-    replaced
+    translated
+}
+
+/// Translates a class after its `[`. RE2 has neither nested classes nor set operations, and `-` outside of a range is literal.
+fn translate_class(rest: &mut &str, translated: &mut String) {
+    let item = |token: &str| if token.starts_with('\\') { translate_escape(token) } else { escape(token) };
+    translated.push('[');
+    if rest.starts_with('^') {
+        translated.push_str(next_token(rest));
+    }
+    while !rest.is_empty() {
+        let name =
+            rest.strip_prefix("[:").map(|name| name.trim_start_matches(|c| matches!(c, '^' | 'a'..='z')));
+        if let Some(after) = name.and_then(|end| end.strip_prefix(":]")) {
+            translated.push_str(rest.split_at(rest.len() - after.len()).0);
+            *rest = after;
+        } else {
+            let token = next_token(rest);
+            translated.push_str(&item(token));
+            let is_class = matches!(token.as_bytes(), [b'\\', name, ..] if b"dDsSwWpP".contains(name));
+            if !is_class && rest.starts_with('-') && !rest.starts_with("-]") {
+                translated.push_str(next_token(rest));
+                translated.push_str(&item(next_token(rest)));
+            }
+        }
+        if rest.starts_with(']') {
+            return translated.push_str(next_token(rest));
+        }
+    }
+}
+
+/// Removes a character or an escape sequence from the start of `rest`.
+fn next_token<'a>(rest: &mut &'a str) -> &'a str {
+    let after = |count| rest.char_indices().nth(count).map(|(end, _)| end);
+    let end = match rest.as_bytes() {
+        [b'\\', b'p' | b'P' | b'x', b'{', ..] => rest.find('}').map(|brace| brace + 1),
+        [b'\\', b'x', ..] => after(4),
+        [b'\\', b'p' | b'P', ..] => after(3),
+        [b'\\', ..] => after(2),
+        _ => after(1),
+    };
+    let token;
+    (token, *rest) = rest.split_at(end.unwrap_or(rest.len()));
+    token
+}
+
+/// Returns whether the text after a `{` begins with `n}`, `n,}` or `n,m}`.
+fn is_repetition(text: &str) -> bool {
+    let is_digit = |c: char| c.is_ascii_digit();
+    let max = text.trim_start_matches(is_digit);
+    text.starts_with(is_digit)
+        && max.strip_prefix(',').unwrap_or(max).trim_start_matches(is_digit).starts_with('}')
+}
+
+/// Replaces a Unicode class by its characters in topic names. Other tokens are unchanged.
+fn translate_escape(token: &str) -> String {
+    let Some((kind @ (r"\p" | r"\P"), name)) = token.split_at_checked(2) else { return token.to_owned() };
+    let name = name.strip_prefix('{').and_then(|name| name.strip_suffix('}')).unwrap_or(name);
+    let negation = if (kind == r"\P") == name.starts_with('^') { "" } else { "^" };
+    let characters = match name.strip_prefix('^').unwrap_or(name) {
+        "L" | "Latin" => "a-zA-Z",
+        "Ll" => "a-z",
+        "Lu" => "A-Z",
+        "N" | "Nd" => "0-9",
+        "P" => r"._\-",
+        "Pc" => "_",
+        "Pd" => r"\-",
+        "Po" => ".",
+        _ => return token.to_owned(),
+    };
+    format!("[{negation}{characters}]")
 }
 
 #[cfg(test)]
@@ -89,8 +161,36 @@ mod tests {
     }
 
     #[test]
+    fn classes_and_braces_have_the_meaning_of_re2() {
+        for (regex, matching, other) in [
+            (r"t[\w-.]+", "ta-.", "t"),
+            (r"[\d-a-z]+", "1-m", "A"),
+            (r"\p{L}+\pN[\PL]\p{^Lu}", "aB1-x", "aB1-X"),
+            (r"t{,3}|u{2,}", "uu", "tt"),
+            (r"${env}.t|t", "t", "xt"),
+            (r"[[a-z]", "b", "B"),
+            (r"[a&&b][^]a-]", "ab", "a-"),
+            (r"[\x61-\x{63}[:digit:]-]+", "b1-", "d"),
+        ] {
+            let TopicRegex(compiled) = TopicRegex::compile(regex).expect(regex);
+            assert!(
+                compiled.is_match(matching.as_bytes()) && !compiled.is_match(other.as_bytes()),
+                "{regex}"
+            );
+        }
+    }
+
+    #[test]
+    fn internal_topics_match_only_expressions_that_begin_with_their_prefix() {
+        let mut image = Image::default();
+        image.names.insert("__consumer_offsets".into(), crate::ids::TopicId::default());
+        let count = |regex| TopicRegex::compile(regex).unwrap().matching(&image).count();
+        assert_eq!([".*", "__cons.*", "(^__cons.*)"].map(count), [0, 1, 1]);
+    }
+
+    #[test]
     fn invalid_and_huge_expressions_are_rejected() {
-        for regex in ["(", "a)|(b", r"a\", "(((a{1000}){1000}){1000})", r"(?=a)"] {
+        for regex in ["(", "[a-", "[]", r"\p{", "a)|(b", r"a\", "(((a{1000}){1000}){1000})", r"(?=a)"] {
             assert_eq!(
                 TopicRegex::compile(regex).err(),
                 Some(ErrorCode::INVALID_REGULAR_EXPRESSION),
