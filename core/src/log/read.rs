@@ -113,21 +113,27 @@ impl Log {
     /// # Errors
     /// As [`Log::read`].
     pub fn first_batch_since(&mut self, timestamp: i64) -> Result<Option<StoredBatch>, ReadError> {
+        self.next_batch_since(timestamp, self.start)
+    }
+
+    /// As [`Log::first_batch_since`], from the batch with offset `from` on.
+    ///
+    /// # Errors
+    /// As [`Log::read`].
+    pub fn next_batch_since(
+        &mut self,
+        timestamp: i64,
+        from: Offset,
+    ) -> Result<Option<StoredBatch>, ReadError> {
         self.check_usable()?;
-        for at in 0..self.segments.len() {
+        for at in self.segment_of(from)..self.segments.len() {
             let largest =
                 self.with_segment(at, |segment, files, config| segment.max_timestamp(files, config))?;
             if largest.is_none_or(|largest| largest.timestamp < timestamp) {
                 continue;
             }
-            let start = self.start;
             let found = self.with_segment(at, |segment, files, config| {
-                let found = segment.locate_time(files, config, timestamp)?;
-                match found.filter(|found| found.header.last_offset() < start) {
-                    // The batch lies below the log start offset: continue there.
-                    Some(_) => segment.locate(files, config, start),
-                    None => Ok(found),
-                }
+                segment.locate_time(files, config, timestamp, from)
             })?;
             let Some(found) = found else { continue };
             return self.batch_at(at, found).map(Some);

@@ -107,15 +107,16 @@ impl Segment {
         Ok(Some(None))
     }
 
-    /// Returns the first batch whose largest timestamp is at least `timestamp`; `None` if there is none.
+    /// Returns the first batch from offset `from` on whose largest timestamp is at least `timestamp`; `None` if there is none.
     pub(super) fn locate_time(
         &mut self,
         files: &Files,
         config: &LogConfig,
         timestamp: i64,
+        from: Offset,
     ) -> Result<Option<BatchPosition>, ScanError> {
         let relative = self.indexes(files, config)?.offset_before_time(files, timestamp)?;
-        let from = self.base().plus(i64::from(relative.min(i32::MAX as u32)));
+        let from = self.base().plus(i64::from(relative.min(i32::MAX as u32))).max(from);
         let Some(start) = self.locate(files, config, from)? else { return Ok(None) };
         let file = self.file(files)?;
         let mut scan = BatchScanner::new(&*file, start.position, self.size(), LOOKUP_BYTES);

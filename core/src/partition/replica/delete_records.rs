@@ -15,7 +15,7 @@ pub enum DeleteRecordsError {
     /// The partition is not served here.
     #[error(transparent)]
     NotServed(#[from] NotServed),
-    /// `cleanup.policy` does not contain `delete`.
+    /// `cleanup.policy` contains `compact`, but not `delete`.
     #[error("cleanup.policy does not permit the deletion of records")]
     PolicyViolation,
     /// Records above the high watermark cannot be deleted.
@@ -45,7 +45,8 @@ impl Replica {
     pub fn delete_records(self: &Arc<Self>, before: Option<Offset>) -> Result<Offset, DeleteRecordsError> {
         let mut guard = self.state.lock();
         guard.leading(LeaderEpoch::NONE)?;
-        if !self.settings.load().log.deletes {
+        let config = self.settings.load().log;
+        if config.compaction.is_some() && !config.deletes {
             return Err(DeleteRecordsError::PolicyViolation);
         }
         let high_watermark = guard.high_watermark;

@@ -31,6 +31,29 @@ async fn records_of_compacted_topics_are_not_deleted() {
     let mut bench = Bench::new(DurabilityLevel::Synced);
     bench.settings.log.deletes = false;
     bench.leader().reconfigure(bench.settings);
+    assert!(bench.leader().delete_records(None).is_ok(), "the policy is empty");
+    bench.settings.log.compaction = Some(crate::log::CompactionConfig::default());
+    bench.leader().reconfigure(bench.settings);
     let refused = bench.leader().delete_records(None).unwrap_err();
     assert_eq!(refused.error_code(), ErrorCode::POLICY_VIOLATION);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_search_by_time_continues_after_deleted_records() {
+    let mut bench = Bench::new(DurabilityLevel::Synced);
+    for [first, second] in [[900, 100], [200, 300], [400, 700]] {
+        let batch =
+            BatchBuilder::new(Codec::None.into()).simple(first, None, None).simple(second, None, None);
+        bench.leader().append_as_leader(&batch.build().unwrap(), Acks::All).unwrap();
+    }
+    bench.catch_up().await;
+    for start in 1..=6 {
+        bench.leader().delete_records(Some(Offset(start))).unwrap();
+        let found = bench.leader().list_offset(OffsetSpec::ForTimestamp(500), LeaderEpoch::NONE, true);
+        assert_eq!(
+            found.unwrap().map(|found| found.offset),
+            (start < 6).then_some(Offset(5)),
+            "from {start}"
+        );
+    }
 }

@@ -96,10 +96,17 @@ impl Replica {
             OffsetSpec::MaxTimestamp => state.log.batch_with_max_timestamp()?,
             OffsetSpec::ForTimestamp(timestamp) => state.log.first_batch_since(timestamp)?,
         };
+        // The matching records of a batch that contains the log start offset may all be deleted.
+        let next = match (wanted, &found) {
+            (OffsetSpec::ForTimestamp(timestamp), Some(first)) if first.header.base_offset < start => {
+                state.log.next_batch_since(timestamp, first.header.next_offset())?
+            }
+            _ => None,
+        };
         // A leader does not truncate its log, so that the batch can be read without the lock.
         drop(state);
-        let Some(batch) = found else { return Ok(None) };
-        let record = search(&batch, wanted, start).map_err(|error| match error {
+        let record = found.iter().chain(&next).find_map(|batch| search(batch, wanted, start).transpose());
+        let record = record.transpose().map_err(|error| match error {
             SearchError::Records(error) => ListError::Records(error),
             SearchError::Disk(error) => ListError::Storage(error),
             SearchError::Found => ListError::Records(MalformedRecord::Truncated),
