@@ -60,16 +60,23 @@ impl Log {
     ) -> Result<(usize, Option<i64>), ReadError> {
         let Some(retention_ms) = self.config.retention_ms else { return Ok((0, None)) };
         let mut count = 0;
-        while count < self.segments.len() && self.is_deletable(count, high_watermark) {
-            let (largest, touched) = self.with_segment(count, |segment, files, config| {
+        for at in 0..self.segments.len() {
+            if !self.is_deletable(at, high_watermark) {
+                break;
+            }
+            let (largest, touched) = self.with_segment(at, |segment, files, config| {
                 Ok((segment.max_timestamp(files, config)?, segment.last_modified_ms))
             })?;
             let newest = largest.map_or(touched, |largest| largest.timestamp);
             if now_ms.saturating_sub(newest) <= retention_ms {
+                // A segment that the log cleaner has emptied is as old as the last start: it expires with the next one.
+                if largest.is_none() && self.is_compacted() {
+                    continue;
+                }
                 let is_held = newest > now_ms && now_ms.saturating_sub(touched) > retention_ms;
                 return Ok((count, is_held.then_some(newest)));
             }
-            count += 1;
+            count = at + 1;
         }
         Ok((count, None))
     }

@@ -457,3 +457,17 @@ proptest! {
         });
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_emptied_segment_does_not_delay_the_retention_of_later_ones() {
+    let bench = bench(1);
+    let (mut log, _) = bench.open(RecoveryOptions::unknown());
+    log.reconfigure(LogConfig { segment_bytes: 80, deletes: true, retention_ms: Some(1000), ..compacted() });
+    for key in ["a", "a", "b"] {
+        put(&mut log, key, Some("1"));
+    }
+    seal(&mut log);
+    clean(&mut log).await;
+    log.delete_old_segments(bench.context.clock.wall_ms(), log.end_offset()).unwrap();
+    assert_eq!(log.start_offset(), Offset(3));
+}
