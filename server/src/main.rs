@@ -33,6 +33,7 @@ mod server;
 mod signals;
 mod user;
 mod version;
+mod warnings;
 
 use std::process::ExitCode;
 

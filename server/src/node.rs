@@ -40,7 +40,7 @@ use crate::{
     readiness::{Progress, Readiness, readiness},
     readiness_log,
     signals::{ProcessSignal, Signals},
-    user,
+    user, warnings,
 };
 
 /// Constructs the consensus backend without starting it, to validate its configuration.
@@ -290,6 +290,7 @@ async fn run_broker(node: Bound, dirs: Vec<MetaProperties>, mut node_io: NodeIo)
     if let Some(consensus) = broker.consensus() {
         node_io.status.leader.follow(consensus.leader_events(), tasks);
     }
+    tasks.spawn(warnings::log_ineffective_configs(broker.clone()));
     readiness_log::spawn(node_io.status.clone(), tasks);
     let outcome = wait_for_shutdown(&mut node_io.signals, &broker).await;
     node_io.status.is_stopping.cancel();
@@ -359,8 +360,8 @@ struct NodeStatus {
     leader: LeaderTracker,
     partition_counter: PartitionCounter,
     is_stopping: CancellationToken,
-    /// The description of the partitions without a leader, for the image of this index.
-    offline_partitions: Mutex<(LogIndex, Option<String>)>,
+    /// The warnings about partitions, for the image of this index.
+    partition_warnings: Mutex<(LogIndex, Vec<String>)>,
 }
 
 impl NodeStatus {
@@ -370,16 +371,17 @@ impl NodeStatus {
             broker,
             partition_counter: PartitionCounter::default(),
             is_stopping: CancellationToken::new(),
-            offline_partitions: Mutex::default(),
+            partition_warnings: Mutex::default(),
         }
     }
 
-    /// Describes the partitions without a leader. Readiness is checked several times in a second, and the image may be large.
-    fn offline_partitions(&self) -> Option<String> {
+    /// Caches the warnings. Readiness is checked several times in a second, and the image may be large.
+    fn partition_warnings(&self) -> Vec<String> {
         let image = self.broker.image_arc();
-        let mut described = self.offline_partitions.lock();
+        let mut described = self.partition_warnings.lock();
         if described.0 != image.index {
-            *described = (image.index, offline::summary(&image));
+            let out_of_sync = warnings::out_of_sync_replicas(&image, self.broker.node());
+            *described = (image.index, offline::summary(&image).into_iter().chain(out_of_sync).collect());
         }
         described.1.clone()
     }
@@ -400,7 +402,11 @@ impl StatusSource for NodeStatus {
             is_stopping: self.is_stopping.is_cancelled(),
             fatal: broker.fatal().borrow().clone(),
             full_dirs: broker.full_directories(),
-            offline_partitions: self.offline_partitions(),
+            warnings: self
+                .partition_warnings()
+                .into_iter()
+                .chain(warnings::unlisted_voters(broker))
+                .collect(),
         };
         readiness(broker.node(), &progress)
     }

@@ -57,8 +57,8 @@ pub(crate) struct Progress {
     pub(crate) fatal: Option<String>,
     /// Log directories with less free space than `quorate.log.reserve.bytes`.
     pub(crate) full_dirs: Vec<PathBuf>,
-    /// The partitions of the cluster that have no leader; `None` if all have one.
-    pub(crate) offline_partitions: Option<String>,
+    /// Warnings about partitions and voters.
+    pub(crate) warnings: Vec<String>,
 }
 
 /// A voter, or a member of an external store, that does not respond.
@@ -133,7 +133,7 @@ pub(crate) fn readiness(node: NodeId, progress: &Progress) -> Readiness {
             .and_then(store_quota_warning)
             .into_iter()
             .chain(disk_space_warning(&progress.full_dirs))
-            .chain(progress.offline_partitions.clone())
+            .chain(progress.warnings.clone())
             .collect(),
     }
 }

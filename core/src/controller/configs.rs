@@ -8,10 +8,11 @@ use crate::{
         command::{ConfigChange, ConfigOperation, ConfigTarget, NoOp, SetConfigs},
         configs::{
             AddressLimits, ConfigError, Configs, Key, Scope, broker_key, broker_keys, broker_setting,
-            group_conflict, group_key, items,
+            conflict, group_conflict, group_key, items,
             resource_type::{BROKER, GROUP, TOPIC},
             topic_key, topic_setting,
         },
+        settings::MIN_ISR,
         version::{self, MetadataVersion},
     },
     protocol::errors::ErrorCode,
@@ -90,7 +91,7 @@ impl ConfigPlanner<'_> {
             changes.extend(deleted);
         }
         self.check_limits(&target, &changes)?;
-        self.check_group(&target, &changes)?;
+        self.check_result(&target, &changes)?;
         Ok(Command::SetConfigs(SetConfigs { target: Some(target), changes }))
     }
 
@@ -121,11 +122,8 @@ impl ConfigPlanner<'_> {
         }
     }
 
-    /// Rejects values that the brokers do not permit a group. As in Kafka, those that the group already has count too.
-    fn check_group(self, target: &ConfigTarget, changes: &[ConfigChange]) -> Result<(), RequestError> {
-        if !matches!(target, ConfigTarget::Group(_)) {
-            return Ok(());
-        }
+    /// Checks the configs that result from the changes. As in Kafka, those that the resource already has count too.
+    fn check_result(self, target: &ConfigTarget, changes: &[ConfigChange]) -> Result<(), RequestError> {
         let mut configs = self.overrides(target).cloned().unwrap_or_default();
         for ConfigChange { name, value, operation } in changes {
             if *operation == i32::from(ConfigOperation::Set) {
@@ -138,7 +136,18 @@ impl ConfigPlanner<'_> {
             let key = broker_keys().find(|key| key.name == name)?;
             broker_setting(self.image, self.node, self.file, key).value?.parse().ok()
         };
-        match group_conflict(&configs, &broker) {
+        let problem = match target {
+            ConfigTarget::Group(_) => group_conflict(&configs, &broker),
+            ConfigTarget::Topic(_) => conflict(&configs),
+            // The default of 1 would apply, not the value of the config files.
+            ConfigTarget::Cluster(_)
+                if self.image.cluster_configs.contains_key(MIN_ISR) && !configs.contains_key(MIN_ISR) =>
+            {
+                Some(format!("Cluster-level {MIN_ISR} cannot be removed while ELR is enabled."))
+            }
+            ConfigTarget::Cluster(_) | ConfigTarget::Broker(_) => None,
+        };
+        match problem {
             Some(reason) => Err(RequestError::new(ErrorCode::INVALID_CONFIG, reason)),
             None => Ok(()),
         }

@@ -210,3 +210,18 @@ fn alter_configs_replaces_all_configs_of_a_resource() {
         [("segment.ms", "7")]
     );
 }
+
+#[test]
+fn changes_are_checked_together_with_the_existing_configs() {
+    let mut metadata = metadata();
+    let mut change = |plan| alter(&mut metadata, &Configs::new(), &[plan])[0];
+    assert_eq!(change(plan(TOPIC, "a", &[("min.compaction.lag.ms", SET, Some("5000"))])), ErrorCode::NONE);
+    assert_eq!(change(plan(BROKER, "", &[("min.insync.replicas", SET, Some("2"))])), ErrorCode::NONE);
+    for invalid in [
+        plan(TOPIC, "a", &[("max.compaction.lag.ms", SET, Some("1000"))]),
+        plan(BROKER, "", &[("min.insync.replicas", DELETE, None)]),
+        ConfigPlan { deletes_others: true, ..plan(BROKER, "", &[]) },
+    ] {
+        assert_eq!(change(invalid), ErrorCode::INVALID_CONFIG);
+    }
+}

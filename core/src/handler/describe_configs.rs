@@ -11,8 +11,8 @@ use crate::{
     metadata::{
         Image,
         configs::{
-            Key, Scope, Setting, Source, broker_key, broker_keys, broker_setting, group_keys, ignored_reason,
-            is_internal_key,
+            Key, Scope, Setting, Source, broker_key, broker_keys, broker_setting, file_value, group_keys,
+            ignored_reason, is_internal_key,
             resource_type::{BROKER, GROUP, TOPIC},
             topic_keys, topic_setting,
         },
@@ -91,6 +91,7 @@ impl Describer<'_> {
             return Err((error, format!("there is no topic '{name}'")));
         };
         Ok(topic_keys()
+            .filter(|key| !is_internal_key(key) || topic.configs.contains_key(key.name))
             .map(|key| {
                 let setting = topic_setting(self.image, topic, self.node, self.file, key);
                 self.describe(key, &setting, self.topic_synonyms(topic, key), false)
@@ -220,7 +221,7 @@ impl Describer<'_> {
         let places = [
             (own.cloned(), Source::DynamicBroker),
             (self.image.cluster_configs.get(key.name).cloned(), Source::DynamicCluster),
-            (self.file.get(key.name).cloned(), Source::StaticBroker),
+            (file_value(self.image, self.file, key).cloned(), Source::StaticBroker),
             (default, Source::Default),
         ];
         let settings = places

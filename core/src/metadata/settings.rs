@@ -3,7 +3,7 @@
 
 use super::image::{Configs, DurabilityLevel, Image, Topic};
 
-const MIN_ISR: &str = "min.insync.replicas";
+pub(crate) const MIN_ISR: &str = "min.insync.replicas";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 const FLUSH_MESSAGES: &str = "flush.messages";
 const DURABILITY: &str = "quorate.durability";

@@ -16,6 +16,7 @@ mod group_histories;
 mod histories;
 mod limits;
 mod outage;
+mod procedures;
 mod roles;
 mod silence;
 mod startup;

@@ -174,10 +174,10 @@ pub fn group_key(name: &str) -> Result<&'static Key, ConfigError> {
     find(group_keys, name)
 }
 
-/// Returns whether DescribeConfigs contains a group key only if a value is set, as in Kafka.
+/// Returns whether DescribeConfigs contains a key only if a value is set, as in Kafka.
 #[must_use]
 pub fn is_internal_key(key: &Key) -> bool {
-    ignored::INTERNAL_GROUP_KEYS.contains(&key.name)
+    key.name.starts_with("internal.") || ignored::INTERNAL_GROUP_KEYS.contains(&key.name)
 }
 
 /// Returns the effective value for a topic on a broker with the config file `file`.
@@ -214,7 +214,7 @@ pub fn broker_setting(image: &Image, node: NodeId, file: &Configs, key: &'static
     let places = [
         (own, Source::DynamicBroker),
         (image.cluster_configs.get(key.name), Source::DynamicCluster),
-        (file.get(key.name), Source::StaticBroker),
+        (file_value(image, file, key), Source::StaticBroker),
     ];
     let found = places.into_iter().find_map(|(value, source)| Some((value?.clone(), source)));
     if let Some((value, source)) = found {
@@ -226,6 +226,13 @@ pub fn broker_setting(image: &Image, node: NodeId, file: &Configs, key: &'static
         return Setting { value, source: Source::DynamicCluster, name: key.name };
     }
     default(key)
+}
+
+/// Returns the value of the config file, unless it has no effect: keys that must be equal on all nodes are read from a file
+/// only for the bootstrap of the cluster.
+#[must_use]
+pub fn file_value<'a>(image: &Image, file: &'a Configs, key: &Key) -> Option<&'a String> {
+    file.get(key.name).filter(|_| key.scope != Scope::ClusterOnly || image.bootstrap.is_none())
 }
 
 /// Returns the most similar of `names`, within an edit distance of `limit` or 2.

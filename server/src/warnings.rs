@@ -1,0 +1,51 @@
+//! Warnings about conditions in which a node is ready, but less safe than its configuration suggests.
+
+use std::sync::Arc;
+
+use quorate_consensus::ids::NodeId;
+use quorate_core::{
+    broker::{Broker, BrokerState},
+    metadata::{
+        Image,
+        configs::{Scope, broker_keys, broker_setting},
+    },
+};
+
+/// Logs the values of the config file that differ from those of the cluster, once the metadata image is current.
+pub(crate) async fn log_ineffective_configs(broker: Arc<Broker>) {
+    let mut state = broker.state();
+    tokio::select! { biased;
+        () = broker.runtime.tasks.stopping() => return,
+        _ = state.wait_for(|state| *state == BrokerState::Running) => {}
+    }
+    let (image, file) = (broker.image_arc(), &broker.config.file);
+    for key in broker_keys().filter(|key| key.scope == Scope::ClusterOnly) {
+        let (name, effective) =
+            (key.name, broker_setting(&image, broker.node(), file, key).value.unwrap_or_default());
+        if let Some(value) = file.get(name).filter(|value| **value != effective) {
+            tracing::warn!(
+                "{name}={value} has no effect after the bootstrap: the cluster's value is {effective}. Change it with \
+                 'kafka-configs.sh --entity-type brokers --entity-default --alter --add-config {name}={value}'"
+            );
+        }
+    }
+}
+
+/// Describes the replicas of `node` that have not caught up with their leaders.
+pub(crate) fn out_of_sync_replicas(image: &Image, node: NodeId) -> Option<String> {
+    let partitions = image.topics.values().flat_map(|topic| &topic.partitions);
+    let own = partitions.filter(|partition| partition.has_replica(node) && partition.has_leader());
+    let count = own.filter(|partition| !partition.isr.contains(&node)).count();
+    (count > 0)
+        .then(|| format!("{count} replica(s) of this node are not in the ISR: do not stop another broker"))
+}
+
+/// Describes the risk of a node that is configured as the only voter of a cluster that has grown.
+pub(crate) fn unlisted_voters(broker: &Broker) -> Option<String> {
+    let is_sole = broker.config.voters.keys().eq([&broker.node()]);
+    (is_sole && broker.consensus()?.status().voters.keys().any(|voter| *voter != broker.node())).then(|| {
+        "controller.quorum.voters lists only this node, which would bootstrap a second cluster after the loss of its \
+         disk: add the other voters"
+            .to_owned()
+    })
+}
