@@ -5,7 +5,7 @@ use uuid::Uuid;
 
 use super::RequestError;
 use crate::{
-    ids::{DirectoryId, NodeId, PartitionId},
+    ids::{BrokerEpoch, DirectoryId, NodeId, PartitionId},
     metadata::{
         Command, Image,
         command::{FeatureRange, ListenerEndpoint, PartitionKey, RegisterBroker, ReplicaBitmap},
@@ -36,6 +36,8 @@ pub struct RegistrationPlan {
     /// An fsync failed in the previous process.
     pub sync_failed: bool,
     pub missing_directories: MissingDirectories,
+    /// The oldest broker epoch in the log directories.
+    pub previous_epoch: Option<BrokerEpoch>,
 }
 
 /// State of log directories that were in the previous registration and are missing in this one.
@@ -110,6 +112,7 @@ pub fn plan_registration(image: &Image, plan: &RegistrationPlan) -> Result<Comma
         directories_may_return: plan.missing_directories == MissingDirectories::MayReturn,
         intact,
         intact_bitmap,
+        previous_epoch: plan.previous_epoch.map(|epoch| epoch.0),
     }))
 }
 

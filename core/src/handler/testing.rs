@@ -256,6 +256,7 @@ fn image(topic: TopicId, state: &Partition, count: i32) -> Image {
             features: BTreeMap::new(),
             fenced: false,
             shutting_down: false,
+            unfenced_epoch: None,
         };
         image.brokers.insert(NodeId(node), Arc::new(registered));
     }

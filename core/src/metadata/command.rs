@@ -295,9 +295,12 @@ pub struct RegisterBroker {
     /// Replicas in the remaining log directories, if others are lost.
     #[prost(message, repeated, tag = "11")]
     pub intact: Vec<PartitionKey>,
-    /// Replaces `intact` from metadata version 4 on: a list of more than 40,000 replicas exceeds an entry.
+    /// Replaces `intact` from the metadata version `LostLogs` on: a list of more than 40,000 replicas exceeds an entry.
     #[prost(message, optional, tag = "12")]
     pub intact_bitmap: Option<ReplicaBitmap>,
+    /// The oldest broker epoch in the log directories.
+    #[prost(int64, optional, tag = "13")]
+    pub previous_epoch: Option<i64>,
 }
 
 /// A subset of the replicas that are assigned to a broker.

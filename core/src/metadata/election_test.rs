@@ -173,3 +173,21 @@ fn after_the_loss_of_all_logs_the_replica_that_has_fetched_again_leads() {
         assert_eq!(metadata.state("orders"), (2, vec![2], vec![]));
     }
 }
+
+#[test]
+fn a_broker_stays_eligible_unless_it_has_served_after_the_epoch_of_its_directories() {
+    let mut metadata = TestMetadata::with_brokers(2, &[("min.insync.replicas", "2")]);
+    metadata.create("orders", &[&[1, 2]], &[]);
+    metadata.fence(2);
+    let previous_epoch = Some(metadata.image.broker_epoch(NodeId(1)).0);
+    let restart =
+        |process| Command::RegisterBroker(RegisterBroker { previous_epoch, ..registration(1, process) });
+    // The first process crashes before it has stored its epoch.
+    metadata.accept(restart(2));
+    metadata.accept(restart(3));
+    assert_eq!(metadata.state("orders"), (-1, vec![], vec![1, 2]));
+    metadata.unfence(1);
+    metadata.accept(restart(4));
+    metadata.unfence(1);
+    assert_eq!(awaited(&metadata), [2]);
+}

@@ -100,6 +100,8 @@ pub struct BrokerRegistration {
     pub fenced: bool,
     /// The broker is in a controlled shutdown: it leads no partition and is in no ISR, but still serves requests.
     pub shutting_down: bool,
+    /// The last broker epoch in which the node was unfenced. Its log directories have at least this one.
+    pub unfenced_epoch: Option<BrokerEpoch>,
 }
 
 /// Roles of a node: Kafka's `process.roles`.
@@ -178,6 +180,12 @@ impl ProcessRoles {
 }
 
 impl BrokerRegistration {
+    /// Returns whether a log directory with this broker epoch may lack records that the node has acknowledged.
+    #[must_use]
+    pub fn has_served_after(&self, epoch: Option<BrokerEpoch>) -> bool {
+        epoch.zip(self.unfenced_epoch).is_some_and(|(epoch, unfenced)| epoch < unfenced)
+    }
+
     /// Returns whether the broker may lead and be in an ISR.
     #[must_use]
     pub fn is_active(&self) -> bool {

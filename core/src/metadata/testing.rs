@@ -189,6 +189,7 @@ pub(crate) fn registration(node: i32, process: i32) -> RegisterBroker {
         directories_may_return: false,
         intact: Vec::new(),
         intact_bitmap: None,
+        previous_epoch: None,
     }
 }
 

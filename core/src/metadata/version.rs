@@ -37,7 +37,8 @@ pub enum MetadataVersion {
     /// Partitions can be added to a topic.
     CreatePartitions = 3,
     /// A registration has its intact replicas as a bitmap. If all replicas of a partition have lost their logs, the election
-    /// waits for the one that lost it first. Releases without this feature reject snapshots.
+    /// waits for the one that lost it first. Releases without this feature reject snapshots. The logs of a broker that
+    /// registers with an outdated log directory count as lost.
     LostLogs = 4,
 }
 

@@ -125,7 +125,7 @@ fn advice(rows: &[Row], is_changing: bool) -> Vec<String> {
         .iter()
         .map(|row| {
             format!(
-                "voter {0} does not respond, see PROBLEM: start it, repair its network, or restore its data. If its disk is \
+                "voter {0} does not respond, see PROBLEM: start it, repair its network, or mount its disk. If its disk is \
                  lost, mount an empty one, run 'quorate log-dirs accept-loss FILE' there (FILE is its configuration), start \
                  it, and replace the voter: quorate consensus remove-voter {0}; quorate consensus add-voter {0} {1}",
                 row.node, row.endpoint

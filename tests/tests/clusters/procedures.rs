@@ -27,3 +27,32 @@ fn a_config_that_counts_only_for_the_bootstrap_is_described_with_its_effective_v
     let described = kafka_tool("kafka.admin.ConfigCommand", &args, "").stdout;
     assert!(described.contains("  quorate.durability=replicated"), "{described}");
 }
+
+#[test]
+fn a_broker_that_was_restored_from_a_backup_does_not_truncate_the_other_replicas() {
+    let mut cluster = Cluster::prepare_apart(1, 3, &Backend::Raftrs, "");
+    (1..=4).for_each(|id| cluster.node(id).start());
+    cluster.wait_ready();
+    cluster.create_topic("orders", 1, 3);
+    let (bootstrap, data) = (cluster.bootstrap(), cluster.node(4).data());
+    let produce =
+        |value| assert!(quorate(&["produce", "orders", "--acks", "all", "-b", &bootstrap], value).ok);
+    produce("before\n");
+    cluster.node(4).terminate();
+    let backup = data.with_file_name("backup");
+    assert!(Command::new("cp").arg("-a").args([&data, &backup]).status().unwrap().success());
+    cluster.node(4).start();
+    cluster.wait_ready();
+    wait_for_readiness(&mut cluster, 4, "\"warnings\":[]");
+    produce("after\n");
+    for id in 2..=4 {
+        cluster.node(id).terminate();
+    }
+    fs::remove_dir_all(&data).and_then(|()| fs::rename(&backup, &data)).unwrap();
+    for id in [4, 2, 3] {
+        cluster.node(id).start();
+        cluster.wait_ready();
+    }
+    wait_for_readiness(&mut cluster, 4, "\"warnings\":[]");
+    assert_eq!(quorate(&["consume", "orders", "-b", &bootstrap], "").stdout, "before\nafter\n");
+}

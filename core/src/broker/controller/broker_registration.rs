@@ -64,13 +64,22 @@ async fn register(
     if request.broker_id.0 != peer.node.0 || request.incarnation_id != peer.incarnation {
         return Err(not_sender());
     }
-    let command = plan_registration(&context.image, &registration_plan(request)?)?;
+    let plan = registration_plan(request)?;
+    let command = plan_registration(&context.image, &plan)?;
     let registered = |image: &Image| {
         let broker = image.brokers.get(&peer.node).filter(|broker| broker.incarnation == peer.incarnation)?;
         Some(CommandOutput::Registered(broker.epoch))
     };
     let (index, accepted) = context.commit(&command, registered).await?;
     let CommandOutput::Registered(epoch) = accepted else { return Err(unexpected_result()) };
+    if context.image.brokers.get(&peer.node).is_some_and(|prior| prior.has_served_after(plan.previous_epoch))
+    {
+        tracing::warn!(
+            "broker {} has registered with an older state of a log directory, such as a backup: its replicas are not \
+             eligible as leaders until they have caught up",
+            peer.node
+        );
+    }
     let now = context.broker.runtime.clock.now();
     context.controller.liveness.lock().registered(peer.node, epoch, now);
     context.controller.wake.notify_one();
@@ -104,6 +113,7 @@ fn registration_plan(request: &BrokerRegistrationRequest) -> Result<Registration
         rack: request.rack.as_ref().map(ToString::to_string),
         roles: ProcessRoles { broker: true, controller: flag(TAG_CONTROLLER) },
         features: features.collect(),
+        previous_epoch: Some(BrokerEpoch(request.previous_broker_epoch)).filter(|epoch| epoch.0 >= 0),
         page_cache_lost: flag(TAG_PAGE_CACHE_LOST),
         sync_failed: flag(TAG_SYNC_FAILED),
         missing_directories: decode_missing(request.unknown_tagged_fields.get(&TAG_MISSING_DIRECTORIES)),

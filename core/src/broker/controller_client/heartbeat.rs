@@ -11,7 +11,7 @@ use super::{
     registration::register,
 };
 use crate::{
-    broker::{Broker, BrokerState},
+    broker::{Broker, BrokerState, storage::broker_epoch_file},
     ids::BrokerEpoch,
     protocol::{
         bodies::{BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId},
@@ -24,7 +24,13 @@ use crate::{
 pub(crate) async fn run(broker: Arc<Broker>) {
     let runtime = Runtime { tasks: broker.runtime.tasks.here(), ..broker.runtime.clone() };
     let channel = ControllerChannel::default();
-    let mut session = BrokerSession { channel, runtime, epoch: BrokerEpoch::NONE, broker: broker.clone() };
+    let mut session = BrokerSession {
+        channel,
+        runtime,
+        epoch: BrokerEpoch::NONE,
+        is_epoch_stored: false,
+        broker: broker.clone(),
+    };
     loop {
         let pause = tokio::select! { biased;
             () = broker.runtime.tasks.stopping() => return,
@@ -49,6 +55,8 @@ struct BrokerSession {
     runtime: Runtime,
     /// The broker epoch of this process; [`BrokerEpoch::NONE`] until it has registered.
     epoch: BrokerEpoch,
+    /// The log directories have the epoch, so that a heartbeat may unfence the broker.
+    is_epoch_stored: bool,
 }
 
 impl BrokerSession {
@@ -71,11 +79,24 @@ impl BrokerSession {
             self.epoch = self.broker.broker_epoch();
         }
         if self.epoch != BrokerEpoch::NONE {
-            return self.heartbeat(interval).await;
+            return if self.store_epoch() { self.heartbeat(interval).await } else { Some(interval) };
         }
         // Once per process: a replaced process must not register again.
         self.register(interval).await;
         Some(if self.epoch == BrokerEpoch::NONE { interval } else { Duration::ZERO })
+    }
+
+    /// Writes the broker epoch to the log directories, once. Returns whether they have it.
+    fn store_epoch(&mut self) -> bool {
+        if !self.is_epoch_stored {
+            match broker_epoch_file::store(&*self.runtime.disk, &self.broker.config.log_dirs, self.epoch) {
+                Ok(()) => self.is_epoch_stored = true,
+                Err(error) => tracing::error!(
+                    "this broker stays fenced until its log directories are writable: {error}"
+                ),
+            }
+        }
+        self.is_epoch_stored
     }
 
     /// Whether another process has registered as this node since this process did.

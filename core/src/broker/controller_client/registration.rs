@@ -11,6 +11,7 @@ use crate::{
         controller::broker_registration::{
             TAG_CONTROLLER, TAG_MISSING_DIRECTORIES, TAG_PAGE_CACHE_LOST, TAG_SYNC_FAILED, encode_missing,
         },
+        storage::broker_epoch_file,
     },
     ids::{BrokerEpoch, base64_id},
     metadata::{image::Endpoint, version::SUPPORTED_FEATURES},
@@ -128,6 +129,7 @@ fn request(broker: &Broker) -> Option<BrokerRegistrationRequest> {
         (TAG_CONTROLLER, broker.config.roles.controller),
     ];
     let flags = flags.into_iter().filter(|(_, set)| *set).map(|(tag, _)| (tag, Bytes::from_static(&[1])));
+    let previous_epoch = broker_epoch_file::oldest(&*broker.runtime.disk, &broker.config.log_dirs);
     let missing = (TAG_MISSING_DIRECTORIES, encode_missing(&storage_state.missing_directories));
     Some(
         BrokerRegistrationRequest::default()
@@ -138,7 +140,7 @@ fn request(broker: &Broker) -> Option<BrokerRegistrationRequest> {
             .with_features(features())
             .with_rack(broker.config.rack.clone().map(text))
             .with_log_dirs(storage_state.directories.iter().map(|directory| directory.0).collect())
-            .with_previous_broker_epoch(-1)
+            .with_previous_broker_epoch(previous_epoch.unwrap_or(BrokerEpoch::NONE).0)
             .with_unknown_tagged_fields(flags.chain([missing]).collect()),
     )
 }

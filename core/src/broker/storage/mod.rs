@@ -1,6 +1,7 @@
 //! The log directories of a node, and what keeps the files in them: locks, checkpoints, syncs, retention and
 //! compaction.
 
+pub(crate) mod broker_epoch_file;
 pub(crate) mod checkpoints;
 pub mod directory_lock;
 pub(crate) mod fd_exhaustion;

@@ -37,6 +37,7 @@ pub(super) fn register(draft: &mut Image, command: RegisterBroker) -> Result<Com
         draft.brokers.insert(node, Arc::new(broker));
         return Ok(CommandOutput::Registered(epoch));
     };
+    broker.unfenced_epoch = prior.unfenced_epoch;
     if prior.incarnation == broker.incarnation {
         let epoch = prior.epoch;
         (broker.epoch, broker.fenced, broker.shutting_down) = (epoch, prior.fenced, prior.shutting_down);
@@ -56,13 +57,14 @@ pub(super) fn register(draft: &mut Image, command: RegisterBroker) -> Result<Com
     let epoch = broker.epoch;
     draft.brokers.insert(node, Arc::new(broker));
     let intact = intact_replicas(draft, &command)?;
+    let is_outdated = prior.has_served_after(command.previous_epoch.map(BrokerEpoch));
     let in_lost_directory = |topic: &Topic, index: usize| {
         let key = i32::try_from(index).map(|index| PartitionId { topic: topic.id, index });
         missing.is_some() && !key.is_ok_and(|key| intact.contains(&key))
     };
     change_each(draft, |image, topic, index, partition| {
         let replicated = settings::durability(image, topic) == DurabilityLevel::Replicated;
-        let loss = match in_lost_directory(topic, index) {
+        let loss = match is_outdated || in_lost_directory(topic, index) {
             // The rule of the initial version: an unclean election prefers the replica although it is empty.
             true if version::of(image) == MetadataVersion::Initial => Some(Loss::Tail(node)),
             true => Some(Loss::Log(node)),
@@ -97,7 +99,8 @@ pub(super) fn unfence(draft: &mut Image, command: UnfenceBroker) -> Result<Comma
     if broker.shutting_down {
         return Err(Rejection::Malformed("a broker that shuts down stays fenced until it registers again"));
     }
-    draft.brokers.insert(node, Arc::new(BrokerRegistration { fenced: false, ..broker }));
+    let unfenced_epoch = (version::of(draft) >= MetadataVersion::LostLogs).then_some(broker.epoch);
+    draft.brokers.insert(node, Arc::new(BrokerRegistration { fenced: false, unfenced_epoch, ..broker }));
     settle_leaderless(draft, |_, partition| partition.has_replica(node))?;
     Ok(CommandOutput::Done)
 }
@@ -178,6 +181,7 @@ fn read(draft: &Image, command: &RegisterBroker) -> Result<BrokerRegistration, R
         features: command.features.iter().map(|f| (f.name.clone(), (f.min, f.max))).collect(),
         fenced: true,
         shutting_down: false,
+        unfenced_epoch: None,
     })
 }
 

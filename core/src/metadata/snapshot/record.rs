@@ -117,6 +117,8 @@ pub(super) struct BrokerRecord {
     pub(super) fenced: bool,
     #[prost(bool, tag = "10")]
     pub(super) shutting_down: bool,
+    #[prost(int64, optional, tag = "11")]
+    pub(super) unfenced_epoch: Option<i64>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -247,6 +249,7 @@ impl From<&BrokerRegistration> for BrokerRecord {
             features: broker.features.iter().map(feature).collect(),
             fenced: broker.fenced,
             shutting_down: broker.shutting_down,
+            unfenced_epoch: broker.unfenced_epoch.map(|epoch| epoch.0),
         }
     }
 }
@@ -273,6 +276,7 @@ impl BrokerRecord {
             features: self.features.into_iter().map(|f| (f.name, (f.min, f.max))).collect(),
             fenced: self.fenced,
             shutting_down: self.shutting_down,
+            unfenced_epoch: self.unfenced_epoch.map(BrokerEpoch),
         })
     }
 }
