@@ -56,3 +56,22 @@ fn a_broker_that_was_restored_from_a_backup_does_not_truncate_the_other_replicas
     wait_for_readiness(&mut cluster, 4, "\"warnings\":[]");
     assert_eq!(quorate(&["consume", "orders", "-b", &bootstrap], "").stdout, "before\nafter\n");
 }
+
+#[test]
+fn a_voter_is_not_removed_if_the_others_have_no_majority() {
+    for backend in [Backend::Raftrs, Backend::Openraft] {
+        let mut cluster = Cluster::start(3, &backend);
+        cluster.wait_ready();
+        let leader = cluster.controller();
+        let (dead, live) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+        cluster.node(dead).kill();
+        wait_for_readiness(&mut cluster, leader, "\"problem\"");
+        let address = cluster.node(leader).address();
+        let remove =
+            |node: u32| quorate(&["consensus", "remove-voter", &node.to_string(), "-b", &address], "");
+        for rejected in [live, leader].map(remove) {
+            assert!(!rejected.ok && rejected.stderr.contains("no majority"), "{rejected:?}");
+        }
+        assert!(remove(dead).ok);
+    }
+}

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use quorate_consensus::{MembershipChange, MembershipError};
+use quorate_consensus::{MembershipChange, MembershipError, Status};
 use uuid::Uuid;
 
 use super::{
@@ -90,8 +90,26 @@ async fn try_remove(
         let message = format!("Voter {node} has another directory id than {directory}.");
         return Err(RequestError::new(ErrorCode::VOTER_NOT_FOUND, message));
     }
+    check_remaining_voters(&context.broker.consensus().ok_or_else(not_controller)?.status(), node)?;
     // The request has no timeout.
     change(context, MembershipChange::Remove(node), context.broker.config.timings.request).await
+}
+
+/// Rejects the removal of an available voter if the others would have no majority: no change could be committed any more.
+fn check_remaining_voters(status: &Status, removed: NodeId) -> Result<(), RequestError> {
+    let has_problem =
+        |node: NodeId| status.peers.iter().any(|peer| peer.node == Some(node) && peer.problem.is_some());
+    let (missing, available): (Vec<NodeId>, Vec<NodeId>) =
+        status.voters.keys().partition(|node| has_problem(**node));
+    if missing.is_empty() || !available.contains(&removed) || available.len() > missing.len() + 1 {
+        return Ok(());
+    }
+    let missing: Vec<String> = missing.iter().map(ToString::to_string).collect();
+    let message = format!(
+        "Without node {removed}, no majority of the voters is available. First start or remove these voters: {}.",
+        missing.join(", ")
+    );
+    Err(RequestError::new(ErrorCode::INVALID_REQUEST, message))
 }
 
 /// Rejects a request that names another cluster.
