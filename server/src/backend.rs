@@ -35,6 +35,11 @@ pub(crate) fn names() -> Vec<&'static str> {
     names
 }
 
+/// Returns whether the node keeps votes and entries in its metadata directory.
+pub(crate) fn stores_votes(config: &ServerConfig) -> bool {
+    config.roles.controller && matches!(config.consensus.name.as_str(), "raftrs" | "openraft")
+}
+
 /// The backend that `consensus` selects.
 pub(crate) struct SelectedBackend {
     /// The name in `meta.properties`.

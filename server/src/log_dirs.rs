@@ -37,21 +37,29 @@ fn accept_loss(args: &AcceptLossArgs) -> Result<(), Failure> {
     let runtime = Runtime::real();
     let _locks = node::lock(&config, &runtime)?;
     let selected = backend::find(&config.consensus.name).map_err(Failure::Config)?;
+    let lacks_votes = backend::stores_votes(&config)
+        && log_dirs::lacks_votes(&runtime, &config.metadata_dir).map_err(Failure::new)?;
+    if lacks_votes && config.voters.keys().eq([&config.node]) {
+        return Err(Failure::config(
+            "the metadata log of this node is lost, and controller.quorum.voters lists no other voter: the node would \
+             bootstrap a new cluster. If the cluster has other voters, list them and repeat this command. Otherwise \
+             restore all directories of this node from one backup, or empty them to start a new cluster",
+        ));
+    }
     let directories = (config.log_dirs.as_slice(), config.metadata_dir.as_path());
     let accepted = log_dirs::accept_loss(&runtime, directories, config.node, &selected.recorded_name);
     for meta in accepted.map_err(node::log_dir_failure)? {
         println!("Log directory {}: {}", meta.directory, meta.dir.display());
     }
-    report(&config, &runtime)?;
+    report(&config, &runtime, lacks_votes)?;
     println!("Start the node now. It will register with these log directories only.");
     Ok(())
 }
 
 /// Prints the lost votes and partitions, according to the metadata on this node.
-fn report(config: &ServerConfig, runtime: &Runtime) -> Result<(), Failure> {
+fn report(config: &ServerConfig, runtime: &Runtime, lacks_votes: bool) -> Result<(), Failure> {
     let image = stopped_node::newest_image(runtime, &config.metadata_dir).map_err(Failure::new)?;
-    let has_votes = config.roles.controller && config.consensus.name != "etcd";
-    if has_votes && log_dirs::lacks_votes(runtime, &config.metadata_dir).map_err(Failure::new)? {
+    if lacks_votes {
         println!(
             "The Raft votes of this node are lost too. If it is a voter, start it and replace the voter: 'quorate \
              consensus remove-voter {0}', then 'quorate consensus add-voter {0} HOST:PORT'.",

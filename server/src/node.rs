@@ -75,7 +75,11 @@ pub(crate) fn run(config: &ServerConfig) -> Result<(), Failure> {
     let dirs = open_dirs(config, &runtime, &selected.recorded_name)?;
     let (sender, peers) = mpsc::channel(peers::PENDING_MAX);
     let first_dir = dirs.first().map(|dir| (dir.directory, dir.generation));
-    let (directory_id, generation) = first_dir.unwrap_or((DirectoryId::default(), 1));
+    let (mut directory_id, generation) = first_dir.unwrap_or((DirectoryId::default(), 1));
+    if backend::stores_votes(config) {
+        directory_id = log_dirs::voter_id(&runtime, &config.metadata_dir, directory_id)
+            .map_err(|error| io_failure("metadata.log.dir", &config.metadata_dir.display(), &error))?;
+    }
     let context =
         BackendContext { selected: &selected, config, runtime: &runtime, directory_id, generation, peers };
     let consensus = backend::select(context).map_err(Failure::Config)?;

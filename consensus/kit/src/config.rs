@@ -13,7 +13,8 @@ use tokio::sync::mpsc;
 macro_rules! replacement_steps {
     () => {
         "run 'quorate log-dirs accept-loss FILE' (FILE is this node's configuration), start the node, and replace the voter: \
-         'quorate consensus remove-voter NODE', then 'quorate consensus add-voter NODE HOST:PORT'"
+         'quorate consensus remove-voter NODE', then 'quorate consensus add-voter NODE HOST:PORT'. This needs a majority \
+         of other voters"
     };
 }
 /// For the end of an error message: replaces a voter whose disk has damaged or lost what was written.

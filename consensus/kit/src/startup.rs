@@ -107,7 +107,8 @@ fn check_cluster(phase: &Phase, resume: Resume, dir: &Path) -> Result<(), StartE
         ))),
         Phase::Empty | Phase::Prepared(_) => Err(StartError::Foreign(format!(
             "the consensus directory {} belongs to no cluster, but the metadata of this node to the cluster {log}: the \
-             votes and entries of this voter are lost; {REPLACE_VOTER}",
+             votes and entries of this voter are lost, unless the disk of metadata.log.dir is not mounted; mount it, \
+             or {REPLACE_VOTER}",
             dir.display()
         ))),
     }

@@ -190,8 +190,8 @@ impl<'a> Acceptance<'a> {
         let others = other_nodes(&image, self.config);
         if !others.is_empty() {
             println!(
-                "Run this command on {others} too before starting any node: more recent metadata on another node would \
-                 replace this one's. Then start all nodes."
+                "Run this command on {others} too before starting any node, unless it has run there: more recent \
+                 metadata on another node would replace this one's. Then start all nodes."
             );
         }
         Ok(())

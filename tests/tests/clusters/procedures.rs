@@ -75,3 +75,23 @@ fn a_voter_is_not_removed_if_the_others_have_no_majority() {
         assert!(remove(dead).ok);
     }
 }
+
+#[test]
+fn a_voter_keeps_its_identity_when_another_log_directory_becomes_the_first() {
+    let mut cluster = Cluster::start(1, &Backend::Raftrs);
+    cluster.wait_ready();
+    let node = cluster.node(1);
+    node.terminate();
+    let old = node.data().display().to_string();
+    node.set("log.dirs", &format!("{old}.new,{old}"));
+    node.set("metadata.log.dir", &old);
+    node.start();
+    node.wait_ready();
+}
+
+#[test]
+fn the_loss_of_the_only_listed_voter_is_not_accepted() {
+    let mut cluster = Cluster::prepare(1, &Backend::Raftrs);
+    let rejected = quorate(&["log-dirs", "accept-loss", cluster.node(1).properties().to_str().unwrap()], "");
+    assert!(!rejected.ok && rejected.stderr.contains("would bootstrap a new cluster"), "{rejected:?}");
+}

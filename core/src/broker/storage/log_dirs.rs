@@ -14,12 +14,16 @@ use super::{
 };
 use crate::{
     broker::{Broker, metadata_log::observer_client, shutdown_state},
-    ids::{DirectoryId, NodeId, PartitionId},
-    runtime::{Disk, Runtime, create_dir_durably},
+    ids::{DirectoryId, NodeId, PartitionId, parse_base64_id},
+    runtime::{Disk, Runtime, create_dir_durably, read_file, replace_file},
 };
 
 /// The directory below `metadata.log.dir` in which each consensus backend has a directory for its votes and entries.
 pub const CONSENSUS_DIR: &str = "consensus";
+
+/// The file in `metadata.log.dir` with the directory id by which the other voters identify this one.
+const VOTER_ID: &str = "voter-directory-id";
+const VOTER_ID_BYTES_MAX: u64 = 64;
 
 /// Reads `meta.properties` of every log directory, in the order of `dirs`. New directories are created and added to all
 /// lists, unless the start is rejected. Blocks.
@@ -87,6 +91,24 @@ pub fn lacks_votes(runtime: &Runtime, metadata_dir: &Path) -> io::Result<bool> {
         }
     }
     Ok(true)
+}
+
+/// Returns the directory id of a voter. A new voter takes `first`, that of its first log directory, and keeps it as long as
+/// its votes, whatever happens to `log.dirs`.
+///
+/// # Errors
+/// IO errors.
+pub fn voter_id(runtime: &Runtime, metadata_dir: &Path, first: DirectoryId) -> io::Result<DirectoryId> {
+    let (disk, path) = (runtime.disk.as_ref(), metadata_dir.join(VOTER_ID));
+    if !lacks_votes(runtime, metadata_dir)? && disk.exists(&path)? {
+        let bytes = read_file(disk, &path, VOTER_ID_BYTES_MAX)?;
+        if let Some(id) = parse_base64_id(String::from_utf8_lossy(&bytes).trim()) {
+            return Ok(DirectoryId(id));
+        }
+    }
+    create_dir_durably(disk, metadata_dir)?;
+    replace_file(disk, &path, format!("{first}\n").as_bytes())?;
+    Ok(first)
 }
 
 /// Returns the partitions that have a directory in the log directories.
