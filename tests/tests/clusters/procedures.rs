@@ -95,3 +95,18 @@ fn the_loss_of_the_only_listed_voter_is_not_accepted() {
     let rejected = quorate(&["log-dirs", "accept-loss", cluster.node(1).properties().to_str().unwrap()], "");
     assert!(!rejected.ok && rejected.stderr.contains("would bootstrap a new cluster"), "{rejected:?}");
 }
+
+#[test]
+fn a_follower_leaves_the_isr_instead_of_using_the_reserve_of_its_disk() {
+    let mut cluster = Cluster::prepare_with(3, &Backend::Raftrs, "replica.lag.time.max.ms=2000\n");
+    cluster.node(3).set("quorate.log.reserve.bytes", &(1_u64 << 60).to_string());
+    (1..=3).for_each(|id| cluster.node(id).start());
+    cluster.wait_ready();
+    cluster.create_topic("orders", 3, 3);
+    wait_for_readiness(&mut cluster, 3, "produce requests are rejected");
+    let partition = cluster.leaders("orders").iter().position(|leader| *leader != 3).unwrap().to_string();
+    let written =
+        quorate(&["produce", "orders", "--partition", &partition, "-b", &cluster.bootstrap()], "a\n");
+    assert!(written.ok, "{written:?}");
+    wait_for_readiness(&mut cluster, 3, "of this node are not in the ISR");
+}

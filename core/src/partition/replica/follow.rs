@@ -50,6 +50,9 @@ pub enum FollowError {
     /// The replica has another leader epoch or log end by now: the response is discarded.
     #[error("the fetch position is stale")]
     StalePosition,
+    /// The reserve is for deletions and the metadata log.
+    #[error("less than quorate.log.reserve.bytes is free in the log directory")]
+    DiskFull,
     /// The records of the response are invalid.
     #[error(transparent)]
     Refused(#[from] ReplicationError),
@@ -109,6 +112,12 @@ impl Replica {
         let mut guard = self.state.lock();
         let state = &mut *guard;
         state.check_following(position)?;
+        if state.log.health().is_full() && !records.headers().is_empty() {
+            // A higher log start offset frees space.
+            state.follow_offsets(response)?;
+            self.advance_and_notify(guard, self.clock.now());
+            return Err(FollowError::DiskFull);
+        }
         if let Some(first) = first {
             state.begin_inside_batch(&first)?;
         }
