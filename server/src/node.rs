@@ -84,7 +84,7 @@ pub(crate) fn run(config: &ServerConfig) -> Result<(), Failure> {
         BackendContext { selected: &selected, config, runtime: &runtime, directory_id, generation, peers };
     let consensus = backend::select(context).map_err(Failure::Config)?;
     let broker_config = BrokerConfig { backend: selected.recorded_name, ..config.broker_config() };
-    let node = Constructed::new(broker_config, runtime, consensus).bound(sockets.advertised());
+    let node = Constructed::new(broker_config, runtime, consensus).bound(sockets.advertised(config));
     let node_io = NodeIo::open(config, sockets, node.broker(), sender).map_err(Failure::new)?;
     drop(entered);
     let outcome = tokio_runtime.block_on(run_broker(node, dirs, node_io));
@@ -163,12 +163,19 @@ impl Sockets {
     }
 
     /// The addresses that this node advertises to clients and other nodes.
-    fn advertised(&self) -> BoundListeners {
+    fn advertised(&self, config: &ServerConfig) -> BoundListeners {
         let mut advertised = BoundListeners::default();
         for bound in &self.listeners {
             let (host, port) = (bound.advertised.host.clone(), bound.advertised.port);
             if bound.purpose == ListenerPurpose::Controller {
-                advertised.controller = Some((host, port));
+                // Brokers use the address of the voters: the host name of a wildcard listener may not resolve.
+                // A sole voter is often listed as localhost, which brokers on other hosts cannot use.
+                let voter = config.voters.get(&config.node).filter(|voter| {
+                    let is_local = matches!(voter.host.as_str(), "localhost" | "127.0.0.1" | "::1");
+                    bound.address.ip().is_unspecified() && (config.voters.len() > 1 || !is_local)
+                });
+                advertised.controller =
+                    Some(voter.map_or((host, port), |voter| (voter.host.clone(), voter.port)));
             } else {
                 let (listener, protocol) = (bound.name.clone(), SecurityProtocol::Plaintext);
                 advertised.endpoints.push(Endpoint { listener, host, port, protocol });

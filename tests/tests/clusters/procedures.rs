@@ -110,3 +110,16 @@ fn a_follower_leaves_the_isr_instead_of_using_the_reserve_of_its_disk() {
     assert!(written.ok, "{written:?}");
     wait_for_readiness(&mut cluster, 3, "of this node are not in the ISR");
 }
+
+#[test]
+fn a_broker_reaches_wildcard_controller_listeners_and_reports_no_missing_voter() {
+    let mut cluster = Cluster::prepare_apart(2, 1, &Backend::Raftrs, "");
+    for id in 1..=2 {
+        let node = cluster.node(id);
+        node.set("listeners", &format!("CONTROLLER://:{}", node.port() + 1));
+        node.set("advertised.listeners", &format!("CONTROLLER://host.invalid:{}", node.port() + 1));
+    }
+    (1..=3).for_each(|id| cluster.node(id).start());
+    cluster.wait_ready();
+    wait_for_readiness(&mut cluster, 3, "\"missing\":[]");
+}

@@ -70,7 +70,7 @@ impl Broker {
                             sent.inspect_err(|_| channel.remove(&client))
                         }
                         Err(error) => {
-                            tracing::debug!(%endpoint, %error, "connection to the active controller failed");
+                            tracing::info!(%endpoint, %error, "connection to the active controller failed");
                             self.pause(deadline).await?;
                             continue;
                         }

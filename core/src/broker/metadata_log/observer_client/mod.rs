@@ -214,15 +214,19 @@ impl ConsensusHandle for RunningObserver {
 
     fn status(&self) -> Status {
         let state = self.shared.state.lock();
+        let quorum_contact_age = state.contact_age(self.shared.runtime.clock.now());
+        // While one voter serves this observer, the others are not contacted, and their last errors are out of date.
+        let is_served = quorum_contact_age.is_some_and(|age| age < QUORUM_CONTACT_AGE_MAX)
+            && state.voters.keys().any(|voter| !state.problems.contains_key(voter));
         let peer = |(node, endpoint): (NodeId, String)| Peer {
             node: Some(node),
             endpoint,
-            problem: state.problems.get(&node).cloned(),
+            problem: state.problems.get(&node).filter(|_| !is_served).cloned(),
             ..Peer::default()
         };
         let voters = if state.voters.is_empty() { &self.shared.configured } else { &state.voters };
         Status {
-            quorum_contact_age: state.contact_age(self.shared.runtime.clock.now()),
+            quorum_contact_age,
             voters: voters.clone(),
             peers: voters.clone().into_iter().map(peer).collect(),
             ..state.status.clone()
