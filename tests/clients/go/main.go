@@ -22,6 +22,8 @@
 //	quorate-go-client fill-keys    BOOTSTRAP TOPIC RECORDS BYTES      produces two records for each key
 //	quorate-go-client set-config   BOOTSTRAP TOPIC NAME VALUE         sets a topic config
 //
+// With GROUP_PROTOCOLS=consumer, members use the consumer protocol (KIP-848).
+//
 // A record is {"key", "value", "headers": [[name, value]], "timestamp"}; key, value and header values may be null.
 package main
 
@@ -104,6 +106,9 @@ func check(err error) {
 
 func client(bootstrap string, options ...kgo.Opt) *kgo.Client {
 	options = append(options, kgo.SeedBrokers(strings.Split(bootstrap, ",")...), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	if os.Getenv("GROUP_PROTOCOLS") == "consumer" {
+		options = append(options, kgo.ServerSideBalancer())
+	}
 	c, err := kgo.NewClient(options...)
 	check(err)
 	return c

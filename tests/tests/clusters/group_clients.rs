@@ -11,9 +11,9 @@ use std::{
 
 use quorate_tests::{
     clients::{java, kafka_tool, kcat_produce, python, script},
-    cluster::{Backend, Cluster, installed, quorate, run},
+    cluster::{Backend, Cluster, installed, quorate, run, wait_for},
 };
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process};
 
 const PARTITIONS: usize = 4;
 
@@ -37,13 +37,15 @@ fn clients() -> Vec<(&'static str, Command)> {
         command
     };
     let librdkafka = || with(python("group.py"), "confluent-kafka");
+    let franz_go = || with(Command::new(installed("bin/quorate-go-client")), "group");
     let mut clients = vec![
         ("java", java("Group")),
         ("java-consumer", with_protocols(java("Group"), "consumer,consumer,consumer")),
         ("java-mixed", with_protocols(java("Group"), "classic,consumer,classic")),
         ("librdkafka-consumer", with_protocols(librdkafka(), "consumer,consumer,consumer")),
         ("librdkafka-mixed", with_protocols(librdkafka(), "consumer,classic,consumer")),
-        ("franz-go", with(Command::new(installed("bin/quorate-go-client")), "group")),
+        ("franz-go", franz_go()),
+        ("franz-go-consumer", with_protocols(franz_go(), "consumer")),
         ("confluent-kafka", librdkafka()),
         ("kafka-python", with(python("group.py"), "kafka-python")),
     ];
@@ -140,4 +142,45 @@ fn a_paused_node_lists_its_groups_or_returns_an_error() {
     let mut response = [0; 14];
     connection.read_exact(&mut response).unwrap();
     assert_ne!(response[8..], [0; 6], "error code and number of groups");
+}
+
+#[test]
+fn kcat_continues_at_its_commits_and_kafkas_tools_decode_them() {
+    let configs = "offsets.topic.num.partitions=1\ngroup.initial.rebalance.delay.ms=0\n";
+    let mut cluster = Cluster::start_with(3, &Backend::Raftrs, configs);
+    cluster.wait_ready();
+    cluster.create_topic("orders", 1, 3);
+    let bootstrap = cluster.bootstrap();
+    for value in ["first\n", "second\n"] {
+        kcat_produce(&bootstrap, "orders", 0, &[], &format!("k:{value}"));
+        let args = ["-b", &bootstrap, "-X", "auto.offset.reset=earliest", "-e", "-G", "billing", "orders"];
+        assert_eq!(run(Command::new("kcat").args(args), "", Duration::from_secs(60)).stdout, value);
+    }
+    let prints = |class: &str, args: &str, expected: &str| {
+        let args: Vec<&str> = args.split(' ').collect();
+        let output = kafka_tool(&format!("org.apache.kafka.tools.{class}"), &args, "");
+        assert!(output.stdout.contains(expected), "{args:?}: {output:?}");
+    };
+    let formatter = "--formatter org.apache.kafka.tools.consumer.OffsetsMessageFormatter";
+    let records = "--topic __consumer_offsets --partition 0 --offset earliest --max-messages 5";
+    prints(
+        "consumer.ConsoleConsumer",
+        &format!("--bootstrap-server {bootstrap} {records} {formatter}"),
+        "\"offset\":1,",
+    );
+    let segment = cluster.node(1).data().join("__consumer_offsets-0/00000000000000000000.log");
+    prints("DumpLogSegments", &format!("--offsets-decoder --files {}", segment.display()), "\"offset\":2,");
+
+    let mut member = Command::new("timeout")
+        .args(["60", "kcat", "-q", "-b", &bootstrap, "-G", "billing", "orders"])
+        .spawn()
+        .unwrap();
+    let is_stable = || quorate(&["group", "list", "-b", &bootstrap], "").stdout.find("Stable");
+    wait_for("the member", Duration::from_secs(30), is_stable);
+    for (option, expected) in [("--members", "rdkafka"), ("--state", "Stable")] {
+        let args = format!("--bootstrap-server {bootstrap} --describe --group billing {option}");
+        prints("consumer.group.ConsumerGroupCommand", &args, expected);
+    }
+    kill_process(Pid::from_child(&member), Signal::TERM).unwrap();
+    member.wait().unwrap();
 }

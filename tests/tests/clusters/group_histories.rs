@@ -29,6 +29,7 @@ const GROUP: &str = "history";
 /// The members of the group, whose events are in a file each.
 struct Members {
     bootstrap: String,
+    protocol: &'static str,
     folder: PathBuf,
     running: Vec<Child>,
     started: u32,
@@ -41,6 +42,7 @@ impl Members {
         let output = |kind| File::create(self.folder.join(format!("{name}.{kind}"))).unwrap();
         let member = Command::new(installed("bin/quorate-go-client"))
             .args(["member", &self.bootstrap, "events", GROUP, &name])
+            .env("GROUP_PROTOCOLS", self.protocol)
             .stdout(output("events"))
             .stderr(output("errors"))
             .stdin(Stdio::null())
@@ -105,14 +107,25 @@ fn signal(member: &Child, signal: Signal) {
     kill_process(Pid::from_child(member), signal).unwrap();
 }
 
-fn test_group_history(mut cluster: Cluster, backend: &str, seconds: u64, folder: &Path) {
+fn test_group_history(
+    mut cluster: Cluster,
+    backend: &str,
+    protocol: &'static str,
+    seconds: u64,
+    folder: &Path,
+) {
     let seed = seed();
     println!("{backend}: REPRODUCE: HISTORY_SEED={seed}");
     cluster.wait_ready();
     cluster.create_topic("events", PARTITIONS, 3);
     let bootstrap = cluster.bootstrap();
-    let mut members =
-        Members { bootstrap: bootstrap.clone(), folder: folder.to_owned(), running: Vec::new(), started: 0 };
+    let mut members = Members {
+        bootstrap: bootstrap.clone(),
+        protocol,
+        folder: folder.to_owned(),
+        running: Vec::new(),
+        started: 0,
+    };
     (0..MEMBERS).for_each(|_| members.start());
     let until = Instant::now() + Duration::from_secs(seconds - 5);
     let (workload, faults) = std::thread::scope(|threads| {
@@ -153,11 +166,24 @@ fn test_group_history(mut cluster: Cluster, backend: &str, seconds: u64, folder:
 #[test]
 fn a_group_gets_every_record_on_raftrs() {
     let folder = tempfile::tempdir().unwrap();
-    test_group_history(Cluster::start(3, &Backend::Raftrs), "raftrs", SECONDS, folder.path());
+    test_group_history(Cluster::start(3, &Backend::Raftrs), "raftrs", "classic", SECONDS, folder.path());
 }
 
 #[test]
 fn a_group_gets_every_record_on_etcd() {
     let (etcd, folder) = (EtcdServer::start(), tempfile::tempdir().unwrap());
-    test_group_history(Cluster::start(3, &Backend::etcd(&etcd.address())), "etcd", SECONDS, folder.path());
+    test_group_history(
+        Cluster::start(3, &Backend::etcd(&etcd.address())),
+        "etcd",
+        "classic",
+        SECONDS,
+        folder.path(),
+    );
+}
+
+#[test]
+fn a_group_of_the_consumer_protocol_gets_every_record() {
+    let configs = "group.consumer.min.session.timeout.ms=6000\ngroup.consumer.session.timeout.ms=6000\n";
+    let (cluster, folder) = (Cluster::start_with(3, &Backend::Raftrs, configs), tempfile::tempdir().unwrap());
+    test_group_history(cluster, "raftrs", "consumer", SECONDS, folder.path());
 }
