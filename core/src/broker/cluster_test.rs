@@ -443,17 +443,17 @@ async fn a_process_whose_place_is_taken_ends_and_never_takes_it_back() {
 #[tokio::test(start_paused = true)]
 async fn a_controller_without_heartbeats_resigns_once_and_fences_no_broker() {
     let cluster = SimulatedCluster::of_three().await;
-    let deaf = cluster.controller();
+    let isolated = cluster.controller();
     // It still reaches the log, as a node can reach etcd and no broker.
-    cluster.cut(deaf);
-    let taken = |image: &Image| image.controller.as_ref().is_some_and(|c| c.node.0 != deaf);
+    cluster.cut(isolated);
+    let taken = |image: &Image| image.controller.as_ref().is_some_and(|c| c.node.0 != isolated);
     cluster.until("another is the controller", taken).await;
-    let others = |node: NodeId| node.0 != deaf;
-    let image = cluster.broker(deaf).image_arc();
+    let others = |node: NodeId| node.0 != isolated;
+    let image = cluster.broker(isolated).image_arc();
     assert!(image.brokers.values().all(|broker| !others(broker.node) || !broker.fenced));
     let fenced = |image: &Image| image.brokers.values().filter(|b| b.fenced).count() == 1;
-    cluster.until("the deaf one is fenced", fenced).await;
-    assert!(cluster.broker(1).image().brokers[&NodeId(deaf)].fenced);
+    cluster.until("the isolated one is fenced", fenced).await;
+    assert!(cluster.broker(1).image().brokers[&NodeId(isolated)].fenced);
     cluster.network.heal_all();
     cluster.until("all brokers are unfenced", |image| live(image) == 3).await;
 }
@@ -541,7 +541,7 @@ async fn a_node_that_is_no_voter_follows_and_serves_and_survives_its_voter() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_power_cut_is_told_to_the_cluster_once() {
+async fn a_power_cut_is_reported_to_the_cluster_once() {
     let mut cluster = SimulatedCluster::of_three().await;
     let victim = cluster.controller() % 3 + 1;
     cluster.kill(victim);

@@ -153,7 +153,7 @@ async fn before_the_image_is_loaded_named_topics_will_have_a_leader() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn before_the_image_is_loaded_a_wish_for_all_topics_is_held_and_then_closed() {
+async fn before_the_image_is_loaded_a_request_for_all_topics_is_delayed_and_then_closed() {
     let handlers = Handlers::with_limits(broker(), LIMITS);
     for (version, topics) in [(0, Some(vec![])), (1, None), (13, None)] {
         let mut peer = Peer::connect(&handlers, "PLAINTEXT");

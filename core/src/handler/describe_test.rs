@@ -83,7 +83,7 @@ async fn metadata_finds_topics_by_id_and_says_what_is_missing() {
 }
 
 #[tokio::test]
-async fn describe_cluster_tells_who_is_fenced_when_asked() {
+async fn describe_cluster_lists_fenced_brokers_on_request() {
     let bench = bench();
     let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
     for version in 0..=2 {

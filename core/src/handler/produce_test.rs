@@ -126,7 +126,7 @@ async fn a_producer_with_acks_0_may_go_at_once() {
 }
 
 #[tokio::test]
-async fn what_is_wrong_is_told_for_each_partition() {
+async fn errors_are_returned_for_each_partition() {
     let bench = Bench::new(DurabilityLevel::Replicated, &[1]);
     let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
     let mut broken = batch(1).to_vec();

@@ -91,12 +91,12 @@ pub(super) fn change(
 ) -> Result<Change, Exhausted> {
     let mut after = before.clone();
     after.isr = in_replica_order(before, |node| isr.contains(&node));
-    settle_eligible(before, &mut after, loss, rules);
+    update_elr(before, &mut after, loss, rules);
     if rules.version >= MetadataVersion::LastKnownLeader {
         record_losses(before, &mut after, loss);
     }
     let unclean = elect(&mut after, loss.map(Loss::node), rules);
-    settle_minimum(&mut after, rules);
+    clear_elr_at_min_isr(&mut after, rules);
     forget_losses(&mut after);
     number(before, &mut after)?;
     Ok(Change { after, unclean })
@@ -134,7 +134,7 @@ pub(super) fn renew(before: &Partition, after: &mut Partition) -> Result<(), Exh
 
 /// Adds replicas that leave an ISR below the minimum to the ELR, unless they have lost records. Replicas that leave the ELR
 /// are the last known ELR, unless they have lost their log.
-fn settle_eligible(before: &Partition, after: &mut Partition, loss: Option<Loss>, rules: &Rules<'_>) {
+fn update_elr(before: &Partition, after: &mut Partition, loss: Option<Loss>, rules: &Rules<'_>) {
     let isr = after.isr.clone();
     let lost = loss.map(Loss::node);
     let candidate = |node: NodeId| before.isr.contains(&node) || before.elr.contains(&node);
@@ -145,7 +145,7 @@ fn settle_eligible(before: &Partition, after: &mut Partition, loss: Option<Loss>
     after.last_known_elr =
         in_replica_order(before, |node| known(node) && !isr.contains(&node) && !elr.contains(&node));
     after.elr = elr;
-    settle_minimum(after, rules);
+    clear_elr_at_min_isr(after, rules);
 }
 
 /// Records the last known leader of a partition that is about to lose its leader, and the replicas without their log.
@@ -166,7 +166,7 @@ fn forget_losses(after: &mut Partition) {
 }
 
 /// Clears the ELR if the ISR has the minimum: the high watermark advances, and only the ISR has all records.
-fn settle_minimum(after: &mut Partition, rules: &Rules<'_>) {
+fn clear_elr_at_min_isr(after: &mut Partition, rules: &Rules<'_>) {
     if after.isr.len() >= rules.min_isr.min(after.replicas.len()) {
         after.elr.clear();
         after.last_known_elr.clear();

@@ -70,7 +70,9 @@ fn tracked(endings: &[&str]) -> Vec<(String, String)> {
 
 /// A file without its unit tests.
 fn production(text: &str) -> &str {
-    text.split("\n#[cfg(test)]\nmod ").next().unwrap_or(text)
+    let parts = text.match_indices("\n#[cfg(test)]\nmod ").map(|(at, _)| text.split_at(at));
+    let mut inline = parts.filter(|(_, tests)| tests.lines().nth(2).is_some_and(|line| line.ends_with('{')));
+    inline.next().map_or(text, |(before, _)| before)
 }
 
 #[test]

@@ -87,7 +87,7 @@ pub fn hello(broker: &Broker, request: &HelloRequest) -> HelloResponse {
     }
 }
 
-/// FileCache the end of a connection over which a broker sent requests to the controller: the active controller probes
+/// Handles the end of a connection over which a broker sent requests to the controller: the active controller probes
 /// whether the broker's process has exited.
 pub fn connection_lost(broker: &Arc<Broker>, peer: &Peer) {
     let registered = broker.image().brokers.get(&peer.node).map(|known| known.incarnation);

@@ -163,7 +163,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
         let bytes_max = self.replica.settings().batch_bytes_max;
         let mut appended = Ok(());
         for records in split(&mut output, bytes_max) {
-            if !self.pending_append.has_room_for(&records, bytes_max) {
+            if !self.pending_append.has_capacity_for(&records, bytes_max) {
                 appended = appended.and(self.append(epoch));
             }
             self.pending_append.push(records);

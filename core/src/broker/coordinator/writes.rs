@@ -29,7 +29,7 @@ impl<R> Default for PendingAppend<R> {
 
 impl<R> PendingAppend<R> {
     /// Returns whether the records fit into the batch, or it is empty.
-    pub(super) fn has_room_for(&self, records: &[Record], bytes_max: usize) -> bool {
+    pub(super) fn has_capacity_for(&self, records: &[Record], bytes_max: usize) -> bool {
         self.records.is_empty() || self.bytes + bytes_of(records) <= bytes_max
     }
 

@@ -254,7 +254,7 @@ async fn the_first_write_of_an_idle_partition_does_not_wait_for_followers_that_l
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_follower_whose_disk_hangs_holds_nobody_up_for_long() {
+async fn a_follower_whose_disk_hangs_does_not_block_producers_for_long() {
     let cluster = SimulatedCluster::with_orders().await;
     cluster.write("a").await;
     let (leader, _) = cluster.leader().await;

@@ -118,7 +118,7 @@ async fn a_damaged_replica_does_not_stand_in_the_way_of_one_that_has_everything(
     cluster.kill(leader);
     cluster.start(damaged).await;
     cluster.until("it has withdrawn", |image| !cluster.state(image).elr.contains(&NodeId(damaged))).await;
-    cluster.until("nobody leads", |image| !cluster.state(image).has_leader()).await;
+    cluster.until("the partition is offline", |image| !cluster.state(image).has_leader()).await;
     cluster.start(leader).await;
     cluster.until("both are in sync again", |image| cluster.state(image).isr.len() == 2).await;
     let (now, replica) = cluster.leader().await;
@@ -264,7 +264,9 @@ async fn a_damaged_replica_that_is_the_first_to_return_waits_for_a_whole_copy() 
         cluster.permit_unclean_elections().await;
         let (damaged, other) = with_harm_on_the_last(&mut cluster, fault).await;
         cluster.start(damaged).await;
-        cluster.until("nobody leads", |image| live(image) == 2 && !cluster.state(image).has_leader()).await;
+        cluster
+            .until("the partition is offline", |image| live(image) == 2 && !cluster.state(image).has_leader())
+            .await;
         cluster.start(other).await;
         expect_the_whole_copy(&cluster, damaged, other, fault).await;
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{
     GroupShard, Scope, Timeout,
     classic::ClassicGroup,
-    consumer::{ConsumerGroup, Decision, Sessions},
+    consumer::{ConsumerGroup, GroupUpdate, Sessions},
     record::{ConsumerRecord, GroupRecord},
     request::{
         CommitOffsets, ConsumerGroupHeartbeat, DescribedConsumerGroup, FetchOffsets, GroupId, Heartbeat,
@@ -32,13 +32,13 @@ impl GroupShard {
         id: &GroupId,
         context: &Context<'_>,
         output: &mut Output<Response>,
-        decision: impl FnOnce(&mut Decision<'_, '_>) -> Result<T, ErrorCode>,
+        decision: impl FnOnce(&mut GroupUpdate<'_, '_>) -> Result<T, ErrorCode>,
     ) -> Result<T, ErrorCode> {
         let records = output.records.len();
         let mut scope = Scope { context, config: &self.config, timers: &mut self.timers, output };
         let group = self.consumer_groups.get(id).cloned().unwrap_or_default();
         let sessions = self.sessions.entry(id.clone()).or_default();
-        let mut draft = Decision { id, group, sessions, scope: &mut scope };
+        let mut draft = GroupUpdate { id, group, sessions, scope: &mut scope };
         let result = decision(&mut draft);
         let group = draft.group;
         if result.is_err() {
@@ -67,7 +67,7 @@ impl GroupShard {
         id: &GroupId,
         context: &Context<'_>,
         output: &mut Output<Response>,
-        change: impl FnOnce(&mut Decision<'_, '_>),
+        change: impl FnOnce(&mut GroupUpdate<'_, '_>),
     ) {
         let changed = self.decide_consumer(id, context, output, |group| {
             change(group);
@@ -81,7 +81,7 @@ impl GroupShard {
         request: RequestId,
         id: &GroupId,
         context: &Context<'_>,
-        decision: impl FnOnce(&mut Decision<'_, '_>) -> Result<Response, ErrorCode>,
+        decision: impl FnOnce(&mut GroupUpdate<'_, '_>) -> Result<Response, ErrorCode>,
     ) -> Output<Response> {
         let mut output = Output::default();
         match self.decide_consumer(id, context, &mut output, decision) {
@@ -133,7 +133,7 @@ impl GroupShard {
     ) -> Output<Response> {
         let group = &request.group;
         let heartbeat =
-            |group: &mut Decision<'_, '_>| group.heartbeat(request).map(Response::ConsumerGroupHeartbeat);
+            |group: &mut GroupUpdate<'_, '_>| group.heartbeat(request).map(Response::ConsumerGroupHeartbeat);
         if self.consumer_groups.contains_key(group) {
             return self.request_consumer(id, group, context, heartbeat);
         }

@@ -132,7 +132,7 @@ async fn a_consumer_sees_nothing_past_the_high_watermark() {
 }
 
 #[tokio::test]
-async fn nobody_poses_as_a_replica() {
+async fn a_client_cannot_fetch_as_a_replica() {
     let bench = Bench::new(DurabilityLevel::Replicated, &[1, 2]);
     bench.replica.append_as_leader(&batch(3), Acks::Leader).unwrap();
     let requested = FetchRequest { replica: NodeId(2), ..request(vec![from(&bench, 0)]) };
@@ -174,7 +174,7 @@ async fn a_replica_reads_to_the_end_and_moves_the_high_watermark() {
 }
 
 #[tokio::test]
-async fn a_replica_that_did_not_take_a_high_watermark_in_is_told_it_again() {
+async fn a_dropped_high_watermark_is_sent_again() {
     let bench = Bench::new(DurabilityLevel::Replicated, &[1, 2]);
     let mut peer = Peer::connect(&bench.handlers, "INTERNAL");
     peer.hello(2, ConnectionPurpose::Replication).await;
@@ -282,7 +282,7 @@ async fn a_follower_that_forgets_a_partition_does_not_stay_in_sync_by_the_rest_o
 }
 
 #[tokio::test]
-async fn a_session_tells_only_of_what_has_changed() {
+async fn a_session_returns_only_changed_partitions() {
     let bench = alone();
     let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
     let mut requested = FetchRequest { max_wait_ms: 0, session_epoch: 0, ..request(vec![from(&bench, 0)]) };
@@ -338,7 +338,7 @@ async fn a_reader_that_goes_takes_its_session_with_it() {
 }
 
 #[tokio::test]
-async fn whoever_comes_to_the_wrong_broker_is_told_the_right_one() {
+async fn a_fetch_at_another_broker_returns_the_current_leader() {
     let bench = alone();
     let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
     let mut elsewhere = from(&bench, 0);
@@ -440,7 +440,7 @@ async fn a_partition_that_leaves_a_session_and_returns_takes_up_no_more_memory()
 }
 
 #[tokio::test]
-async fn a_replica_that_is_behind_the_log_is_told_where_it_begins() {
+async fn a_replica_that_is_behind_the_log_receives_the_log_start_offset() {
     let bench = Bench::new(DurabilityLevel::Replicated, &[1, 2]);
     bench.replica.append_as_leader(&batch(3), Acks::Leader).unwrap();
     bench.replica.with_log(|log, _| log.delete_before(Offset(3)).unwrap());

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
     CommandOutput, Rejection,
-    partitions::{Wanted, change_all, change_each, settle_leaderless},
+    partitions::{Wanted, change_all, change_each, elect_offline_partitions},
 };
 use crate::{
     ids::{BrokerEpoch, DirectoryId, NodeId, PartitionId, TopicId},
@@ -101,7 +101,7 @@ pub(super) fn unfence(draft: &mut Image, command: UnfenceBroker) -> Result<Comma
     }
     let unfenced_epoch = (version::of(draft) >= MetadataVersion::LostLogs).then_some(broker.epoch);
     draft.brokers.insert(node, Arc::new(BrokerRegistration { fenced: false, unfenced_epoch, ..broker }));
-    settle_leaderless(draft, |_, partition| partition.has_replica(node))?;
+    elect_offline_partitions(draft, |_, partition| partition.has_replica(node))?;
     Ok(CommandOutput::Done)
 }
 

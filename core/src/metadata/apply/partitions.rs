@@ -36,7 +36,7 @@ pub(super) fn change_each(
     for topic in draft.topics.values() {
         for (index, partition) in topic.partitions.iter().enumerate() {
             let Some(wanted) = decide(draft, topic, index, partition) else { continue };
-            let change = settle(draft, topic, partition, &wanted)?;
+            let change = partition_change(draft, topic, partition, &wanted)?;
             changes.push((topic.id, index, change));
         }
     }
@@ -47,7 +47,7 @@ pub(super) fn change_each(
 }
 
 /// Elects leaders for partitions without one, if the changed state permits it.
-pub(super) fn settle_leaderless(
+pub(super) fn elect_offline_partitions(
     draft: &mut Image,
     concerned: impl Fn(&Topic, &Partition) -> bool,
 ) -> Result<(), Rejection> {
@@ -137,7 +137,7 @@ fn alter_one(draft: &mut Image, sender: NodeId, change: &IsrChange) -> Result<Pa
     let isr: Nodes = change.isr.iter().map(|member| NodeId(member.node)).collect();
     let recovered = Partition { recovering: change.recovering, ..partition.clone() };
     let wanted = Wanted { isr, loss: None };
-    let mut result = settle(draft, &topic, &recovered, &wanted)?;
+    let mut result = partition_change(draft, &topic, &recovered, &wanted)?;
     let unnumbered = result.after.partition_epoch == partition.partition_epoch;
     if unnumbered && change.recovering != partition.recovering {
         // The end of a recovery is a change of its own.
@@ -175,7 +175,8 @@ fn withdraw(
     let has_others = before.replicas.len() > 1;
     let result = if has_successor || (has_others && permits_unclean) {
         let isr = before.isr.iter().copied().filter(|node| *node != sender).collect();
-        let mut result = settle(draft, &topic, &before, &Wanted { isr, loss: Some(Loss::Log(sender)) })?;
+        let mut result =
+            partition_change(draft, &topic, &before, &Wanted { isr, loss: Some(Loss::Log(sender)) })?;
         election::renew(&before, &mut result.after)?;
         result
     } else if !has_others && permits_unclean && draft.is_active(sender) {
@@ -270,7 +271,12 @@ fn find(draft: &Image, id: PartitionId) -> Option<(Arc<Topic>, &Partition)> {
     Some((topic.clone(), topic.partition(id.index)?))
 }
 
-fn settle(image: &Image, topic: &Topic, partition: &Partition, wanted: &Wanted) -> Result<Change, Exhausted> {
+fn partition_change(
+    image: &Image,
+    topic: &Topic,
+    partition: &Partition,
+    wanted: &Wanted,
+) -> Result<Change, Exhausted> {
     let active = |node| image.is_active(node);
     election::change(partition, &wanted.isr, wanted.loss, &Rules::of(image, topic, &active))
 }

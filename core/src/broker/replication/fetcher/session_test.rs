@@ -122,7 +122,7 @@ async fn a_response_is_read_with_the_positions_of_its_own_request() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn records_of_an_older_epoch_are_dropped_and_the_position_is_told_again() {
+async fn records_of_an_older_epoch_are_dropped_and_the_position_is_sent_again() {
     let one = follower(0, LEADER);
     let mut session = session(&[&one]);
     let first = session.next_request(OWN, &LIMITS, NOW);
@@ -189,7 +189,7 @@ async fn a_partition_with_another_leader_is_let_go() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_that_the_leader_ended_is_opened_anew_with_everything() {
+async fn a_session_that_the_leader_ended_is_reopened_with_everything() {
     let one = follower(0, LEADER);
     let mut session = session(&[&one]);
     let first = session.next_request(OWN, &LIMITS, NOW);

@@ -37,7 +37,7 @@ impl ClassicGroup {
         let fail = |scope: &mut Scope<'_>, member: &str, error| {
             scope.output.respond(id, Response::JoinGroup(JoinedGroup::failed(member.into(), error)));
         };
-        if !self.has_room_for(request, scope.config.members_max) {
+        if !self.has_capacity_for(request, scope.config.members_max) {
             self.pending.remove(&request.member);
             if self.members.contains_key(&request.member) {
                 self.remove(&request.member, scope);
@@ -65,7 +65,7 @@ impl ClassicGroup {
 
     /// Returns whether the group can have one more member, or has this one. During a rebalance, the members that have
     /// joined count, because the others may be removed.
-    fn has_room_for(&self, request: &JoinGroup, members_max: usize) -> bool {
+    fn has_capacity_for(&self, request: &JoinGroup, members_max: usize) -> bool {
         let known = self.members.get(&request.member);
         let before = known.map_or(0, |member| bytes_of(&member.protocols));
         if self.metadata_bytes - before + bytes_of(&request.protocols) > METADATA_BYTES_MAX {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::{ConsumerGroup, Decision};
+use super::{ConsumerGroup, GroupUpdate};
 use crate::{
     coordinator::group::{
         classic::CONSUMER,
@@ -20,7 +20,7 @@ use crate::{
     protocol::{consumer_protocol::Subscription, errors::ErrorCode},
 };
 
-impl Decision<'_, '_> {
+impl GroupUpdate<'_, '_> {
     /// Handles a JoinGroup. After an error, nothing has changed.
     pub(in crate::coordinator::group) fn classic_join(
         &mut self,

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{Decision, LEAVE_EPOCH, LEAVE_TEMPORARILY_EPOCH, members::NewRegex, reconciliation::Target};
+use super::{GroupUpdate, LEAVE_EPOCH, LEAVE_TEMPORARILY_EPOCH, members::NewRegex, reconciliation::Target};
 use crate::{
     coordinator::group::{
         record::{ConsumerGroupMemberMetadata, ConsumerRecord},
@@ -12,7 +12,7 @@ use crate::{
     protocol::errors::ErrorCode,
 };
 
-impl Decision<'_, '_> {
+impl GroupUpdate<'_, '_> {
     /// Handles a heartbeat. After an error, nothing has changed.
     pub(in crate::coordinator::group) fn heartbeat(
         &mut self,
@@ -39,12 +39,13 @@ impl Decision<'_, '_> {
             && (request.topics.is_some() || request.regex.is_some())
             && request.owned.is_some();
         // With an older epoch, the client has not received its last assignment.
-        let has_news = request.epoch == 0 || request.epoch != epoch || is_complete || assigned != before;
+        let sends_assignment =
+            request.epoch == 0 || request.epoch != epoch || is_complete || assigned != before;
         Ok(HeartbeatAssignment {
             member: id.clone(),
             epoch: self.epoch(id),
             heartbeat_interval: self.heartbeat_interval(id),
-            partitions: has_news.then_some(assigned),
+            partitions: sends_assignment.then_some(assigned),
         })
     }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use super::{ConsumerGroup, Decision, LEAVE_EPOCH, LEAVE_TEMPORARILY_EPOCH, group::member_tombstones};
+use super::{ConsumerGroup, GroupUpdate, LEAVE_EPOCH, LEAVE_TEMPORARILY_EPOCH, group::member_tombstones};
 use crate::{
     coordinator::group::{
         assignor::Assignor,
@@ -24,7 +24,7 @@ use crate::{
 /// A regular expression that is new to the group, with the topics that match it.
 pub(super) type NewRegex = (Arc<str>, ConsumerGroupRegularExpression);
 
-impl Decision<'_, '_> {
+impl GroupUpdate<'_, '_> {
     /// Checks the sender of a request (KIP-345).
     pub(super) fn validate(&self, identity: &MemberIdentity) -> Result<(), ErrorCode> {
         let holder = identity.instance.as_ref().and_then(|instance| self.group.instance(instance));

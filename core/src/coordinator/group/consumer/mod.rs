@@ -32,14 +32,14 @@ pub const LEAVE_EPOCH: i32 = -1;
 pub const LEAVE_TEMPORARILY_EPOCH: i32 = -2;
 
 /// A decision about a consumer group, with the group as the records of the decision leave it.
-pub(super) struct Decision<'a, 's> {
+pub(super) struct GroupUpdate<'a, 's> {
     pub(super) id: &'a GroupId,
     pub(super) group: ConsumerGroup,
     pub(super) sessions: &'a mut Sessions,
     pub(super) scope: &'a mut Scope<'s>,
 }
 
-impl Decision<'_, '_> {
+impl GroupUpdate<'_, '_> {
     /// The configs of the group; `None` if it has none.
     fn configs(&self) -> Option<&Configs> {
         self.scope.context.image.group_configs.get(self.id).map(|configs| &**configs)

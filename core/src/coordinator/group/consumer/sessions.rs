@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use super::Decision;
+use super::GroupUpdate;
 use crate::{
     coordinator::group::{Timeout, record::MemberState, request::MemberId},
     runtime::Moment,
@@ -25,13 +25,13 @@ const REVOCATION_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// The sessions of a group.
 #[derive(Debug, Default)]
 pub(in crate::coordinator::group) struct Sessions {
-    members: BTreeMap<MemberId, Session>,
+    members: BTreeMap<MemberId, MemberSession>,
     /// The time of the next target assignment, if it had to be delayed.
     assignment: Option<Moment>,
 }
 
 #[derive(Debug, Default)]
-struct Session {
+struct MemberSession {
     /// The end of the session, unless the member sends a request.
     end: Moment,
     /// The end of the member's step in a rebalance: it has to revoke partitions, or to send JoinGroup or SyncGroup.
@@ -40,7 +40,7 @@ struct Session {
     check: Option<Moment>,
 }
 
-impl Session {
+impl MemberSession {
     /// The time at which the member is removed.
     fn deadline(&self) -> Moment {
         self.step_end.map_or(self.end, |end| end.min(self.end))
@@ -61,7 +61,7 @@ impl Sessions {
     }
 }
 
-impl Decision<'_, '_> {
+impl GroupUpdate<'_, '_> {
     /// Begins the sessions of all members.
     pub(in crate::coordinator::group) fn restore_sessions(&mut self) {
         *self.sessions = Sessions::default();

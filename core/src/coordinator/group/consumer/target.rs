@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use super::Decision;
+use super::GroupUpdate;
 use crate::{
     coordinator::group::{
         assignor::{Assignor, Subscriber, Topics},
@@ -17,7 +17,7 @@ use crate::{
     ids::{PartitionId, TopicId},
 };
 
-impl Decision<'_, '_> {
+impl GroupUpdate<'_, '_> {
     pub(super) fn assignor(&self) -> Assignor {
         self.group.assignor(self.scope.config.consumer.default_assignor())
     }
