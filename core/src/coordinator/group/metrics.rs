@@ -38,7 +38,7 @@ impl GroupShard {
         for (group, topics) in self.offsets.groups() {
             let count: usize = topics.values().map(BTreeMap::len).sum();
             metrics.offset_count += count;
-            if metrics.offset_count > offsets_max {
+            if metrics.offsets.len() + count > offsets_max {
                 continue;
             }
             for (topic, offsets) in topics {
