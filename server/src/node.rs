@@ -17,9 +17,11 @@ use quorate_core::{
             directory_lock::{self, DirectoryLocks, LockError},
             log_dirs,
             meta_properties::{MetaError, MetaProperties},
+            start::LogDirectoryError,
         },
     },
     handler::{self, Handlers},
+    log::wal::WalError,
     metadata::{command::SecurityProtocol, image::Endpoint, offline},
 };
 use tokio::sync::mpsc;
@@ -315,7 +317,11 @@ async fn run_broker(node: Bound, dirs: Vec<MetaProperties>, mut node_io: NodeIo)
 fn start_failure(error: &StartError) -> Failure {
     match error {
         StartError::Metadata { dir, error } => io_failure("metadata.log.dir", dir, error),
+        StartError::Storage(LogDirectoryError { dir, error: WalError::Io(error) }) => {
+            io_failure("log.dirs", dir, error)
+        }
         StartError::Foreign { .. }
+        | StartError::Storage(_)
         | StartError::Generation { .. }
         | StartError::Consensus(
             quorate_consensus::StartError::Config(_) | quorate_consensus::StartError::Foreign(_),

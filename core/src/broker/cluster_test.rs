@@ -462,7 +462,7 @@ async fn a_controller_without_heartbeats_resigns_once_and_fences_no_broker() {
 async fn a_disk_that_hangs_silences_the_broker() {
     let cluster = SimulatedCluster::of_three().await;
     let broker = cluster.broker(2);
-    let hung = broker.fsyncs.begin(cluster.clock.now());
+    let hung = broker.fsyncs.begin("/data".as_ref(), 0, cluster.clock.now());
     cluster.until("it is fenced", |image| image.brokers[&NodeId(2)].fenced).await;
     drop(hung);
     cluster.until("it is let in", |image| live(image) == 3).await;

@@ -28,6 +28,7 @@ use std::{
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use parking_lot::Mutex;
 use quorate_consensus::{ConsensusHandle, activation::ApplyProgress};
+use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 pub use config::BrokerConfig;
@@ -39,6 +40,7 @@ pub use controller_client::{
 pub use coordinator::GroupMetrics;
 pub use metadata_log::observer_server::observe;
 pub use replication::partitions::Partitions;
+pub(crate) use storage::cold_reads::ColdRead;
 pub use storage::log_cleaner::CleanerStatus;
 
 use self::{
@@ -48,7 +50,8 @@ use self::{
     metadata_log::{apply_results::ApplyResults, request_ids::RequestIds, snapshot_chunks::SnapshotChunks},
     shutdown_state::ShutdownState,
     storage::{
-        fd_exhaustion::FdExhaustion, fsyncs::Fsyncs, log_cleaner::LogCleaner, partition_dirs::LogDirectory,
+        cold_reads::COLD_READS_MAX, fd_exhaustion::FdExhaustion, fsyncs::Fsyncs, log_cleaner::LogCleaner,
+        log_directory::LogDirectory,
     },
 };
 use crate::{
@@ -73,6 +76,7 @@ pub struct Broker {
     /// The fsyncs in flight. All fsyncs of new records are registered here, because a hanging disk must suppress heartbeats.
     fsyncs: Fsyncs,
     fd_exhaustion: FdExhaustion,
+    cold_reads: Arc<Semaphore>,
     log_cleaner: LogCleaner,
     image: ArcSwap<Image>,
     applied: watch::Sender<ApplyProgress>,
@@ -169,6 +173,7 @@ impl Broker {
             partitions: Partitions::default(),
             fsyncs: Fsyncs::default(),
             fd_exhaustion: FdExhaustion::default(),
+            cold_reads: Arc::new(Semaphore::new(COLD_READS_MAX)),
             log_cleaner,
             image: ArcSwap::default(),
             applied: watch::Sender::new(ApplyProgress::default()),
@@ -284,7 +289,7 @@ impl Broker {
     pub fn full_directories(&self) -> Vec<PathBuf> {
         let directories = self.log_directories.get().into_iter().flatten();
         directories
-            .filter(|directory| directory.health.is_full())
+            .filter(|directory| directory.shared.health.is_full())
             .map(|directory| directory.path.clone())
             .collect()
     }
@@ -332,6 +337,21 @@ impl Broker {
             tracing::error!(%error, "the failed fsync was not recorded in the shutdown state");
         }
         self.fail(reason);
+    }
+
+    /// Calls [`Broker::fail_sync`] for an operation that syncs files.
+    fn fail_disk(&self, operation: &str, error: &dyn std::fmt::Display) {
+        self.fail_sync(&format!(
+            "{operation} failed: {error}. The state of the disk is unknown: the process exits and must be restarted; other \
+             replicas take over"
+        ));
+    }
+
+    /// Starts a thread that waits for a disk, or fails this node.
+    fn spawn_disk_thread(&self, name: &str, task: impl Future<Output = ()> + Send + 'static) {
+        if let Err(error) = self.runtime.tasks.spawn_disk_thread(name, task) {
+            self.fail(&format!("the thread '{name}' cannot be started: {error}"));
+        }
     }
 
     /// The effective value of a broker config: dynamic for this broker or the cluster, from its file, or the default.

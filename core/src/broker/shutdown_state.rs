@@ -46,6 +46,10 @@ pub(crate) struct ShutdownState {
     boot: String,
     /// The process was shut down cleanly: everything is synced.
     is_clean: bool,
+    /// The previous process has synced all logs, or there was none.
+    pub(super) was_clean: bool,
+    /// The log directories have WAL files.
+    pub(super) has_wal: bool,
     /// The machine went down since the last clean shutdown: the tails of logs may be torn.
     pub(super) has_torn_logs: bool,
     /// The page cache was lost, and the controller has not committed that yet.
@@ -90,6 +94,8 @@ impl ShutdownState {
             path,
             boot,
             is_clean: false,
+            was_clean: is_set("ended") || !is_used,
+            has_wal: is_set("wal"),
             has_torn_logs: page_cache_lost || (is_set("torn") && !is_set("ended")),
             page_cache_lost: page_cache_lost || is_set("page.cache.lost"),
             sync_failed: is_set("sync.failed"),
@@ -107,6 +113,19 @@ impl ShutdownState {
     /// IO errors.
     pub(super) fn mark_reported(&mut self, disk: &dyn Disk) -> io::Result<()> {
         (self.page_cache_lost, self.sync_failed, self.directories_lost) = (false, self.has_failed, false);
+        self.write(disk)
+    }
+
+    /// Records that the WALs are open. Records that a damaged one `has_lost` are reported like those of a failed fsync.
+    ///
+    /// # Errors
+    /// IO errors.
+    pub(super) fn mark_wal_opened(&mut self, disk: &dyn Disk, has_lost: bool) -> io::Result<()> {
+        if self.has_wal && !has_lost {
+            return Ok(());
+        }
+        self.has_wal = true;
+        self.sync_failed |= has_lost;
         self.write(disk)
     }
 
@@ -137,7 +156,8 @@ impl ShutdownState {
         let failed_in = if self.is_page_cache_suspect { boot.as_str() } else { "" };
         let text = format!(
             "version=1\nboot={boot}\nended={is_clean}\ntorn={has_torn_logs}\npage.cache.lost={page_cache_lost}\n\
-             sync.failed={sync_failed}\nsync.failed.in.boot={failed_in}\n{DIRECTORIES_LOST}={directories_lost}\n"
+             sync.failed={sync_failed}\nsync.failed.in.boot={failed_in}\n{DIRECTORIES_LOST}={directories_lost}\nwal={}\n",
+            self.has_wal
         );
         replace_file(disk, &self.path, text.as_bytes())
     }

@@ -27,16 +27,17 @@ use crate::{
         replication::{alter_partition, fetcher, reconciler},
         shutdown_state::ShutdownState,
         storage::{
-            log_cleaner, log_maintenance,
-            partition_dirs::{self, PartitionDirs},
-            syncer::Syncer,
+            log_cleaner,
+            log_directory::PreviousRun,
+            partition_dirs,
+            start::{LogDirectoryError, Storage},
         },
     },
     controller::MissingDirectories,
     ids::base64_id,
     log::PageCache,
     metadata::Image,
-    runtime::{Runtime, create_dir_durably, watch},
+    runtime::{Runtime, create_dir_durably},
 };
 
 /// Time without contact to a quorum after which a controlled shutdown is given up.
@@ -68,6 +69,8 @@ pub enum StartError {
     /// After the loss of a log directory, the remaining replicas are not known.
     #[error("cannot read the log directories: {0}")]
     LogDirectory(io::Error),
+    #[error(transparent)]
+    Storage(#[from] LogDirectoryError),
     /// The metadata and the log directories belong to different clusters.
     #[error(
         "the metadata in {dir} belongs to cluster {metadata}, the log directories belong to cluster {records}: configure \
@@ -112,7 +115,8 @@ impl Bound {
         &self.broker
     }
 
-    /// Loads the durable image, starts the backend, and spawns the node's tasks. Waits for no other node and no leader.
+    /// Loads the durable image, replays the WALs, starts the backend, and spawns the node's tasks. Waits for no other node
+    /// and no leader.
     ///
     /// # Errors
     /// [`StartError`].
@@ -124,8 +128,15 @@ impl Bound {
         let loaded = create_dir_durably(disk, dir).and_then(|()| image_file::load(disk, dir));
         let image = loaded.map_err(metadata)?;
         let is_used = storage_state.cluster.is_some() || image.bootstrap.is_some();
-        let shutdown = ShutdownState::open(disk, dir, is_used).map_err(metadata)?;
+        let image = check_image(image, &storage_state, || dir.display().to_string())?;
+        let mut shutdown = ShutdownState::open(disk, dir, is_used).map_err(metadata)?;
         storage_state.page_cache_lost |= shutdown.page_cache_lost;
+        let open =
+            || Storage::open(&broker, &storage_state.directories, previous_run(&shutdown, &storage_state));
+        let storage = broker.config.roles.broker.then(open).transpose()?;
+        if let Some(storage) = &storage {
+            shutdown.mark_wal_opened(disk, storage.report_wal_damage()).map_err(metadata)?;
+        }
         storage_state.sync_failed |= shutdown.sync_failed;
         if shutdown.directories_lost {
             let intact =
@@ -133,7 +144,6 @@ impl Bound {
             storage_state.missing_directories = MissingDirectories::Lost { intact };
         }
         *broker.shutdown_state.lock() = Some(shutdown);
-        let image = check_image(image, &storage_state, || dir.display().to_string())?;
         let log_id = (image.log_id != LogId::default()).then_some(image.log_id);
         let log_id =
             log_id.or(storage_state.cluster.map(|cluster| LogId::of(cluster, storage_state.generation)));
@@ -142,8 +152,19 @@ impl Bound {
         broker.publish(Arc::new(image));
         let consensus = consensus.start(resume).await?;
         broker.consensus.get_or_init(|| consensus.clone());
-        spawn(&broker, &consensus);
+        spawn(&broker, &consensus, storage);
         Ok(Started { broker, consensus })
+    }
+}
+
+fn previous_run(shutdown: &ShutdownState, storage_state: &StorageState) -> PreviousRun {
+    let is_lost = shutdown.has_torn_logs || storage_state.page_cache_lost;
+    let page_cache = if is_lost { PageCache::Lost } else { PageCache::Kept };
+    PreviousRun {
+        page_cache,
+        rewrite: shutdown.is_page_cache_suspect,
+        was_clean: shutdown.was_clean,
+        had_wal: shutdown.has_wal,
     }
 }
 
@@ -177,22 +198,29 @@ impl Started {
     }
 
     /// Shuts down cleanly: the controller moves this broker's leaderships away while it still serves, then the backend
-    /// transfers its leadership and stops, then the tasks end. The caller closes the listeners afterwards.
-    pub async fn stop(self) {
+    /// transfers its leadership and stops, then the tasks end. The caller closes the listeners afterwards. Returns whether
+    /// the shutdown was recorded as clean.
+    pub async fn stop(self) -> bool {
         if self.broker.config.roles.broker {
             self.controlled_shutdown().await;
         }
         self.consensus.shutdown().await;
         self.broker.runtime.tasks.stop().await;
-        if self.broker.fatal.borrow().is_none() {
-            self.write_image().await;
-            let disk = self.broker.runtime.disk.as_ref();
-            let written =
-                self.broker.shutdown_state.lock().as_mut().map_or(Ok(()), |state| state.mark_clean(disk));
-            if let Err(error) = written {
-                tracing::error!(%error, "the clean shutdown was not recorded: the next start recovers all logs");
-            }
+        if self.broker.fatal.borrow().is_some() {
+            return false;
         }
+        self.write_image().await;
+        // After a crash, a log that was not loaded is neither recovered nor synced.
+        let is_recovered = !self.broker.config.roles.broker || self.broker.partitions.are_logs_loaded();
+        let mut state = self.broker.shutdown_state.lock();
+        let Some(state) = state.as_mut().filter(|state| state.was_clean || is_recovered) else {
+            return false;
+        };
+        let written = state.mark_clean(self.broker.runtime.disk.as_ref());
+        if let Err(error) = &written {
+            tracing::error!(%error, "the clean shutdown was not recorded: the next start recovers all logs");
+        }
+        written.is_ok()
     }
 
     /// Returns once the backend has had no contact with a quorum for [`NO_QUORUM_TIMEOUT`]: the controlled shutdown
@@ -258,41 +286,26 @@ impl Started {
     }
 }
 
-fn spawn(broker: &Arc<Broker>, consensus: &Arc<dyn ConsensusHandle>) {
+fn spawn(broker: &Arc<Broker>, consensus: &Arc<dyn ConsensusHandle>, storage: Option<Storage>) {
     let tasks = &broker.runtime.tasks;
     // One image is written at a time; a newer one waits in the applier.
     let (store, images) = mpsc::channel(1);
     tasks.spawn_thread("image", applier::store(broker.clone(), consensus.clone(), images));
     tasks.spawn(applier::run(broker.clone(), consensus.clone(), store));
     tasks.spawn(follow_roles(broker.clone(), consensus.clone()));
-    if broker.config.roles.broker {
+    if let Some(storage) = storage {
         tasks.spawn_thread("heartbeat", heartbeat::run(broker.clone()));
-        spawn_replication(broker);
+        spawn_replication(broker, storage);
     }
 }
 
 /// Spawns the tasks of the log directories and replicas.
-fn spawn_replication(broker: &Arc<Broker>) {
+fn spawn_replication(broker: &Arc<Broker>, storage: Storage) {
     let tasks = &broker.runtime.tasks;
-    let has_torn_logs = broker.shutdown_state.lock().as_ref().is_none_or(|state| state.has_torn_logs);
-    let lost =
-        has_torn_logs || broker.storage_state().is_some_and(|storage_state| storage_state.page_cache_lost);
-    let page_cache = if lost { PageCache::Lost } else { PageCache::Kept };
-    let mut dirs = PartitionDirs::new(&broker.runtime, &broker.config.log_dirs, page_cache);
-    dirs.rewrite = broker.shutdown_state.lock().as_ref().is_none_or(|state| state.is_page_cache_suspect);
-    let directories = broker.log_directories.get_or_init(|| dirs.directories());
-    for (number, directory) in directories.iter().cloned().enumerate() {
-        let (requests, requested) = watch::channel(());
-        Syncer::start(broker, &format!("sync-{number}"), directory.unsynced.clone(), requested);
-        let checkpoints = log_maintenance::write_checkpoints(broker.clone(), directory.clone(), requests);
-        tasks.spawn_thread(&format!("checkpoint-{number}"), checkpoints);
-        let retention = log_maintenance::apply_retention(broker.clone(), directory.clone());
-        tasks.spawn_thread(&format!("retention-{number}"), retention);
-        tasks.spawn(log_maintenance::monitor_disk(broker.clone(), directory));
-    }
+    let (dirs, stored) = storage.start(broker);
     log_cleaner::start(broker);
-    tasks.spawn_thread("reconciler", reconciler::run(broker.clone(), dirs));
-    tasks.spawn(fetcher::run(broker.clone()));
+    tasks.spawn_thread("reconciler", reconciler::run(broker.clone(), dirs, stored));
+    tasks.spawn_thread("replica-fetcher", fetcher::run(broker.clone()));
     tasks.spawn(alter_partition::shrink_isrs(broker.clone()));
     tasks.spawn(alter_partition::send_requests(broker.clone()));
     tasks.spawn(producer_id_blocks::run(broker.clone()));

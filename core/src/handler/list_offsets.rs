@@ -1,13 +1,15 @@
 //! ListOffsets (KIP-79, KIP-207, KIP-734): start and end offsets of partitions, and offsets by timestamp.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
     Handlers,
-    request::{Closed, Request, Response},
+    request::{Closed, PendingResponse, Request, Response},
 };
 use crate::{
+    broker::ColdRead,
     ids::LeaderEpoch,
+    log::PrefetchTarget,
     metadata::Image,
     partition::replica::{FoundOffset, OffsetSpec},
     protocol::{
@@ -32,8 +34,40 @@ const LATEST_TIERED: i64 = -5;
 /// Kafka's replica id for debugging. It reads up to the log end offset; any other id is treated as a consumer.
 const DEBUGGER: i32 = -2;
 
-pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, Closed> {
+pub(super) fn begin(handlers: &Arc<Handlers>, request: Request) -> Result<PendingResponse, Closed> {
     let requested: ListOffsetsRequest = request.decode()?;
+    let cold = cold_reads(handlers, &requested);
+    if cold.is_empty() {
+        return Ok(PendingResponse::Ready(respond(handlers, &request, &requested)));
+    }
+    let handlers = handlers.clone();
+    Ok(PendingResponse::later(async move {
+        handlers.broker.prefetch(cold, usize::MAX).await;
+        respond(&handlers, &request, &requested)
+    }))
+}
+
+/// Returns the searches by timestamp in logs whose batches may not be in the page cache.
+fn cold_reads(handlers: &Handlers, requested: &ListOffsetsRequest) -> Vec<ColdRead> {
+    let image = handlers.broker.image();
+    let cold_read = |topic: &ListOffsetsTopic, partition: &ListOffsetsPartition| {
+        let target = match partition.timestamp {
+            MAX_TIMESTAMP => PrefetchTarget::MaxTimestamps(i64::MAX),
+            time if time >= 0 => PrefetchTarget::Timestamp(time),
+            _ => return None,
+        };
+        let topic = TopicRef::Name(topic.name.0.clone());
+        let replica = handlers.find(&image, &topic, partition.partition_index).ok()?;
+        let progress = replica.progress();
+        (progress.log_start < progress.cached_start).then_some((replica, target))
+    };
+    let topics = requested.topics.iter();
+    topics
+        .flat_map(|topic| topic.partitions.iter().filter_map(|partition| cold_read(topic, partition)))
+        .collect()
+}
+
+fn respond(handlers: &Handlers, request: &Request, requested: &ListOffsetsRequest) -> Response {
     let image = handlers.broker.image_arc();
     let lister = Lister {
         handlers,
@@ -52,7 +86,7 @@ pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response,
         ListOffsetsTopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions)
     });
     let response = ListOffsetsResponse::default().with_topics(topics.collect());
-    Ok(request.respond(&response))
+    request.respond(&response)
 }
 
 struct Lister<'a> {

@@ -199,7 +199,7 @@ impl Handlers {
             ApiKey::API_VERSIONS => ready(api_versions::handle(self, context, &request)?),
             ApiKey::PRODUCE => produce::begin(self, context, request),
             ApiKey::FETCH => fetch::begin(self, context, request),
-            ApiKey::LIST_OFFSETS => ready(list_offsets::handle(self, &request)?),
+            ApiKey::LIST_OFFSETS => list_offsets::begin(self, request),
             ApiKey::OFFSET_FOR_LEADER_EPOCH => ready(offset_for_leader_epoch::handle(self, &request)?),
             ApiKey::METADATA => metadata::begin(self, context, request),
             ApiKey::OFFSET_COMMIT => group::offset_commit::begin(self, request),

@@ -67,7 +67,7 @@ pub(super) fn begin(
         appended.append(handlers, &image, partition);
     }
     if acks == Acks::None {
-        return without_response(&appended);
+        return without_response(handlers, appended);
     }
     if appended.waiting.is_empty() {
         return Ok(PendingResponse::Ready(respond(&request, &image, context, appended.partitions)));
@@ -113,11 +113,20 @@ fn close_with_error(error: ErrorCode) -> Closed {
     Closed(format!("a Produce with acks=0 failed: {error}"))
 }
 
-fn without_response(appended: &Appended) -> Result<PendingResponse, Closed> {
-    match appended.partitions.iter().find(|partition| !partition.error.is_none()) {
-        Some(failed) => Err(close_with_error(failed.error)),
-        None => Ok(PendingResponse::Ready(Response::Nothing)),
+fn without_response(handlers: &Arc<Handlers>, mut appended: Appended) -> Result<PendingResponse, Closed> {
+    if let Some(failed) = appended.partitions.iter().find(|partition| !partition.error.is_none()) {
+        return Err(close_with_error(failed.error));
     }
+    if appended.waiting.is_empty() {
+        return Ok(PendingResponse::Ready(Response::Nothing));
+    }
+    // A batch is throttled: the connection reads no further request until it is synced.
+    appended.detach();
+    let handlers = handlers.clone();
+    Ok(PendingResponse::later(async move {
+        appended.acknowledged(&handlers).await;
+        Response::Nothing
+    }))
 }
 
 fn respond(

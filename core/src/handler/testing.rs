@@ -187,7 +187,7 @@ impl Bench {
             disk: broker.runtime.disk.clone(),
             file_cache: FileCache::new(16),
             clock: broker.runtime.clock.clone(),
-            health: Arc::default(),
+            shared: Arc::default(),
         };
         let settings = Settings { durability, ..Settings::default() };
         let replicas: Vec<_> = (0..count)

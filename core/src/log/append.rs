@@ -77,12 +77,15 @@ impl Log {
     pub fn append(&mut self, batches: &[BatchHeader], pieces: &[&[u8]]) -> Result<AppendInfo, AppendError> {
         self.check_usable()?;
         let extent = self.check_batches(batches, pieces)?;
+        self.create_dir().map_err(|error| self.failure(error))?;
         let rolled = self.roll_for(&extent)?;
         let file = self.open_active().map_err(|error| self.failure(error))?;
         let position = self.active().0.size();
         self.write_batches(&*file, position, pieces)?;
         self.bytes_past_recovery_point += u64::from(extent.size);
+        self.appended_bytes += u64::from(extent.size);
         self.add_batches(batches, file, position)?;
+        self.limit_cached_tail();
         debug_assert_eq!(self.active().0.size(), position + extent.size);
         self.validate();
         Ok(AppendInfo { first: extent.first_offset, end: self.end, rolled })
@@ -217,9 +220,7 @@ impl Log {
         }
         // Syncs the directory first, so that the entry of the old segment is durable: a power cut could otherwise remove it
         // and keep the new one.
-        if self.unsynced_dir_write != 0 {
-            self.files.disk.sync_dir(&self.files.dir).map_err(|error| self.failure(error))?;
-        }
+        self.sync_segment_name(self.active_start())?;
         let mut next = Segment::empty(base, self.clock.wall_ms());
         next.create(&self.files).map_err(|error| self.failure(error))?;
         self.mark_dir_unsynced();
@@ -234,7 +235,7 @@ impl Log {
         next.create(&self.files).map_err(|error| self.failure(error))?;
         self.mark_dir_unsynced();
         if let Some(old) = self.segments.pop() {
-            let removed = old.remove(&self.files);
+            let removed = self.delete_segment_files(old.base(), old.size());
             self.segments.push(next);
             removed.map_err(|error| self.failure(error))?;
         } else {
@@ -252,6 +253,14 @@ impl Log {
         }
         let (active, files, _) = self.active();
         active.file(files)
+    }
+
+    /// Makes the name of the segment at `base` durable. Usually a sync of its batches has done that.
+    pub(super) fn sync_segment_name(&self, base: Offset) -> Result<(), DiskFailure> {
+        if self.unsynced_dir_write == 0 || base < self.flushed {
+            return Ok(());
+        }
+        self.files.disk.sync_dir(&self.files.dir).map_err(|error| self.failure(error))
     }
 
     pub(super) fn mark_dir_unsynced(&mut self) {

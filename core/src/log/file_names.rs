@@ -15,6 +15,9 @@ pub(super) const CLEANED: &str = ".cleaned";
 /// Kafka's suffix of a complete cleaned segment that is replacing others.
 pub(super) const SWAP: &str = ".swap";
 
+/// Kafka's suffix of a segment that is about to be deleted.
+pub(super) const DELETED: &str = ".deleted";
+
 /// The kinds of files in a partition's directory that are named after an offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum FileKind {

@@ -4,7 +4,7 @@ use std::{io, path::PathBuf, sync::Arc};
 
 use super::{
     file_cache::{FileCache, FileKey},
-    file_names::{CLEANED, FileKind, SWAP, file_path},
+    file_names::{CLEANED, DELETED, FileKind, SWAP, file_path},
 };
 use crate::{
     ids::Offset,
@@ -19,12 +19,20 @@ pub(super) struct Files {
     log: u64,
     /// Follows the names of Kafka's files.
     suffix: &'static str,
+    mode: Open,
 }
 
 impl Files {
     pub(super) fn new(disk: Arc<dyn Disk>, file_cache: Arc<FileCache>, dir: PathBuf) -> Self {
         let log = file_cache.next_log();
-        Self { disk, dir, file_cache, log, suffix: "" }
+        Self { disk, dir, file_cache, log, suffix: "", mode: Open::Write }
+    }
+
+    /// The same files for a reader without the replica's lock. They bypass the node's cache, which must not get a file
+    /// that the log is replacing.
+    pub(super) fn read_only(&self) -> Self {
+        const SEGMENT_FILES: usize = 3;
+        Self { file_cache: FileCache::new(SEGMENT_FILES), mode: Open::Read, ..self.clone() }
     }
 
     /// The files of segments that the log cleaner writes into the same directory.
@@ -59,12 +67,15 @@ impl Files {
                     format!("{} is missing", path.display()),
                 ));
             }
-            self.disk.open(&path, Open::Write)
+            self.disk.open(&path, self.mode)
         })
     }
 
     /// Creates an empty file. An old file of that name, left by an unsynced deletion, is truncated.
     pub(super) fn create(&self, base: Offset, kind: FileKind) -> io::Result<Arc<dyn DiskFile>> {
+        if self.mode == Open::Read {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
         self.file_cache.remove(self.key(base, kind));
         let file = self
             .file_cache
@@ -82,6 +93,16 @@ impl Files {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         }
+    }
+
+    /// Renames the batches of a segment to `.log.deleted`, and returns the new path.
+    pub(super) fn rename_to_deleted(&self, base: Offset) -> io::Result<PathBuf> {
+        self.close(base, FileKind::Log);
+        let path = self.path(base, FileKind::Log);
+        let mut deleted = path.clone().into_os_string();
+        deleted.push(DELETED);
+        self.disk.rename(&path, deleted.as_ref())?;
+        Ok(deleted.into())
     }
 
     /// Removes a file from the cache.

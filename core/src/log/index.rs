@@ -59,7 +59,7 @@ impl TimeEntry {
 }
 
 /// Both indexes of a segment.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Indexes {
     base: Offset,
     offsets: IndexFile<OFFSET_ENTRY>,
@@ -76,8 +76,11 @@ impl Indexes {
     }
 
     pub(super) fn create(base: Offset, files: &Files) -> io::Result<Self> {
-        files.create(base, FileKind::Index)?;
-        files.create(base, FileKind::TimeIndex)?;
+        for kind in [FileKind::Index, FileKind::TimeIndex] {
+            files.create(base, kind)?;
+            // The first entries are buffered: the cache is left to the files of batches.
+            files.close(base, kind);
+        }
         Ok(Self::empty(base))
     }
 

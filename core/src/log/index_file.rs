@@ -19,7 +19,7 @@ const SCAN_ENTRIES: u32 = 1024;
 const SEARCH_ENTRIES: u32 = 128;
 
 /// A sorted file of entries of `N` bytes. The newest entries are buffered in memory.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct IndexFile<const N: usize> {
     kind: FileKind,
     written: u32,

@@ -9,8 +9,18 @@ use std::{
 use thiserror::Error;
 
 use super::{
-    config::LogConfig, file_cache::FileCache, files::Files, health::DiskHealth,
-    leader_epoch_cache::LeaderEpochCache, recent_batches::RecentBatches, scan::ScanError, segment::Segment,
+    config::LogConfig,
+    deleted_files::DeletedFiles,
+    file_cache::FileCache,
+    files::Files,
+    health::DiskHealth,
+    leader_epoch_cache::LeaderEpochCache,
+    partition_dir::DirState,
+    prefetch::CachedTail,
+    recent_batches::RecentBatches,
+    scan::ScanError,
+    segment::Segment,
+    wal::{WalNumber, WalReleases},
 };
 use crate::{
     ids::{LeaderEpoch, Offset},
@@ -25,8 +35,15 @@ pub struct LogContext {
     pub file_cache: Arc<FileCache>,
     /// Dates segments whose records have no timestamps.
     pub clock: Clock,
-    /// The state of the disk under the log directory.
+    pub shared: Arc<LogDirState>,
+}
+
+/// State that the logs of one log directory share with its tasks.
+#[derive(Default)]
+pub struct LogDirState {
     pub health: Arc<DiskHealth>,
+    pub wal: Arc<WalReleases>,
+    pub deleted_files: DeletedFiles,
 }
 
 #[derive(Debug, Error)]
@@ -89,7 +106,23 @@ pub struct Log {
     /// The last write that created, renamed or deleted a file and is not synced; 0 if there is none.
     pub(super) unsynced_dir_write: u64,
     pub(super) unusable: Option<Unusable>,
-    pub(super) health: Arc<DiskHealth>,
+    pub(super) shared: Arc<LogDirState>,
+    pub(super) dir_state: DirState,
+    /// Bytes that were appended, or recovered above the recovery point, since the log was opened.
+    pub(super) appended_bytes: u64,
+    /// The part of `appended_bytes` that survives a power cut.
+    pub(super) synced_bytes: u64,
+    /// Batches below are synced in their segments, not only in the WAL.
+    pub(super) flushed: Offset,
+    /// WAL entries with an older epoch are void.
+    pub(super) wal_epoch: i64,
+    /// The last WAL file that may have an entry of this log.
+    pub(super) wal_number: WalNumber,
+    /// The content of the leader epoch checkpoint, if this process has synced it.
+    pub(super) synced_epochs: Option<String>,
+    /// Counts replacements of segments by the log cleaner.
+    pub(super) replacements: u64,
+    pub(super) cached: CachedTail,
     /// Bytes appended since the recovery point was raised.
     pub(super) bytes_past_recovery_point: u64,
     pub(super) recent: RecentBatches,
@@ -219,7 +252,7 @@ impl Log {
 
     #[must_use]
     pub fn health(&self) -> &DiskHealth {
-        &self.health
+        &self.shared.health
     }
 
     /// Bytes appended since the recovery point was raised: the maximum that recovery has to check after a crash.
@@ -229,7 +262,7 @@ impl Log {
     }
 
     pub(super) fn failure(&self, source: io::Error) -> DiskFailure {
-        self.health.record_error(&self.files.dir, &source);
+        self.shared.health.record_error(&self.files.dir, &source);
         DiskFailure { path: self.files.dir.clone(), source }
     }
 
@@ -237,7 +270,7 @@ impl Log {
     /// process, recovers it.
     pub(super) fn fail_log(&mut self, source: io::Error) -> DiskFailure {
         self.unusable.get_or_insert(Unusable::Failed(source.to_string()));
-        self.health.record_partial_change(&self.files.dir, &source);
+        self.shared.health.record_partial_change(&self.files.dir, &source);
         DiskFailure { path: self.files.dir.clone(), source }
     }
 

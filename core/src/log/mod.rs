@@ -9,13 +9,13 @@
 //!  leader-epoch-checkpoint, partition.metadata, *.snapshot
 //! ```
 //! - A [`Log`] has one owner, the replica, and is called under the replica's lock. Its methods are synchronous. A sync
-//!   takes long and runs as a [`SyncJob`] without the lock.
+//!   takes long and runs as a [`SyncJob`] without the lock; small appends share a sync in the [`wal`].
 //! - Everything below the *synced end* survives a power cut. The *recovery point* is raised together with synced
 //!   indexes; recovery trusts everything below it and reads only the rest.
 //! - Above the recovery point recovery keeps the longest valid prefix and truncates a torn tail. Below it an invalid
 //!   batch is [`Damage`]: it is reported, left in place and never served.
 //! - Each segment ends where the next one begins. Inside of a segment, the log [`cleaner`] leaves gaps between offsets.
-//! - Files are opened on first use, through [`FileCache`].
+//! - The directory is created with the first batch. Files are opened on first use, through [`FileCache`].
 
 mod append;
 pub mod cleaner;
@@ -23,9 +23,11 @@ mod config;
 mod damage_marker;
 #[cfg(test)]
 mod damage_test;
+mod deleted_files;
 mod epoch_recovery;
 mod file_cache;
 mod file_names;
+mod file_system_sync;
 mod files;
 mod health;
 mod index;
@@ -38,6 +40,8 @@ mod log;
 mod log_test;
 #[cfg(test)]
 mod model_test;
+mod partition_dir;
+mod prefetch;
 mod producer_snapshots;
 pub mod producer_states;
 mod read;
@@ -52,16 +56,22 @@ mod sync;
 #[cfg(test)]
 mod testing;
 mod truncate;
+mod verified_ranges;
+pub mod wal;
 
 pub use append::{AppendError, AppendInfo};
 pub use config::{CompactionConfig, LogConfig};
+pub use deleted_files::DeletedFiles;
 pub use file_cache::FileCache;
 pub use file_names::{parse_partition_dir_name, partition_dir_name, renamed_dir_name};
+pub use file_system_sync::FileSystemSync;
 pub use health::DiskHealth;
 pub use leader_epoch_cache::{EpochCheckpointError, EpochEntry, LeaderEpochCache};
-pub use log::{Damage, DiskFailure, Log, LogContext, Unusable};
+pub use log::{Damage, DiskFailure, Log, LogContext, LogDirState, Unusable};
+pub use partition_dir::{PARTITION_METADATA, read_topic_id};
+pub use prefetch::{Prefetch, PrefetchTarget};
 pub use read::{FetchDataInfo, ReadError, ReadRequest, StoredBatch};
 pub use recovery_report::{OpenError, PageCache, RecoveryOptions, RecoveryReport, TornTail};
 pub use retention::DeletedSegments;
-pub use sync::{SyncJob, SyncScope};
+pub use sync::{SyncJob, SyncPoint, SyncScope};
 pub use truncate::TruncateError;

@@ -133,6 +133,7 @@ impl Model {
             log_start: Some(Offset(self.start)),
             high_watermark: None,
             first_dirty: None,
+            replayed_end: None,
             page_cache: PageCache::Kept,
         }
     }

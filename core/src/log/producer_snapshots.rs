@@ -1,6 +1,6 @@
 //! Producer state snapshots: recovery of [`ProducerStates`] from the newest `.snapshot` file and the batches after it.
 //!
-//! A snapshot is written when a segment is rolled, with a full sync and when the log is closed. It is never synced. A torn one
+//! A snapshot is written when a segment is rolled and with a full sync. It is never synced. A torn one
 //! has an invalid checksum; recovery then uses an older one. So those at the start of a segment are kept as long as it, and only
 //! the newest of the others.
 
@@ -33,6 +33,9 @@ impl Log {
     /// # Errors
     /// As [`Log::read`].
     pub fn load_producer_states(&mut self) -> Result<ProducerStates, ReadError> {
+        if !self.has_dir() {
+            return Ok(ProducerStates::default());
+        }
         let newest = self.newest_snapshot().and_then(|(producers, from)| {
             self.replace_snapshot(from)?;
             Ok((producers, from))
@@ -55,7 +58,9 @@ impl Log {
     ) -> Result<(), DiskFailure> {
         let path = file_path(&self.files.dir, at, FileKind::Snapshot);
         let written = self.files.disk.open(&path, Open::Write).and_then(|file| {
-            file.set_len(0)?;
+            if !file.is_empty()? {
+                file.set_len(0)?;
+            }
             file.write_at(&mut [IoSlice::new(&producers.encode())], 0)
         });
         written.and_then(|()| self.replace_snapshot(at)).map_err(|source| DiskFailure { path, source })

@@ -13,19 +13,22 @@ use std::{io, path::Path};
 use super::{
     cleaner::complete_replacement,
     config::LogConfig,
-    file_names::{FileKind, parse_file_name},
+    file_names::{DELETED, FileKind, parse_file_name},
     files::Files,
     index_recovery::resume_at,
     leader_epoch_cache::LeaderEpochCache,
     log::{Damage, DiskFailure, Log, LogContext, Unusable},
+    partition_dir::{DirState, read_topic_id, write_topic_id},
+    prefetch::CachedTail,
     recent_batches::RecentBatches,
     recovery_report::{OpenError, PageCache, RecoveryOptions, RecoveryReport, TornTail},
     scan::{BatchScanner, SCAN_BYTES, ScanError, find_batch},
     segment::{SEGMENT_BYTES_MAX, Segment},
     truncate::{MARKER, OFFSET_FILE_BYTES_MAX, parse_offset_file},
+    wal::{WalNumber, read_wal_epoch},
 };
 use crate::{
-    ids::Offset,
+    ids::{Offset, TopicId},
     protocol::batch::BatchHeader,
     runtime::{is_path_error, read_file},
 };
@@ -54,6 +57,15 @@ impl Log {
             }
             Err(LoadError::Io(source)) => Err(loader.log.failure(source).into()),
         }
+    }
+
+    /// Returns an empty log without access to the disk. Its first batch creates `dir`, which must not exist.
+    #[must_use]
+    pub fn create(dir: &Path, topic: TopicId, config: LogConfig, context: &LogContext) -> Self {
+        let mut log = Self::blank(dir, config, context, RecoveryOptions::unknown());
+        log.segments = vec![Segment::empty(log.end, log.clock.wall_ms())];
+        (log.dir_state, log.wal_number) = (DirState::Missing(topic), WalNumber::default());
+        log
     }
 
     /// A placeholder for a log that cannot be opened. It serves nothing and touches no file.
@@ -85,7 +97,16 @@ impl Log {
             write_count: 1,
             unsynced_dir_write: 1,
             unusable: None,
-            health: context.health.clone(),
+            shared: context.shared.clone(),
+            dir_state: if options.recovery_point.is_some() { DirState::Synced } else { DirState::Unsynced },
+            appended_bytes: 0,
+            synced_bytes: 0,
+            flushed: Offset(0),
+            wal_epoch: 0,
+            wal_number: WalNumber::REPLAYED,
+            synced_epochs: None,
+            replacements: 0,
+            cached: CachedTail::default(),
             bytes_past_recovery_point: 0,
             recent: RecentBatches::default(),
             newest_snapshot: Offset::default(),
@@ -110,7 +131,7 @@ pub(super) struct LogLoader {
     pub(super) log: Log,
     options: RecoveryOptions,
     /// The log had all records below, synced or not. A log that ends earlier has lost some, since the page cache
-    /// survived.
+    /// survived, or the WAL has their entries.
     expected_end: Offset,
     pub(super) report: RecoveryReport,
 }
@@ -119,6 +140,14 @@ impl LogLoader {
     fn run(&mut self) -> Result<(), LoadError> {
         self.log.files.disk.create_dir_all(&self.log.files.dir)?;
         self.log.load_removed_tombstones_end()?;
+        let Files { disk, dir, .. } = &self.log.files;
+        self.log.wal_epoch = read_wal_epoch(&**disk, dir)?;
+        if self.options.rewrite
+            && !self.log.is_dir_synced()
+            && let Some(topic) = read_topic_id(&**disk, dir)?
+        {
+            write_topic_id(&**disk, dir, topic)?;
+        }
         let mut found = self.segments()?;
         self.remove_deleted_segments(&mut found)?;
         let first = found.first().map_or(self.options.log_start.unwrap_or_default(), |(base, _)| *base);
@@ -128,6 +157,7 @@ impl LogLoader {
             recovery_point = recovery_point.min(lowered);
             self.expected_end = self.expected_end.min(lowered);
         }
+        self.expected_end = self.expected_end.max(self.options.replayed_end.unwrap_or_default());
         let trusted = recovery_point.max(first);
         self.log.start = self.options.log_start.unwrap_or(first).max(first);
         self.log.end = first;
@@ -162,7 +192,7 @@ impl LogLoader {
         for name in &names {
             match parse_file_name(name) {
                 Some((base, FileKind::Log)) => bases.push(base),
-                None if name.ends_with(".tmp") || name.ends_with(".deleted") => {
+                None if name.ends_with(".tmp") || name.ends_with(DELETED) => {
                     files.disk.remove_file(&files.dir.join(name))?;
                 }
                 _ => {}
@@ -248,7 +278,7 @@ impl LogLoader {
             return Ok(true);
         }
         let (base, size) = found.last().copied().unwrap_or((self.log.end, 0));
-        let reason = format!("the log ends here, but the checkpoints contain offset {listed}");
+        let reason = format!("the log ends here, but the checkpoints or the WAL contain offset {listed}");
         self.report_damage(base, size, reason);
         Ok(false)
     }
@@ -335,7 +365,7 @@ impl LogLoader {
         segment.add_batch(files, config, header)?;
         if header.base_offset >= trusted {
             epochs.assign(header.leader_epoch, header.base_offset);
-            segment.mark_verified(position..segment.size());
+            segment.verified.insert(position..segment.size());
         }
         *end = header.next_offset();
         Ok(())
@@ -428,7 +458,10 @@ impl LogLoader {
         if log.segments.is_empty() {
             log.segments.push(Segment::empty(log.end, log.clock.wall_ms()));
         }
+        log.flushed = log.synced;
         log.bytes_past_recovery_point = self.report.checked_bytes;
+        log.appended_bytes = self.report.checked_bytes;
+        log.clear_cached_tail();
         if self.options.rewrite && log.unusable.is_none() {
             log.rewrite_from(resume)?;
         }

@@ -29,6 +29,8 @@ pub struct RecoveryOptions {
     pub high_watermark: Option<Offset>,
     /// The first dirty offset; `None` if the checkpoint has none. The next cleaning then reads the whole log.
     pub first_dirty: Option<Offset>,
+    /// The end of the replayed WAL entries: the log was synced up to it.
+    pub replayed_end: Option<Offset>,
     pub page_cache: PageCache,
     /// A sync has failed since the machine booted. The kernel then marks dirty pages as clean, and later syncs succeed
     /// without writing them; recovery rewrites everything that may be unsynced.
@@ -44,6 +46,7 @@ impl RecoveryOptions {
             log_start: None,
             high_watermark: None,
             first_dirty: None,
+            replayed_end: None,
             page_cache: PageCache::Lost,
             rewrite: false,
         }

@@ -1,7 +1,12 @@
 //! Retention by age and size: deletes whole segments at the start of the log.
 
-use super::{log::Log, read::ReadError, segment::Segment};
+use std::io;
+
+use super::{file_names::FileKind, log::Log, read::ReadError, segment::Segment};
 use crate::ids::Offset;
+
+/// A smaller segment is unlinked as fast as it is renamed.
+const BACKGROUND_DELETION_BYTES_MIN: u32 = 1 << 20;
 
 /// The result of a deletion.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -115,24 +120,37 @@ impl Log {
         if count >= self.segments.len() {
             self.roll(self.end)?;
         }
-        // After the last record is deleted, only the file names define the log end offset.
-        if self.unsynced_dir_write != 0 {
-            self.files.disk.sync_dir(&self.files.dir).map_err(|source| self.failure(source))?;
-        }
-        // The start offset is raised first, so that no read reaches a partly deleted segment.
         let start = self.segments.get(count).map_or(self.end, Segment::base);
+        // After the last record is deleted, only the file names define the log end offset.
+        self.sync_segment_name(start)?;
+        // The start offset is raised first, so that no read reaches a partly deleted segment.
         self.raise_start(start);
         let mut expired = DeletedSegments::default();
         for _ in 0..count {
             let segment = self.segments.remove(0);
             expired.segments += 1;
             expired.bytes += u64::from(segment.size());
-            segment.remove(&self.files).map_err(|source| self.failure(source))?;
+            self.delete_segment_files(segment.base(), segment.size())
+                .map_err(|source| self.failure(source))?;
         }
         let first = self.segments.first().map_or(self.start, Segment::base);
         self.remove_snapshots(|at| at < first).map_err(|source| self.failure(source))?;
         self.mark_dir_unsynced();
         Ok(expired)
+    }
+
+    /// Removes the files of a segment of `size` bytes from the log. The indexes go first: they must not outlive it.
+    pub(super) fn delete_segment_files(&self, base: Offset, size: u32) -> io::Result<()> {
+        self.files.remove(base, FileKind::Index)?;
+        self.files.remove(base, FileKind::TimeIndex)?;
+        // On a full disk the rename may fail.
+        if size >= BACKGROUND_DELETION_BYTES_MIN
+            && let Ok(renamed) = self.files.rename_to_deleted(base)
+        {
+            self.shared.deleted_files.push(renamed);
+            return Ok(());
+        }
+        self.files.remove(base, FileKind::Log)
     }
 
     /// Raises the log start offset, at most to the log end offset, without access to the disk.

@@ -9,6 +9,8 @@ use super::{
     index::{Indexes, OffsetEntry, TimeEntry},
     leader_epoch_cache::LeaderEpochCache,
     scan::{BatchScanner, LOOKUP_BYTES, SCAN_BYTES, ScanError},
+    verified_ranges::VerifiedRanges,
+    wal::WalNumber,
 };
 use crate::{
     ids::Offset,
@@ -36,6 +38,7 @@ pub(super) struct Unsynced {
     pub(super) file: Option<Arc<dyn DiskFile>>,
 }
 
+#[derive(Clone)]
 pub(super) struct Segment {
     base: Offset,
     size: u32,
@@ -48,8 +51,9 @@ pub(super) struct Segment {
     first_timestamp: Option<i64>,
     /// The outer `None` means that it has not been read.
     max_timestamp: Option<Option<MaxTimestamp>>,
-    /// The range of bytes whose checksums were verified since the process started.
-    verified: Range<u32>,
+    pub(super) verified: VerifiedRanges,
+    /// The last WAL file that may have an entry of this segment.
+    pub(super) wal_number: WalNumber,
     /// The last unsynced write of batches.
     pub(super) unsynced: Option<Unsynced>,
     /// The last write that changed the indexes and is not synced; 0 if they are synced.
@@ -76,7 +80,8 @@ impl Segment {
             bytes_since_last_index_entry: 0,
             first_timestamp: None,
             max_timestamp: Some(None),
-            verified: 0..0,
+            verified: VerifiedRanges::default(),
+            wal_number: WalNumber::default(),
             unsynced: None,
             unsynced_index_write: 0,
             last_modified_ms: now_ms,
@@ -86,7 +91,14 @@ impl Segment {
     /// Creates a segment for an existing file with `size` bytes of batches. Reads nothing.
     pub(super) fn existing(base: Offset, size: u32, now_ms: i64) -> Self {
         let empty = Self::empty(base, now_ms);
-        Self { size, created: true, indexes: None, max_timestamp: None, ..empty }
+        Self {
+            size,
+            created: true,
+            indexes: None,
+            max_timestamp: None,
+            wal_number: WalNumber::REPLAYED,
+            ..empty
+        }
     }
 
     pub(super) fn base(&self) -> Offset {
@@ -158,11 +170,7 @@ impl Segment {
             self.add_batch(files, config, header)?;
         }
         // The caller has verified their checksums.
-        if self.verified.end == start {
-            self.verified.end = self.size;
-        } else if self.verified.is_empty() {
-            self.verified = start..self.size;
-        }
+        self.verified.insert(start..self.size);
         Ok(())
     }
 
@@ -354,7 +362,7 @@ impl Segment {
         let relative = self.relative_clamped(end);
         self.indexes(files, config)?.truncate(files, position, relative)?;
         self.size = position;
-        self.verified = self.verified.start.min(position)..self.verified.end.min(position);
+        self.verified.truncate(position);
         self.max_timestamp = None;
         if position == 0 {
             self.first_timestamp = None;
@@ -373,12 +381,11 @@ impl Segment {
         limit: Offset,
         epochs: &LeaderEpochCache,
     ) -> Result<(), ScanError> {
-        let known = &self.verified;
-        if range.is_empty() || (known.start <= range.start && range.end <= known.end) {
+        let from = self.verified.first_unverified(range.start);
+        if from >= range.end {
             return Ok(());
         }
         let file = self.file(files)?;
-        let from = if known.contains(&range.start) { known.end } else { range.start };
         let mut scan = BatchScanner::new(&*file, from, self.size, SCAN_BYTES);
         let (mut end, mut expected) = (from, self.base);
         // The batch after the range validates the offsets of the last one in it.
@@ -397,24 +404,7 @@ impl Segment {
             expected = header.next_offset();
             end = position.saturating_add(u32::try_from(header.size_bytes).unwrap_or(u32::MAX));
         }
-        self.mark_verified(from..end);
-        Ok(())
-    }
-
-    /// Records verified bytes. One range is kept, since readers move forward.
-    pub(super) fn mark_verified(&mut self, range: Range<u32>) {
-        let known = self.verified.clone();
-        let touches = range.start <= known.end && known.start <= range.end;
-        self.verified = match (known.is_empty(), touches) {
-            (false, true) => known.start.min(range.start)..known.end.max(range.end),
-            _ => range,
-        };
-    }
-
-    pub(super) fn remove(&self, files: &Files) -> io::Result<()> {
-        for kind in [FileKind::Log, FileKind::Index, FileKind::TimeIndex] {
-            files.remove(self.base, kind)?;
-        }
+        self.verified.insert(from..end);
         Ok(())
     }
 

@@ -1,12 +1,7 @@
 //! Syncs a log: files are collected under the replica's lock, synced without it, and the result is recorded under it
 //! again.
 
-use std::{
-    io,
-    io::IoSlice,
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::{io, io::IoSlice, path::PathBuf, sync::Arc};
 
 use smallvec::SmallVec;
 
@@ -14,12 +9,13 @@ use super::{
     file_names::FileKind,
     leader_epoch_cache::EPOCH_FILE,
     log::{DiskFailure, Log, SegmentError},
+    partition_dir::{DirState, sync_new_dir},
     scan::SCAN_BYTES,
     segment::{Segment, Unsynced},
 };
 use crate::{
     ids::Offset,
-    runtime::{Disk, DiskFile, Open},
+    runtime::{Disk, DiskFile, Open, is_out_of_descriptors, is_path_error},
 };
 
 /// The files that a sync covers.
@@ -38,22 +34,38 @@ pub enum SyncScope {
 /// failure the kernel may have dropped the dirty pages although the next sync succeeds: end the process.
 #[must_use = "the job syncs nothing until it runs"]
 pub struct SyncJob {
-    truncations: u64,
-    write: u64,
-    end: Offset,
+    point: SyncPoint,
+    bytes: u64,
     scope: SyncScope,
     dir: PathBuf,
     disk: Arc<dyn Disk>,
     files: SmallVec<[Arc<dyn DiskFile>; 2]>,
+    /// The content of the leader epoch checkpoint, if it has changed.
     epochs: Option<String>,
     syncs_directory: bool,
+    is_new_dir: bool,
+}
+
+/// The state of a log when a sync begins.
+#[derive(Clone, Copy, Debug)]
+pub struct SyncPoint {
+    truncations: u64,
+    pub(super) write: u64,
+    end: Offset,
+    appended_bytes: u64,
 }
 
 impl SyncJob {
     /// The log end offset that the job covers.
     #[must_use]
     pub fn end(&self) -> Offset {
-        self.end
+        self.point.end
+    }
+
+    /// The size of the unsynced batches.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     /// Syncs the files. On a real disk this blocks the polling thread.
@@ -61,44 +73,78 @@ impl SyncJob {
     /// # Errors
     /// The disk failed. Every write since the last sync may be lost: do not retry.
     pub async fn run(&self) -> Result<(), DiskFailure> {
-        self.sync().await.map_err(|source| DiskFailure { path: self.dir.clone(), source })
+        self.sync().await.map_err(|source| self.failure(source))
+    }
+
+    /// Replaces [`SyncJob::run`] for many logs at once: call this, sync the file system, call
+    /// [`SyncJob::rename_files`], and sync the file system again if a job has renamed a file. Closes the job's files.
+    ///
+    /// # Errors
+    /// A file cannot be written.
+    pub fn write_files(&mut self) -> Result<(), DiskFailure> {
+        self.files.clear();
+        self.write_epochs().map(drop).map_err(|source| self.failure(source))
+    }
+
+    /// See [`SyncJob::write_files`]. Returns whether a file was renamed.
+    ///
+    /// # Errors
+    /// A file cannot be renamed.
+    pub fn rename_files(&self) -> Result<bool, DiskFailure> {
+        self.rename_epochs().map_err(|source| self.failure(source))
     }
 
     async fn sync(&self) -> io::Result<()> {
-        for file in &self.files {
+        for file in self.files.iter().chain(&self.write_epochs()?) {
             file.sync().await.map_err(in_doubt)?;
         }
-        if let Some(epochs) = &self.epochs {
-            self.write_epochs(epochs).await?;
-        }
-        if self.syncs_directory || self.epochs.is_some() {
+        if self.rename_epochs()? || self.syncs_directory {
             self.disk.sync_dir(&self.dir).map_err(in_doubt)?;
+        }
+        if self.is_new_dir {
+            sync_new_dir(&*self.disk, &self.dir).map_err(in_doubt)?;
         }
         Ok(())
     }
 
-    async fn write_epochs(&self, epochs: &str) -> io::Result<()> {
-        let (path, temporary) = (self.dir.join(EPOCH_FILE), self.dir.join(format!("{EPOCH_FILE}.tmp")));
-        self.write_synced(&temporary, epochs.as_bytes()).await?;
-        self.disk.rename(&temporary, &path)
+    fn write_epochs(&self) -> io::Result<Option<Arc<dyn DiskFile>>> {
+        let Some(epochs) = &self.epochs else { return Ok(None) };
+        let file = self.disk.open(&self.temporary_epochs(), Open::Write)?;
+        // ext4 flushes a file that was truncated when it is closed.
+        if !file.is_empty()? {
+            file.set_len(0)?;
+        }
+        file.write_at(&mut [IoSlice::new(epochs.as_bytes())], 0)?;
+        Ok(Some(file))
     }
 
-    async fn write_synced(&self, path: &Path, content: &[u8]) -> io::Result<()> {
-        let file = self.disk.open(path, Open::Write)?;
-        file.set_len(0)?;
-        file.write_at(&mut [IoSlice::new(content)], 0)?;
-        file.sync().await.map_err(in_doubt)
+    fn rename_epochs(&self) -> io::Result<bool> {
+        if self.epochs.is_some() {
+            self.disk.rename(&self.temporary_epochs(), &self.dir.join(EPOCH_FILE))?;
+        }
+        Ok(self.epochs.is_some())
+    }
+
+    fn temporary_epochs(&self) -> PathBuf {
+        self.dir.join(format!("{EPOCH_FILE}.tmp"))
+    }
+
+    fn failure(&self, source: io::Error) -> DiskFailure {
+        DiskFailure { path: self.dir.clone(), source }
     }
 }
 
 /// A write without space on the disk can be retried; a sync that fails for lack of space has lost data.
-fn in_doubt(error: io::Error) -> io::Error {
+pub(super) fn in_doubt(error: io::Error) -> io::Error {
     if error.kind() == io::ErrorKind::StorageFull { io::Error::other(error) } else { error }
 }
 
 impl std::fmt::Debug for SyncJob {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("SyncJob").field("dir", &self.dir).field("end", &self.end).finish_non_exhaustive()
+        f.debug_struct("SyncJob")
+            .field("dir", &self.dir)
+            .field("end", &self.point.end)
+            .finish_non_exhaustive()
     }
 }
 
@@ -108,11 +154,16 @@ impl Log {
     pub fn needs_sync(&self, scope: SyncScope) -> bool {
         match scope {
             SyncScope::Batches => self.synced < self.end || self.segments.iter().any(has_unsynced_batches),
-            SyncScope::Full => self.recovery_point < self.end || self.needs_sync(SyncScope::Batches),
+            SyncScope::Full => {
+                self.recovery_point < self.end
+                    || self.dir_state == DirState::Unsynced
+                    || self.needs_sync(SyncScope::Batches)
+            }
         }
     }
 
-    /// Returns the job that syncs all writes up to now; `None` if there are none. Jobs must not overlap.
+    /// Returns the job that syncs all writes up to now; `None` if there are none. Jobs must not [run](SyncJob::run) at
+    /// the same time: only one of them would get the error of a file.
     ///
     /// # Errors
     /// A file cannot be opened, or an index cannot be written.
@@ -125,10 +176,14 @@ impl Log {
             self.collect(at, scope, &mut files)?;
         }
         let epochs = (scope == SyncScope::Full).then(|| self.epochs.encode());
+        let epochs = epochs.filter(|epochs| self.synced_epochs.as_ref() != Some(epochs));
+        if epochs.is_some() {
+            self.synced_epochs = None;
+        }
         Ok(Some(SyncJob {
-            truncations: self.truncations,
-            write: self.write_count,
-            end: self.end,
+            point: self.sync_point(),
+            bytes: self.unsynced_bytes(),
+            is_new_dir: self.dir_state == DirState::Unsynced,
             scope,
             dir: self.files.dir.clone(),
             disk: self.files.disk.clone(),
@@ -166,30 +221,70 @@ impl Log {
     }
 
     /// Records a successful sync and returns the synced end. A job from before a truncation is ignored.
-    #[expect(clippy::needless_pass_by_value, reason = "a job must not be finished twice")]
     pub fn finish_sync(&mut self, job: SyncJob) -> Offset {
-        if job.truncations != self.truncations {
+        if !self.raise_synced_end(job.point) {
             return self.synced;
         }
         let is_full = job.scope == SyncScope::Full;
         for segment in &mut self.segments {
-            if segment.unsynced.as_ref().is_some_and(|unsynced| unsynced.write <= job.write) {
+            if segment.unsynced.as_ref().is_some_and(|unsynced| unsynced.write <= job.point.write) {
                 segment.unsynced = None;
             }
-            if is_full && segment.unsynced_index_write <= job.write {
+            if is_full && segment.unsynced_index_write <= job.point.write {
                 segment.unsynced_index_write = 0;
             }
         }
-        if self.unsynced_dir_write <= job.write {
+        if self.unsynced_dir_write <= job.point.write {
             self.unsynced_dir_write = 0;
         }
-        self.synced = self.synced.max(job.end);
+        if job.is_new_dir {
+            self.dir_state = DirState::Synced;
+        }
+        self.synced_epochs = job.epochs.or(self.synced_epochs.take());
+        self.flushed = self.flushed.max(job.point.end);
         if is_full {
-            self.recovery_point = self.recovery_point.max(job.end);
+            self.recovery_point = self.recovery_point.max(job.point.end);
             self.bytes_past_recovery_point = 0;
         }
         self.validate();
         self.synced
+    }
+
+    /// The size of the batches above the synced end.
+    #[must_use]
+    pub fn unsynced_bytes(&self) -> u64 {
+        self.appended_bytes - self.synced_bytes
+    }
+
+    pub(super) fn sync_point(&self) -> SyncPoint {
+        let Self { truncations, write_count: write, end, appended_bytes, .. } = *self;
+        SyncPoint { truncations, write, end, appended_bytes }
+    }
+
+    /// Records that the batches up to `point` are durable. Returns false if the log was truncated since.
+    pub(super) fn raise_synced_end(&mut self, point: SyncPoint) -> bool {
+        if point.truncations != self.truncations {
+            return false;
+        }
+        self.synced = self.synced.max(point.end);
+        self.synced_bytes = self.synced_bytes.max(point.appended_bytes);
+        true
+    }
+
+    /// Syncs the batches and the directory under the lock, before a truncation.
+    pub(super) fn sync_batches_now(&mut self) -> Result<(), DiskFailure> {
+        let Self { files, segments, dir_state, .. } = &*self;
+        let sync = || {
+            for segment in segments.iter().filter(|segment| has_unsynced_batches(segment)) {
+                segment.file(files)?.sync_now()?;
+            }
+            files.disk.sync_dir(&files.dir)?;
+            if *dir_state == DirState::Unsynced { sync_new_dir(&*files.disk, &files.dir) } else { Ok(()) }
+        };
+        sync().map_err(|error| match is_out_of_descriptors(&error) || is_path_error(&error) {
+            true => self.failure(error),
+            false => self.fail_log(error),
+        })
     }
 
     /// Writes all bytes of the segments from `at` on again, unchanged, so that the next sync writes them to the disk.

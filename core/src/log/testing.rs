@@ -61,7 +61,7 @@ impl Bench {
             disk: Arc::new(disk.clone()),
             file_cache: FileCache::new(64),
             clock,
-            health: Arc::default(),
+            shared: Arc::default(),
         };
         Self { disk, context, dir, config: small() }
     }
@@ -90,7 +90,7 @@ pub(super) fn real(config: LogConfig) -> (tempfile::TempDir, Log) {
     let dir = tempfile::tempdir().unwrap();
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let context =
-        LogContext { disk, file_cache: FileCache::new(64), clock: Clock::system(), health: Arc::default() };
+        LogContext { disk, file_cache: FileCache::new(64), clock: Clock::system(), shared: Arc::default() };
     let log =
         Log::open(&dir.path().join("orders-0"), config, &context, RecoveryOptions::unknown()).unwrap().0;
     (dir, log)

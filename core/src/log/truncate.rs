@@ -76,6 +76,8 @@ impl Log {
     /// [`TruncateError`].
     pub fn truncate_fully_and_start_at(&mut self, start: Offset) -> Result<(), TruncateError> {
         self.check_usable()?;
+        self.create_dir().map_err(|source| self.failure(source))?;
+        self.void_wal_entries()?;
         self.lower_checkpointed(self.start.min(start)).map_err(|source| self.failure(source))?;
         self.recreate_files(start).map_err(|source| self.fail_log(source))?;
         Ok(())
@@ -103,6 +105,7 @@ impl Log {
 
     /// Truncates segment `at` to `position`, which is offset `end`, and removes all later segments.
     pub(super) fn cut(&mut self, at: usize, position: u32, end: Offset) -> Result<(), DiskFailure> {
+        self.void_wal_entries()?;
         self.lower_checkpointed(end).map_err(|source| self.failure(source))?;
         self.truncate_files(at, position, end).map_err(|source| self.fail_log(source))
     }
@@ -169,7 +172,7 @@ impl Log {
     fn remove_segments_from(&mut self, at: usize) -> io::Result<()> {
         while self.segments.len() > at {
             let Some(segment) = self.segments.pop() else { break };
-            segment.remove(&self.files)?;
+            self.delete_segment_files(segment.base(), segment.size())?;
         }
         Ok(())
     }
@@ -181,6 +184,8 @@ impl Log {
         self.end = end;
         self.start = self.start.min(end);
         self.synced = self.synced.min(end);
+        self.synced_bytes = self.appended_bytes;
+        self.flushed = self.flushed.min(end);
         self.recovery_point = self.recovery_point.min(end);
         self.first_dirty = self.first_dirty.min(end);
         self.epochs.truncate_to(end);

@@ -40,11 +40,13 @@ pub enum MetadataVersion {
     /// waits for the one that lost it first. Releases without this feature reject snapshots. The logs of a broker that
     /// registers with an outdated log directory count as lost.
     LostLogs = 4,
+    /// Brokers acknowledge records through their write-ahead logs, which an older release would not replay.
+    WriteAheadLog = 5,
 }
 
 impl MetadataVersion {
     /// The highest level that this build supports. A new cluster starts with it.
-    pub const LATEST: Self = Self::LostLogs;
+    pub const LATEST: Self = Self::WriteAheadLog;
 
     #[must_use]
     pub fn level(self) -> u32 {
@@ -61,7 +63,8 @@ pub fn of(image: &Image) -> MetadataVersion {
         1 => MetadataVersion::LastKnownLeader,
         2 => MetadataVersion::GroupConfigs,
         3 => MetadataVersion::CreatePartitions,
-        _ => MetadataVersion::LostLogs,
+        4 => MetadataVersion::LostLogs,
+        _ => MetadataVersion::WriteAheadLog,
     }
 }
 

@@ -28,6 +28,8 @@ use super::{
 /// Log directory of every node.
 const RECORDS: &str = "/data/records";
 
+const WAL_HEADER_BYTES: u64 = 44;
+
 /// Time in which a restarted node opens a log.
 const OPENED: Duration = Duration::from_secs(5);
 
@@ -36,7 +38,7 @@ const STEP_MS: u64 = 600_000;
 
 /// Injects a fault of a disk or a clock.
 pub(super) async fn inject(cluster: &mut SimulatedCluster, node: NodeId) -> Result<(), Violation> {
-    let chosen = cluster.rng.below(9);
+    let chosen = cluster.rng.below(10);
     let Some(machine) = cluster.machines.get(&node) else { return Ok(()) };
     let disk = machine.disk.clone();
     let what = match chosen {
@@ -45,7 +47,7 @@ pub(super) async fn inject(cluster: &mut SimulatedCluster, node: NodeId) -> Resu
             "syncs are slow".to_owned()
         }
         2 => {
-            // More than half a session timeout, so that the broker misses heartbeats.
+            // Up to more than `replica.lag.time.max.ms`, so that replicas leave the ISR.
             disk.set_sync_delay(Duration::from_millis(500), Duration::from_millis(1500));
             "syncs are very slow".to_owned()
         }
@@ -65,7 +67,7 @@ pub(super) async fn inject(cluster: &mut SimulatedCluster, node: NodeId) -> Resu
             format!("the wall clock steps by {by} ms")
         }
         6 if is_fully_replicated(cluster)? => {
-            disk.inject(".log", Fault::FailSync, 1);
+            disk.inject(if cluster.rng.below(2) == 0 { ".log" } else { ".wal" }, Fault::FailSync, 1);
             "the next sync of records fails".to_owned()
         }
         8 if !machine.may_have_torn_tail && is_fully_replicated(cluster)? => {
@@ -76,6 +78,7 @@ pub(super) async fn inject(cluster: &mut SimulatedCluster, node: NodeId) -> Resu
             cluster.replace_disk(node);
             return start_node(cluster, node).await;
         }
+        9 if is_fully_replicated(cluster)? => return corrupt_wal(cluster, node, &disk).await,
         _ => return Ok(()),
     };
     cluster.note(format!("node {node}: {what}"));
@@ -127,6 +130,22 @@ async fn corrupt_log(
         advance(cluster, STEP).await?;
     }
     Ok(())
+}
+
+/// Cuts the power of a node, and flips a bit in the header of one of its WAL files, which loses all of its entries.
+async fn corrupt_wal(
+    cluster: &mut SimulatedCluster,
+    node: NodeId,
+    disk: &SimulatedDisk,
+) -> Result<(), Violation> {
+    cluster.crash(node, Crash::PowerLoss).await;
+    let path = Path::new(RECORDS).join(format!("quorate.{}.wal", cluster.rng.below(2)));
+    let flipped = disk.flip_bit(&path, cluster.rng.below(WAL_HEADER_BYTES), 0);
+    flipped.map_err(|error| Violation::new(38, format!("{}: {error}", path.display())))?;
+    cluster.machines.entry(node).and_modify(|machine| machine.lost.any_record = true);
+    cluster.checker.restarts.forget(node);
+    cluster.note(format!("node {node}: a bit flips in {}", path.display()));
+    start_node(cluster, node).await
 }
 
 fn is_opened(cluster: &SimulatedCluster, node: NodeId, id: PartitionId) -> bool {

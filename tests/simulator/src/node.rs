@@ -227,9 +227,7 @@ impl Machine {
         let Some(process) = &mut self.process else { return stopped };
         let Some(started) = process.started.take() else { return stopped };
         process.shutdown_tasks.spawn(async move {
-            let broker = started.broker().clone();
-            started.stop().await;
-            let _ = done.send(broker.fatal().borrow().is_none());
+            let _ = done.send(started.stop().await);
         });
         stopped
     }
@@ -281,6 +279,15 @@ fn config(node: NodeId, shared: &Shared) -> BrokerConfig {
         ("log.retention.check.interval.ms", "400"),
         ("log.cleaner.backoff.ms", "200"),
         ("quorate.log.reserve.bytes", "20000"),
+        // Files that are reused all the time, files that hold seconds of records, and none.
+        (
+            "quorate.log.wal.bytes",
+            match shared.seed % 8 {
+                0..3 => "131072",
+                3..7 => "2097152",
+                _ => "0",
+            },
+        ),
         ("offsets.topic.num.partitions", "1"),
         ("group.initial.rebalance.delay.ms", "100"),
         ("group.min.session.timeout.ms", "500"),

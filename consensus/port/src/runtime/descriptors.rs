@@ -5,7 +5,7 @@ use std::io;
 use rustix::io::Errno;
 
 /// The most log files that stay open between uses: those of the partitions with traffic at a time.
-const FILES_MAX: usize = 512;
+const FILES_MAX: usize = 65_536;
 
 /// The division of the descriptor limit. A quarter belongs to neither part: it remains for files in use, for the node's
 /// own connections and for its event loops.
@@ -41,7 +41,7 @@ mod tests {
     #[test]
     fn files_and_connections_leave_a_quarter_of_the_descriptors() {
         assert_eq!(Descriptors::share(1024), Descriptors { files: 256, connections: 512 });
-        assert_eq!(Descriptors::share(100_000), Descriptors { files: 512, connections: 74_488 });
+        assert_eq!(Descriptors::share(100_000), Descriptors { files: 25_000, connections: 50_000 });
         for limit in 0..5000 {
             let share = Descriptors::share(limit);
             assert!(share.files + share.connections <= limit - limit / 4, "{limit}");

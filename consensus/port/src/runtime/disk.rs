@@ -202,6 +202,16 @@ pub trait DiskFile: Send + Sync + 'static {
     /// # Errors
     /// As [`DiskFile::sync`].
     fn sync_now(&self) -> io::Result<()>;
+    /// Returns true if [`DiskFile::sync_file_system`] is as reliable as a sync of each file.
+    fn can_sync_file_system(&self) -> bool;
+    /// Makes all files and names of this file's file system durable (`syncfs`). Much cheaper than thousands of syncs,
+    /// but it also waits for the writes of other processes. Blocks like [`DiskFile::sync`].
+    ///
+    /// # Errors
+    /// The write-back of any file has failed since this file was opened, or since the last call.
+    async fn sync_file_system(&self) -> io::Result<()>;
+    /// Starts to read `len` bytes into the page cache, and does not wait for them.
+    fn read_ahead(&self, offset: u64, len: u64);
     /// The file descriptor, for `sendfile` and `sync_file_range`; `None` on a simulated disk.
     fn descriptor(&self) -> Option<BorrowedFd<'_>>;
 }
@@ -291,6 +301,12 @@ struct RealFile(fs::File);
 /// The most slices in one system call (`IOV_MAX`).
 const SLICES_MAX: usize = 1024;
 
+/// The first version of Linux whose `syncfs` reports errors of both the write-back and the file system.
+const SYNCFS_KERNEL_MIN: (u32, u32) = (5, 17);
+
+/// The magic numbers of ext4, XFS and Btrfs. Network and user-space file systems may ignore `syncfs`.
+const SYNCFS_FILE_SYSTEMS: [u32; 3] = [0xEF53, 0x5846_5342, 0x9123_683E];
+
 #[async_trait]
 impl DiskFile for RealFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
@@ -336,6 +352,28 @@ impl DiskFile for RealFile {
 
     fn sync_now(&self) -> io::Result<()> {
         self.0.sync_data()
+    }
+
+    fn can_sync_file_system(&self) -> bool {
+        let uname = rustix::system::uname();
+        let release = uname.release().to_string_lossy();
+        let mut numbers = release.split(['.', '-']).map(|number| number.parse().unwrap_or(0));
+        let kind = rustix::fs::fstatfs(&self.0).ok().and_then(|stat| u32::try_from(stat.f_type).ok());
+        numbers.next().zip(numbers.next()) >= Some(SYNCFS_KERNEL_MIN)
+            && kind.is_some_and(|kind| SYNCFS_FILE_SYSTEMS.contains(&kind))
+    }
+
+    async fn sync_file_system(&self) -> io::Result<()> {
+        rustix::fs::syncfs(&self.0)?;
+        // ext4 without a journal writes its metadata after it has flushed the disk's cache.
+        self.0.sync_data()
+    }
+
+    fn read_ahead(&self, offset: u64, len: u64) {
+        if let Some(len) = std::num::NonZeroU64::new(len) {
+            // Only a hint: without it, the first read loads the pages.
+            let _ = rustix::fs::fadvise(&self.0, offset, Some(len), rustix::fs::Advice::WillNeed);
+        }
     }
 
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {

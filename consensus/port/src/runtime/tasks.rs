@@ -129,6 +129,19 @@ impl TaskScope {
         self.start_thread(name, Builder::enable_time, prepare, task)
     }
 
+    /// Runs `work`, which may block, on a pooled thread and waits for it. The caller limits the number of concurrent
+    /// calls. In a single-threaded scope it runs at once.
+    pub async fn run_blocking(&self, work: impl FnOnce() + Send + 'static) {
+        if !self.threads {
+            return work();
+        }
+        if let Err(error) = self.runtime.spawn_blocking(work).await
+            && error.is_panic()
+        {
+            std::panic::resume_unwind(error.into_panic());
+        }
+    }
+
     fn start_thread<F>(
         &self,
         name: &str,

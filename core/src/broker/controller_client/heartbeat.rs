@@ -129,12 +129,13 @@ impl BrokerSession {
     async fn heartbeat(&self, interval: Duration) -> Option<Duration> {
         let broker = &self.broker;
         let session = broker.config.timings.session;
-        let fsync_age = broker.fsyncs.oldest(broker.runtime.clock.now());
-        if fsync_age > session / 2 {
-            let limit = (session / 2).as_secs_f64();
+        let fsync_timeout = session * 2;
+        if let Some(dir) = broker.fsyncs.hanging(fsync_timeout, broker.runtime.clock.now()) {
             tracing::warn!(
-                "an fsync takes more than {limit} s. Heartbeats are suppressed until it ends; the controller fences this broker \
-                 after `broker.session.timeout.ms`"
+                "an fsync in {} takes more than {} s: check the disk. Heartbeats are suppressed until it ends; the controller \
+                 fences this broker after `broker.session.timeout.ms`",
+                dir.display(),
+                fsync_timeout.as_secs_f64()
             );
             return Some(interval);
         }

@@ -72,7 +72,7 @@ pub(crate) async fn store(
         bytes += chunk.len() as u64;
     }
     {
-        let _in_flight = fsyncs.begin(runtime.clock.now());
+        let _in_flight = fsyncs.begin(dir, bytes, runtime.clock.now());
         // An fsync that fails on a full disk must not count as a lack of space: pages are lost.
         file.sync().await.map_err(io::Error::other)?;
         disk.rename(&temporary, &path)?;

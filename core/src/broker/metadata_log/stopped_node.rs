@@ -8,9 +8,9 @@ use std::{
 
 use super::image_file;
 use crate::{
-    broker::storage::partition_dirs::{STRAY, read_topic_id},
+    broker::storage::partition_dirs::STRAY,
     ids::{NodeId, PartitionId},
-    log::{parse_partition_dir_name, renamed_dir_name},
+    log::{parse_partition_dir_name, read_topic_id, renamed_dir_name},
     metadata::Image,
     runtime::Runtime,
 };

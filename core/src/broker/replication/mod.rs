@@ -2,6 +2,8 @@
 
 pub(crate) mod alter_partition;
 pub(crate) mod fetcher;
+mod load_queue;
+mod loader;
 pub(crate) mod partitions;
 pub(crate) mod reconciler;
 

@@ -1,9 +1,16 @@
 //! The replicas on this node. The reconciler adds and removes them; request handlers look them up.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use parking_lot::RwLock;
 
+use super::load_queue::LoadQueue;
 use crate::{
     ids::PartitionId,
     partition::{replica::Replica, traffic::TrafficCounts, work_queue::WorkQueue},
@@ -16,12 +23,30 @@ pub struct Partitions {
     pub(crate) alter_partition: Arc<WorkQueue<Arc<Replica>>>,
     /// Followers with a new fetch position or another leader.
     pub(crate) fetch_updates: Arc<WorkQueue<Arc<Replica>>>,
+    pub(super) loads: LoadQueue,
+    pub(super) are_logs_loaded: AtomicBool,
 }
 
 impl Partitions {
     #[must_use]
     pub fn get(&self, partition: PartitionId) -> Option<Arc<Replica>> {
         self.running.read().get(&partition).cloned()
+    }
+
+    /// Returns the replica for a request. If its log waits to be loaded, it is loaded next.
+    #[must_use]
+    pub fn get_or_prioritize(&self, partition: PartitionId) -> Option<Arc<Replica>> {
+        let replica = self.get(partition);
+        if replica.is_none() {
+            self.loads.prioritize(partition);
+        }
+        replica
+    }
+
+    /// Returns whether the logs that were on the disks at start-up are loaded or removed.
+    #[must_use]
+    pub fn are_logs_loaded(&self) -> bool {
+        self.are_logs_loaded.load(Ordering::Acquire)
     }
 
     /// All replicas in the order of their partitions.

@@ -1,452 +1,322 @@
-//! Applies changes of the metadata image to the replicas of this node: opens, updates and removes them. Runs on a
-//! thread of its own, because logs are opened and recovered here.
+//! Applies changes of the metadata image to the replicas of this node: creates, updates and removes them.
+//!
+//! Leadership waits for no disk. A new replica needs no files, and other threads load and remove logs. Directories are
+//! named after topics, so those jobs run one at a time for each name; a replica that needs the name waits for them.
 
-use std::{collections::BTreeSet, io, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, atomic::Ordering},
+};
 
+use super::{
+    load_queue::{Load, Priority},
+    loader::{Loaded, Loader},
+};
 use crate::{
     broker::{
         Broker,
-        storage::partition_dirs::{PartitionDirs, UnsyncedReplicas},
+        storage::{
+            checkpoints::PartitionName,
+            log_removal::{Removal, RemovalQueues, remove_logs},
+            partition_dirs::{Disposal, PartitionDirs},
+        },
     },
-    ids::{BrokerEpoch, NodeId, PartitionId},
-    log::{Log, OpenError, ReadError, RecoveryOptions, partition_dir_name},
+    ids::{BrokerEpoch, NodeId, PartitionId, TopicId},
+    log::wal::WalEntries,
     metadata::{
         Image,
         diff::{self, TopicChange},
         image::{Partition, Topic},
+        internal_topics::is_internal,
     },
-    partition::{
-        replica::{Replica, WorkQueues},
-        settings::Settings,
-    },
-    runtime::{is_out_of_descriptors, is_path_error},
+    partition::{replica::Replica, settings::Settings},
 };
-use thiserror::Error;
 
-/// Pause before a replica is opened again after the disk was full or file descriptors were exhausted.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-
-#[derive(Debug, Error)]
-enum OpenReplicaError {
-    /// Retriable: the disk is full.
-    #[error("{0}")]
-    DiskFull(String),
-    /// Retriable: too many open files.
-    #[error("{0}")]
-    OutOfDescriptors(String),
-    /// The partition's directory or one of its files is damaged or denied. Other partitions of the disk are not
-    /// affected.
-    #[error("{reason}")]
-    OutOfService {
-        reason: String,
-        /// The process has no permission. The operator has to correct that, perhaps for many partitions.
-        is_denied: bool,
-    },
-    #[error("{0}")]
-    Fatal(String),
-}
-
-impl OpenReplicaError {
-    /// `cause` is the IO error, if there is one.
-    fn new(error: &dyn std::fmt::Display, cause: Option<&io::Error>) -> Self {
-        match cause {
-            Some(cause) if cause.kind() == io::ErrorKind::StorageFull => Self::DiskFull(error.to_string()),
-            Some(cause) if is_out_of_descriptors(cause) => Self::OutOfDescriptors(error.to_string()),
-            Some(cause) if is_path_error(cause) => Self::OutOfService {
-                reason: error.to_string(),
-                is_denied: cause.kind() == io::ErrorKind::PermissionDenied,
-            },
-            _ => Self::Fatal(error.to_string()),
-        }
-    }
-}
-
-impl From<io::Error> for OpenReplicaError {
-    fn from(error: io::Error) -> Self {
-        Self::new(&error, Some(&error))
-    }
-}
-
-impl From<OpenError> for OpenReplicaError {
-    fn from(error: OpenError) -> Self {
-        match &error {
-            OpenError::Disk(failure) => Self::new(&error, Some(&failure.source)),
-            OpenError::TooLarge { .. } => Self::OutOfService { reason: error.to_string(), is_denied: false },
-        }
-    }
-}
-
-impl From<ReadError> for OpenReplicaError {
-    fn from(error: ReadError) -> Self {
-        let cause = if let ReadError::Disk(failure) = &error { Some(&failure.source) } else { None };
-        Self::new(&error, cause)
-    }
-}
-
-/// Applies each image until the node stops.
-pub(crate) async fn run(broker: Arc<Broker>, dirs: PartitionDirs) {
-    let mut applied = broker.applied();
+/// Applies each image until the node stops. `stored` are the names that are in use on the disks.
+pub(crate) async fn run(broker: Arc<Broker>, dirs: Arc<PartitionDirs>, stored: Vec<PartitionName>) {
+    let removals = Arc::new(RemovalQueues::default());
+    broker.spawn_disk_thread("log-removal", remove_logs(broker.clone(), dirs.clone(), removals.clone()));
+    let loader = Loader::start(&broker, dirs);
     let mut reconciler = Reconciler {
         broker: broker.clone(),
-        dirs,
+        loader: loader.clone(),
+        removals: removals.clone(),
         applied: Arc::default(),
-        left_over: Some(Vec::new()),
-        retried: BTreeSet::new(),
+        settings: BTreeMap::new(),
+        stored: stored.into_iter().collect(),
+        in_progress: BTreeSet::new(),
         denied: BTreeSet::new(),
     };
-    match reconciler.dirs.scan() {
-        Ok(found) => reconciler.left_over = Some(found),
-        Err(error) => return broker.fail(&format!("the log directories cannot be read: {error}")),
-    }
+    let mut applied = broker.applied();
     loop {
         applied.borrow_and_update();
-        reconciler.apply(broker.image_arc());
+        reconciler.apply(&broker.image_arc());
         tokio::select! { biased;
-            () = broker.runtime.tasks.stopping() => break,
-            changed = applied.changed() => if changed.is_err() { break },
-            () = broker.runtime.clock.sleep(RETRY_INTERVAL), if !reconciler.retried.is_empty() => reconciler.retry(),
-        }
-    }
-    for replica in broker.partitions.all() {
-        let kept = replica.with_log(|log, producers| match log.unusable() {
-            Some(_) => Ok(()),
-            None => log.write_producer_snapshot(producers, log.end_offset()),
-        });
-        if let Err(error) = kept {
-            tracing::warn!("the producer snapshot was not written; the next start takes longer: {error}");
+            () = broker.runtime.tasks.stopping() => return,
+            loads = loader.completed.take() => {
+                loads.into_iter().for_each(|(load, loaded)| reconciler.complete_load(&load, loaded));
+            }
+            removed = removals.completed.take() => {
+                removed.into_iter().for_each(|(name, result)| reconciler.complete_removal(name, result));
+            }
+            changed = applied.changed() => if changed.is_err() { return },
         }
     }
 }
 
 struct Reconciler {
     broker: Arc<Broker>,
-    dirs: PartitionDirs,
+    loader: Arc<Loader>,
+    removals: Arc<RemovalQueues>,
     /// The image that was applied last.
     applied: Arc<Image>,
-    /// Directories from before the start that no replica uses yet; `None` once the first image was applied.
-    left_over: Option<Vec<(PartitionId, PathBuf)>>,
-    /// Partitions whose replicas are opened again after [`RETRY_INTERVAL`].
-    retried: BTreeSet<PartitionId>,
-    /// Partitions whose files the process has no permission to use.
+    /// The settings that the replicas of each topic share.
+    settings: BTreeMap<TopicId, Arc<Settings>>,
+    /// Names that are in use on the disks, without a replica or a job.
+    stored: BTreeSet<PartitionName>,
+    /// Names whose log is being loaded or removed.
+    in_progress: BTreeSet<PartitionName>,
+    /// Partitions whose files the process has no permission to use or rename.
     denied: BTreeSet<PartitionId>,
 }
 
 impl Reconciler {
     /// Ignores images without the registration of this process: an older image may have this node as a leader because
     /// of an earlier process.
-    fn apply(&mut self, image: Arc<Image>) {
+    fn apply(&mut self, image: &Arc<Image>) {
         let own = image.brokers.get(&self.broker.node());
         let is_registered = own.is_some_and(|own| own.incarnation == self.broker.incarnation);
         if !is_registered {
             return;
         }
-        if self.left_over.is_some()
-            && let Err(error) = self.dirs.remove_previous_properties()
-        {
+        let is_first = self.applied.bootstrap.is_none();
+        if is_first && let Err(error) = self.loader.dirs.remove_previous_properties() {
             return self.broker.fail(&error.to_string());
         }
         let before = std::mem::replace(&mut self.applied, image.clone());
-        // Configs before ISRs: min.insync.replicas decides whether a replica that leaves an ISR stays eligible. With
-        // an older, lower minimum, the leader would advance the high watermark past an eligible replica.
-        self.apply_configs(&before, &image);
-        // Deletions first: a topic that was created again uses the directory names of the deleted one.
-        for change in diff::topics(&before, &image) {
-            if let TopicChange::Deleted(topic) = change {
-                for index in 0..topic.partitions.len() {
-                    self.remove(topic, index);
-                }
+        if !Arc::ptr_eq(&before, image) {
+            self.apply_changes(&before, image);
+        }
+        if is_first {
+            // These were deleted or reassigned while this node was down: the image contains the registration of this
+            // process, and so every partition that is placed here.
+            for name in std::mem::take(&mut self.stored) {
+                self.request_removal(name, Disposal::LeftOver, None);
             }
         }
-        for change in diff::topics(&before, &image) {
+        if self.in_progress.is_empty() && !self.broker.partitions.are_logs_loaded.swap(true, Ordering::AcqRel)
+        {
+            tracing::info!("all logs are loaded");
+        }
+    }
+
+    fn apply_changes(&mut self, before: &Image, image: &Image) {
+        // Configs before ISRs: min.insync.replicas decides whether a replica that leaves an ISR stays eligible. With
+        // an older, lower minimum, the leader would advance the high watermark past an eligible replica.
+        let node = self.broker.node();
+        if before.cluster_configs != image.cluster_configs
+            || before.broker_configs.get(&node) != image.broker_configs.get(&node)
+        {
+            image.topics.values().for_each(|topic| self.reconfigure(topic));
+        }
+        // Deletions first: a topic that was created again uses the directory names of the deleted one.
+        for change in diff::topics(before, image) {
+            if let TopicChange::Deleted(topic) = change {
+                partitions(topic).for_each(|(partition, _)| self.remove(partition, Disposal::Delete));
+                self.settings.remove(&topic.id);
+            }
+        }
+        for change in diff::topics(before, image) {
             match change {
                 TopicChange::Deleted(_) => {}
                 TopicChange::Created(topic) => {
-                    let partitions = topic.partitions.iter().enumerate();
-                    partitions.for_each(|(index, wanted)| self.update(&image, topic, index, wanted));
+                    partitions(topic).for_each(|(partition, wanted)| self.update(topic, partition, wanted));
                 }
                 TopicChange::Changed { before, after } => {
                     if before.configs != after.configs {
-                        self.reconfigure(&image, after);
+                        self.reconfigure(after);
                     }
                     for (index, _, wanted) in diff::partitions(before, after) {
-                        self.update(&image, after, index, wanted);
+                        self.update(after, PartitionId { topic: after.id, index: index as i32 }, wanted);
                     }
                 }
             }
         }
-        if diff::brokers(&before, &image).next().is_some() {
+        if diff::brokers(before, image).next().is_some() {
             for replica in self.broker.partitions.all() {
-                replica.brokers_changed(active(&image));
-            }
-        }
-        self.remove_left_over();
-    }
-
-    /// Opens, updates or removes the replica of one partition.
-    fn update(&mut self, image: &Image, topic: &Topic, index: usize, wanted: &Partition) {
-        if !wanted.has_replica(self.broker.node()) {
-            return self.remove(topic, index);
-        }
-        let Some(partition) = partition_of(topic, index) else { return };
-        let running = self.broker.partitions.get(partition);
-        let Some(replica) = running.or_else(|| self.open(image, topic, partition)) else { return };
-        replica.apply_partition_state(wanted, active(image));
-        if replica.is_replaceable() && !self.denied.contains(&partition) {
-            self.replace(image, topic, wanted, &replica);
-        }
-    }
-
-    /// Replaces a damaged replica that is not in the ISR and not eligible by an empty one. Its files are kept.
-    fn replace(&mut self, image: &Image, topic: &Topic, wanted: &Partition, damaged: &Arc<Replica>) {
-        let partition = damaged.partition;
-        let name = format!("{}-{}", topic.name, partition.index);
-        match self.dirs.rename_to_stray(&topic.name, partition.index) {
-            Ok(strays) if strays.is_empty() => {
-                tracing::warn!(
-                    "{name}: replica replaced by an empty one, which follows node {}",
-                    wanted.leader
-                );
-            }
-            Ok(strays) => tracing::warn!(
-                "{name}: damaged replica replaced by an empty one, which follows node {}; the damaged files are kept as \
-                 {strays:?}: remove them when they are not needed",
-                wanted.leader
-            ),
-            Err(error) => {
-                return tracing::error!(
-                    "{name}: the directory of the damaged replica cannot be renamed: {error}"
-                );
-            }
-        }
-        damaged.mark_removed();
-        self.broker.partitions.remove(partition);
-        if let Some(replica) = self.open(image, topic, partition) {
-            replica.apply_partition_state(wanted, active(image));
-        }
-    }
-
-    fn open(&mut self, image: &Image, topic: &Topic, partition: PartitionId) -> Option<Arc<Replica>> {
-        self.left_over.iter_mut().for_each(|left_over| left_over.retain(|(found, _)| *found != partition));
-        match self.try_open(image, topic, partition) {
-            Ok(replica) => {
-                self.retried.remove(&partition);
-                self.broker.partitions.insert(replica.clone());
-                Some(replica)
-            }
-            Err(OpenReplicaError::DiskFull(reason)) => {
-                if self.retried.insert(partition) {
-                    tracing::error!(
-                        "{}-{}: disk full: the replica cannot be opened: {reason}; free space in the log directory",
-                        topic.name,
-                        partition.index
-                    );
-                }
-                None
-            }
-            Err(OpenReplicaError::OutOfDescriptors(reason)) => {
-                self.retried.insert(partition);
-                let failed = format!("{}-{}: {reason}", topic.name, partition.index);
-                self.broker.fd_exhaustion.log(self.broker.runtime.clock.now(), &failed);
-                None
-            }
-            Err(OpenReplicaError::OutOfService { reason, is_denied }) => {
-                tracing::error!(
-                    "{}-{} is out of service on this node: {reason}; all other partitions are served",
-                    topic.name,
-                    partition.index
-                );
-                if is_denied {
-                    self.denied.insert(partition);
-                }
-                self.open_without_log(image, topic, partition, reason)
-            }
-            Err(OpenReplicaError::Fatal(reason)) => {
-                // Recovery syncs its changes, and the error may come from that fsync.
-                self.broker.fail_sync(&format!(
-                    "the log of {}-{} cannot be opened: {reason}",
-                    topic.name, partition.index
-                ));
-                None
+                replica.brokers_changed(active(image));
             }
         }
     }
 
-    fn try_open(
-        &mut self,
-        image: &Image,
-        topic: &Topic,
-        partition: PartitionId,
-    ) -> Result<Arc<Replica>, OpenReplicaError> {
-        let settings = self.settings(image, topic);
-        let wanted = image.partition(partition);
-        self.check_missing(topic, partition.index, wanted)?;
-        let dir = self.dirs.find_or_create(&topic.name, partition)?;
-        let directory = &dir.directory;
-        let checkpoint = directory.checkpoints.get(&topic.name, partition.index);
-        let opening = RecoveryOptions {
-            recovery_point: checkpoint.recovery_point,
-            log_start: checkpoint.log_start,
-            high_watermark: checkpoint.high_watermark,
-            first_dirty: checkpoint.first_dirty,
-            page_cache: self.dirs.page_cache,
-            rewrite: self.dirs.rewrite,
-        };
-        let (log, recovery) = Log::open(&dir.path, settings.log, &self.dirs.parts(directory), opening)?;
-        // The directory of a new partition is created in its first leader epoch; later, it was lost.
-        if dir.is_new && wanted.is_some_and(|wanted| wanted.replicas.len() == 1 && wanted.leader_epoch.0 > 0)
-        {
-            tracing::warn!(
-                "{}-{}: records lost: no log directory has the directory of this sole replica, which starts empty at offset 0",
-                topic.name,
-                partition.index
-            );
-        }
-        if let Some(cut) = recovery.torn_tail {
-            let (topic, index) = (&topic.name, partition.index);
-            tracing::warn!(
-                "{topic}-{index}: recovery truncated a torn tail of {} bytes: {}",
-                cut.bytes,
-                cut.reason
-            );
-        }
-        let replica = self.replica(topic, partition, log, settings, directory.unsynced.clone())?;
-        if let Some(high_watermark) = checkpoint.high_watermark {
-            replica.restore_high_watermark(high_watermark);
-        }
-        Ok(replica)
-    }
-
-    /// Rejects a missing directory of a replica that may have had records which no other replica has: as a leader with
-    /// an empty log, it would truncate the others. The replica leaves the ISR, and its directory is created once it can
-    /// fetch the records from a leader.
-    ///
-    /// Only the first image after a start is checked; later, missing directories are those of new partitions. A sole
-    /// replica starts empty.
-    fn check_missing(
-        &self,
-        topic: &Topic,
-        index: i32,
-        wanted: Option<&Partition>,
-    ) -> Result<(), OpenReplicaError> {
-        let can_start_empty =
-            |wanted: &Partition| wanted.replicas.len() == 1 || wanted.can_refill(self.broker.node());
-        if self.left_over.is_none() || wanted.is_none_or(can_start_empty) {
-            return Ok(());
-        }
-        let Some(path) = self.dirs.missing(&topic.name, index)? else { return Ok(()) };
-        let reason = format!(
-            "{} is missing, although the checkpoints of its log directory list it. The replica is restored from another one that has \
-             all records; if there is none, stop this node, put the directory back and start again",
-            path.display()
-        );
-        Err(OpenReplicaError::OutOfService { reason, is_denied: false })
-    }
-
-    /// Creates a replica without a log, which leaves the ISR so that others can lead.
-    fn open_without_log(
-        &self,
-        image: &Image,
-        topic: &Topic,
-        partition: PartitionId,
-        reason: String,
-    ) -> Option<Arc<Replica>> {
-        let settings = self.settings(image, topic);
-        let directory = self.dirs.directories().into_iter().next()?;
-        let path = directory.path.join(partition_dir_name(&topic.name, partition.index));
-        let log = Log::unopened(&path, settings.log, &self.dirs.parts(&directory), reason);
-        // Without the list of a directory, its checkpoints stay as they are.
-        let unsynced = UnsyncedReplicas::default();
-        let replica = self.replica(topic, partition, log, settings, unsynced).ok()?;
-        self.broker.partitions.insert(replica.clone());
-        Some(replica)
-    }
-
-    fn replica(
-        &self,
-        topic: &Topic,
-        partition: PartitionId,
-        log: Log,
-        settings: Settings,
-        sync: UnsyncedReplicas,
-    ) -> Result<Arc<Replica>, ReadError> {
-        let partitions = &self.broker.partitions;
-        let queues = WorkQueues {
-            sync,
-            alter_partition: partitions.alter_partition.clone(),
-            fetch_updates: partitions.fetch_updates.clone(),
-        };
-        let node = (self.broker.node(), self.broker.runtime.clock.clone());
-        Replica::new(partition, topic.name.clone(), log, settings, node, queues)
-    }
-
-    /// Opens replicas again that were not opened because of a retriable error.
-    fn retry(&mut self) {
-        let image = self.applied.clone();
-        for partition in self.retried.clone() {
-            let topic = image.topics.get(&partition.topic);
-            let wanted = image.partition(partition);
-            match (topic, wanted, usize::try_from(partition.index)) {
-                (Some(topic), Some(wanted), Ok(index)) if wanted.has_replica(self.broker.node()) => {
-                    self.update(&image, topic, index, wanted);
-                }
-                _ => {
-                    self.retried.remove(&partition);
-                }
-            }
-        }
-    }
-
-    /// Stops serving the replica and deletes its directory.
-    fn remove(&mut self, topic: &Topic, index: usize) {
-        let Some(partition) = partition_of(topic, index) else { return };
-        let Some(replica) = self.broker.partitions.remove(partition) else { return };
-        replica.mark_removed();
-        if let Err(error) = self.dirs.remove_partition(&replica.topic, partition) {
-            tracing::error!("{}-{index}: the directory cannot be deleted: {error}", replica.topic);
-        }
-    }
-
-    /// Deletes the directories of partitions that were deleted or reassigned while this node was down. The image
-    /// contains the registration of this process, and so every partition that is placed here.
-    fn remove_left_over(&mut self) {
-        for (partition, path) in self.left_over.take().unwrap_or_default() {
-            tracing::info!(
-                "{}: deleting the directory of a partition that is no longer placed on this node",
-                path.display()
-            );
-            if let Err(error) = self.dirs.remove_if(&path, partition.topic) {
-                tracing::error!("{} cannot be deleted: {error}", path.display());
-            }
-        }
-    }
-
-    /// Updates all topics after a change of the cluster's or this broker's dynamic configs.
-    fn apply_configs(&self, before: &Image, image: &Image) {
+    /// Creates, loads, updates or removes the replica of one partition.
+    fn update(&mut self, topic: &Topic, partition: PartitionId, wanted: &Partition) {
         let node = self.broker.node();
-        if before.cluster_configs == image.cluster_configs
-            && before.broker_configs.get(&node) == image.broker_configs.get(&node)
-        {
-            return;
+        if !wanted.has_replica(node) {
+            return self.remove(partition, Disposal::Delete);
         }
-        image.topics.values().for_each(|topic| self.reconfigure(image, topic));
+        if let Some(replica) = self.broker.partitions.get(partition) {
+            return self.apply_state(&replica, wanted);
+        }
+        let (name, load) = ((topic.name.clone(), partition.index), self.load_of(topic, partition));
+        if self.stored.remove(&name) {
+            let priority = match wanted.has_leader() && wanted.leader != node {
+                true => Priority::Follower,
+                // Requests for coordinators do not look up replicas.
+                false if is_internal(&topic.name) => Priority::Requested,
+                false => Priority::Leader,
+            };
+            self.in_progress.insert(name);
+            self.broker.partitions.loads.push(priority, load);
+        } else if !self.in_progress.contains(&name)
+            && let Some(replica) = self.loader.create(&load)
+        {
+            self.add(&replica, wanted);
+        }
     }
 
-    fn reconfigure(&self, image: &Image, topic: &Topic) {
-        let settings = self.settings(image, topic);
-        for index in 0..topic.partitions.len() {
-            if let Some(replica) = partition_of(topic, index).and_then(|id| self.broker.partitions.get(id)) {
-                replica.reconfigure(settings);
+    fn add(&mut self, replica: &Arc<Replica>, wanted: &Partition) {
+        self.broker.partitions.insert(replica.clone());
+        self.apply_state(replica, wanted);
+    }
+
+    /// Also replaces a damaged replica that is not in the ISR and not eligible by an empty one.
+    fn apply_state(&mut self, replica: &Arc<Replica>, wanted: &Partition) {
+        replica.apply_partition_state(wanted, active(&self.applied));
+        if replica.is_replaceable() && !self.denied.contains(&replica.partition) {
+            let (topic, index, leader) = (&replica.topic, replica.partition.index, wanted.leader);
+            tracing::warn!(
+                "{topic}-{index}: damaged replica replaced by an empty one, which follows node {leader}"
+            );
+            self.remove(replica.partition, Disposal::Stray);
+        }
+    }
+
+    fn complete_load(&mut self, load: &Load, loaded: Loaded) {
+        let (image, node) = (self.applied.clone(), self.broker.node());
+        let name = (load.topic.clone(), load.partition.index);
+        self.in_progress.remove(&name);
+        let placed = placed(&image, &name, node).filter(|(_, partition, _)| *partition == load.partition);
+        let Some((topic, partition, wanted)) = placed else {
+            return self.request_removal(name, Disposal::Delete, None);
+        };
+        let load = self.load_of(topic, partition);
+        match loaded {
+            Loaded::Replica(replica) => {
+                replica.reconfigure(load.settings);
+                self.add(&replica, wanted);
+            }
+            Loaded::OutOfService { reason, is_denied } => {
+                self.add_out_of_service(&load, wanted, reason, is_denied)
+            }
+            Loaded::Missing(path) if wanted.replicas.len() == 1 => {
+                let path = path.display();
+                tracing::warn!(
+                    "records lost: {path} is missing, and this sole replica starts empty at offset 0"
+                );
+                self.request_removal(name, Disposal::Delete, None);
+            }
+            // As a leader with an empty log, the replica would truncate records that only others have now.
+            Loaded::Missing(path) if !wanted.can_refill(node) => {
+                let reason = format!(
+                    "{} is missing, although the checkpoints of its log directory list it. The replica is restored from another one \
+                     that has all records; if there is none, stop this node, put the directory back and start again",
+                    path.display()
+                );
+                self.add_out_of_service(&load, wanted, reason, false);
+            }
+            Loaded::Missing(_) | Loaded::Obsolete => self.request_removal(name, Disposal::Delete, None),
+        }
+    }
+
+    fn complete_removal(&mut self, name: PartitionName, result: Result<(), String>) {
+        let image = self.applied.clone();
+        self.in_progress.remove(&name);
+        match (result, placed(&image, &name, self.broker.node())) {
+            (Ok(()), None) => {}
+            (Ok(()), Some((topic, partition, wanted))) => self.update(topic, partition, wanted),
+            (Err(reason), None) => {
+                tracing::warn!(
+                    "{}-{} is not placed on this node, and is not deleted: {reason}",
+                    name.0,
+                    name.1
+                );
+                self.stored.insert(name);
+            }
+            (Err(reason), Some((topic, partition, wanted))) => {
+                let reason = format!("{reason}; move the directory away, and start this node again");
+                let load = self.load_of(topic, partition);
+                self.add_out_of_service(&load, wanted, reason, true);
             }
         }
     }
 
-    fn settings(&self, image: &Image, topic: &Topic) -> Settings {
-        Settings::of(image, topic, self.broker.node(), &self.broker.config.file)
+    fn add_out_of_service(&mut self, load: &Load, wanted: &Partition, reason: String, is_denied: bool) {
+        let (topic, index) = (&load.topic, load.partition.index);
+        tracing::error!(
+            "{topic}-{index} is out of service on this node: {reason}; all other partitions are served"
+        );
+        if is_denied {
+            self.denied.insert(load.partition);
+        }
+        if let Some(replica) = self.loader.create_out_of_service(load, reason) {
+            self.add(&replica, wanted);
+        }
+    }
+
+    /// Stops serving a replica, and requests the removal of its directory.
+    fn remove(&mut self, partition: PartitionId, disposal: Disposal) {
+        let Some(replica) = self.broker.partitions.remove(partition) else { return };
+        self.denied.remove(&partition);
+        replica.mark_removed();
+        replica.with_log(|log, _| match log.has_dir() {
+            true => self.request_removal(
+                (replica.topic.clone(), partition.index),
+                disposal,
+                Some(log.wal_entries()),
+            ),
+            false => self.loader.dirs.unplace(log.dir()),
+        });
+    }
+
+    fn request_removal(&mut self, name: PartitionName, disposal: Disposal, wal_entries: Option<WalEntries>) {
+        self.in_progress.insert(name.clone());
+        self.removals.requested.push(Removal { name, disposal, wal_entries });
+    }
+
+    fn reconfigure(&mut self, topic: &Topic) {
+        self.settings.remove(&topic.id);
+        for (partition, _) in partitions(topic) {
+            if let Some(replica) = self.broker.partitions.get(partition) {
+                replica.reconfigure(self.settings(topic));
+            }
+        }
+    }
+
+    fn load_of(&mut self, topic: &Topic, partition: PartitionId) -> Load {
+        Load { partition, topic: topic.name.clone(), settings: self.settings(topic) }
+    }
+
+    fn settings(&mut self, topic: &Topic) -> Arc<Settings> {
+        let of_topic =
+            || Arc::new(Settings::of(&self.applied, topic, self.broker.node(), &self.broker.config.file));
+        self.settings.entry(topic.id).or_insert_with(of_topic).clone()
     }
 }
 
-fn partition_of(topic: &Topic, index: usize) -> Option<PartitionId> {
-    Some(PartitionId { topic: topic.id, index: i32::try_from(index).ok()? })
+fn partitions(topic: &Topic) -> impl Iterator<Item = (PartitionId, &Partition)> {
+    (0..).map(|index| PartitionId { topic: topic.id, index }).zip(&topic.partitions)
+}
+
+/// The partition of a name, if it has a replica on `node`.
+fn placed<'a>(
+    image: &'a Image,
+    (topic, index): &PartitionName,
+    node: NodeId,
+) -> Option<(&'a Topic, PartitionId, &'a Partition)> {
+    let topic = image.topic(topic)?;
+    let wanted = topic.partition(*index).filter(|wanted| wanted.has_replica(node))?;
+    Some((topic, PartitionId { topic: topic.id, index: *index }, wanted))
 }
 
 /// The broker epoch of a broker that may be in an ISR.

@@ -259,7 +259,7 @@ async fn a_follower_whose_disk_hangs_does_not_block_producers_for_long() {
     cluster.write("a").await;
     let (leader, _) = cluster.leader().await;
     let victim = (1..=3).find(|node| *node != leader).unwrap();
-    cluster.disks[&victim].inject("orders", Fault::HangSync, u32::MAX);
+    cluster.disks[&victim].inject("/data", Fault::HangSync, u32::MAX);
     let begun = cluster.clock.now();
     cluster.write("b").await;
     let took = cluster.clock.now().since(begun);
@@ -276,7 +276,9 @@ async fn sixteen_partitions_of_a_log_directory_are_synced_at_the_same_time() {
     let (leader, _) = cluster.leader().await;
     let follower = (1..=3).find(|node| *node != leader && *node != cluster.controller()).unwrap();
     cluster.disks[&follower].inject("/hung", Fault::HangSync, u32::MAX);
-    let record = BatchBuilder::new(Codec::None.into()).simple(0, None, Some(b"a")).build().unwrap();
+    // Too large for the WAL.
+    let record =
+        BatchBuilder::new(Codec::None.into()).simple(0, None, Some(&vec![0; 100_000])).build().unwrap();
     let image = cluster.broker(leader).image_arc();
     let topics = image.topics.values().filter(|topic| &*topic.name != "orders");
     let hung: Vec<PartitionId> =
@@ -311,13 +313,13 @@ async fn a_failed_sync_ends_the_node_and_acknowledges_nothing() {
     let cluster = SimulatedCluster::with_orders().await;
     cluster.write("a").await;
     let (node, leader) = cluster.leader().await;
-    cluster.disks[&node].inject("orders", Fault::FailSync, 1);
+    cluster.disks[&node].inject(".wal", Fault::FailSync, 1);
     let bytes = BatchBuilder::new(Codec::None.into()).simple(0, None, Some(b"b")).build().unwrap();
     let written = leader.append_as_leader(&bytes, Acks::Leader).unwrap();
     let limit = Duration::from_secs(1);
     assert!(cluster.clock.timeout(limit, leader.acknowledged(&written, Acks::Leader)).await.is_err());
     let fatal = cluster.broker(node).fatal().borrow().clone().unwrap();
-    assert!(fatal.contains("sync of orders-0 failed"), "{fatal}");
+    assert!(fatal.contains("fsync of the write-ahead log in /data failed"), "{fatal}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -353,7 +355,7 @@ async fn a_topic_that_is_created_again_serves_nothing_of_the_old_one() {
         .await;
 }
 
-async fn delete(cluster: &SimulatedCluster, name: &str, at: i32, client: &ClientIdentity) {
+pub(crate) async fn delete(cluster: &SimulatedCluster, name: &str, at: i32, client: &ClientIdentity) {
     let topic = DeleteTopicState::default().with_name(Some(topic_name(name.to_owned())));
     let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(5000);
     let deadline = cluster.clock.now().plus(Duration::from_secs(5));

@@ -118,21 +118,25 @@ impl Checkpoints {
         self.get(topic, partition) != StoredCheckpoint::default()
     }
 
-    /// Removes the entries of a partition in memory, when its directory is removed.
-    pub(crate) fn remove(&self, topic: &str, partition: i32) {
-        self.state.lock().remove(&(Arc::from(topic), partition));
+    /// The partitions with an entry, some of them repeated.
+    pub(crate) fn partitions(&self) -> Vec<PartitionName> {
+        self.state.lock().files().iter().flat_map(|(_, file)| file.current.keys().cloned()).collect()
     }
 
-    /// Removes the entries of a partition durably, before its directory is created. Earlier removals become durable as
-    /// well.
+    /// Removes the entries of partitions durably.
     ///
     /// # Errors
-    /// IO errors of the disk; the directory must not be created then.
-    pub(crate) fn remove_durably(&self, topic: &str, partition: i32) -> io::Result<()> {
-        let name = (Arc::from(topic), partition);
+    /// IO errors of the disk; no new partition may get one of the names then.
+    pub(crate) fn remove_durably<'a>(
+        &self,
+        names: impl IntoIterator<Item = &'a PartitionName>,
+    ) -> io::Result<()> {
         let mut state = self.state.lock();
-        state.remove(&name);
-        let is_written = state.files().iter().any(|(_, file)| file.written.contains_key(&name));
+        let mut is_written = false;
+        for name in names {
+            state.remove(name);
+            is_written |= state.files().iter().any(|(_, file)| file.written.contains_key(name));
+        }
         if is_written { self.save(&mut state) } else { Ok(()) }
     }
 
@@ -293,13 +297,12 @@ mod tests {
         let checkpoints = open(&disk);
         let before = checkpoints.removals();
         assert!(checkpoints.write(before, &checkpoint(0, 40)).unwrap());
-        checkpoints.remove("orders", 0);
+        checkpoints.remove_durably(&[("orders".into(), 0)]).unwrap();
         assert_eq!(checkpoints.get("orders", 0), StoredCheckpoint::default());
         assert!(
             !checkpoints.write(before, &checkpoint(0, 40)).unwrap(),
             "collected from the removed partition"
         );
-        checkpoints.remove_durably("orders", 0).unwrap();
         disk.crash(Crash::PowerLoss);
         assert_eq!(open(&disk).get("orders", 0), StoredCheckpoint::default());
     }

@@ -23,11 +23,17 @@ use crate::{
 const ASIDE: &str = "/data/aside";
 
 impl SimulatedCluster {
+    /// Kills a node after the write-back of its WAL, whose replay would repair the segments.
+    async fn kill_after_write_back(&mut self, node: i32) {
+        self.replica(node).unwrap().with_log(|log, _| log.wal_entries()).release().await;
+        self.kill(node);
+    }
+
     /// Kills a node, and a bit flips in its log of the partition, before the last batch.
-    fn kill_and_damage(&mut self, node: i32) {
+    async fn kill_and_damage(&mut self, node: i32) {
         let replica = self.replica(node).unwrap();
         let dir = replica.with_log(|log, _| log.dir().to_owned());
-        self.kill(node);
+        self.kill_after_write_back(node).await;
         let names = self.disks[&node].list(&dir).unwrap();
         let first = names.into_iter().find(|name| name.ends_with(".log")).unwrap();
         self.disks[&node].flip_bit(&dir.join(first), 100, 3).unwrap();
@@ -77,7 +83,7 @@ impl SimulatedCluster {
         let (leader, _) = cluster.leader().await;
         let replicas = cluster.state(&cluster.broker(1).image()).replicas;
         let other = replicas.iter().find(|node| node.0 != leader).unwrap().0;
-        cluster.kill_and_damage(other);
+        cluster.kill_and_damage(other).await;
         cluster.until("it is eligible", |image| cluster.state(image).elr.contains(&NodeId(other))).await;
         (cluster, expected, leader, other)
     }
@@ -136,7 +142,7 @@ async fn damage_that_a_leader_meets_while_it_serves_moves_the_leadership() {
     let (damaged, _) = cluster.leader().await;
     // What lies below the recovery point is not read at a start.
     cluster.clock.sleep(Duration::from_secs(120)).await;
-    cluster.kill_and_damage(damaged);
+    cluster.kill_and_damage(damaged).await;
     cluster.start(damaged).await;
     let leads =
         |image: &Image| cluster.state(image).isr.len() == 3 && cluster.state(image).leader.0 != damaged;
@@ -162,7 +168,7 @@ async fn what_is_left_of_a_damaged_log_goes_on_once_the_operator_prefers_it() {
         cluster.write(value).await;
     }
     let (node, _) = cluster.leader().await;
-    cluster.kill_and_damage(node);
+    cluster.kill_and_damage(node).await;
     cluster.start(node).await;
     let (_, replica) = cluster.leader().await;
     assert!(read_all(&replica).is_err(), "nothing is lost unasked");
@@ -192,7 +198,10 @@ impl Fault {
 
 /// The leader alone has the last record when its files come to harm. Returns it and the other replica, which is away.
 async fn with_harm_on_the_last(cluster: &mut SimulatedCluster, fault: Fault) -> (i32, i32) {
-    for value in ["first", "second", "third"] {
+    cluster.write("first").await;
+    // The recovery point of a new log rises at once. Recovery checks the batches after it.
+    cluster.clock.sleep(Duration::from_secs(6)).await;
+    for value in ["second", "third"] {
         cluster.write(value).await;
     }
     let (last, _) = cluster.leader().await;
@@ -204,10 +213,10 @@ async fn with_harm_on_the_last(cluster: &mut SimulatedCluster, fault: Fault) -> 
     // The checkpoints are written.
     cluster.clock.sleep(Duration::from_secs(6)).await;
     if fault == Fault::Damaged {
-        cluster.kill_and_damage(last);
+        cluster.kill_and_damage(last).await;
         return (last, other);
     }
-    cluster.kill(last);
+    cluster.kill_after_write_back(last).await;
     let (disk, dir) = (&cluster.disks[&last], Path::new("/data/orders-0"));
     let segment = dir.join("00000000000000000000.log");
     match fault {

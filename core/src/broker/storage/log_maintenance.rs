@@ -7,15 +7,14 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::join_all;
-
 use super::{
     checkpoints::{Checkpoint, PartitionName},
-    partition_dirs::LogDirectory,
+    full_sync::sync_replicas,
+    log_directory::LogDirectory,
 };
 use crate::{
     broker::Broker,
-    log::SyncScope,
+    log::{Log, SyncScope},
     partition::replica::Replica,
     runtime::{Disk, is_out_of_descriptors, is_path_error, replace_file, watch},
 };
@@ -43,7 +42,7 @@ const SHUTDOWN_SYNC_ATTEMPTS: u32 = 20;
 const SHUTDOWN_SYNC_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Writes the checkpoints of a directory until the node stops. Then it syncs everything, writes them once more, and
-/// drops `_requests`, which ends the [`Syncer`](super::syncer::Syncer).
+/// drops `_requests`, which ends the [`Syncer`](super::syncer::Syncer) and closes the WAL.
 pub(crate) async fn write_checkpoints(
     broker: Arc<Broker>,
     directory: Arc<LogDirectory>,
@@ -64,8 +63,10 @@ pub(crate) async fn write_checkpoints(
         round = round.wrapping_add(1);
         let all = round.is_multiple_of(FULL_SYNC_CHECKPOINTS);
         let is_due = |replica: &Replica| {
-            let is_large = || replica.with_log(|log, _| log.bytes_past_recovery_point() >= FULL_SYNC_BYTES);
-            (all || is_large()) && replica.needs_sync(SyncScope::Full)
+            // A new log is synced at once, so that the checkpoints list it and its loss is detected.
+            let is_urgent =
+                |log: &Log| !log.is_dir_synced() || log.bytes_past_recovery_point() >= FULL_SYNC_BYTES;
+            (all || replica.with_log(|log, _| is_urgent(log))) && replica.needs_sync(SyncScope::Full)
         };
         if write_once(&broker, &directory, is_due).await == Written::NodeFailed {
             return;
@@ -97,21 +98,15 @@ async fn write_once(
     directory: &LogDirectory,
     is_due: impl Fn(&Replica) -> bool,
 ) -> Written {
-    let written = async {
-        let mut out_of_fds = None;
-        for replica in replicas(broker, directory).iter().filter(|replica| is_due(replica)) {
-            match sync_replica(broker, replica).await {
-                // Other replicas may have their files open, and release descriptors.
-                Err(error) if is_out_of_descriptors(&error) => out_of_fds = Some(error),
-                synced => synced?,
-            }
-        }
-        collect_and_write(broker, directory)?;
-        out_of_fds.map_or(Ok(()), Err)
-    };
-    match written.await {
+    let mut due = replicas(broker, directory);
+    due.retain(|replica| is_due(replica));
+    // One at a time, so that the threads stay available for the syncs that producers wait for.
+    let unsynced = sync_replicas(broker, directory, &due, 1).await.into_iter().next();
+    if broker.fatal().borrow().is_some() {
+        return Written::NodeFailed;
+    }
+    match collect_and_write(broker, directory).and(unsynced.map_or(Ok(()), Err)) {
         Ok(()) => Written::Yes,
-        Err(_) if broker.fatal().borrow().is_some() => Written::NodeFailed,
         Err(error) if error.kind() == io::ErrorKind::StorageFull || is_path_error(&error) => {
             tracing::warn!("{}: checkpoints were not written: {error}", directory.path.display());
             Written::NotNow
@@ -122,24 +117,9 @@ async fn write_once(
             Written::NotNow
         }
         Err(error) => {
-            broker.fail_sync(&format!(
-                "checkpoints of {} failed: {error}. The state of the disk is unknown: the process exits and must be restarted; \
-                 other replicas take over",
-                directory.path.display()
-            ));
+            broker.fail_disk(&format!("checkpoints of {}", directory.path.display()), &error);
             Written::NodeFailed
         }
-    }
-}
-
-/// Requests an fsync of a replica's records, indexes and snapshots from the [`Syncer`](super::syncer::Syncer), and
-/// waits for it.
-async fn sync_replica(broker: &Broker, replica: &Arc<Replica>) -> io::Result<()> {
-    let failed = || io::Error::other("this node has failed");
-    let mut fatal = broker.fatal();
-    tokio::select! { biased;
-        result = replica.request_full_sync() => result.unwrap_or_else(|_| Err(failed())),
-        _ = fatal.wait_for(Option::is_some) => Err(failed()),
     }
 }
 
@@ -149,8 +129,7 @@ async fn sync_all(broker: &Broker, directory: &LogDirectory) -> bool {
     for _ in 0..SHUTDOWN_SYNC_ATTEMPTS {
         let mut left = replicas(broker, directory);
         left.retain(|replica| replica.needs_sync(SyncScope::Full));
-        let results = join_all(left.iter().map(|replica| sync_replica(broker, replica))).await;
-        let errors: Vec<io::Error> = results.into_iter().filter_map(Result::err).collect();
+        let errors = sync_replicas(broker, directory, &left, usize::MAX).await;
         unsynced = errors.iter().filter(|error| is_out_of_descriptors(error)).count();
         if unsynced == 0 {
             if let Some(error) = errors.first() {
@@ -174,7 +153,7 @@ fn collect_and_write(broker: &Broker, directory: &LogDirectory) -> io::Result<()
             let checkpoint = replica.with_log(|log, _| {
                 // The checkpoints of a log that is out of service stay as they are: its missing end is detected by
                 // them, also at the next start.
-                if log.unusable().is_some() {
+                if log.unusable().is_some() || !log.is_dir_synced() {
                     return None;
                 }
                 // The log may have been truncated since.
@@ -210,9 +189,14 @@ fn collect_and_write(broker: &Broker, directory: &LogDirectory) -> io::Result<()
     Ok(())
 }
 
+/// The replicas in service that have a directory in the log directory.
 fn replicas(broker: &Broker, directory: &LogDirectory) -> Vec<Arc<Replica>> {
     let all = broker.partitions.all().into_iter();
-    all.filter(|replica| replica.is_synced_by(&directory.unsynced)).collect()
+    all.filter(|replica| {
+        replica.is_synced_by(&directory.sync_queue)
+            && replica.with_log(|log, _| log.has_dir() && log.unusable().is_none())
+    })
+    .collect()
 }
 
 fn write_clean_shutdown(broker: &Broker, directory: &LogDirectory) -> io::Result<()> {
@@ -274,7 +258,7 @@ pub(crate) async fn monitor_disk(broker: Arc<Broker>, directory: Arc<LogDirector
     let path = directory.path.display();
     loop {
         match broker.runtime.disk.free_bytes(&directory.path) {
-            Ok(free) if directory.health.set_full(free < reserve) => {
+            Ok(free) if directory.shared.health.set_full(free < reserve) => {
                 if free < reserve {
                     tracing::error!(
                         "{path}: {free} bytes are free, less than quorate.log.reserve.bytes={reserve}: produce requests \
@@ -292,13 +276,13 @@ pub(crate) async fn monitor_disk(broker: Arc<Broker>, directory: Arc<LogDirector
         }
         tokio::select! { biased;
             () = broker.runtime.tasks.stopping() => return,
-            failure = directory.health.failed() => {
+            failure = directory.shared.health.failed() => {
                 let reason = format!(
                     "the log directory {path} failed: {failure}. The process exits; other replicas take over. Check the disk \
                      before the restart"
                 );
                 // Truncation syncs, too.
-                let may_have_lost_writes = directory.health.may_have_lost_writes();
+                let may_have_lost_writes = directory.shared.health.may_have_lost_writes();
                 return if may_have_lost_writes { broker.fail_sync(&reason) } else { broker.fail(&reason) };
             }
             () = broker.runtime.clock.sleep(DISK_CHECK_INTERVAL) => {}

@@ -7,9 +7,9 @@ use crate::{
     broker::{
         BrokerConfig,
         config::{ClusterDefaults, Timings},
-        storage::{partition_dirs::PartitionDirs, syncer::Syncer},
+        storage::{log_directory::PreviousRun, partition_dirs::PartitionDirs, syncer::Syncer},
     },
-    ids::{NodeId, Offset, PartitionId, TopicId},
+    ids::{DirectoryId, NodeId, Offset, PartitionId, TopicId},
     log::{Log, PageCache, RecoveryOptions},
     metadata::image::{Configs, DurabilityLevel, ProcessRoles},
     partition::{replica::WorkQueues, settings::Settings},
@@ -53,21 +53,25 @@ impl TestDirectory {
             timings: Timings::default(),
         };
         let broker = Broker::new(config, runtime);
-        let mut dirs = PartitionDirs::new(&broker.runtime, &broker.config.log_dirs, PageCache::Kept);
-        dirs.scan().unwrap();
+        let previous =
+            PreviousRun { page_cache: PageCache::Kept, rewrite: false, was_clean: false, had_wal: false };
+        let opened =
+            LogDirectory::open(&broker.runtime, "/data".as_ref(), DirectoryId::default(), previous, 0);
+        let directory = opened.unwrap().directory;
+        let dirs = PartitionDirs::new(&broker.runtime, vec![directory.clone()], previous);
         let id = PartitionId { topic: TopicId(Uuid::from_u128(7)), index: 0 };
-        let dir = dirs.find_or_create("orders", id).unwrap();
-        let parts = dirs.parts(&dir.directory);
         let settings = Settings::default();
-        let (mut log, _) = Log::open(&dir.path, settings.log, &parts, RecoveryOptions::unknown()).unwrap();
+        let mut log =
+            Log::create("/data/orders-0".as_ref(), id.topic, settings.log, &dirs.log_context(&directory));
         let batch = BatchBuilder::new(Codec::None.into());
         let batch = (0..3).fold(batch, |batch, _| batch.simple(1, None, Some(b"value"))).build().unwrap();
         log.append(&[BatchHeader::parse(&batch).unwrap()], &[&batch]).unwrap();
-        let queues = WorkQueues { sync: dir.directory.unsynced.clone(), ..WorkQueues::default() };
+        let sync = directory.sync_queue.clone();
+        let queues = WorkQueues { wal: sync.clone(), sync, ..WorkQueues::default() };
         let node = (NodeId(1), broker.runtime.clock.clone());
         let replica = Replica::new(id, "orders".into(), log, settings, node, queues).unwrap();
         broker.partitions.insert(replica.clone());
-        Self { disk, broker, directory: dir.directory, replica, dirs }
+        Self { disk, broker, directory, replica, dirs }
     }
 
     fn recovery_point(&self) -> Option<Offset> {
@@ -77,7 +81,7 @@ impl TestDirectory {
     /// Runs the tasks that a node runs for the directory.
     fn maintain(&self) {
         let (requests, requested) = watch::channel(());
-        Syncer::start(&self.broker, "sync", self.directory.unsynced.clone(), requested);
+        Syncer::start(&self.broker, "sync", self.directory.clone(), requested);
         let checkpoints = write_checkpoints(self.broker.clone(), self.directory.clone(), requests);
         self.broker.runtime.tasks.spawn(checkpoints);
     }
@@ -92,9 +96,9 @@ async fn recovery_points_advance_while_a_node_runs_and_reach_the_log_end_at_a_cl
     let test = TestDirectory::new();
     let (broker, clean) = (&test.broker, Path::new("/data").join(CLEAN_SHUTDOWN));
     test.maintain();
+    collect_and_write(broker, &test.directory).unwrap();
+    assert_eq!(test.recovery_point(), None, "a power cut may remove the directory");
     test.after(6).await;
-    assert_eq!(test.recovery_point(), Some(Offset(0)), "the first checkpoints sync nothing");
-    test.after(60).await;
     assert_eq!(test.recovery_point(), Some(Offset(3)));
     assert!(!test.disk.exists(&clean).unwrap());
     broker.runtime.tasks.stop().await;
@@ -103,7 +107,7 @@ async fn recovery_points_advance_while_a_node_runs_and_reach_the_log_end_at_a_cl
     test.directory.checkpoints.load().unwrap();
     let dir = test.replica.with_log(|log, _| log.dir().to_owned());
     let opening = RecoveryOptions { recovery_point: test.recovery_point(), ..RecoveryOptions::unknown() };
-    let parts = PartitionDirs::new(&broker.runtime, &[], PageCache::Lost).parts(&test.directory);
+    let parts = test.dirs.log_context(&test.directory);
     let (log, recovery) = Log::open(&dir, Settings::default().log, &parts, opening).unwrap();
     assert_eq!((log.end_offset(), recovery.checked_bytes), (Offset(3), 0));
 }
@@ -140,30 +144,18 @@ async fn a_shutdown_that_cannot_sync_is_not_clean() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_removed_partition_has_no_checkpoint() {
-    let mut test = TestDirectory::new();
-    collect_and_write(&test.broker, &test.directory).unwrap();
-    assert_eq!(test.recovery_point(), Some(Offset(0)));
-    test.broker.partitions.remove(test.replica.partition);
-    test.replica.mark_removed();
-    test.dirs.remove_partition("orders", test.replica.partition).unwrap();
-    collect_and_write(&test.broker, &test.directory).unwrap();
-    assert_eq!(test.recovery_point(), None);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_full_disk_rejects_records_until_space_is_free() {
     let test = TestDirectory::new();
     let tasks = &test.broker.runtime.tasks;
     tasks.spawn(monitor_disk(test.broker.clone(), test.directory.clone()));
     test.after(2).await;
-    assert!(!test.directory.health.is_full());
+    assert!(!test.directory.shared.health.is_full());
     test.disk.set_capacity(Some(100 << 20));
     test.after(2).await;
-    assert!(test.directory.health.is_full(), "less than quorate.log.reserve.bytes is free");
+    assert!(test.directory.shared.health.is_full(), "less than quorate.log.reserve.bytes is free");
     test.disk.set_capacity(None);
     test.after(2).await;
-    assert!(!test.directory.health.is_full());
+    assert!(!test.directory.shared.health.is_full());
     assert_eq!(*test.broker.fatal().borrow(), None);
     tasks.stop().await;
 }

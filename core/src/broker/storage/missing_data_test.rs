@@ -180,6 +180,8 @@ async fn a_file_of_a_log_directory_takes_nothing_out_of_service() {
 async fn with_harm_on_one_of_three(harm: Harm) -> (SimulatedCluster, Vec<String>) {
     let mut cluster = SimulatedCluster::with_orders().await;
     cluster.write("before").await;
+    // The WAL restores the topic id of a directory that the checkpoints do not list yet.
+    cluster.clock.sleep(Duration::from_secs(6)).await;
     cluster.kill(2);
     harm.befall(&cluster.disks[&2], "/data/orders-0/partition.metadata".as_ref());
     cluster.write("meanwhile").await;

@@ -1,11 +1,12 @@
-//! Group commit: the threads of a log directory fsync the replicas with unsynced records, one partition at a time
-//! each. There is no timer: records that are appended during an fsync are covered by the next one.
+//! The threads of a log directory that fsync the files of replicas, one partition at a time each: large appends, which
+//! bypass the WAL, and full syncs. There is no timer: records that are appended during an fsync are
+//! covered by the next one.
 
 use std::{io, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 
-use super::partition_dirs::UnsyncedReplicas;
+use super::log_directory::LogDirectory;
 use crate::{
     broker::Broker,
     log::{DiskFailure, SyncScope},
@@ -25,7 +26,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// and a repeated fsync would not reveal it.
 pub(crate) struct Syncer {
     broker: Arc<Broker>,
-    unsynced: UnsyncedReplicas,
+    directory: Arc<LogDirectory>,
     thread_name: String,
     /// Closed once no more fsyncs are requested.
     requests: watch::Receiver<()>,
@@ -43,15 +44,15 @@ struct Threads {
 struct NodeFailed;
 
 impl Syncer {
-    /// Fsyncs the `unsynced` replicas until the sender of `requests` is dropped, including those that were queued before.
+    /// Fsyncs the queued replicas until the sender of `requests` is dropped, including those that were queued before.
     pub(crate) fn start(
         broker: &Arc<Broker>,
         thread_name: &str,
-        unsynced: UnsyncedReplicas,
+        directory: Arc<LogDirectory>,
         requests: watch::Receiver<()>,
     ) {
         let (broker, thread_name, threads) = (broker.clone(), thread_name.to_owned(), Mutex::default());
-        let syncer = Arc::new(Self { broker, unsynced, thread_name, requests, threads });
+        let syncer = Arc::new(Self { broker, directory, thread_name, requests, threads });
         if let Err(error) = syncer.add_thread() {
             syncer.broker.fail(&format!("the thread '{}' cannot be started: {error}", syncer.thread_name));
         }
@@ -85,7 +86,7 @@ impl Syncer {
         while self.broker.fatal().borrow().is_none() {
             self.threads.lock().idle += 1;
             let next = tokio::select! { biased;
-                replica = self.unsynced.next() => Some(Some(replica)),
+                replica = self.directory.sync_queue.next() => Some(Some(replica)),
                 _ = requests.changed() => Some(None),
                 () = self.broker.runtime.clock.sleep(THREAD_IDLE_TIMEOUT) => None,
             };
@@ -120,11 +121,8 @@ impl Syncer {
         {
             is_out_of_fds = is_out_of_descriptors(&failure.source);
             if !is_out_of_fds {
-                self.broker.fail_sync(&format!(
-                    "fsync of {}-{} failed: {failure}. The state of the disk is unknown: the process exits and must be \
-                     restarted; other replicas take over",
-                    replica.topic, replica.partition.index
-                ));
+                self.broker
+                    .fail_disk(&format!("fsync of {}-{}", replica.topic, replica.partition.index), &failure);
                 return Err(NodeFailed);
             }
             self.broker.fd_exhaustion.log(self.broker.runtime.clock.now(), &failure);
@@ -143,7 +141,8 @@ impl Syncer {
 
     async fn try_sync(&self, replica: &Arc<Replica>, scope: SyncScope) -> Result<(), DiskFailure> {
         let Some(job) = replica.begin_sync(scope)? else { return Ok(()) };
-        let in_flight = self.broker.fsyncs.begin(self.broker.runtime.clock.now());
+        let in_flight =
+            self.broker.fsyncs.begin(&self.directory.path, job.bytes(), self.broker.runtime.clock.now());
         let synced = job.run().await;
         drop(in_flight);
         synced?;

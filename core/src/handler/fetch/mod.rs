@@ -2,7 +2,8 @@
 //! offset.
 //!
 //! A request reads the partitions of its session that are not idle. If there are fewer than `min_bytes`, it waits for
-//! progress of its partitions until `max_wait_ms` expires.
+//! progress of its partitions until `max_wait_ms` expires. Old batches are first loaded by another thread, so that
+//! the network thread waits for no disk.
 
 mod progress_watchers;
 mod session;
@@ -18,7 +19,6 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::sync::oneshot;
 
-use self::session::ReadProgress;
 pub(super) use self::sessions::Sessions;
 use self::sessions::{CheckedOut, SessionError};
 use super::{
@@ -27,6 +27,7 @@ use super::{
     request::{Closed, ConnectionContext, PendingResponse, Pipelining, Request, Response},
 };
 use crate::{
+    broker::ColdRead,
     ids::{BrokerEpoch, NodeId},
     protocol::{
         apis::ListenerPurposes,
@@ -92,15 +93,17 @@ pub(super) fn begin(
         context: context.clone(),
         version: request.version,
     };
-    let progress = fetching.read_due_partitions();
-    if wait.is_zero() || fetching.is_enough(&progress) {
+    let cold = fetching.session.get().cold_reads(handlers);
+    if cold.is_empty() && (fetching.read_enough() || wait.is_zero()) {
         return Ok(PendingResponse::Ready(respond(&request, fetching.finish())));
     }
     let (complete_early, completed_early) = oneshot::channel();
     // The partitions are in the session, so the body can be freed.
     let request = request.without_body();
     let waiting = async move {
-        fetching.wait(completed_early).await;
+        if cold.is_empty() || !fetching.prefetch_and_read(cold).await {
+            fetching.wait(completed_early).await;
+        }
         respond(&request, fetching.finish())
     };
     Ok(PendingResponse::Waiting {
@@ -152,12 +155,15 @@ struct Fetching {
 }
 
 impl Fetching {
-    fn read_due_partitions(&mut self) -> ReadProgress {
-        self.session.get().read_due_partitions(&self.handlers, self.fetcher, self.bytes_max)
+    /// As [`Fetching::read_enough`], after the batches of `cold` were loaded.
+    async fn prefetch_and_read(&mut self, cold: Vec<ColdRead>) -> bool {
+        self.handlers.broker.prefetch(cold, self.bytes_max).await;
+        self.read_enough()
     }
 
-    /// True if the response is sent without waiting for more records.
-    fn is_enough(&self, progress: &ReadProgress) -> bool {
+    /// Reads the due partitions. True if the response is sent without waiting for more records.
+    fn read_enough(&mut self) -> bool {
+        let progress = self.session.get().read_due_partitions(&self.handlers, self.fetcher, self.bytes_max);
         progress.bytes >= self.bytes_min || progress.is_limited || progress.is_urgent || progress.is_empty
     }
 
@@ -171,8 +177,7 @@ impl Fetching {
                 () = self.session.get().changed() => {}
                 () = &mut deadline => return,
             }
-            let progress = self.read_due_partitions();
-            if self.is_enough(&progress) {
+            if self.read_enough() {
                 return;
             }
         }

@@ -20,7 +20,9 @@ use super::{
     slot::{ByteLimit, Outcome, Slot},
 };
 use crate::{
+    broker::ColdRead,
     handler::Handlers,
+    log::PrefetchTarget,
     partition::{last_request::LastRequest, replica::Replica},
     protocol::{bodies::StrBytes, fetch::FetchPartition, fetch_response::FetchedPartition, topics::TopicRef},
     runtime::Moment,
@@ -122,6 +124,24 @@ impl Session {
         }
     }
 
+    /// Returns the reads of the due partitions whose batches may not be in the page cache, in the order of the response.
+    pub(super) fn cold_reads(&mut self, handlers: &Handlers) -> Vec<ColdRead> {
+        self.poll_watchers();
+        let cold_read = |slot: &Slot| {
+            let FetchPartition { ref topic, index, offset: from, max_bytes, .. } = slot.wanted;
+            let find = || handlers.find(&handlers.broker.image(), topic, index).ok();
+            let replica = slot.replica.clone().or_else(find)?;
+            let progress = replica.progress();
+            let end = if self.is_replica { progress.log_end } else { progress.high_watermark };
+            let is_cold =
+                progress.leads && (progress.log_start..end.min(progress.cached_start)).contains(&from);
+            let max_bytes = u32::try_from(max_bytes).unwrap_or(0);
+            is_cold.then_some((replica, PrefetchTarget::Batches { from, max_bytes }))
+        };
+        let due = self.due.iter().filter_map(|(_, place)| self.slots.get(*place));
+        due.filter(|slot| !slot.is_in_flight(self.acknowledged)).filter_map(cold_read).collect()
+    }
+
     /// Reads the partitions that are due, within `bytes_max` and their own limits.
     pub(super) fn read_due_partitions(
         &mut self,
@@ -132,9 +152,7 @@ impl Session {
         for replica in self.left.drain(..) {
             replica.left_session(&self.last_request);
         }
-        while let Some(place) = self.watchers.poll() {
-            self.progressed(place);
-        }
+        self.poll_watchers();
         let image = handlers.broker.image_arc();
         let mut progress = ReadProgress { is_empty: self.slots.is_empty(), ..ReadProgress::default() };
         let read = self.read.iter().filter_map(|(_, place)| self.slots.get(*place));
@@ -145,7 +163,7 @@ impl Session {
             progress.bytes -= slot.bytes();
             slot.outcome = None;
             // A follower may have two requests in flight: the second must not fetch the same records again.
-            let is_in_flight = slot.sent_in.is_some_and(|request| request > self.acknowledged);
+            let is_in_flight = slot.is_in_flight(self.acknowledged);
             if is_in_flight && slot.is_reported {
                 continue;
             }
@@ -205,6 +223,12 @@ impl Session {
             response.push(outcome.fetched);
         }
         response
+    }
+
+    fn poll_watchers(&mut self) {
+        while let Some(place) = self.watchers.poll() {
+            self.progressed(place);
+        }
     }
 
     /// Adds the partition of a replica that has made progress to `due`.

@@ -154,6 +154,11 @@ impl Slot {
         self.outcome = Some(Outcome { fetched, has_more: false });
     }
 
+    /// True if records were sent in the response to a request after `acknowledged`.
+    pub(super) fn is_in_flight(&self, acknowledged: u64) -> bool {
+        self.sent_in.is_some_and(|request| request > acknowledged)
+    }
+
     pub(super) fn is_watching(&self, replica: &Arc<Replica>) -> bool {
         self.watch.is_some() && self.replica.as_ref().is_some_and(|watched| Arc::ptr_eq(watched, replica))
     }

@@ -21,6 +21,7 @@ use crate::{
         files::Files,
         producer_states::{ProducerState, ProducerStates},
         scan::ScanError,
+        wal::WalEntries,
     },
     protocol::{batch::BatchError, record_filter::FilterError},
     runtime::Rng,
@@ -82,6 +83,7 @@ pub struct Cleaning {
     cleaned_files: Files,
     config: LogConfig,
     health: Arc<DiskHealth>,
+    wal_entries: WalEntries,
     pub(super) truncations: u64,
     first_dirty: Offset,
     segments: VecDeque<SourceSegment>,
@@ -122,7 +124,8 @@ impl Log {
             files: self.files.clone(),
             cleaned_files: self.files.cleaned(),
             config: self.config,
-            health: self.health.clone(),
+            health: self.shared.health.clone(),
+            wal_entries: self.wal_entries_below(map_end),
             truncations: self.truncations,
             first_dirty,
             segments,
@@ -204,6 +207,8 @@ impl Cleaning {
         &mut self,
         throttler: &Throttler,
     ) -> Result<Option<CleanedSegment>, CleanError> {
+        // A replay would write the old batches into the cleaned segment.
+        throttler.unless_stopped(self.wal_entries.release()).await?;
         while let Some(first) = self.segments.front().copied() {
             let count = group_len(self.segments.make_contiguous(), &self.config);
             let group: Vec<SourceSegment> = self.segments.drain(..count).collect();

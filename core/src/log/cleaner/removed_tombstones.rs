@@ -35,6 +35,7 @@ impl Log {
         if end <= self.removed_tombstones_end {
             return Ok(());
         }
+        self.create_dir().map_err(|source| self.failure(source))?;
         let path = self.files.dir.join(REMOVED_TOMBSTONES);
         replace_file(&*self.files.disk, &path, format!("0\n{end}\n").as_bytes())
             .map_err(|source| self.failure(source))?;

@@ -61,6 +61,7 @@ impl Log {
         self.swap_files(&cleaned).map_err(|source| self.fail_log(source))?;
         let end = at + cleaned.sources.len();
         self.segments.splice(at..end, [cleaned.segment]);
+        self.replacements += 1;
         self.mark_dir_unsynced();
         self.validate();
         Ok(true)
@@ -84,7 +85,9 @@ impl Log {
         let swap = self.files.swap_path(base);
         cleaned.segment.close(&cleaned.files);
         disk.rename(&cleaned.files.path(base, FileKind::Log), &swap)?;
-        remove_sources(&self.files, cleaned.sources.iter().map(|source| source.base))?;
+        for source in &cleaned.sources {
+            self.delete_segment_files(source.base, source.size)?;
+        }
         disk.rename(&swap, &log)?;
         for kind in [FileKind::Index, FileKind::TimeIndex] {
             disk.rename(&cleaned.files.path(base, kind), &self.files.path(base, kind))?;

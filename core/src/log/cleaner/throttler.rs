@@ -54,9 +54,17 @@ impl Throttler {
         if ahead <= BURST {
             return Ok(());
         }
+        self.unless_stopped(self.clock.sleep(ahead)).await
+    }
+
+    /// Waits for `event`.
+    ///
+    /// # Errors
+    /// [`CleanError::Stopped`].
+    pub(super) async fn unless_stopped(&self, event: impl Future<Output = ()>) -> Result<(), CleanError> {
         tokio::select! { biased;
             () = self.tasks.stopping() => Err(CleanError::Stopped),
-            () = self.clock.sleep(ahead) => Ok(()),
+            () = event => Ok(()),
         }
     }
 }

@@ -298,6 +298,13 @@ pub(super) const BROKER_KEYS: &[Key] = &[
         doc: "Number of partitions of topics that are created without one.",
     },
     Key {
+        name: "num.recovery.threads.per.data.dir",
+        kind: Kind::Int(1, i32::MAX as i64),
+        default: Some("2"),
+        scope: Scope::ClusterWide,
+        doc: "Number of threads for each log directory that load and recover logs at start-up; at most 64 are used.",
+    },
+    Key {
         name: "process.roles",
         kind: Kind::List(&["broker", "controller"]),
         default: Some("broker,controller"),
@@ -348,6 +355,14 @@ pub(super) const BROKER_KEYS: &[Key] = &[
         scope: Scope::ReadOnly,
         doc: "Free space of a log directory, in bytes, below which produced records are rejected. Reads, deletions \
         and changes of metadata continue.",
+    },
+    Key {
+        name: "quorate.log.wal.bytes",
+        kind: Kind::Long(0, 1 << 31),
+        default: Some("134217728"),
+        scope: Scope::ReadOnly,
+        doc: "Size of the write-ahead log of each log directory, in bytes. Small appends to 'synced' topics share its \
+        fsyncs. With 0, each partition is synced in its segments.",
     },
     Key {
         name: "quorate.shards",

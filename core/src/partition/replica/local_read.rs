@@ -2,7 +2,7 @@
 
 use crate::{
     ids::{LeaderEpoch, Offset},
-    log::{ReadError, ReadRequest},
+    log::{PrefetchTarget, ReadError, ReadRequest},
     protocol::outgoing::FileRegion,
 };
 
@@ -39,6 +39,9 @@ impl Replica {
         (last_epoch, full_truncations): (LeaderEpoch, u64),
         max_bytes: u32,
     ) -> Result<LocalRead, ReadError> {
+        if from < self.progress().cached_start {
+            self.prefetch(PrefetchTarget::Batches { from, max_bytes });
+        }
         let mut guard = self.state.lock();
         let state = &mut *guard;
         if from < state.log.start_offset() || full_truncations != state.log.full_truncations() {

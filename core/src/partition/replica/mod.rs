@@ -7,6 +7,7 @@ mod delete_records;
 mod follow;
 mod list_offsets;
 mod local_read;
+mod prefetch;
 mod produce;
 mod read;
 mod sync;
@@ -22,7 +23,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
     ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionId},
-    log::{DeletedSegments, Log, ReadError, Unusable, producer_states::ProducerStates},
+    log::{DeletedSegments, Log, PrefetchTarget, ReadError, Unusable, producer_states::ProducerStates},
     metadata::image::Partition,
     protocol::fetch_response::EpochEndOffset,
     runtime::{Clock, Moment},
@@ -36,6 +37,7 @@ pub use local_read::LocalRead;
 pub use produce::{AckError, Acks, ProduceError, Written};
 pub use read::{FetchError, FetchQuery, LogReadResult, NotServed, Reader};
 pub use sync::FullSync;
+use sync::SyncBacklog;
 
 use super::{
     isr::{AlterPartition, AlterPartitionResult, FollowUp},
@@ -64,7 +66,9 @@ pub struct Replica {
 /// Queues of work for the node's tasks. A replica is in each queue at most once.
 #[derive(Clone, Default)]
 pub struct WorkQueues {
-    /// Replicas with batches to sync. Each log directory has a queue.
+    /// Replicas whose unsynced batches fit into an entry of the WAL. Each log directory has a queue.
+    pub wal: Arc<WorkQueue<Arc<Replica>>>,
+    /// Replicas with files to sync. Each log directory has a queue.
     pub sync: Arc<WorkQueue<Arc<Replica>>>,
     /// Replicas that must send an AlterPartition request.
     pub alter_partition: Arc<WorkQueue<Arc<Replica>>>,
@@ -86,6 +90,8 @@ pub struct Progress {
     pub log_end: Offset,
     /// Offset up to which the log survives a power cut.
     pub synced_end: Offset,
+    /// Reads below this offset need [`Replica::prefetch`].
+    pub cached_start: Offset,
     /// Changes when a leader requests the positions of its followers, see [`LeaderState::check_positions`].
     pub position_checks: u32,
 }
@@ -99,6 +105,7 @@ struct State {
     /// Set while a follower copies a compacted log, see [`removed_tombstones`](super::removed_tombstones).
     cleaned_end: Option<EpochEndOffset>,
     full_sync: Option<FullSync>,
+    backlog: SyncBacklog,
 }
 
 enum Role {
@@ -125,10 +132,11 @@ impl Replica {
         partition: PartitionId,
         topic: Arc<str>,
         mut log: Log,
-        settings: Settings,
+        settings: impl Into<Arc<Settings>>,
         (node, clock): (NodeId, Clock),
         queues: WorkQueues,
     ) -> Result<Arc<Self>, ReadError> {
+        let settings: Arc<Settings> = settings.into();
         let producers =
             if log.unusable().is_some() { Ok(ProducerStates::default()) } else { log.load_producer_states() };
         let mut producers = match producers {
@@ -147,6 +155,7 @@ impl Replica {
             damage_recovery,
             cleaned_end: None,
             full_sync: None,
+            backlog: SyncBacklog::default(),
         };
         let progress = watch::Sender::new(state.progress());
         Ok(Arc::new(Self {
@@ -155,7 +164,7 @@ impl Replica {
             node,
             clock,
             queues,
-            settings: ArcSwap::from_pointee(settings),
+            settings: ArcSwap::new(settings),
             traffic: Traffic::default(),
             state: Mutex::new(state),
             progress,
@@ -226,7 +235,7 @@ impl Replica {
                 state.log.assign_epoch_start_offset(wanted.leader_epoch);
                 let limits = self.settings.load().leader;
                 let leader = LeaderState::begin(self.node, wanted, start, limits, now, active);
-                tracing::info!(
+                tracing::debug!(
                     "{}-{}: leader in epoch {} from offset {start}",
                     self.topic,
                     self.partition.index,
@@ -258,7 +267,8 @@ impl Replica {
     }
 
     /// Applies settings, unless the current ones are from a newer image.
-    pub fn reconfigure(self: &Arc<Self>, settings: Settings) {
+    pub fn reconfigure(self: &Arc<Self>, settings: impl Into<Arc<Settings>>) {
+        let settings: Arc<Settings> = settings.into();
         let mut guard = self.state.lock();
         if settings.image < self.settings.load().image {
             return;
@@ -266,7 +276,7 @@ impl Replica {
         if settings.unclean_election && !self.settings.load().unclean_election {
             guard.damage_recovery.retry_withdrawal();
         }
-        self.settings.store(Arc::new(settings));
+        self.settings.store(settings.clone());
         guard.log.reconfigure(settings.log);
         if let Role::Leader(leader) = &mut guard.role {
             leader.reconfigure(settings.leader);
@@ -304,6 +314,7 @@ impl Replica {
             }
             leader.check_positions(high_watermark);
         }
+        guard.log.age_cached_tail();
         guard.producers.expire(now, settings.producer_expiration);
         self.advance_and_notify(guard, now);
     }
@@ -313,7 +324,15 @@ impl Replica {
     /// # Errors
     /// As [`Log::delete_old_segments`].
     pub fn expire(&self) -> Result<DeletedSegments, ReadError> {
+        let config = self.settings.load().log;
+        if let Some(retention_ms) = config.retention_ms.filter(|_| config.deletes) {
+            self.prefetch(PrefetchTarget::MaxTimestamps(self.clock.wall_ms().saturating_sub(retention_ms)));
+        }
         let mut guard = self.state.lock();
+        // The directory may belong to a new topic with the same name.
+        if matches!(guard.role, Role::Removed) {
+            return Ok(DeletedSegments::default());
+        }
         let high_watermark = guard.high_watermark;
         let expired = guard.log.delete_old_segments(self.clock.wall_ms(), high_watermark);
         // A follower's high watermark may lie before what its leader has removed.
@@ -426,6 +445,7 @@ impl State {
             high_watermark: self.high_watermark,
             log_end: self.log.end_offset(),
             synced_end: self.log.synced_end(),
+            cached_start: self.log.cached_start(),
             position_checks: leader.map_or(0, |leader| leader.position_checks()),
         }
     }

@@ -41,6 +41,8 @@ pub struct Written {
     pub leader_epoch: LeaderEpoch,
     /// The producer has retried a batch that was in the log (KIP-98).
     pub is_duplicate: bool,
+    /// The disk lags behind the producers: the acknowledgement also waits for the leader's sync.
+    pub is_throttled: bool,
 }
 
 #[derive(Debug, Error)]
@@ -156,13 +158,14 @@ impl Replica {
             return Err(ProduceError::NotLeader);
         }
         let end_before = guard.log.end_offset();
-        let written = guard.append(&produced, acks)?;
+        let mut written = guard.append(&produced, acks)?;
         if written.is_duplicate {
             return Ok(written);
         }
         if let Role::Leader(leader) = &mut guard.role {
             leader.appended(end_before, written.end, now);
         }
+        written.is_throttled = guard.throttle(now);
         self.advance_and_notify(guard, now);
         let records = written.end.0.saturating_sub(written.base_offset.0);
         self.traffic.produced(u64::try_from(records).unwrap_or_default(), produced.bytes.len());
@@ -178,6 +181,7 @@ impl Replica {
         let leads = |progress: &Progress| progress.leads && progress.leader_epoch == epoch;
         let is_synced = self.settings.load().is_synced();
         let has_arrived = |progress: &Progress| match acks {
+            _ if written.is_throttled && progress.synced_end < written.end => false,
             Acks::None => true,
             Acks::Leader => !is_synced || progress.synced_end >= written.end,
             Acks::All => progress.high_watermark >= written.end,
@@ -221,6 +225,7 @@ impl State {
             log_start: self.log.start_offset(),
             leader_epoch,
             is_duplicate: false,
+            is_throttled: false,
         };
         if self.log.health().is_full() {
             return Err(ProduceError::DiskFull);

@@ -68,7 +68,7 @@ impl Bench {
             disk,
             file_cache: FileCache::new(16),
             clock: self.clock.clone(),
-            health: Arc::default(),
+            shared: Arc::default(),
         };
         let opening = RecoveryOptions { page_cache, ..RecoveryOptions::unknown() };
         let dir = PathBuf::from("/data/orders-0");

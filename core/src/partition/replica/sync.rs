@@ -1,35 +1,95 @@
 //! Group commit of a replica: requests a sync, creates the job, and applies the new synced end.
 //!
-//! One sync runs at a time, batches alone or with all other files. The next one covers what is appended in the
-//! meantime.
+//! One sync runs at a time, through the WAL, in the segments, or with all other files. The next one covers what is appended
+//! in the meantime.
 
 use std::{
     io,
     sync::{Arc, atomic::Ordering},
+    time::Duration,
 };
 
+use parking_lot::MutexGuard;
 use tokio::sync::oneshot;
 
 use crate::{
-    log::{DiskFailure, SyncJob, SyncScope},
+    ids::Offset,
+    log::{
+        DiskFailure, SyncJob, SyncPoint, SyncScope,
+        wal::{WalAppend, WalNumber},
+    },
     partition::{settings::Settings, work_queue::WorkQueue},
+    runtime::Moment,
 };
 
 use super::{Replica, Role, State};
+
+/// A log of any topic with as many unsynced bytes is synced, so that the disk works evenly and no sync finds much.
+const EARLY_SYNC_BYTES: u64 = 16 << 20;
+
+/// Producers wait for the disk if a log has as many unsynced bytes, or has had [`EARLY_SYNC_BYTES`] for this time.
+const BACKLOG_BYTES_MAX: u64 = 128 << 20;
+const BACKLOG_AGE_MAX: Duration = Duration::from_secs(1);
+
+/// Back-pressure on producers that write faster than the disk.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct SyncBacklog {
+    /// The time at which the log had [`EARLY_SYNC_BYTES`], and its synced end then.
+    since: Option<(Moment, Offset)>,
+    /// A producer waits for the sync of the batches below.
+    awaited_end: Offset,
+}
+
+impl State {
+    /// Returns whether the producer of the last batch has to wait for its sync, whatever `acks` and the topic require.
+    pub(super) fn throttle(&mut self, now: Moment) -> bool {
+        let (bytes, synced) = (self.log.unsynced_bytes(), self.log.synced_end());
+        if bytes < EARLY_SYNC_BYTES {
+            return false;
+        }
+        let since = self.backlog.since.filter(|(_, end)| *end == synced).map_or(now, |(since, _)| since);
+        self.backlog.since = Some((since, synced));
+        let is_throttled = bytes >= BACKLOG_BYTES_MAX || now.since(since) >= BACKLOG_AGE_MAX;
+        if is_throttled {
+            self.backlog.awaited_end = self.log.end_offset();
+        }
+        is_throttled
+    }
+}
 
 /// Returns the result of a full sync to its requester.
 pub type FullSync = oneshot::Sender<io::Result<()>>;
 
 impl Replica {
     /// Requests a sync if it is needed and none is pending: in a `synced` topic for unsynced batches, and in any topic
-    /// for a requested full sync.
+    /// for a backlog or a requested full sync.
     pub(super) fn request_sync(self: &Arc<Self>, state: &State, settings: &Settings) {
         // A log that is out of service or removed is never synced.
         let is_served = !matches!(state.role, Role::Removed) && state.log.unusable().is_none();
-        let lags = is_served && settings.is_synced() && state.log.synced_end() < state.log.end_offset();
-        if lags || state.full_sync.is_some() {
+        let (log, synced) = (&state.log, state.log.synced_end());
+        let has_backlog = log.unsynced_bytes() >= EARLY_SYNC_BYTES || synced < state.backlog.awaited_end;
+        let lags = is_served && synced < log.end_offset() && (settings.is_synced() || has_backlog);
+        if state.full_sync.is_some() || (lags && !log.fits_wal_entry()) {
             self.enqueue(&self.is_syncing, &self.queues.sync);
+        } else if lags {
+            self.enqueue(&self.is_syncing, &self.queues.wal);
         }
+    }
+
+    /// Returns the unsynced batches for the WAL file `number`; `None` if they have to be synced in their segments.
+    #[must_use]
+    pub fn begin_wal_append(&self, number: WalNumber) -> Option<WalAppend> {
+        let mut state = self.state.lock();
+        if matches!(state.role, Role::Removed) { None } else { state.log.begin_wal_append(number) }
+    }
+
+    /// Applies a committed WAL entry as [`Replica::finish_sync`] does, and allows the next sync.
+    pub fn finish_wal_append(self: &Arc<Self>, point: SyncPoint) {
+        let mut guard = self.state.lock();
+        let before = guard.log.synced_end();
+        guard.log.finish_wal_append(point);
+        self.is_syncing.store(false, Ordering::Release);
+        self.notify_synced(guard, before);
     }
 
     /// Requests a sync of batches, indexes, leader epochs and producer states. The receiver gets the result at the end:
@@ -86,8 +146,12 @@ impl Replica {
     pub fn finish_sync(self: &Arc<Self>, job: SyncJob) {
         let mut guard = self.state.lock();
         let before = guard.log.synced_end();
-        let synced = guard.log.finish_sync(job);
-        if synced > before && matches!(guard.role, Role::Follower(_)) {
+        guard.log.finish_sync(job);
+        self.notify_synced(guard, before);
+    }
+
+    fn notify_synced(self: &Arc<Self>, guard: MutexGuard<'_, State>, before: Offset) {
+        if guard.log.synced_end() > before && matches!(guard.role, Role::Follower(_)) {
             self.enqueue(&self.in_fetch_updates, &self.queues.fetch_updates);
         }
         self.advance_and_notify(guard, self.clock.now());

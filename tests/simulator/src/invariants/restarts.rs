@@ -167,6 +167,14 @@ fn check_registration(
 pub(super) fn check_reopened(cluster: &mut SimulatedCluster, one: &RunningReplica) -> Result<(), Violation> {
     let id = one.replica.partition;
     let Some(stopped) = cluster.checker.restarts.stopped.remove(&(one.node, id)) else { return Ok(()) };
+    ensure!(
+        39,
+        one.usable
+            || cluster.checker.restarts.is_corrupted(one.node, id)
+            || cluster.checker.restarts.is_incomplete_at(one.node, id),
+        "{id} on node {} was reopened and is damaged, although its disk has kept all synced bytes",
+        one.node
+    );
     if cluster.expected.is_unclean(id) || !one.usable {
         return Ok(());
     }

@@ -434,7 +434,7 @@ impl DiskFile for SimulatedFile {
     fn write_at(&self, slices: &mut [IoSlice<'_>], offset: u64) -> io::Result<()> {
         let mut state = self.disk.0.state.lock();
         self.begin(&mut state)?;
-        let bytes: Vec<u8> = slices.iter().flat_map(|slice| slice.iter().copied()).collect();
+        let bytes: Vec<u8> = slices.iter().map(|slice| &**slice).collect::<Vec<_>>().concat();
         let offset = index(offset)?;
         state.digest.number(offset as u64);
         state.digest.bytes(&bytes);
@@ -510,6 +510,24 @@ impl DiskFile for SimulatedFile {
         }
         Ok(())
     }
+
+    fn can_sync_file_system(&self) -> bool {
+        true
+    }
+
+    async fn sync_file_system(&self) -> io::Result<()> {
+        self.sync().await?;
+        let mut state = self.disk.0.state.lock();
+        state.names.sync_all();
+        for content in state.names.files() {
+            let mut content = content.lock();
+            let flush = content.begin_flush();
+            content.finish_flush(&flush);
+        }
+        Ok(())
+    }
+
+    fn read_ahead(&self, _offset: u64, _len: u64) {}
 
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {
         None

@@ -1,5 +1,6 @@
 //! Replica fetchers: one task per node that leads a partition which this node follows, with one connection and one
-//! fetch session (KIP-227). An idle partition costs no message; a new fetch position is sent at once.
+//! fetch session (KIP-227). An idle partition costs no message; a new fetch position is sent at once. They share a thread
+//! of their own, because they write and truncate logs.
 
 mod backoff;
 mod session;
@@ -47,6 +48,6 @@ pub(crate) async fn run(broker: Arc<Broker>) {
 
 fn spawn(broker: &Arc<Broker>, leader: NodeId) -> Updates {
     let updates = Updates::default();
-    broker.runtime.tasks.spawn(task::run(broker.clone(), leader, updates.clone()));
+    broker.runtime.tasks.here().spawn(task::run(broker.clone(), leader, updates.clone()));
     updates
 }

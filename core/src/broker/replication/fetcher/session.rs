@@ -250,13 +250,11 @@ impl FetchSession {
             Err(reason) => {
                 let replica = &slot.replica;
                 let (topic, index) = (&replica.topic, partition.index);
-                let problem = format!("{topic}-{index}: fetch from node {} delayed: {reason}", self.leader);
+                tracing::debug!("{topic}-{index}: fetch from node {} delayed: {reason}", self.leader);
                 // One failure is normal while the leader and the follower apply a new leader epoch at different
-                // times.
-                if slot.failures == 0 {
-                    tracing::debug!("{problem}");
-                } else {
-                    tracing::info!("{problem}");
+                // times. Without the partition, the lines of a topic are equal and are logged once.
+                if slot.failures > 0 {
+                    tracing::info!("topic {topic}: fetch from node {} delayed: {reason}", self.leader);
                 }
                 slot.delay(&self.backoff, now);
                 if slot.sent.take().is_some() {

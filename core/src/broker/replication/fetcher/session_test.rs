@@ -33,7 +33,7 @@ fn follower(index: i32, leader: NodeId) -> Arc<Replica> {
         disk: Arc::new(disk),
         file_cache: FileCache::new(4),
         clock: clock.clone(),
-        health: Arc::default(),
+        shared: Arc::default(),
     };
     let settings = Settings::default();
     let (log, _) =

@@ -18,7 +18,7 @@ use crate::{
         fetch_response::FetchResponse,
         internal::ConnectionPurpose,
     },
-    runtime::{Clock, Moment},
+    runtime::{Clock, Moment, Runtime},
 };
 
 /// One request that waits at the leader, and a newer one that makes it return.
@@ -96,7 +96,8 @@ impl Fetcher {
             return Err(format!("the leader is not registered with a listener '{listener}'"));
         };
         let timeout = broker.config.timings.connect;
-        let client = Client::connect(&broker.runtime, &endpoint, "replica", timeout).await;
+        let runtime = Runtime { tasks: broker.runtime.tasks.here(), ..broker.runtime.clone() };
+        let client = Client::connect(&runtime, &endpoint, "replica", timeout).await;
         let client = client.map_err(|error| error.to_string())?;
         let hello = client.hello(&broker.hello(ConnectionPurpose::Replication), timeout).await;
         let hello = hello.map_err(|error| error.to_string())?;

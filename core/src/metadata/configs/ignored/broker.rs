@@ -106,7 +106,6 @@ pub(super) const KEYS: &[Key] = &[
     key("metrics.sample.window.ms", Long(1, i64::MAX), Some("30000"), ReadOnly, METRICS),
     key("num.io.threads", Int(1, MAX), Some("8"), ClusterWide, THREADS),
     key("num.network.threads", Int(1, MAX), Some("3"), ClusterWide, THREADS),
-    key("num.recovery.threads.per.data.dir", Int(1, MAX), Some("2"), ClusterWide, CHECKPOINTS),
     key("num.replica.alter.log.dirs.threads", ANY_INT, None, ReadOnly, MOVES),
     key("num.replica.fetchers", Int(1, MAX), Some("1"), ClusterWide, FETCHERS),
     key("producer.id.expiration.check.interval.ms", Int(1, MAX), Some("600000"), ReadOnly, PRODUCER_CHECK),

@@ -1,0 +1,228 @@
+//! Loads and recovers the logs that are on the disks, on several threads, while the node serves the other partitions.
+
+use std::{io, path::PathBuf, sync::Arc, time::Duration};
+
+use thiserror::Error;
+
+use super::load_queue::{Load, Priority};
+use crate::{
+    broker::{
+        Broker,
+        storage::{
+            log_directory::LogDirectory,
+            partition_dirs::{Found, PartitionDirs},
+        },
+    },
+    log::{Log, OpenError, ReadError, RecoveryOptions, partition_dir_name, wal::Replayed},
+    partition::{
+        replica::{Replica, WorkQueues},
+        work_queue::WorkQueue,
+    },
+    runtime::{is_out_of_descriptors, is_path_error},
+};
+
+/// Limits `num.recovery.threads.per.data.dir`.
+const THREADS_PER_DIRECTORY_MAX: usize = 64;
+
+/// Pause before a replica is opened again after the disk was full or file descriptors were exhausted.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Error)]
+enum OpenReplicaError {
+    /// Retriable: the disk is full.
+    #[error("{0}")]
+    DiskFull(String),
+    /// Retriable: too many open files.
+    #[error("{0}")]
+    OutOfDescriptors(String),
+    /// The partition's directory or one of its files is damaged or denied. Other partitions of the disk are not
+    /// affected.
+    #[error("{reason}")]
+    OutOfService {
+        reason: String,
+        /// The process has no permission. The operator has to correct that, perhaps for many partitions.
+        is_denied: bool,
+    },
+    #[error("{0}")]
+    Fatal(String),
+}
+
+impl OpenReplicaError {
+    /// `cause` is the IO error, if there is one.
+    fn new(error: &dyn std::fmt::Display, cause: Option<&io::Error>) -> Self {
+        match cause {
+            Some(cause) if cause.kind() == io::ErrorKind::StorageFull => Self::DiskFull(error.to_string()),
+            Some(cause) if is_out_of_descriptors(cause) => Self::OutOfDescriptors(error.to_string()),
+            Some(cause) if is_path_error(cause) => Self::OutOfService {
+                reason: error.to_string(),
+                is_denied: cause.kind() == io::ErrorKind::PermissionDenied,
+            },
+            _ => Self::Fatal(error.to_string()),
+        }
+    }
+}
+
+impl From<io::Error> for OpenReplicaError {
+    fn from(error: io::Error) -> Self {
+        Self::new(&error, Some(&error))
+    }
+}
+
+impl From<OpenError> for OpenReplicaError {
+    fn from(error: OpenError) -> Self {
+        match &error {
+            OpenError::Disk(failure) => Self::new(&error, Some(&failure.source)),
+            OpenError::TooLarge { .. } => Self::OutOfService { reason: error.to_string(), is_denied: false },
+        }
+    }
+}
+
+impl From<ReadError> for OpenReplicaError {
+    fn from(error: ReadError) -> Self {
+        let cause = if let ReadError::Disk(failure) = &error { Some(&failure.source) } else { None };
+        Self::new(&error, cause)
+    }
+}
+
+/// The result of a [`Load`].
+pub(super) enum Loaded {
+    Replica(Arc<Replica>),
+    /// See [`Found::Obsolete`].
+    Obsolete,
+    /// See [`Found::Missing`].
+    Missing(PathBuf),
+    /// The log cannot be opened. With `is_denied`, the operator has to correct its permissions.
+    OutOfService {
+        reason: String,
+        is_denied: bool,
+    },
+}
+
+/// Creates the replicas of a node.
+pub(super) struct Loader {
+    broker: Arc<Broker>,
+    pub(super) dirs: Arc<PartitionDirs>,
+    pub(super) completed: WorkQueue<(Load, Loaded)>,
+}
+
+impl Loader {
+    /// Starts the threads that take loads from the node's queue.
+    pub(super) fn start(broker: &Arc<Broker>, dirs: Arc<PartitionDirs>) -> Arc<Self> {
+        let per_directory = broker.parsed("num.recovery.threads.per.data.dir").unwrap_or(1);
+        let threads = THREADS_PER_DIRECTORY_MAX.min(per_directory) * dirs.directories.len();
+        let loader = Arc::new(Self { broker: broker.clone(), dirs, completed: WorkQueue::default() });
+        for number in 0..threads {
+            broker.spawn_disk_thread(&format!("log-loader-{number}"), loader.clone().run());
+        }
+        loader
+    }
+
+    /// Creates a replica with an empty log, without access to the disk.
+    pub(super) fn create(&self, load: &Load) -> Option<Arc<Replica>> {
+        let directory = self.dirs.place()?;
+        let context = self.dirs.log_context(directory);
+        let log = Log::create(&path(directory, load), load.partition.topic, load.settings.log, &context);
+        self.replica(load, log, directory).ok()
+    }
+
+    /// Creates a replica without a log, which leaves the ISR so that others can lead.
+    pub(super) fn create_out_of_service(&self, load: &Load, reason: String) -> Option<Arc<Replica>> {
+        let directory = self.dirs.directories.first()?;
+        let context = self.dirs.log_context(directory);
+        let log = Log::unopened(&path(directory, load), load.settings.log, &context, reason);
+        self.replica(load, log, directory).ok()
+    }
+
+    async fn run(self: Arc<Self>) {
+        let broker = &self.broker;
+        loop {
+            let load = tokio::select! { biased;
+                () = broker.runtime.tasks.stopping() => return,
+                Some(load) = broker.partitions.loads.next() => load,
+            };
+            let name = partition_dir_name(&load.topic, load.partition.index);
+            match self.load(&load) {
+                Ok(loaded) => self.completed.push((load, loaded)),
+                Err(OpenReplicaError::OutOfService { reason, is_denied }) => {
+                    self.completed.push((load, Loaded::OutOfService { reason, is_denied }));
+                }
+                Err(OpenReplicaError::DiskFull(reason)) => {
+                    tracing::error!(
+                        "{name}: disk full: the replica cannot be opened: {reason}; free space in the log directory"
+                    );
+                    self.retry(load);
+                }
+                Err(OpenReplicaError::OutOfDescriptors(reason)) => {
+                    broker.fd_exhaustion.log(broker.runtime.clock.now(), &format!("{name}: {reason}"));
+                    self.retry(load);
+                }
+                // Recovery syncs its changes, and the error may come from that fsync.
+                Err(OpenReplicaError::Fatal(reason)) => {
+                    return broker.fail_sync(&format!("the log of {name} cannot be opened: {reason}"));
+                }
+            }
+        }
+    }
+
+    fn retry(&self, load: Load) {
+        let broker = self.broker.clone();
+        self.broker.runtime.tasks.spawn(async move {
+            broker.runtime.clock.sleep(RETRY_INTERVAL).await;
+            broker.partitions.loads.push(Priority::Follower, load);
+        });
+    }
+
+    fn load(&self, load: &Load) -> Result<Loaded, OpenReplicaError> {
+        let Load { partition, ref topic, ref settings } = *load;
+        let directory = match self.dirs.find(&(topic.clone(), partition.index), partition)? {
+            Found::In(directory) => directory,
+            Found::Obsolete => return Ok(Loaded::Obsolete),
+            Found::Missing(path) => return Ok(Loaded::Missing(path)),
+        };
+        let mut replayed_end = None;
+        for any in &self.dirs.directories {
+            match any.replayed.lock().get(&partition) {
+                Some(Replayed::UpTo(end)) => replayed_end = Some(*end),
+                Some(Replayed::Deferred { reason, .. }) => {
+                    let reason = format!("{reason}. Correct that and start this node again");
+                    return Ok(Loaded::OutOfService { reason, is_denied: false });
+                }
+                None => {}
+            }
+        }
+        let checkpoint = directory.checkpoints.get(topic, partition.index);
+        let options = RecoveryOptions {
+            recovery_point: checkpoint.recovery_point,
+            log_start: checkpoint.log_start,
+            high_watermark: checkpoint.high_watermark,
+            first_dirty: checkpoint.first_dirty,
+            replayed_end,
+            page_cache: self.dirs.previous.page_cache,
+            rewrite: self.dirs.previous.rewrite,
+        };
+        let context = self.dirs.log_context(&directory);
+        let (log, _) = Log::open(&path(&directory, load), settings.log, &context, options)?;
+        let replica = self.replica(load, log, &directory)?;
+        if let Some(high_watermark) = checkpoint.high_watermark {
+            replica.restore_high_watermark(high_watermark);
+        }
+        directory.replayed.lock().remove(&partition);
+        Ok(Loaded::Replica(replica))
+    }
+
+    fn replica(&self, load: &Load, log: Log, directory: &LogDirectory) -> Result<Arc<Replica>, ReadError> {
+        let partitions = &self.broker.partitions;
+        let queues = WorkQueues {
+            wal: directory.wal_queue.clone(),
+            sync: directory.sync_queue.clone(),
+            alter_partition: partitions.alter_partition.clone(),
+            fetch_updates: partitions.fetch_updates.clone(),
+        };
+        let node = (self.broker.node(), self.broker.runtime.clock.clone());
+        Replica::new(load.partition, load.topic.clone(), log, load.settings.clone(), node, queues)
+    }
+}
+
+fn path(directory: &LogDirectory, load: &Load) -> PathBuf {
+    directory.path.join(partition_dir_name(&load.topic, load.partition.index))
+}

@@ -1,0 +1,72 @@
+//! Syncs logs with their indexes and leader epochs, which raises their recovery points.
+
+use std::{io, sync::Arc};
+
+use futures_util::future::join_all;
+
+use super::log_directory::LogDirectory;
+use crate::{
+    broker::Broker,
+    log::{DiskFailure, SyncScope},
+    partition::replica::Replica,
+};
+
+/// Syncs replicas of one log directory: many of them together, few by `concurrency` requests at a time. Returns the errors
+/// of those that are not synced. A failed fsync fails the node.
+pub(super) async fn sync_replicas(
+    broker: &Broker,
+    directory: &LogDirectory,
+    replicas: &[Arc<Replica>],
+    concurrency: usize,
+) -> Vec<io::Error> {
+    if directory.file_system.is_preferred_for(replicas.len()) {
+        return sync_together(directory, replicas).await.unwrap_or_else(|error| {
+            broker.fail_disk(&format!("the sync of {}", directory.path.display()), &error);
+            vec![error]
+        });
+    }
+    let mut errors = Vec::new();
+    for chunk in replicas.chunks(concurrency) {
+        let results = join_all(chunk.iter().map(|replica| sync_replica(broker, replica))).await;
+        errors.extend(results.into_iter().filter_map(Result::err));
+    }
+    errors
+}
+
+/// Requests the sync from the [`Syncer`](super::syncer::Syncer), and waits for it.
+async fn sync_replica(broker: &Broker, replica: &Arc<Replica>) -> io::Result<()> {
+    let failed = || io::Error::other("this node has failed");
+    let mut fatal = broker.fatal();
+    tokio::select! { biased;
+        result = replica.request_full_sync() => result.unwrap_or_else(|_| Err(failed())),
+        _ = fatal.wait_for(Option::is_some) => Err(failed()),
+    }
+}
+
+/// Needs at most two syncs of the file system. The replicas' own syncs continue meanwhile.
+async fn sync_together(directory: &LogDirectory, replicas: &[Arc<Replica>]) -> io::Result<Vec<io::Error>> {
+    let (mut jobs, mut errors) = (Vec::new(), Vec::new());
+    // The directory of a partition may be deleted at any time.
+    let mut failed = |replica: &Replica, failure: DiskFailure| {
+        errors.extend((!replica.is_removed()).then_some(failure.source));
+    };
+    for replica in replicas {
+        let Some(job) = replica.begin_sync(SyncScope::Full).transpose() else { continue };
+        match job.and_then(|mut job| job.write_files().map(|()| job)) {
+            Ok(job) => jobs.push((replica, job)),
+            Err(failure) => failed(replica, failure),
+        }
+    }
+    directory.file_system.sync().await?;
+    let mut has_renamed = false;
+    jobs.retain(|(replica, job)| {
+        let renamed = job.rename_files().map_err(|failure| failed(replica, failure));
+        has_renamed |= renamed == Ok(true);
+        renamed.is_ok()
+    });
+    if has_renamed {
+        directory.file_system.sync().await?;
+    }
+    jobs.into_iter().for_each(|(replica, job)| replica.finish_sync(job));
+    Ok(errors)
+}

@@ -1,0 +1,131 @@
+//! One entry of `log.dirs`: opened at start-up, then shared by its tasks.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    path::{Path, PathBuf},
+    sync::{Arc, atomic::AtomicUsize},
+};
+
+use parking_lot::Mutex;
+
+use super::checkpoints::{Checkpoints, PartitionName};
+use crate::{
+    ids::{DirectoryId, PartitionId},
+    log::{
+        FileSystemSync, LogDirState, PageCache, parse_partition_dir_name,
+        wal::{Replayed, Wal, WalError, WalOptions, WalWriter, WriteBack},
+    },
+    partition::{replica::Replica, work_queue::WorkQueue},
+    runtime::{Disk, Runtime, create_dir_durably},
+};
+
+/// Kafka's suffix of a directory that is being deleted.
+pub(super) const DELETED: &str = "-delete";
+
+pub(crate) struct LogDirectory {
+    pub(crate) path: PathBuf,
+    /// The replicas for the next block of the WAL.
+    pub(crate) wal_queue: Arc<WorkQueue<Arc<Replica>>>,
+    /// The replicas whose own files are synced next.
+    pub(crate) sync_queue: Arc<WorkQueue<Arc<Replica>>>,
+    pub(crate) wal_writer: Arc<tokio::sync::Mutex<WalWriter>>,
+    pub(crate) checkpoints: Checkpoints,
+    /// For the task that writes the checkpoints.
+    pub(crate) file_system: FileSystemSync,
+    pub(crate) shared: Arc<LogDirState>,
+    /// The results of the WAL's replay, until their logs are loaded or removed.
+    pub(crate) replayed: Mutex<BTreeMap<PartitionId, Replayed>>,
+    /// The number of partitions, with those that have no directory yet.
+    pub(super) partitions: AtomicUsize,
+}
+
+/// The state in which the previous process has left the log directories.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PreviousRun {
+    pub(crate) page_cache: PageCache,
+    /// See [`crate::log::RecoveryOptions::rewrite`].
+    pub(crate) rewrite: bool,
+    pub(crate) was_clean: bool,
+    pub(crate) had_wal: bool,
+}
+
+/// A log directory whose WAL is replayed, and whose logs are not loaded yet.
+pub(crate) struct OpenedDirectory {
+    pub(crate) directory: Arc<LogDirectory>,
+    pub(crate) write_back: WriteBack,
+    /// The partitions with a directory, a checkpoint or deferred WAL entries.
+    pub(crate) stored: Vec<PartitionName>,
+    /// See [`Wal::damage`].
+    pub(crate) wal_damage: Option<String>,
+}
+
+impl LogDirectory {
+    /// Reads the checkpoints, replays the WAL and lists the partitions. Resumes deletions that a crash has interrupted.
+    pub(crate) fn open(
+        runtime: &Runtime,
+        path: &Path,
+        id: DirectoryId,
+        previous: PreviousRun,
+        wal_bytes: u64,
+    ) -> Result<OpenedDirectory, WalError> {
+        let disk = &runtime.disk;
+        create_dir_durably(&**disk, path)?;
+        let checkpoints = Checkpoints::new(disk.clone(), path);
+        checkpoints.load()?;
+        let wal = Wal::open(&WalOptions {
+            disk: disk.clone(),
+            rng: runtime.rng.clone(),
+            dir: path,
+            directory: id,
+            bytes_max: wal_bytes,
+            page_cache: previous.page_cache,
+            rewrite: previous.rewrite,
+            was_clean: previous.was_clean,
+            is_expected: previous.had_wal,
+            is_checkpointed: &|topic, index| checkpoints.contains(topic, index),
+        })?;
+        let shared = Arc::new(LogDirState { wal: wal.releases, ..LogDirState::default() });
+        let mut stored = Vec::new();
+        for name in disk.list(path)? {
+            if name.ends_with(DELETED) {
+                shared.deleted_files.push(path.join(&name));
+            }
+            stored.extend(parse_partition_dir_name(&name).map(|(topic, index)| (Arc::from(topic), index)));
+        }
+        let partitions = AtomicUsize::new(stored.len());
+        stored.extend(checkpoints.partitions());
+        stored.extend(wal.replayed.iter().filter_map(|(partition, replayed)| match replayed {
+            Replayed::Deferred { topic, .. } => Some((topic.clone(), partition.index)),
+            Replayed::UpTo(_) => None,
+        }));
+        let directory = Arc::new(Self {
+            path: path.to_owned(),
+            wal_queue: Arc::default(),
+            sync_queue: Arc::default(),
+            wal_writer: wal.writer,
+            checkpoints,
+            file_system: Wal::file_system(&**disk, path)?,
+            shared,
+            replayed: Mutex::new(wal.replayed),
+            partitions,
+        });
+        Ok(OpenedDirectory { directory, write_back: wal.write_back, stored, wal_damage: wal.damage })
+    }
+
+    /// Deletes the deferred WAL entries of the partitions for which `is_removed` returns true, without a sync.
+    pub(super) fn remove_deferred(
+        &self,
+        disk: &dyn Disk,
+        is_removed: impl Fn(&PartitionName) -> bool,
+    ) -> io::Result<()> {
+        let mut result = Ok(());
+        self.replayed.lock().retain(|partition, replayed| match replayed {
+            Replayed::Deferred { topic, file, .. } if is_removed(&(topic.clone(), partition.index)) => {
+                disk.remove_file(file).map_err(|error| result = Err(error)).is_err()
+            }
+            _ => true,
+        });
+        result
+    }
+}

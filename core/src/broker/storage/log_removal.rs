@@ -1,0 +1,126 @@
+//! Removes the logs of partitions in the background. Any number of them share the syncs, and their files are deleted
+//! after their names are free for new partitions.
+
+use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
+
+use super::{
+    checkpoints::PartitionName,
+    log_directory::{DELETED, LogDirectory},
+    partition_dirs::{Disposal, PartitionDirs},
+};
+use crate::{
+    broker::Broker,
+    log::wal::{WalEntries, WalNumber},
+    partition::work_queue::WorkQueue,
+    runtime::{is_out_of_descriptors, is_path_error},
+};
+
+/// Pause before a removal is repeated after the disk was full or file descriptors were exhausted.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The request to remove the directories, checkpoints and WAL entries of a name.
+pub(crate) struct Removal {
+    pub(crate) name: PartitionName,
+    pub(crate) disposal: Disposal,
+    /// The entries that this process has written.
+    pub(crate) wal_entries: Option<WalEntries>,
+}
+
+#[derive(Default)]
+pub(crate) struct RemovalQueues {
+    pub(crate) requested: WorkQueue<Removal>,
+    /// With the reason if a directory stays.
+    pub(crate) completed: WorkQueue<(PartitionName, Result<(), String>)>,
+}
+
+/// Performs the requested removals until the node stops. The next start finds the others as left over.
+pub(crate) async fn remove_logs(broker: Arc<Broker>, dirs: Arc<PartitionDirs>, queues: Arc<RemovalQueues>) {
+    let mut pending = BTreeMap::new();
+    loop {
+        let requested = tokio::select! { biased;
+            () = broker.runtime.tasks.stopping() => return,
+            requested = queues.requested.take() => requested,
+            () = broker.runtime.clock.sleep(RETRY_INTERVAL), if !pending.is_empty() => Vec::new(),
+        };
+        tokio::select! { biased;
+            () = broker.runtime.tasks.stopping() => return,
+            () = release_wal_entries(&dirs, &requested) => {}
+        }
+        pending.extend(requested.into_iter().map(|removal| (removal.name, removal.disposal)));
+        match remove(&broker, &dirs, &pending) {
+            Ok(results) => {
+                let names = std::mem::take(&mut pending).into_keys();
+                names.zip(results).for_each(|result| queues.completed.push(result));
+            }
+            Err(error) if is_retriable(&error) || is_path_error(&error) => {
+                tracing::warn!("the deletion of partitions is incomplete and will be repeated: {error}");
+            }
+            Err(error) => return broker.fail_disk("the deletion of partitions", &error),
+        }
+    }
+}
+
+/// A replay must not write the entries of a removed log into the next directory of its name.
+async fn release_wal_entries(dirs: &PartitionDirs, removals: &[Removal]) {
+    for directory in &dirs.directories {
+        directory.shared.wal.entries_up_to(WalNumber::REPLAYED).release().await;
+    }
+    for entries in removals.iter().filter_map(|removal| removal.wal_entries.as_ref()) {
+        entries.release().await;
+    }
+}
+
+/// Returns the result for each name, in order. Can be repeated after an error.
+fn remove(
+    broker: &Broker,
+    dirs: &PartitionDirs,
+    names: &BTreeMap<PartitionName, Disposal>,
+) -> io::Result<Vec<Result<(), String>>> {
+    let (disk, image) = (&*broker.runtime.disk, broker.image_arc());
+    // Checkpoints first, because an entry without a directory counts as a lost log. On a full disk this fails, and the
+    // directories are deleted all the same, to free space.
+    let mut result = dirs.directories.iter().try_for_each(|one| one.checkpoints.remove_durably(names.keys()));
+    let (mut results, mut deleted) = (Vec::new(), Vec::new());
+    for (name, disposal) in names {
+        match dirs.rename(name, *disposal, &image, &mut deleted) {
+            Err(error) if is_retriable(&error) => result = result.and(Err(error)),
+            renamed => results.push(renamed.map_err(|error| error.to_string())),
+        }
+    }
+    let synced = dirs.directories.iter().try_for_each(|directory| {
+        directory.remove_deferred(disk, |name| names.contains_key(name))?;
+        disk.sync_dir(&directory.path)
+    });
+    if !deleted.is_empty() {
+        tracing::info!(partitions = deleted.len(), "deleting logs that are no longer placed on this node");
+    }
+    deleted.into_iter().for_each(|(directory, path)| directory.shared.deleted_files.push(path));
+    synced.and(result).map(|()| results)
+}
+
+fn is_retriable(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::StorageFull || is_out_of_descriptors(error)
+}
+
+/// Deletes the renamed segments and partition directories of a log directory, until the node stops.
+pub(crate) async fn delete_files(broker: Arc<Broker>, directory: Arc<LogDirectory>) {
+    let disk = &broker.runtime.disk;
+    loop {
+        let path = tokio::select! { biased;
+            () = broker.runtime.tasks.stopping() => return,
+            path = directory.shared.deleted_files.next() => path,
+        };
+        let is_dir = path.to_string_lossy().ends_with(DELETED);
+        match if is_dir { disk.remove_dir_all(&path) } else { disk.remove_file(&path) } {
+            Err(error) if is_out_of_descriptors(&error) => {
+                directory.shared.deleted_files.push(path);
+                broker.runtime.clock.sleep(RETRY_INTERVAL).await;
+            }
+            // A segment may have been deleted with its partition.
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                tracing::warn!("{}: deletion failed: {error}; remove it to free its space", path.display());
+            }
+            _ => {}
+        }
+    }
+}

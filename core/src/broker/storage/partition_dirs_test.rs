@@ -1,0 +1,119 @@
+use super::*;
+use crate::{
+    ids::{DirectoryId, Offset, TopicId},
+    log::{Log, LogConfig},
+    runtime::{
+        Clock, Rng, TaskScope, is_out_of_descriptors,
+        simulated::{Crash, Fault, SimulatedDisk, SimulatedNetwork},
+    },
+};
+
+fn disk() -> (SimulatedDisk, Runtime) {
+    let (clock, _) = Clock::simulated(0);
+    let disk = SimulatedDisk::new(clock.clone(), Rng::seeded(1));
+    let tasks = TaskScope::single_threaded();
+    let network = SimulatedNetwork::new(clock.clone(), Rng::seeded(2), tasks.clone()).machine("one");
+    (disk.clone(), Runtime { clock, rng: Rng::seeded(3), disk: Arc::new(disk), network, tasks })
+}
+
+fn open(runtime: &Runtime, paths: &[impl AsRef<Path>], page_cache: PageCache) -> PartitionDirs {
+    let previous = PreviousRun { page_cache, rewrite: false, was_clean: false, had_wal: false };
+    let open = |path: &Path| LogDirectory::open(runtime, path, DirectoryId::default(), previous, 0).unwrap();
+    PartitionDirs::new(runtime, paths.iter().map(|path| open(path.as_ref()).directory).collect(), previous)
+}
+
+fn partition(topic: u128, index: i32) -> PartitionId {
+    PartitionId { topic: TopicId(uuid::Uuid::from_u128(topic)), index }
+}
+
+/// Creates the durable directory of a partition of topic 7 whose log starts at offset 5.
+fn create(dirs: &PartitionDirs, index: i32) -> PathBuf {
+    let directory = dirs.place().unwrap();
+    let path = directory.path.join(partition_dir_name("orders", index));
+    let mut log =
+        Log::create(&path, partition(7, 0).topic, LogConfig::default(), &dirs.log_context(directory));
+    log.truncate_fully_and_start_at(Offset(5)).unwrap();
+    path
+}
+
+/// Returns the log directory of `orders-0` with this topic id.
+fn find(dirs: &PartitionDirs, topic: u128) -> io::Result<Option<PathBuf>> {
+    let found = dirs.find(&("orders".into(), 0), partition(topic, 0))?;
+    Ok(if let Found::In(directory) = found { Some(directory.path.clone()) } else { None })
+}
+
+#[tokio::test]
+async fn partitions_are_spread_over_directories_and_found_by_topic_id() {
+    let (disk, runtime) = disk();
+    let dirs = open(&runtime, &["/a", "/b"], PageCache::Kept);
+    assert_eq!([create(&dirs, 0), create(&dirs, 1)], ["/a/orders-0", "/b/orders-1"].map(PathBuf::from));
+    disk.crash(Crash::PowerLoss);
+    let dirs = open(&runtime, &["/b", "/a"], PageCache::Kept);
+    assert_eq!((find(&dirs, 7).unwrap(), find(&dirs, 8).unwrap()), (Some("/a".into()), None));
+    let mut deleted = Vec::new();
+    dirs.rename(&("orders".into(), 0), Disposal::Delete, &Image::default(), &mut deleted).unwrap();
+    assert_eq!((deleted.len(), find(&dirs, 7).unwrap()), (1, None));
+    assert_eq!(dirs.place().unwrap().path, Path::new("/a"));
+}
+
+#[tokio::test]
+async fn a_partition_that_cannot_be_read_now_is_not_lost() {
+    let (disk, runtime) = disk();
+    let dirs = open(&runtime, &["/a"], PageCache::Kept);
+    create(&dirs, 0);
+    disk.inject(PARTITION_METADATA, Fault::NoDescriptor, 1);
+    assert!(is_out_of_descriptors(&find(&dirs, 7).unwrap_err()));
+    let directories = ["/a".into(), "/missing".into()];
+    disk.inject(PARTITION_METADATA, Fault::Denied, 1);
+    assert!(find_all(&disk, &directories).is_err());
+    assert_eq!(find_all(&disk, &directories).unwrap(), [partition(7, 0)]);
+}
+
+#[tokio::test]
+async fn a_partition_that_cannot_be_looked_up_does_not_count_as_new() {
+    let root = tempfile::tempdir().unwrap();
+    std::os::unix::fs::symlink("orders-0", root.path().join("orders-0")).unwrap();
+    let dirs = open(&Runtime::real(), &[root.path()], PageCache::Kept);
+    assert!(find(&dirs, 7).is_err(), "the link points to itself");
+}
+
+#[tokio::test]
+async fn other_files_and_directories_are_not_partitions() {
+    let (disk, runtime) = disk();
+    disk.mount("/a".as_ref()).unwrap();
+    disk.open("/a/image-00000000000000000042".as_ref(), Open::Write).unwrap();
+    let dirs = open(&runtime, &["/a"], PageCache::Lost);
+    assert_eq!(dirs.directories[0].partitions.load(Ordering::Relaxed), 0);
+    disk.mount("/a/backup-1".as_ref()).unwrap();
+    assert!(
+        dirs.rename(&("backup".into(), 1), Disposal::LeftOver, &Image::default(), &mut Vec::new()).is_err()
+    );
+    assert!(disk.exists("/a/backup-1".as_ref()).unwrap());
+}
+
+#[tokio::test]
+async fn a_partition_in_two_directories_is_rejected() {
+    let (_, runtime) = disk();
+    // A lost directory returns after its replica was recreated in another one.
+    for path in ["/a", "/b"] {
+        create(&open(&runtime, &[path], PageCache::Kept), 0);
+    }
+    let problem = find(&open(&runtime, &["/a", "/b"], PageCache::Kept), 7).unwrap_err();
+    assert!(is_path_error(&problem) && problem.to_string().contains("move the older"), "{problem}");
+}
+
+#[tokio::test]
+async fn records_without_a_topic_id_are_never_deleted() {
+    let (disk, runtime) = disk();
+    let (dirs, name, mut deleted) =
+        (open(&runtime, &["/a"], PageCache::Kept), ("orders".into(), 0), Vec::new());
+    disk.remove_file(&create(&dirs, 0).join(PARTITION_METADATA)).unwrap();
+    let problem = find(&dirs, 7).unwrap_err();
+    assert!(problem.to_string().contains("partition.metadata is missing"), "{problem}");
+    assert!(dirs.rename(&name, Disposal::Delete, &Image::default(), &mut deleted).is_err());
+
+    let dirs = open(&runtime, &["/a"], PageCache::Lost);
+    assert_eq!(find(&dirs, 7).unwrap(), None, "a creation that a power cut has interrupted");
+    dirs.rename(&name, Disposal::Delete, &Image::default(), &mut deleted).unwrap();
+    assert!(deleted.is_empty() && disk.list("/a".as_ref()).unwrap().iter().any(|name| name.ends_with(STRAY)));
+}

@@ -1,0 +1,112 @@
+//! The tasks of a log directory's write-ahead log, see [`crate::log::wal`].
+
+use std::{io, sync::Arc, time::Duration};
+
+use super::log_directory::LogDirectory;
+use crate::{
+    broker::Broker,
+    log::wal::{CommitError, WriteBack},
+    metadata::version::{self, MetadataVersion},
+    partition::replica::Replica,
+    runtime::{is_out_of_descriptors, watch},
+};
+
+/// Bounds the age of the entries that a start has to replay.
+const WRITE_BACK_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Pause before a write-back is repeated after file descriptors were exhausted.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Group commit, until the sender of `requests` is dropped. There is no timer: the appends during one sync form the next
+/// block.
+pub(crate) async fn commit_appends(
+    broker: Arc<Broker>,
+    directory: Arc<LogDirectory>,
+    mut requests: watch::Receiver<()>,
+) {
+    let fatal = broker.fatal();
+    while fatal.borrow().is_none() {
+        let mut replicas = tokio::select! { biased;
+            replicas = directory.wal_queue.take() => replicas.into_iter(),
+            _ = requests.changed() => return,
+        };
+        while replicas.len() > 0 {
+            if let Err(error) = commit_block(&broker, &directory, &mut replicas).await {
+                let failed = format!("fsync of the write-ahead log in {}", directory.path.display());
+                return broker.fail_disk(&failed, &error);
+            }
+        }
+    }
+}
+
+/// Commits as many replicas as fit into a block. Those that the WAL cannot take are synced in their segments.
+async fn commit_block(
+    broker: &Broker,
+    directory: &LogDirectory,
+    replicas: &mut impl Iterator<Item = Arc<Replica>>,
+) -> io::Result<()> {
+    let mut writer = directory.wal_writer.lock().await;
+    let number = writer.number().filter(|_| version::of(&broker.image()) >= MetadataVersion::WriteAheadLog);
+    let mut added = Vec::new();
+    while !writer.is_block_full()
+        && let Some(replica) = replicas.next()
+    {
+        let append = number.and_then(|number| replica.begin_wal_append(number));
+        match append.and_then(|append| writer.add(replica.partition, &replica.topic, &append)) {
+            Some(point) => added.push((replica, point)),
+            None => directory.sync_queue.push(replica),
+        }
+    }
+    if added.is_empty() {
+        return Ok(());
+    }
+    let in_flight =
+        broker.fsyncs.begin(&directory.path, writer.block_bytes() as u64, broker.runtime.clock.now());
+    let committed = writer.commit().await;
+    drop((in_flight, writer));
+    match committed {
+        Ok(()) => added.iter().for_each(|(replica, point)| replica.finish_wal_append(*point)),
+        Err(CommitError::NoSpace) => {
+            added.into_iter().for_each(|(replica, _)| directory.sync_queue.push(replica))
+        }
+        Err(CommitError::Failed(error)) => return Err(error),
+    }
+    Ok(())
+}
+
+/// Writes the WAL back at the start, on request, periodically, and when the sender of `requests` is dropped.
+pub(crate) async fn write_back(
+    broker: Arc<Broker>,
+    directory: Arc<LogDirectory>,
+    mut write_back: WriteBack,
+    mut requests: watch::Receiver<()>,
+) {
+    let (clock, mut is_due, mut is_closing) = (&broker.runtime.clock, true, false);
+    // After a failed fsync the segments may lack what only the WAL has.
+    while broker.fatal().borrow().is_none() {
+        let written = match (is_closing, is_due) {
+            (true, _) => write_back.close().await,
+            (false, true) => write_back.run().await,
+            (false, false) => Ok(()),
+        };
+        let pause = match written {
+            Ok(()) => WRITE_BACK_INTERVAL,
+            Err(error) if is_out_of_descriptors(&error) => {
+                broker.fd_exhaustion.log(clock.now(), &error);
+                RETRY_INTERVAL
+            }
+            Err(error) => {
+                let failed = format!("the write-back of the write-ahead log in {}", directory.path.display());
+                return broker.fail_disk(&failed, &error);
+            }
+        };
+        if is_closing {
+            return;
+        }
+        tokio::select! { biased;
+            _ = requests.changed() => is_closing = true,
+            () = directory.shared.wal.write_back_requested() => is_due = true,
+            () = clock.sleep(pause) => is_due = write_back.has_entries().await,
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! The part of a log in a group commit: its unsynced bytes become an entry of the WAL.
+
+use super::{WalEntries, WalNumber, format::Location};
+use crate::{
+    ids::Offset,
+    log::{Log, sync::SyncPoint},
+    protocol::outgoing::FileRegion,
+};
+
+/// More unsynced bytes are synced in their segment: writing them twice takes longer than another sync.
+const ENTRY_BYTES_MAX: u32 = 64 << 10;
+
+/// The unsynced bytes of a log, for [`WalWriter::add`](super::WalWriter::add).
+#[derive(Debug)]
+pub struct WalAppend {
+    pub(super) location: Location,
+    pub(super) region: FileRegion,
+    /// The partition's directory is not durable yet.
+    pub(super) is_new_dir: bool,
+    pub(super) point: SyncPoint,
+}
+
+impl Log {
+    /// Returns whether the unsynced batches fit into a WAL entry.
+    #[must_use]
+    pub fn fits_wal_entry(&self) -> bool {
+        self.unsynced_position().is_some()
+    }
+
+    /// The position of the unsynced batches, if they are few and all in the active segment.
+    fn unsynced_position(&self) -> Option<u32> {
+        let bytes = u32::try_from(self.unsynced_bytes()).ok()?;
+        let active = self.segments.last().filter(|active| active.base() <= self.synced)?;
+        // A replay restores a lost directory only from its first batch on.
+        let has_dir = self.is_dir_synced() || active.base() == Offset(0);
+        let fits = has_dir && self.unusable.is_none() && (1..=ENTRY_BYTES_MAX).contains(&bytes);
+        active.size().checked_sub(bytes).filter(|_| fits)
+    }
+
+    /// Returns the unsynced batches for the WAL file `number`; `None` if they have to be synced in their segments.
+    pub fn begin_wal_append(&mut self, number: WalNumber) -> Option<WalAppend> {
+        let position = self.unsynced_position()?;
+        let (point, epoch, end) = (self.sync_point(), self.wal_epoch, self.end);
+        let is_new_dir = !self.is_dir_synced();
+        let (active, files, _) = self.active();
+        let open = active.unsynced.as_ref().and_then(|unsynced| unsynced.file.clone());
+        // The sync of the segment reports the error.
+        let file = open.or_else(|| active.file(files).ok())?;
+        active.wal_number = number;
+        let region =
+            FileRegion { file, position: u64::from(position), length: (active.size() - position) as usize };
+        let location = Location { epoch, base: active.base(), position, end };
+        self.wal_number = number;
+        Some(WalAppend { location, region, is_new_dir, point })
+    }
+
+    /// Records a committed WAL entry and returns the synced end. An entry from before a truncation is ignored.
+    pub fn finish_wal_append(&mut self, point: SyncPoint) -> Offset {
+        if self.raise_synced_end(point) {
+            // The write-back opens the file by its name, so that a partition in use needs no descriptor.
+            let unsynced = self.segments.last_mut().and_then(|segment| segment.unsynced.as_mut());
+            if let Some(unsynced) = unsynced.filter(|unsynced| unsynced.write <= point.write) {
+                unsynced.file = None;
+            }
+        }
+        self.synced
+    }
+
+    /// Returns all WAL entries of this log.
+    #[must_use]
+    pub fn wal_entries(&self) -> WalEntries {
+        self.shared.wal.entries_up_to(self.wal_number)
+    }
+
+    /// Returns the WAL entries of the segments below an offset.
+    pub(in crate::log) fn wal_entries_below(&self, end: Offset) -> WalEntries {
+        let below = self.segments.iter().take_while(|segment| segment.base() < end);
+        self.shared.wal.entries_up_to(below.map(|segment| segment.wal_number).max().unwrap_or_default())
+    }
+}

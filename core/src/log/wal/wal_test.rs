@@ -1,0 +1,308 @@
+//! Logs that share a WAL, with a crash at every write and sync.
+
+use std::{error::Error, path::Path, sync::Arc};
+
+use uuid::Uuid;
+
+use super::{format::ALIGNMENT, open::FILE_NAMES, *};
+use crate::{
+    ids::{DirectoryId, Offset, PartitionId, TopicId},
+    log::{
+        FileCache, Log, LogContext, LogDirState, PageCache, RecoveryOptions, SyncScope, read_topic_id,
+        testing::{append, batch, read_all, small},
+    },
+    runtime::{
+        Clock, Disk as _, Open, Rng,
+        simulated::{Crash, Fault, SimulatedDisk},
+    },
+};
+
+type Fallible<T = ()> = Result<T, Box<dyn Error>>;
+
+const FIRST_BOOT: &str = "boot-0";
+const TOPIC: TopicId = TopicId(Uuid::from_u128(7));
+
+fn disk(seed: u64) -> SimulatedDisk {
+    let disk = SimulatedDisk::new(Clock::simulated(0).0, Rng::seeded(seed));
+    disk.mount("/data".as_ref()).unwrap();
+    disk
+}
+
+fn options(disk: &SimulatedDisk) -> WalOptions<'static> {
+    WalOptions {
+        disk: Arc::new(disk.clone()),
+        rng: Rng::seeded(disk.operations()),
+        dir: "/data".as_ref(),
+        directory: DirectoryId::default(),
+        bytes_max: 64 << 10,
+        page_cache: PageCache::Lost,
+        rewrite: false,
+        was_clean: false,
+        is_expected: true,
+        is_checkpointed: &|_, _| false,
+    }
+}
+
+fn id(index: usize) -> PartitionId {
+    PartitionId { topic: TOPIC, index: index as i32 }
+}
+
+/// The WAL and the logs of one process.
+struct Process {
+    wal: Wal,
+    logs: Vec<Log>,
+}
+
+/// The batches of a log, one for each offset, and the offsets that must survive a crash.
+#[derive(Clone, Default)]
+struct Expected {
+    batches: Vec<Vec<u8>>,
+    start: usize,
+    synced: usize,
+}
+
+impl Process {
+    fn open(disk: &SimulatedDisk, count: usize) -> Fallible<Self> {
+        let wal = Wal::open(&options(disk))?;
+        let context = LogContext {
+            disk: Arc::new(disk.clone()),
+            file_cache: FileCache::new(64),
+            clock: Clock::simulated(0).0,
+            shared: Arc::new(LogDirState { wal: wal.releases.clone(), ..LogDirState::default() }),
+        };
+        let mut logs = Vec::new();
+        for index in 0..count {
+            let dir = Path::new("/data").join(format!("orders-{index}"));
+            let replayed_end = wal.replayed.get(&id(index)).map(|replayed| match replayed {
+                Replayed::UpTo(end) => *end,
+                Replayed::Deferred { reason, .. } => panic!("{reason}"),
+            });
+            if read_topic_id(disk, &dir)?.is_some() {
+                let options = RecoveryOptions { replayed_end, ..RecoveryOptions::unknown() };
+                logs.push(Log::open(&dir, small(), &context, options)?.0);
+                continue;
+            }
+            if disk.exists(&dir)? {
+                disk.remove_dir_all(&dir)?;
+                disk.sync_dir("/data".as_ref())?;
+            }
+            logs.push(Log::create(&dir, TOPIC, small(), &context));
+        }
+        Ok(Self { wal, logs })
+    }
+
+    /// A process whose logs have `rounds` batches each, durable only in the WAL.
+    async fn with_entries(disk: &SimulatedDisk, count: usize, rounds: i64) -> Self {
+        let mut process = Self::open(disk, count).unwrap();
+        process.wal.write_back.run().await.unwrap();
+        for offset in 0..rounds {
+            process.append_to_all(offset);
+            process.commit().await.unwrap();
+        }
+        process
+    }
+
+    fn append_to_all(&mut self, offset: i64) {
+        for log in &mut self.logs {
+            append(log, &[&batch(offset, 1, 0, 0, 10)]).unwrap();
+        }
+    }
+
+    /// Commits the logs that fit into the WAL.
+    async fn commit(&mut self) -> Fallible {
+        let mut writer = self.wal.writer.lock().await;
+        let Some(number) = writer.number() else { return Ok(()) };
+        let mut added = Vec::new();
+        for (index, log) in self.logs.iter_mut().enumerate() {
+            let point =
+                log.begin_wal_append(number).and_then(|append| writer.add(id(index), "orders", &append));
+            added.extend(point.map(|point| (log, point)));
+        }
+        writer.commit().await.map_err(|error| format!("{error:?}"))?;
+        for (log, point) in added {
+            log.finish_wal_append(point);
+        }
+        Ok(())
+    }
+
+    async fn random_step(&mut self, rng: &Rng, expected: &mut [Expected]) -> Fallible {
+        let index = rng.below(expected.len() as u64) as usize;
+        let (log, model) = (&mut self.logs[index], &mut expected[index]);
+        let end = model.batches.len();
+        let offset = model.start + rng.below((end - model.start) as u64 + 1) as usize;
+        match rng.below(20) {
+            0..9 => {
+                let bytes = batch(end as i64, 1, 0, rng.below(1000) as i64, rng.below(900) as usize);
+                model.batches.push(bytes.clone());
+                append(log, &[&bytes])?;
+            }
+            9..15 => self.commit().await?,
+            15 => self.wal.write_back.run().await?,
+            16 => {
+                let Some(job) = log.begin_sync(SyncScope::Batches)? else { return Ok(()) };
+                job.run().await?;
+                log.finish_sync(job);
+            }
+            17 => {
+                model.start = offset.min(model.synced).max(model.start);
+                log.delete_before(Offset(model.start as i64))?;
+            }
+            _ => {
+                model.synced = model.synced.min(offset);
+                log.truncate_to(Offset(offset as i64))?;
+                model.batches.truncate(offset);
+            }
+        }
+        for (log, model) in self.logs.iter().zip(expected) {
+            model.synced = model.synced.max(log.synced_end().0 as usize);
+        }
+        Ok(())
+    }
+
+    /// Asserts that each log has all synced batches and no truncated one.
+    fn check(&mut self, expected: &mut [Expected], context: &str) {
+        assert_eq!(self.wal.damage, None, "{context}");
+        for (log, model) in self.logs.iter_mut().zip(expected) {
+            assert_eq!(log.unusable(), None, "{context}");
+            let (start, end) = (log.start_offset().0, log.end_offset().0);
+            assert!(start as usize <= model.start, "{context}: {log:?}");
+            assert!((model.synced..=model.batches.len()).contains(&(end as usize)), "{context}: {log:?}");
+            model.batches.truncate(end as usize);
+            assert!(
+                read_all(log, start, end) == model.batches[start as usize..].concat(),
+                "{context}: {log:?}"
+            );
+        }
+    }
+}
+
+async fn run(disk: &SimulatedDisk, rng: &Rng, expected: &mut [Expected], context: &str) -> Fallible {
+    let mut process = Process::open(disk, expected.len())?;
+    if disk.boot_id()? == FIRST_BOOT {
+        // Until then, a power cut can undo a truncation that the crash of a process has interrupted.
+        process.wal.write_back.run().await?;
+    }
+    if disk.is_without_power() {
+        return Ok(());
+    }
+    process.check(expected, context);
+    for step in 0..50 {
+        if step == 3 {
+            process.wal.write_back.run().await?;
+        }
+        process.random_step(rng, expected).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn synced_batches_survive_a_crash_at_every_write_and_a_second_one_during_or_after_recovery() {
+    let crashes = [Crash::PowerLoss, Crash::PowerLossDuringWriteback, Crash::Process];
+    for (seed, crash) in (0..24).zip(crashes.into_iter().cycle()) {
+        for operations in 0.. {
+            let context = format!("seed {seed}, {crash:?} after {operations}");
+            let (disk, rng) = (disk(seed * 1000 + operations), Rng::seeded(seed));
+            let mut expected = vec![Expected::default(); 2];
+            disk.cut_power_after(operations);
+            let result = run(&disk, &rng, &mut expected, &context).await;
+            if !disk.is_without_power() {
+                result.unwrap();
+                break;
+            }
+            disk.crash(crash);
+            disk.cut_power_after(disk.operations() + operations * 7 % 60);
+            let result = run(&disk, &rng, &mut expected, &context).await;
+            assert!(result.is_ok() || disk.is_without_power(), "{context}: {result:?}");
+            disk.crash(crashes[operations as usize % 2]);
+            Process::open(&disk, 2).unwrap().check(&mut expected, &context);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_is_one_write_and_one_sync_and_a_write_back_does_not_grow_with_the_partitions() {
+    let disk = disk(1);
+    let mut process = Process::with_entries(&disk, 200, 0).await;
+    process.append_to_all(0);
+    let before = disk.operations();
+    process.commit().await.unwrap();
+    assert_eq!(disk.operations() - before, 2);
+    process.wal.write_back.run().await.unwrap();
+    assert!(disk.operations() - before < 10);
+    disk.crash(Crash::PowerLoss);
+    let process = Process::open(&disk, 200).unwrap();
+    assert!(process.wal.replayed.is_empty());
+    assert!(process.logs.iter().all(|log| log.end_offset() == Offset(1)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_cut_or_missing_file_is_reported_and_a_torn_last_block_is_not() {
+    let path = Path::new("/data").join(FILE_NAMES[1]);
+    let block = |number: usize| (number * ALIGNMENT) as u64;
+    let cut = |disk: &SimulatedDisk| disk.open(&path, Open::Write)?.set_len(block(2));
+    type Harm<'a> = &'a dyn Fn(&SimulatedDisk) -> std::io::Result<()>;
+    let cases: [(Harm<'_>, Option<&str>); 6] = [
+        (&|disk| disk.flip_bit(&path, block(4) + 50, 1), None),
+        (&|disk| disk.flip_bit(&path, block(2) + 50, 1), Some("the block at byte 8192")),
+        (&|disk| disk.flip_bit(&path, 30, 1), Some("header")),
+        (&|disk| disk.remove_file(&path), Some("missing")),
+        (&|disk| disk.open(&path, Open::Write)?.set_len(block(3)), Some("has 12288 of")),
+        (&cut, Some("has 8192 of")),
+    ];
+    for (harm, problem) in cases {
+        let disk = disk(1);
+        Process::with_entries(&disk, 1, 4).await;
+        disk.sync_dir("/data".as_ref()).unwrap();
+        disk.crash(Crash::PowerLoss);
+        harm(&disk).unwrap();
+        let damage = Wal::open(&options(&disk)).unwrap().damage;
+        assert_eq!(damage.is_some(), problem.is_some(), "{damage:?} {problem:?}");
+        assert!(damage.iter().zip(problem).all(|(damage, problem)| damage.contains(problem)), "{damage:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_with_a_gap_between_its_entries_is_damaged_not_torn() {
+    let disk = disk(1);
+    Process::with_entries(&disk, 1, 3).await;
+    disk.crash(Crash::PowerLoss);
+    disk.flip_bit(&Path::new("/data").join(FILE_NAMES[1]), 2 * ALIGNMENT as u64 + 50, 1).unwrap();
+    assert!(Process::open(&disk, 1).unwrap().logs[0].unusable().is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_wal_of_another_log_directory_is_rejected() {
+    let disk = disk(1);
+    Process::with_entries(&disk, 1, 1).await;
+    let other = WalOptions { directory: DirectoryId(Uuid::from_u128(9)), ..options(&disk) };
+    assert!(matches!(Wal::open(&other), Err(WalError::Foreign { .. })));
+}
+
+#[tokio::test(start_paused = true)]
+async fn entries_of_a_denied_partition_are_kept_for_the_next_start() {
+    let disk = disk(1);
+    Process::with_entries(&disk, 2, 3).await;
+    disk.crash(Crash::PowerLoss);
+    disk.inject("orders-0", Fault::Denied, u32::MAX);
+    let mut wal = Wal::open(&options(&disk)).unwrap();
+    assert!(matches!(wal.replayed[&id(0)], Replayed::Deferred { .. }));
+    assert_eq!(wal.replayed[&id(1)], Replayed::UpTo(Offset(3)));
+    wal.write_back.run().await.unwrap();
+    disk.heal();
+    for _ in 0..2 {
+        disk.crash(Crash::PowerLoss);
+        assert!(Process::open(&disk, 2).unwrap().logs.iter().all(|log| log.end_offset() == Offset(3)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_failed_write_back_the_next_start_writes_the_segments_again() {
+    let disk = disk(1);
+    let mut process = Process::with_entries(&disk, 1, 3).await;
+    disk.inject(".log", Fault::FailSync, 1);
+    assert!(process.wal.write_back.run().await.is_err());
+    disk.crash(Crash::Process);
+    Wal::open(&WalOptions { rewrite: true, ..options(&disk) }).unwrap().write_back.run().await.unwrap();
+    disk.crash(Crash::PowerLoss);
+    assert_eq!(Process::open(&disk, 1).unwrap().logs[0].end_offset(), Offset(3));
+}
