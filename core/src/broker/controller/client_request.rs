@@ -2,6 +2,7 @@
 //! and of the controllers that served them.
 
 use quorate_consensus::ProposeError;
+use tokio::sync::OnceCell;
 use uuid::Uuid;
 
 use super::request::{RequestContext, not_controller, unexpected_result};
@@ -17,11 +18,17 @@ use crate::{
 /// Attempts to plan a change; each after the first follows a conflicting change of the metadata.
 const PLANS_MAX: usize = 10;
 
+/// Errors that a deposed controller would return for a topic that its successor has created or deleted.
+const EXISTENCE_ERRORS: [ErrorCode; 3] =
+    [ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, ErrorCode::UNKNOWN_TOPIC_ID, ErrorCode::TOPIC_ALREADY_EXISTS];
+
 /// A client's request that a broker forwarded.
 pub(super) struct ClientRequest<'a> {
     pub(super) context: &'a RequestContext<'a>,
     pub(super) tag: RequestTag,
     pub(super) deadline: Moment,
+    /// The result of [`ClientRequest::is_active_controller`], for all parts.
+    pub(super) is_confirmed: OnceCell<bool>,
 }
 
 /// A response to a client's request.
@@ -78,7 +85,14 @@ impl ClientRequest<'_> {
         }
         let mut plans = 1;
         loop {
-            let (planned, command) = plan?;
+            let (planned, command) = match plan {
+                Err(error)
+                    if EXISTENCE_ERRORS.contains(&error.code) && !self.is_active_controller().await =>
+                {
+                    return Err(not_controller());
+                }
+                plan => plan?,
+            };
             match self.propose(id, &command).await? {
                 (index, ApplyResult::Applied(output)) => return Ok((index, output, Some(planned))),
                 (index, ApplyResult::Rejected(rejection)) => {
@@ -92,6 +106,16 @@ impl ClientRequest<'_> {
             plans += 1;
             plan = replan(&self.context.broker.image_arc());
         }
+    }
+
+    /// Confirms with a quorum that no other controller has committed entries (ReadIndex, Raft thesis 6.4).
+    async fn is_active_controller(&self) -> bool {
+        let RequestContext { broker, controller, .. } = self.context;
+        let epoch = async {
+            let index = broker.consensus()?.read_barrier().await.ok()?;
+            Some(broker.image_at(index, self.deadline).await.ok()?.epoch)
+        };
+        *self.is_confirmed.get_or_init(|| async { epoch.await == Some(controller.epoch) }).await
     }
 
     /// The entry by which an earlier attempt has applied this part, and its output.

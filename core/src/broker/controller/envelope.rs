@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use tokio::sync::OnceCell;
 use tokio::sync::oneshot;
 
 use super::{
@@ -48,7 +49,7 @@ pub(super) async fn serve(
             let _serving = broker.request_ids.begin_serving(tag.id).await;
             let context = RequestContext { broker: &broker, controller, image: broker.image_arc() };
             let deadline = broker.runtime.clock.now().plus(tag.time_left);
-            let client = ClientRequest { context: &context, tag, deadline };
+            let client = ClientRequest { context: &context, tag, deadline, is_confirmed: OnceCell::new() };
             let envelope = match serve_inner(&client, envelope.request_data).await? {
                 Ok((data, index)) => (EnvelopeResponse::default().with_response_data(Some(data)), index),
                 Err(error) => (EnvelopeResponse::default().with_error_code(error.0), None),
