@@ -26,6 +26,9 @@ use crate::{
 /// Partitions per request: some hundred kilobytes, and one entry of the metadata log.
 const REQUEST_PARTITIONS_MAX: usize = 1000;
 
+/// Partitions of one request whose results are logged.
+const LOGGED_PARTITIONS_MAX: usize = 5;
+
 /// Time after which the result of a request counts as unknown.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -105,9 +108,16 @@ async fn send_request(broker: &Arc<Broker>, pending: &[Arc<Replica>]) -> Vec<Arc
         }
     };
     let mut failed = Vec::new();
-    for (partition, (replica, change)) in changes {
+    if let Some(further) = results.len().checked_sub(LOGGED_PARTITIONS_MAX).filter(|further| *further > 0) {
+        tracing::info!(
+            "ISR changes of {further} partitions are not logged; `quorate topic describe` prints the ISRs"
+        );
+    }
+    for (number, (partition, (replica, change))) in changes.into_iter().enumerate() {
         let result = results.remove(&partition).unwrap_or(AlterPartitionResult::Unknown);
-        log_result(&replica, &change, &result);
+        if number < LOGGED_PARTITIONS_MAX || change.withdraws {
+            log_result(&replica, &change, &result);
+        }
         if replica.complete_alter_partition(&change, &result) == FollowUp::Retry {
             failed.push(replica);
         }
@@ -127,9 +137,11 @@ async fn catch_up(
 ) -> bool {
     let Some(index) = index else { return true };
     let Ok(image) = broker.image_at(index, deadline).await else { return false };
+    let mut settings = BTreeMap::new();
     for replica in replicas {
         if let Some(topic) = image.topics.get(&replica.partition.topic) {
-            replica.reconfigure(Settings::of(&image, topic, broker.node(), &broker.config.file));
+            let of_topic = || Arc::new(Settings::of(&image, topic, broker.node(), &broker.config.file));
+            replica.reconfigure(settings.entry(topic.id).or_insert_with(of_topic).clone());
         }
     }
     true
