@@ -7,7 +7,7 @@ use quorate_tests::{
 
 use super::{cpu_seconds, create_topic, numbers, output};
 
-const TOPIC: &str = "load";
+pub(super) const TOPIC: &str = "load";
 const PARTITIONS: usize = 12;
 const SECONDS: usize = 8;
 /// The first seconds of the Java client are not counted, as the JVM compiles during them.
@@ -49,7 +49,7 @@ fn on_both_levels<T>(partitions: usize, measure: impl Fn(&mut Cluster) -> T) -> 
     })
 }
 
-fn load(cluster: &Cluster, mode: &str, partitions: usize) -> Vec<f64> {
+pub(super) fn load(cluster: &Cluster, mode: &str, partitions: usize) -> Vec<f64> {
     let args = [mode, &cluster.bootstrap(), TOPIC, &partitions.to_string(), &SECONDS.to_string()];
     numbers(python("load.py").args(args))
 }

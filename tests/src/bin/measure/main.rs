@@ -9,6 +9,7 @@ mod compaction;
 mod durability;
 mod groups;
 mod single_node;
+mod storage;
 
 use std::{
     fs,
@@ -28,12 +29,15 @@ use quorate_tests::{
 const REPEATS: usize = 5;
 
 /// The steps by name.
-const STEPS: [(&str, fn()); 12] = [
+const STEPS: [(&str, fn()); 15] = [
     ("start", start),
     ("memory", memory),
     ("throughput", throughput),
     ("durability", durability::table),
     ("partitions", durability::many_partitions),
+    ("idle-partitions", storage::idle_partitions),
+    ("restart", storage::restart),
+    ("cold-reads", storage::cold_reads),
     ("failover", our_failover),
     ("kafka-failover", kafka_failover),
     ("subscribe", groups::subscribe),

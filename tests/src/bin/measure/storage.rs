@@ -1,0 +1,148 @@
+//! Measures what partitions cost besides their records, and what a lagging consumer costs others.
+
+use std::{
+    fs,
+    process::Command,
+    sync::atomic::{AtomicBool, Ordering},
+    thread,
+    time::{Duration, Instant},
+};
+
+use quorate_tests::cluster::{Backend, Cluster, binary, http_get, quorate, wait_for};
+use rustix::fs::{Advice, fadvise};
+
+use super::{
+    cpu_seconds, create_topic,
+    durability::{TOPIC, load},
+    output, rdkafka, resident,
+};
+
+const TIMEOUT: Duration = Duration::from_mins(5);
+/// The limit of one topic.
+const TOPIC_PARTITIONS: usize = 10_000;
+const IDLE_TIME: Duration = Duration::from_secs(20);
+
+/// Creates 100,000 partitions with three replicas, and restarts a node.
+pub(super) fn idle_partitions() {
+    println!("100,000 partitions on three nodes");
+    let mut cluster = ready(3);
+    let (bootstrap, pid) = (cluster.bootstrap(), cluster.node(1).pid());
+    let (topics, empty) = ((0..10).map(|number| format!("idle{number}")), resident(pid).0);
+    timed("created, and the last ones written to", || {
+        topics.for_each(|topic| create_topic(&bootstrap, &topic, TOPIC_PARTITIONS));
+        write_to_last(&bootstrap, "idle9", TOPIC_PARTITIONS);
+    });
+    thread::sleep(IDLE_TIME / 4);
+    let before = cpu_seconds(pid);
+    thread::sleep(IDLE_TIME);
+    row("idle CPU of a node, % of a core", (cpu_seconds(pid) - before) * 100.0 / IDLE_TIME.as_secs_f64());
+    row("memory of a node, bytes a partition", (resident(pid).0 - empty) * f64::from(1 << 20) / 1e5);
+    kill_and_stop(&mut cluster, "idle9", TOPIC_PARTITIONS);
+}
+
+/// Restarts a node whose partitions are all in use.
+pub(super) fn restart() {
+    for partitions in [1500, TOPIC_PARTITIONS] {
+        println!("{partitions} partitions in use on three nodes");
+        let mut cluster = ready(3);
+        create_topic(&cluster.bootstrap(), TOPIC, partitions);
+        load(&cluster, "rounds", partitions);
+        kill_and_stop(&mut cluster, TOPIC, partitions);
+        cluster.node(2).start();
+        wait_in_sync(&mut cluster);
+        create_topic(&cluster.bootstrap(), "other", 3);
+        output(Command::new(binary()).args(["topic", "delete", TOPIC, "-b", &cluster.bootstrap()]));
+        cluster.node(3).kill();
+        timed("failover of another topic during their deletion", || {
+            write_to_last(&cluster.node(1).address(), "other", 3)
+        });
+    }
+}
+
+fn kill_and_stop(cluster: &mut Cluster, topic: &str, partitions: usize) {
+    cluster.node(3).kill();
+    timed("kill -9 to acknowledged records", || write_to_last(&cluster.node(1).address(), topic, partitions));
+    timed("restart to ready", || {
+        cluster.node(3).start();
+        cluster.node(3).wait_ready();
+    });
+    timed("from then to all replicas in sync", || wait_in_sync(cluster));
+    timed("controlled shutdown", || assert_eq!(cluster.node(2).terminate(), Some(0)));
+}
+
+/// Compares the latency of a producer alone, and beside a consumer of cached and of uncached records.
+pub(super) fn cold_reads() {
+    const COUNT: &str = "2000000";
+    println!("p99 of 200 records/s to a partition of 2 GB on one node, ms");
+    let mut cluster = ready(1);
+    let (bootstrap, dir) = (cluster.bootstrap(), cluster.node(1).data().join(format!("{TOPIC}-0")));
+    create_topic(&bootstrap, TOPIC, 1);
+    rdkafka(&bootstrap, &[], &["-P", "-t", TOPIC, "-s", "1000", "-c", COUNT, "-p", "0"]);
+    // The next process verifies the checksums again.
+    cluster.node(1).terminate();
+    cluster.node(1).start();
+    cluster.wait_ready();
+    let evict = || {
+        for file in fs::read_dir(&dir)
+            .expect("the partition")
+            .flatten()
+            .flat_map(|entry| fs::File::open(entry.path()))
+        {
+            fadvise(file, 0, None, Advice::DontNeed).expect("the eviction");
+        }
+    };
+    let beside = |before_each_pass: &(dyn Fn() + Sync)| {
+        let is_done = AtomicBool::new(false);
+        thread::scope(|scope| {
+            scope.spawn(|| {
+                while !is_done.load(Ordering::Relaxed) {
+                    before_each_pass();
+                    rdkafka(&bootstrap, &[], &["-C", "-t", TOPIC, "-p", "0", "-o", "beginning", "-c", COUNT]);
+                }
+            });
+            let p99 = load(&cluster, "probe", 1)[0];
+            is_done.store(true, Ordering::Relaxed);
+            p99
+        })
+    };
+    let (alone, cold, cached) = (load(&cluster, "probe", 1)[0], beside(&evict), beside(&|| {}));
+    row("alone", alone);
+    row("beside a consumer that reads from the page cache", cached);
+    row("beside a consumer that reads from the disk", cold);
+    row("disk/alone", cold / alone);
+}
+
+fn ready(nodes: u32) -> Cluster {
+    let mut cluster = Cluster::start(nodes, &Backend::Raftrs);
+    cluster.wait_ready();
+    cluster
+}
+
+/// Writes to the last three partitions, which have different leaders.
+fn write_to_last(bootstrap: &str, topic: &str, partitions: usize) {
+    for partition in partitions - 3..partitions {
+        let args = ["produce", topic, "--partition", &partition.to_string(), "-b", bootstrap];
+        wait_for("an acknowledged record", TIMEOUT, || quorate(&args, "a record").ok.then_some(()));
+    }
+}
+
+fn wait_in_sync(cluster: &mut Cluster) {
+    cluster.wait_ready();
+    for id in cluster.ids() {
+        wait_for("no under-replicated partition", TIMEOUT, || {
+            thread::sleep(Duration::from_millis(100));
+            let (_, metrics) = http_get(cluster.node(id).http_port(), "/metrics").ok()?;
+            metrics.contains("underreplicatedpartitions 0").then_some(())
+        });
+    }
+}
+
+fn timed(name: &str, work: impl FnOnce()) {
+    let begun = Instant::now();
+    work();
+    row(&format!("{name}, s"), begun.elapsed().as_secs_f64());
+}
+
+fn row(name: &str, value: f64) {
+    println!("  {name:<60} {value:10.2}");
+}
