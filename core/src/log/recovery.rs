@@ -408,7 +408,7 @@ impl LogLoader {
         } else {
             let file = files.open(*base, FileKind::Log)?;
             file.set_len(u64::from(position))?;
-            file.sync_now()?;
+            self.log.shared.wal.segment_syncs.sync_now(&*file)?;
         }
         files.disk.sync_dir(&files.dir)?;
         let file = files.path(*base, FileKind::Log);

@@ -12,6 +12,7 @@ use super::{
     partition_dir::{DirState, sync_new_dir},
     scan::SCAN_BYTES,
     segment::{Segment, Unsynced},
+    wal::WalReleases,
 };
 use crate::{
     ids::Offset,
@@ -39,6 +40,7 @@ pub struct SyncJob {
     scope: SyncScope,
     dir: PathBuf,
     disk: Arc<dyn Disk>,
+    wal: Arc<WalReleases>,
     files: SmallVec<[Arc<dyn DiskFile>; 2]>,
     /// The content of the leader epoch checkpoint, if it has changed.
     epochs: Option<String>,
@@ -96,7 +98,7 @@ impl SyncJob {
 
     async fn sync(&self) -> io::Result<()> {
         for file in self.files.iter().chain(&self.write_epochs()?) {
-            file.sync().await.map_err(in_doubt)?;
+            self.wal.segment_syncs.sync(&**file).await.map_err(in_doubt)?;
         }
         if self.rename_epochs()? || self.syncs_directory {
             self.disk.sync_dir(&self.dir).map_err(in_doubt)?;
@@ -108,6 +110,13 @@ impl SyncJob {
     }
 
     fn write_epochs(&self) -> io::Result<Option<Arc<dyn DiskFile>>> {
+        // Open files can be written and synced after their directory was removed.
+        if self.scope == SyncScope::Full && !self.disk.exists(&self.dir)? {
+            return Err(io::Error::new(
+                io::ErrorKind::NotFound,
+                "the directory was removed while the node was running",
+            ));
+        }
         let Some(epochs) = &self.epochs else { return Ok(None) };
         let file = self.disk.open(&self.temporary_epochs(), Open::Write)?;
         // ext4 flushes a file that was truncated when it is closed.
@@ -187,6 +196,7 @@ impl Log {
             scope,
             dir: self.files.dir.clone(),
             disk: self.files.disk.clone(),
+            wal: self.shared.wal.clone(),
             files,
             epochs,
             syncs_directory: self.unsynced_dir_write != 0,
@@ -271,14 +281,22 @@ impl Log {
         true
     }
 
-    /// Syncs the batches and the directory under the lock, before a truncation.
-    pub(super) fn sync_batches_now(&mut self) -> Result<(), DiskFailure> {
-        let Self { files, segments, dir_state, .. } = &*self;
+    /// Syncs the batches under the lock, before a truncation. Without `is_complete`, the active segment and the names of
+    /// the segments are left to the truncation.
+    pub(super) fn sync_batches_now(&mut self, is_complete: bool) -> Result<(), DiskFailure> {
+        let Self { files, segments, dir_state, shared, .. } = &*self;
         let sync = || {
-            for segment in segments.iter().filter(|segment| has_unsynced_batches(segment)) {
-                segment.file(files)?.sync_now()?;
+            for segment in segments
+                .iter()
+                .rev()
+                .skip(usize::from(!is_complete))
+                .filter(|segment| has_unsynced_batches(segment))
+            {
+                shared.wal.segment_syncs.sync_now(&*segment.file(files)?)?;
             }
-            files.disk.sync_dir(&files.dir)?;
+            if is_complete {
+                files.disk.sync_dir(&files.dir)?;
+            }
             if *dir_state == DirState::Unsynced { sync_new_dir(&*files.disk, &files.dir) } else { Ok(()) }
         };
         sync().map_err(|error| match is_out_of_descriptors(&error) || is_path_error(&error) {

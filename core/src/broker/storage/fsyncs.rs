@@ -16,6 +16,9 @@ const BYTES_PER_SECOND_MIN: f64 = 10e6;
 /// Limits the time that the bytes add to the timeout: Kafka's default of `request.timeout.ms`.
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(30);
 
+/// The size of a sync of a whole file system: enough for [`TRANSFER_TIME_MAX`].
+pub(super) const UNKNOWN_BYTES: u64 = 1 << 30;
+
 #[derive(Debug, Default)]
 pub(crate) struct Fsyncs(Mutex<BTreeMap<PathBuf, DirectoryFsyncs>>);
 

@@ -4,7 +4,7 @@ use std::{io, sync::Arc};
 
 use futures_util::future::join_all;
 
-use super::log_directory::LogDirectory;
+use super::{fsyncs::UNKNOWN_BYTES, is_retriable, log_directory::LogDirectory};
 use crate::{
     broker::Broker,
     log::{DiskFailure, SyncScope},
@@ -20,6 +20,7 @@ pub(super) async fn sync_replicas(
     concurrency: usize,
 ) -> Vec<io::Error> {
     if directory.file_system.is_preferred_for(replicas.len()) {
+        let _in_flight = broker.fsyncs.begin(&directory.path, UNKNOWN_BYTES, broker.runtime.clock.now());
         return sync_together(directory, replicas).await.unwrap_or_else(|error| {
             broker.fail_disk(&format!("the sync of {}", directory.path.display()), &error);
             vec![error]
@@ -48,7 +49,7 @@ async fn sync_together(directory: &LogDirectory, replicas: &[Arc<Replica>]) -> i
     let (mut jobs, mut errors) = (Vec::new(), Vec::new());
     // The directory of a partition may be deleted at any time.
     let mut failed = |replica: &Replica, failure: DiskFailure| {
-        errors.extend((!replica.is_removed()).then_some(failure.source));
+        errors.extend((!replica.is_removed()).then_some(failure));
     };
     for replica in replicas {
         let Some(job) = replica.begin_sync(SyncScope::Full).transpose() else { continue };
@@ -68,5 +69,9 @@ async fn sync_together(directory: &LogDirectory, replicas: &[Arc<Replica>]) -> i
         directory.file_system.sync().await?;
     }
     jobs.into_iter().for_each(|(replica, job)| replica.finish_sync(job));
-    Ok(errors)
+    let retriable = |failure: DiskFailure| match is_retriable(&failure.source) {
+        true => Ok(failure.source),
+        false => Err(io::Error::other(failure)),
+    };
+    errors.into_iter().map(retriable).collect()
 }

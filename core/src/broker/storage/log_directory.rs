@@ -122,7 +122,13 @@ impl LogDirectory {
         let mut result = Ok(());
         self.replayed.lock().retain(|partition, replayed| match replayed {
             Replayed::Deferred { topic, file, .. } if is_removed(&(topic.clone(), partition.index)) => {
-                disk.remove_file(file).map_err(|error| result = Err(error)).is_err()
+                match disk.remove_file(file) {
+                    Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                        result = Err(error);
+                        true
+                    }
+                    _ => false,
+                }
             }
             _ => true,
         });

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
 use super::{
     checkpoints::PartitionName,
+    is_retriable,
     log_directory::{DELETED, LogDirectory},
     partition_dirs::{Disposal, PartitionDirs},
 };
@@ -52,7 +53,12 @@ pub(crate) async fn remove_logs(broker: Arc<Broker>, dirs: Arc<PartitionDirs>, q
                 let names = std::mem::take(&mut pending).into_keys();
                 names.zip(results).for_each(|result| queues.completed.push(result));
             }
-            Err(error) if is_retriable(&error) || is_path_error(&error) => {
+            Err(error) if is_path_error(&error) => {
+                let reason = format!("a file in the log directory cannot be replaced: {error}");
+                let names = std::mem::take(&mut pending).into_keys();
+                names.for_each(|name| queues.completed.push((name, Err(reason.clone()))));
+            }
+            Err(error) if is_retriable(&error) => {
                 tracing::warn!("the deletion of partitions is incomplete and will be repeated: {error}");
             }
             Err(error) => return broker.fail_disk("the deletion of partitions", &error),
@@ -96,10 +102,6 @@ fn remove(
     }
     deleted.into_iter().for_each(|(directory, path)| directory.shared.deleted_files.push(path));
     synced.and(result).map(|()| results)
-}
-
-fn is_retriable(error: &io::Error) -> bool {
-    error.kind() == io::ErrorKind::StorageFull || is_out_of_descriptors(error)
 }
 
 /// Deletes the renamed segments and partition directories of a log directory, until the node stops.

@@ -124,6 +124,19 @@ async fn a_directory_that_an_operator_has_renamed_is_kept() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_directory_that_is_removed_under_a_running_node_is_detected() {
+    for partitions in [1, 150] {
+        let cluster = single_node().await;
+        let replicas = create(&cluster, "orders", partitions).await;
+        write_to_all(&replicas, "a").await;
+        cluster.eventually("it is synced", || replicas[0].with_log(|log, _| log.is_dir_synced())).await;
+        cluster.disks[&1].remove_dir_all("/data/orders-0".as_ref()).unwrap();
+        write_to_all(&replicas, "b").await;
+        cluster.eventually("the node fails", || cluster.broker(1).fatal().borrow().is_some()).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_deletion_that_hangs_delays_no_other_topic() {
     let cluster = single_node().await;
     write_to_all(&create(&cluster, "old", 1).await, "a").await;

@@ -93,7 +93,11 @@ pub(super) fn begin(
         context: context.clone(),
         version: request.version,
     };
-    let cold = fetching.session.get().cold_reads(handlers);
+    let cold = match fetcher {
+        Fetcher::Consumer => fetching.session.get().cold_reads(handlers).1,
+        // Producers wait for a follower's other partitions: its session loads old batches in the background.
+        Fetcher::Replica { .. } => Vec::new(),
+    };
     if cold.is_empty() && (fetching.read_enough() || wait.is_zero()) {
         return Ok(PendingResponse::Ready(respond(&request, fetching.finish())));
     }

@@ -12,6 +12,10 @@ use std::{
     sync::Arc,
 };
 
+use futures_util::{
+    FutureExt as _,
+    future::{BoxFuture, OptionFuture, Shared},
+};
 use slab::Slab;
 
 use super::{
@@ -52,6 +56,8 @@ pub(super) struct Session {
     turns: u64,
     watchers: ProgressWatchers,
     is_replica: bool,
+    /// The places whose old batches are being loaded for a follower.
+    prefetch: Option<(BTreeSet<usize>, Shared<BoxFuture<'static, ()>>)>,
     /// Shared with the leaders of a follower's partitions.
     last_request: LastRequest,
     /// Replicas that a follower's session no longer contains, for [`Replica::left_session`] at the next read.
@@ -73,6 +79,7 @@ impl Session {
             turns: 0,
             watchers: ProgressWatchers::new(is_replica),
             is_replica,
+            prefetch: None,
             last_request: LastRequest::default(),
             left: Vec::new(),
             request: 0,
@@ -124,10 +131,12 @@ impl Session {
         }
     }
 
-    /// Returns the reads of the due partitions whose batches may not be in the page cache, in the order of the response.
-    pub(super) fn cold_reads(&mut self, handlers: &Handlers) -> Vec<ColdRead> {
+    /// Returns the places and reads of the due partitions whose batches may not be in the page cache, in the order of the
+    /// response.
+    pub(super) fn cold_reads(&mut self, handlers: &Handlers) -> (BTreeSet<usize>, Vec<ColdRead>) {
         self.poll_watchers();
-        let cold_read = |slot: &Slot| {
+        let cold_read = |place: usize| {
+            let slot = self.slots.get(place).filter(|slot| !slot.is_in_flight(self.acknowledged))?;
             let FetchPartition { ref topic, index, offset: from, max_bytes, .. } = slot.wanted;
             let find = || handlers.find(&handlers.broker.image(), topic, index).ok();
             let replica = slot.replica.clone().or_else(find)?;
@@ -138,8 +147,20 @@ impl Session {
             let max_bytes = u32::try_from(max_bytes).unwrap_or(0);
             is_cold.then_some((replica, PrefetchTarget::Batches { from, max_bytes }))
         };
-        let due = self.due.iter().filter_map(|(_, place)| self.slots.get(*place));
-        due.filter(|slot| !slot.is_in_flight(self.acknowledged)).filter_map(cold_read).collect()
+        self.due.iter().filter_map(|(_, place)| Some((*place, cold_read(*place)?))).unzip()
+    }
+
+    /// Loads the old batches of a follower in the background. Returns the places that cannot be read yet.
+    fn loading_places(&mut self, handlers: &Handlers, bytes_max: usize) -> BTreeSet<usize> {
+        let (cold, reads) = self.cold_reads(handlers);
+        if self.prefetch.is_none() && !cold.is_empty() {
+            self.prefetch =
+                Some((cold.clone(), handlers.broker.prefetch_for_follower(reads, bytes_max).shared()));
+        }
+        match self.prefetch.take_if(|(_, prefetch)| prefetch.clone().now_or_never().is_some()) {
+            Some((loaded, _)) => &cold - &loaded,
+            None => cold,
+        }
     }
 
     /// Reads the partitions that are due, within `bytes_max` and their own limits.
@@ -153,11 +174,17 @@ impl Session {
             replica.left_session(&self.last_request);
         }
         self.poll_watchers();
+        let loading =
+            if self.is_replica { self.loading_places(handlers, bytes_max) } else { BTreeSet::new() };
         let image = handlers.broker.image_arc();
         let mut progress = ReadProgress { is_empty: self.slots.is_empty(), ..ReadProgress::default() };
         let read = self.read.iter().filter_map(|(_, place)| self.slots.get(*place));
         progress.bytes = read.map(Slot::bytes).sum();
         for (turn, place) in std::mem::take(&mut self.due) {
+            if loading.contains(&place) {
+                self.due.insert((turn, place));
+                continue;
+            }
             let Some(slot) = self.slots.get_mut(place) else { continue };
             self.read.insert((turn, place));
             progress.bytes -= slot.bytes();
@@ -190,10 +217,13 @@ impl Session {
         progress
     }
 
-    /// Waits until a partition has made progress.
+    /// Waits until a partition has made progress, or old batches are loaded.
     pub(super) async fn changed(&mut self) {
-        let place = self.watchers.next().await;
-        self.progressed(place);
+        let loaded = OptionFuture::from(self.prefetch.as_ref().map(|(_, prefetch)| prefetch.clone()));
+        tokio::select! { biased;
+            place = self.watchers.next() => self.progressed(place),
+            Some(()) = loaded => {}
+        }
     }
 
     /// Returns the response: all partitions for the first request, later those with records, errors or new offsets.

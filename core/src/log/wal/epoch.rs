@@ -17,8 +17,9 @@ const WAL_EPOCH_FILE: &str = "wal-epoch-checkpoint";
 impl Log {
     /// Syncs the batches of this log and voids its WAL entries, before a truncation reuses their positions.
     pub(in crate::log) fn void_wal_entries(&mut self) -> Result<(), DiskFailure> {
-        self.sync_batches_now()?;
-        if self.wal_entries().is_released() {
+        let has_entries = !self.wal_entries().is_released();
+        self.sync_batches_now(has_entries)?;
+        if !has_entries {
             return Ok(());
         }
         // Raised first: after an error the file may have the new epoch, and must not void later entries.

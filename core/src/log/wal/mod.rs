@@ -17,6 +17,7 @@ mod log_entry;
 mod open;
 mod release;
 mod replay;
+mod segment_syncs;
 #[cfg(test)]
 mod wal_test;
 mod write_back;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::Notify;
 
+use super::segment_syncs::SegmentSyncs;
 use crate::runtime::watch;
 
 /// Numbers the uses of the WAL files within a process: it grows when the writer switches to the other file. The default
@@ -25,11 +26,16 @@ pub struct WalReleases {
     /// The files up to this number are released.
     released: watch::Sender<WalNumber>,
     requested: Notify,
+    pub(in crate::log) segment_syncs: SegmentSyncs,
 }
 
 impl Default for WalReleases {
     fn default() -> Self {
-        Self { released: watch::Sender::new(WalNumber::REPLAYED), requested: Notify::new() }
+        Self {
+            released: watch::Sender::new(WalNumber::REPLAYED),
+            requested: Notify::new(),
+            segment_syncs: SegmentSyncs::default(),
+        }
     }
 }
 

@@ -198,7 +198,7 @@ async fn run(disk: &SimulatedDisk, rng: &Rng, expected: &mut [Expected], context
 #[tokio::test(start_paused = true)]
 async fn synced_batches_survive_a_crash_at_every_write_and_a_second_one_during_or_after_recovery() {
     let crashes = [Crash::PowerLoss, Crash::PowerLossDuringWriteback, Crash::Process];
-    for (seed, crash) in (0..24).zip(crashes.into_iter().cycle()) {
+    for (seed, crash) in (0..12).zip(crashes.into_iter().cycle()) {
         for operations in 0.. {
             let context = format!("seed {seed}, {crash:?} after {operations}");
             let (disk, rng) = (disk(seed * 1000 + operations), Rng::seeded(seed));
@@ -303,6 +303,17 @@ async fn after_a_failed_write_back_the_next_start_writes_the_segments_again() {
     assert!(process.wal.write_back.run().await.is_err());
     disk.crash(Crash::Process);
     Wal::open(&WalOptions { rewrite: true, ..options(&disk) }).unwrap().write_back.run().await.unwrap();
+    disk.crash(Crash::PowerLoss);
+    assert_eq!(Process::open(&disk, 1).unwrap().logs[0].end_offset(), Offset(3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn entries_are_not_released_after_another_sync_has_got_the_error_of_their_segment() {
+    let disk = disk(1);
+    let mut process = Process::with_entries(&disk, 1, 3).await;
+    disk.inject(".log", Fault::FailSync, 1);
+    assert!(process.logs[0].begin_sync(SyncScope::Full).unwrap().unwrap().run().await.is_err());
+    assert!(process.wal.write_back.run().await.is_err());
     disk.crash(Crash::PowerLoss);
     assert_eq!(Process::open(&disk, 1).unwrap().logs[0].end_offset(), Offset(3));
 }

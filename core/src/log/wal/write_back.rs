@@ -90,6 +90,7 @@ impl WriteBack {
     async fn release_sealed(&mut self) -> io::Result<()> {
         let Some(sealed) = &self.sealed else { return Ok(()) };
         self.sync_logs(&sealed.dirty).await?;
+        self.releases.segment_syncs.succeeded().await?;
         for file in &sealed.files {
             self.write_header(&**file, RELEASED_SALT).await?;
         }
