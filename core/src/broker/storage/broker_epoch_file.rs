@@ -3,6 +3,7 @@
 
 use std::{io, path::PathBuf};
 
+use super::partition_dirs::has_partitions;
 use crate::{
     ids::BrokerEpoch,
     runtime::{Disk, read_file, replace_file},
@@ -18,7 +19,9 @@ pub(crate) fn oldest(disk: &dyn Disk, dirs: &[PathBuf]) -> Option<BrokerEpoch> {
         let text = String::from_utf8(read_file(disk, &dir.join(NAME), FILE_BYTES_MAX).ok()?).ok()?;
         text.strip_prefix("0\n")?.strip_suffix('\n')?.parse().ok().map(BrokerEpoch)
     };
-    dirs.iter().filter_map(read).min()
+    // A directory without partitions may have been out of `log.dirs` for a while.
+    let used = dirs.iter().filter(|dir| has_partitions(disk, dir).unwrap_or(true));
+    used.filter_map(read).min().or_else(|| dirs.iter().filter_map(read).max())
 }
 
 /// Writes the epoch durably to all log directories. A file that cannot be replaced, as on a full disk, is removed.
