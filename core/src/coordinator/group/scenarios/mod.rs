@@ -191,8 +191,21 @@ impl Coordinator {
         shard
     }
 
-    /// The replicated state must be the same function of the log on every node.
+    /// The replicated state must be the same function of the log on every node, also after log compaction.
     fn check_replay(&self) {
+        let mut compacted = GroupShard::new(self.config.clone());
+        let records = || (0_i64..).zip(&self.log);
+        let newest: BTreeMap<_, _> = records().map(|(offset, record)| (&record.key, offset)).collect();
+        for (offset, record) in records().filter(|(offset, record)| newest[&record.key] == *offset) {
+            compacted.apply(Offset(offset), record);
+        }
+        // Unknown and damaged records change nothing.
+        for key in ["\x7f\x7f", "\0\x01\x7f"] {
+            compacted.apply(Offset(0), &Record { key: bytes(key), value: Some(bytes("?")) });
+        }
+        assert_eq!(compacted.skipped_records, 2);
+        assert_eq!(compacted.logged_classic_groups, self.shard.logged_classic_groups);
+        assert_eq!(compacted.consumer_groups, self.shard.consumer_groups);
         let replayed = self.replayed();
         assert_eq!(replayed.logged_classic_groups, self.shard.logged_classic_groups);
         assert_eq!(replayed.consumer_groups, self.shard.consumer_groups);
