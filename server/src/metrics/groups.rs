@@ -29,11 +29,7 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, groups: &GroupMetrics)
     gauge(encoder, &kafka("skipped_record_count"), help, super::wide(groups.skipped_records))?;
     for (name, help, value) in [
         ("offset_commit_count", "Offsets that were committed", groups.offset_commits),
-        (
-            "group_completed_rebalance_count",
-            "Completed rebalances of classic groups",
-            groups.completed_rebalances,
-        ),
+        ("group_completed_rebalance_count", "Completed rebalances of groups", groups.completed_rebalances),
     ] {
         let metric = ConstCounter::new(value);
         metric.encode(encoder.encode_descriptor(&kafka(name), help, None, metric.metric_type())?)?;

@@ -80,7 +80,7 @@ pub struct GroupMetrics {
     pub offset_commits: u64,
     /// The sum of the times that these offsets have waited until they were committed.
     pub offset_commit_time: Duration,
-    /// Completed rebalances of classic groups since the start of the node.
+    /// Completed rebalances of classic groups, and target assignments of consumer groups, since the start of the node.
     pub completed_rebalances: u64,
     /// The number of groups by type and state.
     pub groups: BTreeMap<(&'static str, &'static str), u64>,
@@ -130,6 +130,8 @@ impl Broker {
             }
             metrics.offset_count += shard.offset_count;
             metrics.skipped_records += shard.skipped_records;
+            counters.completed_rebalances.fetch_add(shard.new_assignments, Relaxed);
+            metrics.completed_rebalances += shard.new_assignments;
             offsets.extend(shard.offsets);
         }
         let image = self.image_arc();

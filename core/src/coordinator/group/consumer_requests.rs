@@ -37,6 +37,7 @@ impl GroupShard {
         let records = output.records.len();
         let mut scope = Scope { context, config: &self.config, timers: &mut self.timers, output };
         let group = self.consumer_groups.get(id).cloned().unwrap_or_default();
+        let assignment_epoch = group.target().epoch;
         let sessions = self.sessions.entry(id.clone()).or_default();
         let mut draft = GroupUpdate { id, group, sessions, scope: &mut scope };
         let result = decision(&mut draft);
@@ -44,6 +45,7 @@ impl GroupShard {
         if result.is_err() {
             scope.output.records.truncate(records);
         }
+        self.new_assignments += u64::from(result.is_ok() && group.target().epoch > assignment_epoch);
         let policy = self.config.consumer.migration_policy;
         let is_downgrade = result.is_ok() && policy.permits_downgrade() && group.is_classic();
         if is_downgrade {

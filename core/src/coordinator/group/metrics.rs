@@ -14,6 +14,8 @@ pub struct ShardMetrics {
     pub offset_count: usize,
     /// Records of `__consumer_offsets` that could not be read.
     pub skipped_records: u64,
+    /// Target assignments of consumer groups since the previous read.
+    pub new_assignments: u64,
     /// The committed offsets of the first groups, as many as were requested.
     pub offsets: Vec<GroupOffset>,
 }
@@ -30,8 +32,12 @@ pub struct GroupOffset {
 }
 
 impl GroupShard {
-    pub(super) fn metrics(&self, offsets_max: usize) -> ShardMetrics {
-        let mut metrics = ShardMetrics { skipped_records: self.skipped_records, ..ShardMetrics::default() };
+    pub(super) fn metrics(&mut self, offsets_max: usize) -> ShardMetrics {
+        let mut metrics = ShardMetrics {
+            skipped_records: self.skipped_records,
+            new_assignments: std::mem::take(&mut self.new_assignments),
+            ..ShardMetrics::default()
+        };
         for group in self.list() {
             *metrics.groups.entry((group.group_type, group.state)).or_default() += 1;
         }

@@ -90,6 +90,8 @@ pub struct GroupShard {
     uncommitted: BTreeMap<GroupId, Offset>,
     /// Records that could not be read, for metrics.
     skipped_records: u64,
+    /// Target assignments since the metrics were last read.
+    new_assignments: u64,
 }
 
 /// A timeout, which may have been replaced by a later one.
@@ -134,6 +136,7 @@ impl GroupShard {
             timers: Timers::default(),
             uncommitted: BTreeMap::new(),
             skipped_records: 0,
+            new_assignments: 0,
         }
     }
 

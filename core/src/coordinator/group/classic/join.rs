@@ -41,7 +41,7 @@ impl ClassicGroup {
             self.pending.remove(&request.member);
             if self.members.contains_key(&request.member) {
                 self.remove(&request.member, scope);
-                self.member_left("the group has no room for a member that joined again", scope);
+                self.member_left("group.max.size reached: a member cannot rejoin", scope);
             } else {
                 self.complete_join_if_ready(scope);
             }

@@ -116,7 +116,7 @@ impl ConsumerGroup {
     }
 
     /// The epoch and time of the target assignment.
-    pub(super) fn target(&self) -> ConsumerGroupTargetAssignmentMetadata {
+    pub(in crate::coordinator::group) fn target(&self) -> ConsumerGroupTargetAssignmentMetadata {
         self.target.unwrap_or_default()
     }
 
