@@ -19,7 +19,7 @@ use crate::{
 
 /// Entries deleted by one transaction. etcd carries out no other request meanwhile.
 const DELETED_ENTRIES_MAX: u64 = 1_000;
-/// Attempts of a request that etcd has not answered, before the compaction is abandoned.
+/// Attempts of a request that etcd has not responded to, before the compaction is abandoned.
 const ATTEMPTS_MAX: u32 = 20;
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 

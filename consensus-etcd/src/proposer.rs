@@ -13,7 +13,7 @@ use crate::{
     storage::{Rejection, StoreError, TxnResponse, records::Damaged},
 };
 
-/// Between attempts of a request that etcd has not answered.
+/// Between attempts of a request that etcd has not responded to.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The reason why a proposer has stopped.

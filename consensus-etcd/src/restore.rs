@@ -24,7 +24,7 @@ use crate::{
     transport::Connection,
 };
 
-/// Attempts of a request that etcd has not answered.
+/// Attempts of a request that etcd has not responded to.
 const ATTEMPTS_MAX: u32 = 10;
 const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 

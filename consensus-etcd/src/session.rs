@@ -23,7 +23,7 @@ use crate::{
     },
 };
 
-/// Between attempts of a request that etcd has not answered.
+/// Between attempts of a request that etcd has not responded to.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// Between attempts of a request that etcd has rejected.
 const REJECTED_RETRY_INTERVAL: Duration = Duration::from_secs(1);

@@ -12,7 +12,7 @@ use crate::{
 
 /// The longest time without an event before the log state is read anyway, since a watch may be dead.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
-/// Between attempts of a request that etcd has not answered.
+/// Between attempts of a request that etcd has not responded to.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs until the backend stops.

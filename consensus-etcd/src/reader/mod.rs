@@ -16,7 +16,7 @@ use crate::{
 
 /// Entries in a page. Pages shrink while their responses are too large.
 const PAGE_ENTRIES_MAX: i64 = 500;
-/// Between attempts of a request that etcd has not answered.
+/// Between attempts of a request that etcd has not responded to.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) struct LogReader {

@@ -142,7 +142,11 @@ async fn configs_are_described_with_what_stands_behind_them() {
         let response = peer.call(&requested, version).await;
         let errors: Vec<i16> = response.results.iter().map(|result| result.error_code).collect();
         assert_eq!(errors, [0, 0, 0, 0, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0, 42, 42], "v{version}");
-        assert_eq!(response.results[0].configs.len(), topic_keys().count());
+        assert_eq!(
+            response.results[0].configs.len(),
+            topic_keys().count() - 1,
+            "without internal.segment.bytes"
+        );
         assert_eq!(response.results[1].configs.len(), broker_keys().count());
         assert!(response.results[3].configs.is_empty());
         // The effective durability, and that the cluster chose it.

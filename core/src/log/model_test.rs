@@ -327,9 +327,7 @@ impl Model {
             let found = log.first_batch_since(wanted).unwrap().map(|batch| batch.header.base_offset.0);
             let expected =
                 listed.iter().find(|(_, _, timestamp)| *timestamp >= wanted).map(|(base, _, _)| *base);
-            if start == log.segments[0].base().0 {
-                assert_eq!(found, expected, "timestamp {wanted}");
-            }
+            assert_eq!(found, expected, "timestamp {wanted}");
         }
     }
 }

@@ -175,7 +175,9 @@ fn kcat_continues_at_its_commits_and_kafkas_tools_decode_them() {
         .args(["60", "kcat", "-q", "-b", &bootstrap, "-G", "billing", "orders"])
         .spawn()
         .unwrap();
-    let is_stable = || quorate(&["group", "list", "-b", &bootstrap], "").stdout.find("Stable");
+    let is_stable = || {
+        quorate(&["group", "describe", "billing", "-b", &bootstrap], "").stdout.to_lowercase().find("stable")
+    };
     wait_for("the member", Duration::from_secs(30), is_stable);
     for (option, expected) in [("--members", "rdkafka"), ("--state", "Stable")] {
         let args = format!("--bootstrap-server {bootstrap} --describe --group billing {option}");

@@ -24,7 +24,7 @@ fn a_config_that_counts_only_for_the_bootstrap_is_described_with_its_effective_v
     node.start();
     wait_for("the warning", TIMEOUT, || node.log_tail().find("quorate.durability=synced has no effect"));
     let args = ["--bootstrap-server", &node.address(), "--describe", "--all", "--broker", "1"];
-    let described = kafka_tool("kafka.admin.ConfigCommand", &args, "").stdout;
+    let described = kafka_tool("org.apache.kafka.tools.ConfigCommand", &args, "").stdout;
     assert!(described.contains("  quorate.durability=replicated"), "{described}");
 }
 

@@ -179,9 +179,10 @@ fn code_in_the_simulator_is_deterministic() {
         if !name.starts_with("core/src/") && !name.starts_with("consensus/port/src/memory/") {
             continue;
         }
-        let imports = code.split("tokio::").skip(1).filter_map(|import| import.split(';').next());
+        let imports = code.split("use tokio::").skip(1).filter_map(|import| import.split(';').next());
         let watch = imports.filter(|import| import.starts_with("sync") || import.starts_with('{'));
-        let tokios = watch.filter(|import| import.contains("watch")).count();
+        let tokios = watch.filter(|import| import.contains("watch")).count()
+            + code.matches("tokio::sync::watch").count();
         assert_eq!(tokios, 0, "{name}: use runtime::watch, as tokio's wakes its receivers in random order");
         let selects = code.matches("select! {").count();
         assert_eq!(

@@ -40,7 +40,7 @@ async fn records_of_compacted_topics_are_not_deleted() {
 
 #[tokio::test(start_paused = true)]
 async fn a_search_by_time_continues_after_deleted_records() {
-    let mut bench = Bench::new(DurabilityLevel::Synced);
+    let bench = Bench::new(DurabilityLevel::Synced);
     for [first, second] in [[900, 100], [200, 300], [400, 700]] {
         let batch =
             BatchBuilder::new(Codec::None.into()).simple(first, None, None).simple(second, None, None);
