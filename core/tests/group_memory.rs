@@ -18,7 +18,8 @@ use quorate_core::{
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
 
-const GROUPS: usize = 1_000;
+const GROUPS: usize = 10_000;
+const GROUPS_WITH_MEMBERS: usize = 1_000;
 const MEMBERS: usize = 10;
 const OFFSETS_PER_GROUP: i32 = 100;
 const METADATA_BYTES: usize = 100;
@@ -96,14 +97,14 @@ fn members_and_offsets_take_little_memory() {
     let offsets = GROUPS * usize::try_from(OFFSETS_PER_GROUP).unwrap();
     let per_offset = (MEMORY.current_usage() - before) / offsets;
     let before = MEMORY.current_usage();
-    for group in &groups {
+    for group in groups.iter().take(GROUPS_WITH_MEMBERS) {
         for number in 0..MEMBERS {
             coordinator.send(Request::JoinGroup(join(group, number)));
         }
     }
-    let per_member = (MEMORY.current_usage() - before) / (GROUPS * MEMBERS);
+    let per_member = (MEMORY.current_usage() - before) / (GROUPS_WITH_MEMBERS * MEMBERS);
     println!(
         "{per_offset} bytes for an offset, {per_member} bytes for a member with {METADATA_BYTES} bytes of metadata"
     );
-    assert!(per_offset < 160 && per_member < 1024, "{per_offset} {per_member}");
+    assert!(per_offset < 64 && per_member < 1024, "{per_offset} {per_member}");
 }

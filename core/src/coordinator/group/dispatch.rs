@@ -178,10 +178,10 @@ impl GroupShard {
     /// The records that delete a group with its offsets.
     fn tombstones(&self, id: &GroupId) -> Vec<crate::coordinator::Record> {
         let offsets = self.offsets.group(id).into_iter().flatten().flat_map(|(topic, offsets)| {
-            offsets.keys().map(|partition| OffsetCommitKey {
+            offsets.partitions().map(|partition| OffsetCommitKey {
                 group: id.clone(),
                 topic: topic.clone(),
-                partition: *partition,
+                partition,
             })
         });
         let offsets = offsets.map(|key| GroupRecord::OffsetCommit(key, None).encode());

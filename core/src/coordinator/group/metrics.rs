@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::{GroupShard, request::GroupId};
+use super::{GroupShard, request::GroupId, topic_offsets::TopicOffsets};
 use crate::ids::TopicId;
 
 /// The numbers of one shard.
@@ -42,7 +42,7 @@ impl GroupShard {
             *metrics.groups.entry((group.group_type, group.state)).or_default() += 1;
         }
         for (group, topics) in self.offsets.groups() {
-            let count: usize = topics.values().map(BTreeMap::len).sum();
+            let count: usize = topics.values().map(TopicOffsets::len).sum();
             metrics.offset_count += count;
             if metrics.offsets.len() + count > offsets_max {
                 continue;
@@ -52,7 +52,7 @@ impl GroupShard {
                     group: group.clone(),
                     topic: topic.clone(),
                     topic_id: committed.topic_id,
-                    partition: *partition,
+                    partition,
                     offset: committed.offset.offset,
                 }));
             }

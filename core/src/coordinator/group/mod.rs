@@ -19,6 +19,7 @@ pub mod offsets;
 mod record;
 mod regex;
 pub mod request;
+mod topic_offsets;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

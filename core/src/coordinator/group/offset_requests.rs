@@ -1,9 +1,6 @@
 //! Commits, reads, deletes and expires offsets.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
     GroupShard,
@@ -12,6 +9,7 @@ use super::{
     offsets::{GroupOffsets, OffsetAndMetadata},
     record::{GroupRecord, OffsetCommitKey, OffsetCommitValue},
     request::{CommitOffsets, DeleteOffsets, FetchOffsets, FetchedTopic, GroupId, Response},
+    topic_offsets::TopicOffsets,
 };
 use crate::{
     coordinator::{Context, Output, RequestId},
@@ -85,7 +83,7 @@ impl GroupShard {
         let committed = self.offsets.committed(&request.group);
         let find = |topic: &str, partition: i32| -> Option<OffsetAndMetadata> {
             let topic_id = context.image.names.get(topic).copied();
-            committed.get(topic, topic_id, partition).cloned()
+            committed.get(topic, topic_id, partition)
         };
         let topics = match &request.topics {
             Some(topics) => {
@@ -136,7 +134,7 @@ impl GroupShard {
             }
             results.push(ErrorCode::NONE);
             let known = offsets.and_then(|offsets| offsets.get(topic));
-            if known.is_some_and(|partitions| partitions.contains_key(partition)) {
+            if known.is_some_and(|partitions| partitions.get(*partition).is_some()) {
                 output.records.push(tombstone(&request.group, topic, *partition).encode());
             }
         }
@@ -155,7 +153,7 @@ impl GroupShard {
             let none = GroupOffsets::new();
             let offsets = self.offsets.group(&id).unwrap_or(&none);
             let expired = self.expired(&id, offsets, context.wall_ms);
-            let count: usize = offsets.values().map(BTreeMap::len).sum();
+            let count: usize = offsets.values().map(TopicOffsets::len).sum();
             output
                 .records
                 .extend(expired.iter().map(|(topic, partition)| tombstone(&id, topic, *partition).encode()));
@@ -199,7 +197,7 @@ impl GroupShard {
                 continue;
             }
             let partitions = offsets.iter().filter(|(_, value)| has_expired(&value.offset));
-            expired.extend(partitions.map(|(partition, _)| (topic.clone(), *partition)));
+            expired.extend(partitions.map(|(partition, _)| (topic.clone(), partition)));
         }
         expired
     }
@@ -212,7 +210,7 @@ impl GroupShard {
                 let id = image.names.get(topic).copied();
                 let is_stale = |value: &OffsetCommitValue| id.is_none() || !value.belongs_to(id);
                 let stale = offsets.iter().filter(|(_, value)| is_stale(value));
-                output.records.extend(stale.map(|(index, _)| tombstone(group, topic, *index).encode()));
+                output.records.extend(stale.map(|(index, _)| tombstone(group, topic, index).encode()));
             }
         }
         output

@@ -10,6 +10,7 @@ use crate::ids::{Offset, TopicId};
 use super::{
     record::{OffsetCommitKey, OffsetCommitValue},
     request::GroupId,
+    topic_offsets::TopicOffsets,
 };
 
 /// The capacity that the queue of replaced values keeps: some thousand commits in flight.
@@ -30,7 +31,7 @@ pub struct OffsetAndMetadata {
 }
 
 /// The offsets of one group by topic and partition.
-pub type GroupOffsets = BTreeMap<Arc<str>, BTreeMap<i32, OffsetCommitValue>>;
+pub type GroupOffsets = BTreeMap<Arc<str>, TopicOffsets>;
 
 /// The offsets of all groups. Readers see committed records alone: the offsets that uncommitted records have replaced are
 /// kept until the high watermark passes those.
@@ -86,7 +87,7 @@ impl Offsets {
     fn remove(&mut self, key: &OffsetCommitKey) -> Option<OffsetCommitValue> {
         let topics = self.groups.get_mut(&key.group)?;
         let partitions = topics.get_mut(&key.topic)?;
-        let removed = partitions.remove(&key.partition);
+        let removed = partitions.remove(key.partition);
         if partitions.is_empty() {
             topics.remove(&key.topic);
         }
@@ -121,12 +122,12 @@ impl Offsets {
 impl CommittedOffsets<'_> {
     /// The committed offset of a partition; `None` if there is none, or if it belongs to a deleted topic with the same name.
     #[must_use]
-    pub fn get(&self, topic: &str, topic_id: Option<TopicId>, partition: i32) -> Option<&OffsetAndMetadata> {
+    pub fn get(&self, topic: &str, topic_id: Option<TopicId>, partition: i32) -> Option<OffsetAndMetadata> {
         let value = match self.replaced.get(&(topic, partition)) {
-            Some(before) => (*before)?,
-            None => self.newest?.get(topic)?.get(&partition)?,
+            Some(before) => (*before)?.clone(),
+            None => self.newest?.get(topic)?.get(partition)?,
         };
-        value.belongs_to(topic_id).then_some(&value.offset)
+        value.belongs_to(topic_id).then_some(value.offset)
     }
 
     /// The partitions that may have a committed offset, by topic.
@@ -134,7 +135,7 @@ impl CommittedOffsets<'_> {
     pub fn partitions(&self) -> BTreeMap<&str, BTreeSet<i32>> {
         let mut partitions: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
         for (topic, offsets) in self.newest.into_iter().flatten() {
-            partitions.entry(topic).or_default().extend(offsets.keys());
+            partitions.entry(topic).or_default().extend(offsets.partitions());
         }
         for (topic, partition) in self.replaced.keys() {
             partitions.entry(topic).or_default().insert(*partition);
