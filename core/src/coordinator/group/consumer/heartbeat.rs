@@ -124,16 +124,18 @@ impl GroupUpdate<'_, '_> {
         if before.as_ref() == Some(&metadata) {
             return;
         }
-        let assignor = self.assignor();
         let keeps_subscription = before
             .as_ref()
             .is_some_and(|before| before.topics == metadata.topics && before.regex == metadata.regex);
+        // The choice of the assignor visits all members, which a join must not do.
+        let changes_preference = before.as_ref().is_some_and(|before| before.assignor != metadata.assignor);
+        let assignor = changes_preference.then(|| self.assignor());
         if let Some((regex, topics)) = regex {
             self.write(ConsumerRecord::RegularExpression(regex, Some(topics)));
         }
         self.write(ConsumerRecord::MemberMetadata(id.clone(), Some(metadata)));
         self.remove_unused_regex(before.and_then(|before| before.regex));
-        if !keeps_subscription || assignor != self.assignor() {
+        if !keeps_subscription || assignor.is_some_and(|before| before != self.assignor()) {
             self.begin_epoch();
         }
     }
