@@ -71,7 +71,7 @@ impl Coordinator {
         let context = Context { now: Moment(1).plus(self.elapsed), wall_ms, image: &image, rng: &rng };
         let output = decision(&mut self.shard, &context);
         for record in &output.records {
-            self.shard.apply(Offset(self.log_end), record);
+            self.shard.apply(Offset(self.log_end), record).unwrap();
             self.log_end += 1;
         }
         self.shard.commit(Offset(self.log_end));

@@ -30,6 +30,11 @@ pub struct Record {
     pub value: Option<Bytes>,
 }
 
+/// The reason why a record cannot be decoded.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidRecord(String);
+
 /// The environment of a decision.
 #[derive(Clone, Copy)]
 pub struct Context<'a> {
@@ -86,9 +91,15 @@ pub trait Shard: Send + 'static {
     type Request: Send + 'static;
     type Response: Send + 'static;
 
-    /// Applies a record of the log. An invalid or unknown record is logged and skipped, because one record must not take
+    /// Applies a record of the log.
+    ///
+    /// # Errors
+    /// If the record is invalid or unknown; nothing has changed then. The driver skips it, because one record must not take
     /// the partition's other state out of service (KIP-915).
-    fn apply(&mut self, offset: Offset, record: &Record);
+    fn apply(&mut self, offset: Offset, record: &Record) -> Result<(), InvalidRecord>;
+
+    /// Counts records that the driver has skipped, for metrics.
+    fn count_skipped(&mut self, records: u64);
 
     /// Handles that the records below the high watermark are committed.
     fn commit(&mut self, high_watermark: Offset);

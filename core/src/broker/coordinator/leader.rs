@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{
-    replay::Position,
+    replay::{Position, Replay},
     shard_task::{Message, ShardTask, Uncommitted},
     steady_clock::SteadyClock,
     writes::{PendingAppend, error_code, split},
@@ -226,8 +226,9 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
             failed(&error);
             error_code(&error)
         })?;
+        let mut replay = Replay::new(&mut self.shard, &self.replica.topic, self.replica.partition.index);
         for (offset, record) in (written.base_offset.0..).zip(records) {
-            self.shard.apply(Offset(offset), record);
+            replay.record(Offset(offset), record);
         }
         self.position = self.position.map(|position| Position { next: written.end, epoch, ..position });
         Ok(())

@@ -1,9 +1,11 @@
 //! Reads the records of a coordinator's partition.
 
+use std::fmt::Display;
+
 use bytes::Bytes;
 
 use crate::{
-    coordinator::Record,
+    coordinator::{Record, Shard},
     ids::{LeaderEpoch, Offset},
     protocol::{
         batch::{Batch, BatchError, Batches},
@@ -22,53 +24,127 @@ pub(super) struct Position {
     pub(super) full_truncations: u64,
 }
 
-/// Calls `apply` for each record from `position` on, and returns the position after them. A cut batch at the end is ignored.
-pub(super) fn replay(
-    bytes: &Bytes,
-    mut position: Position,
-    mut apply: impl FnMut(Offset, &Record),
-) -> Result<Position, BatchError> {
-    for batch in Batches::of(bytes) {
-        let batch = match batch {
-            Ok(batch) => batch,
-            Err(BatchError::Incomplete { .. }) => break,
-            Err(error) => return Err(error),
-        };
-        let header = batch.header();
-        if !header.attributes.is_control() {
-            replay_batch(&batch, position.next, &mut apply);
-        }
-        position = Position { next: header.next_offset(), epoch: header.leader_epoch, ..position };
-    }
-    Ok(position)
+/// Applies records to a shard. Unreadable ones are skipped, counted and logged with their partition.
+pub(super) struct Replay<'a, S> {
+    shard: &'a mut S,
+    topic: &'a str,
+    index: i32,
 }
 
-/// The records of a valid checksum can only be invalid if a client has written them; the rest of the batch is skipped.
-fn replay_batch(batch: &Batch<'_>, from: Offset, apply: &mut impl FnMut(Offset, &Record)) {
-    let header = batch.header();
-    let payload = match DecompressedBatch::new(batch).map(DecompressedBatch::into_bytes) {
-        Ok(payload) => payload,
-        Err(error) => {
-            return tracing::warn!("the batch at offset {} is skipped: {error}", header.base_offset);
-        }
-    };
-    for record in Records::of(&payload, header.count) {
-        let record = match record {
-            Ok(record) => record,
-            Err(error) => {
-                return tracing::warn!("the batch at offset {} is invalid: {error}", header.base_offset);
+impl<'a, S: Shard> Replay<'a, S> {
+    pub(super) fn new(shard: &'a mut S, topic: &'a str, index: i32) -> Self {
+        Self { shard, topic, index }
+    }
+
+    /// Applies the records from `position` on, and returns the position after them. A cut batch at the end is ignored.
+    pub(super) fn batches(&mut self, bytes: &Bytes, mut position: Position) -> Result<Position, BatchError> {
+        for batch in Batches::of(bytes) {
+            let batch = match batch {
+                Ok(batch) => batch,
+                Err(BatchError::Incomplete { .. }) => break,
+                Err(error) => return Err(error),
+            };
+            let header = batch.header();
+            if !header.attributes.is_control() {
+                self.batch(&batch, position.next);
             }
-        };
-        let offset = header.base_offset.plus(i64::from(record.offset_delta));
-        // Records without a key cannot be in a compacted topic.
-        if let (Some(key), true) = (record.key, offset >= from) {
-            apply(
-                offset,
-                &Record {
-                    key: payload.slice_ref(key),
-                    value: record.value.map(|value| payload.slice_ref(value)),
-                },
-            );
+            position = Position { next: header.next_offset(), epoch: header.leader_epoch, ..position };
         }
+        Ok(position)
+    }
+
+    pub(super) fn record(&mut self, offset: Offset, record: &Record) {
+        if let Err(error) = self.shard.apply(offset, record) {
+            self.skip(offset, 1, &error);
+        }
+    }
+
+    /// After a malformed record the start of the next one is unknown, so that the rest of the batch is skipped.
+    fn batch(&mut self, batch: &Batch<'_>, from: Offset) {
+        let header = batch.header();
+        let payload = match DecompressedBatch::new(batch).map(DecompressedBatch::into_bytes) {
+            Ok(payload) => payload,
+            Err(error) => return self.skip(header.base_offset, header.count, &error),
+        };
+        let mut next = header.base_offset;
+        for (read, record) in (0..).zip(Records::of(&payload, header.count)) {
+            let record = match record {
+                Ok(record) => record,
+                Err(error) => return self.skip(next, header.count.saturating_sub(read), &error),
+            };
+            let offset = header.base_offset.plus(i64::from(record.offset_delta));
+            next = offset.plus(1);
+            if offset < from {
+                continue;
+            }
+            let value = record.value.map(|value| payload.slice_ref(value));
+            match record.key {
+                Some(key) => self.record(offset, &Record { key: payload.slice_ref(key), value }),
+                None => self.skip(offset, 1, &"the record has no key"),
+            }
+        }
+    }
+
+    fn skip(&mut self, offset: Offset, records: i32, reason: &dyn Display) {
+        // The record count of an invalid batch may be wrong as well.
+        let records = u64::from(records.max(1).unsigned_abs());
+        let (topic, index) = (self.topic, self.index);
+        tracing::warn!(records, "{topic}-{index}: unreadable records skipped at offset {offset}: {reason}");
+        self.shard.count_skipped(records);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        coordinator::{
+            Context, RequestId,
+            group::{
+                GroupConfig, GroupShard,
+                request::{Call as _, ReadMetrics},
+            },
+        },
+        metadata::Image,
+        protocol::{
+            batch::{BatchHeader, rewrite},
+            builder::BatchBuilder,
+            compression::Codec,
+        },
+        runtime::{Moment, Rng},
+    };
+
+    /// A batch with a valid checksum and one record, whose value is a committed offset of version 0.
+    fn batch(offset: i64, key: Option<&[u8]>, change: fn(&mut BatchHeader)) -> Vec<u8> {
+        let builder = BatchBuilder::new(Codec::None.into()).position(Offset(offset), LeaderEpoch(0));
+        let mut bytes = builder.simple(0, key, Some(&[0; 20])).build().unwrap();
+        let mut header = Batches::of(&bytes).next().unwrap().unwrap().header().to_owned();
+        change(&mut header);
+        rewrite(&mut bytes, &header);
+        bytes
+    }
+
+    #[test]
+    fn unreadable_records_and_batches_are_counted_and_the_other_groups_load() {
+        let key = |group: u8| [0, 1, 0, 1, group, 0, 1, b't', 0, 0, 0, 0];
+        let log = [
+            batch(0, Some(b"\x7f\x7f"), |_| ()),
+            batch(1, None, |_| ()),
+            batch(2, Some(&key(b'a')), |header| {
+                header.attributes = header.attributes.with_codec(Codec::Gzip)
+            }),
+            batch(3, Some(&key(b'b')), |header| (header.count, header.last_offset_delta) = (3, 2)),
+            batch(6, Some(&key(b'c')), |_| ()),
+        ];
+        let mut shard = GroupShard::new(GroupConfig::default());
+        let start = Position { next: Offset(0), epoch: LeaderEpoch::NONE, full_truncations: 0 };
+        let end = Replay::new(&mut shard, "offsets", 0).batches(&log.concat().into(), start).unwrap();
+        assert_eq!(end.next, Offset(7));
+
+        let context = Context { now: Moment(1), wall_ms: 1, image: &Image::default(), rng: &Rng::seeded(1) };
+        let mut output = shard.handle(RequestId(0), ReadMetrics { offsets_max: 10 }.into_request(), &context);
+        let metrics = ReadMetrics::response(output.reads.remove(0).1.unwrap()).unwrap();
+        let groups: Vec<&str> = metrics.offsets.iter().map(|offset| &*offset.group).collect();
+        assert_eq!((metrics.skipped_records, groups), (5, vec!["b", "c"]));
     }
 }

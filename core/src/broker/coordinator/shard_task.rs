@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{
     ShardState,
-    replay::{Position, replay},
+    replay::{Position, Replay},
     steady_clock::SteadyClock,
     writes::PendingAppend,
 };
@@ -224,8 +224,8 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
             Ok(bytes) => bytes,
             Err(error) => return self.read_failed(&error),
         };
-        let shard = &mut self.shard;
-        match replay(&bytes, position, |offset, record| shard.apply(offset, record)) {
+        let mut replay = Replay::new(&mut self.shard, &self.replica.topic, self.replica.partition.index);
+        match replay.batches(&bytes, position) {
             Ok(next) if next.next > position.next => {
                 self.position = Some(next);
                 self.shard.commit(self.replica.progress().high_watermark);

@@ -38,7 +38,7 @@ use self::{
     record::{GroupMetadata, GroupRecord},
     request::{GroupId, MemberId, Request, Response},
 };
-use super::{Context, Output, Record, RequestId, Shard, timers::Timers};
+use super::{Context, InvalidRecord, Output, Record, RequestId, Shard, timers::Timers};
 use crate::{
     ids::{Offset, PartitionId},
     metadata::{Image, diff, internal_topics::CONSUMER_OFFSETS},
@@ -159,17 +159,17 @@ impl Shard for GroupShard {
     type Request = Request;
     type Response = Response;
 
-    fn apply(&mut self, offset: Offset, record: &Record) {
-        match GroupRecord::decode(record) {
-            Ok(GroupRecord::OffsetCommit(key, value)) => self.offsets.apply(offset, key, value),
-            Ok(GroupRecord::GroupMetadata(group, metadata)) => {
+    fn apply(&mut self, offset: Offset, record: &Record) -> Result<(), InvalidRecord> {
+        match GroupRecord::decode(record).map_err(|error| InvalidRecord(error.to_string()))? {
+            GroupRecord::OffsetCommit(key, value) => self.offsets.apply(offset, key, value),
+            GroupRecord::GroupMetadata(group, metadata) => {
                 self.uncommitted.insert(group.clone(), offset.plus(1));
                 match metadata {
                     Some(metadata) => self.logged_classic_groups.insert(group, metadata),
                     None => self.logged_classic_groups.remove(&group),
                 };
             }
-            Ok(GroupRecord::Consumer(id, record)) => {
+            GroupRecord::Consumer(id, record) => {
                 self.uncommitted.insert(id.clone(), offset.plus(1));
                 let group = self.consumer_groups.entry(id.clone()).or_default();
                 group.apply(record);
@@ -177,11 +177,12 @@ impl Shard for GroupShard {
                     self.consumer_groups.remove(&id);
                 }
             }
-            Err(error) => {
-                self.skipped_records += 1;
-                tracing::warn!("record {offset} of __consumer_offsets skipped: {error}");
-            }
         }
+        Ok(())
+    }
+
+    fn count_skipped(&mut self, records: u64) {
+        self.skipped_records += records;
     }
 
     fn commit(&mut self, high_watermark: Offset) {

@@ -107,7 +107,7 @@ impl Coordinator {
             return self.replicate();
         }
         for record in output.records {
-            self.shard.apply(Offset(i64::try_from(self.log.len()).unwrap()), &record);
+            self.shard.apply(Offset(i64::try_from(self.log.len()).unwrap()), &record).unwrap();
             self.log.push(record);
         }
         let end = self.log.len();
@@ -185,7 +185,7 @@ impl Coordinator {
     fn replayed(&self) -> GroupShard {
         let mut shard = GroupShard::new(self.config.clone());
         for (offset, record) in (0_i64..).zip(&self.log) {
-            shard.apply(Offset(offset), record);
+            shard.apply(Offset(offset), record).unwrap();
         }
         shard.commit(Offset(i64::try_from(self.high_watermark).unwrap()));
         shard
@@ -197,13 +197,12 @@ impl Coordinator {
         let records = || (0_i64..).zip(&self.log);
         let newest: BTreeMap<_, _> = records().map(|(offset, record)| (&record.key, offset)).collect();
         for (offset, record) in records().filter(|(offset, record)| newest[&record.key] == *offset) {
-            compacted.apply(Offset(offset), record);
+            compacted.apply(Offset(offset), record).unwrap();
         }
         // Unknown and damaged records change nothing.
         for key in ["\x7f\x7f", "\0\x01\x7f"] {
-            compacted.apply(Offset(0), &Record { key: bytes(key), value: Some(bytes("?")) });
+            compacted.apply(Offset(0), &Record { key: bytes(key), value: Some(bytes("?")) }).unwrap_err();
         }
-        assert_eq!(compacted.skipped_records, 2);
         assert_eq!(compacted.logged_classic_groups, self.shard.logged_classic_groups);
         assert_eq!(compacted.consumer_groups, self.shard.consumer_groups);
         let replayed = self.replayed();
