@@ -12,6 +12,7 @@ mod faults;
 mod group_clients;
 mod group_commands;
 mod group_configs;
+mod group_failover;
 mod group_histories;
 mod histories;
 mod limits;

@@ -1,0 +1,97 @@
+//! Members of both protocols continue without a rebalance after their coordinator was killed.
+
+use std::time::Duration;
+
+use quorate_consensus::runtime::Runtime;
+use quorate_core::protocol::{
+    bodies::{
+        ConsumerGroupHeartbeatRequest, FindCoordinatorRequest, HeartbeatRequest, JoinGroupRequest,
+        RequestBody, SyncGroupRequest, consumer_group_heartbeat_request::TopicPartitions,
+        join_group_request::JoinGroupRequestProtocol, text, topic_name,
+    },
+    client::Client,
+    errors::ErrorCode,
+};
+use quorate_tests::cluster::{Backend, Cluster, wait_for};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// With one partition, all groups have the same coordinator.
+const EXTRA: &str = "offsets.topic.num.partitions=1\ngroup.initial.rebalance.delay.ms=0\n";
+
+const RETRIABLE: [ErrorCode; 3] = [
+    ErrorCode::NOT_COORDINATOR,
+    ErrorCode::COORDINATOR_NOT_AVAILABLE,
+    ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+];
+
+/// Sends a request to each node in turn, until a response has no retriable error.
+fn call<R: RequestBody>(cluster: &Cluster, request: &R, error: fn(&R::Response) -> i16) -> R::Response {
+    let executor = tokio::runtime::Runtime::new().expect("a runtime");
+    let send = |address: &str| {
+        executor.block_on(async {
+            let runtime = Runtime::real();
+            let client = Client::connect(&runtime, address, "test", TIMEOUT).await.ok()?;
+            client.call(request, TIMEOUT).await.ok()
+        })
+    };
+    let is_final = |response: &R::Response| !RETRIABLE.contains(&ErrorCode(error(response)));
+    wait_for("the coordinator", TIMEOUT, || cluster.bootstrap().split(',').filter_map(send).find(is_final))
+}
+
+fn coordinator(cluster: &Cluster) -> u32 {
+    let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![text("classic")]);
+    let found = call(cluster, &request, |found| found.coordinators.first().expect("a key").error_code);
+    u32::try_from(found.coordinators.first().expect("a key").node_id.0).expect("a node")
+}
+
+/// Joins a classic group, and returns the member's heartbeat.
+fn classic_member(cluster: &Cluster) -> HeartbeatRequest {
+    let mut join = JoinGroupRequest::default()
+        .with_group_id(text("classic").into())
+        .with_session_timeout_ms(60_000)
+        .with_rebalance_timeout_ms(60_000)
+        .with_protocol_type(text("test"))
+        .with_protocols(vec![JoinGroupRequestProtocol::default().with_name(text("range"))]);
+    join.member_id = call(cluster, &join, |response| response.error_code).member_id;
+    let joined = call(cluster, &join, |response| response.error_code);
+    let sync = SyncGroupRequest::default()
+        .with_group_id(join.group_id)
+        .with_member_id(joined.member_id)
+        .with_generation_id(joined.generation_id)
+        .with_protocol_type(joined.protocol_type)
+        .with_protocol_name(joined.protocol_name);
+    assert_eq!(call(cluster, &sync, |response| response.error_code).error_code, 0);
+    HeartbeatRequest::default()
+        .with_group_id(sync.group_id)
+        .with_member_id(sync.member_id)
+        .with_generation_id(sync.generation_id)
+}
+
+#[test]
+fn a_killed_coordinator_causes_no_rebalance() {
+    let mut cluster = Cluster::start_with(3, &Backend::Raftrs, EXTRA);
+    cluster.wait_ready();
+    cluster.create_topic("orders", 2, 3);
+    let killed = coordinator(&cluster);
+    let classic = classic_member(&cluster);
+    let join = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(text("consumer").into())
+        .with_member_id(text("member"))
+        .with_rebalance_timeout_ms(60_000)
+        .with_subscribed_topic_names(Some(vec![topic_name("orders")]))
+        .with_topic_partitions(Some(Vec::new()));
+    let joined = call(&cluster, &join, |response| response.error_code);
+    let assigned = &joined.assignment.as_ref().expect("an assignment").topic_partitions[0];
+    assert_eq!(assigned.partitions, [0, 1], "the first response has the whole assignment");
+    let owned = TopicPartitions::default().with_topic_id(assigned.topic_id).with_partitions(vec![0, 1]);
+    let consumer = join.with_member_epoch(joined.member_epoch).with_topic_partitions(Some(vec![owned]));
+
+    cluster.node(killed).kill();
+    // The second round follows the new coordinator's check of the subscribed topics.
+    for pause in [Duration::ZERO, Duration::from_millis(1500)] {
+        std::thread::sleep(pause);
+        assert_eq!(call(&cluster, &classic, |response| response.error_code).error_code, 0);
+        assert_eq!(call(&cluster, &consumer, |response| response.error_code), joined);
+    }
+}
