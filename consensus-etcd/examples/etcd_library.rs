@@ -9,7 +9,7 @@ use quorate_consensus_plugin::{PluginConfig, export_consensus};
 export_consensus! {
     name: "etcd",
     version: env!("CARGO_PKG_VERSION"),
-    capabilities: [HandOver, PreVote, External],
+    capabilities: [LeadershipTransfer, PreVote, External],
     new: new,
 }
 

@@ -9,7 +9,7 @@ use quorate_consensus_plugin::{PluginConfig, export_consensus};
 export_consensus! {
     name: "openraft",
     version: env!("CARGO_PKG_VERSION"),
-    capabilities: [Founders, Votes, HandOver, PreVote, Folder, Membership],
+    capabilities: [Bootstrap, Votes, LeadershipTransfer, PreVote, Folder, Membership],
     new: new,
 }
 

@@ -9,7 +9,7 @@ use quorate_consensus_raftrs::{Raftrs, RaftrsConfig, Timings};
 export_consensus! {
     name: "raftrs",
     version: env!("CARGO_PKG_VERSION"),
-    capabilities: [Founders, Votes, HandOver, PreVote, Folder, Membership],
+    capabilities: [Bootstrap, Votes, LeadershipTransfer, PreVote, Folder, Membership],
     new: new,
 }
 

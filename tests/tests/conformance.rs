@@ -49,7 +49,7 @@ mod mutants {
         missing_unnamed: MissingUnnamed => start_returns_without_peers, new_nodes_start_in_every_order_with_any_one_missing;
         streams_outlive_shutdown: StreamsOutliveShutdown => shutdown_ends_streams_and_is_idempotent, drop_without_shutdown_is_a_crash_and_recovers;
         crash_forgets: CrashForgets => drop_without_shutdown_is_a_crash_and_recovers, acked_survives_kill_of_all, resume_of_another_history_is_rejected;
-        no_hand_over: NoHandOver => shutdown_transfers_leadership_faster_than_a_kill;
+        no_leadership_transfer: NoLeadershipTransfer => shutdown_transfers_leadership_faster_than_a_kill;
         late_subscriber_waits: LateSubscriberWaits => slow_subscriber_skips_never_reorders, late_subscriber_gets_current_state;
         isolated_stays_leader: IsolatedStaysLeader => suspended_epoch_resumes_only_with_the_same_opening_entry, isolated_leader_steps_down_within_bound, three_of_five_down_have_no_leader;
         return_deposes: ReturnDeposes => returning_node_does_not_disrupt_the_leader, flapping_link;

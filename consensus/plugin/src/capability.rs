@@ -5,11 +5,11 @@
 #[repr(u64)]
 pub enum Capability {
     /// All voters of a new cluster bootstrap it together.
-    Founders = 1 << 0,
+    Bootstrap = 1 << 0,
     /// The nodes vote: a leader needs a majority of them.
     Votes = 1 << 1,
     /// A leader that shuts down or resigns transfers its leadership.
-    HandOver = 1 << 2,
+    LeadershipTransfer = 1 << 2,
     /// A node that was cut off does not disrupt a healthy leader when it returns.
     PreVote = 1 << 3,
     /// A node keeps files in its directory, `folder` in its configuration.
@@ -23,9 +23,9 @@ pub enum Capability {
 impl Capability {
     /// All capabilities.
     pub const ALL: [Self; 7] = [
-        Self::Founders,
+        Self::Bootstrap,
         Self::Votes,
-        Self::HandOver,
+        Self::LeadershipTransfer,
         Self::PreVote,
         Self::Folder,
         Self::External,
@@ -42,9 +42,9 @@ impl Capability {
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Founders => "bootstrap",
+            Self::Bootstrap => "bootstrap",
             Self::Votes => "votes",
-            Self::HandOver => "leadership-transfer",
+            Self::LeadershipTransfer => "leadership-transfer",
             Self::PreVote => "pre-vote",
             Self::Folder => "folder",
             Self::External => "external",

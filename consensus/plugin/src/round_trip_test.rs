@@ -28,7 +28,7 @@ struct MemoryExport;
 impl export::ExportedBackend for MemoryExport {
     const NAME: &'static str = "memory";
     const VERSION: &'static str = "1.2.3";
-    const CAPABILITIES: &'static [Capability] = &[Capability::Founders, Capability::Membership];
+    const CAPABILITIES: &'static [Capability] = &[Capability::Bootstrap, Capability::Membership];
     const ENTRY_BYTES: u64 = 1 << 20;
 
     fn construct(config: PluginConfig) -> Result<Box<dyn Consensus>, StartError> {
@@ -89,7 +89,7 @@ fn the_table_has_the_exported_properties() {
         (library.name(), library.version(), library.recorded_name()),
         ("memory", "1.2.3", "plugin:memory")
     );
-    assert!(library.supports(Capability::Founders) && !library.supports(Capability::Votes));
+    assert!(library.supports(Capability::Bootstrap) && !library.supports(Capability::Votes));
 }
 
 #[test]

@@ -26,7 +26,7 @@ use quorate_consensus_plugin::{PluginConfig, export_consensus};
 export_consensus! {
     name: "shared-folder",
     version: env!("CARGO_PKG_VERSION"),
-    capabilities: [HandOver, PreVote],
+    capabilities: [LeadershipTransfer, PreVote],
     new: SharedFolder::new,
 }
 

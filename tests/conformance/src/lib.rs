@@ -44,7 +44,7 @@ pub type Constructor = Box<dyn FnOnce() -> Result<Box<dyn Consensus>, StartError
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Capability {
     /// All voters of a new cluster bootstrap it together.
-    Founders,
+    Bootstrap,
     /// The nodes vote: a leader needs a majority of them.
     Votes,
     /// A node can be cut off from the others.
@@ -52,7 +52,7 @@ pub enum Capability {
     /// A node can be replaced by a listener that accepts connections and never responds.
     Silence,
     /// A leader that shuts down or resigns transfers its leadership.
-    HandOver,
+    LeadershipTransfer,
     /// A node that was cut off does not disrupt a healthy leader when it returns.
     PreVote,
     /// The backend can be configured to keep no entries behind a snapshot.
@@ -87,11 +87,11 @@ pub enum Capability {
 
 impl Capability {
     pub const ALL: &[Self] = &[
-        Self::Founders,
+        Self::Bootstrap,
         Self::Votes,
         Self::Cut,
         Self::Silence,
-        Self::HandOver,
+        Self::LeadershipTransfer,
         Self::PreVote,
         Self::ShortTail,
         Self::BadConfig,
@@ -114,11 +114,11 @@ impl Capability {
 impl fmt::Display for Capability {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Founders => "bootstrap",
+            Self::Bootstrap => "bootstrap",
             Self::Votes => "votes",
             Self::Cut => "cut",
             Self::Silence => "silence",
-            Self::HandOver => "leadership-transfer",
+            Self::LeadershipTransfer => "leadership-transfer",
             Self::PreVote => "pre-vote",
             Self::ShortTail => "short-tail",
             Self::BadConfig => "bad-config",

@@ -239,7 +239,7 @@ pub(super) async fn shutdown_transfers_leadership_faster_than_a_kill(
     backend: &dyn Backend,
     nodes: usize,
 ) -> CaseResult {
-    require(backend, Capability::HandOver)?;
+    require(backend, Capability::LeadershipTransfer)?;
     let mut took = Vec::new();
     for orderly in [true, false] {
         let mut cluster = Cluster::started(backend, nodes).await?;
@@ -288,13 +288,13 @@ pub(super) async fn new_nodes_start_in_every_order_with_any_one_missing(
     backend: &dyn Backend,
     nodes: usize,
 ) -> CaseResult {
-    let founders = backend.supports(Capability::Founders).is_ok();
+    let bootstraps = backend.supports(Capability::Bootstrap).is_ok();
     for (order, missing) in start_orders() {
         let mut cluster = Cluster::new(backend, nodes).await;
         for &node in &order {
             cluster.start(node).await?;
         }
-        let Some(missing) = missing.filter(|_| founders) else {
+        let Some(missing) = missing.filter(|_| bootstraps) else {
             cluster.leader().await?;
             continue;
         };

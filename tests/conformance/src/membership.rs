@@ -62,13 +62,13 @@ pub(super) async fn add_learner_then_promote(backend: &dyn Backend, nodes: usize
     let mut cluster = Cluster::started(backend, nodes).await?;
     let before = cluster.commit("before").await?;
     let leader = cluster.leader().await?;
-    let founders: BTreeSet<NodeId> = cluster.voters().into_iter().collect();
+    let initial_voters: BTreeSet<NodeId> = cluster.voters().into_iter().collect();
     let node = add_node(&mut cluster).await?;
     cluster.clock.sleep(cluster.nodes.quiet_period()).await;
-    knows_voters(&cluster, leader.node, &founders).await?;
+    knows_voters(&cluster, leader.node, &initial_voters).await?;
     let wanted = add(&cluster, node);
     change(&mut cluster, wanted).await?;
-    let voters: BTreeSet<NodeId> = founders.iter().copied().chain([node]).collect();
+    let voters: BTreeSet<NodeId> = initial_voters.iter().copied().chain([node]).collect();
     let after = cluster.commit("after").await?;
     for each in cluster.running_nodes() {
         knows_voters(&cluster, each, &voters).await?;

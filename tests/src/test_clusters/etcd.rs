@@ -42,7 +42,7 @@ impl Backend for EtcdBackend {
 
     fn supports(&self, capability: Capability) -> Result<(), String> {
         match capability {
-            Capability::Founders => {
+            Capability::Bootstrap => {
                 Err("the first campaign bootstraps the log, whichever node wins it".to_owned())
             }
             Capability::Votes => Err("etcd votes, not the nodes".to_owned()),
@@ -57,7 +57,7 @@ impl Backend for EtcdBackend {
             Capability::Membership => Err("the nodes do not vote".to_owned()),
             Capability::LostReplies
             | Capability::Cut
-            | Capability::HandOver
+            | Capability::LeadershipTransfer
             | Capability::PreVote
             | Capability::ShortTail
             | Capability::BadConfig

@@ -100,9 +100,9 @@ impl Backend for LibraryBackend {
 
     fn supports(&self, capability: Capability) -> Result<(), String> {
         let declared = match capability {
-            Capability::Founders => plugin::Capability::Founders,
+            Capability::Bootstrap => plugin::Capability::Bootstrap,
             Capability::Votes => plugin::Capability::Votes,
-            Capability::HandOver => plugin::Capability::HandOver,
+            Capability::LeadershipTransfer => plugin::Capability::LeadershipTransfer,
             Capability::PreVote => plugin::Capability::PreVote,
             Capability::Folder => plugin::Capability::Folder,
             Capability::External => plugin::Capability::External,

@@ -79,11 +79,11 @@ impl Backend for MemoryBackend {
                 Err("its nodes share a process; the clusters of real processes have it".to_owned())
             }
             Capability::External | Capability::LostReplies => Err("it has no external quorum".to_owned()),
-            Capability::Founders
+            Capability::Bootstrap
             | Capability::Votes
             | Capability::Cut
             | Capability::Silence
-            | Capability::HandOver
+            | Capability::LeadershipTransfer
             | Capability::PreVote
             | Capability::ShortTail
             | Capability::Membership => Ok(()),

@@ -65,7 +65,7 @@ pub enum Mutation {
     /// Loses the log in a crash of its only node.
     CrashForgets,
     /// Does not transfer the leadership on shutdown.
-    NoHandOver,
+    NoLeadershipTransfer,
     /// Does not announce the current leader to a new subscriber.
     LateSubscriberWaits,
     /// Does not step down when it is cut off.

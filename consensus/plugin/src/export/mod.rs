@@ -98,7 +98,7 @@ pub const fn table<B: ExportedBackend>() -> raw::Plugin {
 ///     Ok(Memory::new(&MemoryCluster::new(alone, Clock::system(), Rng::system()), config.node))
 /// }
 ///
-/// export_consensus! { name: "alone", version: "0.1.0", capabilities: [Founders, Votes], new: new }
+/// export_consensus! { name: "alone", version: "0.1.0", capabilities: [Bootstrap, Votes], new: new }
 /// ```
 #[macro_export]
 macro_rules! export_consensus {

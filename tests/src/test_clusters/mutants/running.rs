@@ -285,7 +285,7 @@ impl ConsensusHandle for MutantRunning {
     }
 
     async fn shutdown(&self) {
-        if self.mutation() == Mutation::NoHandOver {
+        if self.mutation() == Mutation::NoLeadershipTransfer {
             self.mutant.cluster.kill(self.mutant.node);
         }
         self.inner.shutdown().await;
