@@ -32,8 +32,9 @@ fn accept_loss(args: &AcceptLossArgs) -> Result<(), Failure> {
     for note in &settings.notes {
         eprintln!("quorate: {note}");
     }
-    let engine = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
-    let _entered = engine.enter();
+    let executor =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
+    let _entered = executor.enter();
     let runtime = Runtime::real();
     let _locks = node::lock(&config, &runtime)?;
     let selected = backend::find(&config.consensus.name).map_err(Failure::Config)?;

@@ -27,7 +27,7 @@ fn api_versions() -> ApiVersionsRequest {
 }
 
 #[tokio::test]
-async fn pipelined_requests_are_answered_in_order() {
+async fn pipelined_requests_get_responses_in_order() {
     let handlers = Handlers::with_limits(broker(), LIMITS);
     let mut peer = Peer::connect(&handlers, "PLAINTEXT");
     let mut bytes = Vec::new();
@@ -54,7 +54,7 @@ async fn pipelined_requests_are_answered_in_order() {
 }
 
 #[tokio::test]
-async fn api_versions_tells_what_is_dispatched_and_nothing_internal() {
+async fn api_versions_lists_the_dispatched_apis_without_internal_ones() {
     let handlers = Handlers::with_limits(broker(), LIMITS);
     let mut peer = Peer::connect(&handlers, "PLAINTEXT");
     for version in 0..=4 {
@@ -84,7 +84,7 @@ async fn api_versions_tells_what_is_dispatched_and_nothing_internal() {
 }
 
 #[tokio::test]
-async fn an_unknown_version_of_api_versions_is_answered_with_the_range() {
+async fn an_unknown_version_of_api_versions_returns_the_supported_range() {
     let handlers = Handlers::with_limits(broker(), LIMITS);
     let mut peer = Peer::connect(&handlers, "PLAINTEXT");
     for version in [6, 99, -7, i16::MAX] {
@@ -95,7 +95,7 @@ async fn an_unknown_version_of_api_versions_is_answered_with_the_range() {
 }
 
 #[tokio::test]
-async fn api_versions_5_checks_where_the_client_means_to_be() {
+async fn api_versions_5_checks_the_cluster_and_node_id() {
     let handlers = Handlers::with_limits(broker(), LIMITS);
     let mut peer = Peer::connect(&handlers, "PLAINTEXT");
     // Name and version of the software, cluster, node, no tags.
@@ -123,7 +123,7 @@ async fn a_client_with_a_strange_name_is_refused() {
 }
 
 #[tokio::test]
-async fn what_is_not_served_closes_the_connection() {
+async fn an_unsupported_request_closes_the_connection() {
     let handlers = Handlers::with_limits(broker(), LIMITS);
     for (listener, key, version) in [
         ("PLAINTEXT", 0, 2),
@@ -179,7 +179,7 @@ async fn idle_connections_and_unfinished_requests_end() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_connection_that_asks_now_and_then_is_not_idle() {
+async fn a_connection_with_occasional_requests_is_not_idle() {
     let handlers = Handlers::with_limits(broker(), LIMITS);
     let mut peer = Peer::connect(&handlers, "PLAINTEXT");
     for _ in 0..30 {
@@ -202,7 +202,7 @@ async fn an_idle_connection_is_closed_within_a_second_of_its_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_idle_connection_stays_where_the_broker_is_told_so() {
+async fn an_idle_connection_stays_open_without_an_idle_timeout() {
     let usual = broker();
     let handlers_with = |idle: &str| {
         let file = [("connections.max.idle.ms".to_owned(), idle.to_owned())].into();

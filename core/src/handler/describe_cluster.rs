@@ -1,7 +1,7 @@
 //! DescribeCluster (KIP-700, KIP-919, KIP-1073).
 
 use super::{
-    Handlers, metadata, operations,
+    Handlers, authorized_operations, metadata,
     request::{Closed, ConnectionContext, Request, Response},
 };
 use crate::{
@@ -42,7 +42,7 @@ pub(super) fn handle(
         text(image.bootstrap.map(|bootstrap| base64_id(bootstrap.cluster)).unwrap_or_default());
     response.controller_id = metadata::admin_target(handlers, &brokers).0.into();
     response.cluster_authorized_operations =
-        operations::cluster(requested.include_cluster_authorized_operations);
+        authorized_operations::cluster(requested.include_cluster_authorized_operations);
     response.brokers = brokers
         .into_iter()
         .map(|broker| {

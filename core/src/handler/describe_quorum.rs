@@ -23,7 +23,7 @@ pub(super) fn begin(
     let broker = handlers.broker.clone();
     let is_elsewhere = matches!(*broker.controller_location().borrow(), ControllerLocation::Remote { .. });
     if !is_elsewhere {
-        let response = older(describe_quorum(&broker, &requested), request.version);
+        let response = to_version(describe_quorum(&broker, &requested), request.version);
         return Ok(PendingResponse::Ready(request.respond(&response)));
     }
     let client = forwarding::client_identity(context);
@@ -34,12 +34,12 @@ pub(super) fn begin(
             tracing::debug!("DescribeQuorum was not forwarded to the active controller: {error}");
             describe_quorum(&broker, &requested)
         });
-        request.respond(&older(response, request.version))
+        request.respond(&to_version(response, request.version))
     }))
 }
 
 /// Converts the response to an older version: timestamps came with version 1, node endpoints and directories with 2.
-fn older(mut response: DescribeQuorumResponse, version: i16) -> DescribeQuorumResponse {
+fn to_version(mut response: DescribeQuorumResponse, version: i16) -> DescribeQuorumResponse {
     if version >= 2 {
         return response;
     }

@@ -32,7 +32,7 @@ fn bench() -> Bench {
 }
 
 #[tokio::test]
-async fn metadata_names_brokers_by_the_listener_that_was_asked() {
+async fn metadata_names_brokers_by_the_listener_of_the_request() {
     let bench = bench();
     for (listener, port) in [("PLAINTEXT", 9092), ("INTERNAL", 9095)] {
         let mut peer = Peer::connect(&bench.handlers, listener);
@@ -56,7 +56,7 @@ async fn metadata_names_brokers_by_the_listener_that_was_asked() {
 }
 
 #[tokio::test]
-async fn metadata_finds_topics_by_id_and_says_what_is_missing() {
+async fn metadata_finds_topics_by_id_and_reports_unknown_ones() {
     let bench = bench();
     let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
     let by_id = |id| MetadataRequestTopic::default().with_name(None).with_topic_id(id);
@@ -115,7 +115,7 @@ async fn partitions_are_described_page_by_page() {
 }
 
 #[tokio::test]
-async fn configs_are_described_with_what_stands_behind_them() {
+async fn configs_are_described_with_their_synonyms() {
     let bench = bench();
     let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
     let resource = |kind, name: &str, keys: Option<Vec<&'static str>>| {
@@ -195,7 +195,7 @@ async fn configs_of_a_group_come_before_those_of_the_broker() {
 }
 
 #[tokio::test]
-async fn epochs_end_where_the_log_says() {
+async fn the_end_offsets_of_epochs_come_from_the_log() {
     let bench = bench();
     let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
     for version in 2..=4 {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
-    Handlers, metadata, operations,
+    Handlers, authorized_operations, metadata,
     request::{Closed, Request, Response},
 };
 use crate::{
@@ -95,7 +95,7 @@ impl Page {
                 .with_name(Some(topic_name(topic.name.to_string())))
                 .with_topic_id(topic.id.0)
                 .with_is_internal(is_internal(&topic.name))
-                .with_topic_authorized_operations(operations::topic(true))
+                .with_topic_authorized_operations(authorized_operations::topic(true))
                 .with_partitions(selected),
         );
     }

@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use super::{
-    Handlers, operations,
+    Handlers, authorized_operations,
     request::{Closed, ConnectionContext, PendingResponse, Request, Response},
 };
 use crate::{
@@ -92,7 +92,7 @@ fn respond(
     let mut response = frame(handlers, context, &image);
     if (8..=10).contains(&version) {
         response.cluster_authorized_operations =
-            operations::cluster(requested.include_cluster_authorized_operations);
+            authorized_operations::cluster(requested.include_cluster_authorized_operations);
     }
     if wants_all(&requested, version) {
         response.topics = image
@@ -116,7 +116,7 @@ fn respond(
         });
     }
     let may_create = requested.allow_auto_topic_creation || version < AUTO_CREATION_VERSION_MIN;
-    if may_create && !missing.is_empty() && handlers.is_set("auto.create.topics.enable") {
+    if may_create && !missing.is_empty() && handlers.is_enabled("auto.create.topics.enable") {
         handlers.create_missing(context, &missing);
     }
     request.respond(&response)
@@ -229,7 +229,7 @@ impl<'a> TopicDescriber<'a> {
             described.topic_id = topic.id.0;
         }
         if self.version >= 8 {
-            described.topic_authorized_operations = operations::topic(self.operations);
+            described.topic_authorized_operations = authorized_operations::topic(self.operations);
         }
         described
     }

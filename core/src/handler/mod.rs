@@ -7,6 +7,7 @@ mod acls;
 mod add_raft_voter;
 mod alter_configs;
 mod api_versions;
+mod authorized_operations;
 mod auto_creation;
 mod connection;
 mod controller;
@@ -34,7 +35,6 @@ mod list_offsets;
 mod metadata;
 mod observe;
 mod offset_for_leader_epoch;
-mod operations;
 mod partitions;
 mod produce;
 mod remove_raft_voter;
@@ -142,14 +142,14 @@ impl Handlers {
     }
 
     /// True if the current value of a broker config is `true`.
-    fn is_set(&self, name: &str) -> bool {
+    fn is_enabled(&self, name: &str) -> bool {
         self.broker.setting(name).is_some_and(|text| text.eq_ignore_ascii_case("true"))
     }
 
     /// Begins a request. Everything that depends on the order of requests is complete when this returns.
     fn begin(self: &Arc<Self>, context: &Arc<ConnectionContext>, frame: Frame) -> PendingResponse {
         match self.dispatch(context, frame) {
-            Ok(begun) => begun,
+            Ok(pending) => pending,
             Err(closed) => PendingResponse::Ready(Response::Close(closed)),
         }
     }

@@ -59,7 +59,7 @@ async fn batches_are_appended_at_every_version() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_synced_topic_answers_after_the_sync_and_not_before() {
+async fn a_synced_topic_responds_after_the_sync_and_not_before() {
     let bench = Bench::new(DurabilityLevel::Synced, &[1]);
     let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
     peer.send_produce(&request(&bench, VERSION, 0, batch(1)), VERSION).await;
@@ -82,7 +82,7 @@ async fn acks_all_waits_for_the_followers_until_the_time_is_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn several_may_wait_at_once_and_are_answered_in_order() {
+async fn several_waiting_requests_get_responses_in_order() {
     let bench = Bench::new(DurabilityLevel::Synced, &[1]);
     let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
     for _ in 0..3 {
@@ -99,7 +99,7 @@ async fn several_may_wait_at_once_and_are_answered_in_order() {
 }
 
 #[tokio::test]
-async fn acks_0_has_no_answer_and_an_error_ends_the_connection() {
+async fn acks_0_has_no_response_and_an_error_ends_the_connection() {
     let bench = Bench::new(DurabilityLevel::Replicated, &[1]);
     let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
     let silent = ProduceRequest { acks: 0, ..request(&bench, VERSION, 0, batch(1)) };
@@ -172,7 +172,7 @@ async fn a_request_that_names_a_partition_twice_appends_nothing() {
 }
 
 #[tokio::test]
-async fn a_peer_that_takes_no_answers_does_not_keep_memory_from_others() {
+async fn a_peer_that_reads_no_responses_does_not_keep_memory_from_others() {
     let bench = Bench::new(DurabilityLevel::Synced, &[1]);
     // Each has a request that waits, and all but the end of another: together they hold what large requests may.
     let large = framed(ApiKey::PRODUCE, VERSION, 6, &vec![0; LIMITS.request_bytes - 1_000]);

@@ -92,9 +92,9 @@ impl LeaderEpochCache {
     /// removed.
     pub fn truncate_to(&mut self, end: Offset) -> bool {
         let keep = self.0.partition_point(|entry| entry.start < end);
-        let is_news = keep < self.0.len();
+        let is_changed = keep < self.0.len();
         self.0.truncate(keep);
-        is_news
+        is_changed
     }
 
     /// Removes the epochs that end at or before `start`, the new log start offset. The epoch of `start` now starts

@@ -44,18 +44,19 @@ pub(crate) fn run(args: &AcceptRestoreArgs) -> Result<(), Failure> {
     for note in &settings.notes {
         eprintln!("quorate: {note}");
     }
-    let engine = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
-    let entered = engine.enter();
+    let executor =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
+    let entered = executor.enter();
     let runtime = Runtime::real();
     let restore = backend::restore(&config, &runtime).map_err(Failure::Config)?;
     let _locks = node::lock(&config, &runtime)?;
     let dirs = node::open_any_generation(&config, &runtime, &config.consensus.name)?;
-    let kept = stopped_node::newest_image(&runtime, &config.metadata_dir).map_err(Failure::new)?;
-    let acceptance = Acceptance::new(&config, &runtime, restore, dirs, kept);
+    let local_image = stopped_node::newest_image(&runtime, &config.metadata_dir).map_err(Failure::new)?;
+    let acceptance = Acceptance::new(&config, &runtime, restore, dirs, local_image);
     drop(entered);
-    let outcome = engine.block_on(acceptance.run());
+    let outcome = executor.block_on(acceptance.run());
     // As in `node::run`.
-    engine.shutdown_background();
+    executor.shutdown_background();
     outcome
 }
 
@@ -65,7 +66,7 @@ struct Acceptance<'a> {
     restore: Restore,
     dirs: Vec<MetaProperties>,
     /// The latest metadata image on this node, empty if it is of another generation.
-    kept: Arc<Image>,
+    local_image: Arc<Image>,
     stored: StoredState,
 }
 
@@ -75,16 +76,16 @@ impl<'a> Acceptance<'a> {
         runtime: &'a Runtime,
         restore: Restore,
         dirs: Vec<MetaProperties>,
-        kept: Image,
+        local_image: Image,
     ) -> Self {
         let cluster = dirs.iter().find_map(|dir| dir.cluster);
         // An interrupted run may have updated some of the log directories to the next generation: continue with the others.
         let generation = dirs.iter().map(|dir| dir.generation).min().unwrap_or(1);
-        let is_current = kept.bootstrap.is_some_and(|bootstrap| bootstrap.generation == generation);
-        let kept = if is_current { kept } else { Image::default() };
-        let (node, index, chain) = (config.node, kept.index, kept.chain);
+        let is_current = local_image.bootstrap.is_some_and(|bootstrap| bootstrap.generation == generation);
+        let local_image = if is_current { local_image } else { Image::default() };
+        let (node, index, chain) = (config.node, local_image.index, local_image.chain);
         let stored = StoredState { node, cluster, generation, index, chain };
-        Self { config, runtime, restore, dirs, kept: Arc::new(kept), stored }
+        Self { config, runtime, restore, dirs, local_image: Arc::new(local_image), stored }
     }
 
     async fn run(mut self) -> Result<(), Failure> {
@@ -142,8 +143,8 @@ impl<'a> Acceptance<'a> {
 
     /// Writes this node's metadata image to etcd as the first snapshot of the next generation.
     async fn begin_generation(&self, loss: &EntriesLost) -> Result<(), Failure> {
-        let adopted =
-            restore::restored_image(&self.kept, loss.generation, loss.highest).map_err(Failure::new)?;
+        let adopted = restore::restored_image(&self.local_image, loss.generation, loss.highest)
+            .map_err(Failure::new)?;
         let adopted = Arc::new(adopted);
         let chunks = stream::iter(Chunks::of(adopted.clone()).map(Ok)).boxed();
         let state = Snapshot { meta: snapshot::meta(&adopted), chunks };

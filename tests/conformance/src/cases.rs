@@ -53,7 +53,7 @@ macro_rules! conformance_cases {
             lifecycle bad_config_fails_in_construct [1] []
                 "The constructor rejects an invalid configuration.";
             lifecycle unwritable_folder_fails_in_start [1] []
-                "start() fails if the folder cannot be written.";
+                "start() fails if the directory cannot be written.";
             lifecycle shutdown_ends_streams_and_is_idempotent [1] [3]
                 "shutdown() ends all streams and may be called again; later proposals are rejected.";
             lifecycle drop_without_shutdown_is_a_crash_and_recovers [1] []
@@ -173,7 +173,7 @@ macro_rules! conformance_cases {
             membership change_during_partition [3] []
                 "Voters can be changed while a minority is partitioned, but not by a partitioned leader.";
             membership wiped_node_rejoins_only_as_learner [3] []
-                "A voter whose folder was emptied neither votes nor bootstraps until it was removed and added.";
+                "A voter whose directory was emptied neither votes nor bootstraps until it was removed and added.";
             membership external_voters_do_not_change [3] []
                 "Where the nodes are not the voters, change_membership() returns Unsupported.";
             partitions random_faults_then_heal [3] [5]

@@ -59,7 +59,7 @@ pub enum Capability {
     ShortTail,
     /// A configuration can be invalid.
     BadConfig,
-    /// A node has a folder, which can be made unwritable.
+    /// A node has a directory, which can be made unwritable.
     Folder,
     /// A node's disk can fail, and loses unsynced data in a crash.
     Disk,
@@ -220,7 +220,7 @@ pub trait TestCluster: Send {
     async fn heal(&mut self, _node: NodeId) {}
     /// Replaces a stopped node by a listener that accepts connections and never responds ([`Capability::Silence`]).
     async fn silence(&mut self, _node: NodeId) {}
-    /// Makes a node's folder unwritable ([`Capability::Folder`]).
+    /// Makes a node's directory unwritable ([`Capability::Folder`]).
     async fn make_folder_unwritable(&mut self, _node: NodeId) {}
     /// Injects a disk fault, or removes all ([`Capability::Disk`]).
     async fn inject_disk_fault(&mut self, _node: NodeId, _fault: DiskFault) {}

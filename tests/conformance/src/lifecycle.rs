@@ -189,7 +189,7 @@ pub(super) async fn unwritable_folder_fails_in_start(backend: &dyn Backend, node
     let mut cluster = Cluster::new(backend, nodes).await;
     cluster.nodes.make_folder_unwritable(NodeId(1)).await;
     let started = cluster.try_start(NodeId(1), Resume::default()).await?;
-    ensure!(started.is_err(), "start() succeeds without a writable folder");
+    ensure!(started.is_err(), "start() succeeds without a writable directory");
     Ok(())
 }
 

@@ -4,7 +4,7 @@
 //! - `library` loads a file, and `backend` is a node of it before its start;
 //! - `running` implements the port's calls, with the streams of `committed` and `leader_poll`, on the `node_state`;
 //! - `node` calls the `entry_points` on its `call_thread`, and `callbacks` completes the pending `calls`;
-//! - `table`, `timeouts`, `trusted_path` and `violations` import none of the others but the last two.
+//! - `table`, `timeouts`, `trusted_path` and `violations` are at the bottom.
 
 mod backend;
 mod call_thread;

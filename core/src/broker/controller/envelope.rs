@@ -26,8 +26,8 @@ use crate::{
     },
 };
 
-/// Serves an Envelope in a task of its own, which survives the connection: a proposal that were abandoned would be repeated
-/// while it is still in progress.
+/// Serves an Envelope in a task of its own, which survives the connection: otherwise a retry could repeat a proposal
+/// that is still in progress.
 pub(super) async fn serve(
     broker: &Arc<Broker>,
     controller: Arc<ActiveController>,
@@ -84,37 +84,39 @@ async fn serve_inner(client: &ClientRequest<'_>, data: Bytes) -> Result<InnerRes
     header::write_response(&mut buffer, header.correlation_id, flexible, &InternalFields::default());
     let index = match key {
         ApiKey::CREATE_TOPICS => {
-            append(&mut buffer, &request, &create_topics::serve(client, &request.decode()?).await)?
+            encode_response(&mut buffer, &request, &create_topics::serve(client, &request.decode()?).await)?
         }
-        ApiKey::CREATE_PARTITIONS => {
-            append(&mut buffer, &request, &create_partitions::serve(client, &request.decode()?).await)?
-        }
+        ApiKey::CREATE_PARTITIONS => encode_response(
+            &mut buffer,
+            &request,
+            &create_partitions::serve(client, &request.decode()?).await,
+        )?,
         ApiKey::DELETE_TOPICS => {
-            append(&mut buffer, &request, &delete_topics::serve(client, &request.decode()?).await)?
+            encode_response(&mut buffer, &request, &delete_topics::serve(client, &request.decode()?).await)?
         }
-        ApiKey::INCREMENTAL_ALTER_CONFIGS => append(
+        ApiKey::INCREMENTAL_ALTER_CONFIGS => encode_response(
             &mut buffer,
             &request,
             &alter_configs::serve_incremental(client, &request.decode()?).await,
         )?,
         ApiKey::ALTER_CONFIGS => {
-            append(&mut buffer, &request, &alter_configs::serve(client, &request.decode()?).await)?
+            encode_response(&mut buffer, &request, &alter_configs::serve(client, &request.decode()?).await)?
         }
         ApiKey::ELECT_LEADERS => {
-            append(&mut buffer, &request, &elect_leaders::serve(client, &request.decode()?).await)?
+            encode_response(&mut buffer, &request, &elect_leaders::serve(client, &request.decode()?).await)?
         }
         ApiKey::UPDATE_FEATURES => {
-            append(&mut buffer, &request, &update_features::serve(client, &request.decode()?).await)?
+            encode_response(&mut buffer, &request, &update_features::serve(client, &request.decode()?).await)?
         }
         ApiKey::DESCRIBE_QUORUM => {
             let body = describe_quorum::describe_quorum(client.context.broker, &request.decode()?);
-            append(&mut buffer, &request, &ClientResponse { body, errors: Vec::new(), index: None })?
+            encode_response(&mut buffer, &request, &ClientResponse { body, errors: Vec::new(), index: None })?
         }
         ApiKey::ADD_RAFT_VOTER => {
-            append(&mut buffer, &request, &voters::add(client, &request.decode()?).await)?
+            encode_response(&mut buffer, &request, &voters::add(client, &request.decode()?).await)?
         }
         ApiKey::REMOVE_RAFT_VOTER => {
-            append(&mut buffer, &request, &voters::remove(client, &request.decode()?).await)?
+            encode_response(&mut buffer, &request, &voters::remove(client, &request.decode()?).await)?
         }
         other => return Err(ServeError::NotServed(other)),
     };
@@ -123,7 +125,7 @@ async fn serve_inner(client: &ClientRequest<'_>, data: Bytes) -> Result<InnerRes
 
 /// Encodes a response. If this node has lost the controller role, the broker repeats the request at the next controller,
 /// which finds the parts that were applied.
-fn append<B: Body>(
+fn encode_response<B: Body>(
     buffer: &mut BytesMut,
     request: &ControllerRequest,
     response: &ClientResponse<B>,

@@ -125,7 +125,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
             }
             let pause = if self.apply_available().await.is_ok() { FOLLOW_INTERVAL } else { RETRY_INTERVAL };
             let applied = self.position.map(|position| position.next);
-            let sends_assignment = async {
+            let changed = async {
                 // Of several changes in an interval, only a new role is handled at once.
                 let leads = progress.wait_for(|progress| progress.leads);
                 if runtime_clock.timeout(pause, leads).await.is_err() {
@@ -139,7 +139,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
             };
             tokio::select! { biased;
                 () = tasks.stopping() => return,
-                () = sends_assignment => {}
+                () = changed => {}
                 message = self.messages.recv() => {
                     if let Some(Message::Request { respond, .. }) = message {
                         let _ = respond.send(Err(ErrorCode::NOT_COORDINATOR));

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use crate::{
     coordinator::group::request::{DescribeConsumerGroup, DescribedConsumerMember},
     handler::{
-        Handlers, operations,
+        Handlers, authorized_operations,
         request::{Closed, PendingResponse, Request},
     },
     ids::PartitionId,
@@ -33,7 +33,7 @@ pub(in crate::handler) fn begin(
         let mut groups = Vec::with_capacity(requested.group_ids.len());
         for group in requested.group_ids {
             let described = describe(&handlers, group, request.version).await;
-            let operations = operations::group(requested.include_authorized_operations);
+            let operations = authorized_operations::group(requested.include_authorized_operations);
             groups.push(described.with_authorized_operations(operations));
         }
         request.respond(&ConsumerGroupDescribeResponse::default().with_groups(groups))

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::{
     coordinator::group::request::DescribeGroup,
     handler::{
-        Handlers, operations,
+        Handlers, authorized_operations,
         request::{Closed, PendingResponse, Request},
     },
     protocol::{
@@ -32,7 +32,8 @@ pub(in crate::handler) fn begin(
         for group in requested.groups {
             let mut described = describe(&handlers, group, request.version).await;
             if request.version >= 3 {
-                described.authorized_operations = operations::group(requested.include_authorized_operations);
+                described.authorized_operations =
+                    authorized_operations::group(requested.include_authorized_operations);
             }
             groups.push(described);
         }

@@ -1,8 +1,8 @@
 //! Replaces segments with a cleaned one. After a crash at any step the log has either the old segments or the cleaned
 //! one.
 //!
-//! The cleaned segment is complete and synced as `.log.cleaned`. Its change of name to `.log.swap` decides: from then on
-//! recovery completes the replacement. File systems keep the order of changes of names, so that no sync is needed in
+//! The cleaned segment is complete and synced as `.log.cleaned`. The rename to `.log.swap` is the commit point: from then on
+//! recovery completes the replacement. File systems keep the order of renames, so that no sync is needed in
 //! between.
 
 use std::io;
@@ -92,7 +92,7 @@ impl Log {
         for kind in [FileKind::Index, FileKind::TimeIndex] {
             disk.rename(&cleaned.files.path(base, kind), &self.files.path(base, kind))?;
         }
-        // Snapshots inside of the cleaned segment serve only a truncation to there.
+        // Producer snapshots inside of the cleaned segment serve only a truncation to there.
         let end = cleaned.sources.last().map_or(base, |source| source.end);
         self.remove_snapshots(|at| base < at && at < end)
     }

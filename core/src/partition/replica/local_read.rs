@@ -13,7 +13,7 @@ use super::{Replica, Role};
 pub enum LocalRead {
     /// Batches from the requested offset on. The last one may be cut.
     Batches(FileRegion),
-    /// The log has no more batches. They may follow up to this offset, which then has none.
+    /// No more batches are readable. The next read starts at this offset.
     End(Offset),
     /// The log was truncated below the requested offset, or its start has moved beyond it: the reader must begin at the log
     /// start again.

@@ -36,7 +36,7 @@ pub struct ProcessBackend {
     /// True if the backend is a shared library, which can run several nodes in one process.
     pub is_library: bool,
     pub config: Arc<ProcessConfig>,
-    /// The folder for the files of the test clusters.
+    /// The directory for the files of the test clusters.
     pub folder: PathBuf,
     /// True if long cases run in full length.
     pub thorough: bool,

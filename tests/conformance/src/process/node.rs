@@ -1,4 +1,4 @@
-//! A node of a test cluster: its folder, its addresses and its process.
+//! A node of a test cluster: its directory, its addresses and its process.
 
 use std::{
     ffi::OsString,
@@ -38,7 +38,7 @@ impl Program {
 }
 
 pub(super) struct NodeProcess {
-    /// The folder of the backend.
+    /// The directory of the backend.
     pub(super) folder: PathBuf,
     node_folder: PathBuf,
     pub(super) directory_id: Uuid,
@@ -50,7 +50,7 @@ pub(super) struct NodeProcess {
     pub(super) client: Option<Arc<NodeClient>>,
     /// The proxies in front of the external quorum.
     pub(super) external_proxies: Vec<Proxy>,
-    /// Accepts connections in node_folder of the node, and never responds.
+    /// Accepts connections in place of the node, and never responds.
     pub(super) silent_listener: Option<TcpListener>,
     /// The file and offset of a flipped bit.
     flipped_bit: Option<(PathBuf, u64)>,

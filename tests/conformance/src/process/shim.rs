@@ -35,7 +35,7 @@ pub(super) struct Shim {
     library: PathBuf,
     control: File,
     control_path: PathBuf,
-    /// The folder of the backend, to which disk faults are limited.
+    /// The directory of the backend, to which disk faults are limited.
     folder: PathBuf,
     shadow: PathBuf,
 }
@@ -84,7 +84,7 @@ impl Shim {
         ["d", "f", "k"].into_iter().try_for_each(|kind| fs::create_dir_all(self.shadow.join(kind)))
     }
 
-    /// Records the content of the folder as synced, and makes the library record each fsync from now on.
+    /// Records the content of the directory as synced, and makes the library record each fsync from now on.
     pub(super) fn start_copying_syncs(&self) -> io::Result<()> {
         self.clear_copies()?;
         if self.folder.is_dir() {
@@ -113,7 +113,7 @@ impl Shim {
         fs::write(self.shadow.join("d").join(inode), entries)
     }
 
-    /// Reduces the folder to its synced content. The process must have ended.
+    /// Reduces the directory to its synced content. The process must have ended.
     pub(super) fn lose_power(&self) -> io::Result<()> {
         if !self.folder.is_dir() {
             return self.start_copying_syncs();

@@ -215,8 +215,8 @@ impl TestCluster for ProcessTestCluster {
     }
 
     async fn make_folder_unwritable(&mut self, node: NodeId) {
-        // A file takes the folder of the folder.
-        self.modify(node, "block the folder of", |process| {
+        // A file takes the place of the directory.
+        self.modify(node, "block the directory of", |process| {
             fs::remove_dir_all(&process.folder)?;
             fs::write(&process.folder, [])
         });
