@@ -23,7 +23,7 @@ pub use decide::{Decision, PRODUCER_ID_BLOCK, controller_up, decide};
 pub use elections::{RequestedElection, needed_elections, plan_elections};
 pub use liveness::{BrokerSession, Heartbeat, HeartbeatResponse, Liveness};
 pub use placement::{PlacementError, place};
-pub use registration::{MissingDirectories, RegistrationPlan, plan_registration};
+pub use registration::{DirectoryEpoch, MissingDirectories, RegistrationPlan, plan_registration};
 pub use request_error::RequestError;
 pub use topics::{
     METADATA_TOPIC, PartitionsRequest, PlannedTopic, TopicPlanner, TopicRequest, plan_deletion,

@@ -38,6 +38,39 @@ pub struct RegistrationPlan {
     pub missing_directories: MissingDirectories,
     /// The oldest broker epoch in the log directories.
     pub previous_epoch: Option<BrokerEpoch>,
+    /// Empty if all log directories have the same broker epoch.
+    pub directory_epochs: Vec<DirectoryEpoch>,
+}
+
+/// A log directory with the last broker epoch in which it was in use.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DirectoryEpoch {
+    pub directory: DirectoryId,
+    pub epoch: Option<BrokerEpoch>,
+    pub replicas: Vec<PartitionId>,
+}
+
+impl RegistrationPlan {
+    /// Returns the oldest broker epoch of the log directories that may lack records. An empty directory that returns to
+    /// `log.dirs` lacks none.
+    #[must_use]
+    pub fn oldest_epoch(&self, image: &Image) -> Option<BrokerEpoch> {
+        if self.directory_epochs.is_empty() {
+            return self.previous_epoch;
+        }
+        let registered = &image.brokers.get(&self.node)?.directories;
+        let is_used = |dir: &&DirectoryEpoch| !dir.replicas.is_empty() || registered.contains(&dir.directory);
+        self.directory_epochs.iter().filter(is_used).filter_map(|dir| dir.epoch).min()
+    }
+
+    /// Returns the replicas outside of the outdated log directories; `None` if no directory is outdated.
+    fn up_to_date(&self, image: &Image) -> Option<ReplicaBitmap> {
+        let prior =
+            image.brokers.get(&self.node).filter(|prior| prior.has_served_after(self.oldest_epoch(image)))?;
+        let current = self.directory_epochs.iter().filter(|dir| !prior.has_served_after(dir.epoch));
+        let replicas: Vec<PartitionId> = current.flat_map(|dir| &dir.replicas).copied().collect();
+        Some(ReplicaBitmap::of(image, self.node, &replicas))
+    }
 }
 
 /// State of log directories that were in the previous registration and are missing in this one.
@@ -112,7 +145,8 @@ pub fn plan_registration(image: &Image, plan: &RegistrationPlan) -> Result<Comma
         directories_may_return: plan.missing_directories == MissingDirectories::MayReturn,
         intact,
         intact_bitmap,
-        previous_epoch: plan.previous_epoch.map(|epoch| epoch.0),
+        previous_epoch: plan.oldest_epoch(image).map(|epoch| epoch.0),
+        up_to_date: plan.up_to_date(image),
     }))
 }
 
@@ -123,6 +157,21 @@ mod tests {
         Rejection,
         testing::{TestMetadata, uuid},
     };
+
+    #[test]
+    fn an_empty_directory_is_outdated_only_if_it_was_registered() {
+        let image = TestMetadata::with_brokers(1, &[]).image;
+        let registered = image.brokers[&NodeId(1)].directories[0];
+        for (directory, is_outdated) in [(registered, true), (DirectoryId(uuid(2, 1, 9)), false)] {
+            let empty = DirectoryEpoch { directory, epoch: Some(BrokerEpoch(0)), replicas: Vec::new() };
+            let plan = RegistrationPlan {
+                node: NodeId(1),
+                directory_epochs: vec![empty],
+                ..RegistrationPlan::default()
+            };
+            assert_eq!(plan.up_to_date(&image).is_some(), is_outdated);
+        }
+    }
 
     /// Plans the registration of node 1 after the loss of a log directory.
     fn after_loss(image: &Image, intact: Vec<PartitionId>) -> Command {

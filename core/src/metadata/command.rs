@@ -301,6 +301,9 @@ pub struct RegisterBroker {
     /// The oldest broker epoch in the log directories.
     #[prost(int64, optional, tag = "13")]
     pub previous_epoch: Option<i64>,
+    /// Replicas in the other log directories, if some are outdated.
+    #[prost(message, optional, tag = "14")]
+    pub up_to_date: Option<ReplicaBitmap>,
 }
 
 /// A subset of the replicas that are assigned to a broker.

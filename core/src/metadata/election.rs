@@ -59,15 +59,22 @@ impl<'a> Rules<'a> {
 pub(super) enum Loss {
     /// The latest records: the page cache was lost or an fsync has failed. An unclean election prefers the replica.
     Tail(NodeId),
+    /// The records since a backup. The replica counts as one that left the ISR long ago, and so ranks above an empty one.
+    Outdated(NodeId),
     /// Any records: the log is damaged or its directory was lost.
     Log(NodeId),
 }
 
 impl Loss {
     fn node(self) -> NodeId {
-        let (Self::Tail(node) | Self::Log(node)) = self;
+        let (Self::Tail(node) | Self::Outdated(node) | Self::Log(node)) = self;
         node
     }
+}
+
+/// Returns whether the replica of `node` has lost more than its latest records.
+fn exceeds_tail(loss: Option<Loss>, node: NodeId) -> bool {
+    matches!(loss, Some(Loss::Outdated(lost) | Loss::Log(lost)) if lost == node)
 }
 
 /// A partition's next state.
@@ -133,14 +140,14 @@ pub(super) fn renew(before: &Partition, after: &mut Partition) -> Result<(), Exh
 }
 
 /// Adds replicas that leave an ISR below the minimum to the ELR, unless they have lost records. Replicas that leave the ELR
-/// are the last known ELR, unless they have lost their log.
+/// are the last known ELR, unless they have lost more than the latest records.
 fn update_elr(before: &Partition, after: &mut Partition, loss: Option<Loss>, rules: &Rules<'_>) {
     let isr = after.isr.clone();
     let lost = loss.map(Loss::node);
     let candidate = |node: NodeId| before.isr.contains(&node) || before.elr.contains(&node);
     let elr = in_replica_order(before, |node| candidate(node) && !isr.contains(&node) && Some(node) != lost);
     let known = |node: NodeId| {
-        (candidate(node) || before.last_known_elr.contains(&node)) && loss != Some(Loss::Log(node))
+        (candidate(node) || before.last_known_elr.contains(&node)) && !exceeds_tail(loss, node)
     };
     after.last_known_elr =
         in_replica_order(before, |node| known(node) && !isr.contains(&node) && !elr.contains(&node));
@@ -151,7 +158,7 @@ fn update_elr(before: &Partition, after: &mut Partition, loss: Option<Loss>, rul
 /// Records the last known leader of a partition that is about to lose its leader, and the replicas without their log.
 fn record_losses(before: &Partition, after: &mut Partition, loss: Option<Loss>) {
     let last_leader = if before.has_leader() { Some(before.leader) } else { before.last_leader };
-    after.last_leader = last_leader.filter(|node| loss != Some(Loss::Log(*node)));
+    after.last_leader = last_leader.filter(|node| !exceeds_tail(loss, *node));
     if let Some(Loss::Log(lost)) = loss {
         after.lost_logs.retain(|node| *node != lost);
         after.lost_logs.push(lost);

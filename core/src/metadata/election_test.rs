@@ -191,3 +191,24 @@ fn a_broker_stays_eligible_unless_it_has_served_after_the_epoch_of_its_directori
     metadata.unfence(1);
     assert_eq!(awaited(&metadata), [2]);
 }
+
+#[test]
+fn an_empty_replica_does_not_erase_one_that_was_restored_from_a_backup() {
+    for (configs, leader) in [(&[][..], -1), (UNCLEAN, 2)] {
+        let mut metadata = TestMetadata::with_brokers(3, &[]);
+        metadata.create("orders", &[&[1, 2, 3]], configs);
+        for node in [1, 3, 2] {
+            metadata.fence(node);
+        }
+        replace_disk(&mut metadata, 1);
+        metadata.accept(Command::RegisterBroker(RegisterBroker {
+            previous_epoch: Some(0),
+            ..registration(2, 2)
+        }));
+        replace_disk(&mut metadata, 3);
+        for node in [1, 3, 2] {
+            metadata.unfence(node);
+        }
+        assert_eq!(metadata.state("orders").0, leader);
+    }
+}

@@ -190,6 +190,7 @@ pub(crate) fn registration(node: i32, process: i32) -> RegisterBroker {
         intact: Vec::new(),
         intact_bitmap: None,
         previous_epoch: None,
+        up_to_date: None,
     }
 }
 

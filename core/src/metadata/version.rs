@@ -37,8 +37,8 @@ pub enum MetadataVersion {
     /// Partitions can be added to a topic.
     CreatePartitions = 3,
     /// A registration has its intact replicas as a bitmap. If all replicas of a partition have lost their logs, the election
-    /// waits for the one that lost it first. Releases without this feature reject snapshots. The logs of a broker that
-    /// registers with an outdated log directory count as lost.
+    /// waits for the one that lost it first. Releases without this feature reject snapshots. The replicas in an
+    /// outdated log directory are not eligible as leaders.
     LostLogs = 4,
     /// Brokers acknowledge records through their write-ahead logs, which an older release would not replay.
     WriteAheadLog = 5,

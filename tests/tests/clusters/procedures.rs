@@ -123,3 +123,23 @@ fn a_broker_reaches_wildcard_controller_listeners_and_reports_no_missing_voter()
     cluster.wait_ready();
     wait_for_readiness(&mut cluster, 3, "\"missing\":[]");
 }
+
+#[test]
+fn an_outdated_log_directory_does_not_affect_the_replicas_in_another() {
+    let mut cluster = Cluster::prepare_apart(1, 2, &Backend::Raftrs, "min.insync.replicas=1\n");
+    let dirs = [cluster.node(2).data(), cluster.node(2).data().with_extension("second")];
+    cluster.node(2).set("log.dirs", &format!("{},{}", dirs[0].display(), dirs[1].display()));
+    (1..=3).for_each(|id| cluster.node(id).start());
+    cluster.wait_ready();
+    cluster.create_topic("orders", 1, 2);
+    cluster.node(3).terminate();
+    let address = cluster.node(2).address();
+    assert!(quorate(&["produce", "orders", "-b", &address], "a\n").ok);
+    cluster.node(2).terminate();
+    let other = dirs.iter().find(|dir| !dir.join("orders-0").exists()).unwrap();
+    fs::write(other.join("broker-epoch-checkpoint"), "0\n0\n").unwrap();
+    cluster.node(2).start();
+    cluster.node(2).wait_ready();
+    assert_eq!(quorate(&["consume", "orders", "-b", &address], "").stdout, "a\n");
+    assert!(cluster.logs().contains("an older state of a log directory"), "{}", cluster.logs());
+}

@@ -7,7 +7,7 @@ use super::request::{
     ControllerRequest, ControllerResponse, Peer, RequestContext, ServeError, not_sender, unexpected_result,
 };
 use crate::{
-    controller::{MissingDirectories, RegistrationPlan, RequestError, plan_registration},
+    controller::{DirectoryEpoch, MissingDirectories, RegistrationPlan, RequestError, plan_registration},
     ids::{BrokerEpoch, DirectoryId, LogIndex, NodeId, PartitionId, TopicId},
     metadata::{
         CommandOutput, Image,
@@ -29,6 +29,8 @@ pub(crate) const TAG_SYNC_FAILED: i32 = 10_001;
 pub(crate) const TAG_CONTROLLER: i32 = 10_002;
 /// Tagged field of the request: state of the log directories that the broker misses, see [`encode_missing`].
 pub(crate) const TAG_MISSING_DIRECTORIES: i32 = 10_004;
+/// Tagged field of the request, if the broker epochs of the log directories differ: see [`encode_directory_epochs`].
+pub(crate) const TAG_DIRECTORY_EPOCHS: i32 = 10_005;
 
 const MAY_RETURN: u8 = 1;
 const LOST: u8 = 2;
@@ -72,11 +74,11 @@ async fn register(
     };
     let (index, accepted) = context.commit(&command, registered).await?;
     let CommandOutput::Registered(epoch) = accepted else { return Err(unexpected_result()) };
-    if context.image.brokers.get(&peer.node).is_some_and(|prior| prior.has_served_after(plan.previous_epoch))
-    {
+    let oldest_epoch = plan.oldest_epoch(&context.image);
+    if context.image.brokers.get(&peer.node).is_some_and(|prior| prior.has_served_after(oldest_epoch)) {
         tracing::warn!(
-            "broker {} has registered with an older state of a log directory, such as a backup: its replicas are not \
-             eligible as leaders until they have caught up",
+            "broker {} has registered with an older state of a log directory, such as a backup: the replicas in it are \
+             not eligible as leaders until they have caught up",
             peer.node
         );
     }
@@ -104,6 +106,7 @@ fn registration_plan(request: &BrokerRegistrationRequest) -> Result<Registration
     let features = features
         .map(|f| (f.name.to_string(), level(f.min_supported_version), level(f.max_supported_version)));
     let flag = |tag: i32| request.unknown_tagged_fields.get(&tag).is_some_and(|bytes| **bytes == [1]);
+    let directory_epochs = request.unknown_tagged_fields.get(&TAG_DIRECTORY_EPOCHS);
     Ok(RegistrationPlan {
         node: NodeId(request.broker_id.0),
         cluster: request.cluster_id.to_string(),
@@ -114,6 +117,9 @@ fn registration_plan(request: &BrokerRegistrationRequest) -> Result<Registration
         roles: ProcessRoles { broker: true, controller: flag(TAG_CONTROLLER) },
         features: features.collect(),
         previous_epoch: Some(BrokerEpoch(request.previous_broker_epoch)).filter(|epoch| epoch.0 >= 0),
+        directory_epochs: directory_epochs
+            .and_then(|bytes| decode_directory_epochs(bytes))
+            .unwrap_or_default(),
         page_cache_lost: flag(TAG_PAGE_CACHE_LOST),
         sync_failed: flag(TAG_SYNC_FAILED),
         missing_directories: decode_missing(request.unknown_tagged_fields.get(&TAG_MISSING_DIRECTORIES)),
@@ -125,10 +131,7 @@ pub(crate) fn encode_missing(missing: &MissingDirectories) -> Bytes {
     let MissingDirectories::Lost { intact } = missing else { return Bytes::from_static(&[MAY_RETURN]) };
     let mut bytes = BytesMut::with_capacity(1 + intact.len() * PARTITION_BYTES);
     bytes.put_u8(LOST);
-    for partition in intact {
-        bytes.put_slice(partition.topic.0.as_bytes());
-        bytes.put_i32(partition.index);
-    }
+    encode_partitions(&mut bytes, intact);
     bytes.freeze()
 }
 
@@ -138,13 +141,47 @@ fn decode_missing(value: Option<&Bytes>) -> MissingDirectories {
         Some((&MAY_RETURN, _)) => MissingDirectories::MayReturn,
         other => {
             let partitions = other.map_or(&[][..], |(_, partitions)| partitions);
-            let partition = |mut bytes: &[u8]| PartitionId {
-                topic: TopicId(Uuid::from_u128(bytes.get_u128())),
-                index: bytes.get_i32(),
-            };
-            MissingDirectories::Lost {
-                intact: partitions.chunks_exact(PARTITION_BYTES).map(partition).collect(),
-            }
+            MissingDirectories::Lost { intact: decode_partitions(partitions) }
         }
     }
+}
+
+/// Encodes [`TAG_DIRECTORY_EPOCHS`]: for each directory its id, its epoch or -1, the number of its replicas, and these.
+pub(crate) fn encode_directory_epochs(directories: &[DirectoryEpoch]) -> Bytes {
+    let mut bytes = BytesMut::new();
+    for DirectoryEpoch { directory, epoch, replicas } in directories {
+        bytes.put_slice(directory.0.as_bytes());
+        bytes.put_i64(epoch.unwrap_or(BrokerEpoch::NONE).0);
+        bytes.put_u32(u32::try_from(replicas.len()).unwrap_or(u32::MAX));
+        encode_partitions(&mut bytes, replicas);
+    }
+    bytes.freeze()
+}
+
+fn decode_directory_epochs(mut bytes: &[u8]) -> Option<Vec<DirectoryEpoch>> {
+    let mut directories = Vec::new();
+    while !bytes.is_empty() {
+        let directory = DirectoryId(Uuid::from_u128(bytes.try_get_u128().ok()?));
+        let epoch = Some(BrokerEpoch(bytes.try_get_i64().ok()?)).filter(|epoch| epoch.0 >= 0);
+        let count = usize::try_from(bytes.try_get_u32().ok()?).ok()?;
+        let (replicas, rest) = bytes.split_at_checked(count.checked_mul(PARTITION_BYTES)?)?;
+        directories.push(DirectoryEpoch { directory, epoch, replicas: decode_partitions(replicas) });
+        bytes = rest;
+    }
+    Some(directories)
+}
+
+fn encode_partitions(bytes: &mut BytesMut, partitions: &[PartitionId]) {
+    for partition in partitions {
+        bytes.put_slice(partition.topic.0.as_bytes());
+        bytes.put_i32(partition.index);
+    }
+}
+
+fn decode_partitions(bytes: &[u8]) -> Vec<PartitionId> {
+    let partition = |mut bytes: &[u8]| PartitionId {
+        topic: TopicId(Uuid::from_u128(bytes.get_u128())),
+        index: bytes.get_i32(),
+    };
+    bytes.chunks_exact(PARTITION_BYTES).map(partition).collect()
 }

@@ -1,11 +1,15 @@
 //! The file `broker-epoch-checkpoint`: the last broker epoch in which a log directory was in use. It is written before the
 //! broker is unfenced, so the controller detects a directory that was restored from a backup by its older epoch.
 
-use std::{io, path::PathBuf};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
-use super::partition_dirs::has_partitions;
+use super::partition_dirs::find_all;
 use crate::{
-    ids::BrokerEpoch,
+    controller::DirectoryEpoch,
+    ids::{BrokerEpoch, DirectoryId},
     runtime::{Disk, read_file, replace_file},
 };
 
@@ -15,13 +19,25 @@ const FILE_BYTES_MAX: u64 = 64;
 
 /// Returns the oldest epoch of the log directories; `None` if none has a readable file.
 pub(crate) fn oldest(disk: &dyn Disk, dirs: &[PathBuf]) -> Option<BrokerEpoch> {
-    let read = |dir: &PathBuf| {
-        let text = String::from_utf8(read_file(disk, &dir.join(NAME), FILE_BYTES_MAX).ok()?).ok()?;
-        text.strip_prefix("0\n")?.strip_suffix('\n')?.parse().ok().map(BrokerEpoch)
+    dirs.iter().filter_map(|dir| read(disk, dir)).min()
+}
+
+/// Returns the epoch and the replicas of each log directory. `None` if all have the same epoch, or if one cannot be listed:
+/// then the oldest epoch counts for all replicas.
+pub(crate) fn by_directory(
+    disk: &dyn Disk,
+    dirs: &[PathBuf],
+    ids: &[DirectoryId],
+) -> Option<Vec<DirectoryEpoch>> {
+    let oldest = oldest(disk, dirs);
+    if dirs.iter().all(|dir| read(disk, dir) == oldest) {
+        return None;
+    }
+    let describe = |(dir, id): (&PathBuf, &DirectoryId)| {
+        let replicas = find_all(disk, std::slice::from_ref(dir)).ok()?;
+        Some(DirectoryEpoch { directory: *id, epoch: read(disk, dir), replicas })
     };
-    // A directory without partitions may have been out of `log.dirs` for a while.
-    let used = dirs.iter().filter(|dir| has_partitions(disk, dir).unwrap_or(true));
-    used.filter_map(read).min().or_else(|| dirs.iter().filter_map(read).max())
+    dirs.iter().zip(ids).map(describe).collect()
 }
 
 /// Writes the epoch durably to all log directories. A file that cannot be replaced, as on a full disk, is removed.
@@ -40,4 +56,9 @@ pub(crate) fn store(disk: &dyn Disk, dirs: &[PathBuf], epoch: BrokerEpoch) -> io
         }
     }
     Ok(())
+}
+
+fn read(disk: &dyn Disk, dir: &Path) -> Option<BrokerEpoch> {
+    let text = String::from_utf8(read_file(disk, &dir.join(NAME), FILE_BYTES_MAX).ok()?).ok()?;
+    text.strip_prefix("0\n")?.strip_suffix('\n')?.parse().ok().map(BrokerEpoch)
 }

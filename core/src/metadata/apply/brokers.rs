@@ -12,7 +12,7 @@ use crate::{
     metadata::{
         command::{BrokerShuttingDown, FenceBroker, ListenerEndpoint, RegisterBroker, UnfenceBroker, uuid},
         election::Loss,
-        image::{BrokerRegistration, DurabilityLevel, Endpoint, Image, Partition, ProcessRoles, Topic},
+        image::{BrokerRegistration, DurabilityLevel, Endpoint, Image, Partition, ProcessRoles},
         settings,
         version::{self, MetadataVersion},
     },
@@ -58,16 +58,19 @@ pub(super) fn register(draft: &mut Image, command: RegisterBroker) -> Result<Com
     draft.brokers.insert(node, Arc::new(broker));
     let intact = intact_replicas(draft, &command)?;
     let is_outdated = prior.has_served_after(command.previous_epoch.map(BrokerEpoch));
-    let in_lost_directory = |topic: &Topic, index: usize| {
-        let key = i32::try_from(index).map(|index| PartitionId { topic: topic.id, index });
-        missing.is_some() && !key.is_ok_and(|key| intact.contains(&key))
+    let up_to_date = match command.up_to_date.as_ref().filter(|_| is_outdated) {
+        Some(bitmap) => bitmap.replicas(draft, node).ok_or(Rejection::AssignmentChanged(node))?,
+        None => BTreeSet::new(),
     };
     change_each(draft, |image, topic, index, partition| {
         let replicated = settings::durability(image, topic) == DurabilityLevel::Replicated;
-        let loss = match is_outdated || in_lost_directory(topic, index) {
+        let key = i32::try_from(index).map(|index| PartitionId { topic: topic.id, index });
+        let is_among = |replicas: &BTreeSet<PartitionId>| key.is_ok_and(|key| replicas.contains(&key));
+        let loss = match missing.is_some() && !is_among(&intact) {
             // The rule of the initial version: an unclean election prefers the replica although it is empty.
             true if version::of(image) == MetadataVersion::Initial => Some(Loss::Tail(node)),
             true => Some(Loss::Log(node)),
+            false if is_outdated && !is_among(&up_to_date) => Some(Loss::Outdated(node)),
             false => {
                 (command.sync_failed || (command.page_cache_lost && replicated)).then_some(Loss::Tail(node))
             }
@@ -132,7 +135,7 @@ pub(super) fn current(draft: &Image, node: NodeId, epoch: i64) -> Result<BrokerR
 /// Returns the partition's ISR without this broker, if that changes the partition.
 fn leaves(partition: &Partition, node: NodeId, loss: Option<Loss>) -> Option<Wanted> {
     let is_recorded = match loss {
-        Some(Loss::Log(_)) => partition.has_replica(node),
+        Some(Loss::Outdated(_) | Loss::Log(_)) => partition.has_replica(node),
         Some(Loss::Tail(_)) => partition.elr.contains(&node),
         None => false,
     };
