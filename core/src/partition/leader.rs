@@ -74,6 +74,8 @@ pub struct FollowerFetch {
     pub end: Offset,
     /// Log start offset of the follower.
     pub log_start: Offset,
+    /// The follower cannot append records.
+    pub is_disk_full: bool,
     /// The follower's fetch session.
     pub last_request: LastRequest,
 }
@@ -304,7 +306,11 @@ impl LeaderState {
         follower.fetched_at = now;
         follower.last_request = Some(fetch.last_request);
         follower.broker_epoch = fetch.broker_epoch;
-        if self.could_join(fetch.node, high_watermark) {
+        if fetch.is_disk_full && fetch.end < ack_end {
+            // The follower will not catch up, so that producers need not wait for `replica.lag.time.max.ms`.
+            follower.caught_up_at = None;
+            self.shrink(ack_end, now);
+        } else if self.could_join(fetch.node, high_watermark) {
             self.in_sync.expand(fetch.node);
         }
         Ok(())

@@ -50,6 +50,7 @@ fn follower_fetch(
         broker_epoch,
         end: Offset(end),
         log_start: Offset(0),
+        is_disk_full: false,
         last_request: last_request.clone(),
     }
 }
@@ -403,4 +404,17 @@ fn the_position_of_a_new_process_of_a_rejected_replica_is_checked_at_once() {
     });
     leader.fetched(again, Offset(10), Offset(10), START).unwrap();
     assert_eq!(leader.take_alter_partition().unwrap().isr.last(), Some(&(TWO, next)));
+}
+
+#[test]
+fn a_follower_with_a_full_disk_leaves_the_isr_at_once_and_joins_when_it_appends_again() {
+    let mut leader = leading(&[ONE, TWO], 2, 0);
+    let mut full = follower_fetch(TWO, BrokerEpoch(200), 5, &LastRequest::new(START));
+    full.is_disk_full = true;
+    leader.fetched(full.clone(), Offset(10), Offset(5), START).unwrap();
+    settle(&mut leader, &[ONE], 8);
+    leader.fetched(full, Offset(10), Offset(5), after(1)).unwrap();
+    assert!(!leader.has_alter_partition(), "although it has reached the high watermark");
+    fetch(&mut leader, TWO, 10, 10, 5, after(2));
+    assert!(leader.has_alter_partition());
 }

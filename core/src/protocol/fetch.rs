@@ -20,6 +20,9 @@ const REPLICA_STATE: i16 = 15;
 /// Quorate's tag in a follower's partition: its synced end.
 const TAG_SYNCED_END: u32 = 10_000;
 
+/// Quorate's tag in a partition, without a value: see [`FetchPartition::is_disk_full`].
+const TAG_DISK_FULL: u32 = 10_002;
+
 /// Quorate's tag in a follower's request: the number of responses in flight.
 const TAG_IN_FLIGHT: u32 = 10_000;
 
@@ -103,6 +106,8 @@ pub struct FetchPartition {
     pub synced_end: Option<Offset>,
     /// The cleaned end of a follower that copies a compacted log.
     pub cleaned_end: Option<EpochEndOffset>,
+    /// The follower has dropped the records of the last response, because its disk is full.
+    pub is_disk_full: bool,
 }
 
 impl FetchPartition {
@@ -121,6 +126,7 @@ impl FetchPartition {
             high_watermark: None,
             synced_end: None,
             cleaned_end: None,
+            is_disk_full: false,
         }
     }
 }
@@ -252,6 +258,7 @@ fn read_partition(
                     Some(value.i64()?).filter(|hw| *hw != NO_HIGH_WATERMARK).map(Offset);
             }
             TAG_CLEANED_END => partition.cleaned_end = read_epoch_end(&mut value)?,
+            TAG_DISK_FULL => partition.is_disk_full = true,
             TAG_SYNCED_END => partition.synced_end = Some(Offset(value.i64()?)),
             _ => return Ok(()),
         }
@@ -284,6 +291,7 @@ fn write_partition(buffer: &mut BytesMut, partition: &FetchPartition, version: i
         high_watermark.is_some(),
         synced_end.is_some(),
         partition.cleaned_end.is_some(),
+        partition.is_disk_full,
     ];
     buffer.unsigned_varint(present.iter().map(|present| u32::from(*present)).sum());
     if let Some(directory) = directory {
@@ -297,6 +305,9 @@ fn write_partition(buffer: &mut BytesMut, partition: &FetchPartition, version: i
     }
     if let Some(cleaned_end) = partition.cleaned_end {
         write_epoch_end(buffer, TAG_CLEANED_END, cleaned_end);
+    }
+    if partition.is_disk_full {
+        buffer.tag(TAG_DISK_FULL, &[]);
     }
 }
 #[cfg(test)]

@@ -98,7 +98,7 @@ fn the_loss_of_the_only_listed_voter_is_not_accepted() {
 
 #[test]
 fn a_follower_leaves_the_isr_instead_of_using_the_reserve_of_its_disk() {
-    let mut cluster = Cluster::prepare_with(3, &Backend::Raftrs, "replica.lag.time.max.ms=2000\n");
+    let mut cluster = Cluster::prepare_with(3, &Backend::Raftrs, "replica.lag.time.max.ms=600000\n");
     cluster.node(3).set("quorate.log.reserve.bytes", &(1_u64 << 60).to_string());
     (1..=3).for_each(|id| cluster.node(id).start());
     cluster.wait_ready();

@@ -131,9 +131,17 @@ impl Slot {
             reader: match fetcher {
                 Fetcher::Consumer => Reader::Consumer,
                 Fetcher::Replica { node, broker_epoch } => {
-                    let FetchPartition { log_start, synced_end, cleaned_end, .. } = *wanted;
+                    let FetchPartition { log_start, synced_end, cleaned_end, is_disk_full, .. } = *wanted;
                     let last_request = last_request.clone();
-                    Reader::Replica { node, broker_epoch, log_start, synced_end, cleaned_end, last_request }
+                    Reader::Replica {
+                        node,
+                        broker_epoch,
+                        log_start,
+                        synced_end,
+                        cleaned_end,
+                        is_disk_full,
+                        last_request,
+                    }
                 }
             },
             from: wanted.offset,

@@ -61,6 +61,7 @@ pub enum Reader {
         synced_end: Option<Offset>,
         /// See [`removed_tombstones`](crate::partition::removed_tombstones).
         cleaned_end: Option<EpochEndOffset>,
+        is_disk_full: bool,
         /// The follower's fetch session.
         last_request: LastRequest,
     },
@@ -182,8 +183,15 @@ impl Replica {
             return Err(FetchError::OutOfRange { asked: query.from, start: log_start, end });
         }
         let mut below = state.high_watermark;
-        if let Reader::Replica { node, broker_epoch, log_start, synced_end, cleaned_end, last_request } =
-            &query.reader
+        if let Reader::Replica {
+            node,
+            broker_epoch,
+            log_start,
+            synced_end,
+            cleaned_end,
+            is_disk_full,
+            last_request,
+        } = &query.reader
         {
             let settings = self.settings.load();
             let follower_end = if settings.is_synced() {
@@ -200,6 +208,7 @@ impl Replica {
                     broker_epoch,
                     end: follower_end,
                     log_start: *log_start,
+                    is_disk_full: *is_disk_full,
                     last_request,
                 };
                 leader.fetched(fetch, ack_end, high_watermark, now)?;

@@ -119,6 +119,7 @@ impl Bench {
                 broker_epoch: everybody(node).unwrap(),
                 log_start: position.log_start,
                 synced_end: self.settings.is_synced().then_some(position.synced_end),
+                is_disk_full: false,
                 cleaned_end: position.cleaned_end,
                 last_request: LastRequest::new(self.clock.now()),
             },
@@ -183,7 +184,15 @@ fn index(node: NodeId) -> usize {
 
 fn reader(node: NodeId, broker_epoch: BrokerEpoch) -> Reader {
     let (log_start, last_request) = (Offset(0), LastRequest::default());
-    Reader::Replica { node, broker_epoch, log_start, synced_end: None, cleaned_end: None, last_request }
+    Reader::Replica {
+        node,
+        broker_epoch,
+        log_start,
+        synced_end: None,
+        cleaned_end: None,
+        is_disk_full: false,
+        last_request,
+    }
 }
 
 fn batch(value: &str) -> Vec<u8> {

@@ -62,6 +62,8 @@ struct PartitionState {
     /// Records were dropped. The position is sent again, even if it is the same, so that the leader sends them again
     /// without delay.
     has_dropped: bool,
+    /// The last records were dropped because of a full disk.
+    is_disk_full: bool,
     failures: u32,
     /// The position is not sent before this time.
     not_before: Option<Moment>,
@@ -124,6 +126,7 @@ impl FetchSession {
                     sent: None,
                     response_position: None,
                     has_dropped: false,
+                    is_disk_full: false,
                     failures: 0,
                     not_before: None,
                 };
@@ -190,7 +193,10 @@ impl FetchSession {
             (slot.sent, slot.has_dropped) = (Some(position), false);
             self.forgotten.remove(&partition);
             requested.positions.push((partition, position));
-            requested.request.partitions.push(fetch_partition(partition, &position, limits));
+            requested.request.partitions.push(FetchPartition {
+                is_disk_full: slot.is_disk_full,
+                ..fetch_partition(partition, &position, limits)
+            });
         }
         let request = &mut requested.request;
         (request.replica, request.replica_epoch) = own;
@@ -297,6 +303,7 @@ impl PartitionState {
             }
             code => return Err(code.to_string()),
         };
+        self.is_disk_full = matches!(done, Err(FollowError::DiskFull));
         match done {
             Ok(()) => Ok(()),
             // A newer position has been sent, or will be.
