@@ -35,7 +35,12 @@ pub(crate) fn names() -> Vec<&'static str> {
     names
 }
 
-/// Returns whether the node keeps votes and entries in its metadata directory.
+/// Returns whether the node may keep votes in its metadata directory, as some plugins do.
+pub(crate) fn may_store_votes(config: &ServerConfig) -> bool {
+    config.roles.controller && config.consensus.name != "etcd"
+}
+
+/// Returns whether the node is certain to keep votes and entries in its metadata directory.
 pub(crate) fn stores_votes(config: &ServerConfig) -> bool {
     config.roles.controller && matches!(config.consensus.name.as_str(), "raftrs" | "openraft")
 }

@@ -38,9 +38,9 @@ fn accept_loss(args: &AcceptLossArgs) -> Result<(), Failure> {
     let runtime = Runtime::real();
     let _locks = node::lock(&config, &runtime)?;
     let selected = backend::find(&config.consensus.name).map_err(Failure::Config)?;
-    let lacks_votes = backend::stores_votes(&config)
+    let lacks_votes = backend::may_store_votes(&config)
         && log_dirs::lacks_votes(&runtime, &config.metadata_dir).map_err(Failure::new)?;
-    if lacks_votes && config.voters.keys().eq([&config.node]) {
+    if lacks_votes && backend::stores_votes(&config) && config.voters.keys().eq([&config.node]) {
         return Err(Failure::config(
             "the metadata log of this node is lost, and controller.quorum.voters lists no other voter: the node would \
              bootstrap a new cluster. If the cluster has other voters, list them and repeat this command. Otherwise \
@@ -86,8 +86,8 @@ fn report(config: &ServerConfig, runtime: &Runtime, lacks_votes: bool) -> Result
         let printed =
             lost.iter().take(PARTITIONS_PRINTED_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
         println!(
-            "{} partitions have no other complete replica. Their records are lost unless the missing log directory is \
-             restored before the node is started: {printed}{}",
+            "{} partitions have no other complete replica. Their records, if they had any, are lost unless the missing log \
+             directory is restored before the node is started: {printed}{}",
             lost.len(),
             if lost.len() > PARTITIONS_PRINTED_MAX { ", …" } else { "" }
         );

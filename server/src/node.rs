@@ -78,7 +78,7 @@ pub(crate) fn run(config: &ServerConfig) -> Result<(), Failure> {
     let (sender, peers) = mpsc::channel(peers::PENDING_MAX);
     let first_dir = dirs.first().map(|dir| (dir.directory, dir.generation));
     let (mut directory_id, generation) = first_dir.unwrap_or((DirectoryId::default(), 1));
-    if backend::stores_votes(config) {
+    if backend::may_store_votes(config) {
         directory_id = log_dirs::voter_id(&runtime, &config.metadata_dir, directory_id)
             .map_err(|error| io_failure("metadata.log.dir", &config.metadata_dir.display(), &error))?;
     }
