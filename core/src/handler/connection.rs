@@ -25,7 +25,7 @@ use futures_util::FutureExt as _;
 
 use super::{
     Handlers, controller,
-    request::{Closed, ConnectionContext, PendingResponse, Response},
+    request::{Closed, ConnectionContext, PendingResponse, Pipelining, Response},
 };
 use crate::{
     broker::config::ListenerConfig,
@@ -39,8 +39,9 @@ use crate::{
     runtime::{Clock, Connection, Moment, ReadHalf, TaskScope, WriteHalf},
 };
 
-/// Limits the Produce requests of a connection that wait for replicas. Clients have five in flight by default.
-const WAITING_PRODUCE_MAX: usize = 16;
+/// Limits the Produce requests of a connection that wait for replicas, and so those that share a sync. Java has five in
+/// flight, librdkafka any number.
+const WAITING_PRODUCE_MAX: usize = 256;
 /// Responses are collected up to this size before they are written.
 const WRITE_BATCH_BYTES: usize = 256 << 10;
 /// The maximal interval between two checks of a connection's timeouts.
@@ -96,11 +97,12 @@ async fn pause(clock: Clock, duration: Duration) {
 fn poll_responses(pending: &mut VecDeque<PendingResponse>, context: &mut Context<'_>) -> Poll<()> {
     let mut any = Poll::Pending;
     for one in pending {
-        if let PendingResponse::Waiting { response, .. } = one
-            && let Poll::Ready(response) = response.as_mut().poll(context)
-        {
-            *one = PendingResponse::Ready(response);
-            any = Poll::Ready(());
+        let PendingResponse::Waiting { response, pipelining, .. } = one else { continue };
+        match response.as_mut().poll(context) {
+            Poll::Ready(response) => (*one, any) = (PendingResponse::Ready(response), Poll::Ready(())),
+            // The requests behind it have appended their records, and their responses cannot be sent earlier.
+            Poll::Pending if matches!(pipelining, Pipelining::Produce) => break,
+            Poll::Pending => {}
         }
     }
     any
