@@ -263,7 +263,7 @@ impl Shard for GroupShard {
                 None => continue,
             };
             if let Some(generation) = generation {
-                group.continue_after(generation);
+                group.continue_after(generation, &mut scope);
             }
             self.active_classic_groups.insert(id, group);
         }

@@ -356,8 +356,15 @@ impl ClassicGroup {
     }
 
     /// Continues the generations of a group whose last one was not logged, so that none has two memberships.
-    pub(super) fn continue_after(&mut self, generation: i32) {
-        self.generation = self.generation.max(generation);
+    pub(super) fn continue_after(&mut self, generation: i32, scope: &mut Scope<'_>) {
+        if generation <= self.generation {
+            return;
+        }
+        self.generation = generation;
+        // The logged assignment belongs to an older generation: a late SyncGroup must not get it.
+        if !self.members.is_empty() {
+            self.rebalance("the last generation was not stored", scope);
+        }
     }
 }
 
