@@ -26,7 +26,19 @@ use crate::{
 /// The maximum size of a snapshot: about five million producers.
 const SNAPSHOT_BYTES_MAX: u64 = 256 << 20;
 
+/// Recovery reads fewer records and bytes faster than a snapshot file is replaced.
+const UNCOVERED_RECORDS_MAX: i64 = 1000;
+const UNCOVERED_BYTES_MAX: u64 = 64 << 10;
+
 impl Log {
+    /// Returns whether a full sync should write a snapshot. Recovery does not read batches below the log start offset.
+    #[must_use]
+    pub fn is_producer_snapshot_due(&self) -> bool {
+        self.end.0 - self.newest_snapshot.0 >= UNCOVERED_RECORDS_MAX
+            || self.bytes_past_recovery_point >= UNCOVERED_BYTES_MAX
+            || (self.start > Offset(0) && self.newest_snapshot <= self.start)
+    }
+
     /// Rebuilds the state of all producers from the newest snapshot and the batches after it. Removes snapshots beyond
     /// the log end offset, which cover truncated batches. Must be called after opening a log and after a truncation.
     ///

@@ -215,6 +215,7 @@ impl Loader {
         let queues = WorkQueues {
             wal: directory.wal_queue.clone(),
             sync: directory.sync_queue.clone(),
+            checkpoint: directory.checkpoint_queue.clone(),
             alter_partition: partitions.alter_partition.clone(),
             fetch_updates: partitions.fetch_updates.clone(),
         };

@@ -29,6 +29,8 @@ pub(crate) struct LogDirectory {
     pub(crate) wal_queue: Arc<WorkQueue<Arc<Replica>>>,
     /// The replicas whose own files are synced next.
     pub(crate) sync_queue: Arc<WorkQueue<Arc<Replica>>>,
+    /// The replicas for the next checkpoint.
+    pub(crate) checkpoint_queue: Arc<WorkQueue<Arc<Replica>>>,
     pub(crate) wal_writer: Arc<tokio::sync::Mutex<WalWriter>>,
     pub(crate) checkpoints: Checkpoints,
     /// For the task that writes the checkpoints.
@@ -103,6 +105,7 @@ impl LogDirectory {
             path: path.to_owned(),
             wal_queue: Arc::default(),
             sync_queue: Arc::default(),
+            checkpoint_queue: Arc::default(),
             wal_writer: wal.writer,
             checkpoints,
             file_system: Wal::file_system(&**disk, path)?,

@@ -51,7 +51,7 @@ pub(crate) async fn write_checkpoints(
     if let Err(error) = remove_clean_shutdown(&*broker.runtime.disk, &directory) {
         return broker.fail(&format!("{}: {error}", directory.path.join(CLEAN_SHUTDOWN).display()));
     }
-    let mut round = 0_u32;
+    let (mut round, mut written) = (0_u32, Written::NotNow);
     loop {
         tokio::select! { biased;
             () = broker.runtime.tasks.stopping() => break,
@@ -68,7 +68,14 @@ pub(crate) async fn write_checkpoints(
                 |log: &Log| !log.is_dir_synced() || log.bytes_past_recovery_point() >= FULL_SYNC_BYTES;
             (all || replica.with_log(|log, _| is_urgent(log))) && replica.needs_sync(SyncScope::Full)
         };
-        if write_once(&broker, &directory, is_due).await == Written::NodeFailed {
+        // Idle partitions are visited once a minute, and after an incomplete checkpoint.
+        let mut changed = directory.checkpoint_queue.take_now();
+        changed.iter().for_each(|replica| replica.take_checkpoint_update());
+        if all || written == Written::NotNow {
+            changed = replicas(&broker, &directory);
+        }
+        written = write_once(&broker, &directory, &changed, is_due).await;
+        if written == Written::NodeFailed {
             return;
         }
     }
@@ -76,7 +83,7 @@ pub(crate) async fn write_checkpoints(
     let has_failed = || broker.fatal().borrow().is_some();
     let is_synced = !has_failed() && sync_all(&broker, &directory).await;
     if !has_failed()
-        && write_once(&broker, &directory, |_| false).await == Written::Yes
+        && write_once(&broker, &directory, &replicas(&broker, &directory), |_| false).await == Written::Yes
         && is_synced
         && let Err(error) = write_clean_shutdown(&broker, &directory)
     {
@@ -92,21 +99,24 @@ enum Written {
     NodeFailed,
 }
 
-/// Syncs the replicas that are due, and writes the checkpoints.
+/// Syncs the replicas that are due, and writes the checkpoints of the `changed` ones.
 async fn write_once(
     broker: &Arc<Broker>,
     directory: &LogDirectory,
+    changed: &[Arc<Replica>],
     is_due: impl Fn(&Replica) -> bool,
 ) -> Written {
-    let mut due = replicas(broker, directory);
-    due.retain(|replica| is_due(replica));
+    if changed.is_empty() {
+        return Written::Yes;
+    }
+    let due: Vec<_> = changed.iter().filter(|replica| is_due(replica)).cloned().collect();
     // One at a time, so that the threads stay available for the syncs that producers wait for.
     let unsynced = sync_replicas(broker, directory, &due, 1).await.into_iter().next();
     if broker.fatal().borrow().is_some() {
         return Written::NodeFailed;
     }
-    match collect_and_write(broker, directory).and(unsynced.map_or(Ok(()), Err)) {
-        Ok(()) => Written::Yes,
+    match collect_and_write(directory, changed).and_then(|written| unsynced.map_or(Ok(written), Err)) {
+        Ok(written) => written,
         Err(error) if error.kind() == io::ErrorKind::StorageFull || is_path_error(&error) => {
             tracing::warn!("{}: checkpoints were not written: {error}", directory.path.display());
             Written::NotNow
@@ -143,10 +153,9 @@ async fn sync_all(broker: &Broker, directory: &LogDirectory) -> bool {
     false
 }
 
-fn collect_and_write(broker: &Broker, directory: &LogDirectory) -> io::Result<()> {
+fn collect_and_write(directory: &LogDirectory, running: &[Arc<Replica>]) -> io::Result<Written> {
     for _ in 0..COLLECT_ATTEMPTS {
         let removals = directory.checkpoints.removals();
-        let running = replicas(broker, directory);
         let mut checkpoints: BTreeMap<PartitionName, Checkpoint> = BTreeMap::new();
         for replica in running.iter().filter(|replica| !replica.is_removed()) {
             let high_watermark = replica.progress().high_watermark;
@@ -173,7 +182,7 @@ fn collect_and_write(broker: &Broker, directory: &LogDirectory) -> io::Result<()
         if !directory.checkpoints.write(removals, &checkpoints)? {
             continue;
         }
-        for replica in running {
+        for replica in running.iter().filter(|replica| !replica.is_removed()) {
             let name = (replica.topic.clone(), replica.partition.index);
             let Some(checkpoint) = checkpoints.get(&name) else { continue };
             let noted = replica.with_log(|log, _| {
@@ -184,9 +193,9 @@ fn collect_and_write(broker: &Broker, directory: &LogDirectory) -> io::Result<()
                 tracing::warn!("{failure}");
             }
         }
-        return Ok(());
+        return Ok(Written::Yes);
     }
-    Ok(())
+    Ok(Written::NotNow)
 }
 
 /// The replicas in service that have a directory in the log directory.

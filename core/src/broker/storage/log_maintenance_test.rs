@@ -96,7 +96,7 @@ async fn recovery_points_advance_while_a_node_runs_and_reach_the_log_end_at_a_cl
     let test = TestDirectory::new();
     let (broker, clean) = (&test.broker, Path::new("/data").join(CLEAN_SHUTDOWN));
     test.maintain();
-    collect_and_write(broker, &test.directory).unwrap();
+    collect_and_write(&test.directory, &broker.partitions.all()).unwrap();
     assert_eq!(test.recovery_point(), None, "a power cut may remove the directory");
     test.after(6).await;
     assert_eq!(test.recovery_point(), Some(Offset(3)));

@@ -61,6 +61,7 @@ pub struct Replica {
     is_syncing: AtomicBool,
     in_alter_partition: AtomicBool,
     in_fetch_updates: AtomicBool,
+    in_checkpoint: AtomicBool,
 }
 
 /// Queues of work for the node's tasks. A replica is in each queue at most once.
@@ -70,6 +71,8 @@ pub struct WorkQueues {
     pub wal: Arc<WorkQueue<Arc<Replica>>>,
     /// Replicas with files to sync. Each log directory has a queue.
     pub sync: Arc<WorkQueue<Arc<Replica>>>,
+    /// Replicas whose offsets have changed since the last checkpoint. Each log directory has a queue.
+    pub checkpoint: Arc<WorkQueue<Arc<Replica>>>,
     /// Replicas that must send an AlterPartition request.
     pub alter_partition: Arc<WorkQueue<Arc<Replica>>>,
     /// Followers that start or stop fetching, or have a new position for their leader.
@@ -171,6 +174,7 @@ impl Replica {
             is_syncing: AtomicBool::new(false),
             in_alter_partition: AtomicBool::new(false),
             in_fetch_updates: AtomicBool::new(false),
+            in_checkpoint: AtomicBool::new(false),
         }))
     }
 
@@ -323,7 +327,7 @@ impl Replica {
     ///
     /// # Errors
     /// As [`Log::delete_old_segments`].
-    pub fn expire(&self) -> Result<DeletedSegments, ReadError> {
+    pub fn expire(self: &Arc<Self>) -> Result<DeletedSegments, ReadError> {
         let config = self.settings.load().log;
         if let Some(retention_ms) = config.retention_ms.filter(|_| config.deletes) {
             self.prefetch(PrefetchTarget::MaxTimestamps(self.clock.wall_ms().saturating_sub(retention_ms)));
@@ -337,7 +341,7 @@ impl Replica {
         let expired = guard.log.delete_old_segments(self.clock.wall_ms(), high_watermark);
         // A follower's high watermark may lie before what its leader has removed.
         guard.high_watermark = high_watermark.max(guard.log.start_offset());
-        self.publish(&guard);
+        self.advance_and_notify(guard, self.clock.now());
         expired
     }
 
@@ -400,7 +404,9 @@ impl Replica {
             self.enqueue(&self.in_alter_partition, &self.queues.alter_partition);
         }
         self.request_sync(&guard, &settings);
-        self.publish(&guard);
+        if self.publish(&guard) && guard.log.has_dir() {
+            self.enqueue(&self.in_checkpoint, &self.queues.checkpoint);
+        }
     }
 
     /// Adds the replica to a queue, unless it is in it.
@@ -410,14 +416,11 @@ impl Replica {
         }
     }
 
-    fn publish(&self, state: &State) {
+    /// Returns whether the progress has changed.
+    fn publish(&self, state: &State) -> bool {
         state.validate();
         let now = state.progress();
-        self.progress.send_if_modified(|before| {
-            let is_news = *before != now;
-            *before = now;
-            is_news
-        });
+        self.progress.send_if_modified(|before| std::mem::replace(before, now) != now)
     }
 }
 

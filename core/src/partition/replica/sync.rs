@@ -108,6 +108,12 @@ impl Replica {
         self.state.lock().full_sync.take()
     }
 
+    /// Marks the replica as taken from [`WorkQueues::checkpoint`](super::WorkQueues::checkpoint): the next change enqueues it
+    /// again.
+    pub fn take_checkpoint_update(&self) {
+        self.in_checkpoint.store(false, Ordering::Release);
+    }
+
     /// Returns whether this queue has the replica's syncs.
     #[must_use]
     pub fn is_synced_by(&self, queue: &Arc<WorkQueue<Arc<Self>>>) -> bool {
@@ -133,6 +139,7 @@ impl Replica {
         if scope == SyncScope::Full
             && state.log.unusable().is_none()
             && state.log.needs_sync(scope)
+            && state.log.is_producer_snapshot_due()
             && let Err(error) = state.log.write_producer_snapshot(&state.producers, state.log.end_offset())
         {
             tracing::debug!(
