@@ -2,7 +2,7 @@
 
 use std::{fs, process::Command, time::Duration};
 
-use quorate_tests::cluster::{Backend, Cluster, binary, quorate, run, wait_for};
+use quorate_tests::cluster::{Backend, Cluster, Node, binary, quorate, run, wait_for};
 
 #[test]
 fn a_node_starts_without_a_lost_disk_after_accept_loss_and_restores_its_replicas() {
@@ -135,10 +135,7 @@ fn after_a_power_cut_of_all_nodes_a_replicated_topic_has_a_leader_and_its_record
     }
     for id in cluster.ids() {
         let node = cluster.node(id);
-        let path = node.data().join("quorate.life");
-        let state = fs::read_to_string(&path).expect("the shutdown state");
-        let boot = state.lines().find(|line| line.starts_with("boot=")).expect("the id of the boot");
-        fs::write(&path, state.replacen(boot, "boot=another", 1)).expect("the shutdown state");
+        pretend_reboot(node);
         node.start();
     }
     cluster.wait_ready();
@@ -147,4 +144,38 @@ fn after_a_power_cut_of_all_nodes_a_replicated_topic_has_a_leader_and_its_record
     });
     let read = quorate(&["consume", "cached", "-b", &bootstrap], "");
     assert_eq!(read.stdout, "one\ntwo\n", "{leaders:?} {read:?}\n{}", cluster.logs());
+}
+
+#[test]
+fn records_that_a_power_cut_takes_from_a_segment_are_replayed_from_the_wal() {
+    let mut cluster = Cluster::start(1, &Backend::Raftrs);
+    cluster.wait_ready();
+    cluster.create_topic("orders", 1, 1);
+    let bootstrap = cluster.bootstrap();
+    let node = cluster.node(1);
+    let segment = node.data().join("orders-0/00000000000000000000.log");
+    // A record is synced in its segment until the WAL is active, and during a checkpoint.
+    let (mut expected, mut before_last) = (String::new(), Vec::new());
+    wait_for("a record in the WAL", Duration::from_secs(30), || {
+        let value = format!("record {}.", expected.len());
+        before_last = fs::read(&segment).unwrap_or_default();
+        assert!(quorate(&["produce", "orders", "-b", &bootstrap], &value).ok);
+        expected += &format!("{value}\n");
+        let wal = fs::read(node.data().join("quorate.1.wal")).expect("the WAL");
+        String::from_utf8_lossy(&wal).contains(&value).then_some(())
+    });
+    node.kill();
+    fs::write(&segment, before_last).expect("the segment");
+    pretend_reboot(node);
+    node.start();
+    node.wait_ready();
+    assert_eq!(quorate(&["consume", "orders", "-b", &bootstrap], "").stdout, expected, "{}", node.log_tail());
+}
+
+/// Makes a stopped node assume that its machine has rebooted.
+fn pretend_reboot(node: &Node) {
+    let path = node.data().join("quorate.life");
+    let state = fs::read_to_string(&path).expect("the shutdown state");
+    let boot = state.lines().find(|line| line.starts_with("boot=")).expect("the id of the boot");
+    fs::write(&path, state.replacen(boot, "boot=another", 1)).expect("the shutdown state");
 }

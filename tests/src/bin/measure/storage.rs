@@ -2,13 +2,15 @@
 
 use std::{
     fs,
-    process::Command,
     sync::atomic::{AtomicBool, Ordering},
     thread,
     time::{Duration, Instant},
 };
 
-use quorate_tests::cluster::{Backend, Cluster, binary, http_get, quorate, wait_for};
+use quorate_tests::{
+    clients::java,
+    cluster::{Backend, Cluster, http_get, quorate, wait_for},
+};
 use rustix::fs::{Advice, fadvise};
 
 use super::{
@@ -51,7 +53,8 @@ pub(super) fn restart() {
         cluster.node(2).start();
         wait_in_sync(&mut cluster);
         create_topic(&cluster.bootstrap(), "other", 3);
-        output(Command::new(binary()).args(["topic", "delete", TOPIC, "-b", &cluster.bootstrap()]));
+        let delete = ["--delete", "--topic", TOPIC, "--bootstrap-server", &cluster.bootstrap()];
+        output(java("org.apache.kafka.tools.TopicCommand").args(delete));
         cluster.node(3).kill();
         timed("failover of another topic during their deletion", || {
             write_to_last(&cluster.node(1).address(), "other", 3)
