@@ -26,7 +26,7 @@ pub(crate) struct OffsetCommitKey {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OffsetCommitValue {
+pub(crate) struct OffsetCommitValue {
     pub offset: OffsetAndMetadata,
     /// The nil id in records before version 4.
     pub topic_id: TopicId,
