@@ -64,7 +64,13 @@ async fn api_versions_lists_the_dispatched_apis_without_internal_ones() {
         let groups = [8, 9, 10, 11, 12, 13, 14, 15, 16, 42, 47, 68, 69];
         let (of_groups, others): (Vec<i16>, Vec<i16>) = keys.iter().partition(|key| groups.contains(key));
         assert_eq!(of_groups, groups);
-        assert_eq!(others, [0, 1, 2, 3, 18, 19, 20, 22, 23, 32, 37, 43, 44, 55, 60, 75, 80, 81]);
+        assert_eq!(
+            others,
+            [
+                0, 1, 2, 3, 18, 19, 20, 21, 22, 23, 29, 30, 31, 32, 33, 35, 37, 43, 44, 55, 57, 60, 61, 74,
+                75, 80, 81
+            ]
+        );
         assert_eq!(response.api_keys[0].min_version, PRODUCE_ADVERTISED_MIN);
         let features: Vec<&str> =
             response.supported_features.iter().map(|feature| feature.name.as_str()).collect();
