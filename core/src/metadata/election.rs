@@ -59,7 +59,7 @@ impl<'a> Rules<'a> {
 pub(super) enum Loss {
     /// The latest records: the page cache was lost or an fsync has failed. An unclean election prefers the replica.
     Tail(NodeId),
-    /// The records since a backup. The replica counts as one that left the ISR long ago, and so ranks above an empty one.
+    /// The records since a backup. The log counts as lost, and ranks above the other lost ones.
     Outdated(NodeId),
     /// Any records: the log is damaged or its directory was lost.
     Log(NodeId),
@@ -159,9 +159,11 @@ fn update_elr(before: &Partition, after: &mut Partition, loss: Option<Loss>, rul
 fn record_losses(before: &Partition, after: &mut Partition, loss: Option<Loss>) {
     let last_leader = if before.has_leader() { Some(before.leader) } else { before.last_leader };
     after.last_leader = last_leader.filter(|node| !exceeds_tail(loss, *node));
-    if let Some(Loss::Log(lost)) = loss {
-        after.lost_logs.retain(|node| *node != lost);
-        after.lost_logs.push(lost);
+    after.lost_logs.retain(|node| !exceeds_tail(loss, *node));
+    match loss {
+        Some(Loss::Outdated(node)) => after.lost_logs.insert(0, node),
+        Some(Loss::Log(node)) => after.lost_logs.push(node),
+        Some(Loss::Tail(_)) | None => {}
     }
 }
 

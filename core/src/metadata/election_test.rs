@@ -194,7 +194,7 @@ fn a_broker_stays_eligible_unless_it_has_served_after_the_epoch_of_its_directori
 
 #[test]
 fn an_empty_replica_does_not_erase_one_that_was_restored_from_a_backup() {
-    for (configs, leader) in [(&[][..], -1), (UNCLEAN, 2)] {
+    for configs in [&[][..], UNCLEAN] {
         let mut metadata = TestMetadata::with_brokers(3, &[]);
         metadata.create("orders", &[&[1, 2, 3]], configs);
         for node in [1, 3, 2] {
@@ -209,6 +209,20 @@ fn an_empty_replica_does_not_erase_one_that_was_restored_from_a_backup() {
         for node in [1, 3, 2] {
             metadata.unfence(node);
         }
-        assert_eq!(metadata.state("orders").0, leader);
+        assert_eq!(metadata.state("orders").0, 2);
     }
+}
+
+#[test]
+fn a_replica_that_was_restored_from_a_backup_waits_for_one_with_its_log() {
+    let mut metadata = TestMetadata::with_brokers(2, &[]);
+    metadata.create("orders", &[&[1, 2]], UNCLEAN);
+    metadata.fence(2);
+    metadata.fence(1);
+    metadata
+        .accept(Command::RegisterBroker(RegisterBroker { previous_epoch: Some(0), ..registration(1, 2) }));
+    metadata.unfence(1);
+    assert_eq!(metadata.state("orders").0, -1);
+    metadata.unfence(2);
+    assert_eq!(metadata.state("orders").0, 2);
 }
