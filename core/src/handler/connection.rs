@@ -25,7 +25,7 @@ use futures_util::FutureExt as _;
 
 use super::{
     Handlers, controller,
-    request::{Closed, ConnectionContext, PendingResponse, Pipelining, Response},
+    request::{Closed, ConnectionContext, PendingResponse, Response},
 };
 use crate::{
     broker::config::ListenerConfig,
@@ -97,12 +97,11 @@ async fn pause(clock: Clock, duration: Duration) {
 fn poll_responses(pending: &mut VecDeque<PendingResponse>, context: &mut Context<'_>) -> Poll<()> {
     let mut any = Poll::Pending;
     for one in pending {
-        let PendingResponse::Waiting { response, pipelining, .. } = one else { continue };
-        match response.as_mut().poll(context) {
-            Poll::Ready(response) => (*one, any) = (PendingResponse::Ready(response), Poll::Ready(())),
-            // The requests behind it have appended their records, and their responses cannot be sent earlier.
-            Poll::Pending if matches!(pipelining, Pipelining::Produce) => break,
-            Poll::Pending => {}
+        if let PendingResponse::Waiting { response, .. } = one
+            && let Poll::Ready(response) = response.as_mut().poll(context)
+        {
+            *one = PendingResponse::Ready(response);
+            any = Poll::Ready(());
         }
     }
     any

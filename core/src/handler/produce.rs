@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use smallvec::SmallVec;
 
 use super::{
@@ -76,11 +76,16 @@ pub(super) fn begin(
     appended.detach();
     let request = request.without_body();
     let (handlers, context) = (handlers.clone(), context.clone());
+    // The connection of a throttled producer reads no further request.
+    let is_throttled = appended.waiting.iter().any(|batch| batch.written.is_throttled);
+    let pipelining = if is_throttled { Pipelining::None } else { Pipelining::Produce };
     let response = async move {
         let partitions = appended.acknowledged(&handlers).await;
         respond(&request, &handlers.broker.image_arc(), &context, partitions)
     };
-    Ok(PendingResponse::pipelined(response, Pipelining::Produce))
+    // The connection polls all its requests at each event. In a set, this one is polled only when it was woken.
+    let mut response = FuturesUnordered::from_iter([response]);
+    Ok(PendingResponse::pipelined(async move { response.select_next_some().await }, pipelining))
 }
 
 /// Decodes `acks`. An error rejects the whole request.
