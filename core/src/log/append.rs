@@ -83,6 +83,7 @@ impl Log {
         let position = self.active().0.size();
         self.write_batches(&*file, position, pieces)?;
         self.bytes_past_recovery_point += u64::from(extent.size);
+        self.bytes_past_snapshot += u64::from(extent.size);
         self.appended_bytes += u64::from(extent.size);
         self.add_batches(batches, file, position)?;
         self.limit_cached_tail();

@@ -128,6 +128,8 @@ pub struct Log {
     pub(super) recent: RecentBatches,
     /// The offset of the newest producer snapshot.
     pub(super) newest_snapshot: Offset,
+    /// Bytes appended since the newest producer snapshot was written.
+    pub(super) bytes_past_snapshot: u64,
     /// Below, the log cleaner has removed records whose key has a newer one below.
     pub(super) first_dirty: Offset,
     /// See [`Log::removed_tombstones_end`].

@@ -26,16 +26,14 @@ use crate::{
 /// The maximum size of a snapshot: about five million producers.
 const SNAPSHOT_BYTES_MAX: u64 = 256 << 20;
 
-/// Recovery reads fewer records and bytes faster than a snapshot file is replaced.
-const UNCOVERED_RECORDS_MAX: i64 = 1000;
+/// Recovery reads fewer bytes faster than a snapshot file is replaced.
 const UNCOVERED_BYTES_MAX: u64 = 64 << 10;
 
 impl Log {
     /// Returns whether a full sync should write a snapshot. Recovery does not read batches below the log start offset.
     #[must_use]
     pub fn is_producer_snapshot_due(&self) -> bool {
-        self.end.0 - self.newest_snapshot.0 >= UNCOVERED_RECORDS_MAX
-            || self.bytes_past_recovery_point >= UNCOVERED_BYTES_MAX
+        self.bytes_past_snapshot >= UNCOVERED_BYTES_MAX
             || (self.start > Offset(0) && self.newest_snapshot <= self.start)
     }
 
@@ -80,6 +78,7 @@ impl Log {
 
     /// Makes the snapshot at an offset the newest one, and removes the one before it unless a segment starts there.
     fn replace_snapshot(&mut self, newest: Offset) -> io::Result<()> {
+        self.bytes_past_snapshot = 0;
         let before = std::mem::replace(&mut self.newest_snapshot, newest);
         if before == newest || self.is_segment_start(before) {
             return Ok(());
@@ -144,6 +143,7 @@ impl Log {
             found.map(|found| Ok((segment.file(files)?, found.position, segment.size()))).transpose()
         })?;
         let Some((file, position, size)) = found else { return Ok(()) };
+        self.bytes_past_snapshot += u64::from(size - position);
         let mut scan = BatchScanner::new(&*file, position, size, SCAN_BYTES);
         loop {
             let (position, header) = match scan.next() {

@@ -109,6 +109,7 @@ impl Log {
             cached: CachedTail::default(),
             bytes_past_recovery_point: 0,
             recent: RecentBatches::default(),
+            bytes_past_snapshot: 0,
             newest_snapshot: Offset::default(),
             first_dirty: options.first_dirty.unwrap_or_default(),
             removed_tombstones_end: Offset(0),

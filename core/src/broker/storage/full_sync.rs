@@ -4,7 +4,7 @@ use std::{io, sync::Arc};
 
 use futures_util::future::join_all;
 
-use super::{fsyncs::UNKNOWN_BYTES, is_retriable, log_directory::LogDirectory};
+use super::{fsyncs::UNKNOWN_BYTES, is_retriable, log_directory::LogDirectory, partition_dirs::with_path};
 use crate::{
     broker::Broker,
     log::{DiskFailure, SyncScope},
@@ -20,8 +20,7 @@ pub(super) async fn sync_replicas(
     concurrency: usize,
 ) -> Vec<io::Error> {
     if directory.file_system.is_preferred_for(replicas.len()) {
-        let _in_flight = broker.fsyncs.begin(&directory.path, UNKNOWN_BYTES, broker.runtime.clock.now());
-        return sync_together(directory, replicas).await.unwrap_or_else(|error| {
+        return sync_together(broker, directory, replicas).await.unwrap_or_else(|error| {
             broker.fail_disk(&format!("the sync of {}", directory.path.display()), &error);
             vec![error]
         });
@@ -45,7 +44,11 @@ async fn sync_replica(broker: &Broker, replica: &Arc<Replica>) -> io::Result<()>
 }
 
 /// Needs at most two syncs of the file system. The replicas' own syncs continue meanwhile.
-async fn sync_together(directory: &LogDirectory, replicas: &[Arc<Replica>]) -> io::Result<Vec<io::Error>> {
+async fn sync_together(
+    broker: &Broker,
+    directory: &LogDirectory,
+    replicas: &[Arc<Replica>],
+) -> io::Result<Vec<io::Error>> {
     let (mut jobs, mut errors) = (Vec::new(), Vec::new());
     // The directory of a partition may be deleted at any time.
     let mut failed = |replica: &Replica, failure: DiskFailure| {
@@ -58,7 +61,7 @@ async fn sync_together(directory: &LogDirectory, replicas: &[Arc<Replica>]) -> i
             Err(failure) => failed(replica, failure),
         }
     }
-    directory.file_system.sync().await?;
+    sync_file_system(broker, directory).await?;
     let mut has_renamed = false;
     jobs.retain(|(replica, job)| {
         let renamed = job.rename_files().map_err(|failure| failed(replica, failure));
@@ -66,12 +69,19 @@ async fn sync_together(directory: &LogDirectory, replicas: &[Arc<Replica>]) -> i
         renamed.is_ok()
     });
     if has_renamed {
-        directory.file_system.sync().await?;
+        sync_file_system(broker, directory).await?;
     }
     jobs.into_iter().for_each(|(replica, job)| replica.finish_sync(job));
-    let retriable = |failure: DiskFailure| match is_retriable(&failure.source) {
-        true => Ok(failure.source),
+    let retriable = |failure: DiskFailure| match is_retriable(&failure.source)
+        || failure.source.kind() == io::ErrorKind::PermissionDenied
+    {
+        true => Ok(with_path(&failure.path, failure.source)),
         false => Err(io::Error::other(failure)),
     };
     errors.into_iter().map(retriable).collect()
+}
+
+async fn sync_file_system(broker: &Broker, directory: &LogDirectory) -> io::Result<()> {
+    let _in_flight = broker.fsyncs.begin(&directory.path, UNKNOWN_BYTES, broker.runtime.clock.now());
+    directory.file_system.sync().await
 }

@@ -254,7 +254,7 @@ fn invalid(problem: String) -> io::Error {
 }
 
 /// Adds the path to an error that concerns this path alone.
-fn with_path(path: &Path, error: io::Error) -> io::Error {
+pub(super) fn with_path(path: &Path, error: io::Error) -> io::Error {
     if !is_path_error(&error) {
         return error;
     }

@@ -6,7 +6,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 
-use super::log_directory::LogDirectory;
+use super::{log_directory::LogDirectory, partition_dirs::with_path};
 use crate::{
     broker::Broker,
     log::{DiskFailure, SyncScope},
@@ -108,9 +108,18 @@ impl Syncer {
         let full_sync = replica.take_full_sync();
         let scope = if full_sync.is_some() { SyncScope::Full } else { SyncScope::Batches };
         let (synced, mut result) = match self.try_sync(replica, scope).await {
-            // The indexes and snapshots only shorten the next start. The batches have their space already.
-            Err(failure) if full_sync.is_some() && failure.source.kind() == io::ErrorKind::StorageFull => {
-                (self.try_sync(replica, SyncScope::Batches).await, Err(failure.source))
+            // The indexes and snapshots only shorten the next start. The batches have their space and their file already.
+            Err(failure)
+                if full_sync.is_some()
+                    && matches!(
+                        failure.source.kind(),
+                        io::ErrorKind::StorageFull | io::ErrorKind::PermissionDenied
+                    ) =>
+            {
+                (
+                    self.try_sync(replica, SyncScope::Batches).await,
+                    Err(with_path(&failure.path, failure.source)),
+                )
             }
             synced => (synced, Ok(())),
         };
