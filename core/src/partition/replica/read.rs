@@ -330,7 +330,13 @@ impl State {
         }
         let (start, end) = (self.log.start_offset(), self.log.end_offset());
         let out_of_range = FetchError::OutOfRange { asked: query.from, start, end };
-        let Some(own) = self.log.end_offset_for_epoch(query.last_epoch) else { return Err(out_of_range) };
+        let Some(mut own) = self.log.end_offset_for_epoch(query.last_epoch) else { return Err(out_of_range) };
+        // Retention raises the start of the first epoch in the log. A position that has diverged must not match because of that.
+        if let Role::Leader(leader) = &self.role
+            && query.last_epoch < leader.epoch()
+        {
+            own.end = own.end.min(leader.epoch_start());
+        }
         if query.from < start {
             return Err(out_of_range);
         }
