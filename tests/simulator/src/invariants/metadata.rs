@@ -104,6 +104,15 @@ fn check_image(image: &Image) -> Result<(), Violation> {
 fn check_elections(before: &Image, after: &Image) -> Result<(), Violation> {
     let mut unclean = 0;
     for (id, old) in partitions(before) {
+        let waits_for_leader = |new: &&Partition| !new.has_leader() && new.elr.contains(&old.leader);
+        if let Some(new) = after.partition(id).filter(waits_for_leader) {
+            // Without it, the partition stays offline after a power cut of all replicas.
+            ensure!(
+                40,
+                new.last_leader == Some(old.leader),
+                "{id}: {old:?} became {new:?}, without its last known leader"
+            );
+        }
         let Some(new) = after.partition(id).filter(|new| is_unclean_election(old, new)) else { continue };
         let permitted = permits_unclean_election(after, id, old, new.leader);
         ensure!(23, permitted, "{id}: {old:?} became {new:?}, though unclean elections are disabled");

@@ -120,6 +120,11 @@ fn check_replica(cluster: &mut SimulatedCluster, one: &RunningReplica) -> Result
     let end = now.log_end.max(one.replica.progress().log_end);
     let known = latest.is_none_or(|latest| latest.start <= end);
     ensure!(9, known, "{name}: epoch {latest:?} begins after the log end {end}");
+    // After a restart or an unclean election, the high watermark may be lower than at the last cleaning.
+    if one.process_number == 1 && !cluster.expected.is_unclean(id) {
+        let cleaned = one.replica.with_log(|log, _| log.first_dirty_offset());
+        ensure!(34, cleaned <= now.high_watermark, "{name} is cleaned up to {cleaned}, beyond {now:?}");
+    }
     let seen = &mut cluster.checker.records;
     seen.note_synced(node, &one.replica);
     let last = seen.last.insert((node, id), (one.process_number, now, one.usable));
