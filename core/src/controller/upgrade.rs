@@ -19,7 +19,7 @@ pub enum UpgradeStep {
     /// These nodes do not support a higher version.
     WaitFor(BTreeSet<NodeId>),
     /// All nodes support a higher version.
-    Finalize(Command),
+    Finalize(Box<Command>),
 }
 
 /// Returns the next step. `controllers` has the highest supported level of each controller that is not a broker.
@@ -46,7 +46,7 @@ pub fn next_upgrade_step(image: &Image, controllers: &BTreeMap<NodeId, u32>) -> 
     if supports_groups(image) {
         features.push(feature(version::GROUP_VERSION));
     }
-    UpgradeStep::Finalize(Command::UpdateFeatures(UpdateFeatures { features }))
+    UpgradeStep::Finalize(Box::new(Command::UpdateFeatures(UpdateFeatures { features })))
 }
 
 /// Returns whether the consumer protocol can be finalized in a cluster that is older than consumer groups.
@@ -76,7 +76,7 @@ mod tests {
         let UpgradeStep::Finalize(command) = next_upgrade_step(&metadata.image, &controller(latest)) else {
             panic!("all nodes support the latest version");
         };
-        metadata.accept(command);
+        metadata.accept(*command);
         assert_eq!(metadata.image.features.get("group.version"), Some(&1), "an upgraded cluster has groups");
         assert_eq!(next_upgrade_step(&metadata.image, &controller(0)), UpgradeStep::Complete);
     }

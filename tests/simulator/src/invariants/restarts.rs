@@ -175,7 +175,9 @@ pub(super) fn check_reopened(cluster: &mut SimulatedCluster, one: &RunningReplic
         "{id} on node {} was reopened and is damaged, although its disk has kept all synced bytes",
         one.node
     );
-    if cluster.expected.is_unclean(id) || !one.usable {
+    // A follower that lacks tombstones may have begun to copy the log since it was opened.
+    let copies = one.replica.settings().compacted && one.replica.full_truncations() > 0;
+    if cluster.expected.is_unclean(id) || !one.usable || copies {
         return Ok(());
     }
     let (node, end, start) = (one.node, one.progress.log_end, one.progress.log_start);
