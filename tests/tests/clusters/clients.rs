@@ -120,21 +120,9 @@ fn command_line_tools_work(cluster: &mut Cluster) {
         let args = with(args);
         tool(class, &args.iter().map(String::as_str).collect::<Vec<_>>(), input)
     };
-    let created = call(
-        "TopicCommand",
-        &[
-            "--create",
-            "--topic",
-            "console",
-            "--partitions",
-            "2",
-            "--replication-factor",
-            "3",
-            "--config",
-            "retention.ms=86400000",
-        ],
-        "",
-    );
+    let create =
+        "--create --topic console --partitions 2 --replication-factor 3 --config retention.ms=86400000";
+    let created = call("TopicCommand", &create.split(' ').collect::<Vec<_>>(), "");
     assert!(created.contains("Created topic console"), "{created}");
     assert!(call("TopicCommand", &["--list"], "").lines().any(|line| line == "console"));
     let described = call("TopicCommand", &["--describe", "--topic", "console"], "");
