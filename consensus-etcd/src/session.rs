@@ -194,9 +194,9 @@ impl<'a> Session<'a> {
         let shared = self.shared;
         let timeout_ms = shared.step_down_timeout().as_millis();
         tracing::info!(node = %shared.node, %epoch, reason = ?end, "this node no longer leads the metadata log");
-        let is_vacant = shared.log_state().is_none_or(|state| state.leader.is_none());
         match end {
-            SessionEnd::LeadershipLost if !is_vacant => {}
+            // A rejected proposal may arrive before the watch, which then still has this node as the leader.
+            SessionEnd::LeadershipLost if shared.other_leader().is_some() => {}
             SessionEnd::LeaseExpired | SessionEnd::LeadershipLost => tracing::warn!(
                 node = %shared.node,
                 "etcd has ended the lease of this node, the leader: it expired or was revoked; the node campaigns again"
