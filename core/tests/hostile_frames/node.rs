@@ -162,9 +162,14 @@ fn config() -> BrokerConfig {
         metadata_dir: "/meta".into(),
         backend: "memory".to_owned(),
         bootstrap: ClusterDefaults { durability: DurabilityLevel::Synced, defaults: Configs::new() },
-        file: ["offsets.topic.num.partitions", "offsets.topic.replication.factor"]
-            .map(|name| (name.to_owned(), "1".to_owned()))
-            .into(),
+        file: [
+            ("offsets.topic.num.partitions", "1"),
+            ("offsets.topic.replication.factor", "1"),
+            // The files of the simulated disk count as memory.
+            ("quorate.log.wal.bytes", "32768"),
+        ]
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .into(),
         timings: Timings::default(),
     }
 }

@@ -17,8 +17,10 @@ fn a_node_starts_without_a_lost_disk_after_accept_loss_and_restores_its_replicas
     cluster.wait_ready();
     cluster.create_topic("copied", 4, 3);
     let bootstrap = cluster.bootstrap();
-    let written = quorate(&["produce", "copied", "-b", &bootstrap], &"a record\n".repeat(40));
-    assert!(written.ok, "{written:?}");
+    for partition in ["0", "1", "2", "3"] {
+        let written = quorate(&["produce", "copied", "--partition", partition, "-b", &bootstrap], "a record");
+        assert!(written.ok, "{written:?}");
+    }
 
     let node = cluster.node(2);
     node.kill();

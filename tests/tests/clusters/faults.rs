@@ -151,7 +151,8 @@ fn commands_try_the_next_bootstrap_server_if_one_has_no_metadata() {
 
 #[test]
 fn a_torn_last_batch_is_truncated_and_a_corrupt_one_is_reported_and_never_served() {
-    let mut cluster = Cluster::start(3, &Backend::Raftrs);
+    // The replay of the WAL would repair the segment.
+    let mut cluster = Cluster::start_with(3, &Backend::Raftrs, "quorate.log.wal.bytes=0\n");
     cluster.wait_ready();
     cluster.create_topic("damaged", 1, 3);
     let sent = records(2_000);

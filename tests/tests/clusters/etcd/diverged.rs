@@ -113,6 +113,7 @@ fn a_node_with_a_diverged_log_stops_and_accept_restore_continues_with_its_metada
     wait_for("the new log to be longer than the old one", TIMEOUT, || {
         round += 1;
         cluster.create_topic(&format!("diverged-{round}"), 1, 2);
+        produce(&cluster, &format!("diverged-{round}"), &values("diverged", 1));
         (committed_index(&mut cluster, 2) > known + 10).then_some(())
     });
     cluster.node(1).start();
