@@ -1,24 +1,24 @@
-# `make test` installs what the tests need and runs them; `make verify` runs every check and writes nothing but build
-# output; `make fix` mends what a tool can mend.
+# `make test` installs the test dependencies and runs the tests; `make verify` runs every check and writes only build
+# output; `make fix` applies automatic fixes.
 .DEFAULT_GOAL := help
 .PHONY: help build deps test verify check format lint docs tidy fix simulate conformance sanitize bench backends \
 	differences clients
 
 CARGO ?= cargo
-# Always the same selection of packages: cargo gives the crates that they share the same features then, and builds each
+# Always select the same packages, so that cargo resolves the same features for shared dependencies and builds each
 # crate once.
 TEST = $(CARGO) test --release --locked --workspace
 
 help: ## this text
 	@grep -E '^[a-z]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 12
 
-build: ## the binary, as it is shipped
+build: ## the release binary
 	$(CARGO) build --release --locked --bin quorate
 
-deps: ## what the tests need: clients, etcd, jars, into .deps
+deps: ## installs the test dependencies (clients, etcd, jars) into .deps
 	tests/install.sh
 
-# What waits for processes runs beside more of its kind than there are processors.
+# Tests that mostly wait for processes run with more threads than there are processors.
 test: deps ## every test
 	RUST_TEST_THREADS=4 $(TEST) --no-fail-fast
 
@@ -38,7 +38,7 @@ docs:
 tidy:
 	$(TEST) --test tidy
 
-fix: ## formats, and applies what clippy offers
+fix: ## formats, and applies clippy's suggestions
 	$(CARGO) fmt --all
 	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 
@@ -50,16 +50,16 @@ conformance: deps ## the full list of the conformance suite on every backend
 	$(TEST) --test conformance --test in_process --test raft
 	CONFORMANCE=full $(TEST) --test processes -- --nocapture
 
-# C code is checked, and the host where it copies what C lends it, because its memory comes from the same checked heap.
-# Nothing is said about leaks: a host never unloads a library, and leaves a node whose entry does not return.
+# The sanitizer checks the C code, and the host's copies of borrowed C buffers, because both use the same heap.
+# Leak detection is off: a host never unloads a library, and leaks a node whose entry point does not return.
 CHECKED = env LD_PRELOAD=$(shell cc -print-file-name=libasan.so) ASAN_OPTIONS=detect_leaks=0
 CHECK = $(CARGO) test --release --locked --config "target.'cfg(all())'.runner = '$(CHECKED)'"
 # Rust code on both sides of the interface is checked by the runtime that the toolchain ships, which a stable compiler
-# uses when it is told to. The program exports its functions, so that the libraries it loads share them.
+# uses only on request. The program exports its functions, so that the libraries it loads share them.
 SANITIZED = RUSTC_BOOTSTRAP=1 RUSTFLAGS="-Zsanitizer=address -Clink-arg=-Wl,--export-dynamic" \
 	ASAN_OPTIONS=detect_leaks=0 CARGO_TARGET_DIR=target/sanitized $(CARGO)
 OF_THE_PLUGIN = --locked --target $(shell rustc -vV | sed -n 's/^host: //p') -p quorate-consensus-plugin
-sanitize: ## the plugin interface in Rust, and libraries in C, good and hostile, under checks of addresses
+sanitize: ## the plugin interface in Rust, and libraries in C, correct and hostile, under AddressSanitizer
 	$(SANITIZED) build $(OF_THE_PLUGIN) --example panics
 	$(SANITIZED) test $(OF_THE_PLUGIN) --lib --test blocked_entries --test hostile --test panics
 	SANITIZE=address,undefined $(CHECK) -p quorate-consensus-plugin --test blocked_entries --test hostile
@@ -69,7 +69,7 @@ clients: ## groups with further clients: kafkajs, sarama, aiokafka
 	tests/install.sh clients
 	CLIENTS=all $(TEST) --test clusters group_clients -- --nocapture
 
-differences: ## sends admin requests to Quorate and to Apache Kafka from its jars, and prints what differs
+differences: ## sends admin requests to Quorate and to Apache Kafka from its jars, and prints the differences
 	tests/install.sh
 	$(MAKE) build
 	$(CARGO) run --release --locked -p quorate-tests --bin differences

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_campaign_whose_response_was_lost_is_won_and_one_that_another_node_won_is_lost() {
+    fn a_campaign_with_a_lost_response_is_won_unless_another_node_won() {
         let keys = Keys::new("/q", 1);
         let campaign = Campaign::new(&keys, &LogState::default(), &me(), [None; 2], LogId([3; 16])).unwrap();
         let kv = |key: String, value, mod_revision| vec![KeyValue { key, value, mod_revision }];

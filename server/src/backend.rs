@@ -94,7 +94,7 @@ pub(crate) struct BackendContext<'a> {
 }
 
 /// Constructs the selected backend on a controller, an observer on any other node. Does not access disk or network, start
-/// tasks or block. The Raft backends include an observer for the time in which this controller is no voter.
+/// tasks or block. The Raft backends include an observer for the time in which this controller is not a voter.
 ///
 /// # Errors
 /// Names the key whose value is invalid.

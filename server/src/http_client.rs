@@ -37,7 +37,7 @@ pub(crate) enum HttpError {
 /// Requests `path` from `address` (host:port). Without a timeout: the caller sets one.
 ///
 /// # Errors
-/// [`HttpError`]; a status code other than 200 is no error.
+/// [`HttpError`]; a status code other than 200 is not an error.
 pub(crate) async fn get(address: &str, path: &str) -> Result<HttpResponse, HttpError> {
     let stream = TcpStream::connect(address).await?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;

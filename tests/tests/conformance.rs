@@ -1,4 +1,4 @@
-//! The conformance suite on the memory backend, and on mutants of it, each of which it must find out.
+//! The conformance suite on the memory backend, and on its mutants, each of which the suite must detect.
 
 mod memory {
     quorate_conformance::conformance!(quorate_tests::test_clusters::memory::MemoryBackend::instant());
@@ -81,7 +81,7 @@ mod mutants {
         assert_eq!(failed, cases.iter().copied().collect());
     }
 
-    /// What a backend fails that never says who leads; no narrower mutant is known for these.
+    /// Cases that fail if a backend never announces a leader; no narrower mutant is known for these.
     const FOUND_BY_NEVER_ANNOUNCING: [&str; 4] = [
         "leader_event_follows_start",
         "initialisation_waits_for_applied_opening_entry",

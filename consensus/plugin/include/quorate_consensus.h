@@ -177,7 +177,7 @@ typedef struct qc_reply {
 } qc_reply;
 QC_ASSERT_SIZE(qc_reply, 88);
 
-/* The host. The struct and its functions stay valid for ever; every function may be called from any thread, does not
+/* The host. The struct and its functions stay valid forever; every function may be called from any thread, does not
  * block and does not unwind. ctx is what `create` was given. */
 typedef struct qc_host {
     uint16_t abi_major;
@@ -294,7 +294,7 @@ typedef struct qc_plugin {
 } qc_plugin;
 QC_ASSERT_SIZE(qc_plugin, 208);
 
-/* The symbol that the host looks up, in every version. Returns the same table each time, valid for ever. */
+/* The symbol that the host looks up, in every version. Returns the same table each time, valid forever. */
 #if defined(__GNUC__)
 __attribute__((visibility("default")))
 #endif

@@ -67,7 +67,7 @@ async fn failure(running: &dyn ConsensusHandle) -> String {
 }
 
 #[test]
-fn a_file_that_is_no_library_is_not_loaded() {
+fn a_file_that_is_not_a_library_is_not_loaded() {
     let folder = tempfile::tempdir().expect("a folder");
     let text = folder.path().join("libtext.so");
     fs::write(&text, "not a library").unwrap();
@@ -316,7 +316,7 @@ async fn invalid_committed_entries_fail_the_node() {
 }
 
 #[tokio::test]
-async fn a_snapshot_with_more_chunks_than_its_meta_says_is_an_error() {
+async fn a_snapshot_with_more_chunks_than_declared_is_an_error() {
     let node = start("endless snapshot").await;
     let item = in_time(node.committed(LogIndex(0)).next()).await;
     let Some(Committed::Snapshot(mut snapshot)) = item else { panic!("{item:?}") };

@@ -273,7 +273,7 @@ async fn accept(mut sockets: Listener, handlers: Arc<Handlers>, tasks: TaskScope
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_broker_is_let_in_and_a_topic_is_seen_where_it_was_made() {
+async fn every_broker_is_unfenced_and_a_topic_is_visible_where_it_was_created() {
     let cluster = SimulatedCluster::of_three().await;
     assert_eq!(cluster.broker(1).image().brokers.len(), 3);
     for at in 1..=3 {
@@ -329,7 +329,7 @@ async fn a_success_has_no_message_and_a_repeated_topic_has_one_result() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_killed_broker_is_fenced_before_its_session_ends_and_let_in_again() {
+async fn a_killed_broker_is_fenced_before_its_session_ends_and_unfenced_after_a_restart() {
     let mut cluster = SimulatedCluster::of_three().await;
     cluster.create(1, "a").await.unwrap();
     let victim = cluster.controller() % 3 + 1;
@@ -354,7 +354,7 @@ async fn a_broker_that_is_cut_off_is_fenced_when_its_session_ends() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn when_the_controller_dies_another_one_is_up_and_fences_it_at_once() {
+async fn a_killed_controller_is_replaced_and_fenced_at_once() {
     let mut cluster = SimulatedCluster::of_three().await;
     let victim = cluster.controller();
     let other = victim % 3 + 1;
@@ -367,7 +367,7 @@ async fn when_the_controller_dies_another_one_is_up_and_fences_it_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_thousand_leader_changes_found_the_cluster_once() {
+async fn a_thousand_leader_changes_bootstrap_the_cluster_once() {
     let cluster = SimulatedCluster::of_three().await;
     let founded = cluster.broker(1).image().bootstrap;
     for round in 0..1000 {
@@ -384,7 +384,7 @@ async fn a_thousand_leader_changes_found_the_cluster_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_that_stops_in_order_leads_nothing_before_it_goes() {
+async fn a_controlled_shutdown_moves_all_leaderships_first() {
     let mut cluster = SimulatedCluster::of_three().await;
     cluster.create(1, "a").await.unwrap();
     let node = cluster.nodes.remove(&2).unwrap();
@@ -400,7 +400,7 @@ async fn a_broker_that_stops_in_order_leads_nothing_before_it_goes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_single_node_founds_itself_and_stops_in_order() {
+async fn a_single_node_bootstraps_and_shuts_down_cleanly() {
     let mut cluster = SimulatedCluster::new(1);
     cluster.start(1).await;
     cluster.until("it runs", |image| live(image) == 1).await;
@@ -412,7 +412,7 @@ async fn a_single_node_founds_itself_and_stops_in_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_process_whose_place_is_taken_ends_and_never_takes_it_back() {
+async fn a_process_whose_registration_is_replaced_stops_and_never_registers_again() {
     let cluster = SimulatedCluster::of_three().await;
     let old = cluster.broker(3).broker_epoch();
     let controller = cluster.broker(cluster.controller());
@@ -441,7 +441,7 @@ async fn a_process_whose_place_is_taken_ends_and_never_takes_it_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_controller_without_heartbeats_resigns_once_and_fences_no_broker() {
+async fn a_controller_without_heartbeats_steps_down_once_and_fences_no_broker() {
     let cluster = SimulatedCluster::of_three().await;
     let isolated = cluster.controller();
     // It still reaches the log, as a node can reach etcd and no broker.
@@ -459,7 +459,7 @@ async fn a_controller_without_heartbeats_resigns_once_and_fences_no_broker() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_disk_that_hangs_silences_the_broker() {
+async fn a_disk_that_hangs_stops_the_heartbeats() {
     let cluster = SimulatedCluster::of_three().await;
     let broker = cluster.broker(2);
     let hung = broker.fsyncs.begin("/data".as_ref(), 0, cluster.clock.now());
@@ -469,7 +469,7 @@ async fn a_disk_that_hangs_silences_the_broker() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_a_leader_requests_wait_and_say_that_there_is_no_controller() {
+async fn without_a_leader_requests_wait_and_report_that_there_is_no_controller() {
     let mut cluster = SimulatedCluster::of_three().await;
     cluster.kill(2);
     cluster.kill(3);
@@ -481,7 +481,7 @@ async fn without_a_leader_requests_wait_and_say_that_there_is_no_controller() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_image_is_durable_and_a_restart_goes_on_from_it() {
+async fn the_image_is_durable_and_a_restart_resumes_from_it() {
     let mut cluster = SimulatedCluster::of_three().await;
     cluster.create(1, "a").await.unwrap();
     cluster.append_entries(10_500).await;
@@ -492,7 +492,7 @@ async fn the_image_is_durable_and_a_restart_goes_on_from_it() {
     let kept = image_file::load(&disk, "/meta/data".as_ref()).unwrap();
     assert!(kept.index.0 >= 10_000 && kept.topic("a").is_some());
     cluster.start(3).await;
-    assert!(cluster.broker(3).image().topic("a").is_some(), "known before anybody was asked");
+    assert!(cluster.broker(3).image().topic("a").is_some(), "loaded from the disk");
     cluster.until("it has caught up", |image| image.index >= before.index).await;
     cluster.start(4).await;
     cluster.until("an observer has taken a snapshot and is in", |image| live(image) == 4).await;
@@ -500,7 +500,7 @@ async fn the_image_is_durable_and_a_restart_goes_on_from_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_log_is_compacted_though_no_process_lives_for_as_many_entries_as_that_takes() {
+async fn the_log_is_compacted_despite_frequent_restarts() {
     let mut cluster = SimulatedCluster::of_three().await;
     let victim = cluster.controller() % 3 + 1;
     for _ in 0..2 {
@@ -523,7 +523,7 @@ async fn the_log_is_compacted_though_no_process_lives_for_as_many_entries_as_tha
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_is_no_voter_follows_and_serves_and_survives_its_voter() {
+async fn a_node_that_is_not_a_voter_follows_and_serves_and_survives_its_voter() {
     let mut cluster = SimulatedCluster::of_three().await;
     cluster.start(4).await;
     cluster.until("the observer is in", |image| live(image) == 4).await;
@@ -532,7 +532,7 @@ async fn a_node_that_is_no_voter_follows_and_serves_and_survives_its_voter() {
     assert!(cluster.broker(4).image().topic("a").is_some());
     for victim in 1..=3 {
         cluster.kill(victim);
-        cluster.until("another one is asked", |image| live(image) == 3).await;
+        cluster.until("the observer switches voters", |image| live(image) == 3).await;
         cluster.start(victim).await;
         cluster.until("all are in", |image| live(image) == 4).await;
     }

@@ -101,7 +101,7 @@ pub trait Shard: Send + 'static {
     /// Counts records that the driver has skipped, for metrics.
     fn count_skipped(&mut self, records: u64);
 
-    /// Handles that the records below the high watermark are committed.
+    /// Called when the records below the high watermark are committed.
     fn commit(&mut self, high_watermark: Offset);
 
     /// Begins to serve requests with the replicated state.
@@ -122,10 +122,10 @@ pub trait Shard: Send + 'static {
     /// may share a batch.
     fn is_independent(request: &Self::Request) -> bool;
 
-    /// Handles that the client of a waiting request has disconnected. The request gets no response.
+    /// Called when the client of a waiting request has disconnected. The request gets no response.
     fn cancel(&mut self, id: RequestId, context: &Context<'_>) -> Output<Self::Response>;
 
-    /// Handles that records of this shard were not appended. They are not applied.
+    /// Called when records of this shard were not appended. They are not applied.
     fn append_failed(&mut self, records: &[Record], context: &Context<'_>) -> Output<Self::Response>;
 
     /// Handles a change of the metadata since `before`.

@@ -119,7 +119,7 @@ async fn api_versions_5_checks_the_cluster_and_node_id() {
 }
 
 #[tokio::test]
-async fn a_client_with_a_strange_name_is_refused() {
+async fn a_client_with_an_invalid_name_is_rejected() {
     let handlers = Handlers::with_limits(broker(), LIMITS);
     let mut peer = Peer::connect(&handlers, "PLAINTEXT");
     for name in ["", "-a", "a b", "é"] {
@@ -224,7 +224,7 @@ async fn an_idle_connection_stays_open_without_an_idle_timeout() {
 }
 
 #[tokio::test]
-async fn describe_cluster_wants_brokers() {
+async fn describe_cluster_requires_the_broker_endpoint_type() {
     let handlers = Handlers::with_limits(broker(), LIMITS);
     let mut peer = Peer::connect(&handlers, "PLAINTEXT");
     for (kind, error) in [

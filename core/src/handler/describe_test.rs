@@ -229,7 +229,7 @@ async fn the_end_offsets_of_epochs_come_from_the_log() {
 }
 
 #[tokio::test]
-async fn the_quorum_without_a_leader_is_no_quorum() {
+async fn describe_quorum_fails_without_a_leader() {
     let bench = bench();
     let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
     for version in 0..=2 {
@@ -247,7 +247,7 @@ async fn the_quorum_without_a_leader_is_no_quorum() {
 }
 
 #[tokio::test]
-async fn before_the_image_is_loaded_the_table_of_start_up_holds() {
+async fn before_the_image_is_loaded_requests_get_the_startup_responses() {
     let handlers = Handlers::with_limits(broker(), LIMITS);
     let mut peer = Peer::connect(&handlers, "PLAINTEXT");
     let producer = InitProducerIdRequest::default().with_transactional_id(None);

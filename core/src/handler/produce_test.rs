@@ -72,13 +72,13 @@ async fn a_synced_topic_responds_after_the_sync_and_not_before() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn acks_all_waits_for_the_followers_until_the_time_is_up() {
+async fn acks_all_waits_for_the_followers_until_the_timeout() {
     let bench = Bench::new(DurabilityLevel::Replicated, &[1, 2]);
     let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
     let requested = ProduceRequest { acks: -1, ..request(&bench, VERSION, 0, batch(1)) };
     let response = peer.produce(&requested, VERSION).await;
     assert_eq!(response.partitions[0].error, ErrorCode::REQUEST_TIMED_OUT);
-    assert_eq!(bench.replica.progress().log_end, Offset(1), "it is appended all the same");
+    assert_eq!(bench.replica.progress().log_end, Offset(1), "the batch is still appended");
 }
 
 #[tokio::test(start_paused = true)]
@@ -113,7 +113,7 @@ async fn acks_0_has_no_response_and_an_error_ends_the_connection() {
 }
 
 #[tokio::test]
-async fn a_producer_with_acks_0_may_go_at_once() {
+async fn a_producer_with_acks_0_may_disconnect_at_once() {
     let bench = Bench::new(DurabilityLevel::Replicated, &[1]);
     let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
     let silent = ProduceRequest { acks: 0, ..request(&bench, VERSION, 0, batch(1)) };
@@ -187,7 +187,7 @@ async fn a_peer_that_reads_no_responses_does_not_keep_memory_from_others() {
         silent.push(peer);
     }
     bench.sync().await;
-    // From here on time passes only while everybody waits.
+    // From here on time advances only while all tasks are idle.
     tokio::time::pause();
     let mut other = Peer::connect(&bench.handlers, "PLAINTEXT");
     let clock = &bench.handlers.broker.runtime.clock;

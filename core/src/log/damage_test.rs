@@ -84,7 +84,7 @@ async fn damage_is_truncated_only_on_request() {
     let (mut log, again) = bench.crash(log, Crash::PowerLoss, known(0));
     assert!(
         again.damage.is_some() && again.torn_tail.is_none(),
-        "after a power cut it is still damage and no torn tail"
+        "after a power cut it is still damage, not a torn tail"
     );
     assert_eq!(log.truncate_at_damage().unwrap(), Offset(6));
     fill(&mut log, 60);
@@ -135,7 +135,7 @@ async fn a_log_that_ends_below_the_recovery_point_is_damaged() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_torn_tail_after_a_truncation_below_the_checkpoint_is_no_damage() {
+async fn a_torn_tail_after_a_truncation_below_the_checkpoint_is_not_damage() {
     let mut bench = Bench::new(3);
     let (mut log, _) = bench.open(RecoveryOptions::unknown());
     fill(&mut log, 12);

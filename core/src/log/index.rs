@@ -117,7 +117,7 @@ impl Indexes {
         Ok(Some(Self { base, offsets, times, last_time: None }))
     }
 
-    /// Opens the indexes; `None` if a file is missing or fails Kafka's sanity check: its length is no multiple of the
+    /// Opens the indexes; `None` if a file is missing or fails Kafka's sanity check: its length is not a multiple of the
     /// entry size, or the last entry lies outside of the segment. An offset index without entries for more than
     /// `interval_bytes` is rejected as well, since every lookup would scan the segment.
     pub(super) fn open(

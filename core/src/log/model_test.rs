@@ -375,7 +375,7 @@ fn check_indexes(log: &mut Log, power_was_cut: bool) {
 
 proptest! {
     #[test]
-    fn any_sequence_of_changes_restarts_and_power_cuts_leaves_what_the_list_says(
+    fn the_log_matches_the_model_after_any_changes_restarts_and_power_cuts(
         seed in any::<u64>(),
         ops in prop::collection::vec(op(), 1..40),
     ) {

@@ -189,7 +189,7 @@ fn a_damaged_snapshot_is_rejected() {
 
 proptest! {
     #[test]
-    fn what_a_snapshot_keeps_is_the_last_batch(
+    fn a_snapshot_keeps_the_last_batch(
         counts in prop::collection::vec((1..100_i32, 0..3_i64), 1..20),
         first in prop_oneof![Just(0), Just(i32::MAX - 200)],
     ) {

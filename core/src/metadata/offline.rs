@@ -16,8 +16,8 @@ const LISTED_MAX: usize = 10;
 pub struct OfflinePartition {
     pub topic: Arc<str>,
     pub index: usize,
-    /// Brokers that are offline. The first of them that returns leads the partition. If there are none, no replica may have
-    /// all acknowledged records, and an operator has to permit an unclean election.
+    /// Brokers that are offline. The first of them that returns leads the partition. If there are none, no replica is known to
+    /// have all acknowledged records, and an operator has to permit an unclean election.
     pub awaited: Nodes,
 }
 

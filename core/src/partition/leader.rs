@@ -265,7 +265,7 @@ impl LeaderState {
         self.shrink(end, now);
     }
 
-    /// Handles that a fetch session does not cover this partition any more: later requests of the session do not count.
+    /// Called when a fetch session does not cover this partition any more: later requests of the session do not count.
     pub fn left_session(&mut self, session: &LastRequest) {
         let is_in_it = |follower: &&mut Follower| {
             follower.last_request.as_ref().is_some_and(|own| own.is_shared_with(session))

@@ -232,7 +232,7 @@ fn a_process_with_another_broker_epoch_does_not_join() {
 }
 
 #[test]
-fn a_broker_without_a_replica_is_no_follower() {
+fn a_broker_without_a_replica_is_not_a_follower() {
     let mut leader = leading(&[ONE, TWO], 1, 0);
     let fetch = follower_fetch(NodeId(9), BrokerEpoch(900), 0, &LastRequest::new(START));
     assert_eq!(leader.fetched(fetch, Offset(0), Offset(0), START), Err(FollowerError::UnknownReplica));

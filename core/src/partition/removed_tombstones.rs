@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_that_was_away_copies_the_log_from_its_start() {
+    fn a_follower_that_was_offline_copies_the_log_from_its_start() {
         let mut followers = TombstoneFollowers::default();
         let node = NodeId(2);
         assert!(followers.fetched(node, (Offset(50), false), Offset(0), at(0)));

@@ -22,7 +22,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn what_is_compressed_comes_back(plain in prop::collection::vec(any::<u8>(), 0..100_000), repeats in 1..4_usize) {
+    fn compression_round_trips(plain in prop::collection::vec(any::<u8>(), 0..100_000), repeats in 1..4_usize) {
         let plain = plain.repeat(repeats);
         for codec in CODECS {
             prop_assert_eq!(&decompressed(codec, &compressed(codec, &plain), 1 << 20).unwrap(), &plain);

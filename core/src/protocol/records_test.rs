@@ -36,7 +36,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn records_come_back_with_their_headers_in_order(records in prop::collection::vec(arbitrary_record(), 1..20)) {
+    fn records_are_decoded_with_their_headers_in_order(records in prop::collection::vec(arbitrary_record(), 1..20)) {
         let batch = records.iter().fold(BatchBuilder::new(Codec::None.into()), |batch, record| batch.record(record));
         let bytes = batch.build().unwrap();
         let (batch, _) = Batch::split_first(&bytes).unwrap();
@@ -58,7 +58,7 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_bytes_walk_to_an_error_or_an_end(bytes in prop::collection::vec(any::<u8>(), 0..300), count in -2..50_i32) {
+    fn arbitrary_bytes_are_iterated_until_an_error_or_the_end(bytes in prop::collection::vec(any::<u8>(), 0..300), count in -2..50_i32) {
         prop_assert_eq!(summaries(&bytes, count).is_ok(), stream_summaries(Codec::None, &bytes, count).is_ok() || count <= 0);
     }
 }

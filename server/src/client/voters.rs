@@ -53,7 +53,7 @@ pub(crate) async fn remove(args: &RemoveVoterArgs, runtime: Runtime) -> Result<(
         change.check(response.map(|response| (response.error_code, response.error_message)))
     });
     removed.await?;
-    println!("node {} is no voter any more", args.node);
+    println!("node {} is no longer a voter", args.node);
     Ok(())
 }
 

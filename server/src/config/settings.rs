@@ -90,7 +90,7 @@ impl Settings {
                 let (key, value) = (key.clone(), value.clone());
                 assignments.push(Assignment { key, value, origin: Origin::Environment(variable.clone()) });
             } else if !is_service_variable(name) {
-                // Other programs may use the prefix too, so this is no error.
+                // Other programs may use the prefix too, so this is not an error.
                 let hint = keys::suggestion(&key);
                 self.notes.push(format!("environment {variable}: unknown key '{key}'{hint}; ignored"));
             }

@@ -65,7 +65,7 @@ pub(crate) struct DataDir {
 }
 
 impl DataDir {
-    /// Creates the directory if it is missing, locks it, and determines the cluster to run. Writes nothing but the lock into
+    /// Creates the directory if it is missing, locks it, and determines the cluster to run. Writes nothing into
     /// a directory of something else.
     ///
     /// # Errors

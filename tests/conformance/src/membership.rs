@@ -170,7 +170,7 @@ pub(super) async fn change_during_partition(backend: &dyn Backend, nodes: usize)
     ensure!(changed.is_err(), "a leader that is cut off changed the voters");
     cluster.nodes.heal(leader.node).await;
     let last = cluster.commit("after").await?;
-    // The failed change may be committed all the same, and a removed node need not receive the later entries.
+    // The failed change may still be committed, and a removed node need not receive the later entries.
     let node = cluster.leader().await?.node;
     if !cluster.node(node)?.status().voters.contains_key(&offline_node) {
         cluster.kill(offline_node).await;

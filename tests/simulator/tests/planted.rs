@@ -1,6 +1,6 @@
-//! The simulator is itself tested: each bug that is planted must be found, and by its own invariant even where that is
-//! the only one that is asserted, so that no assertion hides behind another that fails before it.
-#![expect(clippy::disallowed_methods, reason = "which bugs to try is asked by an environment variable")]
+//! Tests of the simulator: each planted bug must be found by its own invariant, even if only that one is asserted, so that
+//! an earlier failure cannot mask an ineffective assertion.
+#![expect(clippy::disallowed_methods, reason = "an environment variable selects the bugs")]
 
 use std::{
     sync::Mutex,

@@ -121,5 +121,5 @@ fn all_broker_topic_and_group_configs_of_kafka_have_the_same_type_default_scope_
     let unlisted: Vec<String> =
         unlisted.map(|(name, attribute, text)| format!("{name}: {attribute} {text}")).collect();
     assert!(unlisted.is_empty(), "{}", unlisted.join("\n"));
-    assert_eq!(differences.len(), DIFFERENCES.len(), "a listed difference does not exist any more");
+    assert_eq!(differences.len(), DIFFERENCES.len(), "a listed difference no longer exists");
 }

@@ -133,7 +133,11 @@ impl Cluster {
     fn check(&self) {
         for (node, cluster) in self.complete() {
             let voter = &cluster.voters[&NodeId(i32::try_from(node).unwrap())];
-            assert_eq!(voter.directory_id, self.nodes[node].info().directory_id, "a wiped node is no voter");
+            assert_eq!(
+                voter.directory_id,
+                self.nodes[node].info().directory_id,
+                "a wiped node is not a voter"
+            );
             for (other, another) in self.complete() {
                 assert_eq!(cluster.log_id, another.log_id, "nodes {node} and {other} are in two clusters");
             }

@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_that_is_relative_or_no_file_is_rejected() {
+    fn a_path_that_is_relative_or_not_a_file_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         assert!(matches!(check(Path::new("libx.so")), Err(UntrustedPath::Relative)));
         assert!(matches!(check(dir.path()), Err(UntrustedPath::NotAFile(_))));

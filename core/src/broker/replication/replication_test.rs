@@ -1,4 +1,4 @@
-//! Records on whole nodes in one thread: replication, changes of leaders, power cuts, deletion.
+//! Replication, leader changes, power cuts and topic deletion on a simulated cluster.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,12 +26,12 @@ impl SimulatedCluster {
         let cluster = Self::of_three().await;
         let response = cluster.create(1, "orders").await.unwrap();
         assert_eq!(response.topics[0].error_code, 0, "{response:?}");
-        cluster.until("partitions are led", |image| image.topic("orders").is_some()).await;
+        cluster.until("leaders are elected", |image| image.topic("orders").is_some()).await;
         cluster
     }
 
     fn partition(&self) -> PartitionId {
-        // A node that has just been started may not know the topic yet.
+        // The image of a node that has just started may not contain the topic yet.
         let known = |node: &Node| Some(node.started.broker().image().topic("orders")?.id);
         PartitionId { topic: self.nodes.values().find_map(known).unwrap(), index: 0 }
     }
@@ -40,7 +40,7 @@ impl SimulatedCluster {
         image.topic("orders").map(|topic| topic.partitions[0].clone()).unwrap_or_default()
     }
 
-    /// Waits until a running replica says that it leads; returns it and its node.
+    /// Waits until a running replica is the leader; returns it and its node.
     pub(crate) async fn leader(&self) -> (i32, Arc<Replica>) {
         let partition = self.partition();
         let begun = self.clock.now();
@@ -60,7 +60,7 @@ impl SimulatedCluster {
         }
     }
 
-    /// Writes to whoever leads, until it is acknowledged by all. Returns its offset.
+    /// Writes a value to the current leader with `acks=all`, retrying until it succeeds. Returns its offset.
     pub(crate) async fn write(&self, value: &str) -> Offset {
         let begun = self.clock.now();
         while self.clock.now().since(begun) < Duration::from_secs(30) {
@@ -132,7 +132,7 @@ pub(crate) fn values(replica: &Arc<Replica>) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_acknowledged_is_on_every_disk() {
+async fn acknowledged_records_are_on_every_disk() {
     let cluster = SimulatedCluster::with_orders().await;
     for number in 0..20 {
         assert_eq!(cluster.write(&format!("value {number}")).await, Offset(number));
@@ -166,7 +166,7 @@ async fn an_acknowledgement_takes_a_few_round_trips_and_syncs() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_acknowledged_is_lost_when_leaders_die_one_after_the_other() {
+async fn no_acknowledged_record_is_lost_when_leaders_fail_in_turn() {
     let mut cluster = SimulatedCluster::with_orders().await;
     let mut written = Vec::new();
     for round in 0..6 {
@@ -176,7 +176,7 @@ async fn nothing_acknowledged_is_lost_when_leaders_die_one_after_the_other() {
             written.push(value);
         }
         let (victim, leader) = cluster.leader().await;
-        // Not acknowledged by anybody, and cut once another leads.
+        // Never acknowledged, and truncated after the leader change.
         let lost = BatchBuilder::new(Codec::None.into()).simple(0, None, Some(b"lost")).build().unwrap();
         leader.append_as_leader(&lost, Acks::None).unwrap();
         cluster.kill(victim);
@@ -185,7 +185,7 @@ async fn nothing_acknowledged_is_lost_when_leaders_die_one_after_the_other() {
         written.push(value);
         cluster.start(victim).await;
         cluster
-            .until("all are in sync again", |image| {
+            .until("the ISR is full again", |image| {
                 live(image) == 3 && image.topic("orders").unwrap().partitions[0].isr.len() == 3
             })
             .await;
@@ -199,7 +199,7 @@ async fn nothing_acknowledged_is_lost_when_leaders_die_one_after_the_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_power_cut_of_all_nodes_loses_nothing_that_was_acknowledged() {
+async fn a_power_cut_of_all_nodes_loses_no_acknowledged_record() {
     let mut cluster = SimulatedCluster::with_orders().await;
     for number in 0..10 {
         cluster.write(&number.to_string()).await;
@@ -211,7 +211,7 @@ async fn a_power_cut_of_all_nodes_loses_nothing_that_was_acknowledged() {
     for node in 1..=3 {
         cluster.start(node).await;
     }
-    cluster.until("all are in", |image| live(image) == 3).await;
+    cluster.until("all are unfenced", |image| live(image) == 3).await;
     cluster.write("after").await;
     let (_, leader) = cluster.leader().await;
     let expected: Vec<String> =
@@ -220,7 +220,7 @@ async fn a_power_cut_of_all_nodes_loses_nothing_that_was_acknowledged() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_follower_that_is_cut_off_leaves_the_isr_and_comes_back() {
+async fn a_follower_that_is_cut_off_leaves_the_isr_and_rejoins() {
     let cluster = SimulatedCluster::with_orders().await;
     cluster.write("a").await;
     let (leader, _) = cluster.leader().await;
@@ -230,7 +230,7 @@ async fn a_follower_that_is_cut_off_leaves_the_isr_and_comes_back() {
     assert!(!cluster.state(&cluster.broker(leader).image()).isr.contains(&NodeId(victim)));
     cluster.network.heal_all();
     cluster
-        .until("it is in sync again", |image| image.topic("orders").unwrap().partitions[0].isr.len() == 3)
+        .until("the replica is in sync", |image| image.topic("orders").unwrap().partitions[0].isr.len() == 3)
         .await;
     cluster.write("c").await;
     assert_eq!(cluster.replica(victim).unwrap().progress().log_end, Offset(3));
@@ -246,7 +246,7 @@ async fn the_first_write_of_an_idle_partition_does_not_wait_for_followers_that_l
         cluster.network.cut_port(&format!("node{follower}"), &format!("node{leader}"), 9092);
     }
     cluster.clock.sleep(Duration::from_secs(100)).await;
-    assert_eq!(replica.in_sync().unwrap().0.len(), 3, "nothing is written that they could lack");
+    assert_eq!(replica.in_sync().unwrap().0.len(), 3, "an idle partition keeps its ISR");
     let begun = cluster.clock.now();
     cluster.write("b").await;
     let took = cluster.clock.now().since(begun);
@@ -263,7 +263,7 @@ async fn a_follower_whose_disk_hangs_does_not_block_producers_for_long() {
     let begun = cluster.clock.now();
     cluster.write("b").await;
     let took = cluster.clock.now().since(begun);
-    assert!(took < Duration::from_secs(5), "its silence fences it: {took:?}");
+    assert!(took < Duration::from_secs(5), "fenced for missing heartbeats: {took:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -289,7 +289,7 @@ async fn sixteen_partitions_of_a_log_directory_are_synced_at_the_same_time() {
             .filter_map(|broker| broker.partitions.get(*partition))
             .find(|replica| replica.progress().leads)
     };
-    cluster.eventually("every partition is led", || hung.iter().all(|id| leader_of(id).is_some())).await;
+    cluster.eventually("all leaders are elected", || hung.iter().all(|id| leader_of(id).is_some())).await;
     for partition in &hung {
         leader_of(partition).unwrap().append_as_leader(&record, Acks::Leader).unwrap();
     }
@@ -302,14 +302,14 @@ async fn sixteen_partitions_of_a_log_directory_are_synced_at_the_same_time() {
         .await;
     cluster.leader().await.1.append_as_leader(&record, Acks::Leader).unwrap();
     cluster
-        .eventually("fifteen syncs that do not end leave room for another", || {
+        .eventually("fifteen blocked syncs do not delay the sixteenth", || {
             cluster.replica(follower).unwrap().progress().synced_end == Offset(1)
         })
         .await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_sync_ends_the_node_and_acknowledges_nothing() {
+async fn a_failed_sync_stops_the_node_and_acknowledges_nothing() {
     let cluster = SimulatedCluster::with_orders().await;
     cluster.write("a").await;
     let (node, leader) = cluster.leader().await;
@@ -323,27 +323,27 @@ async fn a_failed_sync_ends_the_node_and_acknowledges_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_that_is_created_again_serves_nothing_of_the_old_one() {
+async fn a_recreated_topic_serves_no_old_records() {
     let mut cluster = SimulatedCluster::with_orders().await;
     cluster.write("old").await;
     let old = cluster.partition();
     let (_, replica) = cluster.leader().await;
-    // One node is down while it happens.
+    // One node is down while the topic is recreated.
     let (leader, _) = cluster.leader().await;
     let absent = (1..=3).find(|node| *node != leader && *node != cluster.controller()).unwrap();
     cluster.kill(absent);
     delete(&cluster, "orders", leader, &client_identity()).await;
-    cluster.until("it is gone", |image| image.topic("orders").is_none()).await;
+    cluster.until("the topic is deleted", |image| image.topic("orders").is_none()).await;
     cluster
-        .eventually("its replicas are gone", || {
+        .eventually("replicas are deleted", || {
             cluster.nodes.values().all(|node| node.started.broker().partitions.get(old).is_none())
         })
         .await;
     assert!(!replica.progress().leads);
     cluster.start(absent).await;
-    cluster.until("all are in", |image| live(image) == 3).await;
+    cluster.until("all are unfenced", |image| live(image) == 3).await;
     cluster.create(leader, "orders").await.unwrap();
-    cluster.until("it is back", |image| image.topic("orders").is_some()).await;
+    cluster.until("the topic is recreated", |image| image.topic("orders").is_some()).await;
     assert_ne!(cluster.partition(), old);
     assert_eq!(cluster.write("new").await, Offset(0));
     cluster

@@ -1,4 +1,4 @@
-//! Replicas whose logs are damaged, on whole nodes in one thread.
+//! Replicas with damaged logs, on a simulated cluster.
 
 use std::{iter, path::Path, sync::Arc, time::Duration};
 
@@ -29,7 +29,7 @@ impl SimulatedCluster {
         self.kill(node);
     }
 
-    /// Kills a node, and a bit flips in its log of the partition, before the last batch.
+    /// Kills a node and flips a bit in its log of the partition, before the last batch.
     async fn kill_and_damage(&mut self, node: i32) {
         let replica = self.replica(node).unwrap();
         let dir = replica.with_log(|log, _| log.dir().to_owned());
@@ -71,8 +71,8 @@ impl SimulatedCluster {
         self.broker(node).forward(&request, &client_identity(), deadline).await.unwrap();
     }
 
-    /// The topic `orders` with two replicas, which are both asked for. Ten values are written, the follower dies and
-    /// its log is damaged. Returns what was written, the leader, and the other one, who stays eligible.
+    /// Creates `orders` with two replicas and a minimum ISR of two, writes ten values, kills the follower and damages its
+    /// log. Returns the values, the leader, and the follower, which stays in the ELR.
     async fn with_an_eligible_damaged_one() -> (Self, Vec<String>, i32, i32) {
         let mut cluster = Self::with_replicas(2, "2").await;
         let mut expected = Vec::new();
@@ -84,7 +84,9 @@ impl SimulatedCluster {
         let replicas = cluster.state(&cluster.broker(1).image()).replicas;
         let other = replicas.iter().find(|node| node.0 != leader).unwrap().0;
         cluster.kill_and_damage(other).await;
-        cluster.until("it is eligible", |image| cluster.state(image).elr.contains(&NodeId(other))).await;
+        cluster
+            .until("the replica is in the ELR", |image| cluster.state(image).elr.contains(&NodeId(other)))
+            .await;
         (cluster, expected, leader, other)
     }
 }
@@ -102,10 +104,10 @@ fn read_all(replica: &Arc<Replica>) -> Result<LogReadResult, FetchError> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_damaged_replica_that_is_eligible_withdraws_and_is_filled_again() {
+async fn a_damaged_replica_leaves_the_elr_and_is_replicated_again() {
     let (mut cluster, mut expected, leader, damaged) = SimulatedCluster::with_an_eligible_damaged_one().await;
     cluster.start(damaged).await;
-    cluster.until("it is in sync again", |image| cluster.state(image).isr.len() == 2).await;
+    cluster.until("the replica is in sync", |image| cluster.state(image).isr.len() == 2).await;
     cluster.write("after").await;
     expected.push("after".to_owned());
     assert_eq!(values(&cluster.leader().await.1), expected);
@@ -118,12 +120,14 @@ async fn a_damaged_replica_that_is_eligible_withdraws_and_is_filled_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_damaged_replica_does_not_stand_in_the_way_of_one_that_has_everything() {
+async fn a_damaged_replica_does_not_block_the_election_of_a_complete_one() {
     let (mut cluster, expected, leader, damaged) = SimulatedCluster::with_an_eligible_damaged_one().await;
-    // The one who has everything is away when the damaged one comes back.
+    // The complete replica is offline when the damaged one restarts.
     cluster.kill(leader);
     cluster.start(damaged).await;
-    cluster.until("it has withdrawn", |image| !cluster.state(image).elr.contains(&NodeId(damaged))).await;
+    cluster
+        .until("the replica left the ELR", |image| !cluster.state(image).elr.contains(&NodeId(damaged)))
+        .await;
     cluster.until("the partition is offline", |image| !cluster.state(image).has_leader()).await;
     cluster.start(leader).await;
     cluster.until("both are in sync again", |image| cluster.state(image).isr.len() == 2).await;
@@ -132,7 +136,7 @@ async fn a_damaged_replica_does_not_stand_in_the_way_of_one_that_has_everything(
 }
 
 #[tokio::test(start_paused = true)]
-async fn damage_that_a_leader_meets_while_it_serves_moves_the_leadership() {
+async fn damage_that_a_leader_detects_in_a_read_moves_the_leadership() {
     let mut cluster = SimulatedCluster::with_orders().await;
     let mut expected = Vec::new();
     for number in 0..10 {
@@ -140,29 +144,29 @@ async fn damage_that_a_leader_meets_while_it_serves_moves_the_leadership() {
         cluster.write(&expected[number]).await;
     }
     let (damaged, _) = cluster.leader().await;
-    // What lies below the recovery point is not read at a start.
+    // Recovery does not read batches below the recovery point.
     cluster.clock.sleep(Duration::from_secs(120)).await;
     cluster.kill_and_damage(damaged).await;
     cluster.start(damaged).await;
     let leads =
         |image: &Image| cluster.state(image).isr.len() == 3 && cluster.state(image).leader.0 != damaged;
-    cluster.until("it is in sync again", leads).await;
+    cluster.until("the replica is in sync", leads).await;
     cluster.clock.sleep(Duration::from_secs(310)).await;
     let (leader, replica) = cluster.leader().await;
     assert_eq!(leader, damaged, "the first replica leads again");
     assert!(read_all(&replica).is_err());
-    cluster.until("another one leads", |image| cluster.state(image).leader.0 != damaged).await;
-    cluster.until("all are in sync again", |image| cluster.state(image).isr.len() == 3).await;
+    cluster.until("the leader changes", |image| cluster.state(image).leader.0 != damaged).await;
+    cluster.until("the ISR is full again", |image| cluster.state(image).isr.len() == 3).await;
     cluster.write("after").await;
     expected.push("after".to_owned());
     assert_eq!(values(&cluster.leader().await.1), expected);
     assert_eq!(replica.progress().log_end, Offset(11));
     cluster.clock.sleep(Duration::from_secs(310)).await;
-    assert_eq!(values(&cluster.leader().await.1), expected, "the one that was damaged leads again");
+    assert_eq!(values(&cluster.leader().await.1), expected, "the repaired replica leads again");
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_left_of_a_damaged_log_goes_on_once_the_operator_prefers_it() {
+async fn the_rest_of_a_damaged_log_is_served_after_an_unclean_election() {
     let mut cluster = SimulatedCluster::with_replicas(1, "1").await;
     for value in ["kept", "damaged", "behind it"] {
         cluster.write(value).await;
@@ -171,7 +175,7 @@ async fn what_is_left_of_a_damaged_log_goes_on_once_the_operator_prefers_it() {
     cluster.kill_and_damage(node).await;
     cluster.start(node).await;
     let (_, replica) = cluster.leader().await;
-    assert!(read_all(&replica).is_err(), "nothing is lost unasked");
+    assert!(read_all(&replica).is_err(), "no automatic truncation");
 
     cluster.permit_unclean_elections().await;
     cluster.write("after").await;
@@ -196,7 +200,7 @@ impl Fault {
         [Self::Damaged, Self::Unopened, Self::DirectoryMissing, Self::SegmentsMissing, Self::SegmentShort];
 }
 
-/// The leader alone has the last record when its files come to harm. Returns it and the other replica, which is away.
+/// Applies `fault` to the leader while only it has the last record. Returns it and the other replica, which is offline.
 async fn with_harm_on_the_last(cluster: &mut SimulatedCluster, fault: Fault) -> (i32, i32) {
     cluster.write("first").await;
     // The recovery point of a new log rises at once. Recovery checks the batches after it.
@@ -208,7 +212,7 @@ async fn with_harm_on_the_last(cluster: &mut SimulatedCluster, fault: Fault) -> 
     let replicas = cluster.state(&cluster.broker(last).image()).replicas;
     let other = replicas.iter().find(|node| node.0 != last).unwrap().0;
     cluster.kill(other);
-    cluster.until("the leader is alone", |image| cluster.state(image).isr.len() == 1).await;
+    cluster.until("the ISR has one member", |image| cluster.state(image).isr.len() == 1).await;
     cluster.write("late").await;
     // The checkpoints are written.
     cluster.clock.sleep(Duration::from_secs(6)).await;
@@ -236,9 +240,9 @@ async fn with_harm_on_the_last(cluster: &mut SimulatedCluster, fault: Fault) -> 
     (last, other)
 }
 
-/// The whole copy is what all have now, and the files that came to harm are kept.
+/// Asserts that both replicas have the records of the intact log, and that the damaged files are kept.
 async fn expect_the_whole_copy(cluster: &SimulatedCluster, damaged: i32, other: i32, fault: Fault) {
-    cluster.until("the other one leads", |image| cluster.state(image).leader.0 == other).await;
+    cluster.until("the other replica leads", |image| cluster.state(image).leader.0 == other).await;
     cluster.until("both are in sync", |image| cluster.state(image).isr.len() == 2).await;
     cluster.write("after").await;
     assert_eq!(values(&cluster.leader().await.1), ["first", "second", "third", "after"]);
@@ -248,7 +252,7 @@ async fn expect_the_whole_copy(cluster: &SimulatedCluster, damaged: i32, other: 
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unclean_election_prefers_a_whole_copy_to_a_damaged_one_that_had_more() {
+async fn an_unclean_election_prefers_an_intact_log_to_a_longer_damaged_one() {
     for fault in Fault::ALL {
         let mut cluster = SimulatedCluster::with_replicas(2, "1").await;
         let (damaged, other) = with_harm_on_the_last(&mut cluster, fault).await;
@@ -258,7 +262,7 @@ async fn an_unclean_election_prefers_a_whole_copy_to_a_damaged_one_that_had_more
         cluster.kill(damaged);
         cluster.start(damaged).await;
         cluster.start(other).await;
-        cluster.until("all run", |image| live(image) == 3).await;
+        cluster.until("all nodes run", |image| live(image) == 3).await;
         cluster.clock.sleep(Duration::from_secs(5)).await;
         assert_eq!(cluster.replica(other).unwrap().progress().log_end, Offset(3), "{fault:?}");
         cluster.permit_unclean_elections().await;
@@ -267,7 +271,7 @@ async fn an_unclean_election_prefers_a_whole_copy_to_a_damaged_one_that_had_more
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_damaged_replica_that_is_the_first_to_return_waits_for_a_whole_copy() {
+async fn a_damaged_replica_that_restarts_first_waits_for_an_intact_one() {
     for fault in Fault::ALL {
         let mut cluster = SimulatedCluster::with_replicas(2, "1").await;
         cluster.permit_unclean_elections().await;
@@ -287,13 +291,10 @@ async fn a_partition_directory_that_is_put_back_has_every_record() {
     let (last, other) = with_harm_on_the_last(&mut cluster, Fault::DirectoryMissing).await;
     cluster.start(last).await;
     cluster.start(other).await;
-    cluster.until("all run", |image| live(image) == 3).await;
+    cluster.until("all nodes run", |image| live(image) == 3).await;
     cluster.clock.sleep(Duration::from_secs(5)).await;
     let names = cluster.disks[&last].list("/data".as_ref()).unwrap();
-    assert!(
-        !names.contains(&"orders-0".to_owned()),
-        "an empty directory would pass for a whole one: {names:?}"
-    );
+    assert!(!names.contains(&"orders-0".to_owned()), "an empty directory would count as intact: {names:?}");
 
     cluster.kill(last);
     cluster.disks[&last].rename(ASIDE.as_ref(), "/data/orders-0".as_ref()).unwrap();
@@ -304,7 +305,7 @@ async fn a_partition_directory_that_is_put_back_has_every_record() {
 
 /// A crash may come between the creation of a topic and that of its directories.
 #[tokio::test(start_paused = true)]
-async fn a_new_topic_whose_directories_were_not_created_is_led() {
+async fn a_new_topic_whose_directories_were_not_created_gets_a_leader() {
     let mut cluster = SimulatedCluster::with_replicas(3, "2").await;
     for node in 1..=3 {
         cluster.kill(node);

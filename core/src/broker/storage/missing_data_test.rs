@@ -1,5 +1,5 @@
-//! Log directories, and files in them, that are missing or cannot be used: what is whole is served, and nothing begins again
-//! at offset 0 unless an operator has confirmed its loss.
+//! Missing or unusable log directories and files: intact logs are served, and no log restarts at offset 0 unless an
+//! operator has confirmed its loss.
 
 use std::{
     io::IoSlice,
@@ -29,13 +29,13 @@ use crate::{
     },
 };
 
-/// What befalls a file.
+/// A fault injected into a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Harm {
     Missing,
     Empty,
     Garbage,
-    /// This user may not open it.
+    /// Opening the file fails with a permission error.
     Denied,
     /// A directory is in its place.
     Directory,
@@ -71,7 +71,7 @@ const VALUES: [&str; 4] = ["one", "two", "three", "four"];
 async fn killed_node(partitions: i32) -> SimulatedCluster {
     let mut cluster = SimulatedCluster::new(1);
     cluster.start(1).await;
-    cluster.until("it runs", |image| live(image) == 1).await;
+    cluster.until("the node runs", |image| live(image) == 1).await;
     let topic = CreatableTopic::default()
         .with_name(topic_name("orders".to_owned()))
         .with_num_partitions(partitions)
@@ -103,21 +103,21 @@ fn replica(cluster: &SimulatedCluster, index: i32) -> Option<Arc<Replica>> {
 
 async fn serving(cluster: &SimulatedCluster, index: i32) -> Arc<Replica> {
     let leads = || replica(cluster, index).is_some_and(|replica| replica.progress().leads);
-    cluster.eventually(&format!("orders-{index} is led"), leads).await;
+    cluster.eventually(&format!("orders-{index} has a leader"), leads).await;
     replica(cluster, index).unwrap()
 }
 
-/// Starts the node, which goes on, and calls nothing lost.
+/// Starts the node and asserts that it keeps running and reports no lost log.
 async fn start_again(cluster: &mut SimulatedCluster) {
     cluster.start(1).await;
-    cluster.until("it runs", |image| live(image) == 1).await;
+    cluster.until("the node runs", |image| live(image) == 1).await;
     // Longer than a round of checkpoints.
     cluster.clock.sleep(Duration::from_secs(6)).await;
     assert_eq!(*cluster.broker(1).fatal().borrow(), None);
-    assert_eq!(cluster.broker(1).image().unclean_elections, 0, "whole data is called lost");
+    assert_eq!(cluster.broker(1).image().unclean_elections, 0, "an intact log is reported as lost");
 }
 
-/// Whether a replica is served; all its records are there then.
+/// Returns whether a replica is served, and if so asserts that it has all its records.
 async fn is_served(cluster: &SimulatedCluster, index: i32, what: &str) -> bool {
     let is_served = replica(cluster, index).unwrap().with_log(|log, _| log.unusable().is_none());
     if is_served {
@@ -147,7 +147,7 @@ async fn a_file_of_one_partition_takes_at_most_that_partition_out_of_service() {
         harm.befall(&cluster.disks[&1], &Path::new(&format!("/data/orders-{index}")).join(file));
     }
     start_again(&mut cluster).await;
-    assert!(is_served(&cluster, whole, "nothing has befallen it").await);
+    assert!(is_served(&cluster, whole, "this partition is intact").await);
     for (index, (file, harm, served)) in (0..).zip(cases) {
         let what = format!("{file}: {harm:?}");
         assert_eq!(is_served(&cluster, index, &what).await, served, "{what}");
@@ -176,7 +176,7 @@ async fn a_file_of_a_log_directory_takes_nothing_out_of_service() {
     }
 }
 
-/// Kills node 2 of three that have everything, lets its `orders-0` come to harm, and starts it again.
+/// Kills node 2 of three in-sync nodes, injects a fault into its `orders-0`, and restarts it.
 async fn with_harm_on_one_of_three(harm: Harm) -> (SimulatedCluster, Vec<String>) {
     let mut cluster = SimulatedCluster::with_orders().await;
     cluster.write("before").await;
@@ -190,9 +190,9 @@ async fn with_harm_on_one_of_three(harm: Harm) -> (SimulatedCluster, Vec<String>
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replica_that_cannot_be_opened_is_filled_again_and_what_it_had_is_kept() {
+async fn a_replica_that_cannot_be_opened_is_replicated_again_and_its_files_are_kept() {
     let (cluster, mut expected) = with_harm_on_one_of_three(Missing).await;
-    cluster.until("it is in sync again", |image| cluster.state(image).isr.len() == 3).await;
+    cluster.until("the replica is in sync", |image| cluster.state(image).isr.len() == 3).await;
     let names = cluster.disks[&2].list("/data".as_ref()).unwrap();
     let kept: Vec<&String> = names.iter().filter(|name| name.ends_with("-stray")).collect();
     assert_eq!(kept.len(), 1, "{names:?}");
@@ -207,7 +207,7 @@ async fn a_replica_that_cannot_be_opened_is_filled_again_and_what_it_had_is_kept
 #[tokio::test(start_paused = true)]
 async fn a_replica_whose_files_are_denied_leaves_the_isr_and_waits_for_the_operator() {
     let (mut cluster, mut expected) = with_harm_on_one_of_three(Denied).await;
-    cluster.until("it runs", |image| live(image) == 3).await;
+    cluster.until("the node runs", |image| live(image) == 3).await;
     cluster.write("after").await;
     expected.push("after".to_owned());
     cluster.clock.sleep(Duration::from_secs(10)).await;
@@ -215,11 +215,11 @@ async fn a_replica_whose_files_are_denied_leaves_the_isr_and_waits_for_the_opera
     assert!(!isr.contains(&NodeId(2)) && isr.len() == 2, "{isr:?}");
     let names = cluster.disks[&2].list("/data".as_ref()).unwrap();
     assert!(!names.iter().any(|name| name.ends_with("-stray")), "{names:?}");
-    // The operator makes the right user its owner.
+    // The operator corrects the owner.
     cluster.kill(2);
     cluster.disks[&2].heal();
     cluster.start(2).await;
-    cluster.until("it is in sync again", |image| cluster.state(image).isr.len() == 3).await;
+    cluster.until("the replica is in sync", |image| cluster.state(image).isr.len() == 3).await;
     assert_eq!(values(&cluster.leader().await.1), expected);
 }
 
@@ -235,25 +235,25 @@ async fn an_emptied_node_is_registered_unless_a_partition_depends_on_it() {
     cluster.kill(2);
     cluster.disks.remove(&2);
     cluster.start_with(2, emptied(MissingDirectories::MayReturn)).await;
-    cluster.until("it is filled again", |image| cluster.state(image).isr.len() == 3).await;
+    cluster.until("the replica catches up", |image| cluster.state(image).isr.len() == 3).await;
     cluster.kill(2);
 
     let sole = CreatableTopic::default().with_name(topic_name("sole".to_owned()));
     let sole = sole.with_num_partitions(3).with_replication_factor(1);
     cluster.start_with(2, emptied(MissingDirectories::MayReturn)).await;
-    cluster.until("it runs", |image| live(image) == 3).await;
+    cluster.until("the node runs", |image| live(image) == 3).await;
     let request = CreateTopicsRequest::default().with_topics(vec![sole]).with_timeout_ms(5000);
     let deadline = cluster.clock.now().plus(Duration::from_secs(5));
     cluster.broker(1).forward(&request, &client_identity(), deadline).await.unwrap();
     cluster.kill(2);
-    cluster.until("it is fenced", |image| live(image) == 2).await;
+    cluster.until("the node is fenced", |image| live(image) == 2).await;
     cluster.disks.remove(&2);
     let again = |missing| StorageState {
         directories: vec![DirectoryId(uuid::Uuid::from_u128(78))],
         ..emptied(missing)
     };
     cluster.start_with(2, again(MissingDirectories::MayReturn)).await;
-    cluster.eventually("it is refused", || cluster.broker(2).fatal().borrow().is_some()).await;
+    cluster.eventually("the node is rejected", || cluster.broker(2).fatal().borrow().is_some()).await;
     let reason = cluster.broker(2).fatal().borrow().clone().unwrap();
     assert!(reason.contains("sole-") && reason.contains("accept-loss"), "{reason}");
     assert_eq!(live(&cluster.broker(1).image()), 2);
@@ -263,5 +263,5 @@ async fn an_emptied_node_is_registered_unless_a_partition_depends_on_it() {
     let is_led = |image: &Image| {
         image.topic("sole").is_some_and(|topic| topic.partitions.iter().all(Partition::has_leader))
     };
-    cluster.until("every partition is led", is_led).await;
+    cluster.until("all leaders are elected", is_led).await;
 }

@@ -108,7 +108,7 @@ async fn a_consumer_waits_for_records_and_no_longer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_consumer_is_answered_with_nothing_when_the_time_is_up() {
+async fn a_consumer_gets_an_empty_response_after_max_wait() {
     let bench = alone();
     let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
     let begun = tokio::time::Instant::now();
@@ -143,7 +143,7 @@ async fn a_client_cannot_fetch_as_a_replica() {
         assert_eq!(response.error, ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
         assert!(records(&response).is_empty());
     }
-    // As another node than the hello named.
+    // With a node id that differs from that of the Hello.
     let mut peer = Peer::connect(&bench.handlers, "INTERNAL");
     assert_eq!(peer.hello(3, ConnectionPurpose::Replication).await, ErrorCode::NONE);
     assert_eq!(peer.fetch(&requested, VERSION).await.error, ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
@@ -200,7 +200,7 @@ async fn a_dropped_high_watermark_is_sent_again() {
 }
 
 #[tokio::test]
-async fn a_newer_fetch_of_a_replica_ends_the_one_that_waits() {
+async fn a_newer_fetch_of_a_replica_completes_its_pending_fetch() {
     let bench = Bench::new(DurabilityLevel::Replicated, &[1, 2]);
     let mut peer = Peer::connect(&bench.handlers, "INTERNAL");
     peer.hello(2, ConnectionPurpose::Replication).await;
@@ -307,7 +307,7 @@ async fn a_session_returns_only_changed_partitions() {
 }
 
 #[tokio::test]
-async fn a_reader_that_goes_takes_its_session_with_it() {
+async fn a_session_is_removed_when_its_reader_disconnects() {
     let bench = alone();
     let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
     let mut requested = FetchRequest { max_wait_ms: 0, session_epoch: 0, ..request(vec![from(&bench, 0)]) };
@@ -377,7 +377,7 @@ async fn max_bytes_cuts_after_the_first_batch() {
 }
 
 #[tokio::test]
-async fn records_that_are_on_their_way_to_a_replica_are_not_sent_again() {
+async fn records_in_flight_to_a_replica_are_not_sent_again() {
     let bench = Bench::new(DurabilityLevel::Replicated, &[1, 2]);
     let mut peer = Peer::connect(&bench.handlers, "INTERNAL");
     peer.hello(2, ConnectionPurpose::Replication).await;
@@ -453,7 +453,7 @@ async fn a_replica_that_is_behind_the_log_receives_the_log_start_offset() {
 }
 
 #[tokio::test]
-async fn sessions_have_a_bound_and_replicas_come_before_consumers() {
+async fn sessions_are_limited_and_replicas_have_priority_over_consumers() {
     let bench = Bench::new(DurabilityLevel::Replicated, &[1, 2]);
     let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
     let requested = FetchRequest { max_wait_ms: 0, session_epoch: 0, ..request(vec![from(&bench, 0)]) };

@@ -249,7 +249,7 @@ impl Consumer {
 }
 
 #[tokio::test]
-async fn a_consumers_session_brings_what_a_plain_fetch_brings() {
+async fn a_consumers_session_returns_the_same_as_a_sessionless_fetch() {
     for seed in 0..SEEDS {
         println!("seed {seed}");
         let mut consumer = Consumer::new(seed);

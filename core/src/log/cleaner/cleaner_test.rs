@@ -239,7 +239,7 @@ async fn a_log_with_more_keys_than_fit_into_the_map_is_cleaned_in_several_passes
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_missing_segment_of_a_cleaned_log_is_damage_and_no_gap() {
+async fn a_missing_segment_of_a_cleaned_log_is_damage_not_a_gap() {
     for recovery_point in [0, 80] {
         let mut bench = bench(1);
         let (mut log, _) = bench.open(RecoveryOptions::unknown());

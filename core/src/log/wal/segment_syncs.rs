@@ -16,7 +16,7 @@ struct State {
 }
 
 impl SegmentSyncs {
-    /// Calls [`DiskFile::sync`]. Not cancel safe: the write-back would wait for ever.
+    /// Calls [`DiskFile::sync`]. Not cancel safe: the write-back would wait forever.
     pub(in crate::log) async fn sync(&self, file: &dyn DiskFile) -> io::Result<()> {
         let number = self.begin();
         self.end(number, file.sync().await)

@@ -69,7 +69,7 @@ fn keys(replica: &Arc<Replica>) -> Vec<(i64, String)> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deleted_key_does_not_return_with_a_follower_that_was_away() {
+async fn a_deleted_key_does_not_return_with_a_follower_that_was_offline() {
     let mut bench = compacted();
     let leader = bench.leader().clone();
     put(&leader, "deleted", Some("1"));

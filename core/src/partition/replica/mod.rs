@@ -130,7 +130,7 @@ impl Replica {
     /// Creates a replica with an open log. It serves nothing before [`Replica::apply_partition_state`].
     ///
     /// # Errors
-    /// The producer states cannot be read from the log. A damaged log is no error, but out of service.
+    /// The producer states cannot be read from the log. A damaged log is not an error: it is out of service.
     pub fn new(
         partition: PartitionId,
         topic: Arc<str>,

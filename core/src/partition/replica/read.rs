@@ -228,7 +228,7 @@ impl Replica {
         Ok(result)
     }
 
-    /// Handles that a follower has removed the partition from its fetch session.
+    /// Called when a follower has removed the partition from its fetch session.
     pub fn left_session(&self, session: &LastRequest) {
         if let Role::Leader(leader) = &mut self.state.lock().role {
             leader.left_session(session);

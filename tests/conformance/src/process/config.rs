@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn options_name_the_lab_and_the_proxies_before_the_quorum_outside() {
+    fn options_name_the_test_cluster_and_the_proxies_of_the_external_quorum() {
         let config = config(
             r#"{"options": {"prefix": "/c/{cluster}", "at": "http://h:1, h:2"}, "external": "at",
                 "bad_options": {"prefix": ""}}"#,
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_refused() {
+    fn invalid_configurations_are_rejected() {
         for (text, named) in
             [(r#"{"lacks": {"flight": "no wings"}}"#, "'flight'"), (r#"{"external": "at"}"#, "options.at")]
         {

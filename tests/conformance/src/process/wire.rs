@@ -481,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_comes_back_as_it_was() {
+    fn a_status_is_decoded_as_it_was_encoded() {
         let peer = Peer { node: Some(NodeId(2)), endpoint: "h:1".to_owned(), ..Peer::default() };
         let status = Status {
             backend: "memory",

@@ -107,7 +107,7 @@ impl Consumer {
         self.next = Offset(start);
     }
 
-    /// A broker that returned the new topic id must not serve the deleted topic any more.
+    /// A broker that returned the new topic id must no longer serve the deleted topic.
     async fn check_deleted_topic(&mut self, before: TopicId, metadata: &TopicMetadata) {
         let Some(client) = self.client.connection(&metadata.endpoint).await else { return };
         let partition = FetchPartition::new(TopicRef::Id(before), self.index, Offset(0), 1 << 20);

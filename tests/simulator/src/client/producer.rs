@@ -193,7 +193,7 @@ impl Producer {
     fn evaluate(&self, batch: &ProducedBatch, epoch: LeaderEpoch, produced: &ProducedPartition) -> Delivery {
         match produced.error {
             ErrorCode::NONE => Delivery::Acked(produced.base_offset.0),
-            // The batch is in the log, but its offset is not known any more.
+            // The batch is in the log, but its offset is no longer known.
             ErrorCode::DUPLICATE_SEQUENCE_NUMBER => Delivery::Unknown("a duplicate".to_owned()),
             error @ (ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
             | ErrorCode::UNKNOWN_PRODUCER_ID

@@ -89,7 +89,7 @@ fn failed(replica: &Replica, error: ErrorCode) -> FetchedPartition {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_first_request_names_everything_and_the_next_only_what_is_new() {
+async fn the_first_request_is_full_and_the_next_is_incremental() {
     let (one, two) = (follower(0, LEADER), follower(1, LEADER));
     let mut session = session(&[&one, &two]);
     let first = session.next_request(OWN, &LIMITS, NOW);
@@ -101,7 +101,7 @@ async fn the_first_request_names_everything_and_the_next_only_what_is_new() {
     let second = session.next_request(OWN, &LIMITS, NOW);
     assert_eq!(positions(&second), [(1, 1)]);
     assert_eq!((second.request.session_id, second.request.session_epoch), (9, 1));
-    assert!(!session.has_updates(NOW), "an idle partition costs no message");
+    assert!(!session.has_updates(NOW), "an idle partition is not sent");
     session.handle_response(second.positions, response(9, Vec::new()), NOW).unwrap();
     assert!(positions(&session.next_request(OWN, &LIMITS, NOW)).is_empty());
 }
@@ -115,7 +115,7 @@ async fn a_response_is_read_with_the_positions_of_its_own_request() {
     let waiting = session.next_request(OWN, &LIMITS, NOW);
     let newer = session.next_request(OWN, &LIMITS, NOW);
     session.handle_response(waiting.positions, response(9, vec![with_records(&one, 1)]), NOW).unwrap();
-    // The same records once more, by whatever way: they are not appended twice.
+    // Duplicate records are not appended twice.
     session.handle_response(newer.positions, response(9, vec![with_records(&one, 1)]), NOW).unwrap();
     assert_eq!(one.progress().log_end, Offset(2));
     assert_eq!(positions(&session.next_request(OWN, &LIMITS, NOW)), [(0, 2)]);
@@ -128,14 +128,14 @@ async fn records_of_an_older_epoch_are_dropped_and_the_position_is_sent_again() 
     let first = session.next_request(OWN, &LIMITS, NOW);
     session.handle_response(first.positions, response(9, Vec::new()), NOW).unwrap();
     let waiting = session.next_request(OWN, &LIMITS, NOW);
-    // The leader stays while its epoch moves.
+    // The same leader, with a new leader epoch.
     follow(&one, LEADER, 2);
     session.update(one.clone());
     let newer = session.next_request(OWN, &LIMITS, NOW);
     assert_eq!((positions(&newer), newer.request.in_flight), (vec![(0, 0)], Some(1)));
     session.handle_response(waiting.positions, response(9, vec![with_records(&one, 0)]), NOW).unwrap();
     assert_eq!(one.progress().log_end, Offset(0));
-    assert!(session.has_updates(NOW), "the leader takes the records for received until it is told");
+    assert!(session.has_updates(NOW), "the leader resends the records only after it receives the position");
     let again = session.next_request(OWN, &LIMITS, NOW);
     assert_eq!((positions(&again), again.request.in_flight), (vec![(0, 0)], Some(1)));
     session.handle_response(newer.positions, response(9, vec![with_records(&one, 0)]), NOW).unwrap();
@@ -143,7 +143,7 @@ async fn records_of_an_older_epoch_are_dropped_and_the_position_is_sent_again() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_partition_that_fails_is_put_off_and_leaves_the_session_meanwhile() {
+async fn a_failed_partition_leaves_the_session_during_its_backoff() {
     let (one, two) = (follower(0, LEADER), follower(1, LEADER));
     let mut session = session(&[&one, &two]);
     let first = session.next_request(OWN, &LIMITS, NOW);
@@ -173,7 +173,7 @@ async fn a_damaged_batch_is_not_appended_and_is_fetched_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_partition_with_another_leader_is_let_go() {
+async fn a_partition_with_another_leader_is_removed() {
     let (one, two) = (follower(0, LEADER), follower(1, LEADER));
     let mut session = session(&[&one, &two]);
     let first = session.next_request(OWN, &LIMITS, NOW);
@@ -189,7 +189,7 @@ async fn a_partition_with_another_leader_is_let_go() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_that_the_leader_ended_is_reopened_with_everything() {
+async fn a_session_that_the_leader_closed_is_reopened_with_a_full_request() {
     let one = follower(0, LEADER);
     let mut session = session(&[&one]);
     let first = session.next_request(OWN, &LIMITS, NOW);

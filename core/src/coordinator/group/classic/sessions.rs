@@ -68,7 +68,7 @@ impl ClassicGroup {
         ErrorCode::NONE
     }
 
-    /// Handles that the group has fewer members than before.
+    /// Called when the group has fewer members than before.
     pub(super) fn member_left(&mut self, reason: &str, scope: &mut Scope<'_>) {
         match self.state {
             State::Empty => {}
@@ -103,7 +103,7 @@ impl ClassicGroup {
         self.member_left(&format!("the session of member {id} timed out"), scope);
     }
 
-    /// Handles that the client of a waiting JoinGroup has disconnected. A new member does not know its id, and is removed;
+    /// Called when the client of a waiting JoinGroup has disconnected. A new member does not know its id, and is removed;
     /// returns whether the request was found.
     pub(in super::super) fn cancel(&mut self, request: RequestId, scope: &mut Scope<'_>) -> bool {
         let Some(id) = self.joins.get(&request).cloned() else { return false };

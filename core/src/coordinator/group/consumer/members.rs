@@ -135,7 +135,7 @@ impl GroupUpdate<'_, '_> {
         }
     }
 
-    /// Handles that topics were created or deleted, or have more partitions. Members get them with the next target assignment.
+    /// Called when topics were created or deleted, or have more partitions. Members get them with the next target assignment.
     pub(in crate::coordinator::group) fn topics_changed(&mut self) {
         let regexes: Vec<(Arc<str>, BTreeSet<Arc<str>>)> =
             self.group.regexes().map(|(regex, resolved)| (regex.clone(), resolved.topics.clone())).collect();
