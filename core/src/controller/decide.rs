@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::{BrokerSession, Liveness, liveness::index_of};
 use crate::{
-    ids::{NodeId, PartitionId},
+    ids::NodeId,
     metadata::{
         Command, Image,
         command::{
@@ -14,6 +14,7 @@ use crate::{
             PartitionKey, UnfenceBroker,
         },
         image::BrokerRegistration,
+        version::{self, MetadataVersion},
     },
     runtime::Moment,
 };
@@ -84,8 +85,9 @@ pub fn decide(image: &Image, liveness: &Liveness, now: Moment, rebalance: bool) 
         }
     }
     handle_expired_sessions(image, liveness, now, &expired, &mut decision);
-    if rebalance {
-        decision.commands.extend(elect_preferred_leaders(image));
+    let demoted = demoted_brokers(image, liveness);
+    if rebalance || !demoted.is_empty() {
+        decision.commands.extend(elect_preferred_leaders(image, liveness, &demoted, rebalance));
     }
     decision
 }
@@ -168,19 +170,36 @@ fn handle_expired_sessions(
     }
 }
 
-/// Elects preferred leaders that are in the ISR but do not lead.
-fn elect_preferred_leaders(image: &Image) -> Option<Command> {
+/// Returns the brokers that should not lead, because they reject records for lack of disk space.
+fn demoted_brokers(image: &Image, liveness: &Liveness) -> Vec<NodeId> {
+    if version::of(image) < MetadataVersion::DemotedBrokers {
+        return Vec::new();
+    }
+    let full =
+        liveness.sessions.iter().filter(|(node, session)| session.is_disk_full && image.is_active(**node));
+    full.map(|(node, _)| *node).collect()
+}
+
+/// Replaces demoted leaders. With `rebalance`, also elects preferred leaders that are in the ISR but do not lead.
+fn elect_preferred_leaders(
+    image: &Image,
+    liveness: &Liveness,
+    demoted: &[NodeId],
+    rebalance: bool,
+) -> Option<Command> {
     let mut partitions = Vec::new();
     for topic in image.topics.values() {
         for (index, partition) in (0..).zip(&topic.partitions) {
-            let Some(&first) = partition.replicas.first() else { continue };
-            if partition.leader != first && partition.isr.contains(&first) && image.is_active(first) {
-                let id = PartitionId { topic: topic.id, index };
-                partitions.push(PartitionKey { topic: Some(id.topic.0.into()), partition: id.index });
+            if (rebalance || demoted.contains(&partition.leader))
+                && let Some(successor) = image.preferred_successor(partition, demoted)
+                // Before its first heartbeat, the disk of the successor may be full too.
+                && liveness.sessions.contains_key(&successor)
+            {
+                partitions.push(PartitionKey { topic: Some(topic.id.0.into()), partition: index });
             }
         }
     }
     partitions.truncate(ELECTIONS_MAX);
-    let election = Election::Preferred.into();
-    (!partitions.is_empty()).then_some(Command::ElectLeaders(ElectLeaders { election, partitions }))
+    let (election, demoted) = (Election::Preferred.into(), demoted.iter().map(|node| node.0).collect());
+    (!partitions.is_empty()).then_some(Command::ElectLeaders(ElectLeaders { election, partitions, demoted }))
 }

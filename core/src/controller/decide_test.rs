@@ -46,8 +46,14 @@ impl ActiveController {
     ) -> Result<HeartbeatResponse, RequestError> {
         let epoch = self.metadata.image.broker_epoch(NodeId(node));
         let applied = self.metadata.image.index;
-        let mut heartbeat =
-            Heartbeat { node: NodeId(node), epoch, applied, wants_fence: false, wants_shutdown: false };
+        let mut heartbeat = Heartbeat {
+            node: NodeId(node),
+            epoch,
+            applied,
+            wants_fence: false,
+            wants_shutdown: false,
+            is_disk_full: false,
+        };
         what(&mut heartbeat);
         self.liveness.heartbeat(&self.metadata.image, &heartbeat, at(ms))
     }
@@ -257,6 +263,24 @@ fn a_controlled_shutdown_ends_when_all_brokers_have_applied_the_new_leaders() {
     assert!(controller.heartbeat_with(1, 50, stopping).unwrap().should_shut_down);
     controller.heartbeat(1, 60);
     assert!(controller.apply_decisions(60).is_empty(), "the broker must register before it is unfenced");
+}
+
+#[test]
+fn leaderships_leave_a_full_disk_unless_the_others_are_full_too() {
+    let mut controller = ActiveController::of(3);
+    controller.metadata.create("a", &[&[1, 2, 3]], &[]);
+    for (full, leader) in [(&[1, 2, 3][..], 1), (&[1, 2], 3), (&[1], 3), (&[], 1)] {
+        for node in 1..=3 {
+            controller
+                .heartbeat_with(node, 0, |heartbeat| heartbeat.is_disk_full = full.contains(&node))
+                .unwrap();
+        }
+        for command in decide(controller.image(), &controller.liveness, at(0), true).commands {
+            controller.metadata.accept(command);
+        }
+        assert_eq!(controller.metadata.partition("a").leader, NodeId(leader), "{full:?}");
+        assert_eq!(controller.decide(0).commands, []);
+    }
 }
 
 #[test]

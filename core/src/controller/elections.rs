@@ -37,7 +37,7 @@ pub fn plan_elections(image: &Image, election: Election, requested: &[RequestedE
         partition: one.partition,
     };
     let partitions = requested.iter().map(key).collect();
-    Command::ElectLeaders(ElectLeaders { election: election.into(), partitions })
+    Command::ElectLeaders(ElectLeaders { election: election.into(), partitions, demoted: Vec::new() })
 }
 
 #[cfg(test)]

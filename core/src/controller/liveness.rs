@@ -32,6 +32,8 @@ pub struct BrokerSession {
     pub wants_fence: bool,
     /// The broker requests a controlled shutdown.
     pub wants_shutdown: bool,
+    /// A log directory of the broker is full.
+    pub is_disk_full: bool,
     /// The broker's listener has refused a connection: its process has exited.
     pub connection_refused: bool,
     /// Applied index at which the broker had no leaderships left.
@@ -49,6 +51,8 @@ pub struct Heartbeat {
     pub wants_fence: bool,
     /// The broker requests a controlled shutdown.
     pub wants_shutdown: bool,
+    /// A log directory of the broker is full.
+    pub is_disk_full: bool,
 }
 
 /// A BrokerHeartbeat response (KIP-631).
@@ -69,6 +73,7 @@ impl BrokerSession {
             applied: LogIndex(0),
             wants_fence: false,
             wants_shutdown: false,
+            is_disk_full: false,
             connection_refused: false,
             controlled_shutdown_index: None,
         }
@@ -91,7 +96,7 @@ impl Liveness {
         heartbeat: &Heartbeat,
         now: Moment,
     ) -> Result<HeartbeatResponse, RequestError> {
-        let Heartbeat { node, epoch, applied, wants_fence, wants_shutdown } = *heartbeat;
+        let Heartbeat { node, epoch, applied, wants_fence, wants_shutdown, is_disk_full } = *heartbeat;
         let broker = image.brokers.get(&node).ok_or(Rejection::UnknownBroker(node))?;
         if broker.epoch != epoch {
             return Err(Rejection::StaleBrokerEpoch { node, present: broker.epoch }.into());
@@ -106,6 +111,7 @@ impl Liveness {
             applied,
             wants_fence,
             wants_shutdown,
+            is_disk_full,
             connection_refused: false,
             controlled_shutdown_index,
         };

@@ -50,7 +50,8 @@ fn set_isr(metadata: &mut TestMetadata, topic: &str, isr: &[i32]) {
 
 fn elect(metadata: &mut TestMetadata, topic: &str, election: Election) -> Result<(), ElectionError> {
     let partitions = vec![PartitionKey { topic: Some(topic_id(topic).0.into()), partition: 0 }];
-    let command = Command::ElectLeaders(ElectLeaders { election: election.into(), partitions });
+    let command =
+        Command::ElectLeaders(ElectLeaders { election: election.into(), partitions, demoted: Vec::new() });
     let CommandOutput::Elected(mut results) = metadata.accept(command) else { panic!("no results") };
     results.remove(0)
 }

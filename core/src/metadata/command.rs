@@ -471,6 +471,9 @@ pub struct ElectLeaders {
     pub election: i32,
     #[prost(message, repeated, tag = "2")]
     pub partitions: Vec<PartitionKey>,
+    /// Brokers that a preferred election moves leaderships away from.
+    #[prost(int32, repeated, tag = "3")]
+    pub demoted: Vec<i32>,
 }
 
 /// Election types with Kafka's ids.

@@ -80,6 +80,7 @@ fn golden() -> Vec<(Command, &'static str)> {
             Command::ElectLeaders(ElectLeaders {
                 election: 1,
                 partitions: vec![PartitionKey { topic, partition: 1 }],
+                demoted: Vec::new(),
             }),
             "0801d2011a080112160a120903030303030303611103030303030303031001",
         ),

@@ -109,6 +109,21 @@ pub(super) fn change(
     Ok(Change { after, unclean })
 }
 
+impl Image {
+    /// Returns the live member of the ISR that a preferred election makes the new leader: the first replica, or any if the
+    /// leader is demoted. Never a demoted one.
+    #[must_use]
+    pub fn preferred_successor(&self, partition: &Partition, demoted: &[NodeId]) -> Option<NodeId> {
+        let candidates = if demoted.contains(&partition.leader) { usize::MAX } else { 1 };
+        partition.replicas.iter().copied().take(candidates).find(|node| {
+            *node != partition.leader
+                && !demoted.contains(node)
+                && partition.isr.contains(node)
+                && self.is_active(*node)
+        })
+    }
+}
+
 /// Makes `leader`, a live member of the ISR, the leader.
 pub(super) fn lead(before: &Partition, leader: NodeId) -> Result<Partition, Exhausted> {
     let mut after = Partition { leader, ..before.clone() };

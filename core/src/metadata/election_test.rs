@@ -108,7 +108,7 @@ fn an_empty_replica_leads_only_if_no_other_may_return_with_records_or_on_request
     let mut metadata = with_an_empty_replica();
     let partitions = vec![PartitionKey { topic: Some(topic_id("orders").0.into()), partition: 0 }];
     let election = Election::Unclean.into();
-    metadata.accept(Command::ElectLeaders(ElectLeaders { election, partitions }));
+    metadata.accept(Command::ElectLeaders(ElectLeaders { election, partitions, demoted: Vec::new() }));
     assert_eq!(metadata.state("orders"), (1, vec![1], vec![]));
 }
 

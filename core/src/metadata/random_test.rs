@@ -140,7 +140,7 @@ fn step(metadata: &mut TestMetadata, expected: &mut ExpectedRecords, draw: Rando
             let partitions =
                 (0..2).map(|partition| PartitionKey { topic: Some(topic_id(name).0.into()), partition });
             let election = i32::from(c % 8 == 0);
-            let command = ElectLeaders { election, partitions: partitions.collect() };
+            let command = ElectLeaders { election, partitions: partitions.collect(), demoted: Vec::new() };
             drop(metadata.run(Command::ElectLeaders(command)));
         }
         14 => {

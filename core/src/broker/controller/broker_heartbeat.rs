@@ -10,6 +10,9 @@ use crate::{
     },
 };
 
+/// Tagged field without content: a log directory of the broker is full.
+pub(crate) const TAG_DISK_FULL: i32 = 10_000;
+
 pub(super) fn serve(
     context: &RequestContext<'_>,
     peer: &Peer,
@@ -23,6 +26,7 @@ pub(super) fn serve(
         applied: LogIndex(u64::try_from(body.current_metadata_offset).unwrap_or_default()),
         wants_fence: body.want_fence,
         wants_shutdown: body.want_shut_down,
+        is_disk_full: body.unknown_tagged_fields.contains_key(&TAG_DISK_FULL),
     };
     let result = if node == peer.node {
         let now = context.broker.runtime.clock.now();

@@ -192,7 +192,13 @@ async fn perform(
             Ok((index, ApplyResult::Rejected(rejection))) => {
                 tracing::debug!(%index, %rejection, command = command.name(), "controller command rejected");
             }
-            Ok((index, _)) => tracing::info!(%index, ?command, "controller command applied"),
+            Ok((index, _)) => match command {
+                Command::ElectLeaders(elected) => {
+                    let (partitions, full_disks) = (elected.partitions.len(), &elected.demoted);
+                    tracing::info!(%index, partitions, ?full_disks, "preferred leaders elected");
+                }
+                _ => tracing::info!(%index, ?command, "controller command applied"),
+            },
             Err(ProposeError::NotLeader { .. } | ProposeError::Stopped) => return false,
             Err(error) => {
                 tracing::debug!(%error, command = command.name(), "controller command not proposed: retrying");

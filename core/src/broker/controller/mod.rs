@@ -5,7 +5,7 @@ pub(crate) mod active_controller;
 mod allocate_producer_ids;
 mod alter_configs;
 pub(crate) mod alter_partition;
-mod broker_heartbeat;
+pub(super) mod broker_heartbeat;
 pub(crate) mod broker_registration;
 mod client_request;
 mod create_partitions;

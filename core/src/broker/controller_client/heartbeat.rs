@@ -6,12 +6,14 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
+
 use super::{
     channel::{ControllerChannel, ControllerLocation},
     registration::register,
 };
 use crate::{
-    broker::{Broker, BrokerState, storage::broker_epoch_file},
+    broker::{Broker, BrokerState, controller::broker_heartbeat::TAG_DISK_FULL, storage::broker_epoch_file},
     ids::BrokerEpoch,
     protocol::{
         bodies::{BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId},
@@ -141,12 +143,14 @@ impl BrokerSession {
         }
         let wants_shutdown = *broker.wants_shutdown.borrow();
         let index = i64::try_from(broker.image().index.0).unwrap_or(i64::MAX);
+        let disk_full = (!broker.full_directories().is_empty()).then(|| (TAG_DISK_FULL, Bytes::new()));
         let request = BrokerHeartbeatRequest::default()
             .with_broker_id(BrokerId(broker.node().0))
             .with_broker_epoch(self.epoch.0)
             .with_current_metadata_offset(index)
             .with_want_fence(false)
-            .with_want_shut_down(wants_shutdown);
+            .with_want_shut_down(wants_shutdown)
+            .with_unknown_tagged_fields(disk_full.into_iter().collect());
         let sent = broker.runtime.clock.now();
         let deadline = sent.plus(session / 2);
         let response: Result<(BrokerHeartbeatResponse, _), _> =

@@ -189,3 +189,17 @@ async fn a_busy_disk_slows_the_producer_and_does_not_fence_the_broker() {
     replica.acknowledged(&written, Acks::None).await.unwrap();
     assert_eq!(cluster.state(&cluster.broker(1).image()).leader_epoch, epoch);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_accepts_records_after_the_disk_of_its_leader_has_filled() {
+    let cluster = SimulatedCluster::with_orders().await;
+    cluster.write("a").await;
+    let (full, _) = cluster.leader().await;
+    cluster.disks[&full].set_capacity(Some(100 << 20));
+    cluster.until("another replica leads", |image| cluster.state(image).leader != NodeId(full)).await;
+    assert_eq!(cluster.write("b").await, Offset(1));
+    cluster.disks[&full].set_capacity(None);
+    cluster
+        .eventually("it catches up", || cluster.replica(full).unwrap().progress().log_end == Offset(2))
+        .await;
+}

@@ -10,6 +10,7 @@ use crate::{
         election::{self, Change, Exhausted, Loss, Rules},
         image::{Image, Nodes, Partition, Topic},
         settings,
+        version::{self, MetadataVersion},
     },
 };
 
@@ -81,10 +82,14 @@ pub(super) fn elect(draft: &mut Image, command: &ElectLeaders) -> Result<Command
     let Ok(election) = Election::try_from(command.election) else {
         return Err(Rejection::Malformed("an election is preferred or unclean"));
     };
+    if !command.demoted.is_empty() {
+        version::require(draft, MetadataVersion::DemotedBrokers)?;
+    }
+    let demoted: Nodes = command.demoted.iter().copied().map(NodeId).collect();
     let mut results = Vec::with_capacity(command.partitions.len());
     for key in &command.partitions {
         let id = PartitionId { topic: TopicId(uuid(key.topic)), index: key.partition };
-        results.push(match elect_one(draft, id, election) {
+        results.push(match elect_one(draft, id, election, &demoted) {
             Ok(()) => Ok(()),
             Err(Unelected::Error(error)) => Err(error),
             Err(Unelected::Exhausted) => return Err(Rejection::Exhausted),
@@ -237,17 +242,21 @@ fn permit(
     Ok(())
 }
 
-fn elect_one(draft: &mut Image, id: PartitionId, election: Election) -> Result<(), Unelected> {
+fn elect_one(
+    draft: &mut Image,
+    id: PartitionId,
+    election: Election,
+    demoted: &[NodeId],
+) -> Result<(), Unelected> {
     let (topic, partition) = find(draft, id).ok_or(ElectionError::UnknownPartition)?;
     let change = match election {
         Election::Preferred => {
-            let preferred = partition.replicas.first().copied().unwrap_or(NodeId::NONE);
-            if partition.leader == preferred {
-                return Err(ElectionError::NotNeeded.into());
-            }
-            if !partition.isr.contains(&preferred) || !draft.is_active(preferred) {
-                return Err(ElectionError::PreferredNotAvailable.into());
-            }
+            let Some(preferred) = draft.preferred_successor(partition, demoted) else {
+                return Err(match partition.replicas.first() == Some(&partition.leader) {
+                    true => ElectionError::NotNeeded.into(),
+                    false => ElectionError::PreferredNotAvailable.into(),
+                });
+            };
             Change { after: election::lead(partition, preferred)?, unclean: false }
         }
         Election::Unclean => {
