@@ -322,6 +322,19 @@ impl State {
         Ok(Some(removed_end).filter(|end| from < *end))
     }
 
+    /// Returns whether a follower outside of the ISR has only records that this log has deleted together with their
+    /// epochs. They may have diverged, so the follower must delete them before it joins.
+    fn is_unverifiable(&self, query: &FetchQuery) -> bool {
+        let (Role::Leader(leader), Reader::Replica { node, log_start, .. }) = (&self.role, &query.reader)
+        else {
+            return false;
+        };
+        query.from == self.log.start_offset()
+            && *log_start < query.from
+            && self.log.epochs().entries().first().is_some_and(|first| query.last_epoch < first.epoch)
+            && !leader.in_sync().may_contain(*node)
+    }
+
     /// Returns the end offset of the last common epoch if the log of the reader diverges from this one (KIP-595). A request
     /// without the reader's last epoch is not checked.
     fn divergence(&self, query: &FetchQuery) -> Result<Option<EpochEndOffset>, FetchError> {
@@ -337,7 +350,7 @@ impl State {
         {
             own.end = own.end.min(leader.epoch_start());
         }
-        if query.from < start {
+        if query.from < start || self.is_unverifiable(query) {
             return Err(out_of_range);
         }
         Ok((own.epoch < query.last_epoch || own.end < query.from).then_some(own))

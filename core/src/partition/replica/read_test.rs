@@ -22,3 +22,22 @@ async fn a_replica_fetch_with_another_epoch_is_rejected_without_effect() {
     assert_eq!(bench.leader().read(&query).unwrap_err().error_code(), ErrorCode::UNKNOWN_LEADER_EPOCH);
     assert_eq!(bench.leader().progress().high_watermark, Offset(0));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_has_diverged_below_the_log_start_does_not_join_the_isr_with_those_records() {
+    for later_epochs in [0, 1] {
+        let mut bench = Bench::new(DurabilityLevel::Replicated);
+        bench.leader().append_as_leader(&batch("diverged"), Acks::All).unwrap();
+        bench.elect(NODES[1], &NODES[1..]);
+        bench.tell();
+        bench.leader().append_as_leader(&batch("committed"), Acks::All).unwrap();
+        while bench.fetch(NODES[2]).unwrap() {}
+        bench.leader().delete_records(Some(Offset(1))).unwrap();
+        bench.state.leader_epoch.0 += later_epochs;
+        bench.tell();
+        bench.fetch(NODES[0]).unwrap();
+        assert!(bench.leader().take_alter_partition().is_none(), "{later_epochs} epochs later");
+        bench.catch_up().await;
+        assert_eq!(bench.leader().take_alter_partition().unwrap().isr.len(), 3);
+    }
+}
