@@ -80,7 +80,8 @@ impl GroupShard {
             output.fail(id, error);
             return output;
         }
-        let committed = self.offsets.committed(&request.group);
+        let mut committed = self.offsets.committed(&request.group);
+        let waits = request.require_stable && committed.include_in_flight();
         let find = |topic: &str, partition: i32| -> Option<OffsetAndMetadata> {
             let topic_id = context.image.names.get(topic).copied();
             committed.get(topic, topic_id, partition)
@@ -105,7 +106,8 @@ impl GroupShard {
             }
         };
         let mut output = Output::default();
-        output.reads.push((id, Ok(Response::FetchOffsets(topics))));
+        let responses = if waits { &mut output.responses } else { &mut output.reads };
+        responses.push((id, Ok(Response::FetchOffsets(topics))));
         output
     }
 

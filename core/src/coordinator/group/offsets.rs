@@ -120,6 +120,11 @@ impl Offsets {
 }
 
 impl CommittedOffsets<'_> {
+    /// Includes the records above the high watermark. Returns whether there are any: then the reader must wait for them.
+    pub(super) fn include_in_flight(&mut self) -> bool {
+        !std::mem::take(&mut self.replaced).is_empty()
+    }
+
     /// The committed offset of a partition; `None` if there is none, or if it belongs to a deleted topic with the same name.
     #[must_use]
     pub fn get(&self, topic: &str, topic_id: Option<TopicId>, partition: i32) -> Option<OffsetAndMetadata> {

@@ -250,6 +250,8 @@ pub struct FetchOffsets {
     pub member: Option<(MemberId, i32)>,
     /// The partitions by topic; `None` for all.
     pub topics: Option<Vec<(Arc<str>, Vec<i32>)>>,
+    /// The response waits for the group's commits in flight, and includes them (KIP-447).
+    pub require_stable: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]

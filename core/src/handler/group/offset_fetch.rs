@@ -35,13 +35,18 @@ pub(in crate::handler) fn begin(
     Ok(PendingResponse::later(async move {
         let mut response = OffsetFetchResponse::default();
         for group in requested.groups {
-            response.groups.push(fetch(&handlers, group, request.version).await);
+            response.groups.push(fetch(&handlers, group, requested.require_stable, request.version).await);
         }
         request.respond_raw(|buffer| response.encode(buffer, request.version))
     }))
 }
 
-async fn fetch(handlers: &Handlers, requested: OffsetFetchGroup, version: i16) -> FetchedGroup {
+async fn fetch(
+    handlers: &Handlers,
+    requested: OffsetFetchGroup,
+    require_stable: bool,
+    version: i16,
+) -> FetchedGroup {
     let image = handlers.broker.image_arc();
     let (mut known, mut unknown) = (Vec::new(), Vec::new());
     for (topic, partitions) in requested.topics.iter().flatten() {
@@ -54,6 +59,7 @@ async fn fetch(handlers: &Handlers, requested: OffsetFetchGroup, version: i16) -
         group: (*requested.group).into(),
         member: requested.member.as_ref().map(|member| ((**member).into(), requested.member_epoch)),
         topics: requested.topics.as_ref().map(|_| known),
+        require_stable,
     };
     let fetched = handlers.broker.call_group(&requested.group, query).await;
     let mut response = FetchedGroup { group: requested.group, error: ErrorCode::NONE, topics: Vec::new() };

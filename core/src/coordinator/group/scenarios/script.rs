@@ -82,8 +82,13 @@ impl Coordinator {
                 self.send("admin", Request::DescribeGroup(DescribeGroup { group: GROUP.into() }));
             }
             ["the", "groups", "are", "listed"] => self.send("admin", Request::ListGroups(ListGroups)),
-            ["offsets", "are", "fetched"] => {
-                let request = FetchOffsets { group: GROUP.into(), member: None, topics: None };
+            [stable @ .., "offsets", "are", "fetched"] => {
+                let request = FetchOffsets {
+                    group: GROUP.into(),
+                    member: None,
+                    topics: None,
+                    require_stable: stable == ["stable"],
+                };
                 self.send("admin", Request::FetchOffsets(request));
             }
             ["offsets", "of", topic, "are", "deleted"] => {
