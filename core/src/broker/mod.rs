@@ -28,7 +28,6 @@ use std::{
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use parking_lot::Mutex;
 use quorate_consensus::{ConsensusHandle, activation::ApplyProgress};
-use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 pub use config::BrokerConfig;
@@ -50,8 +49,7 @@ use self::{
     metadata_log::{apply_results::ApplyResults, request_ids::RequestIds, snapshot_chunks::SnapshotChunks},
     shutdown_state::ShutdownState,
     storage::{
-        cold_reads::COLD_READS_MAX, fd_exhaustion::FdExhaustion, fsyncs::Fsyncs, log_cleaner::LogCleaner,
-        log_directory::LogDirectory,
+        fd_exhaustion::FdExhaustion, fsyncs::Fsyncs, log_cleaner::LogCleaner, log_directory::LogDirectory,
     },
 };
 use crate::{
@@ -62,6 +60,7 @@ use crate::{
         configs::{broker_key, broker_setting},
         image::Endpoint,
     },
+    partition::replica::Replica,
     runtime::{Elapsed, Moment, Runtime, watch},
 };
 
@@ -76,7 +75,6 @@ pub struct Broker {
     /// The fsyncs in flight. All fsyncs of new records are registered here, because a hanging disk must suppress heartbeats.
     fsyncs: Fsyncs,
     fd_exhaustion: FdExhaustion,
-    cold_reads: Arc<Semaphore>,
     log_cleaner: LogCleaner,
     image: ArcSwap<Image>,
     applied: watch::Sender<ApplyProgress>,
@@ -173,7 +171,6 @@ impl Broker {
             partitions: Partitions::default(),
             fsyncs: Fsyncs::default(),
             fd_exhaustion: FdExhaustion::default(),
-            cold_reads: Arc::new(Semaphore::new(COLD_READS_MAX)),
             log_cleaner,
             image: ArcSwap::default(),
             applied: watch::Sender::new(ApplyProgress::default()),
@@ -274,6 +271,10 @@ impl Broker {
     pub fn log_dirs(&self) -> Vec<PathBuf> {
         let directories = self.log_directories.get().into_iter().flatten();
         directories.map(|directory| directory.path.clone()).collect()
+    }
+
+    fn log_directory_of(&self, replica: &Replica) -> Option<&Arc<LogDirectory>> {
+        self.log_directories.get()?.iter().find(|directory| replica.is_synced_by(&directory.sync_queue))
     }
 
     /// The log directories with the free and total bytes of their file systems; `None` if they cannot be read.

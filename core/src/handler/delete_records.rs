@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use tokio::sync::oneshot;
+
 use super::{
     Handlers,
     request::{Closed, PendingResponse, Request},
@@ -31,6 +33,7 @@ const NO_LOW_WATERMARK: i64 = -1;
 struct Deletion {
     before: Offset,
     progress: watch::Receiver<Progress>,
+    checkpoint: oneshot::Receiver<()>,
 }
 
 pub(super) fn begin(handlers: &Arc<Handlers>, request: Request) -> Result<PendingResponse, Closed> {
@@ -96,17 +99,24 @@ impl Handlers {
             tracing::debug!("{topic}-{index}: no records were deleted: {error}");
             error.error_code()
         })?;
-        Ok(Deletion { before, progress: replica.watch() })
+        Ok(Deletion {
+            before,
+            progress: replica.watch(),
+            checkpoint: self.broker.request_checkpoint(&replica),
+        })
     }
 
-    /// Waits until all live replicas have deleted the records, and returns the low watermark.
+    /// Waits until the deletion is durable here and all live replicas have repeated it. Returns the low watermark.
     async fn wait_for_followers(&self, deletion: Deletion, deadline: Moment) -> Result<Offset, ErrorCode> {
-        let Deletion { before, mut progress } = deletion;
+        let Deletion { before, mut progress, checkpoint } = deletion;
         let clock = &self.broker.runtime.clock;
         let is_decided = |progress: &Progress| !progress.leads || progress.low_watermark >= before;
-        let decided = progress.wait_for(is_decided);
+        let decided = async {
+            checkpoint.await.ok()?;
+            progress.wait_for(is_decided).await.ok().map(|progress| *progress)
+        };
         match clock.timeout(deadline.since(clock.now()), decided).await {
-            Ok(Ok(progress)) if progress.leads => Ok(progress.low_watermark),
+            Ok(Some(progress)) if progress.leads => Ok(progress.low_watermark),
             Ok(_) => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
             Err(_) => Err(ErrorCode::REQUEST_TIMED_OUT),
         }

@@ -1,13 +1,13 @@
 //! Loads old batches for the network threads, which must not wait for a disk.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering},
+};
 
 use futures_util::future::BoxFuture;
 
 use crate::{broker::Broker, log::PrefetchTarget, partition::replica::Replica};
-
-/// Requests of clients whose batches are loaded at the same time, each by a thread.
-pub(crate) const COLD_READS_MAX: usize = 16;
 
 /// A read whose batches may not be in the page cache.
 pub(crate) type ColdRead = (Arc<Replica>, PrefetchTarget);
@@ -15,13 +15,22 @@ pub(crate) type ColdRead = (Arc<Replica>, PrefetchTarget);
 impl Broker {
     /// Waits until the batches of a client's `reads` are in the page cache, or the first `bytes_max` of them. Cancel safe.
     pub(crate) async fn prefetch(&self, reads: Vec<ColdRead>, bytes_max: usize) {
-        // The semaphore is never closed.
-        let permit = self.cold_reads.clone().acquire_owned().await;
-        let load = move || {
-            load(reads, bytes_max);
-            drop(permit);
-        };
-        self.runtime.tasks.run_blocking(load).await;
+        let bytes_left = Arc::new(AtomicUsize::new(bytes_max));
+        let mut reads = reads.into_iter().peekable();
+        // One disk at a time, so that a slow one does not hold the permits of another.
+        while bytes_left.load(Ordering::Relaxed) > 0
+            && let Some(directory) = reads.peek().and_then(|(replica, _)| self.log_directory_of(replica))
+        {
+            let next = || reads.next_if(|(replica, _)| replica.is_synced_by(&directory.sync_queue));
+            let (on_this_disk, bytes_left) = (std::iter::from_fn(next).collect(), bytes_left.clone());
+            // The semaphore is never closed.
+            let permit = directory.cold_reads.clone().acquire_owned().await;
+            let load = move || {
+                bytes_left.store(load(on_this_disk, bytes_left.load(Ordering::Relaxed)), Ordering::Relaxed);
+                drop(permit);
+            };
+            self.runtime.tasks.run_blocking(load).await;
+        }
     }
 
     /// As [`Broker::prefetch`], without waiting for clients. A follower has one at a time.
@@ -31,11 +40,12 @@ impl Broker {
         bytes_max: usize,
     ) -> BoxFuture<'static, ()> {
         let tasks = self.runtime.tasks.clone();
-        Box::pin(async move { tasks.run_blocking(move || load(reads, bytes_max)).await })
+        Box::pin(async move { tasks.run_blocking(move || _ = load(reads, bytes_max)).await })
     }
 }
 
-fn load(reads: Vec<ColdRead>, mut bytes_left: usize) {
+/// Returns the unused part of `bytes_left`.
+fn load(reads: Vec<ColdRead>, mut bytes_left: usize) -> usize {
     for (replica, mut target) in reads {
         if let PrefetchTarget::Batches { max_bytes, .. } = &mut target {
             *max_bytes = u32::try_from(bytes_left).unwrap_or(u32::MAX).min(*max_bytes);
@@ -45,4 +55,5 @@ fn load(reads: Vec<ColdRead>, mut bytes_left: usize) {
             break;
         }
     }
+    bytes_left
 }

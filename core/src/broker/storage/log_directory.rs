@@ -8,6 +8,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use tokio::sync::{Semaphore, oneshot};
 
 use super::checkpoints::{Checkpoints, PartitionName};
 use crate::{
@@ -23,6 +24,9 @@ use crate::{
 /// Kafka's suffix of a directory that is being deleted.
 pub(super) const DELETED: &str = "-delete";
 
+/// Requests of clients whose batches are loaded from one disk at the same time, each by a thread.
+const COLD_READS_MAX: usize = 16;
+
 pub(crate) struct LogDirectory {
     pub(crate) path: PathBuf,
     /// The replicas for the next block of the WAL.
@@ -31,6 +35,9 @@ pub(crate) struct LogDirectory {
     pub(crate) sync_queue: Arc<WorkQueue<Arc<Replica>>>,
     /// The replicas for the next checkpoint.
     pub(crate) checkpoint_queue: Arc<WorkQueue<Arc<Replica>>>,
+    /// Requests for a checkpoint before its interval has passed. Each is completed when the files are durable.
+    pub(super) checkpoint_requests: WorkQueue<oneshot::Sender<()>>,
+    pub(super) cold_reads: Arc<Semaphore>,
     pub(crate) wal_writer: Arc<tokio::sync::Mutex<WalWriter>>,
     pub(crate) checkpoints: Checkpoints,
     /// For the task that writes the checkpoints.
@@ -106,6 +113,8 @@ impl LogDirectory {
             wal_queue: Arc::default(),
             sync_queue: Arc::default(),
             checkpoint_queue: Arc::default(),
+            checkpoint_requests: WorkQueue::default(),
+            cold_reads: Arc::new(Semaphore::new(COLD_READS_MAX)),
             wal_writer: wal.writer,
             checkpoints,
             file_system: Wal::file_system(&**disk, path)?,

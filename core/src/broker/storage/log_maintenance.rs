@@ -7,6 +7,8 @@ use std::{
     time::Duration,
 };
 
+use tokio::sync::oneshot;
+
 use super::{
     checkpoints::{Checkpoint, PartitionName},
     full_sync::sync_replicas,
@@ -41,6 +43,18 @@ const COLLECT_ATTEMPTS: usize = 3;
 const SHUTDOWN_SYNC_ATTEMPTS: u32 = 20;
 const SHUTDOWN_SYNC_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
+impl Broker {
+    /// Requests a checkpoint with the current offsets of a replica. The receiver completes when it is durable, and fails if the
+    /// node stops before.
+    pub(crate) fn request_checkpoint(&self, replica: &Replica) -> oneshot::Receiver<()> {
+        let (request, written) = oneshot::channel();
+        if let Some(directory) = self.log_directory_of(replica) {
+            directory.checkpoint_requests.push(request);
+        }
+        written
+    }
+}
+
 /// Writes the checkpoints of a directory until the node stops. Then it syncs everything, writes them once more, and
 /// drops `_requests`, which ends the [`Syncer`](super::syncer::Syncer) and closes the WAL.
 pub(crate) async fn write_checkpoints(
@@ -51,17 +65,21 @@ pub(crate) async fn write_checkpoints(
     if let Err(error) = remove_clean_shutdown(&*broker.runtime.disk, &directory) {
         return broker.fail(&format!("{}: {error}", directory.path.join(CLEAN_SHUTDOWN).display()));
     }
-    let (mut round, mut written) = (0_u32, Written::NotNow);
+    let (mut round, mut written) = (0_u32, CheckpointResult::Postponed);
+    let clock = &broker.runtime.clock;
+    let (mut due_at, mut waiting) = (clock.now().plus(CHECKPOINT_INTERVAL), Vec::new());
     loop {
         tokio::select! { biased;
             () = broker.runtime.tasks.stopping() => break,
-            () = broker.runtime.clock.sleep(CHECKPOINT_INTERVAL) => {}
+            requests = directory.checkpoint_requests.take() => waiting.extend(requests),
+            () = clock.sleep_until(due_at) => {}
         }
         if broker.fatal().borrow().is_some() {
             return;
         }
-        round = round.wrapping_add(1);
-        let all = round.is_multiple_of(FULL_SYNC_CHECKPOINTS);
+        let is_periodic = clock.now() >= due_at;
+        round = round.wrapping_add(u32::from(is_periodic));
+        let all = is_periodic && round.is_multiple_of(FULL_SYNC_CHECKPOINTS);
         let is_due = |replica: &Replica| {
             // A new log is synced at once, so that the checkpoints list it and its loss is detected.
             let is_urgent =
@@ -71,19 +89,25 @@ pub(crate) async fn write_checkpoints(
         // Idle partitions are visited once a minute, and after an incomplete checkpoint.
         let mut changed = directory.checkpoint_queue.take_now();
         changed.iter().for_each(|replica| replica.take_checkpoint_update());
-        if all || written == Written::NotNow {
+        if all || written == CheckpointResult::Postponed {
             changed = replicas(&broker, &directory);
         }
         written = write_once(&broker, &directory, &changed, is_due).await;
-        if written == Written::NodeFailed {
-            return;
+        match written {
+            CheckpointResult::Durable => waiting.drain(..).for_each(|request| _ = request.send(())),
+            CheckpointResult::Postponed => waiting.retain(|request| !request.is_closed()),
+            CheckpointResult::NodeFailed => return,
+        }
+        if is_periodic {
+            due_at = clock.now().plus(CHECKPOINT_INTERVAL);
         }
     }
     // After a failed fsync the state of the disk is unknown, and the files stay as they are.
     let has_failed = || broker.fatal().borrow().is_some();
     let is_synced = !has_failed() && sync_all(&broker, &directory).await;
     if !has_failed()
-        && write_once(&broker, &directory, &replicas(&broker, &directory), |_| false).await == Written::Yes
+        && write_once(&broker, &directory, &replicas(&broker, &directory), |_| false).await
+            == CheckpointResult::Durable
         && is_synced
         && let Err(error) = write_clean_shutdown(&broker, &directory)
     {
@@ -92,10 +116,10 @@ pub(crate) async fn write_checkpoints(
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Written {
-    Yes,
+enum CheckpointResult {
+    Durable,
     /// The old files stay, so that recovery reads more. The next interval tries again.
-    NotNow,
+    Postponed,
     NodeFailed,
 }
 
@@ -105,30 +129,30 @@ async fn write_once(
     directory: &LogDirectory,
     changed: &[Arc<Replica>],
     is_due: impl Fn(&Replica) -> bool,
-) -> Written {
+) -> CheckpointResult {
     if changed.is_empty() {
-        return Written::Yes;
+        return CheckpointResult::Durable;
     }
     let due: Vec<_> = changed.iter().filter(|replica| is_due(replica)).cloned().collect();
     // One at a time, so that the threads stay available for the syncs that producers wait for.
     let unsynced = sync_replicas(broker, directory, &due, 1).await.into_iter().next();
     if broker.fatal().borrow().is_some() {
-        return Written::NodeFailed;
+        return CheckpointResult::NodeFailed;
     }
     match collect_and_write(directory, changed).and_then(|written| unsynced.map_or(Ok(written), Err)) {
         Ok(written) => written,
         Err(error) if error.kind() == io::ErrorKind::StorageFull || is_path_error(&error) => {
             tracing::warn!("{}: checkpoints were not written: {error}", directory.path.display());
-            Written::NotNow
+            CheckpointResult::Postponed
         }
         Err(error) if is_out_of_descriptors(&error) => {
             let failed = format!("{}: {error}", directory.path.display());
             broker.fd_exhaustion.log(broker.runtime.clock.now(), &failed);
-            Written::NotNow
+            CheckpointResult::Postponed
         }
         Err(error) => {
             broker.fail_disk(&format!("checkpoints of {}", directory.path.display()), &error);
-            Written::NodeFailed
+            CheckpointResult::NodeFailed
         }
     }
 }
@@ -153,7 +177,7 @@ async fn sync_all(broker: &Broker, directory: &LogDirectory) -> bool {
     false
 }
 
-fn collect_and_write(directory: &LogDirectory, running: &[Arc<Replica>]) -> io::Result<Written> {
+fn collect_and_write(directory: &LogDirectory, running: &[Arc<Replica>]) -> io::Result<CheckpointResult> {
     for _ in 0..COLLECT_ATTEMPTS {
         let removals = directory.checkpoints.removals();
         let mut checkpoints: BTreeMap<PartitionName, Checkpoint> = BTreeMap::new();
@@ -193,9 +217,9 @@ fn collect_and_write(directory: &LogDirectory, running: &[Arc<Replica>]) -> io::
                 tracing::warn!("{failure}");
             }
         }
-        return Ok(Written::Yes);
+        return Ok(CheckpointResult::Durable);
     }
-    Ok(Written::NotNow)
+    Ok(CheckpointResult::Postponed)
 }
 
 /// The replicas in service that have a directory in the log directory.

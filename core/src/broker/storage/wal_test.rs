@@ -203,3 +203,15 @@ async fn a_partition_accepts_records_after_the_disk_of_its_leader_has_filled() {
         .eventually("it catches up", || cluster.replica(full).unwrap().progress().log_end == Offset(2))
         .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn deleted_records_do_not_return_after_a_power_cut() {
+    let mut cluster = single_node().await;
+    let replicas = create(&cluster, "orders", 1).await;
+    write_to_all(&replicas, "a").await;
+    replicas[0].delete_records(None).unwrap();
+    let checkpoint = cluster.broker(1).request_checkpoint(&replicas[0]);
+    cluster.clock.timeout(Duration::from_secs(1), checkpoint).await.unwrap().unwrap();
+    cut_power(&mut cluster).await;
+    assert_eq!(leaders(&cluster, "orders", 1).await[0].progress().log_start, Offset(1));
+}

@@ -74,10 +74,16 @@ fn kill_and_stop(cluster: &mut Cluster, topic: &str, partitions: usize) {
 }
 
 /// Compares the latency of a producer alone, and beside a consumer of cached and of uncached records.
+/// A `synced` topic also waits for the disk, which serves the consumer's reads.
 pub(super) fn cold_reads() {
+    ["replicated", "synced"].into_iter().for_each(cold_reads_at);
+}
+
+fn cold_reads_at(level: &str) {
     const COUNT: &str = "2000000";
-    println!("p99 of 200 records/s to a partition of 2 GB on one node, ms");
-    let mut cluster = ready(1);
+    println!("p99 of 200 records/s to a {level} partition of 2 GB on one node, ms");
+    let mut cluster = Cluster::start_with(1, &Backend::Raftrs, &format!("quorate.durability={level}\n"));
+    cluster.wait_ready();
     let (bootstrap, dir) = (cluster.bootstrap(), cluster.node(1).data().join(format!("{TOPIC}-0")));
     create_topic(&bootstrap, TOPIC, 1);
     rdkafka(&bootstrap, &[], &["-P", "-t", TOPIC, "-s", "1000", "-c", COUNT, "-p", "0"]);
