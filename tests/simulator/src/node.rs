@@ -290,6 +290,11 @@ fn config(node: NodeId, shared: &Shared) -> BrokerConfig {
         ),
         ("offsets.topic.num.partitions", "1"),
         ("group.initial.rebalance.delay.ms", "100"),
+        ("group.consumer.assignment.interval.ms", "100"),
+        ("group.consumer.session.timeout.ms", "1000"),
+        ("group.consumer.min.session.timeout.ms", "1000"),
+        ("group.consumer.heartbeat.interval.ms", "100"),
+        ("group.consumer.min.heartbeat.interval.ms", "100"),
         ("group.min.session.timeout.ms", "500"),
     ];
     BrokerConfig {

@@ -37,7 +37,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_millis(1500);
 /// One of so many seeds creates and deletes topics continuously.
 const SEEDS_PER_CREATOR: u64 = 4;
 
-/// One of so many seeds has a consumer group.
+/// One of so many seeds has a classic group, and half as many have a consumer group (KIP-848).
 const SEEDS_PER_GROUP: u64 = 3;
 const GROUP_MEMBERS: u64 = 3;
 
@@ -72,11 +72,15 @@ pub(super) fn start(
         let client = ClusterClient::new(shared, disk, "creator", 98);
         shared.tasks.spawn(creator::Creator::new(client, history.clone()).run());
     }
-    if shared.seed.is_multiple_of(SEEDS_PER_GROUP) {
+    let is_classic = shared.seed.is_multiple_of(SEEDS_PER_GROUP);
+    if is_classic || shared.seed % (2 * SEEDS_PER_GROUP) == 1 {
         for number in 0..GROUP_MEMBERS {
             let client = ClusterClient::new(shared, disk, &format!("member{number}"), 90 + number);
             let member = group_member::GroupMember::new(number, client, history.clone());
-            shared.tasks.spawn(member.run());
+            match is_classic {
+                true => shared.tasks.spawn(member.run_classic()),
+                false => shared.tasks.spawn(member.run_consumer_protocol()),
+            }
         }
     }
     history

@@ -1,5 +1,7 @@
-//! A member of a consumer group in the classic protocol. Instead of consuming records, it increments the committed offset of
+//! A member of a group, in either protocol. Instead of consuming records, it increments the committed offset of
 //! each partition that it owns: a lower offset later means that a commit was lost.
+
+mod consumer_protocol;
 
 use std::time::Duration;
 
@@ -33,6 +35,7 @@ pub(super) struct GroupMember {
     client: ClusterClient,
     history: SharedHistory,
     member: StrBytes,
+    /// The member epoch in the consumer protocol.
     generation: i32,
     /// The committed offsets of the owned partitions.
     positions: Vec<(i32, i64)>,
@@ -44,7 +47,8 @@ impl GroupMember {
         Self { name, client, history, member: StrBytes::default(), generation: -1, positions: Vec::new() }
     }
 
-    pub(super) async fn run(mut self) {
+    /// Uses the classic protocol.
+    pub(super) async fn run_classic(mut self) {
         loop {
             if let Some(coordinator) = self.find_coordinator().await {
                 // Any error ends the membership in this generation.
@@ -145,9 +149,14 @@ impl GroupMember {
         let response = coordinator.call(&request, JOIN_TIMEOUT).await.ok()?;
         self.accept(ErrorCode(response.error_code))?;
         let owned: Vec<i32> = response.assignment.iter().map(|partition| i32::from(*partition)).collect();
+        self.record_ownership(&owned).await?;
+        Some(owned)
+    }
+
+    async fn record_ownership(&mut self, owned: &[i32]) -> Option<()> {
         let offsets = self.offsets_partition().await?;
         let mut history = self.history.lock();
-        for partition in &owned {
+        for partition in owned {
             let owner =
                 history.owners.entry((self.generation, *partition)).or_insert_with(|| self.name.clone());
             if *owner != self.name {
@@ -159,8 +168,7 @@ impl GroupMember {
                 history.suspect((offsets, LATEST), 33, what);
             }
         }
-        drop(history);
-        Some(owned)
+        Some(())
     }
 
     async fn fetch(&mut self, coordinator: &Client, partition: i32) -> Option<i64> {
@@ -213,7 +221,10 @@ impl GroupMember {
 
     /// Forgets the member id if the coordinator does not know it. Returns `None` after any error.
     fn accept(&mut self, error: ErrorCode) -> Option<()> {
-        if matches!(error, ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::ILLEGAL_GENERATION) {
+        if matches!(
+            error,
+            ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::ILLEGAL_GENERATION | ErrorCode::FENCED_MEMBER_EPOCH
+        ) {
             self.member = StrBytes::default();
         }
         error.is_none().then_some(())
