@@ -54,6 +54,14 @@ pub struct DiskFailure {
     pub source: io::Error,
 }
 
+impl DiskFailure {
+    /// Returns whether a file is denied or missing: the disk works, and no sync has failed.
+    #[must_use]
+    pub fn is_inaccessible(&self) -> bool {
+        matches!(self.source.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::NotFound)
+    }
+}
+
 /// An invalid batch that is not a torn tail. Reads, appends and truncation fail until [`Log::truncate_at_damage`]
 /// removes it together with everything after it, and the replica is fetched from the leader again.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
@@ -74,6 +82,9 @@ pub enum Unusable {
     /// A file or the directory cannot be opened.
     #[error("the log could not be opened: {0}")]
     Unopened(String),
+    /// Files were denied or removed while the log was open. They are left as they are until the next start.
+    #[error("the files of the log are not accessible: {0}")]
+    Inaccessible(String),
     /// The disk failed during a change of several files, so that files and memory may differ until the log is opened
     /// again.
     #[error("the disk failed before: {0}")]
@@ -140,7 +151,7 @@ impl Unusable {
     /// True if the records must be fetched from another replica. After a disk failure the process ends instead.
     #[must_use]
     pub fn is_damage(&self) -> bool {
-        matches!(self, Self::Damaged(_) | Self::Unopened(_))
+        matches!(self, Self::Damaged(_) | Self::Unopened(_) | Self::Inaccessible(_))
     }
 }
 
@@ -263,14 +274,31 @@ impl Log {
         self.bytes_past_recovery_point
     }
 
-    pub(super) fn failure(&self, source: io::Error) -> DiskFailure {
-        self.shared.health.record_error(&self.files.dir, &source);
+    /// Takes the log out of service because its files are denied or missing. Other logs of the disk are not affected.
+    pub fn mark_inaccessible(&mut self, error: &io::Error) {
+        if self.unusable.is_none() {
+            tracing::error!(
+                "{} is out of service on this node: {error}; check the directory and its permissions, and start this node again",
+                self.files.dir.display()
+            );
+            self.unusable = Some(Unusable::Inaccessible(error.to_string()));
+        }
+    }
+
+    pub(super) fn failure(&mut self, source: io::Error) -> DiskFailure {
+        match source.kind() {
+            io::ErrorKind::PermissionDenied => self.mark_inaccessible(&source),
+            _ => self.shared.health.record_error(&self.files.dir, &source),
+        }
         DiskFailure { path: self.files.dir.clone(), source }
     }
 
     /// Takes the log out of service after a failure during a change of several files. Only opening it again, in a new
     /// process, recovers it.
     pub(super) fn fail_log(&mut self, source: io::Error) -> DiskFailure {
+        if source.kind() == io::ErrorKind::PermissionDenied {
+            return self.failure(source);
+        }
         self.unusable.get_or_insert(Unusable::Failed(source.to_string()));
         self.shared.health.record_partial_change(&self.files.dir, &source);
         DiskFailure { path: self.files.dir.clone(), source }

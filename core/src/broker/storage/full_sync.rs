@@ -51,8 +51,13 @@ async fn sync_together(
 ) -> io::Result<Vec<io::Error>> {
     let (mut jobs, mut errors) = (Vec::new(), Vec::new());
     // The directory of a partition may be deleted at any time.
-    let mut failed = |replica: &Replica, failure: DiskFailure| {
-        errors.extend((!replica.is_removed()).then_some(failure));
+    let mut failed = |replica: &Arc<Replica>, failure: DiskFailure| {
+        if !replica.is_removed() {
+            if failure.is_inaccessible() {
+                replica.mark_inaccessible(&failure.source);
+            }
+            errors.push(failure);
+        }
     };
     for replica in replicas {
         let Some(job) = replica.begin_sync(SyncScope::Full).transpose() else { continue };
@@ -72,9 +77,7 @@ async fn sync_together(
         sync_file_system(broker, directory).await?;
     }
     jobs.into_iter().for_each(|(replica, job)| replica.finish_sync(job));
-    let retriable = |failure: DiskFailure| match is_retriable(&failure.source)
-        || failure.source.kind() == io::ErrorKind::PermissionDenied
-    {
+    let retriable = |failure: DiskFailure| match is_retriable(&failure.source) || failure.is_inaccessible() {
         true => Ok(with_path(&failure.path, failure.source)),
         false => Err(io::Error::other(failure)),
     };

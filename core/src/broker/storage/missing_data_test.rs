@@ -265,3 +265,19 @@ async fn an_emptied_node_is_registered_unless_a_partition_depends_on_it() {
     };
     cluster.until("all leaders are elected", is_led).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn files_that_are_denied_to_a_running_leader_take_only_its_replica_out_of_service() {
+    let mut cluster = SimulatedCluster::with_orders().await;
+    cluster.write("before").await;
+    let (node, _) = cluster.leader().await;
+    cluster.disks[&node].inject("orders-0", Fault::Denied, u32::MAX);
+    cluster.until("it leaves the ISR", |image| !cluster.state(image).isr.contains(&NodeId(node))).await;
+    cluster.write("after").await;
+    assert_eq!(*cluster.broker(node).fatal().borrow(), None);
+    cluster.kill(node);
+    cluster.disks[&node].heal();
+    cluster.start(node).await;
+    let is_complete = || cluster.replica(node).is_some_and(|replica| replica.progress().log_end == Offset(2));
+    cluster.eventually("it catches up", is_complete).await;
+}

@@ -109,18 +109,10 @@ impl Syncer {
         let scope = if full_sync.is_some() { SyncScope::Full } else { SyncScope::Batches };
         let (synced, mut result) = match self.try_sync(replica, scope).await {
             // The indexes and snapshots only shorten the next start. The batches have their space and their file already.
-            Err(failure)
-                if full_sync.is_some()
-                    && matches!(
-                        failure.source.kind(),
-                        io::ErrorKind::StorageFull | io::ErrorKind::PermissionDenied
-                    ) =>
-            {
-                (
-                    self.try_sync(replica, SyncScope::Batches).await,
-                    Err(with_path(&failure.path, failure.source)),
-                )
-            }
+            Err(failure) if full_sync.is_some() && failure.source.kind() == io::ErrorKind::StorageFull => (
+                self.try_sync(replica, SyncScope::Batches).await,
+                Err(with_path(&failure.path, failure.source)),
+            ),
             synced => (synced, Ok(())),
         };
         let mut is_out_of_fds = false;
@@ -129,13 +121,16 @@ impl Syncer {
             && !replica.is_removed()
         {
             is_out_of_fds = is_out_of_descriptors(&failure.source);
-            if !is_out_of_fds {
+            if is_out_of_fds {
+                self.broker.fd_exhaustion.log(self.broker.runtime.clock.now(), &failure);
+            } else if failure.is_inaccessible() {
+                replica.mark_inaccessible(&failure.source);
+            } else {
                 self.broker
                     .fail_disk(&format!("fsync of {}-{}", replica.topic, replica.partition.index), &failure);
                 return Err(NodeFailed);
             }
-            self.broker.fd_exhaustion.log(self.broker.runtime.clock.now(), &failure);
-            result = Err(failure.source);
+            result = Err(with_path(&failure.path, failure.source));
         }
         if let Some(full_sync) = full_sync {
             // The receiver is gone if the node has failed.

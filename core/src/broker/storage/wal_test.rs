@@ -132,7 +132,11 @@ async fn a_directory_that_is_removed_under_a_running_node_is_detected() {
         cluster.eventually("it is synced", || replicas[0].with_log(|log, _| log.is_dir_synced())).await;
         cluster.disks[&1].remove_dir_all("/data/orders-0".as_ref()).unwrap();
         write_to_all(&replicas, "b").await;
-        cluster.eventually("the node fails", || cluster.broker(1).fatal().borrow().is_some()).await;
+        cluster
+            .eventually("it is out of service", || replicas[0].with_log(|log, _| log.unusable().is_some()))
+            .await;
+        write_to_all(&replicas[1..], "c").await;
+        assert_eq!(*cluster.broker(1).fatal().borrow(), None);
     }
 }
 

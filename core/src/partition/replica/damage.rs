@@ -1,6 +1,8 @@
 //! Recovery of a replica with a damaged log. The replica is out of service and withdraws from ISR and ELR if another
 //! replica is complete. Once it is in neither, its log is truncated at the damage and fetched from the leader.
 
+use std::{io, sync::Arc};
+
 use crate::{
     ids::{LeaderEpoch, PartitionEpoch},
     log::Unusable,
@@ -18,6 +20,8 @@ pub(super) struct DamageRecovery {
     predates_epoch: bool,
     /// The replica is in ISR or ELR.
     in_isr_or_elr: bool,
+    /// The partition has no other replica.
+    is_sole: bool,
     /// Leader epoch and partition epoch of the known metadata.
     version: Option<(LeaderEpoch, PartitionEpoch)>,
     /// Epochs of the last request to leave ISR and ELR.
@@ -34,13 +38,20 @@ impl DamageRecovery {
         Self { predates_epoch: is_damaged, ..Self::default() }
     }
 
-    /// Sends a rejected withdrawal again.
+    /// Allows a rejected withdrawal to be sent again.
     pub(super) fn retry_withdrawal(&mut self) {
         self.requested = None;
     }
 }
 
 impl Replica {
+    /// See [`Log::mark_inaccessible`](crate::log::Log::mark_inaccessible).
+    pub fn mark_inaccessible(self: &Arc<Self>, error: &io::Error) {
+        let mut guard = self.state.lock();
+        guard.log.mark_inaccessible(error);
+        self.advance_and_notify(guard, self.clock.now());
+    }
+
     /// Returns whether an empty log can take the place of this one, whose files are kept.
     #[must_use]
     pub fn is_replaceable(&self) -> bool {
@@ -65,9 +76,8 @@ impl Replica {
         }
         let is_sole = partition.replicas.len() == 1;
         let is_unopened = matches!(state.log.unusable(), Some(Unusable::Unopened(_)));
-        // If no other replica can lead and the log is unreadable, there is nothing to recover.
-        let version = (partition.leader_epoch, partition.partition_epoch);
-        recovery.version = (!is_sole || !is_unopened).then_some(version);
+        recovery.is_sole = is_sole;
+        recovery.version = Some((partition.leader_epoch, partition.partition_epoch));
         recovery.predates_epoch |= is_damaged && is_new_epoch;
         let can_refetch = recovery.predates_epoch && partition.can_refill(self.node);
         let permits_unclean = self.settings.load().unclean_election;
@@ -77,7 +87,8 @@ impl Replica {
             && is_new_epoch
             && partition.leader == self.node
             && partition.recovering;
-        if !is_damaged || !(can_refetch || is_unclean_leader) {
+        let is_inaccessible = matches!(state.log.unusable(), Some(Unusable::Inaccessible(_)));
+        if !is_damaged || is_inaccessible || !(can_refetch || is_unclean_leader) {
             return;
         }
         if is_unopened || (can_refetch && recovery.was_last_complete) {
@@ -127,8 +138,15 @@ impl State {
     /// Returns whether the replica must withdraw: it is in ISR or ELR, or its leader knows a fetch from before the
     /// damage. Once per partition epoch.
     pub(super) fn wants_to_withdraw(&self) -> bool {
-        let DamageRecovery { predates_epoch, in_isr_or_elr, version, requested, .. } = self.damage_recovery;
-        self.is_damaged() && version.is_some() && requested != version && (in_isr_or_elr || !predates_epoch)
+        let DamageRecovery { predates_epoch, in_isr_or_elr, is_sole, version, requested, .. } =
+            self.damage_recovery;
+        // If no other replica can lead and the log is unreadable, there is nothing to recover.
+        let can_recover = !is_sole || matches!(self.log.unusable(), Some(Unusable::Damaged(_)));
+        self.is_damaged()
+            && can_recover
+            && version.is_some()
+            && requested != version
+            && (in_isr_or_elr || !predates_epoch)
     }
 
     /// Returns the request to withdraw, once.
@@ -139,7 +157,7 @@ impl State {
         Some(AlterPartition { leader_epoch, partition_epoch, isr: Vec::new(), withdraws: true })
     }
 
-    /// Handles the result of a withdrawal. The metadata has its effect.
+    /// Handles the result of a withdrawal. It takes effect with the next metadata image.
     pub(super) fn withdrawn(&mut self, request: &AlterPartition, result: &AlterPartitionResult) -> FollowUp {
         match result {
             AlterPartitionResult::Accepted { .. } => FollowUp::Done,
