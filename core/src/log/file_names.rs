@@ -92,6 +92,13 @@ pub fn renamed_dir_name(name: &str, id: Uuid, suffix: &str) -> String {
     format!("{}{end}", topic.get(..length).unwrap_or_default())
 }
 
+/// Returns whether [`renamed_dir_name`] has made this name with `suffix`.
+#[must_use]
+pub fn is_renamed_dir_name(name: &str, suffix: &str) -> bool {
+    let parts = name.strip_suffix(suffix).and_then(|name| name.rsplit_once('.'));
+    parts.is_some_and(|(name, id)| parse_partition_dir_name(name).is_some() && Uuid::try_parse(id).is_ok())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -103,6 +110,7 @@ mod tests {
             "orders-7.00000000000000000000000000000000-delete"
         );
         let name = renamed_dir_name(&partition_dir_name(&"x".repeat(249), 12345), Uuid::nil(), "-delete");
+        assert!(is_renamed_dir_name(&name, "-delete"));
         assert_eq!(name.len(), NAME_BYTES_MAX);
         assert!(name.contains("x-12345."), "{name}");
     }

@@ -135,9 +135,14 @@ impl Checkpoints {
         let mut is_written = false;
         for name in names {
             state.remove(name);
-            is_written |= state.files().iter().any(|(_, file)| file.written.contains_key(name));
+            is_written |= state.is_written(name);
         }
         if is_written { self.save(&mut state) } else { Ok(()) }
+    }
+
+    /// Returns whether a file on the disk has an entry of the partition, as after a failed removal.
+    pub(crate) fn is_written(&self, name: &PartitionName) -> bool {
+        self.state.lock().is_written(name)
     }
 
     /// To be read before checkpoints are collected, and passed to [`Checkpoints::write`].
@@ -191,6 +196,10 @@ impl State {
             (FIRST_DIRTY_OFFSETS, &mut self.first_dirty_offsets),
             (RECOVERY_POINTS, &mut self.recovery_points),
         ]
+    }
+
+    fn is_written(&mut self, name: &PartitionName) -> bool {
+        self.files().iter().any(|(_, file)| file.written.contains_key(name))
     }
 
     fn remove(&mut self, name: &PartitionName) {

@@ -14,7 +14,7 @@ use super::checkpoints::{Checkpoints, PartitionName};
 use crate::{
     ids::{DirectoryId, PartitionId},
     log::{
-        FileSystemSync, LogDirState, PageCache, parse_partition_dir_name,
+        FileSystemSync, LogDirState, PageCache, is_renamed_dir_name, parse_partition_dir_name,
         wal::{Replayed, Wal, WalError, WalOptions, WalWriter, WriteBack},
     },
     partition::{replica::Replica, work_queue::WorkQueue},
@@ -97,7 +97,7 @@ impl LogDirectory {
         let shared = Arc::new(LogDirState { wal: wal.releases, ..LogDirState::default() });
         let mut stored = Vec::new();
         for name in disk.list(path)? {
-            if name.ends_with(DELETED) {
+            if is_renamed_dir_name(&name, DELETED) {
                 shared.deleted_files.push(path.join(&name));
             }
             stored.extend(parse_partition_dir_name(&name).map(|(topic, index)| (Arc::from(topic), index)));

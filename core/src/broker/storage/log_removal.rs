@@ -50,17 +50,17 @@ pub(crate) async fn remove_logs(broker: Arc<Broker>, dirs: Arc<PartitionDirs>, q
         pending.extend(requested.into_iter().map(|removal| (removal.name, removal.disposal)));
         match remove(&broker, &dirs, &pending) {
             Ok(results) => {
-                let names = std::mem::take(&mut pending).into_keys();
-                names.zip(results).for_each(|result| queues.completed.push(result));
+                for (name, result) in results {
+                    pending.remove(&name);
+                    queues.completed.push((name, result));
+                }
             }
             Err(error) if is_path_error(&error) => {
                 let reason = format!("a file in the log directory cannot be replaced: {error}");
                 let names = std::mem::take(&mut pending).into_keys();
                 names.for_each(|name| queues.completed.push((name, Err(reason.clone()))));
             }
-            Err(error) if is_retriable(&error) => {
-                tracing::warn!("the deletion of partitions is incomplete and will be repeated: {error}");
-            }
+            Err(error) if is_retriable(&error) => log_retry(&error),
             Err(error) => return broker.fail_disk("the deletion of partitions", &error),
         }
     }
@@ -76,21 +76,32 @@ async fn release_wal_entries(dirs: &PartitionDirs, removals: &[Removal]) {
     }
 }
 
-/// Returns the result for each name, in order. Can be repeated after an error.
+fn log_retry(error: &io::Error) {
+    tracing::warn!("the deletion of partitions is incomplete and will be repeated: {error}");
+}
+
+/// Returns the result for each name, except for those that have to wait for their disk. Can be repeated after an error.
 fn remove(
     broker: &Broker,
     dirs: &PartitionDirs,
     names: &BTreeMap<PartitionName, Disposal>,
-) -> io::Result<Vec<Result<(), String>>> {
+) -> io::Result<Vec<(PartitionName, Result<(), String>)>> {
     let (disk, image) = (&*broker.runtime.disk, broker.image_arc());
     // Checkpoints first, because an entry without a directory counts as a lost log. On a full disk this fails, and the
     // directories are deleted all the same, to free space.
-    let mut result = dirs.directories.iter().try_for_each(|one| one.checkpoints.remove_durably(names.keys()));
+    let mut result = Ok(());
+    for directory in &dirs.directories {
+        match directory.checkpoints.remove_durably(names.keys()) {
+            Err(error) if is_retriable(&error) => log_retry(&error),
+            removed => result = result.and(removed),
+        }
+    }
     let (mut results, mut deleted) = (Vec::new(), Vec::new());
     for (name, disposal) in names {
         match dirs.rename(name, *disposal, &image, &mut deleted) {
-            Err(error) if is_retriable(&error) => result = result.and(Err(error)),
-            renamed => results.push(renamed.map_err(|error| error.to_string())),
+            Err(error) if is_retriable(&error) => log_retry(&error),
+            _ if dirs.directories.iter().any(|one| one.checkpoints.is_written(name)) => {}
+            renamed => results.push((name.clone(), renamed.map_err(|error| error.to_string()))),
         }
     }
     let synced = dirs.directories.iter().try_for_each(|directory| {

@@ -118,8 +118,10 @@ async fn a_directory_that_an_operator_has_renamed_is_kept() {
     write_to_all(&create(&cluster, "orders", 1).await, "a").await;
     cluster.kill(1);
     cluster.disks[&1].rename("/data/orders-0".as_ref(), "/data/orders-0.bak-20261225".as_ref()).unwrap();
+    cluster.disks[&1].create_dir_all("/data/copy-0.do-not-delete".as_ref()).unwrap();
     cluster.start(1).await;
     cluster.eventually("all logs are loaded", || cluster.broker(1).partitions.are_logs_loaded()).await;
+    assert!(has_dirs(&cluster, "copy"));
     assert!(cluster.disks[&1].exists("/data/orders-0.bak-20261225".as_ref()).unwrap());
 }
 
