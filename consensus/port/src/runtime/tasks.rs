@@ -130,15 +130,18 @@ impl TaskScope {
     }
 
     /// Runs `work`, which may block, on a pooled thread and waits for it. The caller limits the number of concurrent
-    /// calls. In a single-threaded scope it runs at once.
-    pub async fn run_blocking(&self, work: impl FnOnce() + Send + 'static) {
+    /// calls. In a single-threaded scope it runs at once. Returns `None` if the runtime has shut down.
+    pub async fn run_blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
         if !self.threads {
-            return work();
+            return Some(work());
         }
-        if let Err(error) = self.runtime.spawn_blocking(work).await
-            && error.is_panic()
-        {
-            std::panic::resume_unwind(error.into_panic());
+        // The scope waits for the work even if the caller does not.
+        match self.tracker.spawn_blocking_on(work, &self.runtime).await {
+            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            result => result.ok(),
         }
     }
 

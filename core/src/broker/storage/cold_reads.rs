@@ -1,9 +1,6 @@
 //! Loads old batches for the network threads, which must not wait for a disk.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering},
-};
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
@@ -15,21 +12,21 @@ pub(crate) type ColdRead = (Arc<Replica>, PrefetchTarget);
 impl Broker {
     /// Waits until the batches of a client's `reads` are in the page cache, or the first `bytes_max` of them. Cancel safe.
     pub(crate) async fn prefetch(&self, reads: Vec<ColdRead>, bytes_max: usize) {
-        let bytes_left = Arc::new(AtomicUsize::new(bytes_max));
+        let mut bytes_left = bytes_max;
         let mut reads = reads.into_iter().peekable();
         // One disk at a time, so that a slow one does not hold the permits of another.
-        while bytes_left.load(Ordering::Relaxed) > 0
+        while bytes_left > 0
             && let Some(directory) = reads.peek().and_then(|(replica, _)| self.log_directory_of(replica))
         {
             let next = || reads.next_if(|(replica, _)| replica.is_synced_by(&directory.sync_queue));
-            let (on_this_disk, bytes_left) = (std::iter::from_fn(next).collect(), bytes_left.clone());
+            let on_this_disk = std::iter::from_fn(next).collect();
             // The semaphore is never closed.
             let permit = directory.cold_reads.clone().acquire_owned().await;
             let load = move || {
-                bytes_left.store(load(on_this_disk, bytes_left.load(Ordering::Relaxed)), Ordering::Relaxed);
-                drop(permit);
+                let _permit = permit;
+                load(on_this_disk, bytes_left)
             };
-            self.runtime.tasks.run_blocking(load).await;
+            bytes_left = self.runtime.tasks.run_blocking(load).await.unwrap_or(0);
         }
     }
 
@@ -40,7 +37,7 @@ impl Broker {
         bytes_max: usize,
     ) -> BoxFuture<'static, ()> {
         let tasks = self.runtime.tasks.clone();
-        Box::pin(async move { tasks.run_blocking(move || _ = load(reads, bytes_max)).await })
+        Box::pin(async move { _ = tasks.run_blocking(move || load(reads, bytes_max)).await })
     }
 }
 

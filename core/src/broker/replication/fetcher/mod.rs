@@ -1,10 +1,11 @@
 //! Replica fetchers: one task per node that leads a partition which this node follows, with one connection and one
 //! fetch session (KIP-227). An idle partition costs no message; a new fetch position is sent at once. They share a thread
-//! of their own, because they write and truncate logs.
+//! of their own, because they write logs.
 
 mod backoff;
 mod session;
 mod task;
+mod truncation;
 
 use std::{collections::BTreeMap, sync::Arc};
 

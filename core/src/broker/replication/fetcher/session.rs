@@ -9,9 +9,9 @@ use std::{
     time::Duration,
 };
 
-use super::backoff::Backoff;
+use super::{backoff::Backoff, truncation::Truncation};
 use crate::{
-    ids::{BrokerEpoch, NodeId, Offset, PartitionId, TopicId},
+    ids::{BrokerEpoch, NodeId, PartitionId, TopicId},
     partition::replica::{FetchedData, FollowError, Position, Replica},
     protocol::{
         errors::ErrorCode,
@@ -51,6 +51,7 @@ pub(super) struct FetchSession {
     updated: BTreeSet<PartitionId>,
     /// Partitions to be removed from the session.
     forgotten: BTreeSet<PartitionId>,
+    truncations: Vec<Truncation>,
 }
 
 struct PartitionState {
@@ -90,6 +91,7 @@ impl FetchSession {
             slots: BTreeMap::new(),
             updated: BTreeSet::new(),
             forgotten: BTreeSet::new(),
+            truncations: Vec::new(),
         }
     }
 
@@ -250,8 +252,36 @@ impl FetchSession {
     fn apply(&mut self, partition: PartitionId, fetched: &FetchedPartition, now: Moment) {
         let Some(slot) = self.slots.get_mut(&partition) else { return };
         let Some(requested) = slot.response_position else { return };
+        if let Some(truncation) = Truncation::of(&slot.replica, requested, fetched) {
+            return self.truncations.push(truncation);
+        }
+        let result = slot.apply(&requested, fetched);
+        self.complete(partition, result, now);
+    }
+
+    /// Returns the truncations of the last response, which must be completed before the next one is applied.
+    pub(super) fn take_truncations(&mut self) -> Vec<Truncation> {
+        std::mem::take(&mut self.truncations)
+    }
+
+    pub(super) fn complete_truncation(
+        &mut self,
+        partition: PartitionId,
+        result: Result<(), FollowError>,
+        now: Moment,
+    ) {
+        let result = match result {
+            Ok(()) | Err(FollowError::StalePosition) => Ok(()),
+            Err(error) => Err(error.to_string()),
+        };
+        self.complete(partition, result, now);
+    }
+
+    /// Schedules the next fetch of a partition: after a backoff if the last one has failed.
+    fn complete(&mut self, partition: PartitionId, result: Result<(), String>, now: Moment) {
+        let Some(slot) = self.slots.get_mut(&partition) else { return };
         self.updated.insert(partition);
-        match slot.apply(&requested, fetched) {
+        match result {
             Ok(()) => slot.failures = 0,
             Err(reason) => {
                 let replica = &slot.replica;
@@ -295,14 +325,10 @@ impl PartitionState {
     }
 
     fn apply(&mut self, requested: &Position, fetched: &FetchedPartition) -> Result<(), String> {
-        let done = match fetched.error {
-            ErrorCode::NONE => self.follow(requested, fetched),
-            ErrorCode::OFFSET_OUT_OF_RANGE if fetched.log_start >= Offset(0) => {
-                let lacks_tombstones = fetched.removed_tombstones_end.is_some();
-                self.replica.truncate_fully_and_start_at(requested, fetched.log_start, lacks_tombstones)
-            }
-            code => return Err(code.to_string()),
-        };
+        if !fetched.error.is_none() {
+            return Err(fetched.error.to_string());
+        }
+        let done = self.follow(requested, fetched);
         self.is_disk_full = matches!(done, Err(FollowError::DiskFull));
         match done {
             Ok(()) => Ok(()),
@@ -316,9 +342,6 @@ impl PartitionState {
     }
 
     fn follow(&self, requested: &Position, fetched: &FetchedPartition) -> Result<(), FollowError> {
-        if let Some(diverging) = fetched.diverging {
-            return self.replica.truncate(requested, diverging).map(|_| ());
-        }
         // Records from a connection are in memory.
         let records = fetched.records.to_bytes().unwrap_or_default();
         let response = FetchedData {

@@ -3,7 +3,7 @@ use std::{path::Path, sync::Arc};
 use smallvec::smallvec;
 
 use crate::{
-    ids::LeaderEpoch,
+    ids::{LeaderEpoch, Offset},
     log::{FileCache, Log, LogContext, RecoveryOptions},
     metadata::image::Partition,
     partition::{replica::WorkQueues, settings::Settings},

@@ -8,6 +8,7 @@ use super::{
     Updates,
     backoff::Backoff,
     session::{FetchSession, Limits},
+    truncation,
 };
 use crate::{
     broker::Broker,
@@ -149,8 +150,18 @@ impl Fetcher {
                         return lost.0.to_string();
                     }
                     self.failures = 0;
+                    self.truncate().await;
                 }
                 () = sleep_until(&clock, retry) => {}
+            }
+        }
+    }
+
+    async fn truncate(&mut self) {
+        let (truncations, runtime) = (self.session.take_truncations(), &self.broker.runtime);
+        if !truncations.is_empty() {
+            for (partition, result) in truncation::run_all(&runtime.tasks, truncations).await {
+                self.session.complete_truncation(partition, result, runtime.clock.now());
             }
         }
     }

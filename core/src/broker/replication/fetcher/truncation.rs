@@ -1,0 +1,68 @@
+//! Truncations that a leader's response requires. Each takes several fsyncs, so they run beside each other and leave the
+//! fetchers' thread to the other leaders.
+
+use std::sync::Arc;
+
+use futures_util::{StreamExt as _, stream};
+
+use crate::{
+    ids::{Offset, PartitionId},
+    partition::replica::{FollowError, Position, Replica},
+    protocol::{
+        errors::ErrorCode,
+        fetch_response::{EpochEndOffset, FetchedPartition},
+    },
+    runtime::TaskScope,
+};
+
+/// Concurrent truncations of one fetcher.
+const THREADS_MAX: usize = 16;
+
+pub(super) struct Truncation {
+    replica: Arc<Replica>,
+    requested: Position,
+    target: Target,
+}
+
+enum Target {
+    Diverging(EpochEndOffset),
+    LeaderStart { offset: Offset, lacks_tombstones: bool },
+}
+
+impl Truncation {
+    /// Returns the truncation that the response to a fetch from `requested` requires, if any.
+    pub(super) fn of(
+        replica: &Arc<Replica>,
+        requested: Position,
+        fetched: &FetchedPartition,
+    ) -> Option<Self> {
+        let target = match fetched.error {
+            ErrorCode::NONE => Target::Diverging(fetched.diverging?),
+            ErrorCode::OFFSET_OUT_OF_RANGE if fetched.log_start >= Offset(0) => Target::LeaderStart {
+                offset: fetched.log_start,
+                lacks_tombstones: fetched.removed_tombstones_end.is_some(),
+            },
+            _ => return None,
+        };
+        Some(Self { replica: replica.clone(), requested, target })
+    }
+
+    fn run(self) -> (PartitionId, Result<(), FollowError>) {
+        let result = match self.target {
+            Target::Diverging(leader) => self.replica.truncate(&self.requested, leader).map(drop),
+            Target::LeaderStart { offset, lacks_tombstones } => {
+                self.replica.truncate_fully_and_start_at(&self.requested, offset, lacks_tombstones)
+            }
+        };
+        (self.replica.partition, result)
+    }
+}
+
+/// Returns the results once all truncations have ended. The session must not append to their logs meanwhile.
+pub(super) async fn run_all(
+    tasks: &TaskScope,
+    truncations: Vec<Truncation>,
+) -> Vec<(PartitionId, Result<(), FollowError>)> {
+    let running = stream::iter(truncations).map(|truncation| tasks.run_blocking(|| truncation.run()));
+    running.buffer_unordered(THREADS_MAX).filter_map(std::future::ready).collect().await
+}
