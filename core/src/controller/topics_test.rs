@@ -56,6 +56,7 @@ fn invalid_topics_get_kafkas_error_codes() {
         (request("a.b", 1, 1), ErrorCode::TOPIC_ALREADY_EXISTS),
         (request("a_b", 1, 1), ErrorCode::INVALID_TOPIC_EXCEPTION),
         (request("", 1, 1), ErrorCode::INVALID_TOPIC_EXCEPTION),
+        (request("__cluster_metadata", 1, 1), ErrorCode::INVALID_REQUEST),
         (request("..", 1, 1), ErrorCode::INVALID_TOPIC_EXCEPTION),
         (request("ü", 1, 1), ErrorCode::INVALID_TOPIC_EXCEPTION),
         (request("a/b", 1, 1), ErrorCode::INVALID_TOPIC_EXCEPTION),

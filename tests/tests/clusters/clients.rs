@@ -7,6 +7,7 @@ use quorate_tests::{
     clients::{CODECS, Client, Record, kafka_tool, kcat_produce, python, random_seeks},
     cluster::{Backend, Cluster, installed, run},
     etcd::EtcdServer,
+    kafka::Kafka,
 };
 
 fn records() -> Vec<Record> {
@@ -85,23 +86,35 @@ fn kcat_produces_with_each_codec(cluster: &Cluster) {
 }
 
 /// Most batches, and some records, exceed the clients' fetch limits for a partition or a response.
-fn each_client_seeks_to_random_offsets(cluster: &Cluster) {
+fn each_client_seeks_to_random_offsets(bootstrap: &str) -> String {
     const PARTITIONS: usize = 5;
     const RECORDS: usize = 300;
-    let bootstrap = cluster.bootstrap();
-    cluster.create_topic("seeks", u32::try_from(PARTITIONS).unwrap(), 3);
+    let create = format!("--create --topic seeks --partitions {PARTITIONS} --bootstrap-server {bootstrap}");
+    let created =
+        kafka_tool("org.apache.kafka.tools.TopicCommand", &create.split(' ').collect::<Vec<_>>(), "");
+    assert!(created.ok, "{created:?}");
     for partition in 0..PARTITIONS {
         let size = |offset: usize| if offset % 50 == 7 { 5000 } else { offset * 37 % 400 };
         let line = |offset| format!("key:{partition}-{offset}-{}\n", "x".repeat(size(offset)));
         let lines: String = (0..RECORDS).map(line).collect();
-        kcat_produce(&bootstrap, "seeks", partition, &["-X", "batch.num.messages=7"], &lines);
+        kcat_produce(bootstrap, "seeks", partition, &["-X", "batch.num.messages=7"], &lines);
     }
-    let read = random_seeks(&bootstrap, "seeks", PARTITIONS, RECORDS);
+    let read = random_seeks(bootstrap, "seeks", PARTITIONS, RECORDS);
     let (_, expected) = read.first().unwrap();
     assert_eq!(expected.lines().count(), 60);
     for (library, lines) in &read {
         assert_eq!(lines, expected, "{library} has consumed other records");
     }
+    expected.clone()
+}
+
+#[test]
+fn clients_that_seek_and_pause_read_the_same_as_from_kafka() {
+    let kafka = Kafka::start(1, "");
+    let mut cluster = Cluster::start(3, &Backend::Raftrs);
+    cluster.wait_ready();
+    let read = each_client_seeks_to_random_offsets(&cluster.bootstrap());
+    assert_eq!(read, each_client_seeks_to_random_offsets(&kafka.bootstrap()));
 }
 
 fn command_line_tools_work(cluster: &mut Cluster) {
@@ -282,7 +295,6 @@ fn clients_work_on_openraft() {
     let mut cluster = Cluster::start(3, &Backend::Openraft);
     cluster.wait_ready();
     kcat_produces_with_each_codec(&cluster);
-    each_client_seeks_to_random_offsets(&cluster);
     files_are_unchanged_after_all_nodes_were_killed(&mut cluster);
 }
 

@@ -1,6 +1,6 @@
 //! Log directories that are missing, replaced or not accessible.
 
-use std::{fs, process::Command, time::Duration};
+use std::{fs, os::unix::fs::PermissionsExt as _, process::Command, time::Duration};
 
 use quorate_tests::cluster::{Backend, Cluster, Node, binary, quorate, run, wait_for};
 
@@ -180,4 +180,20 @@ fn pretend_reboot(node: &Node) {
     let state = fs::read_to_string(&path).expect("the shutdown state");
     let boot = state.lines().find(|line| line.starts_with("boot=")).expect("the id of the boot");
     fs::write(&path, state.replacen(boot, "boot=another", 1)).expect("the shutdown state");
+}
+
+#[test]
+fn the_error_for_an_unwritable_log_directory_names_the_key_and_the_user() {
+    let mut cluster = Cluster::prepare(1, &Backend::Raftrs);
+    let node = cluster.node(1);
+    fs::create_dir(node.data()).expect("the directory");
+    fs::set_permissions(node.data(), fs::Permissions::from_mode(0o555)).expect("the permissions");
+    let mut command = Command::new("setpriv");
+    if rustix::process::geteuid().is_root() {
+        command.args(["--bounding-set=-dac_override", "--inh-caps=-all"]);
+    }
+    let ended = run(command.arg(binary()).arg("server").arg(node.properties()), "", Duration::from_secs(20));
+    for expected in ["raftrs", "log.dirs", "is not writable by"] {
+        assert!(!ended.ok && ended.stderr.contains(expected), "{ended:?}");
+    }
 }
