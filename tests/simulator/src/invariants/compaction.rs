@@ -38,7 +38,8 @@ pub(super) fn check(
 ) -> Result<(), Violation> {
     let now = cluster.shared.clock.now();
     let observed = &mut cluster.checker.compaction;
-    for (_, scan) in scans.iter().filter(|(_, scan)| scan.progress.leads) {
+    // Followers too: a tombstone may become visible and expire between two scans that find a leader.
+    for (_, scan) in scans {
         observed.add_visible(id, scan, now);
     }
     if cluster.expected.is_unclean(id) {
