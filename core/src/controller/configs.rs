@@ -1,6 +1,6 @@
 //! Handles IncrementalAlterConfigs (KIP-339) and AlterConfigs (KIP-133) requests: checks the changes and makes commands of them.
 
-use super::RequestError;
+use super::{RequestError, duplicates};
 use crate::{
     ids::{NodeId, TopicId},
     metadata::{
@@ -42,11 +42,9 @@ pub struct ConfigPlanner<'a> {
 /// Returns, for each resource in the order of the request, the command with its changes, or an error.
 #[must_use]
 pub fn plan_configs(state: ConfigPlanner<'_>, plans: &[ConfigPlan]) -> Vec<Result<Command, RequestError>> {
-    let is_same = |one: &ConfigPlan, other: &ConfigPlan| {
-        (one.resource_type, &one.resource_name) == (other.resource_type, &other.resource_name)
-    };
+    let repeated = duplicates(plans.iter().map(|plan| (plan.resource_type, &plan.resource_name)));
     let plan = |plan: &ConfigPlan| {
-        if plans.iter().filter(|other| is_same(plan, other)).count() > 1 {
+        if repeated.contains(&(plan.resource_type, &plan.resource_name)) {
             return Err(invalid("Each resource must appear at most once."));
         }
         state.plan(plan)
@@ -62,8 +60,9 @@ impl ConfigPlanner<'_> {
     fn plan(self, plan: &ConfigPlan) -> Result<Command, RequestError> {
         let target = self.target(plan)?;
         let mut changes = Vec::with_capacity(plan.changes.len());
+        let repeated = duplicates(plan.changes.iter().map(|(name, ..)| name));
         for (name, operation, value) in &plan.changes {
-            if plan.changes.iter().filter(|(other, ..)| other == name).count() > 1 {
+            if repeated.contains(name) {
                 return Err(invalid(format!("Error due to duplicate config keys: {name}")));
             }
             let Ok(operation) = ConfigOperation::try_from(i32::from(*operation)) else {

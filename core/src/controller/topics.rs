@@ -67,14 +67,11 @@ pub fn plan_topics(
     topics: &TopicPlanner<'_>,
     requests: &[TopicRequest],
 ) -> Vec<Result<(PlannedTopic, Command), RequestError>> {
-    let mut count: BTreeMap<&str, usize> = BTreeMap::new();
-    for request in requests {
-        *count.entry(&request.name).or_default() += 1;
-    }
+    let repeated = super::duplicates(requests.iter().map(|request| &request.name));
     let mut partitions = 0;
     let mut plans = Vec::with_capacity(requests.len());
     for request in requests {
-        if count.get(request.name.as_str()).is_some_and(|count| *count > 1) {
+        if repeated.contains(&request.name) {
             plans.push(Err(RequestError::new(ErrorCode::INVALID_REQUEST, "Duplicate topic name.")));
             continue;
         }

@@ -6,6 +6,9 @@ use bytes::{BufMut, BytesMut};
 use thiserror::Error;
 use uuid::Uuid;
 
+/// The limit of a string. As in Kafka, it also holds for compact ones, whose encoding has none.
+pub const STRING_BYTES_MAX: usize = i16::MAX as usize;
+
 /// The reason why a message cannot be decoded.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum Malformed {
@@ -20,6 +23,8 @@ pub enum Malformed {
     /// Longer than five bytes (ten for 64 bits), or out of range.
     #[error("a varint is too long")]
     Varint,
+    #[error("a string is longer than {STRING_BYTES_MAX} bytes")]
+    StringTooLong,
     #[error("a string is not UTF-8")]
     NotUtf8,
     /// Tags must be ascending (KIP-482).
@@ -141,7 +146,10 @@ impl<'a> Reader<'a> {
     /// The bytes of a string, without a check for UTF-8; `None` for null.
     pub fn string_bytes(&mut self, flexible: bool) -> Result<Option<&'a [u8]>, Malformed> {
         let width = if flexible { Width::Compact } else { Width::Short };
-        self.length(width)?.map(|length| self.take(length)).transpose()
+        match self.length(width)?.map(|length| self.take(length)).transpose()? {
+            Some(bytes) if bytes.len() > STRING_BYTES_MAX => Err(Malformed::StringTooLong),
+            bytes => Ok(bytes),
+        }
     }
 
     /// NULLABLE_STRING or COMPACT_NULLABLE_STRING.
@@ -262,7 +270,7 @@ impl Writer for BytesMut {
             return self.nullable_bytes(true, value.map(str::as_bytes));
         }
         let Some(value) = value else { return self.put_i16(-1) };
-        let mut end = value.len().min(i16::MAX as usize);
+        let mut end = value.len().min(STRING_BYTES_MAX);
         while !value.is_char_boundary(end) {
             end -= 1;
         }

@@ -77,3 +77,10 @@ fn fields_depend_on_the_version() {
     assert_eq!(check(schema, &[0; 3], 8, false), Ok(()));
     assert_eq!(check(schema, &[0; 1], 11, false), Ok(()));
 }
+
+#[test]
+fn a_compact_string_has_the_limit_of_a_classic_one() {
+    let string = |length: [u8; 3], bytes| [&length[..], &vec![b'.'; bytes], &[0]].concat();
+    assert_eq!(check("s", &string([0x80, 0x80, 2], 32_767), 0, true), Ok(()));
+    assert_eq!(check("s", &string([0x81, 0x80, 2], 32_768), 0, true), Err(Malformed::StringTooLong));
+}

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 
 use super::client_request::{ClientRequest, ClientResponse, Plan};
 use crate::{
-    controller::{PartitionsRequest, RequestError, plan_partitions},
+    controller::{PartitionsRequest, RequestError, duplicates, plan_partitions},
     ids::{LogIndex, NodeId},
     metadata::Image,
     protocol::{
@@ -25,10 +25,10 @@ pub(super) async fn serve(
     request: &CreatePartitionsRequest,
 ) -> ClientResponse<CreatePartitionsResponse> {
     let requests: Vec<PartitionsRequest> = request.topics.iter().map(partitions_request).collect();
-    let count = |name: &str| requests.iter().filter(|other| other.topic == name).count();
+    let repeated = &duplicates(requests.iter().map(|wanted| &wanted.topic));
     let proposals = requests.iter().enumerate().map(|(part, wanted)| async move {
         let plan = |image: &Image| -> Plan<()> {
-            if count(&wanted.topic) > 1 {
+            if repeated.contains(&wanted.topic) {
                 return Err(RequestError::new(ErrorCode::INVALID_REQUEST, "Duplicate topic name."));
             }
             Ok(((), plan_partitions(&client.topics(image), wanted)?))

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 
 use super::client_request::{ClientRequest, ClientResponse, Plan};
 use crate::{
-    controller::{RequestError, plan_deletion},
+    controller::{RequestError, duplicates, plan_deletion},
     ids::TopicId,
     metadata::Image,
     protocol::{
@@ -27,11 +27,11 @@ pub(super) async fn serve(
     let by_either =
         by_either.map(|topic| (topic.name.as_ref().map(|name| name.to_string()), TopicId(topic.topic_id)));
     let requested: Vec<(Option<String>, TopicId)> = by_name.chain(by_either).collect();
-    let count = |one: &(Option<String>, TopicId)| requested.iter().filter(|other| *other == one).count();
+    let repeated = &duplicates(&requested);
     let proposals = requested.iter().enumerate().map(|(part, topic)| async move {
         let (name, id) = topic;
         let plan = |image: &Image| -> Plan<(Option<String>, TopicId)> {
-            if count(topic) > 1 {
+            if repeated.contains(topic) {
                 return Err(RequestError::new(ErrorCode::INVALID_REQUEST, "Duplicate topic name or id."));
             }
             let (id, name, command) = plan_deletion(&client.topics(image), name.as_deref(), *id)?;

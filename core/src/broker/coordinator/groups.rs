@@ -40,10 +40,6 @@ impl Broker {
     /// # Errors
     /// The error of the request, or one that makes the client look up the coordinator again.
     pub async fn call_group<C: Call>(&self, group: &str, request: C) -> Result<C::Response, ErrorCode> {
-        // A longer id would be cut in the records.
-        if group.len() > i16::MAX as usize {
-            return Err(ErrorCode::INVALID_GROUP_ID);
-        }
         let partition = partition_of_group(&self.image(), group).ok_or(ErrorCode::NOT_COORDINATOR)?;
         self.call_group_partition(partition.index, request).await
     }
@@ -51,9 +47,6 @@ impl Broker {
     /// Reserves a place in the queue of a group's coordinator; `None` if it is not on this node, or a request would have to
     /// wait.
     pub(crate) fn reserve_group_call(&self, group: &str) -> Option<ReservedCall<GroupShard>> {
-        if group.len() > i16::MAX as usize {
-            return None;
-        }
         self.groups.reserve(self, partition_of_group(&self.image(), group)?)
     }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::{
     ids::{PartitionId, TopicId},
-    protocol::errors::ErrorCode,
+    protocol::{errors::ErrorCode, primitives::STRING_BYTES_MAX},
     runtime::Rng,
 };
 
@@ -118,8 +118,10 @@ pub struct JoinGroup {
 impl JoinGroup {
     /// Returns an id for a new member. Tools show it, so that it begins with a name that the user has chosen.
     pub(super) fn new_member_id(&self, rng: &Rng) -> MemberId {
-        let prefix = self.instance.as_ref().unwrap_or(&self.client_id);
-        format!("{prefix}-{}", rng.uuid()).into()
+        let (prefix, suffix) =
+            (self.instance.as_ref().unwrap_or(&self.client_id), format!("-{}", rng.uuid()));
+        let (prefix, _) = prefix.split_at(prefix.floor_char_boundary(STRING_BYTES_MAX - suffix.len()));
+        format!("{prefix}{suffix}").into()
     }
 }
 

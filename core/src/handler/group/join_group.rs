@@ -23,12 +23,20 @@ const NULLABLE_PROTOCOL: i16 = 7;
 /// The first version in which the leader can be told to keep the assignment (KIP-814).
 const SKIP_ASSIGNMENT: i16 = 9;
 
+/// Clients offer a few protocols. Those of all members are compared in pairs.
+const PROTOCOLS_MAX: usize = 100;
+
 pub(in crate::handler) fn begin(
     handlers: &Arc<Handlers>,
     context: &ConnectionContext,
     request: Request,
 ) -> Result<PendingResponse, Closed> {
     let requested: JoinGroupRequest = request.decode()?;
+    if requested.protocols.len() > PROTOCOLS_MAX {
+        let failed =
+            JoinedGroup::failed((*requested.member_id).into(), ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
+        return Ok(PendingResponse::Ready(request.respond(&response(failed, request.version))));
+    }
     let join = join_group(&requested, context, &request);
     // The request may wait for minutes, and needs none of the frame.
     drop(requested);

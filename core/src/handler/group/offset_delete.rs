@@ -1,6 +1,6 @@
 //! OffsetDelete (KIP-496): deletes committed offsets of topics that the group does not consume.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
     coordinator::group::request::DeleteOffsets,
@@ -27,8 +27,9 @@ pub(in crate::handler) fn begin(
         let name: Arc<str> = (**topic.name).into();
         topic.partitions.iter().map(move |partition| (name.clone(), partition.partition_index))
     });
-    let (known, unknown): (Vec<_>, Vec<_>) = partitions
-        .partition(|(name, index)| image.topic(name).is_some_and(|topic| topic.partition(*index).is_some()));
+    let known: Vec<_> = partitions
+        .filter(|(name, index)| image.topic(name).is_some_and(|topic| topic.partition(*index).is_some()))
+        .collect();
     let delete = DeleteOffsets { group: (**requested.group_id).into(), partitions: known.clone() };
     let handlers = handlers.clone();
     Ok(PendingResponse::later(async move {
@@ -39,12 +40,14 @@ pub(in crate::handler) fn begin(
                 return request.respond(&OffsetDeleteResponse::default().with_error_code(error.0));
             }
         };
-        let unknown = unknown.into_iter().map(|one| (one, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
-        let results: Vec<_> = known.into_iter().zip(results).chain(unknown).collect();
+        let results: BTreeMap<_, _> = known.into_iter().zip(results).collect();
         let topics = requested.topics.into_iter().map(|topic| {
-            let own = results.iter().filter(|((name, _), _)| **name == **topic.name);
-            let partitions = own.map(|((_, index), error)| {
-                OffsetDeleteResponsePartition::default().with_partition_index(*index).with_error_code(error.0)
+            let name: Arc<str> = (**topic.name).into();
+            let partitions = topic.partitions.iter().map(|partition| {
+                let index = partition.partition_index;
+                let error =
+                    results.get(&(name.clone(), index)).unwrap_or(&ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+                OffsetDeleteResponsePartition::default().with_partition_index(index).with_error_code(error.0)
             });
             let partitions = partitions.collect();
             OffsetDeleteResponseTopic::default().with_name(topic.name).with_partitions(partitions)
