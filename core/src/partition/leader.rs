@@ -404,6 +404,18 @@ impl LeaderState {
         follow_up
     }
 
+    /// Returns the time since which each follower in the ISR has sent a fetch to this leader; `None` without followers.
+    #[must_use]
+    pub fn last_isr_contact(&self) -> Option<Moment> {
+        let members =
+            self.followers.iter().filter(|follower| self.in_sync.current().contains(&follower.node));
+        members
+            .map(|follower| {
+                follower.last_request.as_ref().map_or(follower.fetched_at, LastRequest::arrived_at)
+            })
+            .min()
+    }
+
     /// Returns the ack end offset of a follower; `None` if it has not fetched in this epoch.
     #[must_use]
     pub fn follower_end(&self, node: NodeId) -> Option<Offset> {

@@ -13,6 +13,7 @@ use quorate_core::protocol::{
     errors::ErrorCode,
 };
 use quorate_tests::cluster::{Backend, Cluster, wait_for};
+use rustix::process::Signal;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -25,16 +26,17 @@ const RETRIABLE: [ErrorCode; 3] = [
     ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
 ];
 
+fn send<R: RequestBody>(address: &str, request: &R) -> Option<R::Response> {
+    tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
+        let runtime = Runtime::real();
+        let client = Client::connect(&runtime, address, "test", TIMEOUT).await.ok()?;
+        client.call(request, TIMEOUT).await.ok()
+    })
+}
+
 /// Sends a request to each node in turn, until a response has no retriable error.
 fn call<R: RequestBody>(cluster: &Cluster, request: &R, error: fn(&R::Response) -> i16) -> R::Response {
-    let executor = tokio::runtime::Runtime::new().expect("a runtime");
-    let send = |address: &str| {
-        executor.block_on(async {
-            let runtime = Runtime::real();
-            let client = Client::connect(&runtime, address, "test", TIMEOUT).await.ok()?;
-            client.call(request, TIMEOUT).await.ok()
-        })
-    };
+    let send = |address: &str| send(address, request);
     let is_final = |response: &R::Response| !RETRIABLE.contains(&ErrorCode(error(response)));
     wait_for("the coordinator", TIMEOUT, || cluster.bootstrap().split(',').filter_map(send).find(is_final))
 }
@@ -94,4 +96,37 @@ fn a_killed_coordinator_causes_no_rebalance() {
         assert_eq!(call(&cluster, &classic, |response| response.error_code).error_code, 0);
         assert_eq!(call(&cluster, &consumer, |response| response.error_code), joined);
     }
+}
+
+#[test]
+fn a_paused_coordinator_serves_again_without_a_controller() {
+    let mut cluster = Cluster::prepare_apart(1, 3, &Backend::Raftrs, EXTRA);
+    cluster.ids().into_iter().for_each(|id| cluster.node(id).start());
+    cluster.wait_ready();
+    let paused = coordinator(&cluster);
+    let heartbeat = classic_member(&cluster);
+    cluster.node(1).kill();
+    cluster.node(paused).signal(Signal::STOP);
+    std::thread::sleep(Duration::from_millis(1500));
+    cluster.node(paused).signal(Signal::CONT);
+    assert_eq!(call(&cluster, &heartbeat, |response| response.error_code).error_code, 0);
+}
+
+#[test]
+fn a_coordinator_without_contact_to_controller_and_isr_stops_serving() {
+    let mut cluster =
+        Cluster::start_with(3, &Backend::Raftrs, &format!("{EXTRA}replica.lag.time.max.ms=4000\n"));
+    cluster.wait_ready();
+    coordinator(&cluster);
+    let heartbeat = classic_member(&cluster);
+    let isolated = coordinator(&cluster);
+    cluster
+        .ids()
+        .into_iter()
+        .filter(|id| *id != isolated)
+        .for_each(|id| cluster.node(id).signal(Signal::STOP));
+    wait_for("NOT_COORDINATOR", TIMEOUT, || {
+        send(&cluster.node(isolated).address(), &heartbeat)
+            .filter(|response| response.error_code == ErrorCode::NOT_COORDINATOR.0)
+    });
 }

@@ -29,6 +29,9 @@ const TIMER_RESOLUTION: Duration = Duration::from_millis(1);
 /// The maximum number of requests whose records share a batch.
 const BATCH_REQUESTS_MAX: usize = 1000;
 
+/// A fetch that arrives this soon after a pause may have waited in its socket.
+const QUEUED_FETCH_DELAY: Duration = Duration::from_secs(1);
+
 fn context<'a>(broker: &'a Broker, clock: &SteadyClock, image: &'a Image) -> Context<'a> {
     let runtime = &broker.runtime;
     Context { now: clock.now(), wall_ms: runtime.clock.wall_ms(), image, rng: &runtime.rng }
@@ -112,11 +115,27 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
         let _ = self.append(epoch);
     }
 
+    /// Returns whether the controller, or else the whole ISR, has recently treated this node as the leader. After a pause of
+    /// the process, or while the node is cut off, another one may have become the coordinator.
+    fn is_leadership_confirmed(&self, epoch: LeaderEpoch) -> bool {
+        let now = self.broker.runtime.clock.now();
+        let age_max = self.replica.settings().leader.lag_max.max(self.broker.config.timings.session)
+            + QUEUED_FETCH_DELAY;
+        let confirms = |at: Moment| !self.clock.has_paused_since(at) && now.since(at) <= age_max;
+        let sent = |arrived: Moment| {
+            Moment::default().plus(arrived.since(Moment::default().plus(QUEUED_FETCH_DELAY)))
+        };
+        confirms(self.broker.last_heartbeat())
+            || self
+                .replica
+                .last_isr_contact(epoch)
+                .is_ok_and(|contact| confirms(sent(contact.unwrap_or(now))))
+    }
+
     /// Handles a message and those that are queued behind it. The records of independent requests share a batch.
     fn receive(&mut self, first: Message<S>, epoch: LeaderEpoch) {
-        // After a pause of the process, another node may have become the coordinator. Offset commits need no check: they are
-        // acknowledged when the high watermark has passed them.
-        let is_outdated = self.clock.has_paused_since(self.broker.last_heartbeat());
+        // Offset commits need no check: they are acknowledged when the high watermark has passed them.
+        let is_outdated = !self.is_leadership_confirmed(epoch);
         let begun = self.broker.runtime.clock.now();
         let mut first = Some(first);
         for _ in 0..BATCH_REQUESTS_MAX {

@@ -38,6 +38,9 @@ async fn list(
     version: i16,
 ) -> Result<Vec<ListedGroup>, ErrorCode> {
     let broker = &handlers.broker;
+    if !broker.is_image_loaded() {
+        return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
+    }
     let image = broker.image_arc();
     let topic = image.topic(CONSUMER_OFFSETS);
     let partitions = topic.into_iter().flat_map(|topic| (0_i32..).zip(&topic.partitions));
@@ -51,7 +54,7 @@ async fn list(
     for (index, _) in own {
         match broker.call_group_partition(index, ListGroups).await {
             Ok(found) => groups.extend(found),
-            // After a pause of the process, the coordinator waits for a heartbeat that confirms its leadership.
+            // The coordinator waits for a confirmation of its leadership.
             Err(ErrorCode::NOT_COORDINATOR) if leads(index) => {
                 return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
             }

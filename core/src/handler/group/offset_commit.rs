@@ -12,6 +12,7 @@ use crate::{
         partitions::find_topic,
         request::{Closed, PendingResponse, Pipelining, Request, Response},
     },
+    ids::BrokerEpoch,
     metadata::image::Topic,
     protocol::{
         errors::ErrorCode,
@@ -46,6 +47,8 @@ pub(in crate::handler) fn begin(
         let error = |index| match found {
             Ok(topic) if topic.partition(index).is_some() => ErrorCode::NONE,
             Ok(_) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+            // The client must look for a coordinator whose metadata is current.
+            Err(_) if handlers.broker.broker_epoch() == BrokerEpoch::NONE => ErrorCode::NOT_COORDINATOR,
             Err(error) => error,
         };
         let results = partitions.iter().map(|one| (one.index, error(one.index))).collect();

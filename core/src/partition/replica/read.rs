@@ -235,6 +235,14 @@ impl Replica {
         }
     }
 
+    /// See [`LeaderState::last_isr_contact`].
+    ///
+    /// # Errors
+    /// [`NotServed`].
+    pub fn last_isr_contact(&self, epoch: LeaderEpoch) -> Result<Option<Moment>, NotServed> {
+        self.state.lock().leading(epoch).map(LeaderState::last_isr_contact)
+    }
+
     /// Returns the end offset of an epoch in the leader's log, for readers that search where their log diverges
     /// (KIP-320).
     ///
