@@ -171,18 +171,21 @@ fn kcat_continues_at_its_commits_and_kafkas_tools_decode_them() {
     let segment = cluster.node(1).data().join("__consumer_offsets-0/00000000000000000000.log");
     prints("DumpLogSegments", &format!("--offsets-decoder --files {}", segment.display()), "\"offset\":2,");
 
-    let mut member = Command::new("timeout")
-        .args(["60", "kcat", "-q", "-b", &bootstrap, "-G", "billing", "orders"])
-        .spawn()
-        .unwrap();
-    let is_stable = || {
-        quorate(&["group", "describe", "billing", "-b", &bootstrap], "").stdout.to_lowercase().find("stable")
-    };
-    wait_for("the member", Duration::from_secs(30), is_stable);
+    let members = ["1 member", "2 members"].map(|count| {
+        let args = ["120", "kcat", "-q", "-b", &bootstrap, "-G", "billing", "orders"];
+        let member = Command::new("timeout").args(args).spawn().unwrap();
+        wait_for(count, Duration::from_secs(30), || {
+            let described = quorate(&["group", "describe", "billing", "-b", &bootstrap], "").stdout;
+            (described.contains("Stable") && described.contains(count)).then_some(())
+        });
+        member
+    });
     for (option, expected) in [("--members", "rdkafka"), ("--state", "Stable")] {
         let args = format!("--bootstrap-server {bootstrap} --describe --group billing {option}");
         prints("consumer.group.ConsumerGroupCommand", &args, expected);
     }
-    kill_process(Pid::from_child(&member), Signal::TERM).unwrap();
-    member.wait().unwrap();
+    for mut member in members {
+        kill_process(Pid::from_child(&member), Signal::TERM).unwrap();
+        member.wait().unwrap();
+    }
 }

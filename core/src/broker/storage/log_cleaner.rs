@@ -10,7 +10,7 @@ use std::{
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 
-use super::checkpoints::PartitionName;
+use super::{checkpoints::PartitionName, log_maintenance::delete_old_segments};
 use crate::{
     broker::Broker,
     log::cleaner::{CleanError, CleanedBytes, DirtyLog, MapLimits, Throttler},
@@ -86,6 +86,10 @@ impl LogCleaner {
             since_last_run: state.checked_at.map_or(Duration::ZERO, |at| now.since(at)),
             ..state.status
         }
+    }
+
+    pub(super) fn is_cleaning(&self, replica: &Replica) -> bool {
+        self.state.lock().in_progress.contains(&name_of(replica))
     }
 
     /// True if no thread cleans the log, and its last pass has not failed recently.
@@ -186,6 +190,9 @@ async fn clean(broker: &Broker, replica: &Arc<Replica>, dirty: &DirtyLog, thread
     let result = AssertUnwindSafe(pass).catch_unwind().await.unwrap_or(Err(CleanError::Panicked));
     let duration = clock.now().since(begun);
     let name = name_of(replica);
+    if replica.settings().log.deletes {
+        delete_old_segments(replica);
+    }
     let mut state = cleaner.state.lock();
     state.in_progress.remove(&name);
     match result {

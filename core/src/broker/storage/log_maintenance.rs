@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     broker::Broker,
-    log::{Log, SyncScope},
+    log::{DeletedSegments, Log, SyncScope},
     partition::replica::Replica,
     runtime::{Disk, is_out_of_descriptors, is_path_error, replace_file, watch},
 };
@@ -256,12 +256,12 @@ pub(crate) async fn apply_retention(broker: Arc<Broker>, directory: Arc<LogDirec
             () = broker.runtime.clock.sleep(interval) => {}
         }
         for replica in replicas(&broker, &directory) {
-            if replica.is_removed() {
+            // A deletion would void the pass of the log cleaner, which applies retention at its end.
+            if replica.is_removed() || broker.log_cleaner.is_cleaning(&replica) {
                 continue;
             }
             let (topic, index) = (&replica.topic, replica.partition.index);
-            let expired = replica.expire();
-            match expired.as_ref().ok().and_then(|expired| expired.held_by_timestamp) {
+            match delete_old_segments(&replica) {
                 Some(timestamp) if held.insert(replica.partition) => tracing::warn!(
                     "{topic}-{index}: retention.ms removes no segment until {timestamp}, the timestamp of a record in the \
                      future; lower retention.bytes to free space"
@@ -269,19 +269,24 @@ pub(crate) async fn apply_retention(broker: Arc<Broker>, directory: Arc<LogDirec
                 Some(_) => {}
                 None => drop(held.remove(&replica.partition)),
             }
-            match expired {
-                Ok(expired) if expired.segments > 0 => {
-                    let start = replica.progress().log_start;
-                    let (segments, bytes) = (expired.segments, expired.bytes);
-                    tracing::info!(
-                        "{topic}-{index}: retention removed {segments} segments with {bytes} bytes; log start offset {start}"
-                    );
-                }
-                Ok(_) => {}
-                Err(error) => tracing::warn!("{topic}-{index}: retention failed to remove segments: {error}"),
-            }
         }
     }
+}
+
+/// Applies retention to one log. Returns the timestamp in the future that keeps its oldest segment, if any.
+pub(super) fn delete_old_segments(replica: &Arc<Replica>) -> Option<i64> {
+    let (topic, index) = (&replica.topic, replica.partition.index);
+    let expired = replica
+        .expire()
+        .inspect_err(|error| tracing::warn!("{topic}-{index}: retention failed to remove segments: {error}"));
+    let DeletedSegments { segments, bytes, held_by_timestamp } = expired.ok()?;
+    if segments > 0 {
+        let start = replica.progress().log_start;
+        tracing::info!(
+            "{topic}-{index}: retention removed {segments} segments with {bytes} bytes; log start offset {start}"
+        );
+    }
+    held_by_timestamp
 }
 
 /// Monitors the free space and the health of a directory's disk until the node stops. While the disk is full, produce

@@ -205,6 +205,7 @@ impl Coordinator {
         }
         assert_eq!(compacted.logged_classic_groups, self.shard.logged_classic_groups);
         assert_eq!(compacted.consumer_groups, self.shard.consumer_groups);
+        assert!(compacted.offsets.groups().eq(self.shard.offsets.groups()));
         let replayed = self.replayed();
         assert_eq!(replayed.logged_classic_groups, self.shard.logged_classic_groups);
         assert_eq!(replayed.consumer_groups, self.shard.consumer_groups);
