@@ -4,9 +4,12 @@
 //! no consensus backend except the default of the key `consensus`.
 #![forbid(unsafe_code)]
 
+// The facade: what a process needs to run a node.
+#[warn(missing_docs)]
 pub mod broker;
 pub mod controller;
 pub mod coordinator;
+#[warn(missing_docs)]
 pub mod handler;
 pub mod log;
 pub mod metadata;
