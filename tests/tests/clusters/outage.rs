@@ -161,11 +161,9 @@ fn the_network_between_voters_may_fail(backend: &Backend) {
         let mut text = std::fs::read_to_string(&properties).unwrap();
         // Built-in backends use the controller listener, plugins have a separate one.
         let above = if matches!(backend, Backend::Library { .. }) { 4 } else { 1 };
-        if above == 1 {
-            // Peers also try the address that a node has for itself. Connections to port 1 are refused.
-            let own = format!("{id}@127.0.0.1:");
-            text = text.replace(&format!("{own}{}", cluster.node(id).port() + above), &format!("{own}1"));
-        }
+        // Peers also try the address that a node has for itself. Connections to port 1 are refused.
+        let own = format!("{id}@127.0.0.1:");
+        text = text.replace(&format!("{own}{}", cluster.node(id).port() + above), &format!("{own}1"));
         for other in cluster.ids().into_iter().filter(|other| *other != id) {
             let real = format!("127.0.0.1:{}", cluster.node(other).port() + above);
             let proxy = runtime.block_on(Proxy::start(real.clone()));
