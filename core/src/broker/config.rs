@@ -17,6 +17,7 @@ pub struct BrokerConfig {
     pub node: NodeId,
     /// `process.roles`.
     pub roles: ProcessRoles,
+    /// `listeners`.
     pub listeners: Vec<ListenerConfig>,
     /// Name of the listener for connections between brokers; empty on a node that is only a controller.
     pub inter_broker_listener: String,
@@ -34,13 +35,18 @@ pub struct BrokerConfig {
     pub bootstrap: ClusterDefaults,
     /// The configs of the file, by their names: DescribeConfigs returns them, and they are the defaults of topics.
     pub file: Configs,
+    /// Intervals and timeouts of the session with the controller.
     pub timings: Timings,
 }
 
+/// An entry of `listeners`, without its address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListenerConfig {
+    /// The part before `://`.
     pub name: String,
+    /// From `listener.security.protocol.map`.
     pub protocol: SecurityProtocol,
+    /// Determines the APIs that the listener serves.
     pub purpose: ListenerPurpose,
 }
 
@@ -100,6 +106,7 @@ impl Default for Timings {
 }
 
 impl BrokerConfig {
+    /// Returns the listener with this name in `listeners`.
     #[must_use]
     pub fn listener(&self, name: &str) -> Option<&ListenerConfig> {
         self.listeners.iter().find(|listener| listener.name == name)

@@ -66,7 +66,9 @@ use crate::{
 
 /// The shared state of one node.
 pub struct Broker {
+    /// The static configuration. [`Broker::setting`] includes dynamic configs.
     pub config: BrokerConfig,
+    /// The only access to clock, randomness, disk, network and tasks.
     pub runtime: Runtime,
     /// The incarnation id of this process: new at each start.
     pub incarnation: Uuid,
@@ -160,6 +162,7 @@ pub struct BoundListeners {
 }
 
 impl Broker {
+    /// Creates the state of a node with an empty image, without access to disk or network.
     #[must_use]
     pub fn new(config: BrokerConfig, runtime: Runtime) -> Arc<Self> {
         let incarnation = runtime.rng.uuid();
@@ -301,11 +304,13 @@ impl Broker {
         self.log_cleaner.status(self.runtime.clock.now())
     }
 
+    /// Subscribes to changes of the active controller.
     #[must_use]
     pub fn controller_location(&self) -> watch::Receiver<ControllerLocation> {
         self.controller_location.subscribe()
     }
 
+    /// Subscribes to the state of this broker's registration.
     #[must_use]
     pub fn state(&self) -> watch::Receiver<BrokerState> {
         self.state.subscribe()

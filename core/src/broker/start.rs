@@ -63,6 +63,7 @@ pub struct Started {
 
 /// A node did not start. All causes are local, and another attempt fails in the same way.
 #[derive(Debug, Error)]
+#[expect(missing_docs, reason = "the messages describe variants and fields")]
 pub enum StartError {
     #[error("the metadata directory {dir} cannot be used: {error}")]
     Metadata { dir: String, error: io::Error },
@@ -192,6 +193,7 @@ fn check_image(
 }
 
 impl Started {
+    /// The broker, for accept loops and metrics.
     #[must_use]
     pub fn broker(&self) -> &Arc<Broker> {
         &self.broker

@@ -29,6 +29,7 @@ pub struct ConnectionContext {
     pub listener: String,
     /// The APIs that the listener serves.
     pub purposes: ListenerPurposes,
+    /// The remote address of the connection.
     pub peer: SocketAddr,
     /// The peer's identity, set by its Hello request.
     pub hello: OnceLock<HelloRequest>,

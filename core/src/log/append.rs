@@ -257,7 +257,7 @@ impl Log {
     }
 
     /// Makes the name of the segment at `base` durable. Usually a sync of its batches has done that.
-    pub(super) fn sync_segment_name(&self, base: Offset) -> Result<(), DiskFailure> {
+    pub(super) fn sync_segment_name(&mut self, base: Offset) -> Result<(), DiskFailure> {
         if self.unsynced_dir_write == 0 || base < self.flushed {
             return Ok(());
         }

@@ -27,6 +27,7 @@ const NEXT_CONTROLLER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The node at the other end of an internal connection, as its Hello request identified it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Peer {
+    /// The `node.id` of the sender.
     pub node: NodeId,
     /// The incarnation id of its process.
     pub incarnation: Uuid,
@@ -35,8 +36,11 @@ pub struct Peer {
 /// An encoded request to the controller.
 #[derive(Clone, Debug)]
 pub struct ControllerRequest {
+    /// The API key in the request header.
     pub key: ApiKey,
+    /// The API version in the request header.
     pub version: i16,
+    /// The encoded request, without its header.
     pub body: Bytes,
 }
 
@@ -45,6 +49,7 @@ pub(crate) type ControllerResponse = (BytesMut, InternalFields);
 
 /// A request has no response in its own schema.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the messages describe variants and fields")]
 pub enum ServeError {
     #[error("this node is not the active controller of the request's controller epoch")]
     NotController,

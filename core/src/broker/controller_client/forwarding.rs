@@ -23,6 +23,7 @@ use crate::{
 pub struct ClientIdentity {
     /// The principal, in Kafka's form `Type:name`.
     pub principal: String,
+    /// The source address of the client's connection.
     pub address: IpAddr,
 }
 

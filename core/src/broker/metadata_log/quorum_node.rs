@@ -35,6 +35,7 @@ pub struct QuorumNode {
 }
 
 impl QuorumNode {
+    /// Combines a backend with the observer that replaces it while it has no quorum. Starts neither.
     #[must_use]
     pub fn new(runtime: Runtime, node: NodeId, backend: Box<dyn Consensus>, observer: Observer) -> Self {
         Self { runtime, node, backend, observer }

@@ -16,6 +16,7 @@ use crate::{
     partition::{replica::Replica, traffic::TrafficCounts, work_queue::WorkQueue},
 };
 
+/// The replicas of a node by partition, and the queues of their tasks.
 #[derive(Default)]
 pub struct Partitions {
     running: RwLock<BTreeMap<PartitionId, Arc<Replica>>>,
@@ -28,6 +29,7 @@ pub struct Partitions {
 }
 
 impl Partitions {
+    /// Returns a replica that is in memory.
     #[must_use]
     pub fn get(&self, partition: PartitionId) -> Option<Arc<Replica>> {
         self.running.read().get(&partition).cloned()
@@ -73,6 +75,7 @@ impl Partitions {
         topics
     }
 
+    /// Takes a replica out of the map. Its files are not affected.
     pub fn remove(&self, partition: PartitionId) -> Option<Arc<Replica>> {
         self.running.write().remove(&partition)
     }

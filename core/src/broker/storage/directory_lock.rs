@@ -14,7 +14,9 @@ pub struct DirectoryLocks {
     _held: Vec<Box<dyn Send + Sync>>,
 }
 
+/// The log directories cannot be locked.
 #[derive(Debug, Error)]
+#[expect(missing_docs, reason = "the messages describe variants and fields")]
 pub enum LockError {
     #[error(
         "{} is in use by another process: stop that one first, or configure another log directory for this node",

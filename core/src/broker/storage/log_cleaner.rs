@@ -55,8 +55,9 @@ struct Uncleanable {
 /// The metrics of the log cleaner, with Kafka's meaning.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct CleanerStatus {
-    /// Partitions that could not be cleaned, and their size.
+    /// Partitions that could not be cleaned.
     pub uncleanable_partitions: usize,
+    /// The size of their logs.
     pub uncleanable_bytes: u64,
     /// The dirty ratio of the dirtiest log at the last check, in percent.
     pub max_dirty_percent: u64,

@@ -35,7 +35,9 @@ const FILE_BYTES_MAX: u64 = 64 << 10;
 /// The `meta.properties` of one log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaProperties {
+    /// The path of the log directory.
     pub dir: PathBuf,
+    /// `directory.id` (KIP-858).
     pub directory: DirectoryId,
     /// `None` until the directory belongs to a cluster.
     pub cluster: Option<Uuid>,
@@ -47,6 +49,7 @@ pub struct MetaProperties {
 
 /// This node cannot use a log directory.
 #[derive(Debug, Error)]
+#[expect(missing_docs, reason = "the messages describe variants and fields")]
 pub enum MetaError {
     #[error("{dir}: {error}")]
     Io { dir: String, error: io::Error },

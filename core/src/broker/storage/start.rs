@@ -19,10 +19,13 @@ use crate::{
     runtime::watch,
 };
 
+/// A log directory cannot be opened.
 #[derive(Debug, Error)]
 #[error("the log directory {dir} cannot be used: {error}")]
 pub struct LogDirectoryError {
+    /// The entry of `log.dirs`.
     pub dir: String,
+    /// The cause, from its checkpoints or its WAL.
     pub error: WalError,
 }
 

@@ -13,7 +13,7 @@ use crate::{
     },
 };
 
-/// Reads an assignment. Returns `None` if it contains data of an assignor of its own, which only that can understand.
+/// Reads an assignment. Returns `None` if it contains user data of a custom assignor.
 pub(super) fn decode_assignment(
     bytes: &Bytes,
     image: &Image,

@@ -14,6 +14,7 @@ use crate::{
         JoinGroupRequest, JoinGroupResponse, StrBytes, WithNulls as _,
         join_group_response::JoinGroupResponseMember, text,
     },
+    protocol::errors::ErrorCode,
 };
 
 /// The first version in which a new member gets its id before it joins (KIP-394).

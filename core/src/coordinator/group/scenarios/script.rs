@@ -83,12 +83,8 @@ impl Coordinator {
             }
             ["the", "groups", "are", "listed"] => self.send("admin", Request::ListGroups(ListGroups)),
             [stable @ .., "offsets", "are", "fetched"] => {
-                let request = FetchOffsets {
-                    group: GROUP.into(),
-                    member: None,
-                    topics: None,
-                    require_stable: stable == ["stable"],
-                };
+                let (group, require_stable) = (GROUP.into(), stable == ["stable"]);
+                let request = FetchOffsets { group, member: None, topics: None, require_stable };
                 self.send("admin", Request::FetchOffsets(request));
             }
             ["offsets", "of", topic, "are", "deleted"] => {
