@@ -146,7 +146,7 @@ fn a_node_with_a_diverged_log_stops_and_accept_restore_continues_with_its_metada
         // The partitions of the abandoned log.
         let stray = stray_dirs(&mut cluster, id);
         assert!(!stray.is_empty(), "{adopted:?}");
-        assert!(stray.iter().all(|folder| folder.to_string_lossy().contains("/diverged-")), "{stray:?}");
+        assert!(stray.iter().all(|dir| dir.to_string_lossy().contains("/diverged-")), "{stray:?}");
     }
     assert_eq!(stray_dirs(&mut cluster, 1), Vec::<std::path::PathBuf>::new());
     for id in cluster.ids() {
