@@ -48,10 +48,10 @@ fn coordinator(cluster: &Cluster) -> u32 {
 }
 
 /// Joins a classic group, and returns the member's heartbeat.
-fn classic_member(cluster: &Cluster) -> HeartbeatRequest {
+fn classic_member(cluster: &Cluster, session_timeout_ms: i32) -> HeartbeatRequest {
     let mut join = JoinGroupRequest::default()
         .with_group_id(text("classic").into())
-        .with_session_timeout_ms(60_000)
+        .with_session_timeout_ms(session_timeout_ms)
         .with_rebalance_timeout_ms(60_000)
         .with_protocol_type(text("test"))
         .with_protocols(vec![JoinGroupRequestProtocol::default().with_name(text("range"))]);
@@ -76,7 +76,7 @@ fn a_killed_coordinator_causes_no_rebalance() {
     cluster.wait_ready();
     cluster.create_topic("orders", 2, 3);
     let killed = coordinator(&cluster);
-    let classic = classic_member(&cluster);
+    let classic = classic_member(&cluster, 60_000);
     let join = ConsumerGroupHeartbeatRequest::default()
         .with_group_id(text("consumer").into())
         .with_member_id(text("member"))
@@ -104,7 +104,7 @@ fn a_paused_coordinator_serves_again_without_a_controller() {
     cluster.ids().into_iter().for_each(|id| cluster.node(id).start());
     cluster.wait_ready();
     let paused = coordinator(&cluster);
-    let heartbeat = classic_member(&cluster);
+    let heartbeat = classic_member(&cluster, 60_000);
     cluster.node(1).kill();
     cluster.node(paused).signal(Signal::STOP);
     std::thread::sleep(Duration::from_millis(1500));
@@ -113,12 +113,12 @@ fn a_paused_coordinator_serves_again_without_a_controller() {
 }
 
 #[test]
-fn a_coordinator_without_contact_to_controller_and_isr_stops_serving() {
+fn a_coordinator_without_contact_to_controller_and_isr_stops_serving_and_keeps_its_members() {
     let mut cluster =
         Cluster::start_with(3, &Backend::Raftrs, &format!("{EXTRA}replica.lag.time.max.ms=4000\n"));
     cluster.wait_ready();
     coordinator(&cluster);
-    let heartbeat = classic_member(&cluster);
+    let heartbeat = classic_member(&cluster, 6_000);
     let isolated = coordinator(&cluster);
     cluster
         .ids()
@@ -129,4 +129,8 @@ fn a_coordinator_without_contact_to_controller_and_isr_stops_serving() {
         send(&cluster.node(isolated).address(), &heartbeat)
             .filter(|response| response.error_code == ErrorCode::NOT_COORDINATOR.0)
     });
+    // Longer than the session.
+    std::thread::sleep(Duration::from_secs(7));
+    cluster.ids().into_iter().for_each(|id| cluster.node(id).signal(Signal::CONT));
+    assert_eq!(call(&cluster, &heartbeat, |response| response.error_code).error_code, 0);
 }

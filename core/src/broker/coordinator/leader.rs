@@ -32,23 +32,40 @@ const BATCH_REQUESTS_MAX: usize = 1000;
 /// A fetch that arrives this soon after a pause may have waited in its socket.
 const QUEUED_FETCH_DELAY: Duration = Duration::from_secs(1);
 
+const CONFIRMATION_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// After a longer time without a confirmed leadership all sessions begin again, as after a failover.
+const UNCONFIRMED_TIME_MAX: Duration = Duration::from_secs(2);
+
 fn context<'a>(broker: &'a Broker, clock: &SteadyClock, image: &'a Image) -> Context<'a> {
     let runtime = &broker.runtime;
     Context { now: clock.now(), wall_ms: runtime.clock.wall_ms(), image, rng: &runtime.rng }
 }
 
 impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
-    /// Serves requests until the leader epoch ends.
+    /// Serves requests until the leader epoch ends, or the sessions have to begin again.
     pub(super) async fn lead(&mut self, epoch: LeaderEpoch) {
         let tasks = self.broker.runtime.tasks.clone();
         let mut progress = self.replica.watch();
         let mut applied = self.broker.applied();
         self.image = self.broker.image_arc();
         self.decide(epoch, S::become_leader);
+        let mut unconfirmed_since = None;
         while self.leads(epoch) {
             self.respond_to_committed(epoch);
-            self.expire(epoch);
-            let deadline = self.next_deadline();
+            let deadline = if !self.is_leadership_confirmed(epoch) {
+                // No session expires while its heartbeats are rejected.
+                unconfirmed_since.get_or_insert(self.clock.now());
+                Some(CONFIRMATION_POLL_INTERVAL)
+            } else if unconfirmed_since
+                .take()
+                .is_some_and(|since| self.clock.now().since(since) > UNCONFIRMED_TIME_MAX)
+            {
+                break;
+            } else {
+                self.expire(epoch);
+                self.next_deadline()
+            };
             let timeout = async {
                 match deadline {
                     Some(left) => self.broker.runtime.clock.sleep(left).await,

@@ -25,7 +25,7 @@ impl TopicRegex {
     /// INVALID_REGULAR_EXPRESSION, also if the compiled expression is too large.
     pub(super) fn compile(regex: &str) -> Result<Self, ErrorCode> {
         // The anchors alone would make a valid expression of `a)|(b`.
-        build(&translate(regex))?;
+        build(&translate(regex)?)?;
         Self::compile_valid(regex)
     }
 
@@ -34,7 +34,7 @@ impl TopicRegex {
     /// # Errors
     /// As [`TopicRegex::compile`].
     pub(super) fn compile_valid(regex: &str) -> Result<Self, ErrorCode> {
-        build(&format!(r"\A(?:{})\z", translate(regex))).map(Self)
+        build(&format!(r"\A(?:{})\z", translate(regex)?)).map(Self)
     }
 
     /// The names of all matching topics. Internal ones match only an expression that begins with `__`, because a program that
@@ -58,7 +58,7 @@ fn build(regex: &str) -> Result<Regex, ErrorCode> {
 }
 
 /// Translates RE2's syntax to that of the `regex` crate, in which more characters have a meaning.
-fn translate(mut rest: &str) -> String {
+fn translate(mut rest: &str) -> Result<String, ErrorCode> {
     let mut translated = String::with_capacity(rest.len());
     while !rest.is_empty() {
         if let Some(quoted) = rest.strip_prefix(r"\Q") {
@@ -69,11 +69,18 @@ fn translate(mut rest: &str) -> String {
         }
         match next_token(&mut rest) {
             "[" => translate_class(&mut rest, &mut translated),
+            "(" if has_unknown_flag(rest) => return Err(ErrorCode::INVALID_REGULAR_EXPRESSION),
             "{" if !is_repetition(rest) => translated.push_str(r"\{"),
             token => translated.push_str(&translate_escape(token)),
         }
     }
-    translated
+    Ok(translated)
+}
+
+/// Returns whether a group sets a flag that RE2 lacks. With `u`, a short expression takes seconds to compile.
+fn has_unknown_flag(group: &str) -> bool {
+    let flags = group.strip_prefix('?').unwrap_or_default();
+    flags.trim_start_matches(['i', 'm', 's', 'U', '-']).starts_with(['u', 'x', 'R'])
 }
 
 /// Translates a class after its `[`. RE2 has neither nested classes nor set operations, and `-` outside of a range is literal.
@@ -149,6 +156,13 @@ fn translate_escape(token: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_flags_of_re2_are_accepted() {
+        for (regex, is_valid) in [("(?i)a", true), ("(?:u)", true), ("(?iu)a", false), ("(?x:a)", false)] {
+            assert_eq!(TopicRegex::compile(regex).is_ok(), is_valid, "{regex}");
+        }
+    }
 
     #[test]
     fn an_expression_must_match_the_whole_name() {
