@@ -422,6 +422,7 @@ impl StatusSource for NodeStatus {
             warnings: self
                 .partition_warnings()
                 .into_iter()
+                .chain(broker.hanging_disk_warning())
                 .chain(warnings::unlisted_voters(broker))
                 .collect(),
         };

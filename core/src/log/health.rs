@@ -5,7 +5,7 @@ use std::{
     path::Path,
     sync::{
         OnceLock,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
@@ -21,6 +21,8 @@ pub struct DiskHealth {
     in_doubt: AtomicBool,
     failure: OnceLock<String>,
     failed: Notify,
+    begun_appends: AtomicU64,
+    completed_appends: AtomicU64,
 }
 
 impl DiskHealth {
@@ -33,6 +35,21 @@ impl DiskHealth {
     /// Sets [`DiskHealth::is_full`]; returns true if it changed.
     pub fn set_full(&self, full: bool) -> bool {
         self.full.swap(full, Ordering::Relaxed) != full
+    }
+
+    pub(crate) fn begin_append(&self) {
+        self.begun_appends.fetch_add(1, Ordering::SeqCst);
+    }
+
+    pub(crate) fn complete_append(&self) {
+        self.completed_appends.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// Returns the number of completed appends while one is in progress. If it stays the same, the disk blocks them.
+    #[must_use]
+    pub fn append_progress(&self) -> Option<u64> {
+        let begun = self.begun_appends.load(Ordering::SeqCst);
+        Some(self.completed_appends.load(Ordering::SeqCst)).filter(|completed| *completed < begun)
     }
 
     /// The first failure other than a full disk.

@@ -51,6 +51,21 @@ pub(crate) async fn run(broker: Arc<Broker>) {
     }
 }
 
+impl Broker {
+    /// Describes a disk that hangs, for the operator.
+    #[must_use]
+    pub fn hanging_disk_warning(&self) -> Option<String> {
+        let timeout = self.config.timings.session * 2;
+        let dir = self.fsyncs.hanging(timeout, self.runtime.clock.now())?;
+        Some(format!(
+            "a write or fsync in {} takes more than {} s: check the disk. Heartbeats are suppressed until it ends; the \
+             controller fences this broker after `broker.session.timeout.ms`",
+            dir.display(),
+            timeout.as_secs_f64()
+        ))
+    }
+}
+
 struct BrokerSession {
     broker: Arc<Broker>,
     channel: ControllerChannel,
@@ -131,14 +146,8 @@ impl BrokerSession {
     async fn heartbeat(&self, interval: Duration) -> Option<Duration> {
         let broker = &self.broker;
         let session = broker.config.timings.session;
-        let fsync_timeout = session * 2;
-        if let Some(dir) = broker.fsyncs.hanging(fsync_timeout, broker.runtime.clock.now()) {
-            tracing::warn!(
-                "an fsync in {} takes more than {} s: check the disk. Heartbeats are suppressed until it ends; the controller \
-                 fences this broker after `broker.session.timeout.ms`",
-                dir.display(),
-                fsync_timeout.as_secs_f64()
-            );
+        if let Some(warning) = broker.hanging_disk_warning() {
+            tracing::warn!("{warning}");
             return Some(interval);
         }
         let wants_shutdown = *broker.wants_shutdown.borrow();

@@ -33,6 +33,9 @@ const FULL_SYNC_BYTES: u64 = 256 << 20;
 /// The records of one interval must fit into `quorate.log.reserve.bytes`.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// A file that never exists. The attempt to remove it writes nothing, and blocks on a frozen file system.
+const PROBE: &str = ".quorate-probe";
+
 /// Kafka's marker file of a clean shutdown.
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
@@ -294,8 +297,19 @@ pub(super) fn delete_old_segments(replica: &Arc<Replica>) -> Option<i64> {
 pub(crate) async fn monitor_disk(broker: Arc<Broker>, directory: Arc<LogDirectory>) {
     let reserve: u64 = broker.parsed("quorate.log.reserve.bytes").unwrap_or_default();
     let path = directory.path.display();
+    let begin_operation = || broker.fsyncs.begin(&directory.path, 0, broker.runtime.clock.now());
+    let mut blocked_append = None;
     loop {
-        match broker.runtime.disk.free_bytes(&directory.path) {
+        // A disk may hang before any fsync begins: appends and the probe count like one.
+        let progress = directory.shared.health.append_progress();
+        if blocked_append.as_ref().map(|(completed, _)| *completed) != progress {
+            blocked_append = progress.map(|completed| (completed, begin_operation()));
+        }
+        let probe = begin_operation();
+        let _ = broker.runtime.disk.remove_file(&directory.path.join(PROBE));
+        let free = broker.runtime.disk.free_bytes(&directory.path);
+        drop(probe);
+        match free {
             Ok(free) if directory.shared.health.set_full(free < reserve) => {
                 if free < reserve {
                     tracing::error!(
