@@ -423,6 +423,7 @@ impl StatusSource for NodeStatus {
                 .partition_warnings()
                 .into_iter()
                 .chain(broker.hanging_disk_warning())
+                .chain(warnings::out_of_service_replicas(broker))
                 .chain(warnings::unlisted_voters(broker))
                 .collect(),
         };
@@ -437,6 +438,7 @@ impl StatusSource for NodeStatus {
                 image: self.broker.image_arc(),
                 leader: self.leader.now(),
                 status: self.broker.consensus().map(|consensus| consensus.status()),
+                offline_replicas: self.broker.partitions.out_of_service().len(),
                 log_cleaner: self.broker.log_cleaner_status(),
                 topics: self.broker.partitions.traffic(),
                 disks: self.broker.disk_space(),

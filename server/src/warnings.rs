@@ -40,6 +40,19 @@ pub(crate) fn out_of_sync_replicas(image: &Image, node: NodeId) -> Option<String
         .then(|| format!("{count} replica(s) of this node are not in the ISR: do not stop another broker"))
 }
 
+/// Names the first replicas that are out of service.
+pub(crate) fn out_of_service_replicas(broker: &Broker) -> Option<String> {
+    const NAMES_MAX: usize = 5;
+    let replicas = broker.partitions.out_of_service();
+    let names = replicas.iter().map(|replica| format!("{}-{}", replica.topic, replica.partition.index));
+    let names: Vec<String> = names.take(NAMES_MAX).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "{} replica(s) of this node are out of service, among them {}: the node's log has the cause and the remedy",
+            replicas.len(), names.join(", "))
+    })
+}
+
 /// Describes the risk of a node that is configured as the only voter of a cluster that has grown.
 pub(crate) fn unlisted_voters(broker: &Broker) -> Option<String> {
     let is_sole = broker.config.voters.keys().eq([&broker.node()]);

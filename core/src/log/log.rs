@@ -286,7 +286,10 @@ impl Log {
     }
 
     pub(super) fn failure(&mut self, source: io::Error) -> DiskFailure {
+        let is_dir_removed =
+            || self.has_dir() && matches!(self.files.disk.exists(&self.files.dir), Ok(false));
         match source.kind() {
+            io::ErrorKind::NotFound if is_dir_removed() => self.mark_inaccessible(&source),
             io::ErrorKind::PermissionDenied => self.mark_inaccessible(&source),
             _ => self.shared.health.record_error(&self.files.dir, &source),
         }

@@ -31,6 +31,7 @@ pub(crate) struct Sample {
     pub(crate) leader: LeaderStatus,
     /// The status of the consensus backend; `None` before its start.
     pub(crate) status: Option<Status>,
+    pub(crate) offline_replicas: usize,
     pub(crate) log_cleaner: CleanerStatus,
     pub(crate) topics: BTreeMap<Arc<str>, TrafficCounts>,
     /// The log directories with free and total bytes.
@@ -119,6 +120,11 @@ impl Page {
         let counts = &self.counts;
         for (name, help, value) in [
             ("partitioncount", "Replicas on this broker", counts.replicas),
+            (
+                "offlinereplicacount",
+                "Replicas on this broker that are out of service",
+                size(self.sample.offline_replicas),
+            ),
             ("leadercount", "Partitions led by this broker", counts.led),
             (
                 "underreplicatedpartitions",
@@ -313,7 +319,17 @@ mod tests {
         let topics = BTreeMap::from([("t".into(), traffic)]);
         let disks = vec![("/data".into(), Some((5, 10)))];
         let image = Arc::new(image);
-        Sample { node: NodeId(1), groups, image, leader, status: None, log_cleaner, topics, disks }
+        Sample {
+            node: NodeId(1),
+            groups,
+            image,
+            leader,
+            status: None,
+            offline_replicas: 0,
+            log_cleaner,
+            topics,
+            disks,
+        }
     }
 
     #[test]

@@ -62,6 +62,12 @@ impl Partitions {
         self.running.write().insert(replica.partition, replica)
     }
 
+    /// The replicas whose logs are damaged or not accessible. Waits for no disk.
+    #[must_use]
+    pub fn out_of_service(&self) -> Vec<Arc<Replica>> {
+        self.running.read().values().filter(|replica| replica.progress().is_out_of_service).cloned().collect()
+    }
+
     /// The traffic of each topic whose partitions this node has led since its start.
     #[must_use]
     pub fn traffic(&self) -> BTreeMap<Arc<str>, TrafficCounts> {

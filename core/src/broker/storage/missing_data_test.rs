@@ -275,6 +275,7 @@ async fn files_that_are_denied_to_a_running_leader_take_only_its_replica_out_of_
     cluster.until("it leaves the ISR", |image| !cluster.state(image).isr.contains(&NodeId(node))).await;
     cluster.write("after").await;
     assert_eq!(*cluster.broker(node).fatal().borrow(), None);
+    assert_eq!(cluster.broker(node).partitions.out_of_service().len(), 1);
     cluster.kill(node);
     cluster.disks[&node].heal();
     cluster.start(node).await;

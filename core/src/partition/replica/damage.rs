@@ -3,6 +3,8 @@
 
 use std::{io, sync::Arc};
 
+use parking_lot::MutexGuard;
+
 use crate::{
     ids::{LeaderEpoch, PartitionEpoch},
     log::Unusable,
@@ -50,6 +52,14 @@ impl Replica {
         let mut guard = self.state.lock();
         guard.log.mark_inaccessible(error);
         self.advance_and_notify(guard, self.clock.now());
+    }
+
+    /// Withdraws at once if the error has taken the log out of service.
+    pub(super) fn append_failed<E>(self: &Arc<Self>, guard: MutexGuard<'_, State>, error: E) -> E {
+        if guard.is_damaged() {
+            self.advance_and_notify(guard, self.clock.now());
+        }
+        error
     }
 
     /// Returns whether an empty log can take the place of this one, whose files are kept.

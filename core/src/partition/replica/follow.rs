@@ -125,7 +125,9 @@ impl Replica {
             state.log.raise_removed_tombstones_end(end).map_err(AppendError::Disk)?;
         }
         if !records.headers().is_empty() {
-            state.append_replicated(&records)?;
+            if let Err(error) = state.append_replicated(&records) {
+                return Err(self.append_failed(guard, error));
+            }
             state.cleaned_end = response.cleaned_end;
         }
         state.follow_offsets(response)?;

@@ -84,6 +84,8 @@ pub struct WorkQueues {
 pub struct Progress {
     /// The replica is the leader and serves requests.
     pub leads: bool,
+    /// See [`Log::unusable`].
+    pub is_out_of_service: bool,
     /// [`LeaderEpoch::NONE`] after the partition was removed.
     pub leader_epoch: LeaderEpoch,
     pub log_start: Offset,
@@ -442,6 +444,7 @@ impl State {
         let leader = if let Role::Leader(leader) = &self.role { Some(leader) } else { None };
         Progress {
             leads: leader.is_some_and(|leader| !leader.in_sync().is_recovering()),
+            is_out_of_service: self.log.unusable().is_some(),
             leader_epoch: self.leader_epoch(),
             log_start,
             low_watermark: leader.map_or(log_start, |leader| leader.low_watermark(log_start)),

@@ -158,7 +158,10 @@ impl Replica {
             return Err(ProduceError::NotLeader);
         }
         let end_before = guard.log.end_offset();
-        let mut written = guard.append(&produced, acks)?;
+        let mut written = match guard.append(&produced, acks) {
+            Ok(written) => written,
+            Err(error) => return Err(self.append_failed(guard, error)),
+        };
         if written.is_duplicate {
             return Ok(written);
         }
