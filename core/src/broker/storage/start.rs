@@ -90,7 +90,10 @@ impl Storage {
                 &name("delete"),
                 log_removal::delete_files(broker.clone(), directory.clone()),
             );
-            broker.runtime.tasks.spawn(log_maintenance::monitor_disk(broker.clone(), directory.clone()));
+            broker.spawn_disk_thread(
+                &name("monitor"),
+                log_maintenance::monitor_disk(broker.clone(), directory.clone()),
+            );
             directories.push(directory);
             names.extend(stored);
         }
