@@ -4,6 +4,7 @@ use crate::{
     metadata::{
         apply::{AlterPartitionError, ElectionError, Rejection},
         configs::ConfigError,
+        reassignment::ReassignmentError,
     },
     protocol::errors::ErrorCode,
 };
@@ -72,6 +73,21 @@ impl From<ElectionError> for ErrorCode {
             ElectionError::PreferredNotAvailable => Self::PREFERRED_LEADER_NOT_AVAILABLE,
             ElectionError::EligibleNotAvailable => Self::ELIGIBLE_LEADERS_NOT_AVAILABLE,
         }
+    }
+}
+
+impl From<ReassignmentError> for RequestError {
+    fn from(error: ReassignmentError) -> Self {
+        let code = match error {
+            ReassignmentError::UnknownPartition => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+            ReassignmentError::NoReplicas
+            | ReassignmentError::UnknownBroker(_)
+            | ReassignmentError::DuplicateBroker(_)
+            | ReassignmentError::UncleanCancellation => ErrorCode::INVALID_REPLICA_ASSIGNMENT,
+            ReassignmentError::ReplicationFactor { .. } => ErrorCode::INVALID_REPLICATION_FACTOR,
+            ReassignmentError::NotInProgress => ErrorCode::NO_REASSIGNMENT_IN_PROGRESS,
+        };
+        Self::new(code, error.to_string())
     }
 }
 

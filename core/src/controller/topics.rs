@@ -255,7 +255,7 @@ impl TopicPlanner<'_> {
         additional: usize,
         assignments: Option<&[Vec<NodeId>]>,
     ) -> Result<Vec<Nodes>, RequestError> {
-        let replicas = topic.partitions.front().map_or(1, |partition| partition.replicas.len());
+        let replicas = topic.partitions.front().map_or(1, |partition| partition.replication_factor());
         let Some(assignments) = assignments else {
             return self.place_replicas(additional, replicas);
         };

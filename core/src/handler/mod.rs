@@ -6,6 +6,7 @@
 mod acls;
 mod add_raft_voter;
 mod alter_configs;
+mod alter_partition_reassignments;
 mod api_versions;
 mod authorized_operations;
 mod auto_creation;
@@ -32,6 +33,7 @@ mod incremental_alter_configs;
 mod init_producer_id;
 mod list_config_resources;
 mod list_offsets;
+mod list_partition_reassignments;
 mod metadata;
 mod observe;
 mod offset_for_leader_epoch;
@@ -57,8 +59,9 @@ use crate::{
     protocol::{
         apis::{self, ApiKey},
         bodies::{
-            AddRaftVoterRequest, AlterConfigsRequest, CreatePartitionsRequest, CreateTopicsRequest,
-            DeleteTopicsRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest, RemoveRaftVoterRequest,
+            AddRaftVoterRequest, AlterConfigsRequest, AlterPartitionReassignmentsRequest,
+            CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, ElectLeadersRequest,
+            IncrementalAlterConfigsRequest, ListPartitionReassignmentsRequest, RemoveRaftVoterRequest,
             UpdateFeaturesRequest,
         },
         frame::Frame,
@@ -237,6 +240,12 @@ impl Handlers {
             ApiKey::ALTER_CONFIGS => forwarding::begin::<AlterConfigsRequest>(self, context, request),
             ApiKey::INCREMENTAL_ALTER_CONFIGS => {
                 forwarding::begin::<IncrementalAlterConfigsRequest>(self, context, request)
+            }
+            ApiKey::ALTER_PARTITION_REASSIGNMENTS => {
+                forwarding::begin::<AlterPartitionReassignmentsRequest>(self, context, request)
+            }
+            ApiKey::LIST_PARTITION_REASSIGNMENTS => {
+                forwarding::begin::<ListPartitionReassignmentsRequest>(self, context, request)
             }
             ApiKey::DELETE_RECORDS => delete_records::begin(self, request),
             ApiKey::INIT_PRODUCER_ID => init_producer_id::begin(self, request),

@@ -2,10 +2,11 @@
 
 use super::image::{Image, Partition, Topic};
 use super::{
+    reassignment::Reassignment,
     settings,
     version::{self, MetadataVersion},
 };
-use crate::ids::NodeId;
+use crate::ids::{NodeId, PartitionId};
 
 /// Returns the first violated invariant; `None` if all hold.
 #[must_use]
@@ -19,12 +20,16 @@ pub fn violation(image: &Image) -> Option<String> {
     if version::of(image) < MetadataVersion::GroupConfigs && !image.group_configs.is_empty() {
         return Some("groups have configs before the metadata version permits it".to_owned());
     }
+    if let Some(id) = image.reassignments.keys().find(|id| image.partition(**id).is_none()) {
+        return Some(format!("the unknown partition {id} has a reassignment"));
+    }
     for topic in image.topics.values() {
         if image.names.get(&topic.name) != Some(&topic.id) {
             return Some(format!("the name of topic '{}' does not map to its id", topic.name));
         }
-        for (index, partition) in topic.partitions.iter().enumerate() {
-            if let Some(violation) = partition_violation(image, topic, partition) {
+        for (index, partition) in (0..).zip(&topic.partitions) {
+            let reassignment = image.reassignments.get(&PartitionId { topic: topic.id, index });
+            if let Some(violation) = partition_violation(image, topic, partition, reassignment) {
                 return Some(format!("{}-{index}: {violation}: {partition:?}", topic.name));
             }
         }
@@ -32,16 +37,28 @@ pub fn violation(image: &Image) -> Option<String> {
     None
 }
 
-fn partition_violation(image: &Image, topic: &Topic, partition: &Partition) -> Option<&'static str> {
+fn partition_violation(
+    image: &Image,
+    topic: &Topic,
+    partition: &Partition,
+    reassignment: Option<&Reassignment>,
+) -> Option<&'static str> {
     let Partition { leader, replicas, isr, elr, last_leader, lost_logs, .. } = partition;
+    let matches_reassignment =
+        reassignment.map_or(partition.added_replicas == 0, |Reassignment { original, target }| {
+            replicas.starts_with(target)
+                && original.iter().all(|node| replicas.contains(node))
+                && original.len() == partition.replication_factor()
+        });
     let rules = [
+        (matches_reassignment, "the replicas are those of the reassignment"),
         (*leader == NodeId::NONE || isr.contains(leader), "the leader is in the ISR"),
         (*leader != NodeId::NONE || isr.is_empty(), "a partition without a leader has an empty ISR"),
         (isr.iter().all(|node| replicas.contains(node)), "members of the ISR are replicas"),
         (elr.iter().all(|node| replicas.contains(node)), "members of the ELR are replicas"),
         (!isr.iter().any(|node| elr.contains(node)), "ISR and ELR are disjoint"),
         (
-            elr.is_empty() || isr.len() < settings::min_isr(image, topic).min(replicas.len()),
+            elr.is_empty() || isr.len() < settings::min_isr(image, topic).min(partition.replication_factor()),
             "the ELR is empty unless the ISR is below its minimum",
         ),
         (isr.iter().all(|node| image.is_active(*node)), "members of the ISR are unfenced"),

@@ -6,6 +6,8 @@ use prost::{Message, Oneof};
 use thiserror::Error;
 use uuid::Uuid;
 
+pub use super::reassignment::{ReassignPartitions, TargetAssignment};
+
 /// Format version that this build writes, and the highest that it reads.
 pub const FORMAT: u32 = 1;
 
@@ -60,6 +62,9 @@ pub enum Command {
     /// Adds partitions to a topic (KIP-195).
     #[prost(message, tag = "31")]
     CreatePartitions(CreatePartitions),
+    /// Starts, replaces or cancels reassignments of partitions (KIP-455).
+    #[prost(message, tag = "32")]
+    ReassignPartitions(ReassignPartitions),
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -69,7 +74,7 @@ struct Entry {
     /// Id of the client request that the command executes; absent if the controller decided by itself.
     #[prost(message, optional, tag = "2")]
     request: Option<Id>,
-    #[prost(oneof = "Command", tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31")]
+    #[prost(oneof = "Command", tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32")]
     command: Option<Command>,
 }
 
@@ -150,6 +155,7 @@ impl Command {
             Self::ControllerIsolated(_) => "ControllerIsolated",
             Self::UpdateFeatures(_) => "UpdateFeatures",
             Self::CreatePartitions(_) => "CreatePartitions",
+            Self::ReassignPartitions(_) => "ReassignPartitions",
         }
     }
 }

@@ -109,6 +109,40 @@ pub(super) fn change(
     Ok(Change { after, unclean })
 }
 
+/// Returns the state of `before` with other replicas. A new replica is empty, and counts as a lost log.
+///
+/// A removal begins a leader epoch, so that no fetch from before the deletion of a log counts if its replica is added again.
+/// So does another replication factor, because leader and controller must use the same minimum of the ISR.
+pub(super) fn assign(
+    before: &Partition,
+    replicas: &[NodeId],
+    replication_factor: usize,
+    rules: &Rules<'_>,
+) -> Result<Change, Exhausted> {
+    let stays = |node: &NodeId| replicas.contains(node);
+    let new = replicas.iter().filter(|node| !before.has_replica(**node));
+    let assigned = Partition {
+        leader: Some(before.leader).filter(stays).unwrap_or(NodeId::NONE),
+        replicas: Nodes::from_slice(replicas),
+        added_replicas: replicas
+            .len()
+            .saturating_sub(replication_factor)
+            .try_into()
+            .map_err(|_| Exhausted)?,
+        last_leader: before.last_leader.filter(stays),
+        lost_logs: before.lost_logs.iter().chain(new).copied().filter(stays).collect(),
+        ..before.clone()
+    };
+    let Change { mut after, unclean } = change(&assigned, &before.isr, None, rules)?;
+    (after.leader_epoch, after.partition_epoch) = (before.leader_epoch, before.partition_epoch);
+    if before.replicas.iter().all(stays) && replication_factor == before.replication_factor() {
+        number(before, &mut after)?;
+    } else {
+        renew(before, &mut after)?;
+    }
+    Ok(Change { after, unclean })
+}
+
 /// Makes `leader`, a live member of the ISR, the leader.
 pub(super) fn lead(before: &Partition, leader: NodeId) -> Result<Partition, Exhausted> {
     let mut after = Partition { leader, ..before.clone() };
@@ -176,7 +210,7 @@ fn forget_losses(after: &mut Partition) {
 
 /// Clears the ELR if the ISR has the minimum: the high watermark advances, and only the ISR has all records.
 fn clear_elr_at_min_isr(after: &mut Partition, rules: &Rules<'_>) {
-    if after.isr.len() >= rules.min_isr.min(after.replicas.len()) {
+    if after.isr.len() >= rules.min_isr.min(after.replication_factor()) {
         after.elr.clear();
         after.last_known_elr.clear();
     }

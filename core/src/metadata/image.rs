@@ -8,6 +8,7 @@ use quorate_consensus::{Chain, LogId, activation};
 use smallvec::SmallVec;
 use uuid::Uuid;
 
+use super::reassignment::Reassignment;
 use crate::ids::{
     BrokerEpoch, DirectoryId, Epoch, LeaderEpoch, LogIndex, NodeId, PartitionEpoch, PartitionId, TopicId,
 };
@@ -34,6 +35,8 @@ pub struct Image {
     pub topics: OrdMap<TopicId, Arc<Topic>>,
     /// Topic ids by name.
     pub names: OrdMap<Arc<str>, TopicId>,
+    /// Reassignments in progress.
+    pub reassignments: OrdMap<PartitionId, Reassignment>,
     /// Dynamic configs of all brokers.
     pub cluster_configs: Arc<Configs>,
     /// Dynamic configs by broker; brokers without any have no entry.
@@ -149,6 +152,8 @@ pub struct Partition {
     pub recovering: bool,
     /// Assigned replicas, the preferred leader first.
     pub replicas: Nodes,
+    /// Number of `replicas` that a reassignment in progress has added. It fits into the padding of this struct.
+    pub added_replicas: u16,
     /// In-sync replicas; the leader is one of them.
     pub isr: Nodes,
     /// Eligible leader replicas (KIP-966): they left the ISR while it was below the minimum, and have all acknowledged
@@ -160,8 +165,8 @@ pub struct Partition {
     /// Last known leader of a partition without a leader (KIP-966). It leads again if ISR and ELR are empty. `None` if it
     /// has lost its log.
     pub last_leader: Option<NodeId>,
-    /// Replicas whose log was lost or damaged and that have not been in the ISR since. The first has had the most time to
-    /// fetch records again.
+    /// Replicas whose log was lost or damaged, or that a reassignment has added, and that have not been in the ISR since.
+    /// The first has had the most time to fetch records again.
     pub lost_logs: Nodes,
 }
 
@@ -200,6 +205,13 @@ impl BrokerRegistration {
 }
 
 impl Partition {
+    /// Returns the number of replicas before a reassignment in progress. It limits `min.insync.replicas`, so that writes do
+    /// not wait for the copy of an added replica.
+    #[must_use]
+    pub fn replication_factor(&self) -> usize {
+        self.replicas.len().saturating_sub(usize::from(self.added_replicas))
+    }
+
     #[must_use]
     pub fn has_replica(&self, node: NodeId) -> bool {
         self.replicas.contains(&node)

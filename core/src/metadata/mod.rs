@@ -13,6 +13,7 @@ mod election;
 pub mod image;
 pub mod internal_topics;
 pub mod offline;
+pub mod reassignment;
 mod replica_bitmap;
 pub mod restore;
 pub mod settings;
@@ -27,6 +28,8 @@ mod command_test;
 mod election_test;
 #[cfg(test)]
 mod random_test;
+#[cfg(test)]
+mod reassignment_test;
 #[cfg(test)]
 pub(crate) mod testing;
 #[cfg(test)]

@@ -7,7 +7,7 @@ use super::{
     command::*,
     settings, snapshot,
     snapshot::{Chunks, Reader},
-    testing::{TestMetadata, creation, registration, topic_id, uuid},
+    testing::{TestMetadata, creation, reassignment, registration, topic_id, uuid},
 };
 use crate::ids::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionId, TopicId};
 
@@ -40,7 +40,7 @@ impl ExpectedRecords {
             for (index, partition) in (0..).zip(&topic.partitions) {
                 let id = PartitionId { topic: topic.id, index };
                 self.check_partition(before, image, id);
-                let enough = settings::min_isr(image, topic).min(partition.replicas.len());
+                let enough = settings::min_isr(image, topic).min(partition.replication_factor());
                 if acknowledge && partition.has_leader() && partition.isr.len() >= enough {
                     self.complete.insert(id, partition.isr.iter().copied().collect());
                 }
@@ -63,6 +63,8 @@ impl ExpectedRecords {
         let leader = *self.leaders.entry((id, partition.leader_epoch)).or_insert(partition.leader);
         assert_eq!(leader, partition.leader, "two leaders in one leader epoch");
         let known = self.complete.entry(id).or_insert_with(|| partition.replicas.iter().copied().collect());
+        // A removed replica deletes its log.
+        known.retain(|node| partition.has_replica(*node));
         let unclean = partition.recovering && !earlier.is_some_and(|earlier| earlier.recovering);
         let again = partition.recovering
             && partition.has_leader()
@@ -104,7 +106,7 @@ fn step(metadata: &mut TestMetadata, expected: &mut ExpectedRecords, draw: Rando
     let name = TOPICS[usize::from(b) % TOPICS.len()];
     let present = metadata.image.broker_epoch(NodeId(node)).0;
     let broker_epoch = if c % 8 == 7 { present - 1 } else { present };
-    match kind % 17 {
+    match kind % 20 {
         0..=1 => drop(metadata.run(Command::FenceBroker(FenceBroker { node, broker_epoch }))),
         2..=4 => drop(metadata.run(Command::UnfenceBroker(UnfenceBroker { node, broker_epoch }))),
         5..=6 => register(metadata, expected, node, b, c),
@@ -159,6 +161,11 @@ fn step(metadata: &mut TestMetadata, expected: &mut ExpectedRecords, draw: Rando
             );
         }
         15 => withdraw(metadata, expected, topic_id(name), node, b),
+        16..=18 => {
+            let target: Vec<i32> = (0..i32::from(c % 4)).map(|n| (n + node) % NODES + 1).collect();
+            let command = reassignment(name, (!target.is_empty()).then_some(&target));
+            drop(metadata.run(Command::ReassignPartitions(command)));
+        }
         _ => metadata.next_epoch(node),
     }
 }

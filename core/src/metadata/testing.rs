@@ -9,7 +9,8 @@ use super::{
     ApplyResult, Command, CommandOutput, Image, Rejection, apply,
     command::{
         Assignment, BootstrapCluster, ConfigEntry, ControllerUp, CreateTopic, DurabilityLevel, FeatureLevel,
-        FeatureRange, FenceBroker, ListenerEndpoint, RegisterBroker, UnfenceBroker,
+        FeatureRange, FenceBroker, ListenerEndpoint, ReassignPartitions, RegisterBroker, TargetAssignment,
+        UnfenceBroker,
     },
     image::{Partition, Topic},
     version::{self, MetadataVersion},
@@ -210,6 +211,13 @@ pub(crate) fn creation(name: &str, assignments: &[&[i32]], configs: &[(&str, &st
         partitions: assignments.iter().map(|nodes| Assignment { replicas: nodes.to_vec() }).collect(),
         configs: entries(configs),
     }
+}
+
+/// Returns the command that reassigns partition 0; without a target, the one that cancels that.
+pub(crate) fn reassignment(name: &str, target: Option<&[i32]>) -> ReassignPartitions {
+    let target = target.map(|nodes| Assignment { replicas: nodes.to_vec() });
+    let partitions = vec![TargetAssignment { topic: Some(topic_id(name).0.into()), partition: 0, target }];
+    ReassignPartitions { partitions, keeps_replication_factor: false }
 }
 
 pub(crate) fn topic_id(name: &str) -> TopicId {

@@ -26,6 +26,8 @@ pub struct LeaderState {
     epoch: LeaderEpoch,
     epoch_start: Offset,
     replicas: Nodes,
+    /// Constant in a leader epoch.
+    replication_factor: usize,
     followers: SmallVec<[Follower; 2]>,
     tombstone_followers: TombstoneFollowers,
     in_sync: InSync,
@@ -106,6 +108,7 @@ impl LeaderState {
             epoch: state.leader_epoch,
             epoch_start,
             replicas: Nodes::new(),
+            replication_factor: state.replication_factor(),
             followers: SmallVec::new(),
             tombstone_followers: TombstoneFollowers::default(),
             in_sync: InSync::of(state),
@@ -210,7 +213,7 @@ impl LeaderState {
     }
 
     fn min_isr(&self) -> usize {
-        self.limits.min_isr.min(self.replicas.len())
+        self.limits.min_isr.min(self.replication_factor)
     }
 
     /// Returns whether the high watermark has reached the log end of the election. Before that, the previous leader's

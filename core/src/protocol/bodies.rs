@@ -14,8 +14,9 @@ use super::{
 
 pub use kafka_protocol::messages::{
     AddRaftVoterRequest, AddRaftVoterResponse, AllocateProducerIdsRequest, AllocateProducerIdsResponse,
-    AlterConfigsRequest, AlterConfigsResponse, AlterPartitionRequest, AlterPartitionResponse,
-    ApiVersionsRequest, ApiVersionsResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId,
+    AlterConfigsRequest, AlterConfigsResponse, AlterPartitionReassignmentsRequest,
+    AlterPartitionReassignmentsResponse, AlterPartitionRequest, AlterPartitionResponse, ApiVersionsRequest,
+    ApiVersionsResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId,
     BrokerRegistrationRequest, BrokerRegistrationResponse, ConsumerGroupDescribeRequest,
     ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
     CreateAclsRequest, CreateAclsResponse, CreatePartitionsRequest, CreatePartitionsResponse,
@@ -30,15 +31,17 @@ pub use kafka_protocol::messages::{
     HeartbeatResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
     InitProducerIdRequest, InitProducerIdResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
     LeaveGroupResponse, ListConfigResourcesRequest, ListConfigResourcesResponse, ListGroupsRequest,
-    ListGroupsResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse,
-    OffsetDeleteRequest, OffsetDeleteResponse, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
-    ProducerId, RemoveRaftVoterRequest, RemoveRaftVoterResponse, SyncGroupRequest, SyncGroupResponse,
-    TopicName, TransactionalId, UpdateFeaturesRequest, UpdateFeaturesResponse,
+    ListGroupsResponse, ListOffsetsRequest, ListOffsetsResponse, ListPartitionReassignmentsRequest,
+    ListPartitionReassignmentsResponse, MetadataRequest, MetadataResponse, OffsetDeleteRequest,
+    OffsetDeleteResponse, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, ProducerId,
+    RemoveRaftVoterRequest, RemoveRaftVoterResponse, SyncGroupRequest, SyncGroupResponse, TopicName,
+    TransactionalId, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
 pub use kafka_protocol::messages::{
     add_raft_voter_request, allocate_producer_ids_request, allocate_producer_ids_response,
-    alter_configs_response, alter_partition_request, alter_partition_response, api_versions_request,
-    api_versions_response, broker_heartbeat_request, broker_heartbeat_response, broker_registration_request,
+    alter_configs_response, alter_partition_reassignments_request, alter_partition_reassignments_response,
+    alter_partition_request, alter_partition_response, api_versions_request, api_versions_response,
+    broker_heartbeat_request, broker_heartbeat_response, broker_registration_request,
     broker_registration_response, consumer_group_describe_response, consumer_group_heartbeat_request,
     consumer_group_heartbeat_response, create_acls_response, create_partitions_request,
     create_partitions_response, create_topics_request, create_topics_response, delete_acls_response,
@@ -52,9 +55,10 @@ pub use kafka_protocol::messages::{
     incremental_alter_configs_response, init_producer_id_request, init_producer_id_response,
     join_group_request, join_group_response, leave_group_request, leave_group_response,
     list_config_resources_response, list_groups_request, list_groups_response, list_offsets_request,
-    list_offsets_response, metadata_request, metadata_response, offset_delete_request,
-    offset_delete_response, offset_for_leader_epoch_request, offset_for_leader_epoch_response,
-    sync_group_request, sync_group_response, update_features_request, update_features_response,
+    list_offsets_response, list_partition_reassignments_request, list_partition_reassignments_response,
+    metadata_request, metadata_response, offset_delete_request, offset_delete_response,
+    offset_for_leader_epoch_request, offset_for_leader_epoch_response, sync_group_request,
+    sync_group_response, update_features_request, update_features_response,
 };
 pub use kafka_protocol::protocol::{Encodable as Body, Request as RequestBody, StrBytes};
 
@@ -139,6 +143,8 @@ with_nulls! {
     UpdateFeaturesResponse: error_message;
     update_features_response::UpdatableFeatureResult: error_message;
     describe_producers_response::PartitionResponse: error_message;
+    AlterPartitionReassignmentsResponse: error_message;
+    ListPartitionReassignmentsResponse: error_message;
     AddRaftVoterResponse: error_message;
     DescribeQuorumResponse: error_message;
     RemoveRaftVoterResponse: error_message;

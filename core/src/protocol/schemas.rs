@@ -44,6 +44,8 @@ const REQUESTS: &[(ApiKey, &str)] = &[
     (ApiKey::DELETE_GROUPS, "( s )"),
     (ApiKey::ELECT_LEADERS, "b1+ [ s ( i ) ] i"),
     (ApiKey::INCREMENTAL_ALTER_CONFIGS, "[ b s [ s b s ] ] b"),
+    (ApiKey::ALTER_PARTITION_REASSIGNMENTS, "i b1+ [ s [ i ( i ) ] ]"),
+    (ApiKey::LIST_PARTITION_REASSIGNMENTS, "i [ s ( i ) ]"),
     (ApiKey::OFFSET_DELETE, "s [ s [ i ] ]"),
     (ApiKey::DESCRIBE_QUORUM, "[ s [ i ] ]"),
     (ApiKey::ALTER_PARTITION, "i l [ u [ i i (-2 i ) [3+ i l ] b i ] ]"),
@@ -91,6 +93,8 @@ const RESPONSES: &[(ApiKey, &str)] = &[
     (ApiKey::DELETE_GROUPS, "i [ s h ]"),
     (ApiKey::ELECT_LEADERS, "i h1+ [ s [ i h s ] ]"),
     (ApiKey::INCREMENTAL_ALTER_CONFIGS, "i [ h s b s ]"),
+    (ApiKey::ALTER_PARTITION_REASSIGNMENTS, "i b1+ h s [ s [ i h s ] ]"),
+    (ApiKey::LIST_PARTITION_REASSIGNMENTS, "i h s [ s [ i ( i ) ( i ) ( i ) ] ]"),
     (ApiKey::OFFSET_DELETE, "h i [ s [ i h ] ]"),
     (
         ApiKey::DESCRIBE_QUORUM,

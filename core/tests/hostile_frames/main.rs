@@ -211,6 +211,8 @@ fn valid_bodies(version: i16, key: ApiKey) -> Option<BytesMut> {
         LIST_CONFIG_RESOURCES => ListConfigResourcesRequest,
         CREATE_PARTITIONS => CreatePartitionsRequest,
         ELECT_LEADERS => ElectLeadersRequest,
+        ALTER_PARTITION_REASSIGNMENTS => AlterPartitionReassignmentsRequest,
+        LIST_PARTITION_REASSIGNMENTS => ListPartitionReassignmentsRequest,
         JOIN_GROUP => JoinGroupRequest,
         SYNC_GROUP => SyncGroupRequest,
         HEARTBEAT => HeartbeatRequest,

@@ -45,7 +45,7 @@ pub(crate) struct PartitionCounter(Mutex<Option<(Arc<Image>, PartitionCounts)>>)
 pub(crate) struct PartitionCounts {
     pub(crate) replicas: i64,
     pub(crate) led: i64,
-    /// Partitions led by this node whose ISR is smaller than the replica set.
+    /// Partitions led by this node whose ISR is smaller than the replication factor.
     pub(crate) under_replicated: i64,
     /// Partitions led by this node whose ISR is smaller than `min.insync.replicas`.
     pub(crate) under_min_isr: i64,
@@ -74,9 +74,9 @@ fn count(image: &Image, node: NodeId) -> PartitionCounts {
             counts.replicas += i64::from(partition.has_replica(node));
             if partition.leader == node {
                 counts.led += 1;
-                counts.under_replicated += i64::from(partition.isr.len() < partition.replicas.len());
+                counts.under_replicated += i64::from(partition.isr.len() < partition.replication_factor());
                 counts.under_min_isr +=
-                    i64::from(partition.isr.len() < min_isr.min(partition.replicas.len()));
+                    i64::from(partition.isr.len() < min_isr.min(partition.replication_factor()));
             }
         }
     }

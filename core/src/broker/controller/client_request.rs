@@ -109,7 +109,7 @@ impl ClientRequest<'_> {
     }
 
     /// Confirms with a quorum that no other controller has committed entries (ReadIndex, Raft thesis 6.4).
-    async fn is_active_controller(&self) -> bool {
+    pub(super) async fn is_active_controller(&self) -> bool {
         let RequestContext { broker, controller, .. } = self.context;
         let epoch = async {
             let index = broker.consensus()?.read_barrier().await.ok()?;

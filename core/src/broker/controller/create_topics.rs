@@ -78,7 +78,7 @@ fn created_before(
     let plan = PlannedTopic {
         id,
         partitions: topic.partitions.len(),
-        replication_factor: topic.partitions.get(0).map_or(0, |partition| partition.replicas.len()),
+        replication_factor: topic.partitions.get(0).map_or(0, |partition| partition.replication_factor()),
         configs: (*topic.configs).clone(),
     };
     created(context, response, &plan, true)

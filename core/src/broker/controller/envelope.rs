@@ -8,9 +8,10 @@ use tokio::sync::oneshot;
 
 use super::{
     active_controller::ActiveController,
-    alter_configs,
+    alter_configs, alter_partition_reassignments,
     client_request::{ClientRequest, ClientResponse},
     create_partitions, create_topics, delete_topics, describe_quorum, elect_leaders,
+    list_partition_reassignments,
     request::{ControllerRequest, ControllerResponse, RequestContext, ServeError},
     update_features, voters,
 };
@@ -104,6 +105,14 @@ async fn serve_inner(client: &ClientRequest<'_>, data: Bytes) -> Result<InnerRes
         }
         ApiKey::ELECT_LEADERS => {
             encode_response(&mut buffer, &request, &elect_leaders::serve(client, &request.decode()?).await)?
+        }
+        ApiKey::ALTER_PARTITION_REASSIGNMENTS => {
+            let response = alter_partition_reassignments::serve(client, &request.decode()?).await;
+            encode_response(&mut buffer, &request, &response)?
+        }
+        ApiKey::LIST_PARTITION_REASSIGNMENTS => {
+            let response = list_partition_reassignments::serve(client, &request.decode()?).await;
+            encode_response(&mut buffer, &request, &response)?
         }
         ApiKey::UPDATE_FEATURES => {
             encode_response(&mut buffer, &request, &update_features::serve(client, &request.decode()?).await)?

@@ -8,6 +8,7 @@
 mod brokers;
 mod cluster;
 mod partitions;
+mod reassignments;
 mod topics;
 
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use super::{
     command::{Command, CommandError},
     election::Exhausted,
     image::{Image, Partition},
+    reassignment::ReassignmentError,
     version::{self, MetadataVersion},
 };
 use crate::ids::{BrokerEpoch, DirectoryId, Epoch, LogIndex, NodeId};
@@ -44,6 +46,8 @@ pub enum CommandOutput {
     Altered(Vec<Result<Partition, AlterPartitionError>>),
     /// For each partition, success or an error.
     Elected(Vec<Result<(), ElectionError>>),
+    /// For each partition, success or an error.
+    Reassigned(Vec<Result<(), ReassignmentError>>),
     /// The first producer id of the block.
     ProducerIds(i64),
 }
@@ -261,5 +265,6 @@ fn run(draft: &mut Image, command: Command) -> Result<CommandOutput, Rejection> 
         Command::AllocateProducerIds(command) => cluster::allocate_producer_ids(draft, command),
         Command::UpdateFeatures(command) => cluster::update_features(draft, command),
         Command::CreatePartitions(command) => topics::create_partitions(draft, &command),
+        Command::ReassignPartitions(command) => reassignments::alter(draft, &command),
     }
 }

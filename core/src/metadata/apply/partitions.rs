@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{AlterPartitionError, CommandOutput, ElectionError, Rejection, brokers};
+use super::{AlterPartitionError, CommandOutput, ElectionError, Rejection, brokers, reassignments};
 use crate::{
     ids::{BrokerEpoch, NodeId, PartitionId, TopicId},
     metadata::{
@@ -37,11 +37,12 @@ pub(super) fn change_each(
         for (index, partition) in topic.partitions.iter().enumerate() {
             let Some(wanted) = decide(draft, topic, index, partition) else { continue };
             let change = partition_change(draft, topic, partition, &wanted)?;
-            changes.push((topic.id, index, change));
+            let index = i32::try_from(index).map_err(|_| Exhausted)?;
+            changes.push((PartitionId { topic: topic.id, index }, change));
         }
     }
-    for (topic, index, change) in changes {
-        replace(draft, topic, index, change);
+    for (id, change) in changes {
+        replace(draft, id, change)?;
     }
     Ok(())
 }
@@ -143,9 +144,9 @@ fn alter_one(draft: &mut Image, sender: NodeId, change: &IsrChange) -> Result<Pa
         // The end of a recovery is a change of its own.
         result.after.partition_epoch.0 = partition.partition_epoch.0.checked_add(1).ok_or(Exhausted)?;
     }
-    let after = result.after.clone();
-    replace(draft, id.topic, usize::try_from(id.index).unwrap_or_default(), result);
-    Ok(after)
+    replace(draft, id, result)?;
+    // The change may have completed a reassignment.
+    Ok(draft.partition(id).cloned().ok_or(AlterPartitionError::UnknownPartition)?)
 }
 
 /// Removes a replica with a damaged log from ISR and ELR, if another replica is complete. A new leader epoch begins even if
@@ -185,7 +186,7 @@ fn withdraw(
         return Err(AlterPartitionError::Invalid("no other replica is complete").into());
     };
     let after = result.after.clone();
-    replace(draft, id.topic, usize::try_from(id.index).unwrap_or_default(), result);
+    replace(draft, id, result)?;
     Ok(after)
 }
 
@@ -262,11 +263,11 @@ fn elect_one(draft: &mut Image, id: PartitionId, election: Election) -> Result<(
     if !change.after.has_leader() {
         return Err(ElectionError::EligibleNotAvailable.into());
     }
-    replace(draft, id.topic, usize::try_from(id.index).unwrap_or_default(), change);
+    replace(draft, id, change)?;
     Ok(())
 }
 
-fn find(draft: &Image, id: PartitionId) -> Option<(Arc<Topic>, &Partition)> {
+pub(super) fn find(draft: &Image, id: PartitionId) -> Option<(Arc<Topic>, &Partition)> {
     let topic = draft.topics.get(&id.topic)?;
     Some((topic.clone(), topic.partition(id.index)?))
 }
@@ -281,9 +282,17 @@ fn partition_change(
     election::change(partition, &wanted.isr, wanted.loss, &Rules::of(image, topic, &active))
 }
 
-fn replace(draft: &mut Image, topic: TopicId, index: usize, change: Change) {
+/// Stores a change, and completes a reassignment that has waited for it.
+fn replace(draft: &mut Image, id: PartitionId, change: Change) -> Result<(), Exhausted> {
+    store(draft, id, change);
+    reassignments::try_complete(draft, id)
+}
+
+pub(super) fn store(draft: &mut Image, id: PartitionId, change: Change) {
     draft.unclean_elections = draft.unclean_elections.saturating_add(u64::from(change.unclean));
-    let Some(topic) = draft.topics.get_mut(&topic) else { return };
+    let (Some(topic), Ok(index)) = (draft.topics.get_mut(&id.topic), usize::try_from(id.index)) else {
+        return;
+    };
     if topic.partitions.get(index).is_some_and(|partition| *partition != change.after) {
         Arc::make_mut(topic).partitions.set(index, change.after);
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{CommandOutput, Rejection};
 use crate::{
-    ids::{NodeId, TopicId},
+    ids::{NodeId, PartitionId, TopicId},
     metadata::{
         command::{Assignment, CreatePartitions, CreateTopic, DeleteTopic, uuid},
         image::{Image, Nodes, Partition, Topic},
@@ -43,6 +43,9 @@ pub(super) fn create(draft: &mut Image, command: CreateTopic) -> Result<CommandO
 pub(super) fn delete(draft: &mut Image, command: DeleteTopic) -> Result<CommandOutput, Rejection> {
     let topic = draft.topics.remove(&TopicId(uuid(command.topic))).ok_or(Rejection::UnknownTopic)?;
     draft.names.remove(&topic.name);
+    for index in (0..).take(topic.partitions.len()) {
+        draft.reassignments.remove(&PartitionId { topic: topic.id, index });
+    }
     Ok(CommandOutput::Done)
 }
 

@@ -13,11 +13,12 @@ use super::{
     record::{Body, ConfigsOf, ConfigsRecord, Header, Record, Trailer},
 };
 use crate::{
-    ids::{Epoch, LogIndex, NodeId, TopicId},
+    ids::{Epoch, LogIndex, NodeId, PartitionId, TopicId},
     metadata::{
         check,
         command::uuid,
         image::{BootstrapMetadata, Configs, Controller, Image, IsolatedController, Topic},
+        reassignment::Reassignment,
         version,
     },
 };
@@ -126,6 +127,12 @@ impl Reader {
                 let (id, name) = (TopicId(uuid(record.id)), Arc::from(record.name));
                 self.topic =
                     Some(Topic { id, name, partitions: imbl::Vector::new(), configs: Arc::default() });
+            }
+            Body::Reassignment(record) => {
+                let id = PartitionId { topic: TopicId(uuid(record.topic)), index: record.partition };
+                let [original, target] =
+                    [record.original, record.target].map(|nodes| nodes.into_iter().map(NodeId).collect());
+                image.reassignments.insert(id, Reassignment { original, target });
             }
             Body::Trailer(trailer) => {
                 end_topic(image, self.topic.take());

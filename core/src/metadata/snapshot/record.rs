@@ -12,7 +12,7 @@ use crate::{
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Record {
-    #[prost(oneof = "Body", tags = "1, 2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "Body", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
     pub(super) body: Option<Body>,
 }
 
@@ -37,6 +37,9 @@ pub(super) enum Body {
     /// Follows the header. Releases without a metadata version ignore it in the header, but reject this unknown record.
     #[prost(uint32, tag = "7")]
     MetadataVersion(u32),
+    /// Follows the topics, in order of the partitions.
+    #[prost(message, tag = "8")]
+    Reassignment(ReassignmentRecord),
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -179,6 +182,20 @@ pub(super) struct PartitionRecord {
     pub(super) last_leader: Option<i32>,
     #[prost(int32, repeated, tag = "10")]
     pub(super) lost_logs: Vec<i32>,
+    #[prost(uint32, tag = "11")]
+    pub(super) added_replicas: u32,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct ReassignmentRecord {
+    #[prost(message, optional, tag = "1")]
+    pub(super) topic: Option<Id>,
+    #[prost(int32, tag = "2")]
+    pub(super) partition: i32,
+    #[prost(int32, repeated, tag = "3")]
+    pub(super) original: Vec<i32>,
+    #[prost(int32, repeated, tag = "4")]
+    pub(super) target: Vec<i32>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -203,6 +220,7 @@ impl From<&Partition> for PartitionRecord {
             last_known_elr: numbers(&partition.last_known_elr),
             last_leader: partition.last_leader.map(|node| node.0),
             lost_logs: numbers(&partition.lost_logs),
+            added_replicas: partition.added_replicas.into(),
         }
     }
 }
@@ -221,6 +239,8 @@ impl From<PartitionRecord> for Partition {
             last_known_elr: nodes(record.last_known_elr),
             last_leader: record.last_leader.map(NodeId),
             lost_logs: nodes(record.lost_logs),
+            // The reader compares it with the reassignment.
+            added_replicas: record.added_replicas.try_into().unwrap_or(u16::MAX),
         }
     }
 }

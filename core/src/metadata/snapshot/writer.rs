@@ -10,11 +10,11 @@ use super::{
     CONFIGS_PER_RECORD, MAGIC, PARTITIONS_PER_RECORD, SNAPSHOT_CHUNK_BYTES,
     record::{
         Body, BootstrapRecord, BrokerRecord, ConfigsOf, ConfigsRecord, ControllerRecord, Header,
-        IsolatedControllerRecord, PartitionsRecord, Record, TopicRecord, Trailer,
+        IsolatedControllerRecord, PartitionsRecord, ReassignmentRecord, Record, TopicRecord, Trailer,
     },
 };
 use crate::{
-    ids::{NodeId, TopicId},
+    ids::{NodeId, PartitionId, TopicId},
     metadata::{
         command::ConfigEntry,
         image::{Configs, Image, Topic},
@@ -38,6 +38,7 @@ enum Stage {
     Broker(Bound<NodeId>),
     Topic(Bound<TopicId>),
     Partitions(Arc<Topic>, usize),
+    Reassignment(Bound<PartitionId>),
     Trailer,
     End,
 }
@@ -91,7 +92,7 @@ impl Chunks {
                     self.push_configs(ConfigsOf::Topic(true), &topic.configs);
                     Stage::Partitions(topic.clone(), 0)
                 }
-                None => Stage::Trailer,
+                None => Stage::Reassignment(Bound::Unbounded),
             },
             Stage::Partitions(topic, from) => {
                 let (topic, from) = (topic.clone(), *from);
@@ -105,6 +106,7 @@ impl Chunks {
                     Stage::Topic(Bound::Excluded(topic.id))
                 }
             }
+            Stage::Reassignment(after) => self.push_reassignment(&image, *after),
             Stage::Trailer => {
                 let sha256 = self.hash.clone().finalize().to_vec();
                 self.push(Body::Trailer(Trailer { records: self.records, sha256 }));
@@ -112,6 +114,19 @@ impl Chunks {
             }
             Stage::End => Stage::End,
         };
+    }
+
+    fn push_reassignment(&mut self, image: &Image, after: Bound<PartitionId>) -> Stage {
+        let Some((id, reassignment)) = image.reassignments.range((after, Bound::Unbounded)).next() else {
+            return Stage::Trailer;
+        };
+        self.push(Body::Reassignment(ReassignmentRecord {
+            topic: Some(id.topic.0.into()),
+            partition: id.index,
+            original: reassignment.original.iter().map(|node| node.0).collect(),
+            target: reassignment.target.iter().map(|node| node.0).collect(),
+        }));
+        Stage::Reassignment(Bound::Excluded(*id))
     }
 
     fn push_configs(&mut self, of: ConfigsOf, configs: &Configs) {

@@ -212,7 +212,7 @@ fn check_partition(
         );
     }
     let Some((_, maximal)) = leader.replica.in_sync() else { return Ok(()) };
-    if partition.isr.len() >= settings::min_isr(image, topic).min(partition.replicas.len()) {
+    if partition.isr.len() >= settings::min_isr(image, topic).min(partition.replication_factor()) {
         let missing = partition.isr.iter().chain(&partition.elr).find(|node| !maximal.contains(node));
         ensure!(3, missing.is_none(), "{id}: the maximal ISR {maximal:?} lacks {missing:?} of the metadata");
     }

@@ -1,0 +1,89 @@
+//! AlterPartitionReassignments (KIP-455, KIP-860) on the active controller.
+
+use super::{
+    client_request::{ClientRequest, ClientResponse, Plan},
+    request::unexpected_result,
+};
+use crate::{
+    controller::RequestError,
+    ids::LogIndex,
+    metadata::{
+        Command, CommandOutput, Image,
+        command::{Assignment, ReassignPartitions, TargetAssignment},
+        version::{self, MetadataVersion},
+    },
+    protocol::bodies::{
+        AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, WithNulls as _,
+        alter_partition_reassignments_request::ReassignablePartition,
+        alter_partition_reassignments_response::{ReassignablePartitionResponse, ReassignableTopicResponse},
+        text,
+    },
+};
+
+/// The maximum number of partitions in an entry of the metadata log: about 40 bytes each.
+const PARTITIONS_PER_ENTRY: usize = 5000;
+
+pub(super) async fn serve(
+    client: &ClientRequest<'_>,
+    request: &AlterPartitionReassignmentsRequest,
+) -> ClientResponse<AlterPartitionReassignmentsResponse> {
+    let mut requested = Vec::new();
+    for topic in &request.topics {
+        requested.extend(topic.partitions.iter().map(|partition| (topic.name.as_str(), partition)));
+    }
+    let (mut results, mut index) = (Vec::new(), None);
+    for (part, requested) in requested.chunks(PARTITIONS_PER_ENTRY).enumerate() {
+        match reassign(client, part, requested, !request.allow_replication_factor_change).await {
+            Ok((entry, errors)) => {
+                index = Some(entry);
+                results.extend(errors);
+            }
+            Err(error) => results.extend(vec![Some(error); requested.len()]),
+        }
+    }
+    let errors = results.iter().flatten().map(|error| error.code.0).collect();
+    let mut results = results.into_iter();
+    let topics = request.topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter().zip(&mut results).map(|(partition, error)| {
+            ReassignablePartitionResponse::default()
+                .with_partition_index(partition.partition_index)
+                .with_error_code(error.as_ref().map_or(0, |error| error.code.0))
+                .with_error_message(error.map(|error| text(error.message)))
+        });
+        ReassignableTopicResponse::default()
+            .with_name(topic.name.clone())
+            .with_partitions(partitions.collect())
+    });
+    let body = AlterPartitionReassignmentsResponse::with_nulls()
+        .with_allow_replication_factor_change(request.allow_replication_factor_change)
+        .with_responses(topics.collect());
+    ClientResponse { body, errors, index }
+}
+
+/// Reassigns some partitions. Returns the entry, and the error of each partition.
+async fn reassign(
+    client: &ClientRequest<'_>,
+    part: usize,
+    requested: &[(&str, &ReassignablePartition)],
+    keeps_replication_factor: bool,
+) -> Result<(LogIndex, Vec<Option<RequestError>>), RequestError> {
+    let plan = |image: &Image| -> Plan<()> {
+        // Nodes of earlier releases would stop at the entry.
+        version::require(image, MetadataVersion::Reassignments)?;
+        let partitions = requested.iter().map(|(topic, partition)| target(image, topic, partition)).collect();
+        Ok(((), Command::ReassignPartitions(ReassignPartitions { partitions, keeps_replication_factor })))
+    };
+    let (index, output, _) = client.apply_for_output(part, plan(&client.context.image), plan).await?;
+    let CommandOutput::Reassigned(results) = output else { return Err(unexpected_result()) };
+    Ok((index, results.into_iter().map(|result| result.err().map(RequestError::from)).collect()))
+}
+
+fn target(image: &Image, topic: &str, partition: &ReassignablePartition) -> TargetAssignment {
+    let replicas = partition.replicas.as_ref().map(|nodes| nodes.iter().map(|node| node.0).collect());
+    TargetAssignment {
+        // Without an id, the result is that the partition is unknown.
+        topic: image.topic(topic).map(|topic| topic.id.0.into()),
+        partition: partition.partition_index,
+        target: replicas.map(|replicas| Assignment { replicas }),
+    }
+}

@@ -1,0 +1,60 @@
+//! ListPartitionReassignments (KIP-455) on the active controller.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::client_request::{ClientRequest, ClientResponse};
+use crate::{
+    ids::{NodeId, PartitionId},
+    metadata::Image,
+    protocol::{
+        bodies::{
+            BrokerId, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, WithNulls as _,
+            list_partition_reassignments_response::{OngoingPartitionReassignment, OngoingTopicReassignment},
+            topic_name,
+        },
+        errors::ErrorCode,
+    },
+};
+
+pub(super) async fn serve(
+    client: &ClientRequest<'_>,
+    request: &ListPartitionReassignmentsRequest,
+) -> ClientResponse<ListPartitionReassignmentsResponse> {
+    let body = ListPartitionReassignmentsResponse::with_nulls();
+    // A deposed controller would omit new reassignments, and tools would take them for complete.
+    if !client.is_active_controller().await {
+        let code = ErrorCode::NOT_CONTROLLER.0;
+        return ClientResponse { body: body.with_error_code(code), errors: vec![code], index: None };
+    }
+    let image = client.context.broker.image_arc();
+    let mut topics: BTreeMap<&str, Vec<OngoingPartitionReassignment>> = BTreeMap::new();
+    for (topic, partition) in requested(&image, request).into_iter().filter_map(|id| describe(&image, id)) {
+        topics.entry(topic).or_default().push(partition);
+    }
+    let topics = topics.into_iter().map(|(name, partitions)| {
+        OngoingTopicReassignment::default().with_name(topic_name(name)).with_partitions(partitions)
+    });
+    ClientResponse { body: body.with_topics(topics.collect()), errors: Vec::new(), index: Some(image.index) }
+}
+
+/// Unknown topics and partitions are no errors, as in Kafka.
+fn requested(image: &Image, request: &ListPartitionReassignmentsRequest) -> BTreeSet<PartitionId> {
+    let Some(topics) = &request.topics else { return image.reassignments.keys().copied().collect() };
+    let known =
+        topics.iter().filter_map(|topic| Some((image.topic(&topic.name)?.id, &topic.partition_indexes)));
+    known
+        .flat_map(|(topic, indexes)| indexes.iter().map(move |&index| PartitionId { topic, index }))
+        .collect()
+}
+
+fn describe(image: &Image, id: PartitionId) -> Option<(&str, OngoingPartitionReassignment)> {
+    let (reassignment, topic) = (image.reassignments.get(&id)?, image.topics.get(&id.topic)?);
+    let partition = topic.partition(id.index)?;
+    let broker = |node: NodeId| BrokerId(node.0);
+    let described = OngoingPartitionReassignment::default()
+        .with_partition_index(id.index)
+        .with_replicas(partition.replicas.iter().copied().map(broker).collect())
+        .with_adding_replicas(reassignment.adding().map(broker).collect())
+        .with_removing_replicas(reassignment.removing(partition).map(broker).collect());
+    Some((&topic.name, described))
+}

@@ -1,0 +1,19 @@
+//! AlterPartitionReassignments (KIP-455), forwarded to the active controller.
+
+use super::forwarding::Forwarded;
+use crate::{
+    broker::ForwardError,
+    protocol::bodies::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, text},
+};
+
+impl Forwarded for AlterPartitionReassignmentsRequest {
+    fn error_response(&self, error: &ForwardError) -> AlterPartitionReassignmentsResponse {
+        AlterPartitionReassignmentsResponse::default()
+            .with_error_code(error.code().0)
+            .with_error_message(Some(text(error.to_string())))
+    }
+
+    fn timeout_ms(&self) -> Option<i32> {
+        Some(self.timeout_ms)
+    }
+}
