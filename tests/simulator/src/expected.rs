@@ -79,9 +79,16 @@ impl ExpectedMetadata {
 /// Returns whether the leader is new and was neither in the ISR nor in the ELR, or whether it leads on with the
 /// readable part of its damaged log.
 pub(super) fn is_unclean_election(before: &Partition, after: &Partition) -> bool {
-    let was_complete = before.isr.contains(&after.leader) || before.elr.contains(&after.leader);
+    let was_complete = before.isr.contains(&after.leader)
+        || before.elr.contains(&after.leader)
+        || is_leader_reassigned(before, after);
     let is_what_is_left = after.recovering && !before.recovering;
     after.has_leader() && after.leader_epoch > before.leader_epoch && (!was_complete || is_what_is_left)
+}
+
+/// Returns whether a reassignment has removed the leader. Its successor may have joined the ISR in the same entry.
+pub(super) fn is_leader_reassigned(before: &Partition, after: &Partition) -> bool {
+    before.has_leader() && !after.has_replica(before.leader) && !after.recovering
 }
 
 /// Returns whether `leader` may lead although it may lack acknowledged records: it was the last leader, no replica has a

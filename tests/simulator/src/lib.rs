@@ -72,15 +72,19 @@ pub struct Counts {
     pub unknown: u64,
     /// Acknowledged commits of the consumer group.
     pub commits: u64,
+    /// Replicas that reassignments have removed.
+    pub removed_replicas: u64,
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Counts { faults, crashes, controllers, entries, acked, unknown, commits } = self.counts;
+        let Counts { faults, crashes, controllers, entries, acked, unknown, commits, removed_replicas } =
+            self.counts;
         write!(f, "seed {}: {faults} faults, {crashes} crashes, {controllers} controllers, ", self.seed)?;
         write!(
             f,
-            "{entries} entries, {acked} acked, {unknown} unknown, {commits} commits, trace {:016x}",
+            "{entries} entries, {acked} acked, {unknown} unknown, {commits} commits, {removed_replicas} replicas removed, \
+             trace {:016x}",
             self.trace
         )?;
         if let Some(violation) = &self.violation {

@@ -26,7 +26,7 @@ use super::{
 };
 
 /// Log directory of every node.
-const RECORDS: &str = "/data/records";
+pub(super) const RECORDS: &str = "/data/records";
 
 const WAL_HEADER_BYTES: u64 = 44;
 
@@ -96,7 +96,8 @@ fn is_fully_replicated(cluster: &SimulatedCluster) -> Result<bool, Violation> {
         if machine.lost != DataLoss::default() || machine.disk.failed_syncs() != machine.failed_syncs {
             return Ok(false);
         }
-        for (id, partition) in partitions(&image) {
+        for (id, partition) in partitions(&image).filter(|(_, partition)| partition.has_replica(machine.node))
+        {
             let replica = process.broker.partitions.get(id);
             let Some(replica) = replica.filter(|_| partition.isr.len() == partition.replicas.len()) else {
                 return Ok(false);

@@ -7,6 +7,7 @@ mod creator;
 mod group_member;
 mod history;
 mod producer;
+mod reassigner;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -41,6 +42,9 @@ const SEEDS_PER_CREATOR: u64 = 4;
 const SEEDS_PER_GROUP: u64 = 3;
 const GROUP_MEMBERS: u64 = 3;
 
+/// One of so many seeds reassigns partitions.
+const SEEDS_PER_REASSIGNER: u64 = 5;
+
 pub(super) type SharedHistory = Arc<Mutex<History>>;
 
 /// Starts the clients, each on its own machine.
@@ -71,6 +75,10 @@ pub(super) fn start(
     if shared.seed.is_multiple_of(SEEDS_PER_CREATOR) {
         let client = ClusterClient::new(shared, disk, "creator", 98);
         shared.tasks.spawn(creator::Creator::new(client, history.clone()).run());
+    }
+    if shared.seed.is_multiple_of(SEEDS_PER_REASSIGNER) {
+        let client = ClusterClient::new(shared, disk, "reassigner", 97);
+        shared.tasks.spawn(reassigner::run(topics.to_vec(), client, history.clone()));
     }
     if shared.seed.is_multiple_of(SEEDS_PER_GROUP) {
         for number in 0..GROUP_MEMBERS {

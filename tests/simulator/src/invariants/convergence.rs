@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use quorate_checker::{Anomaly, ConsumedRecord, ProduceResult, anomalies};
-use quorate_consensus::ids::{NodeId, PartitionId, TopicId};
+use quorate_consensus::{
+    ids::{NodeId, PartitionId, TopicId},
+    runtime::Disk as _,
+};
 use quorate_core::{
     broker::BrokerState,
     metadata::{image::DurabilityLevel, settings},
@@ -14,6 +17,7 @@ use crate::{
     client::History,
     cluster::SimulatedCluster,
     expected::{partitions, topic_of},
+    machine_faults::RECORDS,
     topics::{LATEST, ORDERS},
 };
 
@@ -57,7 +61,10 @@ fn nodes_not_converged(cluster: &SimulatedCluster) -> Option<String> {
 fn partitions_not_converged(cluster: &SimulatedCluster) -> Option<String> {
     let image = cluster.expected.newest();
     for (id, partition) in partitions(&image) {
-        if !partition.has_leader() || partition.isr.len() != partition.replicas.len() {
+        if !partition.has_leader()
+            || partition.isr.len() != partition.replicas.len()
+            || image.reassignments.contains_key(&id)
+        {
             let name = topic_of(&image, id).map(|topic| topic.name.clone());
             return Some(format!("{name:?} {id}: {partition:?}"));
         }
@@ -66,6 +73,13 @@ fn partitions_not_converged(cluster: &SimulatedCluster) -> Option<String> {
         for machine in cluster.machines.values() {
             let node = machine.node;
             let replica = machine.process.as_ref().and_then(|process| process.broker.partitions.get(id));
+            if !partition.has_replica(node) {
+                let dir = format!("{RECORDS}/{}-{}", topic_of(&image, id)?.name, id.index);
+                if replica.is_some() || machine.disk.exists(dir.as_ref()).unwrap_or(true) {
+                    return Some(format!("node {node} has not removed {dir}"));
+                }
+                continue;
+            }
             let Some(replica) = replica else { return Some(format!("node {node} has no replica of {id}")) };
             let now = replica.progress();
             let max_high_watermark = cluster.checker.records.max_high_watermark(id);

@@ -8,7 +8,7 @@ use quorate_consensus::{
 };
 use quorate_core::metadata::{Image, image::Partition};
 
-use super::{Violation, ensure, restarts};
+use super::{Violation, ensure, reassignment, restarts};
 use crate::{
     cluster::SimulatedCluster,
     expected::{is_unclean_election, partitions, permits_unclean_election},
@@ -30,6 +30,7 @@ pub(super) fn check(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
         check_elections(&before, &after)?;
         check_replacements(&before, &after)?;
         cluster.checker.metadata.check_leaders(&after)?;
+        reassignment::step(cluster, &before, &after)?;
         restarts::step(cluster, &before, &after)?;
     }
     let committed = cluster.shared.consensus.committed();

@@ -28,7 +28,7 @@
 //! | 21 | a removed member counts for the high watermark until the metadata has the new ISR | `records` | `ShrinksAtOnce` |
 //! | 22 | a leader in recovery is alone in the ISR | `metadata` | `RecoversAlways` |
 //! | 23 | unclean elections happen only where permitted, and are counted | `metadata` | `ElectsUncleanly` |
-//! | 24 | reassignment | not supported yet | |
+//! | 24 | a reassignment removes replicas only when its target has caught up, or is cancelled | `reassignment` | `CompletesEarly` |
 //! | 25 | topics are identified by id, not by name | `scan`, consumers | `FindsByName` |
 //! | 26 | assignment of replicas to log directories | not applicable: nodes have one log directory here; 12 and 14 cover its loss | |
 //! | 27 | batches of a producer are in sequence; a duplicate gets the offset of the first | `scan`, producers, `convergence` | `ForgetsProducers` |
@@ -48,6 +48,7 @@
 mod compaction;
 pub(super) mod convergence;
 pub(super) mod metadata;
+mod reassignment;
 pub(super) mod records;
 mod restarts;
 mod scan;
@@ -107,6 +108,7 @@ pub(super) struct CheckerState {
     pub(super) metadata: metadata::Observed,
     pub(super) records: records::Observed,
     pub(super) restarts: restarts::Observed,
+    reassignment: reassignment::Observed,
     checks: u64,
 }
 
@@ -114,6 +116,7 @@ pub(super) struct CheckerState {
 const CHECKS_PER_SCAN: u64 = 25;
 
 pub(super) fn check(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
+    reassignment::forget_removed_logs(&mut cluster.checker);
     metadata::check(cluster)?;
     let suspected = std::mem::take(&mut cluster.history.lock().suspected);
     let confirmed = suspected.into_iter().find(|suspected| is_confirmed(cluster, suspected));

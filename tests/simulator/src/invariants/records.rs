@@ -451,6 +451,12 @@ impl Observed {
         }
     }
 
+    /// Forgets the log of a replica that a reassignment has removed.
+    pub(super) fn forget_replica(&mut self, replica: &(NodeId, PartitionId)) {
+        self.last.remove(replica);
+        self.scans.remove(replica);
+    }
+
     /// Forgets the logs of a node whose disk was replaced.
     pub(crate) fn forget(&mut self, node: NodeId) {
         self.durable.retain(|(of, _), _| *of != node);

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     cluster::SimulatedCluster,
-    expected::{is_unclean_election, partitions, topic_of},
+    expected::{is_leader_reassigned, is_unclean_election, partitions, topic_of},
 };
 
 /// State of the checks.
@@ -77,6 +77,12 @@ impl Observed {
         self.corrupted.contains(&(node, id))
     }
 
+    /// Forgets the log of a replica that a reassignment has removed.
+    pub(super) fn forget_replica(&mut self, replica: &(NodeId, PartitionId)) {
+        self.stopped.remove(replica);
+        self.incomplete.remove(replica);
+    }
+
     /// Forgets the logs of a node whose disk was replaced or damaged.
     pub(crate) fn forget(&mut self, node: NodeId) {
         self.stopped.retain(|(of, _), _| *of != node);
@@ -119,7 +125,8 @@ fn check_rejoin(
     if new.leader == node && is_unclean_election(old, new) {
         return Ok(true);
     }
-    let joined = new.isr.contains(&node) && new.leader != node && old.has_leader();
+    let joined =
+        new.isr.contains(&node) && (new.leader != node || is_leader_reassigned(old, new)) && old.has_leader();
     let max_high_watermark = cluster.checker.records.max_high_watermark(id);
     let end = running(cluster).iter().find(|one| one.is(node, id)).map(|one| one.progress.log_end);
     // A replica that has stopped since had what its leader saw.

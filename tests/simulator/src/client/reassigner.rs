@@ -1,0 +1,42 @@
+//! An admin client that starts, replaces and cancels reassignments while others produce and consume.
+
+use std::time::Duration;
+
+use quorate_core::protocol::bodies::{
+    AlterPartitionReassignmentsRequest, BrokerId,
+    alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
+    topic_name,
+};
+
+use super::{ClusterClient, REQUEST_TIMEOUT, SharedHistory};
+use crate::topics::{OFFSETS, Topic};
+
+/// Faults destroy one replica at a time, so a target has at least two. The empty one cancels.
+const TARGETS: [&[i32]; 10] =
+    [&[1, 2], &[2, 1], &[1, 3], &[3, 1], &[2, 3], &[3, 2], &[1, 2, 3], &[3, 2, 1], &[], &[]];
+
+pub(super) async fn run(mut topics: Vec<Topic>, mut client: ClusterClient, history: SharedHistory) {
+    topics.push(OFFSETS);
+    let rng = client.rng.clone();
+    let partition = |index| {
+        let target = TARGETS.get(rng.below(TARGETS.len() as u64) as usize).filter(|nodes| !nodes.is_empty());
+        let replicas = target.map(|nodes| nodes.iter().copied().map(BrokerId).collect());
+        ReassignablePartition::default().with_partition_index(index).with_replicas(replicas)
+    };
+    let reassignable = |topic: &Topic| {
+        let partitions = (0..topic.partitions).filter(|_| rng.below(2) == 0).map(partition);
+        ReassignableTopic::default().with_name(topic_name(topic.name)).with_partitions(partitions.collect())
+    };
+    while !history.lock().finishing {
+        let request = AlterPartitionReassignmentsRequest::default()
+            .with_topics(topics.iter().map(reassignable).collect())
+            .with_timeout_ms(1000);
+        if let Some(broker) = client.any_broker().await {
+            // The metadata shows whether the change was applied.
+            let _ = broker.call(&request, REQUEST_TIMEOUT).await;
+        }
+        // After a short pause, a replica may return while its log is being removed.
+        let pause_ms_max = if rng.below(2) == 0 { 20 } else { 1200 };
+        client.clock.sleep(Duration::from_millis(1 + rng.below(pause_ms_max))).await;
+    }
+}
