@@ -43,6 +43,7 @@ mod remove_raft_voter;
 mod request;
 #[cfg(test)]
 mod testing;
+mod unregister_broker;
 mod update_features;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -62,7 +63,7 @@ use crate::{
             AddRaftVoterRequest, AlterConfigsRequest, AlterPartitionReassignmentsRequest,
             CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, ElectLeadersRequest,
             IncrementalAlterConfigsRequest, ListPartitionReassignmentsRequest, RemoveRaftVoterRequest,
-            UpdateFeaturesRequest,
+            UnregisterBrokerRequest, UpdateFeaturesRequest,
         },
         frame::Frame,
         header,
@@ -247,6 +248,7 @@ impl Handlers {
             ApiKey::LIST_PARTITION_REASSIGNMENTS => {
                 forwarding::begin::<ListPartitionReassignmentsRequest>(self, context, request)
             }
+            ApiKey::UNREGISTER_BROKER => forwarding::begin::<UnregisterBrokerRequest>(self, context, request),
             ApiKey::DELETE_RECORDS => delete_records::begin(self, request),
             ApiKey::INIT_PRODUCER_ID => init_producer_id::begin(self, request),
             ApiKey::OBSERVE => observe::begin(self, context, request),

@@ -65,6 +65,9 @@ pub enum Command {
     /// Starts, replaces or cancels reassignments of partitions (KIP-455).
     #[prost(message, tag = "32")]
     ReassignPartitions(ReassignPartitions),
+    /// Removes the registration of a fenced broker (KIP-631).
+    #[prost(message, tag = "33")]
+    UnregisterBroker(UnregisterBroker),
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -74,7 +77,10 @@ struct Entry {
     /// Id of the client request that the command executes; absent if the controller decided by itself.
     #[prost(message, optional, tag = "2")]
     request: Option<Id>,
-    #[prost(oneof = "Command", tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32")]
+    #[prost(
+        oneof = "Command",
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33"
+    )]
     command: Option<Command>,
 }
 
@@ -156,6 +162,7 @@ impl Command {
             Self::UpdateFeatures(_) => "UpdateFeatures",
             Self::CreatePartitions(_) => "CreatePartitions",
             Self::ReassignPartitions(_) => "ReassignPartitions",
+            Self::UnregisterBroker(_) => "UnregisterBroker",
         }
     }
 }
@@ -348,6 +355,13 @@ pub enum SecurityProtocol {
     SaslPlaintext = 2,
     /// SASL over TLS.
     SaslSsl = 3,
+}
+
+/// See [`Command::UnregisterBroker`].
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct UnregisterBroker {
+    #[prost(int32, tag = "1")]
+    pub node: i32,
 }
 
 /// See [`Command::FenceBroker`].

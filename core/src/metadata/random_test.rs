@@ -106,7 +106,7 @@ fn step(metadata: &mut TestMetadata, expected: &mut ExpectedRecords, draw: Rando
     let name = TOPICS[usize::from(b) % TOPICS.len()];
     let present = metadata.image.broker_epoch(NodeId(node)).0;
     let broker_epoch = if c % 8 == 7 { present - 1 } else { present };
-    match kind % 20 {
+    match kind % 21 {
         0..=1 => drop(metadata.run(Command::FenceBroker(FenceBroker { node, broker_epoch }))),
         2..=4 => drop(metadata.run(Command::UnfenceBroker(UnfenceBroker { node, broker_epoch }))),
         5..=6 => register(metadata, expected, node, b, c),
@@ -166,6 +166,7 @@ fn step(metadata: &mut TestMetadata, expected: &mut ExpectedRecords, draw: Rando
             let command = reassignment(name, (!target.is_empty()).then_some(&target));
             drop(metadata.run(Command::ReassignPartitions(command)));
         }
+        19 => unregister(metadata, expected, node),
         _ => metadata.next_epoch(node),
     }
 }
@@ -237,6 +238,13 @@ fn register(metadata: &mut TestMetadata, expected: &mut ExpectedRecords, node: i
     );
     if moved || command.sync_failed || command.page_cache_lost {
         expected.lost(&before, NodeId(node), moved || command.sync_failed);
+    }
+}
+
+/// Unregisters a broker, which may return with an empty disk.
+fn unregister(metadata: &mut TestMetadata, expected: &mut ExpectedRecords, node: i32) {
+    if metadata.run(Command::UnregisterBroker(UnregisterBroker { node })).is_ok() {
+        expected.lost(&metadata.image, NodeId(node), true);
     }
 }
 

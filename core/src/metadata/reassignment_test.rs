@@ -177,3 +177,18 @@ fn a_deleted_topic_has_no_reassignment() {
 fn the_numbers_of_a_partition_fit_into_three_words() {
     assert_eq!(size_of::<Partition>(), 5 * size_of::<super::image::Nodes>() + 24);
 }
+
+#[test]
+fn a_broker_is_unregistered_if_it_is_fenced_and_no_partition_depends_on_it() {
+    let unregister = |node| Command::UnregisterBroker(UnregisterBroker { node });
+    let mut metadata = cluster(&[1, 2]);
+    assert_eq!(metadata.run(unregister(2)), Err(Rejection::BrokerRunning(NodeId(2))));
+    metadata.fence(2);
+    metadata.fence(1);
+    metadata.accept(unregister(2));
+    assert_eq!(metadata.run(unregister(2)), Err(Rejection::UnknownBroker(NodeId(2))));
+    assert!(matches!(metadata.run(unregister(1)), Err(Rejection::BrokerNeeded { .. })));
+    metadata.register(2, 2);
+    metadata.unfence(2);
+    assert_eq!(metadata.state("t"), (-1, vec![], vec![1]), "the new process may have an empty disk");
+}

@@ -42,7 +42,7 @@ pub enum MetadataVersion {
     LostLogs = 4,
     /// Brokers acknowledge records through their write-ahead logs, which an older release would not replay.
     WriteAheadLog = 5,
-    /// Partitions can be reassigned.
+    /// Partitions can be reassigned, and brokers unregistered.
     Reassignments = 6,
 }
 

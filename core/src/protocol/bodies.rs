@@ -35,7 +35,8 @@ pub use kafka_protocol::messages::{
     ListPartitionReassignmentsResponse, MetadataRequest, MetadataResponse, OffsetDeleteRequest,
     OffsetDeleteResponse, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, ProducerId,
     RemoveRaftVoterRequest, RemoveRaftVoterResponse, SyncGroupRequest, SyncGroupResponse, TopicName,
-    TransactionalId, UpdateFeaturesRequest, UpdateFeaturesResponse,
+    TransactionalId, UnregisterBrokerRequest, UnregisterBrokerResponse, UpdateFeaturesRequest,
+    UpdateFeaturesResponse,
 };
 pub use kafka_protocol::messages::{
     add_raft_voter_request, allocate_producer_ids_request, allocate_producer_ids_response,
@@ -145,6 +146,7 @@ with_nulls! {
     describe_producers_response::PartitionResponse: error_message;
     AlterPartitionReassignmentsResponse: error_message;
     ListPartitionReassignmentsResponse: error_message;
+    UnregisterBrokerResponse: error_message;
     AddRaftVoterResponse: error_message;
     DescribeQuorumResponse: error_message;
     RemoveRaftVoterResponse: error_message;

@@ -186,6 +186,7 @@ fn schemas_of_client_messages_match_the_codec() {
     prove_both::<DescribeClusterRequest>();
     prove_both::<AlterPartitionReassignmentsRequest>();
     prove_both::<ListPartitionReassignmentsRequest>();
+    prove_both::<UnregisterBrokerRequest>();
     prove_both::<DescribeTopicPartitionsRequest>();
 }
 

@@ -55,6 +55,7 @@ const REQUESTS: &[(ApiKey, &str)] = &[
     (ApiKey::DESCRIBE_PRODUCERS, "[ s ( i ) ]"),
     (ApiKey::BROKER_REGISTRATION, "i s u [ s s h h ] [ s h h ] s b1+ (2+ u ) l3+"),
     (ApiKey::BROKER_HEARTBEAT, "i l l b b <1+ 0 ( u ) >"),
+    (ApiKey::UNREGISTER_BROKER, "i"),
     (ApiKey::ALLOCATE_PRODUCER_IDS, "i l"),
     (ApiKey::CONSUMER_GROUP_HEARTBEAT, "s s i s s i ( s ) s1+ s [ u ( i ) ]"),
     (ApiKey::CONSUMER_GROUP_DESCRIBE, "( s ) b"),
@@ -107,6 +108,7 @@ const RESPONSES: &[(ApiKey, &str)] = &[
     (ApiKey::DESCRIBE_PRODUCERS, "i [ s [ i h s [ l i i l i l ] ] ]"),
     (ApiKey::BROKER_REGISTRATION, "i h l"),
     (ApiKey::BROKER_HEARTBEAT, "i h b b b"),
+    (ApiKey::UNREGISTER_BROKER, "i h s"),
     (ApiKey::ALLOCATE_PRODUCER_IDS, "i h l i"),
     (ApiKey::CONSUMER_GROUP_HEARTBEAT, "i h s s i i { [ u ( i ) ] }"),
     (

@@ -213,6 +213,7 @@ fn valid_bodies(version: i16, key: ApiKey) -> Option<BytesMut> {
         ELECT_LEADERS => ElectLeadersRequest,
         ALTER_PARTITION_REASSIGNMENTS => AlterPartitionReassignmentsRequest,
         LIST_PARTITION_REASSIGNMENTS => ListPartitionReassignmentsRequest,
+        UNREGISTER_BROKER => UnregisterBrokerRequest,
         JOIN_GROUP => JoinGroupRequest,
         SYNC_GROUP => SyncGroupRequest,
         HEARTBEAT => HeartbeatRequest,

@@ -13,7 +13,7 @@ use super::{
     create_partitions, create_topics, delete_topics, describe_quorum, elect_leaders,
     list_partition_reassignments,
     request::{ControllerRequest, ControllerResponse, RequestContext, ServeError},
-    update_features, voters,
+    unregister_broker, update_features, voters,
 };
 use crate::{
     broker::{Broker, metadata_log::request_ids::RequestTag},
@@ -112,6 +112,10 @@ async fn serve_inner(client: &ClientRequest<'_>, data: Bytes) -> Result<InnerRes
         }
         ApiKey::LIST_PARTITION_REASSIGNMENTS => {
             let response = list_partition_reassignments::serve(client, &request.decode()?).await;
+            encode_response(&mut buffer, &request, &response)?
+        }
+        ApiKey::UNREGISTER_BROKER => {
+            let response = unregister_broker::serve(client, &request.decode()?).await;
             encode_response(&mut buffer, &request, &response)?
         }
         ApiKey::UPDATE_FEATURES => {

@@ -20,6 +20,7 @@ mod list_partition_reassignments;
 mod offline_partitions;
 mod request;
 pub mod service;
+mod unregister_broker;
 mod update_features;
 mod upgrade;
 mod voters;

@@ -71,6 +71,11 @@ impl BrokerSession {
             ));
             return None;
         }
+        if self.is_unregistered() {
+            self.broker
+                .fail("this broker was unregistered while it was fenced: start it again to register it");
+            return None;
+        }
         if *self.broker.controller_location.borrow() == ControllerLocation::Unknown {
             return Some(interval);
         }
@@ -107,6 +112,13 @@ impl BrokerSession {
             && current.is_some_and(|current| {
                 current.incarnation != self.broker.incarnation && current.epoch > self.epoch
             })
+    }
+
+    /// Returns whether the registration of this process was removed. The broker epoch is the index of its entry.
+    fn is_unregistered(&self) -> bool {
+        let image = self.broker.image();
+        u64::try_from(self.epoch.0).is_ok_and(|registered| image.index.0 >= registered)
+            && !image.brokers.contains_key(&self.broker.node())
     }
 
     async fn register(&mut self, interval: Duration) {

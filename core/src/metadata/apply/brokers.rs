@@ -80,6 +80,20 @@ pub(super) fn register(draft: &mut Image, command: RegisterBroker) -> Result<Com
     Ok(CommandOutput::Registered(epoch))
 }
 
+/// Removes a registration. The remaining replicas of the broker count as lost logs, because the log directories of the next
+/// process with its id cannot be compared with the registered ones.
+pub(super) fn unregister(draft: &mut Image, node: NodeId) -> Result<CommandOutput, Rejection> {
+    version::require(draft, MetadataVersion::Reassignments)?;
+    if !draft.brokers.remove(&node).ok_or(Rejection::UnknownBroker(node))?.fenced {
+        return Err(Rejection::BrokerRunning(node));
+    }
+    if let Some((_, partition)) = draft.dependent_on(node).next() {
+        return Err(Rejection::BrokerNeeded { node, partition });
+    }
+    change_all(draft, |_, _, partition| leaves(partition, node, Some(Loss::Log(node))))?;
+    Ok(CommandOutput::Done)
+}
+
 /// Fences a broker: removes it from every ISR, and elects new leaders for the partitions that it leads.
 pub(super) fn fence(draft: &mut Image, command: FenceBroker) -> Result<CommandOutput, Rejection> {
     let node = NodeId(command.node);

@@ -93,6 +93,13 @@ pub enum Rejection {
     },
     #[error("node {0} is not registered")]
     UnknownBroker(NodeId),
+    #[error("broker {0} is running: move its replicas with 'quorate broker drain {0}', stop it, and retry")]
+    BrokerRunning(NodeId),
+    #[error(
+        "only broker {node} may have all records of {partition}: start the broker and run 'quorate broker drain {node}'; if it \
+         is lost, request an unclean leader election or delete the topic"
+    )]
+    BrokerNeeded { node: NodeId, partition: String },
     /// The broker has registered again.
     #[error("the current broker epoch of node {node} is {present}")]
     StaleBrokerEpoch { node: NodeId, present: BrokerEpoch },
@@ -253,6 +260,7 @@ fn run(draft: &mut Image, command: Command) -> Result<CommandOutput, Rejection> 
     match command {
         Command::NoOp(_) | Command::ControllerUp(_) | Command::BootstrapCluster(_) => Ok(CommandOutput::Done),
         Command::RegisterBroker(command) => brokers::register(draft, command),
+        Command::UnregisterBroker(command) => brokers::unregister(draft, NodeId(command.node)),
         Command::FenceBroker(command) => brokers::fence(draft, command),
         Command::UnfenceBroker(command) => brokers::unfence(draft, command),
         Command::BrokerShuttingDown(command) => brokers::shutting_down(draft, command),
