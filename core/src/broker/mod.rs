@@ -48,6 +48,7 @@ use self::{
     controller_client::{channel::ControllerChannel, producer_ids::ProducerIds},
     coordinator::GroupCoordinators,
     metadata_log::{apply_results::ApplyResults, request_ids::RequestIds, snapshot_chunks::SnapshotChunks},
+    replication::quota::ReplicationQuota,
     shutdown_state::ShutdownState,
     storage::{
         cold_reads::COLD_READS_MAX, fd_exhaustion::FdExhaustion, fsyncs::Fsyncs, log_cleaner::LogCleaner,
@@ -73,6 +74,8 @@ pub struct Broker {
     pub incarnation: Uuid,
     /// The replicas on this node.
     pub partitions: Partitions,
+    pub(crate) leader_quota: ReplicationQuota,
+    follower_quota: ReplicationQuota,
     /// The fsyncs in flight. All fsyncs of new records are registered here, because a hanging disk must suppress heartbeats.
     fsyncs: Fsyncs,
     fd_exhaustion: FdExhaustion,
@@ -171,6 +174,8 @@ impl Broker {
             runtime,
             incarnation,
             partitions: Partitions::default(),
+            leader_quota: ReplicationQuota::of_leaders(),
+            follower_quota: ReplicationQuota::of_followers(),
             fsyncs: Fsyncs::default(),
             fd_exhaustion: FdExhaustion::default(),
             cold_reads: Arc::new(Semaphore::new(COLD_READS_MAX)),

@@ -242,14 +242,22 @@ impl LeaderState {
         if !self.has_min_isr() || self.in_sync.is_recovering() {
             return current;
         }
-        let counts = |follower: &&Follower| {
-            self.in_sync.may_contain(follower.node)
-                || (follower.is_eligible() && follower.is_caught_up(ack_end, now, self.limits.lag_max))
-        };
+        let counts = |follower: &&Follower| self.counts(follower, ack_end, now);
         let smallest =
             self.followers.iter().filter(counts).map(|follower| follower.end.unwrap_or(Offset(0))).min();
         let reached = smallest.map_or(ack_end, |end| end.min(ack_end));
         reached.max(current)
+    }
+
+    /// Returns whether the high watermark waits for this follower.
+    #[must_use]
+    pub fn waits_for(&self, node: NodeId, ack_end: Offset, now: Moment) -> bool {
+        self.follower(node).is_some_and(|follower| self.counts(follower, ack_end, now))
+    }
+
+    fn counts(&self, follower: &Follower, ack_end: Offset, now: Moment) -> bool {
+        self.in_sync.may_contain(follower.node)
+            || (follower.is_eligible() && follower.is_caught_up(ack_end, now, self.limits.lag_max))
     }
 
     /// Updates followers after an append up to `end`. A member of the ISR that had all records before was caught up at

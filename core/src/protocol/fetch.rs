@@ -23,6 +23,9 @@ const TAG_SYNCED_END: u32 = 10_000;
 /// Quorate's tag in a partition, without a value: see [`FetchPartition::is_disk_full`].
 const TAG_DISK_FULL: u32 = 10_002;
 
+/// Quorate's tag in a partition, without a value: see [`FetchPartition::is_throttled`].
+const TAG_THROTTLED: u32 = 10_003;
+
 /// Quorate's tag in a follower's request: the number of responses in flight.
 const TAG_IN_FLIGHT: u32 = 10_000;
 
@@ -108,6 +111,8 @@ pub struct FetchPartition {
     pub cleaned_end: Option<EpochEndOffset>,
     /// The follower has dropped the records of the last response, because its disk is full.
     pub is_disk_full: bool,
+    /// The follower has exceeded its replication quota: it gets records only if the high watermark waits for it.
+    pub is_throttled: bool,
 }
 
 impl FetchPartition {
@@ -127,6 +132,7 @@ impl FetchPartition {
             synced_end: None,
             cleaned_end: None,
             is_disk_full: false,
+            is_throttled: false,
         }
     }
 }
@@ -259,6 +265,7 @@ fn read_partition(
             }
             TAG_CLEANED_END => partition.cleaned_end = read_epoch_end(&mut value)?,
             TAG_DISK_FULL => partition.is_disk_full = true,
+            TAG_THROTTLED => partition.is_throttled = true,
             TAG_SYNCED_END => partition.synced_end = Some(Offset(value.i64()?)),
             _ => return Ok(()),
         }
@@ -292,6 +299,7 @@ fn write_partition(buffer: &mut BytesMut, partition: &FetchPartition, version: i
         synced_end.is_some(),
         partition.cleaned_end.is_some(),
         partition.is_disk_full,
+        partition.is_throttled,
     ];
     buffer.unsigned_varint(present.iter().map(|present| u32::from(*present)).sum());
     if let Some(directory) = directory {
@@ -308,6 +316,9 @@ fn write_partition(buffer: &mut BytesMut, partition: &FetchPartition, version: i
     }
     if partition.is_disk_full {
         buffer.tag(TAG_DISK_FULL, &[]);
+    }
+    if partition.is_throttled {
+        buffer.tag(TAG_THROTTLED, &[]);
     }
 }
 #[cfg(test)]

@@ -38,6 +38,7 @@ fn request(version: i16) -> FetchRequest {
         partition.last_epoch = LeaderEpoch(5);
         partition.synced_end = Some(Offset(40));
         partition.is_disk_full = true;
+        partition.is_throttled = true;
         partition.cleaned_end = Some(EpochEndOffset { epoch: LeaderEpoch(5), end: Offset(90) });
     }
     if version >= 17 {

@@ -5,7 +5,10 @@ pub(crate) mod fetcher;
 mod load_queue;
 mod loader;
 pub(crate) mod partitions;
+pub(crate) mod quota;
 pub(crate) mod reconciler;
 
+#[cfg(test)]
+mod reassignment_test;
 #[cfg(test)]
 pub(crate) mod replication_test;

@@ -9,6 +9,7 @@ mod progress_watchers;
 mod session;
 mod sessions;
 mod slot;
+mod throttle;
 
 #[cfg(test)]
 mod fetch_test;

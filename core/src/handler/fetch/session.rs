@@ -22,6 +22,7 @@ use super::{
     Fetcher,
     progress_watchers::ProgressWatchers,
     slot::{ByteLimit, Outcome, Slot},
+    throttle::Withheld,
 };
 use crate::{
     broker::ColdRead,
@@ -53,6 +54,7 @@ pub(super) struct Session {
     due: BTreeSet<(u64, usize)>,
     /// Slots that the current request has read.
     read: BTreeSet<(u64, usize)>,
+    withheld: Withheld,
     turns: u64,
     watchers: ProgressWatchers,
     is_replica: bool,
@@ -76,6 +78,7 @@ impl Session {
             places: BTreeMap::new(),
             due: BTreeSet::new(),
             read: BTreeSet::new(),
+            withheld: Withheld::default(),
             turns: 0,
             watchers: ProgressWatchers::new(is_replica),
             is_replica,
@@ -147,7 +150,8 @@ impl Session {
             let max_bytes = u32::try_from(max_bytes).unwrap_or(0);
             is_cold.then_some((replica, PrefetchTarget::Batches { from, max_bytes }))
         };
-        self.due.iter().filter_map(|(_, place)| Some((*place, cold_read(*place)?))).unzip()
+        let due = self.due.iter().filter(|(_, place)| !self.withheld.contains(*place));
+        due.filter_map(|(_, place)| Some((*place, cold_read(*place)?))).unzip()
     }
 
     /// Loads the old batches of a follower in the background. Returns the places that cannot be read yet.
@@ -174,6 +178,7 @@ impl Session {
             replica.left_session(&self.last_request);
         }
         self.poll_watchers();
+        self.withheld.release(&handlers.broker, fetcher, &self.slots, &mut self.due);
         let loading =
             if self.is_replica { self.loading_places(handlers, bytes_max) } else { BTreeSet::new() };
         let image = handlers.broker.image_arc();
@@ -187,7 +192,8 @@ impl Session {
             }
             let Some(slot) = self.slots.get_mut(place) else { continue };
             self.read.insert((turn, place));
-            progress.bytes -= slot.bytes();
+            let counted = slot.bytes();
+            progress.bytes -= counted;
             slot.outcome = None;
             // A follower may have two requests in flight: the second must not fetch the same records again.
             let is_in_flight = slot.is_in_flight(self.acknowledged);
@@ -208,7 +214,10 @@ impl Session {
             }
             let limit =
                 if is_in_flight { ByteLimit::None } else { ByteLimit::left(bytes_max, progress.bytes) };
-            slot.read(&replica, fetcher, &self.last_request, limit);
+            self.withheld.read(&handlers.broker, fetcher, (place, slot), counted, |slot, is_withheld| {
+                let limit = if is_withheld { ByteLimit::None } else { limit };
+                slot.read(&replica, fetcher, &self.last_request, limit);
+            });
             progress.bytes += slot.bytes();
             progress.is_limited |= !is_in_flight && slot.has_more();
         }

@@ -181,6 +181,13 @@ impl Slot {
         self.outcome.as_ref().is_some_and(|outcome| outcome.has_more)
     }
 
+    /// Treats the last read as if the log had no more records.
+    pub(super) fn set_idle(&mut self) {
+        if let Some(outcome) = &mut self.outcome {
+            outcome.has_more = false;
+        }
+    }
+
     /// True if the result has anything that the client of a session has not received.
     pub(super) fn has_changes(&self, outcome: &Outcome) -> bool {
         let FetchedPartition { error, records, diverging, .. } = &outcome.fetched;

@@ -135,6 +135,14 @@ pub(super) const BROKER_KEYS: &[Key] = &[
         doc: "Maximum size of a Fetch response, in bytes.",
     },
     Key {
+        name: "follower.replication.throttled.rate",
+        kind: Kind::Long(0, i64::MAX),
+        default: Some("9223372036854775807"),
+        scope: Scope::ClusterWide,
+        doc: "Bytes per second at which this broker's replicas in follower.replication.throttled.replicas \
+        fetch records while they are outside of the ISR.",
+    },
+    Key {
         name: "inter.broker.listener.name",
         kind: Kind::Text,
         default: None,
@@ -147,6 +155,14 @@ pub(super) const BROKER_KEYS: &[Key] = &[
         default: Some("300"),
         scope: Scope::ReadOnly,
         doc: "Interval at which leadership is moved back to preferred leaders, in seconds.",
+    },
+    Key {
+        name: "leader.replication.throttled.rate",
+        kind: Kind::Long(0, i64::MAX),
+        default: Some("9223372036854775807"),
+        scope: Scope::ClusterWide,
+        doc: "Bytes per second at which this broker's replicas in leader.replication.throttled.replicas \
+        send records to followers outside of the ISR.",
     },
     Key {
         name: "listener.security.protocol.map",

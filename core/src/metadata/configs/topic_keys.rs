@@ -50,11 +50,25 @@ pub(super) const TOPIC_KEYS: &[Key] = &[
         anything smaller after their fdatasync (synced). Unset, the topic follows quorate.durability.",
     },
     Key {
+        name: "follower.replication.throttled.replicas",
+        kind: Kind::Replicas,
+        default: Some(""),
+        scope: Scope::TopicOnly,
+        doc: "Replicas that follower.replication.throttled.rate limits, as partition:broker, or * for all.",
+    },
+    Key {
         name: "index.interval.bytes",
         kind: Kind::Int(0, i32::MAX as i64),
         default: Some("4096"),
         scope: Scope::Topic { broker: "log.index.interval.bytes" },
         doc: "Number of bytes between two entries of the offset index.",
+    },
+    Key {
+        name: "leader.replication.throttled.replicas",
+        kind: Kind::Replicas,
+        default: Some(""),
+        scope: Scope::TopicOnly,
+        doc: "Replicas that leader.replication.throttled.rate limits, as partition:broker, or * for all.",
     },
     Key {
         name: "max.compaction.lag.ms",

@@ -228,6 +228,14 @@ impl Replica {
         Ok(result)
     }
 
+    /// Returns whether this replica leads, and its high watermark waits for the follower.
+    #[must_use]
+    pub fn waits_for(&self, follower: NodeId) -> bool {
+        let state = self.state.lock();
+        let ack_end = state.ack_end(&self.settings.load());
+        matches!(&state.role, Role::Leader(leader) if leader.waits_for(follower, ack_end, self.clock.now()))
+    }
+
     /// Handles that a follower has removed the partition from its fetch session.
     pub fn left_session(&self, session: &LastRequest) {
         if let Role::Leader(leader) = &mut self.state.lock().role {

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use quorate_core::metadata::configs::resource_type::{BROKER, TOPIC};
 use quorate_core::protocol::bodies::{
-    AlterPartitionReassignmentsRequest, BrokerId,
+    AlterPartitionReassignmentsRequest, BrokerId, IncrementalAlterConfigsRequest,
     alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
-    topic_name,
+    incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+    text, topic_name,
 };
 
 use super::{ClusterClient, REQUEST_TIMEOUT, SharedHistory};
@@ -34,9 +36,29 @@ pub(super) async fn run(mut topics: Vec<Topic>, mut client: ClusterClient, histo
         if let Some(broker) = client.any_broker().await {
             // The metadata shows whether the change was applied.
             let _ = broker.call(&request, REQUEST_TIMEOUT).await;
+            if rng.below(4) == 0 {
+                let side = if rng.below(2) == 0 { "leader" } else { "follower" };
+                let _ =
+                    broker.call(&throttle(&topics, side, 5000 + rng.below(20_000)), REQUEST_TIMEOUT).await;
+            }
         }
         // After a short pause, a replica may return while its log is being removed.
         let pause_ms_max = if rng.below(2) == 0 { 20 } else { 1200 };
         client.clock.sleep(Duration::from_millis(1 + rng.below(pause_ms_max))).await;
     }
+}
+
+/// Returns the request that throttles all leaders or all followers.
+fn throttle(topics: &[Topic], side: &str, bytes_per_second: u64) -> IncrementalAlterConfigsRequest {
+    let resource = |kind, name: &str, key: &str, value: &str| {
+        let key = text(format!("{side}.replication.throttled.{key}"));
+        let config = AlterableConfig::default().with_name(key).with_value(Some(text(value)));
+        AlterConfigsResource::default()
+            .with_resource_type(kind)
+            .with_resource_name(text(name))
+            .with_configs(vec![config])
+    };
+    let replicas = topics.iter().map(|topic| resource(TOPIC, topic.name, "replicas", "*"));
+    let rate = resource(BROKER, "", "rate", &bytes_per_second.to_string());
+    IncrementalAlterConfigsRequest::default().with_resources(replicas.chain([rate]).collect())
 }

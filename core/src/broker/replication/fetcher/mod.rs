@@ -5,6 +5,7 @@
 mod backoff;
 mod session;
 mod task;
+mod throttle;
 
 use std::{collections::BTreeMap, sync::Arc};
 

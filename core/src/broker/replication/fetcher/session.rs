@@ -59,11 +59,13 @@ struct PartitionState {
     sent: Option<Position>,
     /// The position that the leader had when it sent the response that is being applied.
     response_position: Option<Position>,
-    /// Records were dropped. The position is sent again, even if it is the same, so that the leader sends them again
-    /// without delay.
-    has_dropped: bool,
+    /// The position is sent again without delay, even if it is the same: records were dropped, or `is_throttled` has
+    /// changed.
+    must_resend: bool,
     /// The last records were dropped because of a full disk.
     is_disk_full: bool,
+    /// See [`FetchPartition::is_throttled`].
+    is_throttled: bool,
     failures: u32,
     /// The position is not sent before this time.
     not_before: Option<Moment>,
@@ -125,8 +127,9 @@ impl FetchSession {
                     replica,
                     sent: None,
                     response_position: None,
-                    has_dropped: false,
+                    must_resend: false,
                     is_disk_full: false,
+                    is_throttled: false,
                     failures: 0,
                     not_before: None,
                 };
@@ -134,6 +137,16 @@ impl FetchSession {
             }
         }
         self.remove_if_moved(partition);
+    }
+
+    /// Sets the partitions whose records the leader withholds from the next request on.
+    pub(super) fn set_throttled(&mut self, is_throttled: impl Fn(PartitionId) -> bool) {
+        for (partition, slot) in &mut self.slots {
+            if slot.is_throttled != is_throttled(*partition) {
+                (slot.is_throttled, slot.must_resend) = (!slot.is_throttled, true);
+                self.updated.insert(*partition);
+            }
+        }
     }
 
     /// Removes a partition that follows another leader or none.
@@ -190,11 +203,12 @@ impl FetchSession {
             let Some(position) = slot.position(self.leader).filter(|position| !slot.is_sent(position)) else {
                 continue;
             };
-            (slot.sent, slot.has_dropped) = (Some(position), false);
+            (slot.sent, slot.must_resend) = (Some(position), false);
             self.forgotten.remove(&partition);
             requested.positions.push((partition, position));
             requested.request.partitions.push(FetchPartition {
                 is_disk_full: slot.is_disk_full,
+                is_throttled: slot.is_throttled,
                 ..fetch_partition(partition, &position, limits)
             });
         }
@@ -286,7 +300,7 @@ impl PartitionState {
     /// True if the leader has this position. The high watermark alone is not sent, because it comes from the leader.
     fn is_sent(&self, position: &Position) -> bool {
         let same = |sent: Position| Position { high_watermark: position.high_watermark, ..sent } == *position;
-        !self.has_dropped && self.sent.is_some_and(same)
+        !self.must_resend && self.sent.is_some_and(same)
     }
 
     fn delay(&mut self, backoff: &Backoff, now: Moment) {
@@ -308,7 +322,7 @@ impl PartitionState {
             Ok(()) => Ok(()),
             // A newer position has been sent, or will be.
             Err(FollowError::StalePosition) => {
-                self.has_dropped |= !fetched.records.is_empty();
+                self.must_resend |= !fetched.records.is_empty();
                 Ok(())
             }
             Err(error) => Err(error.to_string()),

@@ -8,6 +8,7 @@ use super::{
     Updates,
     backoff::Backoff,
     session::{FetchSession, Limits},
+    throttle::FollowerThrottle,
 };
 use crate::{
     broker::Broker,
@@ -29,7 +30,15 @@ pub(super) async fn run(broker: Arc<Broker>, leader: NodeId, updates: Updates) {
     let pause_max = broker.parsed("replica.fetch.backoff.ms").unwrap_or(640);
     let backoff = Backoff::new(pause_max, broker.runtime.rng.clone());
     let session = FetchSession::new(leader, backoff.clone());
-    let mut fetcher = Fetcher { broker, leader, updates, session, backoff, failures: 0 };
+    let mut fetcher = Fetcher {
+        broker,
+        leader,
+        updates,
+        session,
+        backoff,
+        throttle: FollowerThrottle::default(),
+        failures: 0,
+    };
     let stopping = fetcher.broker.runtime.tasks.clone();
     tokio::select! { biased;
         () = stopping.stopping() => {}
@@ -43,6 +52,7 @@ struct Fetcher {
     updates: Updates,
     session: FetchSession,
     backoff: Backoff,
+    throttle: FollowerThrottle,
     /// Connections since the last response.
     failures: u32,
 }
@@ -145,6 +155,7 @@ impl Fetcher {
                         Ok(response) => response,
                         Err(error) => return error.to_string(),
                     };
+                    self.throttle.update(&self.broker, &mut self.session, &response);
                     if let Err(lost) = self.session.handle_response(positions, response, clock.now()) {
                         return lost.0.to_string();
                     }

@@ -8,7 +8,7 @@ mod storage;
 
 use super::{
     Key,
-    Kind::{self, Boolean, Double, Int, Long, Replicas},
+    Kind::{self, Boolean, Double, Int, Long},
     Scope,
 };
 
@@ -18,7 +18,6 @@ const FLUSHING: &str = "quorate.durability and a topic's flush.messages control 
 const LZ4: &str = "the LZ4 encoder has one level";
 const PREALLOCATION: &str = "segments are not preallocated";
 const SHARE: &str = "share groups are not supported yet";
-const THROTTLES: &str = "replication is not throttled yet";
 const TIERS: &str = "tiered storage is not supported yet";
 
 const MAX: i64 = i32::MAX as i64;
@@ -51,9 +50,7 @@ pub(super) const TOPIC_KEYS: &[Key] = &[
     key("errors.deadletterqueue.group.enable", Boolean, Some("false"), Scope::TopicOnly, SHARE),
     topic("file.delete.delay.ms", FROM_0, Some("60000"), "log.segment.delete.delay.ms", DELETION),
     topic("flush.ms", FROM_0, UNLIMITED, "log.flush.interval.ms", FLUSHING),
-    key("follower.replication.throttled.replicas", Replicas, Some(""), Scope::TopicOnly, THROTTLES),
     key("internal.segment.bytes", ANY_INT, None, Scope::TopicOnly, "segment.bytes sets the size of segments"),
-    key("leader.replication.throttled.replicas", Replicas, Some(""), Scope::TopicOnly, THROTTLES),
     topic("local.retention.bytes", Long(-2, i64::MAX), Some("-2"), "log.local.retention.bytes", TIERS),
     topic("local.retention.ms", Long(-2, i64::MAX), Some("-2"), "log.local.retention.ms", TIERS),
     topic(

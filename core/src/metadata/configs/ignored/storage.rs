@@ -11,6 +11,7 @@ use super::{
 
 const BUFFERS: &str = "the log cleaner's buffers hold 1 MiB or one batch";
 const QUOTAS: &str = "quotas are not supported yet";
+const WINDOWS: &str = "replication quotas permit a burst of one second";
 
 pub(super) const KEYS: &[Key] = &[
     key("alter.log.dirs.replication.quota.window.num", Int(1, MAX), Some("11"), ReadOnly, QUOTAS),
@@ -19,8 +20,6 @@ pub(super) const KEYS: &[Key] = &[
     key("controller.quota.window.num", Int(1, MAX), Some("11"), ReadOnly, QUOTAS),
     key("controller.quota.window.size.seconds", Int(1, MAX), Some("1"), ReadOnly, QUOTAS),
     key("follower.fetch.last.tiered.offset.enable", Boolean, Some("false"), ClusterWide, TIERS),
-    key("follower.replication.throttled.rate", Long(0, i64::MAX), UNLIMITED, ClusterWide, QUOTAS),
-    key("leader.replication.throttled.rate", Long(0, i64::MAX), UNLIMITED, ClusterWide, QUOTAS),
     key("log.cleaner.io.buffer.size", Int(0, MAX), Some("524288"), ClusterWide, BUFFERS),
     key("log.local.retention.bytes", Long(-2, i64::MAX), Some("-2"), ClusterWide, TIERS),
     key("log.local.retention.ms", Long(-2, i64::MAX), Some("-2"), ClusterWide, TIERS),
@@ -70,6 +69,6 @@ pub(super) const KEYS: &[Key] = &[
     key("remote.log.storage.manager.impl.prefix", Text, Some("rsm.config."), ReadOnly, TIERS),
     key("remote.log.storage.system.enable", Boolean, Some("false"), ReadOnly, TIERS),
     key("replica.alter.log.dirs.io.max.bytes.per.second", Long(0, i64::MAX), UNLIMITED, ClusterWide, QUOTAS),
-    key("replication.quota.window.num", Int(1, MAX), Some("11"), ReadOnly, QUOTAS),
-    key("replication.quota.window.size.seconds", Int(1, MAX), Some("1"), ReadOnly, QUOTAS),
+    key("replication.quota.window.num", Int(1, MAX), Some("11"), ReadOnly, WINDOWS),
+    key("replication.quota.window.size.seconds", Int(1, MAX), Some("1"), ReadOnly, WINDOWS),
 ];

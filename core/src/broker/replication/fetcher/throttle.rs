@@ -1,0 +1,41 @@
+//! The follower's side of replication quotas. While its quota is exceeded, the fetcher marks the throttled partitions in
+//! its session, and the leader withholds their records. Only the leader can exempt a follower that is about to join the ISR.
+
+use super::session::FetchSession;
+use crate::{
+    broker::Broker,
+    ids::{LogIndex, PartitionId},
+    protocol::{fetch_response::FetchResponse, topics::TopicRef},
+};
+
+#[derive(Default)]
+pub(super) struct FollowerThrottle {
+    /// The image by which the partitions were marked; `None` if none is marked.
+    marked_at: Option<LogIndex>,
+}
+
+impl FollowerThrottle {
+    /// Counts the records of a response, and updates the marks. One arrives at least every `replica.fetch.wait.max.ms`.
+    pub(super) fn update(&mut self, broker: &Broker, session: &mut FetchSession, response: &FetchResponse) {
+        let quota = &broker.follower_quota;
+        let applies = |id| quota.applies(broker, id, broker.node());
+        let mut bytes = 0;
+        for fetched in response.partitions.iter().filter(|fetched| !fetched.records.is_empty()) {
+            if let TopicRef::Id(topic) = fetched.topic
+                && applies(PartitionId { topic, index: fetched.index })
+            {
+                bytes += fetched.records.len();
+            }
+        }
+        if bytes == 0 && self.marked_at.is_none() {
+            return;
+        }
+        quota.record(broker, bytes);
+        let is_exceeded = quota.is_exceeded(broker);
+        let marked_at = is_exceeded.then(|| broker.image().index);
+        // Records in spite of the marks may be those of a partition that is new in the session.
+        if std::mem::replace(&mut self.marked_at, marked_at) != marked_at || (is_exceeded && bytes > 0) {
+            session.set_throttled(|id| is_exceeded && applies(id));
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Replication quotas (KIP-73): limit the rate at which replicas outside of the ISR catch up.
+//!
+//! Unlike in Kafka, the traffic of the ISR does not use up a quota, so that a copy always gets the configured rate.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use parking_lot::{Mutex, MutexGuard};
+
+use crate::{
+    broker::Broker,
+    ids::{LogIndex, NodeId, PartitionId, TopicId},
+    metadata::configs::items,
+    runtime::Moment,
+};
+
+/// A token bucket that the throttled leaders, or the throttled followers, of a broker share.
+pub(crate) struct ReplicationQuota {
+    rate_key: &'static str,
+    replicas_key: &'static str,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The image that `bytes_per_second` and `listed` are from.
+    image: LogIndex,
+    bytes_per_second: f64,
+    /// The partitions that the topics' configs list for this broker, parsed at the first use.
+    listed: BTreeMap<TopicId, BTreeSet<i32>>,
+    /// At most the bytes of one second. Negative after a fetch that was larger.
+    available_bytes: f64,
+    refilled_at: Moment,
+}
+
+impl ReplicationQuota {
+    pub(crate) fn of_leaders() -> Self {
+        Self {
+            rate_key: "leader.replication.throttled.rate",
+            replicas_key: "leader.replication.throttled.replicas",
+            state: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn of_followers() -> Self {
+        Self {
+            rate_key: "follower.replication.throttled.rate",
+            replicas_key: "follower.replication.throttled.replicas",
+            state: Mutex::default(),
+        }
+    }
+
+    /// Returns whether this broker's replica is throttled, and `follower` is outside of the ISR.
+    pub(crate) fn applies(&self, broker: &Broker, id: PartitionId, follower: NodeId) -> bool {
+        let image = broker.image();
+        let Some(topic) = image.topics.get(&id.topic) else { return false };
+        let Some(replicas) = topic.configs.get(self.replicas_key) else { return false };
+        if topic.partition(id.index).is_none_or(|partition| partition.isr.contains(&follower)) {
+            return false;
+        }
+        let parse = || listed_partitions(replicas, broker.node());
+        replicas == "*"
+            || self
+                .refilled(broker, image.index)
+                .listed
+                .entry(id.topic)
+                .or_insert_with(parse)
+                .contains(&id.index)
+    }
+
+    pub(crate) fn is_exceeded(&self, broker: &Broker) -> bool {
+        self.refilled(broker, broker.image().index).available_bytes <= 0.0
+    }
+
+    /// Counts replicated bytes that the quota applies to.
+    pub(crate) fn record(&self, broker: &Broker, bytes: usize) {
+        self.refilled(broker, broker.image().index).available_bytes -= bytes as f64;
+    }
+
+    fn refilled(&self, broker: &Broker, image: LogIndex) -> MutexGuard<'_, State> {
+        let mut state = self.state.lock();
+        if std::mem::replace(&mut state.image, image) != image {
+            state.bytes_per_second = broker.parsed(self.rate_key).unwrap_or(i64::MAX) as f64;
+            state.listed.clear();
+        }
+        let (now, rate) = (broker.runtime.clock.now(), state.bytes_per_second);
+        let elapsed = now.since(std::mem::replace(&mut state.refilled_at, now));
+        state.available_bytes = rate.min(state.available_bytes + rate * elapsed.as_secs_f64());
+        state
+    }
+}
+
+/// Returns the partitions of `node` in a list of `partition:broker`.
+fn listed_partitions(replicas: &str, node: NodeId) -> BTreeSet<i32> {
+    let pairs = items(replicas).into_iter().filter_map(|item| item.split_once(':'));
+    let own = pairs.filter(|(_, broker)| broker.parse() == Ok(node.0));
+    own.filter_map(|(partition, _)| partition.parse().ok()).collect()
+}

@@ -1,0 +1,118 @@
+//! Reassignments and replication quotas on whole nodes in one thread.
+
+use std::time::Duration;
+
+use super::replication_test::values;
+use crate::{
+    broker::cluster_test::{SimulatedCluster, client_identity},
+    ids::NodeId,
+    metadata::configs::resource_type::{BROKER, TOPIC},
+    protocol::bodies::{
+        AlterPartitionReassignmentsRequest, BrokerId, IncrementalAlterConfigsRequest,
+        ListPartitionReassignmentsRequest, RequestBody, UnregisterBrokerRequest,
+        alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
+        incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+        text, topic_name,
+    },
+};
+
+const RECORDS: usize = 16;
+const RECORD_BYTES: usize = 500_000;
+
+async fn call<R: RequestBody>(cluster: &SimulatedCluster, request: R) -> R::Response {
+    let deadline = cluster.clock.now().plus(Duration::from_secs(30));
+    cluster.broker(1).forward(&request, &client_identity(), deadline).await.unwrap()
+}
+
+async fn reassign(cluster: &SimulatedCluster, target: &[i32]) {
+    let partition =
+        ReassignablePartition::default().with_replicas(Some(target.iter().copied().map(BrokerId).collect()));
+    let topic = ReassignableTopic::default().with_name(topic_name("orders")).with_partitions(vec![partition]);
+    let response =
+        call(cluster, AlterPartitionReassignmentsRequest::default().with_topics(vec![topic])).await;
+    assert_eq!(response.responses[0].partitions[0].error_code, 0, "{response:?}");
+}
+
+async fn completion(cluster: &SimulatedCluster) -> Duration {
+    cluster.until("the reassignment is complete", |image| image.reassignments.is_empty()).await
+}
+
+async fn throttle(cluster: &SimulatedCluster, side: &str, replicas: &str, rate: &str) {
+    let resources = [(TOPIC, "orders", "replicas", replicas), (BROKER, "", "rate", rate)].map(
+        |(kind, name, key, value)| {
+            let key = text(format!("{side}.replication.throttled.{key}"));
+            let config = AlterableConfig::default().with_name(key).with_value(Some(text(value)));
+            AlterConfigsResource::default()
+                .with_resource_type(kind)
+                .with_resource_name(text(name))
+                .with_configs(vec![config])
+        },
+    );
+    let response =
+        call(cluster, IncrementalAlterConfigsRequest::default().with_resources(resources.to_vec())).await;
+    assert!(response.responses.iter().all(|resource| resource.error_code == 0), "{response:?}");
+}
+
+/// Returns a cluster in which node 1 has the only replica of 8 MB.
+async fn loaded() -> SimulatedCluster {
+    let cluster = SimulatedCluster::with_orders().await;
+    reassign(&cluster, &[1]).await;
+    cluster
+        .eventually("other replicas are removed", || cluster.replica(2).or(cluster.replica(3)).is_none())
+        .await;
+    for _ in 0..RECORDS {
+        cluster.write(&"x".repeat(RECORD_BYTES)).await;
+    }
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_has_the_rate_of_the_quota_if_its_replica_is_listed() {
+    for (side, replicas, seconds) in
+        [("leader", "0:1", 5..9), ("follower", "0:2", 5..9), ("follower", "0:1,1:2", 0..2)]
+    {
+        let cluster = loaded().await;
+        throttle(&cluster, side, replicas, "1000000").await;
+        reassign(&cluster, &[2]).await;
+        let duration = completion(&cluster).await;
+        assert!(seconds.contains(&duration.as_secs()), "{side} {replicas}: {duration:?}");
+        let (node, leader) = cluster.leader().await;
+        assert_eq!((node, values(&leader).len()), (2, RECORDS));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_do_not_wait_for_a_quota_and_a_higher_rate_applies_at_once() {
+    for side in ["leader", "follower"] {
+        let cluster = loaded().await;
+        throttle(&cluster, side, "*", "1").await;
+        reassign(&cluster, &[1, 2]).await;
+        assert_fast_writes(&cluster).await;
+        cluster.consensus.depose();
+        let listed = call(&cluster, ListPartitionReassignmentsRequest::default().with_topics(None)).await;
+        assert_eq!(listed.topics[0].partitions[0].adding_replicas, [BrokerId(2)]);
+        throttle(&cluster, side, "*", "1000000000").await;
+        assert!(completion(&cluster).await < Duration::from_secs(2));
+        throttle(&cluster, side, "*", "1").await;
+        assert_fast_writes(&cluster).await;
+    }
+}
+
+async fn assert_fast_writes(cluster: &SimulatedCluster) {
+    let begun = cluster.clock.now();
+    for _ in 0..10 {
+        cluster.write("value").await;
+    }
+    assert!(cluster.clock.now().since(begun) < Duration::from_millis(400));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_was_unregistered_while_it_was_cut_off_stops() {
+    let cluster = SimulatedCluster::with_orders().await;
+    let node = if cluster.controller() == 3 { 2 } else { 3 };
+    cluster.cut(node);
+    cluster.until("the broker is fenced", |image| !image.is_active(NodeId(node))).await;
+    let response = call(&cluster, UnregisterBrokerRequest::default().with_broker_id(BrokerId(node))).await;
+    assert_eq!(response.error_code, 0, "{response:?}");
+    cluster.eventually("the broker fails", || cluster.broker(node).fatal().borrow().is_some()).await;
+}
