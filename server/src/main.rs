@@ -49,6 +49,8 @@ fn main() -> ExitCode {
         Command::Produce(args) => client::produce(&args),
         Command::Consume(args) => client::consume(&args),
         Command::Group(command) => client::group(&command),
+        Command::Broker(command) => client::broker(&command),
+        Command::Rebalance(args) => client::rebalance(&args),
         Command::Consensus(command) => consensus::run(&command),
         Command::LogDirs(command) => log_dirs::run(&command),
         Command::Version(args) => {

@@ -1,6 +1,7 @@
 //! The command line.
 
 mod group;
+mod reassign;
 
 use std::path::PathBuf;
 
@@ -10,6 +11,7 @@ pub(crate) use group::{
     GroupCommand, GroupDeleteArgs, GroupDescribeArgs, GroupListArgs, ResetOffsetsArgs, ResetScope,
     ResetTarget, TopicPartitions,
 };
+pub(crate) use reassign::{BrokerCommand, ReassignArgs};
 
 #[derive(Debug, Parser)]
 #[command(name = "quorate", version, about = "A Kafka-compatible broker cluster", after_help = crate::exit::CODES)]
@@ -24,7 +26,7 @@ pub(crate) enum Command {
     Dev(DevArgs),
     /// Run a node from a configuration file.
     Server(ServerArgs),
-    /// Create, list and describe topics.
+    /// Create, list, describe and delete topics.
     #[command(subcommand)]
     Topic(TopicCommand),
     /// Write records: one for each line of standard input, or the one of --value.
@@ -34,6 +36,11 @@ pub(crate) enum Command {
     /// List, describe and delete consumer groups, and reset their offsets.
     #[command(subcommand)]
     Group(GroupCommand),
+    /// Empty a broker, and remove it from the cluster.
+    #[command(subcommand)]
+    Broker(BrokerCommand),
+    /// Spread replicas and preferred leaders evenly over racks and running brokers, and wait until they have moved.
+    Rebalance(ReassignArgs),
     /// Manage the controller quorum and the metadata log.
     #[command(subcommand)]
     Consensus(ConsensusCommand),
@@ -195,6 +202,16 @@ pub(crate) enum TopicCommand {
     List(ClusterArgs),
     /// Describe topics: partitions, leaders, replicas and ISR.
     Describe(TopicDescribeArgs),
+    /// Delete a topic with all its records.
+    Delete(TopicDeleteArgs),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct TopicDeleteArgs {
+    /// The name of the topic
+    pub(crate) topic: String,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
 }
 
 #[derive(Args, Debug)]

@@ -20,6 +20,8 @@ const CLIENT_ID: &str = "quorate-cli";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Includes the time that a broker waits for records.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout for the active controller, below that of the request, so that its response arrives in time.
+pub(super) const CONTROLLER_TIMEOUT_MS: i32 = 8000;
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The error of one attempt, with the message for the user.

@@ -1,6 +1,8 @@
-//! `quorate topic`, `group`, `produce`, `consume` and the `quorate consensus` commands for a running cluster: small Kafka clients, so
-//! that a cluster can be tried without installing another one.
+//! `quorate topic`, `group`, `broker`, `rebalance`, `produce`, `consume` and the `quorate consensus` commands for a running
+//! cluster: small Kafka clients, so that a cluster can be tried without installing another one.
 
+mod broker;
+mod change;
 mod cluster_client;
 mod consensus_status;
 mod consume;
@@ -10,6 +12,7 @@ mod group;
 mod list_offsets;
 mod partitioner;
 mod produce;
+mod reassign;
 mod table;
 mod topic;
 mod voters;
@@ -19,11 +22,14 @@ use std::future::Future;
 use quorate_consensus::runtime::Runtime;
 
 use crate::{
-    cli::{AddVoterArgs, ClusterArgs, ConsumeArgs, GroupCommand, ProduceArgs, RemoveVoterArgs, TopicCommand},
+    cli::{
+        AddVoterArgs, BrokerCommand, ClusterArgs, ConsumeArgs, GroupCommand, ProduceArgs, ReassignArgs,
+        RemoveVoterArgs, TopicCommand,
+    },
     exit::Failure,
 };
 
-/// Creates, lists or describes topics.
+/// Creates, lists, describes or deletes topics.
 ///
 /// # Errors
 /// The error of the last attempt, as a sentence for the user.
@@ -37,6 +43,22 @@ pub(crate) fn topic(command: &TopicCommand) -> Result<(), Failure> {
 /// As [`topic()`].
 pub(crate) fn group(command: &GroupCommand) -> Result<(), Failure> {
     run(|runtime| group::run(command, runtime))
+}
+
+/// Drains or unregisters a broker.
+///
+/// # Errors
+/// As [`topic()`].
+pub(crate) fn broker(command: &BrokerCommand) -> Result<(), Failure> {
+    run(|runtime| broker::run(command, runtime))
+}
+
+/// Spreads the replicas over the brokers.
+///
+/// # Errors
+/// As [`topic()`].
+pub(crate) fn rebalance(args: &ReassignArgs) -> Result<(), Failure> {
+    run(|runtime| reassign::run(reassign::Goal::Rebalance, args, runtime))
 }
 
 /// Writes records.

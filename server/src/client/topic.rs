@@ -1,12 +1,15 @@
-//! `quorate topic`: creates, lists and describes topics.
+//! `quorate topic`: creates, lists, describes and deletes topics.
 
 use quorate_consensus::runtime::Runtime;
 use quorate_core::protocol::{
-    bodies::{CreateTopicsRequest, create_topics_request, text, topic_name},
+    bodies::{
+        CreateTopicsRequest, DeleteTopicsRequest, create_topics_request,
+        delete_topics_request::DeleteTopicState, text, topic_name,
+    },
     errors::ErrorCode,
 };
 
-use super::cluster_client::{AttemptError, ClusterClient, TopicDescription};
+use super::cluster_client::{AttemptError, CONTROLLER_TIMEOUT_MS, ClusterClient, TopicDescription};
 use crate::{
     cli::{TopicCommand, TopicCreateArgs, TopicDescribeArgs},
     plural::plural,
@@ -27,6 +30,7 @@ pub(crate) async fn run(command: &TopicCommand, runtime: Runtime) -> Result<(), 
             names.iter().for_each(|name| println!("{name}"));
             Ok(())
         }
+        TopicCommand::Delete(args) => delete(&args.topic, ClusterClient::new(&args.cluster, runtime)).await,
         TopicCommand::Describe(args) => describe(args, ClusterClient::new(&args.cluster, runtime)).await,
     }
 }
@@ -68,6 +72,25 @@ async fn create(args: &TopicCreateArgs, mut cluster: ClusterClient) -> Result<()
         }
         None => println!("created {subject}"),
     }
+    Ok(())
+}
+
+/// Deletes by id, so that a retry cannot delete a topic that was created again.
+async fn delete(name: &str, mut cluster: ClusterClient) -> Result<(), String> {
+    let id = cluster.retry(async |cluster| cluster.topic(name, false).await).await?.id;
+    let topic = DeleteTopicState::default().with_name(None).with_topic_id(id.0);
+    let request =
+        DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(CONTROLLER_TIMEOUT_MS);
+    let subject = format!("topic '{name}'");
+    let deleted = cluster.retry(async |cluster| {
+        let response = cluster.send_to_controller(&request).await?;
+        response.responses.iter().try_for_each(|result| match ErrorCode(result.error_code) {
+            ErrorCode::NONE | ErrorCode::UNKNOWN_TOPIC_ID => Ok(()),
+            error => Err(AttemptError::new(error, &subject, result.error_message.as_deref())),
+        })
+    });
+    deleted.await?;
+    println!("deleted {subject}");
     Ok(())
 }
 

@@ -19,7 +19,7 @@ use quorate_tests::{
 use rustix::process::Signal;
 
 const SECONDS: u64 = 60;
-const PARTITIONS: usize = 4;
+pub(crate) const PARTITIONS: usize = 4;
 
 /// The seed of the faults: `HISTORY_SEED`, or a new one.
 pub(crate) fn seed() -> u64 {
@@ -76,6 +76,20 @@ fn test_history(mut cluster: Cluster, backend: &str, seconds: u64) {
     println!("{backend}: REPRODUCE: HISTORY_SEED={seed}");
     cluster.wait_ready();
     cluster.create_topic("history", u32::try_from(PARTITIONS).unwrap(), 3);
+    let until = Instant::now() + Duration::from_secs(seconds - 5);
+    let acknowledged = check_history(&mut cluster, &format!("{backend}, seed {seed}"), seconds, |cluster| {
+        inject_faults(cluster, "history", &Rng::seeded(seed), until)
+    });
+    assert!(acknowledged > 1_000, "only {acknowledged} records were acknowledged in {seconds} s");
+}
+
+/// Produces to the topic `history` while `faults` runs, and checks its records. Returns the number of acknowledged ones.
+pub(crate) fn check_history<T: std::fmt::Debug>(
+    cluster: &mut Cluster,
+    name: &str,
+    seconds: u64,
+    faults: impl FnOnce(&mut Cluster) -> T,
+) -> usize {
     let bootstrap = cluster.bootstrap();
     let client = installed("bin/quorate-go-client");
     let partitions = PARTITIONS.to_string();
@@ -85,12 +99,7 @@ fn test_history(mut cluster: Cluster, backend: &str, seconds: u64) {
             command.args(["workload", &bootstrap, "history", &partitions, &seconds.to_string()]);
             run(&mut command, "", Duration::from_secs(seconds + 90))
         });
-        let done = inject_faults(
-            &mut cluster,
-            "history",
-            &Rng::seeded(seed),
-            Instant::now() + Duration::from_secs(seconds - 5),
-        );
+        let done = faults(cluster);
         (workload.join().unwrap(), done)
     });
     assert!(workload.ok, "{}\n{}", workload.stderr, cluster.logs());
@@ -111,7 +120,7 @@ fn test_history(mut cluster: Cluster, backend: &str, seconds: u64) {
         dump.stdout.lines().map(|line| serde_json::from_str(line).expect(line)).collect();
     let acknowledged = outcomes.iter().filter(|outcome| outcome.error.is_none()).count();
     println!(
-        "{backend}: {done:?}; {} sent, {acknowledged} acknowledged, {} read; longest time without an \
+        "{name}: {done:?}; {} sent, {acknowledged} acknowledged, {} read; longest time without an \
          acknowledgement {} ms",
         outcomes.len(),
         reads.len(),
@@ -120,11 +129,11 @@ fn test_history(mut cluster: Cluster, backend: &str, seconds: u64) {
     let found = anomalies(&outcomes, &reads);
     assert!(
         found.is_empty(),
-        "seed {seed}: {} anomalies: {:?}",
+        "{name}: {} anomalies: {:?}",
         found.len(),
         found.iter().take(10).collect::<Vec<_>>()
     );
-    assert!(acknowledged > 1_000, "only {acknowledged} records were acknowledged in {seconds} s");
+    acknowledged
 }
 
 #[test]

@@ -18,6 +18,7 @@ mod histories;
 mod limits;
 mod outage;
 mod procedures;
+mod reassignment;
 mod roles;
 mod silence;
 mod startup;

@@ -1,0 +1,37 @@
+//! The arguments of `quorate broker` and `quorate rebalance`.
+
+use clap::{Args, Subcommand};
+
+use super::ClusterArgs;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum BrokerCommand {
+    /// Move all replicas of a broker to the other running brokers, and wait until they have moved.
+    Drain {
+        /// The node.id of the broker, which need not be running
+        #[arg(value_name = "NODE", value_parser = clap::value_parser!(i32).range(0..))]
+        node: i32,
+        #[command(flatten)]
+        args: ReassignArgs,
+    },
+    /// Remove the registration of a stopped broker, so that it gets no new replicas.
+    Unregister {
+        /// The node.id of the broker
+        #[arg(value_name = "NODE", value_parser = clap::value_parser!(i32).range(0..))]
+        node: i32,
+        #[command(flatten)]
+        cluster: ClusterArgs,
+    },
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ReassignArgs {
+    /// Print the reassignments without starting them
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// The rate at which each broker sends and receives the copies; the throttle is removed at the end [default: no limit]
+    #[arg(long, value_name = "BYTES_PER_SECOND", value_parser = clap::value_parser!(i64).range(1..))]
+    pub(crate) throttle: Option<i64>,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
+}

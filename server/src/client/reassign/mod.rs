@@ -1,0 +1,136 @@
+//! `quorate broker drain` and `quorate rebalance`: plan reassignments, start them, and wait for them.
+//!
+//! A plan is based on the targets of the reassignments in progress, so that an interrupted command can be repeated.
+
+mod planner;
+mod requests;
+mod throttle;
+
+use std::{collections::BTreeSet, time::Duration};
+
+use quorate_consensus::runtime::Runtime;
+
+use self::planner::Assignments;
+use super::{cluster_client::ClusterClient, table::table};
+use crate::{cli::ReassignArgs, plural::plural};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(Clone, Copy)]
+pub(super) enum Goal {
+    Drain(i32),
+    Rebalance,
+}
+
+/// The reassignment of one partition.
+struct Move {
+    topic: String,
+    index: i32,
+    from: Vec<i32>,
+    to: Vec<i32>,
+}
+
+pub(super) async fn run(goal: Goal, args: &ReassignArgs, runtime: Runtime) -> Result<(), String> {
+    let mut cluster = ClusterClient::new(&args.cluster, runtime);
+    let (original, targets) = cluster.retry(requests::assignments).await?;
+    let brokers = cluster.retry(requests::brokers).await?;
+    let planned = match goal {
+        Goal::Drain(node) => planner::drain(&brokers, &targets, node)?,
+        Goal::Rebalance => planner::rebalance(&brokers, &targets),
+    };
+    let moves = moves(&original, &targets, planned);
+    print_plan(&moves);
+    if args.dry_run {
+        return Ok(());
+    }
+    let executed = async {
+        if args.throttle.is_some() {
+            throttle::set(&mut cluster, &brokers, &moves, args.throttle).await?;
+        }
+        requests::start(&mut cluster, &moves).await?;
+        wait(&mut cluster).await?;
+        if args.throttle.is_some() {
+            throttle::set(&mut cluster, &brokers, &moves, None).await?;
+        }
+        requests::elect_preferred_leaders(&mut cluster, &moves).await?;
+        verify(goal, &moves, &cluster.retry(requests::assignments).await?.0)
+    };
+    executed.await.map_err(|problem| format!("{problem}; repeat the command to continue"))?;
+    match goal {
+        Goal::Drain(node) => {
+            println!("broker {node} has no replicas: stop it, and run 'quorate broker unregister {node}'")
+        }
+        Goal::Rebalance => println!("the running brokers are balanced"),
+    }
+    Ok(())
+}
+
+/// Returns the new reassignments, and those in progress.
+fn moves(original: &Assignments, targets: &Assignments, planned: Assignments) -> Vec<Move> {
+    let moves = planned.into_iter().filter_map(|(partition, to)| {
+        let from = original.get(&partition)?;
+        let is_moving = *from != to || targets.get(&partition) != Some(&to);
+        is_moving.then(|| Move { topic: partition.0, index: partition.1, from: from.clone(), to })
+    });
+    moves.collect()
+}
+
+impl Move {
+    fn adding(&self) -> impl Iterator<Item = &i32> {
+        self.to.iter().filter(|node| !self.from.contains(node))
+    }
+}
+
+fn list<'a>(nodes: impl IntoIterator<Item = &'a i32>) -> String {
+    nodes.into_iter().map(i32::to_string).collect::<Vec<_>>().join(",")
+}
+
+fn print_plan(moves: &[Move]) {
+    let row = |one: &Move| [one.topic.clone(), one.index.to_string(), list(&one.from), list(&one.to)];
+    if !moves.is_empty() {
+        let rows: Vec<_> = moves.iter().map(row).collect();
+        print!("{}", table(["TOPIC", "PARTITION", "REPLICAS", "TARGET"], &rows));
+    }
+    let copies = moves.iter().flat_map(Move::adding).count();
+    println!("{} to reassign, {} to copy", plural(moves.len(), "partition"), plural(copies, "replica"));
+}
+
+/// Waits until no reassignment is in progress, and prints changes of the progress.
+async fn wait(cluster: &mut ClusterClient) -> Result<(), String> {
+    let mut printed = String::new();
+    loop {
+        let ongoing = cluster.retry(requests::ongoing).await?;
+        if ongoing.is_empty() {
+            return Ok(());
+        }
+        let running = cluster.retry(ClusterClient::brokers).await?;
+        let involved = ongoing.iter().flat_map(|one| one.from.iter().chain(&one.to));
+        let stopped: BTreeSet<_> = involved.filter(|node| !running.contains(node)).collect();
+        let mut progress = format!("{} in progress", plural(ongoing.len(), "reassignment"));
+        if !stopped.is_empty() {
+            progress += &format!("; not running: broker {}", list(stopped));
+        }
+        if progress != printed {
+            println!("{progress}");
+            printed = progress;
+        }
+        cluster.runtime.clock.sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Detects cancellations by other clients, and topics that were placed on a drained broker in the meantime.
+fn verify(goal: Goal, moves: &[Move], now: &Assignments) -> Result<(), String> {
+    for Move { topic, index, to, .. } in moves {
+        if now.get(&(topic.clone(), *index)).is_some_and(|replicas| replicas != to) {
+            return Err(format!(
+                "another client has cancelled or replaced the reassignment of {topic}-{index}"
+            ));
+        }
+    }
+    if let Goal::Drain(node) = goal
+        && let Some(((topic, index), _)) = now.iter().find(|(_, replicas)| replicas.contains(&node))
+    {
+        return Err(format!("{topic}-{index} was placed on broker {node} in the meantime"));
+    }
+    Ok(())
+}

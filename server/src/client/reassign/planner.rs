@@ -1,0 +1,200 @@
+//! Plans replica assignments; pure. Racks come first, then the number of replicas on each broker, then that of each topic.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
+
+/// The replicas of each partition by topic and index, the preferred leader first.
+pub(super) type Assignments = BTreeMap<(String, i32), Vec<i32>>;
+
+/// The registered brokers by id.
+pub(super) type Brokers = BTreeMap<i32, Broker>;
+
+#[derive(Clone, Debug)]
+pub(super) struct Broker {
+    pub(super) rack: Option<String>,
+    pub(super) is_running: bool,
+}
+
+/// Replaces each replica of `node`, and moves no other.
+///
+/// # Errors
+/// The message for the user if the broker is unknown, or too few others are running.
+pub(super) fn drain(brokers: &Brokers, current: &Assignments, node: i32) -> Result<Assignments, String> {
+    if !brokers.contains_key(&node) && !current.values().any(|replicas| replicas.contains(&node)) {
+        return Err(format!("broker {node} is not registered and has no replicas: check its node.id"));
+    }
+    let mut planner = Planner::new(brokers, current);
+    for (partition, _) in current.iter().filter(|(_, replicas)| replicas.contains(&node)) {
+        let Some(to) = planner.destination(partition, node) else {
+            let (topic, index) = partition;
+            return Err(format!(
+                "every other running broker already has a replica of {topic}-{index}: add a broker, or lower the replication \
+                 factor with kafka-reassign-partitions"
+            ));
+        };
+        planner.shift(partition, node, to);
+    }
+    Ok(planner.planned)
+}
+
+/// Evens out the running brokers. Replicas on other brokers stay.
+pub(super) fn rebalance(brokers: &Brokers, current: &Assignments) -> Assignments {
+    let mut planner = Planner::new(brokers, current);
+    for partition in current.keys() {
+        while let Some((from, to)) = planner.move_to_other_rack(partition) {
+            planner.shift(partition, from, to);
+        }
+    }
+    while planner.balance_replicas() {}
+    while planner.balance_leaders() {}
+    planner.planned
+}
+
+type PartitionName = (String, i32);
+
+struct Planner<'a> {
+    brokers: &'a Brokers,
+    planned: Assignments,
+    /// The planned replicas of each running broker.
+    loads: BTreeMap<i32, Load<'a>>,
+}
+
+#[derive(Default)]
+struct Load<'a> {
+    replicas: usize,
+    topics: BTreeMap<&'a str, BTreeSet<&'a PartitionName>>,
+}
+
+impl Load<'_> {
+    fn of_topic(&self, topic: &str) -> usize {
+        self.topics.get(topic).map_or(0, BTreeSet::len)
+    }
+}
+
+impl<'a> Planner<'a> {
+    fn new(brokers: &'a Brokers, current: &'a Assignments) -> Self {
+        let running = brokers.iter().filter(|(_, broker)| broker.is_running);
+        let loads = running.map(|(node, _)| (*node, Load::default())).collect();
+        let mut planner = Self { brokers, planned: current.clone(), loads };
+        for (partition, replicas) in current {
+            replicas.iter().for_each(|node| planner.count(partition, *node));
+        }
+        planner
+    }
+
+    fn count(&mut self, partition: &'a PartitionName, node: i32) {
+        if let Some(load) = self.loads.get_mut(&node) {
+            load.replicas += 1;
+            load.topics.entry(&partition.0).or_default().insert(partition);
+        }
+    }
+
+    /// Moves a replica, which keeps its position among the replicas.
+    fn shift(&mut self, partition: &'a PartitionName, from: i32, to: i32) {
+        let replicas = self.planned.get_mut(partition).into_iter().flatten();
+        replicas.filter(|node| **node == from).for_each(|node| *node = to);
+        if let Some(load) = self.loads.get_mut(&from) {
+            load.replicas -= 1;
+            load.topics.entry(&partition.0).or_default().remove(partition);
+        }
+        self.count(partition, to);
+    }
+
+    fn replicas(&self, partition: &PartitionName) -> &[i32] {
+        self.planned.get(partition).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the number of replicas in the rack of `node`, without that of `from`. Brokers without a rack share one.
+    fn in_rack(&self, replicas: &[i32], from: i32, node: i32) -> usize {
+        let rack = |node: i32| self.brokers.get(&node).map(|broker| &broker.rack);
+        replicas.iter().filter(|other| **other != from && rack(**other) == rack(node)).count()
+    }
+
+    /// Returns the best other broker for the replica on `from`.
+    fn destination(&self, partition: &PartitionName, from: i32) -> Option<i32> {
+        let replicas = self.replicas(partition);
+        let free = self.loads.iter().filter(|(node, _)| !replicas.contains(node));
+        let best = free.min_by_key(|(node, load)| {
+            (self.in_rack(replicas, from, **node), load.replicas, load.of_topic(&partition.0))
+        });
+        best.map(|(node, _)| *node)
+    }
+
+    /// Returns a move that spreads the partition better over the racks.
+    fn move_to_other_rack(&self, partition: &PartitionName) -> Option<(i32, i32)> {
+        let replicas = self.replicas(partition);
+        let ranked = replicas.iter().filter_map(|&node| {
+            Some((self.in_rack(replicas, node, node), self.loads.get(&node)?.replicas, node))
+        });
+        let (neighbours, _, from) = ranked.max()?;
+        let to = self.destination(partition, from)?;
+        (self.in_rack(replicas, from, to) < neighbours).then_some((from, to))
+    }
+
+    /// Moves replicas between the brokers that differ most, until racks prevent it. Returns whether it has moved any.
+    fn balance_replicas(&mut self) -> bool {
+        let (mut blocked, mut has_moved) = (BTreeSet::new(), false);
+        while let Some((from, to)) = self.most_uneven_pair(&blocked) {
+            if let Some(partition) = self.movable(from, to) {
+                self.shift(partition, from, to);
+                has_moved = true;
+            } else {
+                blocked.insert((from, to));
+            }
+        }
+        has_moved
+    }
+
+    fn most_uneven_pair(&self, blocked: &BTreeSet<(i32, i32)>) -> Option<(i32, i32)> {
+        let pairs = self.loads.iter().flat_map(|(from, more)| {
+            self.loads
+                .iter()
+                .map(move |(to, fewer)| (more.replicas.saturating_sub(fewer.replicas), (*from, *to)))
+        });
+        pairs
+            .filter(|(difference, pair)| *difference > 1 && !blocked.contains(pair))
+            .max()
+            .map(|(_, pair)| pair)
+    }
+
+    /// Returns a partition that can move without a worse spread over racks, of the topic in which the brokers differ most.
+    fn movable(&self, from: i32, to: i32) -> Option<&'a PartitionName> {
+        let (source, destination) = (self.loads.get(&from)?, self.loads.get(&to)?);
+        let mut topics: Vec<_> = source.topics.iter().collect();
+        topics.sort_by_cached_key(|(topic, own)| {
+            Reverse(own.len().saturating_sub(destination.of_topic(topic)))
+        });
+        topics.into_iter().flat_map(|(_, own)| own).copied().find(|partition| {
+            let replicas = self.replicas(partition);
+            !replicas.contains(&to) && self.in_rack(replicas, from, to) <= self.in_rack(replicas, from, from)
+        })
+    }
+
+    /// Reorders replicas, which copies no records. Returns whether a preferred leader has changed.
+    fn balance_leaders(&mut self) -> bool {
+        let mut led: BTreeMap<i32, usize> = self.loads.keys().map(|node| (*node, 0)).collect();
+        for leader in self.planned.values().filter_map(|replicas| replicas.first()) {
+            led.entry(*leader).and_modify(|count| *count += 1);
+        }
+        let mut has_changed = false;
+        for replicas in self.planned.values_mut() {
+            let mut running =
+                replicas.iter().enumerate().filter_map(|(at, node)| Some((*led.get(node)?, at, *node)));
+            if let Some((more, 0, leader)) = running.next()
+                && let Some((fewer, at, successor)) = running.min()
+                && more > fewer + 1
+            {
+                replicas.swap(0, at);
+                led.extend([(leader, more - 1), (successor, fewer + 1)]);
+                has_changed = true;
+            }
+        }
+        has_changed
+    }
+}
+
+#[cfg(test)]
+#[path = "planner_test.rs"]
+mod tests;

@@ -1,0 +1,92 @@
+use super::*;
+
+/// Running brokers from id 1 on, with a letter for the rack of each.
+fn brokers(racks: &str) -> Brokers {
+    (1..).zip(racks.chars().map(|rack| Broker { rack: Some(rack.to_string()), is_running: true })).collect()
+}
+
+/// Topics with `partitions` each, striped over the brokers 1 to `nodes`.
+fn striped(topics: &[&str], partitions: i32, factor: i32, nodes: i32) -> Assignments {
+    let replicas = |index: i32| (0..factor).map(|replica| (index + replica) % nodes + 1).collect();
+    let names = topics.iter().flat_map(|topic| (0..partitions).map(|index| ((*topic).to_owned(), index)));
+    names.map(|name| (name.clone(), replicas(name.1))).collect()
+}
+
+fn loads(assignments: &Assignments, nodes: i32) -> Vec<usize> {
+    (1..=nodes).map(|node| assignments.values().filter(|replicas| replicas.contains(&node)).count()).collect()
+}
+
+fn copies(before: &Assignments, after: &Assignments) -> usize {
+    after
+        .iter()
+        .map(|(name, replicas)| replicas.iter().filter(|node| !before[name].contains(node)).count())
+        .sum()
+}
+
+fn has_distinct_racks(brokers: &Brokers, assignments: &Assignments) -> bool {
+    assignments.values().all(|replicas| {
+        replicas.iter().map(|node| &brokers[node].rack).collect::<BTreeSet<_>>().len() == replicas.len()
+    })
+}
+
+#[test]
+fn a_new_broker_gets_its_share_of_each_topic_and_of_the_leaders() {
+    let before = striped(&["a", "b"], 12, 3, 3);
+    let mut after = rebalance(&brokers("aaaa"), &before);
+    assert_eq!((loads(&after, 4), copies(&before, &after)), (vec![18; 4], 18));
+    assert!((1..=4).all(|node| after.values().filter(|replicas| replicas[0] == node).count() == 6));
+    after.retain(|(topic, _), _| topic == "a");
+    assert_eq!(loads(&after, 4), [9; 4]);
+}
+
+#[test]
+fn without_racks_the_copies_are_the_fewest_and_a_second_plan_is_empty() {
+    for (old, new, factor) in [(1, 4, 1), (2, 3, 2), (3, 3, 2), (3, 7, 3), (5, 6, 3)] {
+        for partitions in 1..30 {
+            let (brokers, before) =
+                (brokers(&"a".repeat(new as usize)), striped(&["a", "b"], partitions, factor, old));
+            let after = rebalance(&brokers, &before);
+            let [mut from, mut to] = [loads(&before, new), loads(&after, new)];
+            from.sort_unstable();
+            to.sort_unstable();
+            assert!(to[to.len() - 1] - to[0] <= 1, "{to:?}");
+            let fewest: usize = from.iter().zip(&to).map(|(from, to)| to.saturating_sub(*from)).sum();
+            assert_eq!(copies(&before, &after), fewest);
+            assert_eq!(rebalance(&brokers, &after), after);
+        }
+    }
+}
+
+#[test]
+fn racks_come_before_equal_numbers() {
+    let after = rebalance(&brokers("abca"), &striped(&["a"], 12, 3, 3));
+    assert_eq!(loads(&after, 4), [6, 12, 12, 6]);
+
+    let (brokers, before) = (brokers("aabb"), striped(&["a"], 12, 2, 2));
+    let after = rebalance(&brokers, &before);
+    assert!(has_distinct_racks(&brokers, &after));
+    assert_eq!((loads(&after, 4), copies(&before, &after)), (vec![6; 4], 12));
+}
+
+#[test]
+fn a_stopped_broker_is_drained_but_not_rebalanced() {
+    let (mut brokers, before) = (brokers("aaaa"), striped(&["a"], 8, 1, 2));
+    brokers.extend([2, 4].map(|node| (node, Broker { rack: None, is_running: false })));
+    assert_eq!(loads(&rebalance(&brokers, &before), 4), [2, 4, 2, 0]);
+    assert_eq!(loads(&drain(&brokers, &before, 2).unwrap(), 4), [4, 0, 4, 0]);
+}
+
+#[test]
+fn a_drain_keeps_the_racks_and_moves_nothing_else() {
+    let (brokers, before) = (brokers("abcabc"), striped(&["a"], 12, 3, 6));
+    let after = drain(&brokers, &before, 1).unwrap();
+    assert!(has_distinct_racks(&brokers, &after));
+    assert_eq!((loads(&after, 6), copies(&before, &after)), (vec![0, 6, 6, 12, 6, 6], 6));
+}
+
+#[test]
+fn a_drain_never_lowers_the_replication_factor() {
+    let (brokers, before) = (brokers("aaa"), striped(&["a"], 1, 3, 3));
+    assert!(drain(&brokers, &before, 1).unwrap_err().contains("a-0: add a broker"));
+    assert!(drain(&brokers, &before, 9).unwrap_err().contains("not registered"));
+}

@@ -1,0 +1,150 @@
+//! The requests that read and change replica assignments.
+
+use quorate_core::protocol::{
+    bodies::{
+        AlterPartitionReassignmentsRequest, BrokerId, DescribeClusterRequest, ElectLeadersRequest,
+        ListPartitionReassignmentsRequest,
+        alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
+        elect_leaders_request::TopicPartitions,
+        topic_name,
+    },
+    errors::ErrorCode,
+};
+
+use super::{
+    Move,
+    planner::{Assignments, Broker, Brokers},
+};
+use crate::client::cluster_client::{AttemptError, CONTROLLER_TIMEOUT_MS, ClusterClient};
+
+/// Limits the time that the controller needs for a request.
+const PARTITIONS_PER_REQUEST: usize = 1000;
+
+/// Classifies an error code. A topic that was deleted in the meantime needs no change.
+pub(super) fn check(code: i16, subject: &str, message: Option<&str>) -> Result<(), AttemptError> {
+    match ErrorCode(code) {
+        ErrorCode::NONE | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::ELECTION_NOT_NEEDED => Ok(()),
+        error => Err(AttemptError::new(error, subject, message)),
+    }
+}
+
+/// Groups moves that are sorted by topic.
+pub(super) fn by_topic(moves: &[Move]) -> impl Iterator<Item = (&str, &[Move])> {
+    moves.chunk_by(|a, b| a.topic == b.topic).filter_map(|moves| Some((moves.first()?.topic.as_str(), moves)))
+}
+
+pub(super) async fn brokers(cluster: &mut ClusterClient) -> Result<Brokers, AttemptError> {
+    let response = cluster.send(&DescribeClusterRequest::default().with_include_fenced_brokers(true)).await?;
+    check(response.error_code, "the brokers", response.error_message.as_deref())?;
+    let brokers = response.brokers.into_iter().map(|broker| {
+        let rack = broker.rack.map(|rack| rack.to_string());
+        (broker.broker_id.0, Broker { rack, is_running: !broker.is_fenced })
+    });
+    Ok(brokers.collect())
+}
+
+/// Returns the reassignments in progress.
+pub(super) async fn ongoing(cluster: &mut ClusterClient) -> Result<Vec<Move>, AttemptError> {
+    let request =
+        ListPartitionReassignmentsRequest::default().with_topics(None).with_timeout_ms(CONTROLLER_TIMEOUT_MS);
+    let response = cluster.send_to_controller(&request).await?;
+    check(response.error_code, "the reassignments", response.error_message.as_deref())?;
+    let mut moves = Vec::new();
+    for topic in response.topics {
+        for partition in topic.partitions {
+            let [from, to] = [&partition.adding_replicas, &partition.removing_replicas].map(|others| {
+                partition.replicas.iter().filter(|node| !others.contains(node)).map(|node| node.0).collect()
+            });
+            moves.push(Move { topic: topic.name.to_string(), index: partition.partition_index, from, to });
+        }
+    }
+    Ok(moves)
+}
+
+/// Returns the replicas of all partitions before the reassignments in progress, and after them.
+pub(super) async fn assignments(
+    cluster: &mut ClusterClient,
+) -> Result<(Assignments, Assignments), AttemptError> {
+    // The first list brings the broker's metadata up to date. The second has reassignments that have started since, whose
+    // replicas in the metadata are more than the replication factor.
+    let mut moves = ongoing(cluster).await?;
+    let mut original = Assignments::new();
+    for topic in cluster.topics(None, false).await? {
+        original
+            .extend(topic.partitions.into_iter().map(|one| ((topic.name.clone(), one.index), one.replicas)));
+    }
+    moves.extend(ongoing(cluster).await?);
+    let mut targets = original.clone();
+    for Move { topic, index, from, to } in moves {
+        original.insert((topic.clone(), index), from);
+        targets.insert((topic, index), to);
+    }
+    Ok((original, targets))
+}
+
+pub(super) async fn start(cluster: &mut ClusterClient, moves: &[Move]) -> Result<(), String> {
+    let partition = |one: &Move| {
+        let replicas = one.to.iter().copied().map(BrokerId).collect();
+        ReassignablePartition::default().with_partition_index(one.index).with_replicas(Some(replicas))
+    };
+    for moves in moves.chunks(PARTITIONS_PER_REQUEST) {
+        let topics = by_topic(moves).map(|(topic, moves)| {
+            ReassignableTopic::default()
+                .with_name(topic_name(topic))
+                .with_partitions(moves.iter().map(partition).collect())
+        });
+        let request = AlterPartitionReassignmentsRequest::default()
+            .with_allow_replication_factor_change(false)
+            .with_topics(topics.collect())
+            .with_timeout_ms(CONTROLLER_TIMEOUT_MS);
+        cluster.retry(async |cluster| send_reassignments(cluster, &request).await).await?;
+    }
+    Ok(())
+}
+
+async fn send_reassignments(
+    cluster: &mut ClusterClient,
+    request: &AlterPartitionReassignmentsRequest,
+) -> Result<(), AttemptError> {
+    let response = cluster.send_to_controller(request).await?;
+    for topic in &response.responses {
+        for result in &topic.partitions {
+            let subject = format!("{}-{}", topic.name.as_str(), result.partition_index);
+            check(result.error_code, &subject, result.error_message.as_deref())?;
+        }
+    }
+    check(response.error_code, "the reassignments", response.error_message.as_deref())
+}
+
+pub(super) async fn elect_preferred_leaders(
+    cluster: &mut ClusterClient,
+    moves: &[Move],
+) -> Result<(), String> {
+    for moves in moves.chunks(PARTITIONS_PER_REQUEST) {
+        let topics = by_topic(moves).map(|(topic, moves)| {
+            TopicPartitions::default()
+                .with_topic(topic_name(topic))
+                .with_partitions(moves.iter().map(|one| one.index).collect())
+        });
+        let request = ElectLeadersRequest::default()
+            .with_topic_partitions(Some(topics.collect()))
+            .with_timeout_ms(CONTROLLER_TIMEOUT_MS);
+        cluster.retry(async |cluster| send_elections(cluster, &request).await).await?;
+    }
+    Ok(())
+}
+
+async fn send_elections(
+    cluster: &mut ClusterClient,
+    request: &ElectLeadersRequest,
+) -> Result<(), AttemptError> {
+    const SUBJECT: &str = "the election of preferred leaders";
+    let response = cluster.send_to_controller(request).await?;
+    for result in response.replica_election_results.iter().flat_map(|topic| &topic.partition_result) {
+        // The controller elects such a leader when it is in the ISR again.
+        if result.error_code != ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE.0 {
+            check(result.error_code, SUBJECT, result.error_message.as_deref())?;
+        }
+    }
+    check(response.error_code, SUBJECT, None)
+}

@@ -1,0 +1,101 @@
+//! Reassignments with Kafka's tools and with the commands of `quorate`.
+#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
+
+use std::{fs, time::Duration};
+
+use quorate_tests::{
+    clients::kafka_tool,
+    cluster::{Backend, Cluster, quorate, wait_for},
+};
+
+use crate::histories::{PARTITIONS, check_history};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+const REASSIGN: &str = "reassign.ReassignPartitionsCommand";
+
+fn tool(bootstrap: &str, class: &str, args: &str) -> String {
+    let args: Vec<&str> = args.split(' ').chain(["--bootstrap-server", bootstrap]).collect();
+    let out = kafka_tool(&format!("org.apache.kafka.tools.{class}"), &args, "");
+    assert!(out.ok, "{args:?}: {}{}", out.stdout, out.stderr);
+    out.stdout
+}
+
+fn command(bootstrap: &str, args: &str) -> String {
+    let args: Vec<&str> = args.split(' ').chain(["-b", bootstrap, "--timeout", "50"]).collect();
+    let out = quorate(&args, "");
+    assert!(out.ok, "{args:?}: {}{}", out.stdout, out.stderr);
+    out.stdout
+}
+
+/// Counts the directories of a topic, also those that wait for their deletion.
+fn directories(cluster: &mut Cluster, node: u32, topic: &str) -> usize {
+    let entries = fs::read_dir(cluster.node(node).data()).unwrap().flatten();
+    entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(topic)).count()
+}
+
+#[track_caller]
+fn assert_contains(text: &str, part: &str) {
+    assert!(text.contains(part), "'{part}' is missing in: {text}");
+}
+
+#[test]
+fn the_tools_of_kafka_move_a_topic_and_unregister_its_broker() {
+    let mut cluster = Cluster::start(3, &Backend::Raftrs);
+    cluster.wait_ready();
+    let at = cluster.node(1).address();
+    tool(&at, "TopicCommand", "--create --topic moved --replica-assignment 3");
+    command(&at, "produce moved --value kept");
+    let file = cluster.folder().join("plan.json").display().to_string();
+    fs::write(&file, r#"{"version": 1, "topics": [{"topic": "moved"}]}"#).unwrap();
+    let plan = tool(&at, REASSIGN, &format!("--generate --broker-list 2 --topics-to-move-json-file {file}"));
+    fs::write(&file, plan.lines().rfind(|line| line.starts_with('{')).unwrap()).unwrap();
+    let reassign = |args: &str| tool(&at, REASSIGN, &format!("{args} --reassignment-json-file {file}"));
+
+    reassign("--execute --throttle 0");
+    assert_contains(&tool(&at, REASSIGN, "--list"), "moved-0: replicas: 2,3. adding: 2. removing: 3.");
+    assert_contains(&reassign("--cancel"), "Successfully cancelled partition reassignment for: moved-0");
+    assert_contains(&command(&at, "topic describe moved"), "replicas 3 ");
+
+    reassign("--execute --throttle 1000000 --disallow-replication-factor-change");
+    wait_for("the deletion", TIMEOUT, || (directories(&mut cluster, 3, "moved") == 0).then_some(()));
+    assert_contains(&reassign("--verify"), "moved-0 is completed");
+    assert_eq!(command(&at, "consume moved"), "kept\n");
+
+    assert_contains(&quorate(&["broker", "unregister", "3", "-b", &at], "").stderr, "broker 3 is running");
+    assert_eq!(cluster.node(3).terminate(), Some(0));
+    assert_contains(&tool(&at, "ClusterTool", "unregister --id 3"), "no longer registered");
+    assert_contains(&quorate(&["broker", "unregister", "3", "-b", &at], "").stderr, "not registered");
+}
+
+#[test]
+fn a_loaded_topic_is_drained_and_rebalanced_while_the_controller_is_killed() {
+    let mut cluster = Cluster::start(3, &Backend::Raftrs);
+    cluster.wait_ready();
+    cluster.create_topic("history", u32::try_from(PARTITIONS).unwrap(), 2);
+    let at = cluster.bootstrap();
+    // Its copy takes seconds.
+    cluster.create_topic("large", 3, 2);
+    let records = format!("{}\n", "x".repeat(100_000)).repeat(30);
+    for partition in ["0", "1", "2"] {
+        assert!(quorate(&["produce", "large", "--partition", partition, "-b", &at], &records).ok);
+    }
+    let acknowledged = check_history(&mut cluster, "reassignment", 12, |cluster| {
+        std::thread::scope(|threads| {
+            let drain = threads.spawn(|| command(&at, "broker drain 3 --throttle 500000"));
+            wait_for("a copy", TIMEOUT, || (directories(cluster, 1, "large") == 3).then_some(()));
+            let controller = cluster.controller();
+            cluster.node(controller).kill();
+            cluster.node(controller).start();
+            assert_contains(&drain.join().unwrap(), "broker 3 has no replicas");
+        });
+        wait_for("the deletion", TIMEOUT, || (directories(cluster, 3, "history") == 0).then_some(()));
+        cluster.wait_ready();
+        assert_contains(&command(&at, "rebalance --dry-run"), " 4 replicas to copy");
+        assert_contains(&command(&at, "rebalance"), " 4 replicas to copy");
+    });
+    assert!(acknowledged > 0);
+    assert_eq!(command(&at, "rebalance --dry-run"), "0 partitions to reassign, 0 replicas to copy\n");
+    assert_eq!(command(&at, "consume large").len(), 3 * records.len());
+    command(&at, "topic delete large");
+    assert_eq!(command(&at, "topic list"), "history\n");
+}
