@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use super::replication_test::values;
 use crate::{
     broker::cluster_test::{SimulatedCluster, client_identity},
     ids::NodeId,
@@ -16,7 +15,7 @@ use crate::{
     },
 };
 
-const RECORDS: usize = 16;
+const RECORDS: i64 = 16;
 const RECORD_BYTES: usize = 500_000;
 
 async fn call<R: RequestBody>(cluster: &SimulatedCluster, request: R) -> R::Response {
@@ -77,7 +76,7 @@ async fn a_copy_has_the_rate_of_the_quota_if_its_replica_is_listed() {
         let duration = completion(&cluster).await;
         assert!(seconds.contains(&duration.as_secs()), "{side} {replicas}: {duration:?}");
         let (node, leader) = cluster.leader().await;
-        assert_eq!((node, values(&leader).len()), (2, RECORDS));
+        assert_eq!((node, leader.progress().high_watermark.0), (2, RECORDS));
     }
 }
 
