@@ -205,8 +205,10 @@ impl PartitionDirs {
                 _ => Ok(DELETED),
             };
         }
+        // A power cut may have interrupted the creation of a replica that was reassigned since.
+        let is_partition = image.topic(&name.0).is_some_and(|topic| topic.partition(name.1).is_some());
         match has_records(self.disk(), path)? {
-            false if disposal == Disposal::Delete => Ok(DELETED),
+            false if disposal == Disposal::Delete || is_partition => Ok(DELETED),
             true if self.may_be_torn(directory, name) => Ok(STRAY),
             _ => Err(invalid(format!("{} has no readable {PARTITION_METADATA}", path.display()))),
         }
