@@ -9,8 +9,11 @@ use quorate_consensus::{
 };
 use quorate_core::metadata::image::Partition;
 
-use super::{Violation, ensure, scan::LogScan};
-use crate::{cluster::SimulatedCluster, topics::DELETE_RETENTION};
+use super::{Violation, ensure, records::RunningReplica, scan::LogScan};
+use crate::{
+    cluster::SimulatedCluster,
+    topics::{DELETE_RETENTION, LATEST},
+};
 
 /// A tombstone may be cleaned this long before a scan finds it.
 const SCAN_DELAY: Duration = Duration::from_millis(800);
@@ -19,6 +22,8 @@ const SCAN_DELAY: Duration = Duration::from_millis(800);
 #[derive(Default)]
 pub(super) struct Observed {
     newest: BTreeMap<(PartitionId, String), Newest>,
+    /// The high watermark of the last scan by [`observe`].
+    observed_end: BTreeMap<PartitionId, Offset>,
 }
 
 /// The newest visible record of a key.
@@ -27,6 +32,19 @@ struct Newest {
     offset: i64,
     has_value: bool,
     found_at: Moment,
+}
+
+/// Records what a leader has made visible. It may not lead at the next scan of all logs, and tombstones expire meanwhile.
+pub(super) fn observe(cluster: &mut SimulatedCluster, leader: &RunningReplica) -> Result<(), Violation> {
+    let (observed, id, end) =
+        (&mut cluster.checker.compaction, leader.replica.partition, leader.progress.high_watermark);
+    if *leader.replica.topic == *LATEST.name
+        && observed.observed_end.insert(id, end) != Some(end)
+        && let Some(scan) = LogScan::of(&leader.replica)?
+    {
+        observed.add_visible(id, &scan, cluster.shared.clock.now());
+    }
+    Ok(())
 }
 
 /// Checks the leader and the members of the ISR.

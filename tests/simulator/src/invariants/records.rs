@@ -99,6 +99,9 @@ pub(super) fn check_progress(cluster: &mut SimulatedCluster) -> Result<(), Viola
     let running = running(cluster);
     for one in &running {
         check_replica(cluster, one)?;
+        if one.progress.leads {
+            compaction::observe(cluster, one)?;
+        }
     }
     merge_client_history(cluster);
     let image = cluster.expected.newest();
