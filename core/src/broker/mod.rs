@@ -28,7 +28,6 @@ use std::{
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use parking_lot::Mutex;
 use quorate_consensus::{ConsensusHandle, activation::ApplyProgress};
-use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 pub use config::BrokerConfig;
@@ -51,8 +50,7 @@ use self::{
     replication::quota::ReplicationQuota,
     shutdown_state::ShutdownState,
     storage::{
-        cold_reads::COLD_READS_MAX, fd_exhaustion::FdExhaustion, fsyncs::Fsyncs, log_cleaner::LogCleaner,
-        log_directory::LogDirectory,
+        fd_exhaustion::FdExhaustion, fsyncs::Fsyncs, log_cleaner::LogCleaner, log_directory::LogDirectory,
     },
 };
 use crate::{
@@ -63,12 +61,15 @@ use crate::{
         configs::{broker_key, broker_setting},
         image::Endpoint,
     },
+    partition::replica::Replica,
     runtime::{Elapsed, Moment, Runtime, watch},
 };
 
 /// The shared state of one node.
 pub struct Broker {
+    /// The static configuration. [`Broker::setting`] includes dynamic configs.
     pub config: BrokerConfig,
+    /// The only access to clock, randomness, disk, network and tasks.
     pub runtime: Runtime,
     /// The incarnation id of this process: new at each start.
     pub incarnation: Uuid,
@@ -79,7 +80,6 @@ pub struct Broker {
     /// The fsyncs in flight. All fsyncs of new records are registered here, because a hanging disk must suppress heartbeats.
     fsyncs: Fsyncs,
     fd_exhaustion: FdExhaustion,
-    cold_reads: Arc<Semaphore>,
     log_cleaner: LogCleaner,
     image: ArcSwap<Image>,
     applied: watch::Sender<ApplyProgress>,
@@ -165,6 +165,7 @@ pub struct BoundListeners {
 }
 
 impl Broker {
+    /// Creates the state of a node with an empty image, without access to disk or network.
     #[must_use]
     pub fn new(config: BrokerConfig, runtime: Runtime) -> Arc<Self> {
         let incarnation = runtime.rng.uuid();
@@ -178,7 +179,6 @@ impl Broker {
             follower_quota: ReplicationQuota::of_followers(),
             fsyncs: Fsyncs::default(),
             fd_exhaustion: FdExhaustion::default(),
-            cold_reads: Arc::new(Semaphore::new(COLD_READS_MAX)),
             log_cleaner,
             image: ArcSwap::default(),
             applied: watch::Sender::new(ApplyProgress::default()),
@@ -281,6 +281,10 @@ impl Broker {
         directories.map(|directory| directory.path.clone()).collect()
     }
 
+    fn log_directory_of(&self, replica: &Replica) -> Option<&Arc<LogDirectory>> {
+        self.log_directories.get()?.iter().find(|directory| replica.is_synced_by(&directory.sync_queue))
+    }
+
     /// The log directories with the free and total bytes of their file systems; `None` if they cannot be read.
     #[must_use]
     pub fn disk_space(&self) -> Vec<(PathBuf, Option<(u64, u64)>)> {
@@ -305,11 +309,13 @@ impl Broker {
         self.log_cleaner.status(self.runtime.clock.now())
     }
 
+    /// Subscribes to changes of the active controller.
     #[must_use]
     pub fn controller_location(&self) -> watch::Receiver<ControllerLocation> {
         self.controller_location.subscribe()
     }
 
+    /// Subscribes to the state of this broker's registration.
     #[must_use]
     pub fn state(&self) -> watch::Receiver<BrokerState> {
         self.state.subscribe()

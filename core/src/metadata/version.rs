@@ -42,8 +42,10 @@ pub enum MetadataVersion {
     LostLogs = 4,
     /// Brokers acknowledge records through their write-ahead logs, which an older release would not replay.
     WriteAheadLog = 5,
+    /// The election of preferred leaders skips demoted brokers.
+    DemotedBrokers = 6,
     /// Partitions can be reassigned, and brokers unregistered.
-    Reassignments = 6,
+    Reassignments = 7,
 }
 
 impl MetadataVersion {
@@ -67,6 +69,7 @@ pub fn of(image: &Image) -> MetadataVersion {
         3 => MetadataVersion::CreatePartitions,
         4 => MetadataVersion::LostLogs,
         5 => MetadataVersion::WriteAheadLog,
+        6 => MetadataVersion::DemotedBrokers,
         _ => MetadataVersion::Reassignments,
     }
 }

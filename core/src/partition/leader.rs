@@ -276,7 +276,7 @@ impl LeaderState {
         self.shrink(end, now);
     }
 
-    /// Handles that a fetch session does not cover this partition any more: later requests of the session do not count.
+    /// Called when a fetch session does not cover this partition any more: later requests of the session do not count.
     pub fn left_session(&mut self, session: &LastRequest) {
         let is_in_it = |follower: &&mut Follower| {
             follower.last_request.as_ref().is_some_and(|own| own.is_shared_with(session))
@@ -413,6 +413,18 @@ impl LeaderState {
             self.check_positions_of(high_watermark, |follower| !(rejected && requested(follower)));
         }
         follow_up
+    }
+
+    /// Returns the time since which each follower in the ISR has sent a fetch to this leader; `None` without followers.
+    #[must_use]
+    pub fn last_isr_contact(&self) -> Option<Moment> {
+        let members =
+            self.followers.iter().filter(|follower| self.in_sync.current().contains(&follower.node));
+        members
+            .map(|follower| {
+                follower.last_request.as_ref().map_or(follower.fetched_at, LastRequest::arrived_at)
+            })
+            .min()
     }
 
     /// Returns the ack end offset of a follower; `None` if it has not fetched in this epoch.

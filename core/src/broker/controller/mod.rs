@@ -6,7 +6,7 @@ mod allocate_producer_ids;
 mod alter_configs;
 pub(crate) mod alter_partition;
 mod alter_partition_reassignments;
-mod broker_heartbeat;
+pub(super) mod broker_heartbeat;
 pub(crate) mod broker_registration;
 mod client_request;
 mod create_partitions;

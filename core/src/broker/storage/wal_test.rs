@@ -118,8 +118,10 @@ async fn a_directory_that_an_operator_has_renamed_is_kept() {
     write_to_all(&create(&cluster, "orders", 1).await, "a").await;
     cluster.kill(1);
     cluster.disks[&1].rename("/data/orders-0".as_ref(), "/data/orders-0.bak-20261225".as_ref()).unwrap();
+    cluster.disks[&1].create_dir_all("/data/copy-0.do-not-delete".as_ref()).unwrap();
     cluster.start(1).await;
     cluster.eventually("all logs are loaded", || cluster.broker(1).partitions.are_logs_loaded()).await;
+    assert!(has_dirs(&cluster, "copy"));
     assert!(cluster.disks[&1].exists("/data/orders-0.bak-20261225".as_ref()).unwrap());
 }
 
@@ -132,7 +134,11 @@ async fn a_directory_that_is_removed_under_a_running_node_is_detected() {
         cluster.eventually("it is synced", || replicas[0].with_log(|log, _| log.is_dir_synced())).await;
         cluster.disks[&1].remove_dir_all("/data/orders-0".as_ref()).unwrap();
         write_to_all(&replicas, "b").await;
-        cluster.eventually("the node fails", || cluster.broker(1).fatal().borrow().is_some()).await;
+        cluster
+            .eventually("it is out of service", || replicas[0].with_log(|log, _| log.unusable().is_some()))
+            .await;
+        write_to_all(&replicas[1..], "c").await;
+        assert_eq!(*cluster.broker(1).fatal().borrow(), None);
     }
 }
 
@@ -188,4 +194,30 @@ async fn a_busy_disk_slows_the_producer_and_does_not_fence_the_broker() {
     cluster.disks[&1].set_sync_delay(Duration::ZERO, Duration::ZERO);
     replica.acknowledged(&written, Acks::None).await.unwrap();
     assert_eq!(cluster.state(&cluster.broker(1).image()).leader_epoch, epoch);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_accepts_records_after_the_disk_of_its_leader_has_filled() {
+    let cluster = SimulatedCluster::with_orders().await;
+    cluster.write("a").await;
+    let (full, _) = cluster.leader().await;
+    cluster.disks[&full].set_capacity(Some(100 << 20));
+    cluster.until("another replica leads", |image| cluster.state(image).leader != NodeId(full)).await;
+    assert_eq!(cluster.write("b").await, Offset(1));
+    cluster.disks[&full].set_capacity(None);
+    cluster
+        .eventually("it catches up", || cluster.replica(full).unwrap().progress().log_end == Offset(2))
+        .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn deleted_records_do_not_return_after_a_power_cut() {
+    let mut cluster = single_node().await;
+    let replicas = create(&cluster, "orders", 1).await;
+    write_to_all(&replicas, "a").await;
+    replicas[0].delete_records(None).unwrap();
+    let checkpoint = cluster.broker(1).request_checkpoint(&replicas[0]);
+    cluster.clock.timeout(Duration::from_secs(1), checkpoint).await.unwrap().unwrap();
+    cut_power(&mut cluster).await;
+    assert_eq!(leaders(&cluster, "orders", 1).await[0].progress().log_start, Offset(1));
 }

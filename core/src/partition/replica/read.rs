@@ -236,11 +236,19 @@ impl Replica {
         matches!(&state.role, Role::Leader(leader) if leader.waits_for(follower, ack_end, self.clock.now()))
     }
 
-    /// Handles that a follower has removed the partition from its fetch session.
+    /// Called when a follower has removed the partition from its fetch session.
     pub fn left_session(&self, session: &LastRequest) {
         if let Role::Leader(leader) = &mut self.state.lock().role {
             leader.left_session(session);
         }
+    }
+
+    /// See [`LeaderState::last_isr_contact`].
+    ///
+    /// # Errors
+    /// [`NotServed`].
+    pub fn last_isr_contact(&self, epoch: LeaderEpoch) -> Result<Option<Moment>, NotServed> {
+        self.state.lock().leading(epoch).map(LeaderState::last_isr_contact)
     }
 
     /// Returns the end offset of an epoch in the leader's log, for readers that search where their log diverges
@@ -330,6 +338,19 @@ impl State {
         Ok(Some(removed_end).filter(|end| from < *end))
     }
 
+    /// Returns whether a follower outside of the ISR has only records that this log has deleted together with their
+    /// epochs. They may have diverged, so the follower must delete them before it joins.
+    fn is_unverifiable(&self, query: &FetchQuery) -> bool {
+        let (Role::Leader(leader), Reader::Replica { node, log_start, .. }) = (&self.role, &query.reader)
+        else {
+            return false;
+        };
+        query.from == self.log.start_offset()
+            && *log_start < query.from
+            && self.log.epochs().entries().first().is_some_and(|first| query.last_epoch < first.epoch)
+            && !leader.in_sync().may_contain(*node)
+    }
+
     /// Returns the end offset of the last common epoch if the log of the reader diverges from this one (KIP-595). A request
     /// without the reader's last epoch is not checked.
     fn divergence(&self, query: &FetchQuery) -> Result<Option<EpochEndOffset>, FetchError> {
@@ -345,7 +366,7 @@ impl State {
         {
             own.end = own.end.min(leader.epoch_start());
         }
-        if query.from < start {
+        if query.from < start || self.is_unverifiable(query) {
             return Err(out_of_range);
         }
         Ok((own.epoch < query.last_epoch || own.end < query.from).then_some(own))

@@ -9,6 +9,7 @@ use super::{
     backoff::Backoff,
     session::{FetchSession, Limits},
     throttle::FollowerThrottle,
+    truncation,
 };
 use crate::{
     broker::Broker,
@@ -160,8 +161,18 @@ impl Fetcher {
                         return lost.0.to_string();
                     }
                     self.failures = 0;
+                    self.truncate().await;
                 }
                 () = sleep_until(&clock, retry) => {}
+            }
+        }
+    }
+
+    async fn truncate(&mut self) {
+        let (truncations, runtime) = (self.session.take_truncations(), &self.broker.runtime);
+        if !truncations.is_empty() {
+            for (partition, result) in truncation::run_all(&runtime.tasks, truncations).await {
+                self.session.complete_truncation(partition, result, runtime.clock.now());
             }
         }
     }
