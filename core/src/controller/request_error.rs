@@ -4,6 +4,7 @@ use crate::{
     metadata::{
         apply::{AlterPartitionError, ElectionError, Rejection},
         configs::ConfigError,
+        reassignment::ReassignmentError,
     },
     protocol::errors::ErrorCode,
 };
@@ -25,7 +26,9 @@ impl RequestError {
 impl From<Rejection> for RequestError {
     fn from(rejection: Rejection) -> Self {
         let code = match &rejection {
-            Rejection::Malformed(_) => ErrorCode::INVALID_REQUEST,
+            Rejection::Malformed(_) | Rejection::BrokerRunning(_) | Rejection::BrokerNeeded { .. } => {
+                ErrorCode::INVALID_REQUEST
+            }
             Rejection::NoController(_) | Rejection::NotBootstrapped => ErrorCode::NOT_CONTROLLER,
             Rejection::AlreadyBootstrapped | Rejection::Exhausted => ErrorCode::UNKNOWN_SERVER_ERROR,
             Rejection::DuplicateBroker(_) | Rejection::DirectoryInUse { .. } => {
@@ -72,6 +75,21 @@ impl From<ElectionError> for ErrorCode {
             ElectionError::PreferredNotAvailable => Self::PREFERRED_LEADER_NOT_AVAILABLE,
             ElectionError::EligibleNotAvailable => Self::ELIGIBLE_LEADERS_NOT_AVAILABLE,
         }
+    }
+}
+
+impl From<ReassignmentError> for RequestError {
+    fn from(error: ReassignmentError) -> Self {
+        let code = match error {
+            ReassignmentError::UnknownPartition => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+            ReassignmentError::NoReplicas
+            | ReassignmentError::UnknownBroker(_)
+            | ReassignmentError::DuplicateBroker(_)
+            | ReassignmentError::UncleanCancellation => ErrorCode::INVALID_REPLICA_ASSIGNMENT,
+            ReassignmentError::ReplicationFactor { .. } => ErrorCode::INVALID_REPLICATION_FACTOR,
+            ReassignmentError::NotInProgress => ErrorCode::NO_REASSIGNMENT_IN_PROGRESS,
+        };
+        Self::new(code, error.to_string())
     }
 }
 

@@ -44,11 +44,13 @@ pub enum MetadataVersion {
     WriteAheadLog = 5,
     /// The election of preferred leaders skips demoted brokers.
     DemotedBrokers = 6,
+    /// Partitions can be reassigned, and brokers unregistered.
+    Reassignments = 7,
 }
 
 impl MetadataVersion {
     /// The highest level that this build supports. A new cluster starts with it.
-    pub const LATEST: Self = Self::DemotedBrokers;
+    pub const LATEST: Self = Self::Reassignments;
 
     #[must_use]
     pub fn level(self) -> u32 {
@@ -67,7 +69,8 @@ pub fn of(image: &Image) -> MetadataVersion {
         3 => MetadataVersion::CreatePartitions,
         4 => MetadataVersion::LostLogs,
         5 => MetadataVersion::WriteAheadLog,
-        _ => MetadataVersion::DemotedBrokers,
+        6 => MetadataVersion::DemotedBrokers,
+        _ => MetadataVersion::Reassignments,
     }
 }
 

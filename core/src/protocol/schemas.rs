@@ -44,6 +44,8 @@ const REQUESTS: &[(ApiKey, &str)] = &[
     (ApiKey::DELETE_GROUPS, "( s )"),
     (ApiKey::ELECT_LEADERS, "b1+ [ s ( i ) ] i"),
     (ApiKey::INCREMENTAL_ALTER_CONFIGS, "[ b s [ s b s ] ] b"),
+    (ApiKey::ALTER_PARTITION_REASSIGNMENTS, "i b1+ [ s [ i ( i ) ] ]"),
+    (ApiKey::LIST_PARTITION_REASSIGNMENTS, "i [ s ( i ) ]"),
     (ApiKey::OFFSET_DELETE, "s [ s [ i ] ]"),
     (ApiKey::DESCRIBE_QUORUM, "[ s [ i ] ]"),
     (ApiKey::ALTER_PARTITION, "i l [ u [ i i (-2 i ) [3+ i l ] b i ] ]"),
@@ -53,6 +55,7 @@ const REQUESTS: &[(ApiKey, &str)] = &[
     (ApiKey::DESCRIBE_PRODUCERS, "[ s ( i ) ]"),
     (ApiKey::BROKER_REGISTRATION, "i s u [ s s h h ] [ s h h ] s b1+ (2+ u ) l3+"),
     (ApiKey::BROKER_HEARTBEAT, "i l l b b <1+ 0 ( u ) >"),
+    (ApiKey::UNREGISTER_BROKER, "i"),
     (ApiKey::ALLOCATE_PRODUCER_IDS, "i l"),
     (ApiKey::CONSUMER_GROUP_HEARTBEAT, "s s i s s i ( s ) s1+ s [ u ( i ) ]"),
     (ApiKey::CONSUMER_GROUP_DESCRIBE, "( s ) b"),
@@ -91,6 +94,8 @@ const RESPONSES: &[(ApiKey, &str)] = &[
     (ApiKey::DELETE_GROUPS, "i [ s h ]"),
     (ApiKey::ELECT_LEADERS, "i h1+ [ s [ i h s ] ]"),
     (ApiKey::INCREMENTAL_ALTER_CONFIGS, "i [ h s b s ]"),
+    (ApiKey::ALTER_PARTITION_REASSIGNMENTS, "i b1+ h s [ s [ i h s ] ]"),
+    (ApiKey::LIST_PARTITION_REASSIGNMENTS, "i h s [ s [ i ( i ) ( i ) ( i ) ] ]"),
     (ApiKey::OFFSET_DELETE, "h i [ s [ i h ] ]"),
     (
         ApiKey::DESCRIBE_QUORUM,
@@ -103,6 +108,7 @@ const RESPONSES: &[(ApiKey, &str)] = &[
     (ApiKey::DESCRIBE_PRODUCERS, "i [ s [ i h s [ l i i l i l ] ] ]"),
     (ApiKey::BROKER_REGISTRATION, "i h l"),
     (ApiKey::BROKER_HEARTBEAT, "i h b b b"),
+    (ApiKey::UNREGISTER_BROKER, "i h s"),
     (ApiKey::ALLOCATE_PRODUCER_IDS, "i h l i"),
     (ApiKey::CONSUMER_GROUP_HEARTBEAT, "i h s s i i { [ u ( i ) ] }"),
     (

@@ -8,6 +8,7 @@
 mod brokers;
 mod cluster;
 mod partitions;
+mod reassignments;
 mod topics;
 
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use super::{
     command::{Command, CommandError},
     election::Exhausted,
     image::{Image, Partition},
+    reassignment::ReassignmentError,
     version::{self, MetadataVersion},
 };
 use crate::ids::{BrokerEpoch, DirectoryId, Epoch, LogIndex, NodeId};
@@ -44,6 +46,8 @@ pub enum CommandOutput {
     Altered(Vec<Result<Partition, AlterPartitionError>>),
     /// For each partition, success or an error.
     Elected(Vec<Result<(), ElectionError>>),
+    /// For each partition, success or an error.
+    Reassigned(Vec<Result<(), ReassignmentError>>),
     /// The first producer id of the block.
     ProducerIds(i64),
 }
@@ -89,6 +93,13 @@ pub enum Rejection {
     },
     #[error("node {0} is not registered")]
     UnknownBroker(NodeId),
+    #[error("broker {0} is running: move its replicas with 'quorate broker drain {0}', stop it, and retry")]
+    BrokerRunning(NodeId),
+    #[error(
+        "only broker {node} may have all records of {partition}: start the broker and run 'quorate broker drain {node}'; if it \
+         is lost, request an unclean leader election or delete the topic"
+    )]
+    BrokerNeeded { node: NodeId, partition: String },
     /// The broker has registered again.
     #[error("the current broker epoch of node {node} is {present}")]
     StaleBrokerEpoch { node: NodeId, present: BrokerEpoch },
@@ -249,6 +260,7 @@ fn run(draft: &mut Image, command: Command) -> Result<CommandOutput, Rejection> 
     match command {
         Command::NoOp(_) | Command::ControllerUp(_) | Command::BootstrapCluster(_) => Ok(CommandOutput::Done),
         Command::RegisterBroker(command) => brokers::register(draft, command),
+        Command::UnregisterBroker(command) => brokers::unregister(draft, NodeId(command.node)),
         Command::FenceBroker(command) => brokers::fence(draft, command),
         Command::UnfenceBroker(command) => brokers::unfence(draft, command),
         Command::BrokerShuttingDown(command) => brokers::shutting_down(draft, command),
@@ -261,5 +273,6 @@ fn run(draft: &mut Image, command: Command) -> Result<CommandOutput, Rejection> 
         Command::AllocateProducerIds(command) => cluster::allocate_producer_ids(draft, command),
         Command::UpdateFeatures(command) => cluster::update_features(draft, command),
         Command::CreatePartitions(command) => topics::create_partitions(draft, &command),
+        Command::ReassignPartitions(command) => reassignments::alter(draft, &command),
     }
 }

@@ -99,6 +99,9 @@ pub(super) fn check_progress(cluster: &mut SimulatedCluster) -> Result<(), Viola
     let running = running(cluster);
     for one in &running {
         check_replica(cluster, one)?;
+        if one.progress.leads {
+            compaction::observe(cluster, one)?;
+        }
     }
     merge_client_history(cluster);
     let image = cluster.expected.newest();
@@ -212,7 +215,7 @@ fn check_partition(
         );
     }
     let Some((_, maximal)) = leader.replica.in_sync() else { return Ok(()) };
-    if partition.isr.len() >= settings::min_isr(image, topic).min(partition.replicas.len()) {
+    if partition.isr.len() >= settings::min_isr(image, topic).min(partition.replication_factor()) {
         let missing = partition.isr.iter().chain(&partition.elr).find(|node| !maximal.contains(node));
         ensure!(3, missing.is_none(), "{id}: the maximal ISR {maximal:?} lacks {missing:?} of the metadata");
     }
@@ -449,6 +452,12 @@ impl Observed {
         if let Some((_, _, usable)) = self.last.get_mut(&(node, id)) {
             *usable = false;
         }
+    }
+
+    /// Forgets the log of a replica that a reassignment has removed.
+    pub(super) fn forget_replica(&mut self, replica: &(NodeId, PartitionId)) {
+        self.last.remove(replica);
+        self.scans.remove(replica);
     }
 
     /// Forgets the logs of a node whose disk was replaced.

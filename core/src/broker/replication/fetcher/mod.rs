@@ -5,6 +5,7 @@
 mod backoff;
 mod session;
 mod task;
+mod throttle;
 mod truncation;
 
 use std::{collections::BTreeMap, sync::Arc};
