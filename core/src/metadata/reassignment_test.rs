@@ -34,18 +34,26 @@ fn cancel(metadata: &mut TestMetadata) -> Result<(), ReassignmentError> {
 }
 
 fn set_isr(metadata: &mut TestMetadata, isr: &[i32]) {
-    let Partition { leader, leader_epoch, partition_epoch, .. } = *metadata.partition("t");
+    let output = alter_partition(metadata, metadata.partition("t").leader, isr);
+    assert_eq!(output, CommandOutput::Altered(vec![Ok(metadata.partition("t").clone())]));
+}
+
+fn withdraw(metadata: &mut TestMetadata, node: i32) {
+    alter_partition(metadata, NodeId(node), &[]);
+}
+
+fn alter_partition(metadata: &mut TestMetadata, sender: NodeId, isr: &[i32]) -> CommandOutput {
+    let Partition { leader_epoch, partition_epoch, .. } = *metadata.partition("t");
     let changes = vec![IsrChange {
         topic: Some(topic_id("t").0.into()),
         leader_epoch: leader_epoch.0,
         partition_epoch: partition_epoch.0,
         isr: isr.iter().map(|&node| IsrMember { node, broker_epoch: -1 }).collect(),
+        withdraws: isr.is_empty(),
         ..IsrChange::default()
     }];
-    let broker_epoch = metadata.image.broker_epoch(leader).0;
-    let output =
-        metadata.accept(Command::AlterPartitions(AlterPartitions { node: leader.0, broker_epoch, changes }));
-    assert_eq!(output, CommandOutput::Altered(vec![Ok(metadata.partition("t").clone())]));
+    let broker_epoch = metadata.image.broker_epoch(sender).0;
+    metadata.accept(Command::AlterPartitions(AlterPartitions { node: sender.0, broker_epoch, changes }))
 }
 
 fn configure(metadata: &mut TestMetadata, name: &str, value: &str) {
@@ -191,4 +199,23 @@ fn a_broker_is_unregistered_if_it_is_fenced_and_no_partition_depends_on_it() {
     metadata.register(2, 2);
     metadata.unfence(2);
     assert_eq!(metadata.state("t"), (-1, vec![], vec![1]), "the new process may have an empty disk");
+}
+
+#[test]
+fn a_damaged_sole_replica_is_not_replaced_by_an_empty_adding_one() {
+    let mut metadata = cluster(&[1]);
+    configure(&mut metadata, UNCLEAN, "true");
+    reassign(&mut metadata, &[2]);
+    withdraw(&mut metadata, 1);
+    assert_eq!(metadata.state("t").0, 1);
+}
+
+#[test]
+fn a_cancellation_does_not_elect_a_lost_log() {
+    let mut metadata = cluster(&[1]);
+    configure(&mut metadata, UNCLEAN, "true");
+    reassign(&mut metadata, &[2, 3]);
+    set_isr(&mut metadata, &[1, 2]);
+    withdraw(&mut metadata, 1);
+    assert_eq!(cancel(&mut metadata), Err(UncleanCancellation));
 }

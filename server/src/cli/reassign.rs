@@ -8,9 +8,9 @@ use super::ClusterArgs;
 pub(crate) enum BrokerCommand {
     /// Move all replicas of a broker to the other running brokers, and wait until they have moved.
     Drain {
-        /// The node.id of the broker, which need not be running
-        #[arg(value_name = "NODE", value_parser = clap::value_parser!(i32).range(0..))]
-        node: i32,
+        /// The node.id of each broker that will be removed; it need not be running
+        #[arg(value_name = "NODE", required = true, value_parser = clap::value_parser!(i32).range(0..))]
+        nodes: Vec<i32>,
         #[command(flatten)]
         args: ReassignArgs,
     },

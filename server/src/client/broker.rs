@@ -15,7 +15,7 @@ use crate::cli::BrokerCommand;
 
 pub(super) async fn run(command: &BrokerCommand, runtime: Runtime) -> Result<(), String> {
     match command {
-        BrokerCommand::Drain { node, args } => reassign::run(Goal::Drain(*node), args, runtime).await,
+        BrokerCommand::Drain { nodes, args } => reassign::run(Goal::Drain(nodes), args, runtime).await,
         BrokerCommand::Unregister { node, cluster } => {
             unregister(*node, ClusterClient::new(cluster, runtime)).await
         }

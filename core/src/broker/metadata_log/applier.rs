@@ -257,7 +257,8 @@ impl Applier {
     }
 
     fn publish(&mut self, image: Image) {
-        self.topics_changed |= !self.image.names.ptr_eq(&image.names);
+        self.topics_changed |=
+            !self.image.names.ptr_eq(&image.names) || !self.image.reassignments.ptr_eq(&image.reassignments);
         self.image = Arc::new(image);
         self.broker.publish(self.image.clone());
     }

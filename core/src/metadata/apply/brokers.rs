@@ -90,6 +90,7 @@ pub(super) fn unregister(draft: &mut Image, node: NodeId) -> Result<CommandOutpu
     if let Some((_, partition)) = draft.dependent_on(node).next() {
         return Err(Rejection::BrokerNeeded { node, partition });
     }
+    draft.broker_configs.remove(&node);
     change_all(draft, |_, _, partition| leaves(partition, node, Some(Loss::Log(node))))?;
     Ok(CommandOutput::Done)
 }

@@ -7,7 +7,7 @@ use quorate_consensus::LogId;
 
 use super::{
     CommandOutput, Rejection, brokers,
-    partitions::{change_all, unchanged},
+    partitions::{change_all, change_in, unchanged},
 };
 use crate::{
     ids::{Epoch, NodeId, TopicId},
@@ -114,7 +114,7 @@ pub(super) fn set_configs(draft: &mut Image, command: SetConfigs) -> Result<Comm
             if let Some(topic) = draft.topics.get_mut(&id) {
                 Arc::make_mut(topic).configs = Arc::new(configs);
             }
-            change_all(draft, |_, topic, partition| (topic.id == id).then(|| unchanged(partition)))?;
+            change_in(draft, id..=id, |_, _, _, partition| Some(unchanged(partition)))?;
         }
         Some(ConfigTarget::Broker(node)) => {
             change_resource(&mut draft.broker_configs, NodeId(node), &command.changes)?;

@@ -1,6 +1,6 @@
 //! Changes of partitions: AlterPartition and ElectLeaders requests, and the effects of broker states and configs.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, ops::RangeBounds, sync::Arc};
 
 use super::{AlterPartitionError, CommandOutput, ElectionError, Rejection, brokers, reassignments};
 use crate::{
@@ -33,8 +33,17 @@ pub(super) fn change_each(
     draft: &mut Image,
     decide: impl Fn(&Image, &Topic, usize, &Partition) -> Option<Wanted>,
 ) -> Result<(), Rejection> {
+    change_in(draft, .., decide)
+}
+
+/// As [`change_each`], for the topics with these ids.
+pub(super) fn change_in(
+    draft: &mut Image,
+    topics: impl RangeBounds<TopicId>,
+    decide: impl Fn(&Image, &Topic, usize, &Partition) -> Option<Wanted>,
+) -> Result<(), Rejection> {
     let mut changes = Vec::new();
-    for topic in draft.topics.values() {
+    for (_, topic) in draft.topics.range(topics) {
         for (index, partition) in topic.partitions.iter().enumerate() {
             let Some(wanted) = decide(draft, topic, index, partition) else { continue };
             let change = partition_change(draft, topic, partition, &wanted)?;
@@ -179,7 +188,10 @@ fn withdraw(
     let permits_unclean = settings::unclean_election(draft, &topic);
     let has_successor = before.isr.iter().chain(&before.elr).any(|node| *node != sender);
     let has_others = before.replicas.len() > 1;
-    let result = if has_successor || (has_others && permits_unclean) {
+    // An added replica without records must not replace the only one with some.
+    let has_only_empty_others = draft.reassignments.contains_key(&id)
+        && before.replicas.iter().all(|node| *node == sender || before.has_lost_log(*node));
+    let result = if has_successor || (has_others && permits_unclean && !has_only_empty_others) {
         let isr = before.isr.iter().copied().filter(|node| *node != sender).collect();
         let mut result =
             partition_change(draft, &topic, &before, &Wanted { isr, loss: Some(Loss::Log(sender)) })?;

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The result for one partition, unless the whole command is rejected.
-type Outcome = Result<Result<(), ReassignmentError>, Exhausted>;
+type PartitionResult = Result<Result<(), ReassignmentError>, Exhausted>;
 
 pub(super) fn alter(draft: &mut Image, command: &ReassignPartitions) -> Result<CommandOutput, Rejection> {
     version::require(draft, MetadataVersion::Reassignments)?;
@@ -49,7 +49,12 @@ pub(super) fn try_complete(draft: &mut Image, id: PartitionId) -> Result<(), Exh
 }
 
 /// Adds the replicas of `target`. Those of a replaced target stay until the end, because they may be needed as leaders.
-fn start(draft: &mut Image, id: PartitionId, target: Nodes, keeps_replication_factor: bool) -> Outcome {
+fn start(
+    draft: &mut Image,
+    id: PartitionId,
+    target: Nodes,
+    keeps_replication_factor: bool,
+) -> PartitionResult {
     let Some((topic, partition)) = find(draft, id) else {
         return Ok(Err(ReassignmentError::UnknownPartition));
     };
@@ -73,7 +78,7 @@ fn start(draft: &mut Image, id: PartitionId, target: Nodes, keeps_replication_fa
 }
 
 /// Restores the original replicas, unless they may lack acknowledged records and the topic permits no unclean election.
-fn cancel(draft: &mut Image, id: PartitionId) -> Outcome {
+fn cancel(draft: &mut Image, id: PartitionId) -> PartitionResult {
     let Some((topic, partition)) = find(draft, id) else {
         return Ok(Err(ReassignmentError::UnknownPartition));
     };
@@ -82,7 +87,8 @@ fn cancel(draft: &mut Image, id: PartitionId) -> Outcome {
     };
     let change = assign(draft, &topic, partition, original, original.len())?;
     let is_permitted = if change.after.has_leader() {
-        !change.unclean || settings::unclean_election(draft, &topic)
+        !change.unclean
+            || (settings::unclean_election(draft, &topic) && !partition.has_lost_log(change.after.leader))
     } else {
         // The partition was offline before, and does not wait for an added replica alone.
         let mut added = partition.replicas.iter().filter(|node| !original.contains(node));

@@ -17,8 +17,8 @@ use crate::{cli::ReassignArgs, plural::plural};
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy)]
-pub(super) enum Goal {
-    Drain(i32),
+pub(super) enum Goal<'a> {
+    Drain(&'a [i32]),
     Rebalance,
 }
 
@@ -30,12 +30,12 @@ struct Move {
     to: Vec<i32>,
 }
 
-pub(super) async fn run(goal: Goal, args: &ReassignArgs, runtime: Runtime) -> Result<(), String> {
+pub(super) async fn run(goal: Goal<'_>, args: &ReassignArgs, runtime: Runtime) -> Result<(), String> {
     let mut cluster = ClusterClient::new(&args.cluster, runtime);
     let (original, targets) = cluster.retry(requests::assignments).await?;
     let brokers = cluster.retry(requests::brokers).await?;
     let planned = match goal {
-        Goal::Drain(node) => planner::drain(&brokers, &targets, node)?,
+        Goal::Drain(nodes) => planner::drain(&brokers, &targets, nodes)?,
         Goal::Rebalance => planner::rebalance(&brokers, &targets),
     };
     let moves = moves(&original, &targets, planned);
@@ -57,8 +57,12 @@ pub(super) async fn run(goal: Goal, args: &ReassignArgs, runtime: Runtime) -> Re
     };
     executed.await.map_err(|problem| format!("{problem}; repeat the command to continue"))?;
     match goal {
-        Goal::Drain(node) => {
-            println!("broker {node} has no replicas: stop it, and run 'quorate broker unregister {node}'")
+        Goal::Drain(nodes) => {
+            for node in nodes {
+                println!(
+                    "broker {node} has no replicas: stop it, and run 'quorate broker unregister {node}'"
+                );
+            }
         }
         Goal::Rebalance => println!("the running brokers are balanced"),
     }
@@ -119,7 +123,7 @@ async fn wait(cluster: &mut ClusterClient) -> Result<(), String> {
 }
 
 /// Detects cancellations by other clients, and topics that were placed on a drained broker in the meantime.
-fn verify(goal: Goal, moves: &[Move], now: &Assignments) -> Result<(), String> {
+fn verify(goal: Goal<'_>, moves: &[Move], now: &Assignments) -> Result<(), String> {
     for Move { topic, index, to, .. } in moves {
         if now.get(&(topic.clone(), *index)).is_some_and(|replicas| replicas != to) {
             return Err(format!(
@@ -127,10 +131,11 @@ fn verify(goal: Goal, moves: &[Move], now: &Assignments) -> Result<(), String> {
             ));
         }
     }
-    if let Goal::Drain(node) = goal
-        && let Some(((topic, index), _)) = now.iter().find(|(_, replicas)| replicas.contains(&node))
+    if let Goal::Drain(nodes) = goal
+        && let Some(((topic, index), _)) =
+            now.iter().find(|(_, replicas)| nodes.iter().any(|node| replicas.contains(node)))
     {
-        return Err(format!("{topic}-{index} was placed on broker {node} in the meantime"));
+        return Err(format!("{topic}-{index} was placed on a drained broker in the meantime"));
     }
     Ok(())
 }

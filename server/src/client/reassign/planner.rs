@@ -17,16 +17,21 @@ pub(super) struct Broker {
     pub(super) is_running: bool,
 }
 
-/// Replaces each replica of `node`, and moves no other.
+/// Replaces each replica of `nodes`, and moves no other.
 ///
 /// # Errors
 /// The message for the user if the broker is unknown, or too few others are running.
-pub(super) fn drain(brokers: &Brokers, current: &Assignments, node: i32) -> Result<Assignments, String> {
-    if !brokers.contains_key(&node) && !current.values().any(|replicas| replicas.contains(&node)) {
+pub(super) fn drain(brokers: &Brokers, current: &Assignments, nodes: &[i32]) -> Result<Assignments, String> {
+    let is_known =
+        |node| brokers.contains_key(node) || current.values().any(|replicas| replicas.contains(node));
+    if let Some(node) = nodes.iter().find(|node| !is_known(*node)) {
         return Err(format!("broker {node} is not registered and has no replicas: check its node.id"));
     }
     let mut planner = Planner::new(brokers, current);
-    for (partition, _) in current.iter().filter(|(_, replicas)| replicas.contains(&node)) {
+    planner.loads.retain(|node, _| !nodes.contains(node));
+    let replicas =
+        current.iter().flat_map(|(partition, replicas)| replicas.iter().map(move |node| (partition, *node)));
+    for (partition, node) in replicas.filter(|(_, node)| nodes.contains(node)) {
         let Some(to) = planner.destination(partition, node) else {
             let (topic, index) = partition;
             return Err(format!(

@@ -73,13 +73,13 @@ fn a_stopped_broker_is_drained_but_not_rebalanced() {
     let (mut brokers, before) = (brokers("aaaa"), striped(&["a"], 8, 1, 2));
     brokers.extend([2, 4].map(|node| (node, Broker { rack: None, is_running: false })));
     assert_eq!(loads(&rebalance(&brokers, &before), 4), [2, 4, 2, 0]);
-    assert_eq!(loads(&drain(&brokers, &before, 2).unwrap(), 4), [4, 0, 4, 0]);
+    assert_eq!(loads(&drain(&brokers, &before, &[2]).unwrap(), 4), [4, 0, 4, 0]);
 }
 
 #[test]
 fn a_drain_keeps_the_racks_and_moves_nothing_else() {
     let (brokers, before) = (brokers("abcabc"), striped(&["a"], 12, 3, 6));
-    let after = drain(&brokers, &before, 1).unwrap();
+    let after = drain(&brokers, &before, &[1]).unwrap();
     assert!(has_distinct_racks(&brokers, &after));
     assert_eq!((loads(&after, 6), copies(&before, &after)), (vec![0, 6, 6, 12, 6, 6], 6));
 }
@@ -87,6 +87,12 @@ fn a_drain_keeps_the_racks_and_moves_nothing_else() {
 #[test]
 fn a_drain_never_lowers_the_replication_factor() {
     let (brokers, before) = (brokers("aaa"), striped(&["a"], 1, 3, 3));
-    assert!(drain(&brokers, &before, 1).unwrap_err().contains("a-0: add a broker"));
-    assert!(drain(&brokers, &before, 9).unwrap_err().contains("not registered"));
+    assert!(drain(&brokers, &before, &[1]).unwrap_err().contains("a-0: add a broker"));
+    assert!(drain(&brokers, &before, &[9]).unwrap_err().contains("not registered"));
+}
+
+#[test]
+fn brokers_that_are_drained_together_get_no_replicas() {
+    let (brokers, before) = (brokers("aaaa"), striped(&["a"], 6, 1, 3));
+    assert_eq!(loads(&drain(&brokers, &before, &[3, 4]).unwrap(), 4), [3, 3, 0, 0]);
 }
