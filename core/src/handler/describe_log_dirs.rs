@@ -6,14 +6,11 @@ use super::{
     Handlers,
     request::{Closed, Request, Response},
 };
-use crate::{
-    partition::replica::Replica,
-    protocol::{
-        bodies::{
-            DescribeLogDirsRequest, DescribeLogDirsResponse, describe_log_dirs_response::*, text, topic_name,
-        },
-        errors::ErrorCode,
+use crate::protocol::{
+    bodies::{
+        DescribeLogDirsRequest, DescribeLogDirsResponse, describe_log_dirs_response::*, text, topic_name,
     },
+    errors::ErrorCode,
 };
 
 /// The size of a volume that is unknown.
@@ -21,15 +18,21 @@ const UNKNOWN_BYTES: i64 = -1;
 
 pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, Closed> {
     let requested: DescribeLogDirsRequest = request.decode()?;
-    let is_requested = |replica: &Replica| {
+    let is_requested = |name: &str, index: i32| {
         requested.topics.as_ref().is_none_or(|topics| {
-            let mut topics = topics.iter().filter(|topic| **topic.topic == *replica.topic);
-            topics.any(|topic| topic.partitions.contains(&replica.partition.index))
+            let mut topics = topics.iter().filter(|topic| **topic.topic == *name);
+            topics.any(|topic| topic.partitions.contains(&index))
         })
     };
     let mut directories: BTreeMap<PathBuf, BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>>> =
         handlers.broker.log_dirs().into_iter().map(|path| (path, BTreeMap::new())).collect();
-    for replica in handlers.broker.partitions.all().iter().filter(|replica| is_requested(replica)) {
+    let running = handlers.broker.list_replicas(|topic, index, directory| {
+        if let Some(topics) = directories.get_mut(directory).filter(|_| is_requested(topic, index)) {
+            let empty = DescribeLogDirsPartition::default().with_partition_index(index);
+            topics.entry(topic.clone()).or_default().push(empty);
+        }
+    });
+    for replica in running.iter().filter(|replica| is_requested(&replica.topic, replica.partition.index)) {
         let (directory, size) = replica
             .with_log(|log, _| (log.dir().parent().map(PathBuf::from).unwrap_or_default(), log.size_bytes()));
         let progress = replica.progress();
@@ -44,7 +47,8 @@ pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response,
         let disk = &handlers.broker.runtime.disk;
         let (total, free) = (disk.total_bytes(&path), disk.free_bytes(&path));
         let error = if free.is_ok() { ErrorCode::NONE } else { ErrorCode::KAFKA_STORAGE_ERROR };
-        let topics = topics.into_iter().map(|(name, partitions)| {
+        let topics = topics.into_iter().map(|(name, mut partitions)| {
+            partitions.sort_by_key(|partition| partition.partition_index);
             DescribeLogDirsTopic::default().with_name(topic_name(&*name)).with_partitions(partitions)
         });
         let result = DescribeLogDirsResult::default()

@@ -45,7 +45,7 @@ impl Handlers {
     /// Returns this node's replica of a partition.
     pub(super) fn replica(&self, id: PartitionId) -> Result<Arc<Replica>, ErrorCode> {
         // The log may not be loaded yet. The error is retriable.
-        self.broker.partitions.get_or_prioritize(id).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)
+        self.broker.replica(id).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)
     }
 
     /// Returns the replica for a request of a consumer or producer.

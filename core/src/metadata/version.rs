@@ -42,11 +42,13 @@ pub enum MetadataVersion {
     LostLogs = 4,
     /// Brokers acknowledge records through their write-ahead logs, which an older release would not replay.
     WriteAheadLog = 5,
+    /// Followers in the ISR do not fetch an empty partition until its leader announces the first records.
+    DormantReplicas = 6,
 }
 
 impl MetadataVersion {
     /// The highest level that this build supports. A new cluster starts with it.
-    pub const LATEST: Self = Self::WriteAheadLog;
+    pub const LATEST: Self = Self::DormantReplicas;
 
     #[must_use]
     pub fn level(self) -> u32 {
@@ -64,7 +66,8 @@ pub fn of(image: &Image) -> MetadataVersion {
         2 => MetadataVersion::GroupConfigs,
         3 => MetadataVersion::CreatePartitions,
         4 => MetadataVersion::LostLogs,
-        _ => MetadataVersion::WriteAheadLog,
+        5 => MetadataVersion::WriteAheadLog,
+        _ => MetadataVersion::DormantReplicas,
     }
 }
 

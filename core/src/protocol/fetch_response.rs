@@ -10,12 +10,15 @@ use super::{
     primitives::{Malformed, Reader, Writer as _, no_tags},
     topics::{TopicArrays, TopicRef},
 };
-use crate::ids::{LeaderEpoch, NodeId, Offset, ProducerId};
+use crate::ids::{LeaderEpoch, NodeId, Offset, PartitionId, ProducerId, TopicId};
 
 /// Quorate's tag in a partition of a follower's response.
 const TAG_REMOVED_TOMBSTONES_END: u32 = 10_000;
 /// Quorate's tag in a partition of a follower's request and response.
 pub(super) const TAG_CLEANED_END: u32 = 10_001;
+/// Quorate's tag in a follower's response: an array of topic id and partition index.
+const TAG_ANNOUNCED: u32 = 10_000;
+const ANNOUNCEMENT_BYTES: usize = 20;
 
 #[derive(Clone, Debug, Default)]
 pub struct FetchResponse {
@@ -28,6 +31,8 @@ pub struct FetchResponse {
     pub partitions: Vec<FetchedPartition>,
     /// The endpoints of the new leaders (KIP-951, version 16).
     pub endpoints: Vec<NodeEndpoint>,
+    /// For followers: partitions with first records that the session lacks (version 12).
+    pub announced: Vec<PartitionId>,
 }
 
 #[derive(Clone, Debug)]
@@ -203,11 +208,16 @@ impl FetchResponse {
             no_tags(frame.buffer(), flexible);
         }
         let buffer = frame.buffer();
-        if version >= 16 && !self.endpoints.is_empty() {
-            buffer.unsigned_varint(1);
+        if !flexible {
+            return;
+        }
+        let has_endpoints = version >= 16 && !self.endpoints.is_empty();
+        buffer.unsigned_varint(u32::from(has_endpoints) + u32::from(!self.announced.is_empty()));
+        if has_endpoints {
             write_endpoints(buffer, 0, &self.endpoints);
-        } else {
-            no_tags(buffer, flexible);
+        }
+        if !self.announced.is_empty() {
+            write_announced(buffer, &self.announced);
         }
     }
 
@@ -227,8 +237,10 @@ impl FetchResponse {
         })?;
         let mut endpoints = Vec::new();
         reader.tags(flexible, |tag, mut value| {
-            if tag == 0 {
-                endpoints = read_endpoints(&mut value)?;
+            match tag {
+                0 => endpoints = read_endpoints(&mut value)?,
+                TAG_ANNOUNCED => response.announced = read_announced(&mut value)?,
+                _ => {}
             }
             Ok(())
         })?;
@@ -236,6 +248,21 @@ impl FetchResponse {
         reader.finish()?;
         Ok(response)
     }
+}
+
+fn write_announced(buffer: &mut BytesMut, partitions: &[PartitionId]) {
+    let mut value = BytesMut::new();
+    value.count(true, Some(partitions.len()));
+    for partition in partitions {
+        value.put_slice(partition.topic.0.as_bytes());
+        value.put_i32(partition.index);
+    }
+    buffer.tag(TAG_ANNOUNCED, &value);
+}
+
+fn read_announced(reader: &mut Reader<'_>) -> Result<Vec<PartitionId>, Malformed> {
+    let count = reader.count(true, ANNOUNCEMENT_BYTES)?;
+    (0..count).map(|_| Ok(PartitionId { topic: TopicId(reader.uuid()?), index: reader.i32()? })).collect()
 }
 
 fn write_partition_tags(

@@ -136,6 +136,7 @@ fn response(version: i16) -> FetchResponse {
         response.session_id = 5;
     }
     if version >= 12 {
+        response.announced = vec![crate::ids::PartitionId { topic: TopicId::default(), index: 8 }];
         full.diverging = Some(EpochEndOffset { epoch: LeaderEpoch(2), end: Offset(30) });
         full.cleaned_end = Some(EpochEndOffset { epoch: LeaderEpoch(1), end: Offset(20) });
         moved.leader = Some(CurrentLeader { leader: NodeId(1), epoch: LeaderEpoch(9) });

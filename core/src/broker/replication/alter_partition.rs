@@ -39,7 +39,7 @@ const RETRY_INTERVAL_MS: u64 = 50;
 /// `replica.lag.time.max.ms`.
 const LAG_CHECK_INTERVAL_MS: RangeInclusive<u64> = 50..=10_000;
 
-/// Removes lagging followers from the ISRs, until the node stops.
+/// Removes lagging followers from the ISRs and requests the eviction of unwritten replicas, until the node stops.
 pub(crate) async fn shrink_isrs(broker: Arc<Broker>) {
     let lag_ms = broker.parsed("replica.lag.time.max.ms").unwrap_or(30_000_u64);
     let (min, max) = (*LAG_CHECK_INTERVAL_MS.start(), *LAG_CHECK_INTERVAL_MS.end());
@@ -49,9 +49,14 @@ pub(crate) async fn shrink_isrs(broker: Arc<Broker>) {
             () = broker.runtime.tasks.stopping() => return,
             () = broker.runtime.clock.sleep(interval) => {}
         }
+        let mut unwritten = Vec::new();
         for replica in broker.partitions.all() {
             replica.tick();
+            unwritten.extend(replica.is_unwritten().then_some(replica.partition));
         }
+        broker.partitions.evictions.push(unwritten);
+        // These may belong to deleted topics. Leaders repeat the others.
+        broker.partitions.dormant.lock().announced.clear();
     }
 }
 

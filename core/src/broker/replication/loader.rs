@@ -119,10 +119,7 @@ impl Loader {
 
     /// Creates a replica with an empty log, without access to the disk.
     pub(super) fn create(&self, load: &Load) -> Option<Arc<Replica>> {
-        let directory = self.dirs.place()?;
-        let context = self.dirs.log_context(directory);
-        let log = Log::create(&path(directory, load), load.partition.topic, load.settings.log, &context);
-        self.replica(load, log, directory).ok()
+        create_in(&self.broker, &self.dirs, self.dirs.place()?, load)
     }
 
     /// Creates a replica without a log, which leaves the ISR so that others can lead.
@@ -130,7 +127,7 @@ impl Loader {
         let directory = self.dirs.directories.first()?;
         let context = self.dirs.log_context(directory);
         let log = Log::unopened(&path(directory, load), load.settings.log, &context, reason);
-        self.replica(load, log, directory).ok()
+        new_replica(&self.broker, load, log, directory).ok()
     }
 
     async fn run(self: Arc<Self>) {
@@ -202,26 +199,44 @@ impl Loader {
         };
         let context = self.dirs.log_context(&directory);
         let (log, _) = Log::open(&path(&directory, load), settings.log, &context, options)?;
-        let replica = self.replica(load, log, &directory)?;
+        let replica = new_replica(&self.broker, load, log, &directory)?;
         if let Some(high_watermark) = checkpoint.high_watermark {
             replica.restore_high_watermark(high_watermark);
         }
         directory.replayed.lock().remove(&partition);
         Ok(Loaded::Replica(replica))
     }
+}
 
-    fn replica(&self, load: &Load, log: Log, directory: &LogDirectory) -> Result<Arc<Replica>, ReadError> {
-        let partitions = &self.broker.partitions;
-        let queues = WorkQueues {
-            wal: directory.wal_queue.clone(),
-            sync: directory.sync_queue.clone(),
-            checkpoint: directory.checkpoint_queue.clone(),
-            alter_partition: partitions.alter_partition.clone(),
-            fetch_updates: partitions.fetch_updates.clone(),
-        };
-        let node = (self.broker.node(), self.broker.runtime.clock.clone());
-        Replica::new(load.partition, load.topic.clone(), log, load.settings.clone(), node, queues)
-    }
+/// As [`Loader::create`], for a partition that is placed in `directory`.
+pub(super) fn create_in(
+    broker: &Broker,
+    dirs: &PartitionDirs,
+    directory: &LogDirectory,
+    load: &Load,
+) -> Option<Arc<Replica>> {
+    let context = dirs.log_context(directory);
+    let log = Log::create(&path(directory, load), load.partition.topic, load.settings.log, &context);
+    new_replica(broker, load, log, directory).ok()
+}
+
+fn new_replica(
+    broker: &Broker,
+    load: &Load,
+    log: Log,
+    directory: &LogDirectory,
+) -> Result<Arc<Replica>, ReadError> {
+    let partitions = &broker.partitions;
+    let queues = WorkQueues {
+        wal: directory.wal_queue.clone(),
+        sync: directory.sync_queue.clone(),
+        checkpoint: directory.checkpoint_queue.clone(),
+        alter_partition: partitions.alter_partition.clone(),
+        first_records: partitions.first_records.clone(),
+        fetch_updates: partitions.fetch_updates.clone(),
+    };
+    let node = (broker.node(), broker.runtime.clock.clone());
+    Replica::new(load.partition, load.topic.clone(), log, load.settings.clone(), node, queues)
 }
 
 fn path(directory: &LogDirectory, load: &Load) -> PathBuf {

@@ -1,11 +1,15 @@
 //! The replicas that run on this node: opened as the metadata places them, fetched from their leaders, kept in ISRs.
 
 pub(crate) mod alter_partition;
+mod dormant;
 pub(crate) mod fetcher;
+mod isr_joins;
 mod load_queue;
 mod loader;
 pub(crate) mod partitions;
 pub(crate) mod reconciler;
 
+#[cfg(test)]
+mod dormant_test;
 #[cfg(test)]
 pub(crate) mod replication_test;

@@ -8,17 +8,26 @@ use std::{
     },
 };
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
-use super::load_queue::LoadQueue;
+use super::{dormant::DormantReplicas, load_queue::LoadQueue};
 use crate::{
+    broker::storage::log_directory::LogDirectory,
     ids::PartitionId,
-    partition::{replica::Replica, traffic::TrafficCounts, work_queue::WorkQueue},
+    metadata::image::Partition,
+    partition::{
+        first_records::FirstRecords, replica::Replica, traffic::TrafficCounts, work_queue::WorkQueue,
+    },
 };
 
 #[derive(Default)]
 pub struct Partitions {
     running: RwLock<BTreeMap<PartitionId, Arc<Replica>>>,
+    /// Locked before `running`. A replica is in one of the two.
+    pub(super) dormant: Mutex<DormantReplicas>,
+    /// Replicas that the reconciler evicts if they are unwritten and unused.
+    pub(crate) evictions: WorkQueue<Vec<PartitionId>>,
+    pub(crate) first_records: Arc<FirstRecords>,
     /// Leader replicas with an AlterPartition request to send.
     pub(crate) alter_partition: Arc<WorkQueue<Arc<Replica>>>,
     /// Followers with a new fetch position or another leader.
@@ -28,14 +37,43 @@ pub struct Partitions {
 }
 
 impl Partitions {
+    /// Returns a running replica. Requests use [`Broker::replica`](crate::broker::Broker::replica).
     #[must_use]
     pub fn get(&self, partition: PartitionId) -> Option<Arc<Replica>> {
         self.running.read().get(&partition).cloned()
     }
 
-    /// Returns the replica for a request. If its log waits to be loaded, it is loaded next.
+    /// Returns whether this node has an empty replica that is not in memory.
     #[must_use]
-    pub fn get_or_prioritize(&self, partition: PartitionId) -> Option<Arc<Replica>> {
+    pub fn is_dormant(&self, partition: PartitionId) -> bool {
+        self.dormant.lock().get(partition).is_some()
+    }
+
+    /// Makes a replica dormant if [`Replica::evict`] permits it. Its topic has `count` partitions.
+    pub(super) fn evict(
+        &self,
+        replica: Arc<Replica>,
+        applied: &Partition,
+        count: usize,
+        directory: &Arc<LogDirectory>,
+    ) {
+        // The lock of a follower is taken alone, because an append may hold it.
+        let leads = replica.progress().leads;
+        if !leads && !replica.evict(applied) {
+            return;
+        }
+        let (mut dormant, mut running) = (self.dormant.lock(), self.running.write());
+        // A leader stays while a request or a fetch session has it, besides the map and the argument.
+        if leads && (Arc::strong_count(&replica) > 2 || !replica.evict(applied)) {
+            return;
+        }
+        running.remove(&replica.partition);
+        dormant.insert(replica.partition, count, directory.clone());
+    }
+
+    /// Returns a running replica. If its log waits to be loaded, it is loaded next.
+    #[must_use]
+    pub(super) fn get_or_prioritize(&self, partition: PartitionId) -> Option<Arc<Replica>> {
         let replica = self.get(partition);
         if replica.is_none() {
             self.loads.prioritize(partition);
@@ -49,7 +87,7 @@ impl Partitions {
         self.are_logs_loaded.load(Ordering::Acquire)
     }
 
-    /// All replicas in the order of their partitions.
+    /// All running replicas in the order of their partitions.
     #[must_use]
     pub fn all(&self) -> Vec<Arc<Replica>> {
         self.running.read().values().cloned().collect()

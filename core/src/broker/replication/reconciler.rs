@@ -1,6 +1,6 @@
 //! Applies changes of the metadata image to the replicas of this node: creates, updates and removes them.
 //!
-//! Leadership waits for no disk. A new replica needs no files, and other threads load and remove logs. Directories are
+//! Leadership waits for no disk. A new replica is dormant, and other threads load and remove logs. Directories are
 //! named after topics, so those jobs run one at a time for each name; a replica that needs the name waits for them.
 
 use std::{
@@ -9,6 +9,7 @@ use std::{
 };
 
 use super::{
+    isr_joins::{IsrJoins, JOIN_TIMEOUT, has_to_join},
     load_queue::{Load, Priority},
     loader::{Loaded, Loader},
 };
@@ -28,6 +29,7 @@ use crate::{
         diff::{self, TopicChange},
         image::{Partition, Topic},
         internal_topics::is_internal,
+        version::{self, MetadataVersion},
     },
     partition::{replica::Replica, settings::Settings},
 };
@@ -46,11 +48,13 @@ pub(crate) async fn run(broker: Arc<Broker>, dirs: Arc<PartitionDirs>, stored: V
         stored: stored.into_iter().collect(),
         in_progress: BTreeSet::new(),
         denied: BTreeSet::new(),
+        joins: IsrJoins::default(),
     };
     let mut applied = broker.applied();
     loop {
         applied.borrow_and_update();
         reconciler.apply(&broker.image_arc());
+        reconciler.begin_joins();
         tokio::select! { biased;
             () = broker.runtime.tasks.stopping() => return,
             loads = loader.completed.take() => {
@@ -59,6 +63,10 @@ pub(crate) async fn run(broker: Arc<Broker>, dirs: Arc<PartitionDirs>, stored: V
             removed = removals.completed.take() => {
                 removed.into_iter().for_each(|(name, result)| reconciler.complete_removal(name, result));
             }
+            evictions = broker.partitions.evictions.take() => {
+                evictions.into_iter().flatten().for_each(|partition| reconciler.evict(partition));
+            }
+            () = broker.runtime.clock.sleep(JOIN_TIMEOUT), if reconciler.joins.has_waiting() => {}
             changed = applied.changed() => if changed.is_err() { return },
         }
     }
@@ -78,6 +86,7 @@ struct Reconciler {
     in_progress: BTreeSet<PartitionName>,
     /// Partitions whose files the process has no permission to use or rename.
     denied: BTreeSet<PartitionId>,
+    joins: IsrJoins,
 }
 
 impl Reconciler {
@@ -95,6 +104,7 @@ impl Reconciler {
         }
         let before = std::mem::replace(&mut self.applied, image.clone());
         if !Arc::ptr_eq(&before, image) {
+            self.broker.partitions.dormant.lock().set_image(image, &self.loader.dirs);
             self.apply_changes(&before, image);
         }
         if is_first {
@@ -123,6 +133,7 @@ impl Reconciler {
         for change in diff::topics(before, image) {
             if let TopicChange::Deleted(topic) = change {
                 partitions(topic).for_each(|(partition, _)| self.remove(partition, Disposal::Delete));
+                self.broker.partitions.dormant.lock().remove_topic(topic.id);
                 self.settings.remove(&topic.id);
             }
         }
@@ -155,8 +166,18 @@ impl Reconciler {
         if !wanted.has_replica(node) {
             return self.remove(partition, Disposal::Delete);
         }
+        // In this order, because another thread may activate the replica.
+        if self.broker.partitions.is_dormant(partition) {
+            return self.update_dormant(partition, wanted);
+        }
         if let Some(replica) = self.broker.partitions.get(partition) {
-            return self.apply_state(&replica, wanted);
+            self.apply_state(&replica, wanted);
+            drop(replica);
+            // Other followers stay, because they may be about to fetch their first records.
+            if !has_to_join(wanted, node) && (self.joins.remove(partition) || wanted.leader == node) {
+                self.evict(partition);
+            }
+            return;
         }
         let (name, load) = ((topic.name.clone(), partition.index), self.load_of(topic, partition));
         if self.stored.remove(&name) {
@@ -168,10 +189,60 @@ impl Reconciler {
             };
             self.in_progress.insert(name);
             self.broker.partitions.loads.push(priority, load);
-        } else if !self.in_progress.contains(&name)
-            && let Some(replica) = self.loader.create(&load)
+        } else if !self.in_progress.contains(&name) {
+            if self.may_be_dormant(topic) {
+                self.add_dormant(topic, partition, wanted);
+            } else if let Some(replica) = self.loader.create(&load) {
+                self.add(&replica, wanted);
+            }
+        }
+    }
+
+    /// Leaders of older releases announce nothing, and coordinators hold the replicas of their topics.
+    fn may_be_dormant(&self, topic: &Topic) -> bool {
+        version::of(&self.applied) >= MetadataVersion::DormantReplicas && !is_internal(&topic.name)
+    }
+
+    fn add_dormant(&mut self, topic: &Topic, partition: PartitionId, wanted: &Partition) {
+        let Some(directory) = self.loader.dirs.place() else { return };
+        let is_announced = {
+            let mut dormant = self.broker.partitions.dormant.lock();
+            dormant.insert(partition, topic.partitions.len(), directory.clone());
+            dormant.announced.remove(&partition)
+        };
+        if is_announced {
+            self.broker.activate_announced(partition);
+        }
+        self.update_dormant(partition, wanted);
+    }
+
+    fn update_dormant(&mut self, partition: PartitionId, wanted: &Partition) {
+        self.joins.remove(partition);
+        if has_to_join(wanted, self.broker.node()) {
+            self.joins.push(partition, wanted.leader);
+        }
+    }
+
+    /// Activates the next replicas that have to join their ISR, unless this broker is fenced or shutting down.
+    fn begin_joins(&mut self) {
+        if self.applied.is_active(self.broker.node()) {
+            for partition in self.joins.take_due(self.broker.runtime.clock.now()) {
+                drop(self.broker.replica(partition));
+            }
+        }
+    }
+
+    /// Makes a replica dormant if it is unwritten and unused.
+    fn evict(&self, partition: PartitionId) {
+        let (partitions, directories) = (&self.broker.partitions, &self.loader.dirs.directories);
+        if let Some(replica) = partitions.get(partition).filter(|replica| replica.is_unwritten())
+            && let Some(topic) = self.applied.topics.get(&partition.topic)
+            && let Some(applied) = topic.partition(partition.index)
+            && self.may_be_dormant(topic)
+            && !has_to_join(applied, self.broker.node())
+            && let Some(directory) = directories.iter().find(|one| replica.is_synced_by(&one.sync_queue))
         {
-            self.add(&replica, wanted);
+            partitions.evict(replica, applied, topic.partitions.len(), directory);
         }
     }
 
@@ -266,6 +337,10 @@ impl Reconciler {
 
     /// Stops serving a replica, and requests the removal of its directory.
     fn remove(&mut self, partition: PartitionId, disposal: Disposal) {
+        self.joins.remove(partition);
+        if let Some(directory) = self.broker.partitions.dormant.lock().remove(partition) {
+            return PartitionDirs::unplace_from(&directory);
+        }
         let Some(replica) = self.broker.partitions.remove(partition) else { return };
         self.denied.remove(&partition);
         replica.mark_removed();
@@ -320,6 +395,6 @@ fn placed<'a>(
 }
 
 /// The broker epoch of a broker that may be in an ISR.
-fn active(image: &Image) -> impl Fn(NodeId) -> Option<BrokerEpoch> {
+pub(super) fn active(image: &Image) -> impl Fn(NodeId) -> Option<BrokerEpoch> {
     |node| image.brokers.get(&node).filter(|broker| broker.is_active()).map(|broker| broker.epoch)
 }

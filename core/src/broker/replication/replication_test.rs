@@ -30,7 +30,7 @@ impl SimulatedCluster {
         cluster
     }
 
-    fn partition(&self) -> PartitionId {
+    pub(crate) fn partition(&self) -> PartitionId {
         // A node that has just been started may not know the topic yet.
         let known = |node: &Node| Some(node.started.broker().image().topic("orders")?.id);
         PartitionId { topic: self.nodes.values().find_map(known).unwrap(), index: 0 }
@@ -46,7 +46,9 @@ impl SimulatedCluster {
         let begun = self.clock.now();
         loop {
             for (number, node) in &self.nodes {
-                let replica = node.started.broker().partitions.get(partition);
+                let broker = node.started.broker();
+                let is_leader = self.state(&broker.image()).leader == broker.node();
+                let replica = is_leader.then(|| broker.replica(partition)).flatten();
                 let newest =
                     self.nodes.values().map(|node| self.state(&node.started.broker().image()).leader_epoch);
                 if let Some(replica) = replica.filter(|replica| replica.progress().leads)
@@ -285,25 +287,20 @@ async fn sixteen_partitions_of_a_log_directory_are_synced_at_the_same_time() {
         topics.flat_map(|topic| (0..3).map(|index| PartitionId { topic: topic.id, index })).collect();
     let leader_of = |partition: &PartitionId| {
         let brokers = cluster.nodes.values().map(|node| node.started.broker());
-        brokers
-            .filter_map(|broker| broker.partitions.get(*partition))
-            .find(|replica| replica.progress().leads)
+        brokers.filter_map(|broker| broker.replica(*partition)).find(|replica| replica.progress().leads)
     };
     cluster.eventually("every partition is led", || hung.iter().all(|id| leader_of(id).is_some())).await;
     for partition in &hung {
         leader_of(partition).unwrap().append_as_leader(&record, Acks::Leader).unwrap();
     }
-    let replicas: Vec<_> =
-        hung.iter().map(|id| cluster.broker(follower).partitions.get(*id).unwrap()).collect();
+    let log_end = |id| Some(cluster.broker(follower).partitions.get(id)?.progress().log_end);
     cluster
-        .eventually("the follower has every record", || {
-            replicas.iter().all(|replica| replica.progress().log_end == Offset(1))
-        })
+        .eventually("the follower has every record", || hung.iter().all(|id| log_end(*id) == Some(Offset(1))))
         .await;
     cluster.leader().await.1.append_as_leader(&record, Acks::Leader).unwrap();
     cluster
         .eventually("fifteen syncs that do not end leave room for another", || {
-            cluster.replica(follower).unwrap().progress().synced_end == Offset(1)
+            cluster.replica(follower).is_some_and(|replica| replica.progress().synced_end == Offset(1))
         })
         .await;
 }

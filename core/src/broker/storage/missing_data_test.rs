@@ -98,7 +98,7 @@ async fn killed_node(partitions: i32) -> SimulatedCluster {
 fn replica(cluster: &SimulatedCluster, index: i32) -> Option<Arc<Replica>> {
     let broker = cluster.broker(1);
     let topic = broker.image().topic("orders")?.id;
-    broker.partitions.get(PartitionId { topic, index })
+    broker.replica(PartitionId { topic, index })
 }
 
 async fn serving(cluster: &SimulatedCluster, index: i32) -> Arc<Replica> {

@@ -91,9 +91,14 @@ impl PartitionDirs {
     /// Stops counting the partition at `path` for [`PartitionDirs::place`].
     pub(crate) fn unplace(&self, path: &Path) {
         if let Some(directory) = self.directories.iter().find(|one| Some(&*one.path) == path.parent()) {
-            let decrement = |count: usize| count.checked_sub(1);
-            let _ = directory.partitions.fetch_update(Ordering::Relaxed, Ordering::Relaxed, decrement);
+            Self::unplace_from(directory);
         }
+    }
+
+    /// As [`PartitionDirs::unplace`], for any partition of a log directory.
+    pub(crate) fn unplace_from(directory: &LogDirectory) {
+        let decrement = |count: usize| count.checked_sub(1);
+        let _ = directory.partitions.fetch_update(Ordering::Relaxed, Ordering::Relaxed, decrement);
     }
 
     /// Looks up the directory of a partition.

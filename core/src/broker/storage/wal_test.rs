@@ -43,10 +43,12 @@ async fn create(cluster: &SimulatedCluster, name: &str, partitions: usize) -> Ve
 
 async fn leaders(cluster: &SimulatedCluster, name: &str, count: usize) -> Vec<Arc<Replica>> {
     let serving = || {
-        let mut replicas = cluster.broker(1).partitions.all();
+        let topic = cluster.broker(1).image().topic(name).map(|topic| topic.id);
+        let replica = |index| cluster.broker(1).replica(crate::ids::PartitionId { topic: topic?, index });
+        let mut replicas: Vec<_> = (0..).take(count).filter_map(replica).collect();
         replicas.retain(|replica| {
             let progress = replica.progress();
-            *replica.topic == *name && progress.leads && progress.high_watermark == progress.log_end
+            progress.leads && progress.high_watermark == progress.log_end
         });
         replicas
     };

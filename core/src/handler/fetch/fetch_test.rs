@@ -264,10 +264,11 @@ async fn a_follower_that_forgets_a_partition_does_not_stay_in_sync_by_the_rest_o
     let bench = Bench::new(DurabilityLevel::Replicated, &[1, 2]);
     let mut peer = Peer::connect(&bench.handlers, "INTERNAL");
     peer.hello(2, ConnectionPurpose::Replication).await;
+    bench.replica.append_as_leader(&batch(1), Acks::Leader).unwrap();
     let other = FetchPartition { index: 1, ..from(&bench, 0) };
     let mut requested =
         FetchRequest { max_wait_ms: 0, replica: NodeId(2), session_epoch: 0, ..request(Vec::new()) };
-    requested.partitions = vec![from(&bench, 0), other];
+    requested.partitions = vec![from(&bench, 1), other];
     requested.session_id = peer.fetch(&requested, VERSION).await.session_id;
     requested.partitions.clear();
     requested.forgotten = vec![(bench.named(true), 0)];

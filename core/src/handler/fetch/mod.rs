@@ -5,6 +5,7 @@
 //! progress of its partitions until `max_wait_ms` expires. Old batches are first loaded by another thread, so that
 //! the network thread waits for no disk.
 
+mod announcements;
 mod progress_watchers;
 mod session;
 mod sessions;
@@ -199,9 +200,10 @@ impl Fetching {
                 partition.aborted = read_committed.then(Vec::new);
             }
         }
+        let announced = session.get().take_announced();
         let session_id = session.release();
         let endpoints = if version >= 16 { current_leaders.into_endpoints() } else { Vec::new() };
-        FetchResponse { session_id, partitions, endpoints, ..FetchResponse::default() }
+        FetchResponse { session_id, partitions, endpoints, announced, ..FetchResponse::default() }
     }
 }
 

@@ -20,12 +20,14 @@ use slab::Slab;
 
 use super::{
     Fetcher,
+    announcements::Announcements,
     progress_watchers::ProgressWatchers,
     slot::{ByteLimit, Outcome, Slot},
 };
 use crate::{
     broker::ColdRead,
     handler::Handlers,
+    ids::{Offset, PartitionId},
     log::PrefetchTarget,
     partition::{last_request::LastRequest, replica::Replica},
     protocol::{bodies::StrBytes, fetch::FetchPartition, fetch_response::FetchedPartition, topics::TopicRef},
@@ -41,7 +43,7 @@ pub(super) struct ReadProgress {
     pub(super) is_limited: bool,
     /// The response has an error, or anything else that is sent without waiting for more bytes.
     pub(super) is_urgent: bool,
-    /// The fetch has no partitions.
+    /// The fetch has no partitions, and does not wait for announcements.
     pub(super) is_empty: bool,
 }
 
@@ -55,6 +57,7 @@ pub(super) struct Session {
     read: BTreeSet<(u64, usize)>,
     turns: u64,
     watchers: ProgressWatchers,
+    announcements: Announcements,
     is_replica: bool,
     /// The places whose old batches are being loaded for a follower.
     prefetch: Option<(BTreeSet<usize>, Shared<BoxFuture<'static, ()>>)>,
@@ -79,6 +82,7 @@ impl Session {
             turns: 0,
             watchers: ProgressWatchers::new(is_replica),
             is_replica,
+            announcements: Announcements::default(),
             prefetch: None,
             last_request: LastRequest::default(),
             left: Vec::new(),
@@ -92,10 +96,16 @@ impl Session {
         self.slots.len()
     }
 
+    /// True if the session is not cached. That of a follower stays open for announcements.
+    pub(super) fn is_unused(&self) -> bool {
+        self.slots.is_empty() && !self.is_replica
+    }
+
     /// Begins a request that arrived at `now`, and was sent while `in_flight` responses had not arrived at the
     /// client.
     pub(super) fn begin(&mut self, in_flight: u64, now: Moment) {
         self.last_request.record(now);
+        self.announcements.begin_request(now);
         self.request += 1;
         self.acknowledged = (self.request - 1).saturating_sub(in_flight);
     }
@@ -127,6 +137,8 @@ impl Session {
             && let Some(slot) = self.slots.try_remove(place)
         {
             self.due.remove(&(slot.turn, place));
+            // The follower may have evicted its replica while the first records were in flight.
+            self.announcements.repeat();
             self.left.extend(slot.replica.filter(|_| self.is_replica));
         }
     }
@@ -170,14 +182,20 @@ impl Session {
         fetcher: Fetcher,
         bytes_max: usize,
     ) -> ReadProgress {
-        for replica in self.left.drain(..) {
-            replica.left_session(&self.last_request);
-        }
+        self.release_left(handlers);
         self.poll_watchers();
         let loading =
             if self.is_replica { self.loading_places(handlers, bytes_max) } else { BTreeSet::new() };
         let image = handlers.broker.image_arc();
-        let mut progress = ReadProgress { is_empty: self.slots.is_empty(), ..ReadProgress::default() };
+        if let Fetcher::Replica { node, .. } = fetcher {
+            self.announcements.collect(&handlers.broker.partitions.first_records, |id| {
+                !self.places.contains_key(&(TopicRef::Id(id.topic), id.index))
+                    && image.partition(*id).is_some_and(|partition| partition.has_replica(node))
+            });
+        }
+        // A follower cannot add partitions before it has the id of its session.
+        let is_empty = self.slots.is_empty() && (!self.is_replica || self.request == 1);
+        let mut progress = ReadProgress { is_empty, ..ReadProgress::default() };
         let read = self.read.iter().filter_map(|(_, place)| self.slots.get(*place));
         progress.bytes = read.map(Slot::bytes).sum();
         for (turn, place) in std::mem::take(&mut self.due) {
@@ -213,16 +231,35 @@ impl Session {
             progress.is_limited |= !is_in_flight && slot.has_more();
         }
         let mut read = self.read.iter().filter_map(|(_, place)| self.slots.get(*place));
-        progress.is_urgent = read.any(|slot| slot.is_urgent(self.is_replica));
+        progress.is_urgent =
+            !self.announcements.pending.is_empty() || read.any(|slot| slot.is_urgent(self.is_replica));
         progress
     }
 
-    /// Waits until a partition has made progress, or old batches are loaded.
+    /// Notifies the replicas that have left the session, and requests the eviction of empty ones.
+    fn release_left(&mut self, handlers: &Handlers) {
+        let mut empty = Vec::new();
+        for replica in self.left.drain(..) {
+            replica.left_session(&self.last_request);
+            empty.extend((replica.progress().log_end == Offset(0)).then_some(replica.partition));
+        }
+        if !empty.is_empty() {
+            handlers.broker.partitions.evictions.push(empty);
+        }
+    }
+
+    /// Returns the announcements of the response.
+    pub(super) fn take_announced(&mut self) -> Vec<PartitionId> {
+        std::mem::take(&mut self.announcements.pending)
+    }
+
+    /// Waits until a partition has made progress or has first records, or old batches are loaded.
     pub(super) async fn changed(&mut self) {
         let loaded = OptionFuture::from(self.prefetch.as_ref().map(|(_, prefetch)| prefetch.clone()));
         tokio::select! { biased;
             place = self.watchers.next() => self.progressed(place),
             Some(()) = loaded => {}
+            Some(()) = self.announcements.changed() => {}
         }
     }
 

@@ -83,7 +83,8 @@ impl Sessions {
         }
         let mut session = Session::new(fetcher != Fetcher::Consumer);
         session.begin(0, self.clock.now());
-        let is_kept = requested.session_epoch == INITIAL_EPOCH && !requested.partitions.is_empty();
+        let is_kept = requested.session_epoch == INITIAL_EPOCH
+            && (fetcher != Fetcher::Consumer || !requested.partitions.is_empty());
         requested.partitions.drain(..).for_each(|partition| session.update(partition, is_kept));
         let id = if is_kept { self.allocate(fetcher, by_id, &session, handlers) } else { 0 };
         Ok(self.checked_out(id, session))
@@ -127,6 +128,8 @@ impl Sessions {
         let now = self.clock.now();
         let owner = fetcher.node();
         let mut kept = self.kept.lock();
+        // A follower uses one session. An abandoned one would prevent the eviction of its replicas.
+        kept.retain(|_, kept| owner == NodeId::NONE || kept.owner != owner);
         let is_full = |kept: &BTreeMap<i32, Kept>| {
             let partitions: usize = kept.values().map(|kept| kept.partitions).sum();
             kept.len() >= SESSIONS_MAX || partitions + session.len() > PARTITIONS_MAX
@@ -183,7 +186,7 @@ impl CheckedOut {
         }
         let session = std::mem::replace(&mut self.session, Session::new(false));
         let mut kept = self.kept.lock();
-        if session.len() == 0 {
+        if session.is_unused() {
             kept.remove(&id);
             return 0;
         }

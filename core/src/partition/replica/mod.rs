@@ -4,6 +4,7 @@
 mod clean;
 mod damage;
 mod delete_records;
+mod evict;
 mod follow;
 mod list_offsets;
 mod local_read;
@@ -40,6 +41,7 @@ pub use sync::FullSync;
 use sync::SyncBacklog;
 
 use super::{
+    first_records::FirstRecords,
     isr::{AlterPartition, AlterPartitionResult, FollowUp},
     leader::LeaderState,
     settings::Settings,
@@ -77,6 +79,8 @@ pub struct WorkQueues {
     pub alter_partition: Arc<WorkQueue<Arc<Replica>>>,
     /// Followers that start or stop fetching, or have a new position for their leader.
     pub fetch_updates: Arc<WorkQueue<Arc<Replica>>>,
+    /// Leaders whose followers may be dormant and lack records.
+    pub first_records: Arc<FirstRecords>,
 }
 
 /// Offsets and role of a replica.
@@ -97,6 +101,13 @@ pub struct Progress {
     pub cached_start: Offset,
     /// Changes when a leader requests the positions of its followers, see [`LeaderState::check_positions`].
     pub position_checks: u32,
+}
+
+impl Progress {
+    /// See [`FirstRecords`].
+    fn has_first_records(&self) -> bool {
+        self.leads && self.high_watermark == Offset(0) && self.log_end > Offset(0)
+    }
 }
 
 struct State {
@@ -310,10 +321,10 @@ impl Replica {
         let settings = self.settings.load();
         let mut guard = self.state.lock();
         let (ack_end, high_watermark) = (guard.ack_end(&settings), guard.high_watermark);
-        // A leader with an unreadable log cannot judge the lag of others.
-        let is_usable = guard.log.unusable().is_none();
+        // A leader with an unreadable log cannot judge the lag of others. No follower lags behind an empty log.
+        let detects_lag = guard.log.unusable().is_none() && guard.log.end_offset() > Offset(0);
         if let Role::Leader(leader) = &mut guard.role {
-            if is_usable {
+            if detects_lag {
                 leader.shrink(ack_end, now);
             }
             leader.check_positions(high_watermark);
@@ -420,7 +431,12 @@ impl Replica {
     fn publish(&self, state: &State) -> bool {
         state.validate();
         let now = state.progress();
-        self.progress.send_if_modified(|before| std::mem::replace(before, now) != now)
+        self.progress.send_if_modified(|before| {
+            if before.has_first_records() != now.has_first_records() {
+                self.queues.first_records.set(self.partition, now.has_first_records());
+            }
+            std::mem::replace(before, now) != now
+        })
     }
 }
 

@@ -1,4 +1,4 @@
-//! Replica fetchers: one task per node that leads a partition which this node follows, with one connection and one
+//! Replica fetchers: one task for each other broker, with one connection and one
 //! fetch session (KIP-227). An idle partition costs no message; a new fetch position is sent at once. They share a thread
 //! of their own, because they write and truncate logs.
 
@@ -10,7 +10,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
     broker::Broker,
-    ids::{NodeId, PartitionId},
+    ids::{BrokerEpoch, NodeId, PartitionId},
+    metadata::version::{self, MetadataVersion},
     partition::{replica::Replica, work_queue::WorkQueue},
 };
 
@@ -21,9 +22,15 @@ type Updates = Arc<WorkQueue<Arc<Replica>>>;
 pub(crate) async fn run(broker: Arc<Broker>) {
     let mut fetchers: BTreeMap<NodeId, Updates> = BTreeMap::new();
     let mut leaders: BTreeMap<PartitionId, NodeId> = BTreeMap::new();
+    let mut applied = broker.applied();
+    spawn_for_announcements(&broker, &mut fetchers);
     loop {
         let updated = tokio::select! { biased;
             () = broker.runtime.tasks.stopping() => return,
+            Ok(()) = applied.changed() => {
+                spawn_for_announcements(&broker, &mut fetchers);
+                continue;
+            }
             updated = broker.partitions.fetch_updates.take() => updated,
         };
         for replica in updated {
@@ -43,6 +50,22 @@ pub(crate) async fn run(broker: Arc<Broker>) {
                 fetchers.entry(leader).or_insert_with(|| spawn(&broker, leader)).push(replica);
             }
         }
+    }
+}
+
+/// Returns whether `leader` may lead partitions whose replicas are dormant here. It announces their first records in the
+/// fetch session, which therefore stays open without partitions.
+fn may_announce(broker: &Broker, leader: NodeId) -> bool {
+    let image = broker.image();
+    version::of(&image) >= MetadataVersion::DormantReplicas
+        && leader != broker.node()
+        && image.is_active(leader)
+        && broker.broker_epoch() != BrokerEpoch::NONE
+}
+
+fn spawn_for_announcements(broker: &Arc<Broker>, fetchers: &mut BTreeMap<NodeId, Updates>) {
+    for leader in broker.image_arc().brokers.keys().filter(|leader| may_announce(broker, **leader)) {
+        fetchers.entry(*leader).or_insert_with(|| spawn(broker, *leader));
     }
 }
 

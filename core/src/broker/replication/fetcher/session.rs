@@ -241,7 +241,7 @@ impl FetchSession {
             self.apply(PartitionId { topic, index: fetched.index }, &fetched, now);
         }
         if self.id == 0 {
-            // A leader closes a session without partitions.
+            // A leader of an older release closes a session without partitions.
             self.close();
         }
         Ok(())

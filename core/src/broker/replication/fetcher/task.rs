@@ -7,6 +7,7 @@ use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesOrdered};
 use super::{
     Updates,
     backoff::Backoff,
+    may_announce,
     session::{FetchSession, Limits},
 };
 use crate::{
@@ -52,17 +53,21 @@ type Response = (Vec<(PartitionId, Position)>, Result<FetchResponse, ClientError
 
 impl Fetcher {
     async fn run(&mut self) {
+        let mut applied = self.broker.applied();
         loop {
-            while self.session.is_empty() {
-                for replica in self.updates.take().await {
-                    self.session.update(replica);
+            while self.is_unused() {
+                // The leader's next process starts without a backoff.
+                self.failures = 0;
+                tokio::select! { biased;
+                    updated = self.updates.take() => updated.into_iter().for_each(|replica| self.session.update(replica)),
+                    Ok(()) = applied.changed() => {}
                 }
             }
             let error = match self.connect().await {
                 Ok((client, epoch)) => self.fetch(&client, epoch).await,
                 Err(reason) => reason,
             };
-            if self.session.is_empty() {
+            if self.is_unused() {
                 continue;
             }
             // One failure is normal when a node starts or stops.
@@ -76,6 +81,10 @@ impl Fetcher {
                 self.session.update(replica);
             }
         }
+    }
+
+    fn is_unused(&self) -> bool {
+        self.session.is_empty() && !may_announce(&self.broker, self.leader)
     }
 
     /// Connects to the leader's node, and identifies this broker by a Hello request.
@@ -107,15 +116,17 @@ impl Fetcher {
         Ok((client, epoch))
     }
 
-    /// Fetches over a connection until it fails or no partition is left. Returns the reason.
+    /// Fetches over a connection until it fails or is unused. Returns the reason.
     async fn fetch(&mut self, client: &Client, epoch: BrokerEpoch) -> String {
         self.session.reset();
         let clock = self.broker.runtime.clock.clone();
         let (own, limits) = ((self.broker.node(), epoch), self.limits());
         let timeout = Duration::from_millis(limits.wait_ms.unsigned_abs().into()) + limits.timeout;
         let mut in_flight: FuturesOrdered<BoxFuture<'static, Response>> = FuturesOrdered::new();
+        let mut applied = self.broker.applied();
+        let leader_process = self.broker.image().broker_epoch(self.leader);
         loop {
-            if self.session.is_empty() {
+            if self.is_unused() {
                 return "no partitions to fetch".to_owned();
             }
             let now = clock.now();
@@ -145,12 +156,19 @@ impl Fetcher {
                         Ok(response) => response,
                         Err(error) => return error.to_string(),
                     };
+                    for partition in &response.announced {
+                        self.broker.activate_announced(*partition);
+                    }
                     if let Err(lost) = self.session.handle_response(positions, response, clock.now()) {
                         return lost.0.to_string();
                     }
                     self.failures = 0;
                 }
                 () = sleep_until(&clock, retry) => {}
+                // After a power cut of the leader's machine, the connection would last until the timeout.
+                Ok(()) = applied.changed() => if self.broker.image().broker_epoch(self.leader) != leader_process {
+                    return "the leader has restarted".to_owned();
+                },
             }
         }
     }

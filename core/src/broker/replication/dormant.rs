@@ -1,0 +1,124 @@
+//! Dormant replicas: they have no directory, no [`Replica`] and no place in a fetch session.
+//!
+//! A dormant replica equals an empty one that does not fetch, so the rules of replication apply unchanged: the high
+//! watermark waits for it while it is in the ISR. It is *activated* by a request, by an announcement of its leader, or
+//! [to join the ISR](super::isr_joins), and *evicted* if it is still unwritten afterwards.
+//!
+//! Any thread activates replicas; only the reconciler makes them dormant. It sets an image here before it applies that
+//! to the running replicas, so an activated replica either starts with the image or gets it from the reconciler.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+    sync::Arc,
+};
+
+use super::{load_queue::Load, loader, reconciler::active};
+use crate::{
+    broker::{
+        Broker,
+        storage::{log_directory::LogDirectory, partition_dirs::PartitionDirs},
+    },
+    ids::{PartitionId, TopicId},
+    metadata::Image,
+    partition::{replica::Replica, settings::Settings},
+};
+
+/// Limits the announcements that wait for metadata. Leaders repeat the others.
+const ANNOUNCED_MAX: usize = 10_000;
+
+#[derive(Default)]
+pub(super) struct DormantReplicas {
+    /// The image of the reconciler, and the directories; `None` before the registration of this process.
+    source: Option<(Arc<Image>, Arc<PartitionDirs>)>,
+    /// Settings of that image, which activated replicas share.
+    settings: BTreeMap<TopicId, Arc<Settings>>,
+    /// The log directory of each dormant replica, by topic and partition index.
+    topics: BTreeMap<TopicId, Vec<Option<Arc<LogDirectory>>>>,
+    /// Partitions that their leader has announced before the reconciler has added them.
+    pub(super) announced: BTreeSet<PartitionId>,
+}
+
+impl DormantReplicas {
+    pub(super) fn set_image(&mut self, image: &Arc<Image>, dirs: &Arc<PartitionDirs>) {
+        self.source = Some((image.clone(), dirs.clone()));
+        self.settings.clear();
+    }
+
+    pub(super) fn get(&self, partition: PartitionId) -> Option<&Arc<LogDirectory>> {
+        self.topics.get(&partition.topic)?.get(usize::try_from(partition.index).ok()?)?.as_ref()
+    }
+
+    /// Adds a replica of a topic with `count` partitions.
+    pub(super) fn insert(&mut self, partition: PartitionId, count: usize, directory: Arc<LogDirectory>) {
+        self.topics.entry(partition.topic).or_default().resize(count, None);
+        if let Some(slot) = self.slot(partition) {
+            *slot = Some(directory);
+        }
+    }
+
+    pub(super) fn remove(&mut self, partition: PartitionId) -> Option<Arc<LogDirectory>> {
+        self.slot(partition)?.take()
+    }
+
+    pub(super) fn remove_topic(&mut self, topic: TopicId) {
+        self.topics.remove(&topic);
+    }
+
+    fn slot(&mut self, partition: PartitionId) -> Option<&mut Option<Arc<LogDirectory>>> {
+        self.topics.get_mut(&partition.topic)?.get_mut(usize::try_from(partition.index).ok()?)
+    }
+
+    /// Returns the running replica, which is created if it was dormant.
+    fn activate(&mut self, broker: &Broker, partition: PartitionId) -> Option<Arc<Replica>> {
+        let Some(directory) = self.get(partition).cloned() else {
+            return broker.partitions.get_or_prioritize(partition);
+        };
+        let (image, dirs) = self.source.as_ref()?;
+        let topic = image.topics.get(&partition.topic)?;
+        let state = topic.partition(partition.index).filter(|state| state.has_replica(broker.node()))?;
+        let of_topic = || Arc::new(Settings::of(image, topic, broker.node(), &broker.config.file));
+        let settings = self.settings.entry(topic.id).or_insert_with(of_topic).clone();
+        let load = Load { partition, topic: topic.name.clone(), settings };
+        let replica = loader::create_in(broker, dirs, &directory, &load)?;
+        replica.apply_partition_state(state, active(image));
+        broker.partitions.insert(replica.clone());
+        self.remove(partition);
+        Some(replica)
+    }
+}
+
+impl Broker {
+    /// Returns the replica for a request, without access to the disk. A dormant one is activated; if the log waits to be
+    /// loaded, it is loaded next.
+    #[must_use]
+    pub fn replica(&self, partition: PartitionId) -> Option<Arc<Replica>> {
+        self.partitions.get(partition).or_else(|| self.partitions.dormant.lock().activate(self, partition))
+    }
+
+    /// Activates a replica that its leader has announced, now or when the reconciler adds it.
+    pub(super) fn activate_announced(&self, partition: PartitionId) {
+        let mut dormant = self.partitions.dormant.lock();
+        if dormant.activate(self, partition).is_none() && dormant.announced.len() < ANNOUNCED_MAX {
+            dormant.announced.insert(partition);
+        }
+    }
+
+    /// Calls `visit` with topic, partition index and log directory of each dormant replica, and returns all other replicas.
+    pub(crate) fn list_replicas(&self, mut visit: impl FnMut(&Arc<str>, i32, &Path)) -> Vec<Arc<Replica>> {
+        let (topics, running) = {
+            let dormant = self.partitions.dormant.lock();
+            (dormant.topics.clone(), self.partitions.all())
+        };
+        let image = self.image_arc();
+        for (id, directories) in topics {
+            let Some(topic) = image.topics.get(&id) else { continue };
+            for (index, directory) in (0..).zip(directories) {
+                if let Some(directory) = directory {
+                    visit(&topic.name, index, &directory.path);
+                }
+            }
+        }
+        running
+    }
+}

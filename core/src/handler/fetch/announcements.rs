@@ -1,0 +1,58 @@
+//! Announces partitions with [first records](crate::partition::first_records) to a follower whose session lacks them,
+//! because its replicas may be dormant.
+//!
+//! Announcements are not acknowledged. They are repeated, also in new sessions, until the follower fetches the partition
+//! or the records are committed without it.
+
+use std::time::Duration;
+
+use crate::{
+    ids::PartitionId,
+    partition::first_records::{FirstRecords, Uncommitted},
+    runtime::{Moment, watch},
+};
+
+/// The first request after this time repeats the announcements.
+const REPEAT_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The announcements of one session.
+#[derive(Default)]
+pub(super) struct Announcements {
+    /// `None` in the session of a consumer.
+    uncommitted: Option<watch::Receiver<Uncommitted>>,
+    /// Partitions with a lower number have been checked.
+    next_number: u64,
+    repeated_at: Moment,
+    /// The partitions for the next response.
+    pub(super) pending: Vec<PartitionId>,
+}
+
+impl Announcements {
+    pub(super) fn begin_request(&mut self, now: Moment) {
+        if now.since(self.repeated_at) >= REPEAT_INTERVAL {
+            self.repeated_at = now;
+            self.repeat();
+        }
+    }
+
+    /// Makes [`Announcements::collect`] check all partitions again.
+    pub(super) fn repeat(&mut self) {
+        self.next_number = 0;
+    }
+
+    /// Checks the new partitions, and adds those that are missing in the session to the next response.
+    pub(super) fn collect(
+        &mut self,
+        first_records: &FirstRecords,
+        is_missing: impl Fn(&PartitionId) -> bool,
+    ) {
+        let uncommitted = self.uncommitted.get_or_insert_with(|| first_records.watch()).borrow_and_update();
+        self.pending.extend(uncommitted.since(self.next_number).filter(is_missing));
+        self.next_number = uncommitted.next_number();
+    }
+
+    /// Waits for a new partition; `None` in the session of a consumer. Cancel safe.
+    pub(super) async fn changed(&mut self) -> Option<()> {
+        self.uncommitted.as_mut()?.changed().await.ok()
+    }
+}
