@@ -8,6 +8,7 @@ use std::{
 
 use quorate_consensus::{
     NodeId,
+    ids::PartitionId,
     memory::{Elections, MemoryCluster, MemoryConfig},
     runtime::{
         Clock, Disk, Moment, Rng, TaskScope,
@@ -88,6 +89,12 @@ impl SimulatedCluster {
 
     pub(super) fn nodes(&self) -> Vec<NodeId> {
         self.machines.keys().copied().collect()
+    }
+
+    /// Returns whether a node runs and has a dormant replica of the partition.
+    pub(super) fn is_dormant(&self, node: NodeId, id: PartitionId) -> bool {
+        let process = self.machines.get(&node).and_then(|machine| machine.process.as_ref());
+        process.is_some_and(|process| process.broker.partitions.is_dormant(id))
     }
 
     pub(super) fn any_node(&self) -> NodeId {

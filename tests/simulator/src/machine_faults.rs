@@ -97,6 +97,9 @@ fn is_fully_replicated(cluster: &SimulatedCluster) -> Result<bool, Violation> {
             return Ok(false);
         }
         for (id, partition) in partitions(&image) {
+            if process.broker.partitions.is_dormant(id) && partition.isr.len() == partition.replicas.len() {
+                continue;
+            }
             let replica = process.broker.partitions.get(id);
             let Some(replica) = replica.filter(|_| partition.isr.len() == partition.replicas.len()) else {
                 return Ok(false);

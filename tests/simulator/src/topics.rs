@@ -30,6 +30,11 @@ pub(super) const BRIEF: Topic =
 /// Deleted and created again by the admin client.
 pub(super) const AGAIN: Topic = Topic { name: "again", partitions: 1, configs: &[] };
 
+/// Its partitions get their first records one after the other, so that faults hit dormant replicas.
+pub(super) const SPARSE: Topic = Topic { name: "sparse", partitions: 8, configs: &[] };
+/// The time in which producers write to one partition of [`SPARSE`].
+pub(super) const SPARSE_INTERVAL: Duration = Duration::from_millis(1500);
+
 /// The topic of the group coordinators, which create it.
 pub(super) const OFFSETS: Topic =
     Topic { name: "__consumer_offsets", partitions: 1, configs: &[("cleanup.policy", "compact")] };
@@ -63,7 +68,7 @@ pub(super) fn record<'a>(topic: &Topic, value: &'a str) -> (Option<String>, Opti
 /// Returns the topics of a seed.
 pub(super) fn for_seed(seed: u64) -> Vec<Topic> {
     let rng = Rng::seeded(seed ^ 0x70_91C5);
-    let others = [FAST, LOOSE, BRIEF, AGAIN, LATEST];
+    let others = [FAST, LOOSE, BRIEF, AGAIN, LATEST, SPARSE];
     let mut topics = vec![ORDERS];
     topics.extend(others.into_iter().filter(|_| rng.below(5) < 2));
     topics

@@ -18,7 +18,7 @@ use quorate_core::protocol::{
 };
 
 use super::{ClusterClient, SharedHistory, TopicMetadata};
-use crate::topics::Topic;
+use crate::topics::{SPARSE, Topic};
 
 /// Timestamp of ListOffsets for the log start.
 const EARLIEST: i64 = -2;
@@ -46,6 +46,10 @@ impl Consumer {
     }
 
     pub(super) async fn run(mut self) {
+        // A consumer would activate the leader.
+        while self.topic == SPARSE && self.index % 3 != 0 && !self.history.lock().finishing {
+            self.client.pause().await;
+        }
         loop {
             if self.poll().await.is_none() {
                 self.client.invalidate(&self.topic);

@@ -29,7 +29,7 @@ use quorate_core::protocol::{
 
 use super::{
     node::{Shared, name},
-    topics::Topic,
+    topics::{SPARSE, Topic},
 };
 
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -58,7 +58,7 @@ pub(super) fn start(
     let mut number = 100;
     for topic in topics {
         for index in 0..topic.partitions {
-            for again in [false, true] {
+            for again in [false, true].into_iter().filter(|again| !again || *topic != SPARSE) {
                 number += 1;
                 let client = ClusterClient::new(shared, disk, &format!("consumer{number}"), number);
                 let consumer = consumer::Consumer::new(*topic, index, again, client, history.clone());

@@ -19,7 +19,7 @@ use quorate_core::protocol::{
 };
 
 use super::{ClusterClient, SharedHistory};
-use crate::topics::{self, ORDERS, Topic};
+use crate::topics::{self, ORDERS, SPARSE, SPARSE_INTERVAL, Topic};
 
 /// Time in which a batch is retried.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
@@ -80,8 +80,7 @@ impl Producer {
             let Some(identity) = self.identity().await else { continue };
             let topic = self.any_topic();
             let Some(metadata) = self.client.metadata(&topic).await else { continue };
-            let index = self.client.rng.below(topic.partitions.unsigned_abs().into());
-            let id = PartitionId { topic: metadata.topic, index: i32::try_from(index).unwrap_or(0) };
+            let id = PartitionId { topic: metadata.topic, index: self.any_partition(&topic) };
             let batch = self.next_batch(topic, id, identity);
             self.history.lock().in_flight += 1;
             let delivery = self.deliver(&batch).await;
@@ -98,6 +97,15 @@ impl Producer {
         let chosen = self.client.rng.below(2 * self.topics.len() as u64);
         let chosen = usize::try_from(chosen).unwrap_or(0);
         self.topics.get(chosen).copied().unwrap_or(ORDERS)
+    }
+
+    fn any_partition(&self, topic: &Topic) -> i32 {
+        if *topic == SPARSE {
+            let intervals =
+                self.client.clock.now().since(Moment::default()).as_millis() / SPARSE_INTERVAL.as_millis();
+            return i32::try_from(intervals).unwrap_or(0) % topic.partitions;
+        }
+        i32::try_from(self.client.rng.below(topic.partitions.unsigned_abs().into())).unwrap_or(0)
     }
 
     async fn identity(&mut self) -> Option<Identity> {

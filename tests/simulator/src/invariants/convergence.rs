@@ -65,6 +65,10 @@ fn partitions_not_converged(cluster: &SimulatedCluster) -> Option<String> {
             .is_some_and(|topic| settings::durability(&image, topic) == DurabilityLevel::Synced);
         for machine in cluster.machines.values() {
             let node = machine.node;
+            let is_empty = || leader_of(cluster, id).is_none_or(|leader| leader.progress.log_end.0 == 0);
+            if cluster.is_dormant(node, id) && is_empty() {
+                continue;
+            }
             let replica = machine.process.as_ref().and_then(|process| process.broker.partitions.get(id));
             let Some(replica) = replica else { return Some(format!("node {node} has no replica of {id}")) };
             let now = replica.progress();

@@ -265,8 +265,8 @@ fn check_completeness<'a>(
         );
     }
     for &member in partition.isr.iter().chain(&partition.elr) {
-        let Some(one) = find(member) else { continue };
-        let end = one.progress.log_end;
+        let dormant = || cluster.is_dormant(member, id).then_some(Offset(0));
+        let Some(end) = find(member).map(|one| one.progress.log_end).or_else(dormant) else { continue };
         ensure!(
             2,
             end >= max_high_watermark,

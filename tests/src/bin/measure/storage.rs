@@ -38,8 +38,11 @@ pub(super) fn idle_partitions() {
     let before = cpu_seconds(pid);
     thread::sleep(IDLE_TIME);
     row("idle CPU of a node, % of a core", (cpu_seconds(pid) - before) * 100.0 / IDLE_TIME.as_secs_f64());
-    row("memory of a node, bytes a partition", (resident(pid).0 - empty) * f64::from(1 << 20) / 1e5);
+    let bytes_each = |pid| (resident(pid).0 - empty) * f64::from(1 << 20) / 1e5;
+    row("memory of a node, bytes a partition", bytes_each(pid));
     kill_and_stop(&mut cluster, "idle9", TOPIC_PARTITIONS);
+    row("memory of that node afterwards, bytes a partition", bytes_each(pid));
+    row("memory of the restarted node, bytes a partition", bytes_each(cluster.node(3).pid()));
 }
 
 /// Restarts a node whose partitions are all in use.
