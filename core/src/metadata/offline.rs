@@ -47,7 +47,7 @@ pub fn offline_partitions(image: &Image) -> impl Iterator<Item = OfflinePartitio
 pub fn summary(image: &Image) -> Option<String> {
     let partitions = image.topics.values().flat_map(|topic| &topic.partitions);
     let count = partitions.filter(|partition| !partition.has_leader()).count();
-    let listed = offline_partitions(image).take(LISTED_MAX);
+    let listed = offline_partitions(image).take(LISTED_MAX.min(count));
     let listed: Vec<String> = listed.map(|partition| partition.to_string()).collect();
     let more = count - listed.len();
     let listed = listed.join(", ");

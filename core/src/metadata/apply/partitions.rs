@@ -138,6 +138,8 @@ fn alter_one(draft: &mut Image, sender: NodeId, change: &IsrChange) -> Result<Pa
     let recovered = Partition { recovering: change.recovering, ..partition.clone() };
     let wanted = Wanted { isr, loss: None };
     let mut result = partition_change(draft, &topic, &recovered, &wanted)?;
+    // With a second reference, each change of a request would copy a chunk of partitions.
+    drop(topic);
     let unnumbered = result.after.partition_epoch == partition.partition_epoch;
     if unnumbered && change.recovering != partition.recovering {
         // The end of a recovery is a change of its own.
