@@ -46,11 +46,13 @@ pub enum MetadataVersion {
     DemotedBrokers = 6,
     /// Partitions can be reassigned, and brokers unregistered.
     Reassignments = 7,
+    /// Followers in the ISR do not fetch an empty partition until its leader announces the first records.
+    DormantReplicas = 8,
 }
 
 impl MetadataVersion {
     /// The highest level that this build supports. A new cluster starts with it.
-    pub const LATEST: Self = Self::Reassignments;
+    pub const LATEST: Self = Self::DormantReplicas;
 
     #[must_use]
     pub fn level(self) -> u32 {
@@ -70,7 +72,8 @@ pub fn of(image: &Image) -> MetadataVersion {
         4 => MetadataVersion::LostLogs,
         5 => MetadataVersion::WriteAheadLog,
         6 => MetadataVersion::DemotedBrokers,
-        _ => MetadataVersion::Reassignments,
+        7 => MetadataVersion::Reassignments,
+        _ => MetadataVersion::DormantReplicas,
     }
 }
 
