@@ -57,7 +57,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     while !shared.is_stopping() {
         let opened = tokio::select! { biased;
             () = shared.stopping() => return,
-            opened = Session::open(&shared, previous_leader.as_ref(), resignation) => opened,
+            opened = LeaseSession::open(&shared, previous_leader.as_ref(), resignation) => opened,
         };
         let Some(session) = opened else {
             let pause = shared.runtime.clock.sleep(RETRY_INTERVAL * 4);
@@ -94,7 +94,7 @@ struct Resignation {
     until: Moment,
 }
 
-struct Session<'a> {
+struct LeaseSession<'a> {
     shared: &'a Shared,
     me: Candidate,
     /// The leader key's value that this node's previous process has left.
@@ -104,7 +104,7 @@ struct Session<'a> {
     renewed_at: Mutex<Moment>,
 }
 
-impl<'a> Session<'a> {
+impl<'a> LeaseSession<'a> {
     /// `None` if etcd does not respond or rejects the lease or the registration.
     async fn open(
         shared: &'a Shared,

@@ -46,24 +46,24 @@ impl Consensus for Openraft {
             engine.run().await
         };
         context.run(resume, &CODEC, engine).await?;
-        Ok(Arc::new(RunningOpenraft { voter, node }))
+        Ok(Arc::new(OpenraftHandle { voter, node }))
     }
 }
 
-struct RunningOpenraft {
+struct OpenraftHandle {
     voter: Handle,
     /// Set once the cluster has been bootstrapped.
     node: Arc<OnceLock<Arc<Node>>>,
 }
 
-impl RunningOpenraft {
+impl OpenraftHandle {
     async fn save_snapshot(&self, snapshot: Snapshot) -> Result<(), CompactError> {
         self.node.get().ok_or(CompactError::Foreign)?.save_snapshot(snapshot).await
     }
 }
 
 #[async_trait]
-impl ConsensusHandle for RunningOpenraft {
+impl ConsensusHandle for OpenraftHandle {
     fn leader_events(&self) -> LeaderEvents {
         self.voter.shared.announcer.subscribe()
     }

@@ -43,18 +43,18 @@ impl Consensus for Raftrs {
             engine.map_err(|error| error.0)?.run().await.map_err(|error| error.0)
         };
         context.run(resume, &CODEC, engine).await?;
-        Ok(Arc::new(RunningRaftrs { voter, requests, compacting: tokio::sync::Mutex::new(()) }))
+        Ok(Arc::new(RaftrsHandle { voter, requests, compacting: tokio::sync::Mutex::new(()) }))
     }
 }
 
-struct RunningRaftrs {
+struct RaftrsHandle {
     voter: Handle,
     requests: mpsc::Sender<Request>,
     /// One snapshot is saved at a time.
     compacting: tokio::sync::Mutex<()>,
 }
 
-impl RunningRaftrs {
+impl RaftrsHandle {
     async fn save_snapshot(&self, snapshot: Snapshot) -> Result<(), CompactError> {
         let shared = &self.voter.shared;
         let storage = shared.storage.get().ok_or(CompactError::Foreign)?;
@@ -67,7 +67,7 @@ impl RunningRaftrs {
 }
 
 #[async_trait]
-impl ConsensusHandle for RunningRaftrs {
+impl ConsensusHandle for RaftrsHandle {
     fn leader_events(&self) -> LeaderEvents {
         self.voter.shared.announcer.subscribe()
     }

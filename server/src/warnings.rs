@@ -7,7 +7,7 @@ use quorate_core::{
     broker::{Broker, BrokerState},
     metadata::{
         Image,
-        configs::{Scope, broker_keys, broker_setting},
+        configs::{ConfigScope, broker_keys, broker_setting},
     },
 };
 
@@ -19,7 +19,7 @@ pub(crate) async fn log_ineffective_configs(broker: Arc<Broker>) {
         _ = state.wait_for(|state| *state == BrokerState::Running) => {}
     }
     let (image, file) = (broker.image_arc(), &broker.config.file);
-    for key in broker_keys().filter(|key| key.scope == Scope::ClusterOnly) {
+    for key in broker_keys().filter(|key| key.scope == ConfigScope::ClusterOnly) {
         let (name, effective) =
             (key.name, broker_setting(&image, broker.node(), file, key).value.unwrap_or_default());
         if let Some(value) = file.get(name).filter(|value| **value != effective) {

@@ -47,14 +47,14 @@ impl Backend {
     /// # Panics
     /// If the library was not built.
     #[must_use]
-    pub fn library(folder: &Path, name: &str) -> Self {
-        Self::Library { path: copied_library(folder, name), options: Vec::new() }
+    pub fn library(directory: &Path, name: &str) -> Self {
+        Self::Library { path: copied_library(directory, name), options: Vec::new() }
     }
 
     /// A plugin whose nodes share the directory `store` in `folder`.
     #[must_use]
-    pub fn shared_folder(library: PathBuf, folder: &Path) -> Self {
-        let store = folder.join("store").display().to_string();
+    pub fn shared_folder(library: PathBuf, directory: &Path) -> Self {
+        let store = directory.join("store").display().to_string();
         Self::Library { path: library, options: vec![("store".to_owned(), store)] }
     }
 
@@ -94,10 +94,10 @@ impl Backend {
 /// # Panics
 /// If an example cannot be built.
 #[must_use]
-pub fn example_plugin_cluster(folder: &Path, extra: &str) -> Cluster {
-    let in_rust = copied_library(folder, "libshared_folder.so");
-    let in_c = format!("plugin:{}", build_c_example(folder).display());
-    let mut cluster = Cluster::prepare_with(3, &Backend::shared_folder(in_rust, folder), extra);
+pub fn example_plugin_cluster(directory: &Path, extra: &str) -> Cluster {
+    let in_rust = copied_library(directory, "libshared_folder.so");
+    let in_c = format!("plugin:{}", build_c_example(directory).display());
+    let mut cluster = Cluster::prepare_with(3, &Backend::shared_folder(in_rust, directory), extra);
     for id in [1, 2] {
         cluster.node(id).set("consensus", &in_c);
     }
@@ -110,8 +110,8 @@ pub fn example_plugin_cluster(folder: &Path, extra: &str) -> Cluster {
 /// # Panics
 /// If it was not built.
 #[must_use]
-pub fn copied_library(folder: &Path, name: &str) -> PathBuf {
-    let (built, copy) = (built_library(name), folder.join(name));
+pub fn copied_library(directory: &Path, name: &str) -> PathBuf {
+    let (built, copy) = (built_library(name), directory.join(name));
     fs::copy(&built, &copy).unwrap_or_else(|error| panic!("{}: {error}", built.display()));
     copy
 }
@@ -124,7 +124,7 @@ pub fn copied_library(folder: &Path, name: &str) -> PathBuf {
 pub fn built_library(name: &str) -> PathBuf {
     let profile = binary().with_file_name("");
     // Cargo writes examples to one directory, and dependencies to the other.
-    let places = ["examples", "deps"].map(|folder| profile.join(folder).join(name));
+    let places = ["examples", "deps"].map(|directory| profile.join(directory).join(name));
     let built = places.into_iter().find(|place| place.exists());
     built.unwrap_or_else(|| panic!("{name} is missing in {}: run `make test`", profile.display()))
 }

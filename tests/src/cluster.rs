@@ -23,7 +23,7 @@ pub use crate::{
 
 /// A cluster. Its processes are killed and its files are removed on drop.
 pub struct Cluster {
-    folder: TempDir,
+    directory: TempDir,
     nodes: Vec<Node>,
 }
 
@@ -92,14 +92,14 @@ impl Cluster {
 
     fn prepare_nodes(count: u32, controllers: u32, backend: &Backend, extra: &str) -> Self {
         let brokers = if count == controllers { count } else { count - controllers };
-        let folder = tempfile::tempdir().expect("a temporary directory");
+        let directory = tempfile::tempdir().expect("a temporary directory");
         let base = free_ports(PORTS_PER_NODE * u16::try_from(count).expect("few nodes"));
         let port = |id: u32| base + PORTS_PER_NODE * u16::try_from(id - 1).expect("few nodes");
         let voters: Vec<String> =
             (1..=controllers).map(|id| format!("{id}@127.0.0.1:{}", port(id) + 1)).collect();
         let mut nodes = Vec::new();
         for id in 1..=count {
-            let at = folder.path().join(format!("node-{id}"));
+            let at = directory.path().join(format!("node-{id}"));
             fs::create_dir_all(&at).expect("the node's directory");
             let roles = match id <= controllers {
                 true if count == controllers => ProcessRoles::Both,
@@ -120,7 +120,7 @@ impl Cluster {
             fs::write(&node.properties, text).expect("the properties");
             nodes.push(node);
         }
-        Self { folder, nodes }
+        Self { directory, nodes }
     }
 
     /// Waits until every running node is ready.
@@ -157,8 +157,8 @@ impl Cluster {
 
     /// The directory with all files of the cluster.
     #[must_use]
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
     /// Waits for an active controller and returns its id.
@@ -430,8 +430,8 @@ impl Node {
 impl Drop for Cluster {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            self.folder.disable_cleanup(true);
-            eprintln!("the files of the failed test are retained in {}", self.folder.path().display());
+            self.directory.disable_cleanup(true);
+            eprintln!("the files of the failed test are retained in {}", self.directory.path().display());
         }
     }
 }
@@ -452,9 +452,10 @@ pub fn binary() -> PathBuf {
         return named.into();
     }
     let own = std::env::current_exe().expect("the program's own path");
-    // Tests are in target/<profile>/deps, programs one folder above.
-    let folder = own.parent().expect("a folder");
-    let profile = if folder.ends_with("deps") { folder.parent().expect("target/<profile>") } else { folder };
+    // Tests are in target/<profile>/deps, programs one directory above.
+    let directory = own.parent().expect("a folder");
+    let profile =
+        if directory.ends_with("deps") { directory.parent().expect("target/<profile>") } else { directory };
     let binary = profile.join("quorate");
     assert!(binary.exists(), "{} is missing: run `make test`, which builds it", binary.display());
     binary

@@ -46,7 +46,7 @@ impl Release {
 /// A member of an etcd cluster, usually the only one. Killed on drop.
 pub struct EtcdServer {
     release: Release,
-    folder: TempDir,
+    directory: TempDir,
     /// The number of restores, each of which creates a new data directory.
     restores: u32,
     name: String,
@@ -106,7 +106,7 @@ impl EtcdServer {
             members.map(|(number, port)| format!("{}=http://127.0.0.1:{}", name(number), port + 1)).collect();
         let server = |(number, port)| Self {
             release,
-            folder: tempfile::tempdir().expect("a temporary directory"),
+            directory: tempfile::tempdir().expect("a temporary directory"),
             restores: 0,
             name: name(number),
             port,
@@ -144,7 +144,7 @@ impl EtcdServer {
             if self.arguments.iter().any(|argument| argument == "--cert-file") { "https" } else { "http" };
         let (client, peer) =
             (format!("{scheme}://{}", self.address()), format!("http://{}", self.peer_address()));
-        let log = fs::File::create(self.folder.path().join("etcd.log")).expect("a log file");
+        let log = fs::File::create(self.directory.path().join("etcd.log")).expect("a log file");
         let mut command = killed_with_parent(&self.release.binary());
         command
             .args(["--name", &self.name, "--logger", "zap", "--log-level", "warn"])
@@ -191,17 +191,17 @@ impl EtcdServer {
     /// The log since the last start.
     #[must_use]
     pub fn log(&self) -> String {
-        fs::read_to_string(self.folder.path().join("etcd.log")).unwrap_or_default()
+        fs::read_to_string(self.directory.path().join("etcd.log")).unwrap_or_default()
     }
 
     /// The server's temporary directory, for certificates and backups.
     #[must_use]
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
     fn data(&self) -> PathBuf {
-        self.folder.path().join(format!("data-{}", self.restores))
+        self.directory.path().join(format!("data-{}", self.restores))
     }
 
     /// Kills the process with SIGKILL.
@@ -264,7 +264,7 @@ impl EtcdServer {
     /// # Panics
     /// If the backup fails.
     pub async fn back_up_by(&self, client: &mut Client) -> PathBuf {
-        let file = self.folder.path().join(format!("backup-{}.db", self.restores));
+        let file = self.directory.path().join(format!("backup-{}.db", self.restores));
         let mut stream = client.snapshot().await.expect("a backup");
         let mut bytes = Vec::new();
         while let Some(part) = stream.message().await.expect("a part of the backup") {

@@ -16,7 +16,7 @@ use crate::{
 
 /// A cluster of Apache Kafka. Each node is broker and controller.
 pub struct Kafka {
-    folder: TempDir,
+    directory: TempDir,
     nodes: Vec<Child>,
     ports: Vec<u16>,
 }
@@ -44,12 +44,12 @@ impl Kafka {
     /// If the storage tool fails.
     #[must_use]
     pub fn formatted(count: u16, extra: &str) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary directory");
+        let directory = tempfile::tempdir().expect("a temporary directory");
         let base = free_ports(count * 10);
         let port = |id: u16| base + (id - 1) * 10;
         let voters: Vec<String> = (1..=count).map(|id| format!("{id}@127.0.0.1:{}", port(id) + 1)).collect();
         let (voters, replication) = (voters.join(","), count.min(3));
-        let cluster = Self { folder, nodes: Vec::new(), ports: (1..=count).map(port).collect() };
+        let cluster = Self { directory, nodes: Vec::new(), ports: (1..=count).map(port).collect() };
         for id in 1..=count {
             let (client, controller) = (port(id), port(id) + 1);
             let data = cluster.data(id);
@@ -78,7 +78,7 @@ impl Kafka {
     /// # Panics
     /// If Java is not installed.
     pub fn run(&mut self, id: u16) {
-        let log = fs::File::create(self.folder.path().join(format!("kafka-{id}.log"))).expect("a log");
+        let log = fs::File::create(self.directory.path().join(format!("kafka-{id}.log"))).expect("a log");
         // The options of `kafka-server-start.sh`.
         let options = [
             "-server",
@@ -98,11 +98,11 @@ impl Kafka {
     /// The log directory of a node.
     #[must_use]
     pub fn data(&self, id: u16) -> PathBuf {
-        self.folder.path().join(format!("kafka-{id}"))
+        self.directory.path().join(format!("kafka-{id}"))
     }
 
     fn properties(&self, id: u16) -> PathBuf {
-        self.folder.path().join(format!("kafka-{id}.properties"))
+        self.directory.path().join(format!("kafka-{id}.properties"))
     }
 
     /// The client listeners, for `bootstrap.servers`.

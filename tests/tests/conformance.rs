@@ -110,13 +110,13 @@ mod mutants {
         }
     }
 
-    fn failed_within_a_second(name: &str, mutation: Mutation, said: &str) {
+    fn failed_within_a_second(name: &str, mutation: Mutation, expected_reason: &str) {
         let clock = Clock::system();
         let begun = clock.now();
         let result: CaseResult = run(name, &Mutant::in_real_time(mutation));
         let took = clock.now().since(begun);
         let Err(NotPassed::Failed(reason)) = result else { panic!("{mutation:?} is not failed: {result:?}") };
-        assert!(reason.contains(said), "{reason}");
+        assert!(reason.contains(expected_reason), "{reason}");
         // The limit is one second; the rest is for threads to be started and joined.
         assert!(took < Duration::from_millis(2500), "failed after {took:?}: {reason}");
     }

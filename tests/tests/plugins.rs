@@ -47,21 +47,21 @@ fn test_failures(backend: &Backend) {
 
 #[test]
 fn the_raftrs_plugin_survives_failures() {
-    let folder = tempfile::tempdir().expect("a folder");
-    test_failures(&Backend::library(folder.path(), "libraftrs_library.so"));
+    let directory = tempfile::tempdir().expect("a folder");
+    test_failures(&Backend::library(directory.path(), "libraftrs_library.so"));
 }
 
 #[test]
 fn the_openraft_plugin_survives_failures() {
-    let folder = tempfile::tempdir().expect("a folder");
-    test_failures(&Backend::library(folder.path(), "libopenraft_library.so"));
+    let directory = tempfile::tempdir().expect("a folder");
+    test_failures(&Backend::library(directory.path(), "libopenraft_library.so"));
 }
 
 #[test]
 fn the_etcd_plugin_survives_failures() {
     let etcd = EtcdServer::start_with(Release::Current, &["--unsafe-no-fsync"]);
-    let folder = tempfile::tempdir().expect("a folder");
-    let path = copied_library(folder.path(), "libetcd_library.so");
+    let directory = tempfile::tempdir().expect("a folder");
+    let path = copied_library(directory.path(), "libetcd_library.so");
     let option = |name: &str, value: &str| (name.to_owned(), value.to_owned());
     let options = vec![
         option("endpoints", &etcd.address()),
@@ -73,15 +73,15 @@ fn the_etcd_plugin_survives_failures() {
 
 #[test]
 fn the_example_plugin_in_rust_survives_failures() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let library = copied_library(folder.path(), "libshared_folder.so");
-    test_failures(&Backend::shared_folder(library, folder.path()));
+    let directory = tempfile::tempdir().expect("a folder");
+    let library = copied_library(directory.path(), "libshared_folder.so");
+    test_failures(&Backend::shared_folder(library, directory.path()));
 }
 
 #[test]
 fn the_example_plugin_in_c_survives_failures() {
-    let folder = tempfile::tempdir().expect("a folder");
-    test_failures(&Backend::shared_folder(build_c_example(folder.path()), folder.path()));
+    let directory = tempfile::tempdir().expect("a folder");
+    test_failures(&Backend::shared_folder(build_c_example(directory.path()), directory.path()));
 }
 
 fn is_controller(cluster: &mut Cluster, id: u32) -> bool {
@@ -92,9 +92,9 @@ fn is_controller(cluster: &mut Cluster, id: u32) -> bool {
 /// Pauses the leader for several leases. Another node is elected, and fences the first.
 #[test]
 fn a_paused_leader_is_fenced_after_it_is_resumed() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a folder");
     let mut cluster =
-        Cluster::start(3, &Backend::shared_folder(build_c_example(folder.path()), folder.path()));
+        Cluster::start(3, &Backend::shared_folder(build_c_example(directory.path()), directory.path()));
     cluster.wait_ready();
     let leader = cluster.controller();
     cluster.node(leader).signal(Signal::STOP);
@@ -112,9 +112,9 @@ fn a_paused_leader_is_fenced_after_it_is_resumed() {
 }
 
 /// Runs `quorate server` with an invalid configuration. Returns its exit code and error.
-fn start_error(folder: &Path, consensus: &str, extra: &str) -> (Option<i32>, String) {
-    let file = folder.join("server.properties");
-    let data = folder.join("data");
+fn start_error(directory: &Path, consensus: &str, extra: &str) -> (Option<i32>, String) {
+    let file = directory.join("server.properties");
+    let data = directory.join("data");
     let text = format!(
         "node.id=1\nprocess.roles=broker,controller\nlisteners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0\n\
          controller.listener.names=CONTROLLER\nquorate.http.listener=none\nlog.dirs={}\nconsensus={consensus}\n{extra}",
@@ -128,18 +128,18 @@ fn start_error(folder: &Path, consensus: &str, extra: &str) -> (Option<i32>, Str
 
 #[test]
 fn an_unusable_plugin_is_a_configuration_error_with_the_reason() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let path = |name: &str| format!("plugin:{}", folder.path().join(name).display());
-    fs::write(folder.path().join("text.so"), "no library").expect("a file");
-    let library = copied_library(folder.path(), "libraftrs_library.so");
+    let directory = tempfile::tempdir().expect("a folder");
+    let path = |name: &str| format!("plugin:{}", directory.path().join(name).display());
+    fs::write(directory.path().join("text.so"), "no library").expect("a file");
+    let library = copied_library(directory.path(), "libraftrs_library.so");
     let named = format!("plugin:{}", library.display());
-    let open = folder.path().join("open.so");
+    let open = directory.path().join("open.so");
     fs::copy(&library, &open).expect("a copy");
     fs::set_permissions(&open, fs::Permissions::from_mode(0o666)).expect("its mode");
     let built = |name: &str, define: &str| {
-        let folder = folder.path().join(name);
-        fs::create_dir(&folder).expect("a folder");
-        format!("plugin:{}", build_fixture(&folder, "hostile", &[define.to_owned()]).display())
+        let directory = directory.path().join(name);
+        fs::create_dir(&directory).expect("a folder");
+        format!("plugin:{}", build_fixture(&directory, "hostile", &[define.to_owned()]).display())
     };
     for (consensus, extra, sentence) in [
         ("plugin:relative.so".to_owned(), "", "must be absolute"),
@@ -157,7 +157,7 @@ fn an_unusable_plugin_is_a_configuration_error_with_the_reason() {
         (named.clone(), "consensus.listener=127.0.0.1:0\n", "must be set together"),
         (named, "consensus.plugin.tail=long\n", "consensus.plugin.tail=long: not a number"),
     ] {
-        let (code, error) = start_error(folder.path(), &consensus, extra);
+        let (code, error) = start_error(directory.path(), &consensus, extra);
         assert_eq!(code, Some(78), "{consensus} {extra}: {error}");
         assert!(error.contains(sentence), "{consensus} {extra}: {error}");
     }
@@ -165,11 +165,12 @@ fn an_unusable_plugin_is_a_configuration_error_with_the_reason() {
 
 #[test]
 fn a_plugin_that_panics_stops_the_process_with_an_error() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let consensus = format!("plugin:{}", copied_library(folder.path(), "libpanics.so").display());
+    let directory = tempfile::tempdir().expect("a folder");
+    let consensus = format!("plugin:{}", copied_library(directory.path(), "libpanics.so").display());
     // `create` reads the configuration, so its errors are configuration errors.
     for (entry, ends_with) in [("create", 78), ("start", 1), ("status", 1), ("next_committed", 1)] {
-        let (code, error) = start_error(folder.path(), &consensus, &format!("consensus.plugin.in={entry}\n"));
+        let (code, error) =
+            start_error(directory.path(), &consensus, &format!("consensus.plugin.in={entry}\n"));
         assert_eq!(code, Some(ends_with), "{entry}: {error}");
         let last = error.lines().last().unwrap_or_default();
         let sentence = format!("panicked in {entry}; the log lines above show the location");
@@ -180,8 +181,8 @@ fn a_plugin_that_panics_stops_the_process_with_an_error() {
 
 #[test]
 fn a_log_directory_of_a_plugin_is_rejected_by_another_backend() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let backend = Backend::library(folder.path(), "libraftrs_library.so");
+    let directory = tempfile::tempdir().expect("a folder");
+    let backend = Backend::library(directory.path(), "libraftrs_library.so");
     let mut cluster = Cluster::start(1, &backend);
     cluster.wait_ready();
     assert_eq!(cluster.node(1).terminate(), Some(0), "{}", cluster.logs());
@@ -191,8 +192,8 @@ fn a_log_directory_of_a_plugin_is_rejected_by_another_backend() {
     let log = cluster.node(1).log_tail();
     assert!(log.contains("consensus=plugin:raftrs, but consensus=raftrs is configured"), "{log}");
     // The file of a plugin may be moved.
-    let moved = folder.path().join("moved.so");
-    fs::copy(folder.path().join("libraftrs_library.so"), &moved).expect("a copy");
+    let moved = directory.path().join("moved.so");
+    fs::copy(directory.path().join("libraftrs_library.so"), &moved).expect("a copy");
     cluster.node(1).set("consensus", &format!("plugin:{}", moved.display()));
     cluster.node(1).start();
     cluster.wait_ready();

@@ -372,7 +372,7 @@ impl Broker {
     }
 
     /// The effective value of a numeric broker config.
-    pub(crate) fn parsed<T: FromStr>(&self, name: &str) -> Option<T> {
+    pub(crate) fn numeric_setting<T: FromStr>(&self, name: &str) -> Option<T> {
         self.setting(name)?.parse().ok()
     }
 

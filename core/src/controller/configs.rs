@@ -7,7 +7,7 @@ use crate::{
         Command, Image,
         command::{ConfigChange, ConfigOperation, ConfigTarget, NoOp, SetConfigs},
         configs::{
-            AddressLimits, ConfigError, Configs, Key, Scope, broker_key, broker_keys, broker_setting,
+            AddressLimits, ConfigError, ConfigScope, Configs, Key, broker_key, broker_keys, broker_setting,
             conflict, group_conflict, group_key, items,
             resource_type::{BROKER, GROUP, TOPIC},
             topic_key, topic_setting,
@@ -251,9 +251,9 @@ fn key(target: &ConfigTarget, name: &str) -> Result<&'static Key, ConfigError> {
         ConfigTarget::Broker(_) | ConfigTarget::Cluster(_) => broker_key(name)?,
     };
     match (key.scope, target) {
-        (Scope::ReadOnly, _) => Err(ConfigError::ReadOnly(key.name)),
-        (Scope::ClusterOnly, ConfigTarget::Broker(_)) => Err(ConfigError::ClusterOnly(key.name)),
-        (Scope::PerBroker, ConfigTarget::Cluster(_)) => Err(ConfigError::PerBroker(key.name)),
+        (ConfigScope::ReadOnly, _) => Err(ConfigError::ReadOnly(key.name)),
+        (ConfigScope::ClusterOnly, ConfigTarget::Broker(_)) => Err(ConfigError::ClusterOnly(key.name)),
+        (ConfigScope::PerBroker, ConfigTarget::Cluster(_)) => Err(ConfigError::PerBroker(key.name)),
         _ => Ok(key),
     }
 }

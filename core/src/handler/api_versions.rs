@@ -4,7 +4,7 @@ use bytes::BytesMut;
 
 use super::{
     Handlers,
-    request::{Closed, ConnectionContext, Request, Response},
+    request::{CloseReason, ConnectionContext, Request, Response},
 };
 use crate::{
     ids::{NodeId, base64_id},
@@ -31,7 +31,7 @@ pub(super) fn unsupported(correlation_id: i32) -> Response {
     header::write_response(frame.buffer(), correlation_id, false, &InternalFields::default());
     match bodies::encode(frame.buffer(), &body, ApiKey::API_VERSIONS, 0) {
         Ok(()) => Response::Frame(frame),
-        Err(error) => Response::Close(Closed(error.to_string())),
+        Err(error) => Response::Close(CloseReason(error.to_string())),
     }
 }
 
@@ -40,7 +40,7 @@ pub(super) fn handle(
     handlers: &Handlers,
     context: &ConnectionContext,
     request: &Request,
-) -> Result<Response, Closed> {
+) -> Result<Response, CloseReason> {
     let requested = DecodedRequest::read(request)?;
     let response = match requested.problem(handlers, request.version) {
         Some(error) => ApiVersionsResponse::default().with_error_code(error.0),
@@ -50,7 +50,7 @@ pub(super) fn handle(
     let response = request.respond_raw(|buffer: &mut BytesMut| {
         encoded = bodies::encode(buffer, &response, ApiKey::API_VERSIONS, request.version.min(RESPONSE_MAX));
     });
-    encoded.map_err(|error| Closed(error.to_string()))?;
+    encoded.map_err(|error| CloseReason(error.to_string()))?;
     Ok(response)
 }
 

@@ -71,7 +71,7 @@ impl Handlers {
         if !self.creations.lock().insert(CONSUMER_OFFSETS.to_owned()) {
             return;
         }
-        let number = |name| self.broker.parsed::<i32>(name).unwrap_or(-1);
+        let number = |name| self.broker.numeric_setting::<i32>(name).unwrap_or(-1);
         let config = |name, value: String| {
             CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
         };

@@ -25,7 +25,7 @@ use futures_util::FutureExt as _;
 
 use super::{
     Handlers, controller,
-    request::{Closed, ConnectionContext, PendingResponse, Response},
+    request::{CloseReason, ConnectionContext, PendingResponse, Response},
 };
 use crate::{
     broker::config::ListenerConfig,
@@ -84,7 +84,7 @@ pub async fn serve(
         ended = connection_loop.run(limits.idle) => ended,
     };
     controller::connection_closed(&connection_loop.handlers, &connection_loop.context);
-    if let Err(Closed(reason)) = ended {
+    if let Err(CloseReason(reason)) = ended {
         tracing::debug!(%peer, listener = %listener.name, "connection closed: {reason}");
     }
 }
@@ -166,7 +166,7 @@ struct Waiting {
 }
 
 impl ConnectionLoop {
-    async fn run(&mut self, idle: Option<Duration>) -> Result<(), Closed> {
+    async fn run(&mut self, idle: Option<Duration>) -> Result<(), CloseReason> {
         let mut waiting = Waiting { active: self.clock.now(), partial: None };
         let mut tick = Box::pin(pause(self.clock.clone(), self.until_check(&waiting, idle)));
         loop {
@@ -190,14 +190,14 @@ impl ConnectionLoop {
     }
 
     /// Returns an error if a timeout has expired.
-    fn check(&self, waiting: &mut Waiting, idle: Option<Duration>) -> Result<(), Closed> {
+    fn check(&self, waiting: &mut Waiting, idle: Option<Duration>) -> Result<(), CloseReason> {
         let now = self.clock.now();
         if !self.pending.is_empty() {
             waiting.active = now;
         }
         let is_partial = self.next_request() != NextRequest::Blocked && self.input.has_partial_frame();
         waiting.partial = is_partial.then(|| waiting.partial.unwrap_or(now));
-        let closed = |reason: &str| Err(Closed(reason.to_owned()));
+        let closed = |reason: &str| Err(CloseReason(reason.to_owned()));
         if waiting.partial.is_some_and(|since| now.since(since) >= FRAME_TIMEOUT) {
             return closed("incomplete request timed out");
         }
@@ -239,7 +239,7 @@ impl ConnectionLoop {
     }
 
     /// Begins requests and writes responses until the connection has to wait.
-    async fn work(&mut self) -> Result<(), Closed> {
+    async fn work(&mut self) -> Result<(), CloseReason> {
         loop {
             // Received requests begin before responses are written, so that one write has several responses.
             while self.ready_bytes() < WRITE_BATCH_BYTES
@@ -258,13 +258,15 @@ impl ConnectionLoop {
         }
     }
 
-    fn take(&mut self, frame: Result<Option<Frame>, FrameError>) -> Result<(), Closed> {
+    fn take(&mut self, frame: Result<Option<Frame>, FrameError>) -> Result<(), CloseReason> {
         match frame {
             Ok(Some(frame)) => {
                 self.pending.push_back(self.handlers.begin(&self.context, frame));
                 Ok(())
             }
-            Err(error @ (FrameError::Length { .. } | FrameError::Stalled)) => Err(Closed(error.to_string())),
+            Err(error @ (FrameError::Length { .. } | FrameError::Stalled)) => {
+                Err(CloseReason(error.to_string()))
+            }
             // The peer has closed the connection. Requests that were received completely are still served, since a
             // producer with acks=0 may send and close; a waiting Fetch or JoinGroup is cancelled.
             Ok(None) | Err(FrameError::Io(_) | FrameError::Truncated) => {
@@ -311,7 +313,7 @@ impl ConnectionLoop {
     }
 
     /// Writes the responses that are ready, in order. Returns true if there were any.
-    async fn write_ready(&mut self) -> Result<bool, Closed> {
+    async fn write_ready(&mut self) -> Result<bool, CloseReason> {
         let mut frames: Vec<OutgoingFrame> = Vec::new();
         let mut closed = Ok(());
         let mut any = false;
@@ -334,17 +336,17 @@ impl ConnectionLoop {
     }
 
     /// Writes responses as fast as the peer receives them.
-    async fn write(&mut self, frames: Vec<OutgoingFrame>) -> Result<(), Closed> {
+    async fn write(&mut self, frames: Vec<OutgoingFrame>) -> Result<(), CloseReason> {
         let holds_memory = self.input.holds_memory();
         let mut written = pin!(write_frames(frames, &mut self.output));
         let mut waited = Duration::ZERO;
         loop {
             if let Ok(written) = self.clock.timeout(CONTENDED_WRITE_TIMEOUT, &mut written).await {
-                return written.map_err(|error: io::Error| Closed(error.to_string()));
+                return written.map_err(|error: io::Error| CloseReason(error.to_string()));
             }
             waited += CONTENDED_WRITE_TIMEOUT;
             if waited >= WRITE_TIMEOUT || (holds_memory && self.memory.is_exhausted()) {
-                return Err(Closed("write timed out".to_owned()));
+                return Err(CloseReason("write timed out".to_owned()));
             }
         }
     }

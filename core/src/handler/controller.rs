@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{
     Handlers,
-    request::{Closed, ConnectionContext, PendingResponse, Pipelining, Request, Response},
+    request::{CloseReason, ConnectionContext, PendingResponse, Pipelining, Request, Response},
 };
 use crate::{
     broker::controller::service::{self, ControllerRequest, Peer, ServeError},
@@ -20,9 +20,9 @@ pub(super) fn begin(
     handlers: &Arc<Handlers>,
     context: &ConnectionContext,
     request: Request,
-) -> Result<PendingResponse, Closed> {
+) -> Result<PendingResponse, CloseReason> {
     let peer =
-        peer(context).ok_or_else(|| Closed(format!("{} without a preceding Hello", request.api.key)))?;
+        peer(context).ok_or_else(|| CloseReason(format!("{} without a preceding Hello", request.api.key)))?;
     let broker = handlers.broker.clone();
     let response = async move {
         let (key, version) = (request.api.key, request.version);
@@ -33,10 +33,10 @@ pub(super) fn begin(
             Err(ServeError::NotController) => {
                 match service::error_response(key, version, ErrorCode::NOT_CONTROLLER) {
                     Some(body) => (body, InternalFields::default()),
-                    None => return Response::Close(Closed(ServeError::NotController.to_string())),
+                    None => return Response::Close(CloseReason(ServeError::NotController.to_string())),
                 }
             }
-            Err(error) => return Response::Close(Closed(error.to_string())),
+            Err(error) => return Response::Close(CloseReason(error.to_string())),
         };
         let mut frame = request.begin_response(&internal_fields);
         frame.buffer().unsplit(body);

@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 
 use super::{
     Handlers,
-    request::{Closed, PendingResponse, Request},
+    request::{CloseReason, PendingResponse, Request},
 };
 use crate::{
     ids::Offset,
@@ -36,7 +36,7 @@ struct Deletion {
     checkpoint: oneshot::Receiver<()>,
 }
 
-pub(super) fn begin(handlers: &Arc<Handlers>, request: Request) -> Result<PendingResponse, Closed> {
+pub(super) fn begin(handlers: &Arc<Handlers>, request: Request) -> Result<PendingResponse, CloseReason> {
     let requested: DeleteRecordsRequest = request.decode()?;
     let image = handlers.broker.image_arc();
     let mut seen = BTreeSet::new();

@@ -2,7 +2,7 @@
 
 use super::{
     Handlers, authorized_operations, metadata,
-    request::{Closed, ConnectionContext, Request, Response},
+    request::{CloseReason, ConnectionContext, Request, Response},
 };
 use crate::{
     ids::{NodeId, base64_id},
@@ -20,7 +20,7 @@ pub(super) fn handle(
     handlers: &Handlers,
     context: &ConnectionContext,
     request: &Request,
-) -> Result<Response, Closed> {
+) -> Result<Response, CloseReason> {
     let requested: DescribeClusterRequest = request.decode()?;
     let refused = match requested.endpoint_type {
         BROKERS => None,

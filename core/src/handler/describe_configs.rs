@@ -4,15 +4,15 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
     Handlers, metadata,
-    request::{Closed, Request, Response},
+    request::{CloseReason, Request, Response},
 };
 use crate::{
     ids::NodeId,
     metadata::{
         Image,
         configs::{
-            Key, Scope, Setting, Source, broker_key, broker_keys, broker_setting, file_value, group_keys,
-            ignored_reason, is_internal_key,
+            ConfigScope, Key, Setting, Source, broker_key, broker_keys, broker_setting, file_value,
+            group_keys, ignored_reason, is_internal_key,
             resource_type::{BROKER, GROUP, TOPIC},
             topic_keys, topic_setting,
         },
@@ -27,7 +27,7 @@ use crate::{
     },
 };
 
-pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, Closed> {
+pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, CloseReason> {
     let requested: DescribeConfigsRequest = request.decode()?;
     let image = handlers.broker.image_arc();
     let describer = Describer {
@@ -130,7 +130,7 @@ impl Describer<'_> {
         Ok(broker_keys()
             .map(|key| {
                 let setting = broker_setting(self.image, self.node, self.file, key);
-                self.describe(key, &setting, self.broker_synonyms(key), key.scope == Scope::ReadOnly)
+                self.describe(key, &setting, self.broker_synonyms(key), key.scope == ConfigScope::ReadOnly)
             })
             .collect())
     }
@@ -143,7 +143,7 @@ impl Describer<'_> {
         let configs = self.image.group_configs.get(name);
         let describe = |key: &'static Key| {
             let mut synonyms = self.synonyms(configs, Source::Group, key);
-            if key.scope == Scope::GroupOnly {
+            if key.scope == ConfigScope::GroupOnly {
                 synonyms.extend(default(key));
             }
             let setting = synonyms.first()?.clone();
@@ -189,7 +189,7 @@ impl Describer<'_> {
     /// All values of a topic's key, by precedence.
     fn topic_synonyms(&self, topic: &Topic, key: &'static Key) -> Vec<Setting> {
         let mut settings = self.synonyms(Some(&topic.configs), Source::Topic, key);
-        if !matches!(key.scope, Scope::Topic { .. }) {
+        if !matches!(key.scope, ConfigScope::Topic { .. }) {
             settings.extend(self.fallback(topic, key, settings.is_empty()));
         }
         settings
@@ -200,7 +200,7 @@ impl Describer<'_> {
         let own = configs.and_then(|configs| configs.get(key.name));
         let own = own.map(|value| Setting { value: Some(value.clone()), source, name: key.name });
         let broker = match key.scope {
-            Scope::Topic { broker } | Scope::Group { broker } => broker_key(broker).ok(),
+            ConfigScope::Topic { broker } | ConfigScope::Group { broker } => broker_key(broker).ok(),
             _ => None,
         };
         own.into_iter().chain(broker.into_iter().flat_map(|key| self.broker_synonyms(key))).collect()

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use super::{
     Handlers,
-    request::{Closed, Request, Response},
+    request::{CloseReason, Request, Response},
 };
 use crate::protocol::{
     bodies::{
@@ -16,7 +16,7 @@ use crate::protocol::{
 /// The size of a volume that is unknown.
 const UNKNOWN_BYTES: i64 = -1;
 
-pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, Closed> {
+pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, CloseReason> {
     let requested: DescribeLogDirsRequest = request.decode()?;
     let is_requested = |name: &str, index: i32| {
         requested.topics.as_ref().is_none_or(|topics| {

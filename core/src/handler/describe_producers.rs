@@ -2,7 +2,7 @@
 
 use super::{
     Handlers,
-    request::{Closed, Request, Response},
+    request::{CloseReason, Request, Response},
 };
 use crate::{
     ids::Offset,
@@ -20,7 +20,7 @@ use crate::{
 /// Stands for no open transaction.
 const NO_TRANSACTION: Offset = Offset(-1);
 
-pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, Closed> {
+pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, CloseReason> {
     let requested: DescribeProducersRequest = request.decode()?;
     let image = handlers.broker.image_arc();
     let topics = requested.topics.into_iter().map(|topic| {

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::{
     Handlers, forwarding,
-    request::{Closed, ConnectionContext, PendingResponse, Request},
+    request::{CloseReason, ConnectionContext, PendingResponse, Request},
 };
 use crate::{
     broker::{ControllerLocation, describe_quorum},
@@ -18,7 +18,7 @@ pub(super) fn begin(
     handlers: &Arc<Handlers>,
     context: &ConnectionContext,
     request: Request,
-) -> Result<PendingResponse, Closed> {
+) -> Result<PendingResponse, CloseReason> {
     let requested: DescribeQuorumRequest = request.decode()?;
     let broker = handlers.broker.clone();
     let is_elsewhere = matches!(*broker.controller_location().borrow(), ControllerLocation::Remote { .. });

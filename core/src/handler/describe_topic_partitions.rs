@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
     Handlers, authorized_operations, metadata,
-    request::{Closed, Request, Response},
+    request::{CloseReason, Request, Response},
 };
 use crate::{
     ids::NodeId,
@@ -25,7 +25,7 @@ use crate::{
 /// Limits the partitions of a response: Kafka's `max.request.partition.size.limit`.
 const PARTITIONS_MAX: i32 = 2000;
 
-pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, Closed> {
+pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, CloseReason> {
     let requested: DescribeTopicPartitionsRequest = request.decode()?;
     let image = handlers.broker.image_arc();
     let every = requested.topics.is_empty();
@@ -39,7 +39,7 @@ pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response,
         .as_ref()
         .map_or(("", 0), |cursor| (cursor.topic_name.as_str(), cursor.partition_index));
     let Ok(first_partition) = usize::try_from(first_partition) else {
-        return Err(Closed("a cursor with a negative partition".to_owned()));
+        return Err(CloseReason("a cursor with a negative partition".to_owned()));
     };
     let limit = usize::try_from(requested.response_partition_limit.clamp(1, PARTITIONS_MAX)).unwrap_or(1);
     let mut page = Page { left: limit, topics: Vec::new(), next: None };

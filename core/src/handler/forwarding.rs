@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     Handlers,
-    request::{Closed, ConnectionContext, PendingResponse, Request},
+    request::{CloseReason, ConnectionContext, PendingResponse, Request},
 };
 use crate::{
     broker::{ClientIdentity, ForwardError},
@@ -44,7 +44,7 @@ pub(super) fn begin<R: Forwarded + Send + Sync + 'static>(
     handlers: &Arc<Handlers>,
     context: &ConnectionContext,
     request: Request,
-) -> Result<PendingResponse, Closed>
+) -> Result<PendingResponse, CloseReason>
 where
     R::Response: Send,
 {

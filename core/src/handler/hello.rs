@@ -3,7 +3,7 @@
 
 use super::{
     Handlers,
-    request::{Closed, ConnectionContext, Request, Response},
+    request::{CloseReason, ConnectionContext, Request, Response},
 };
 use crate::{
     broker::controller::service,
@@ -20,7 +20,7 @@ pub(super) fn handle(
     handlers: &Handlers,
     context: &ConnectionContext,
     request: &Request,
-) -> Result<Response, Closed> {
+) -> Result<Response, CloseReason> {
     let hello = HelloRequest::decode(&request.body)?;
     let mut response = service::hello(&handlers.broker, &hello);
     if let (true, Some((error, message))) = (response.error.is_none(), problem(handlers, context, &hello)) {
@@ -28,7 +28,7 @@ pub(super) fn handle(
         response.message = Some(message);
     }
     if response.error.is_none() && context.hello.set(hello).is_err() {
-        return Err(Closed("second Hello on a connection".to_owned()));
+        return Err(CloseReason("second Hello on a connection".to_owned()));
     }
     Ok(request.respond_raw(|buffer| response.encode(buffer)))
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{
     Handlers,
-    request::{Closed, PendingResponse, Request},
+    request::{CloseReason, PendingResponse, Request},
 };
 use crate::{
     ids::ProducerId,
@@ -14,7 +14,7 @@ use crate::{
     },
 };
 
-pub(super) fn begin(handlers: &Arc<Handlers>, request: Request) -> Result<PendingResponse, Closed> {
+pub(super) fn begin(handlers: &Arc<Handlers>, request: Request) -> Result<PendingResponse, CloseReason> {
     let requested: InitProducerIdRequest = request.decode()?;
     let handlers = handlers.clone();
     Ok(PendingResponse::later(async move {

@@ -2,7 +2,7 @@
 
 use super::{
     Handlers,
-    request::{Closed, Request, Response},
+    request::{CloseReason, Request, Response},
 };
 use crate::{
     metadata::{
@@ -20,7 +20,7 @@ use crate::{
 
 const TYPES: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
 
-pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, Closed> {
+pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, CloseReason> {
     let requested: ListConfigResourcesRequest = request.decode()?;
     let response = ListConfigResourcesResponse::default();
     let types = match request.version {

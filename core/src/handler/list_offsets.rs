@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
     Handlers,
-    request::{Closed, PendingResponse, Request, Response},
+    request::{CloseReason, PendingResponse, Request, Response},
 };
 use crate::{
     broker::ColdRead,
@@ -34,7 +34,7 @@ const LATEST_TIERED: i64 = -5;
 /// Kafka's replica id for debugging. It reads up to the log end offset; any other id is treated as a consumer.
 const DEBUGGER: i32 = -2;
 
-pub(super) fn begin(handlers: &Arc<Handlers>, request: Request) -> Result<PendingResponse, Closed> {
+pub(super) fn begin(handlers: &Arc<Handlers>, request: Request) -> Result<PendingResponse, CloseReason> {
     let requested: ListOffsetsRequest = request.decode()?;
     let cold = cold_reads(handlers, &requested);
     if cold.is_empty() {

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use super::{
     Handlers, authorized_operations,
-    request::{Closed, ConnectionContext, PendingResponse, Request, Response},
+    request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
 use crate::{
     ids::{NodeId, TopicId, base64_id},
@@ -34,7 +34,7 @@ pub(super) fn begin(
     handlers: &Arc<Handlers>,
     context: &Arc<ConnectionContext>,
     request: Request,
-) -> Result<PendingResponse, Closed> {
+) -> Result<PendingResponse, CloseReason> {
     let requested: MetadataRequest = request.decode()?;
     if handlers.broker.is_image_loaded() {
         return Ok(PendingResponse::Ready(respond(handlers, context, &request, requested)));
@@ -48,7 +48,7 @@ pub(super) fn begin(
         let loaded = applied.wait_for(|_| handlers.broker.is_image_loaded());
         match handlers.broker.runtime.clock.timeout(IMAGE_WAIT_MAX, loaded).await {
             Ok(Ok(_)) => respond(&handlers, &context, &request, requested),
-            _ => Response::Close(Closed("the metadata image is not loaded".to_owned())),
+            _ => Response::Close(CloseReason("the metadata image is not loaded".to_owned())),
         }
     }))
 }

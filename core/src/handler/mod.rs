@@ -53,7 +53,7 @@ use parking_lot::Mutex;
 pub use connection::serve;
 pub use request::ConnectionContext;
 
-use self::request::{Closed, PendingResponse, Request, Response};
+use self::request::{CloseReason, PendingResponse, Request, Response};
 use crate::{
     broker::{Broker, config::ListenerConfig},
     metadata::configs::broker_key,
@@ -85,7 +85,7 @@ pub struct Handlers {
     limits: Limits,
     /// Topics whose automatic creation is in progress.
     creations: Mutex<BTreeSet<String>>,
-    sessions: fetch::Sessions,
+    sessions: fetch::FetchSessions,
 }
 
 /// Limits on connections, fixed when the node starts.
@@ -131,7 +131,7 @@ impl Handlers {
             node_memory: MemoryPool::new(NODE_QUEUED_BYTES_MAX, clock.clone()),
             limits,
             creations: Mutex::default(),
-            sessions: fetch::Sessions::new(clock.clone()),
+            sessions: fetch::FetchSessions::new(clock.clone()),
             broker,
         })
     }
@@ -162,11 +162,12 @@ impl Handlers {
         self: &Arc<Self>,
         context: &Arc<ConnectionContext>,
         frame: Frame,
-    ) -> Result<PendingResponse, Closed> {
+    ) -> Result<PendingResponse, CloseReason> {
         let Frame { bytes, memory } = frame;
         let peek = header::read_prefix(&bytes)?;
-        let unserved =
-            || Closed(format!("{} version {} is not supported on this listener", peek.key, peek.version));
+        let unserved = || {
+            CloseReason(format!("{} version {} is not supported on this listener", peek.key, peek.version))
+        };
         let api = apis::find(peek.key).ok_or_else(unserved)?;
         if !api.listeners.intersects(context.purposes) {
             return Err(unserved());
@@ -179,7 +180,8 @@ impl Handlers {
         }
         let bytes = bytes.freeze();
         let mut reader = Reader::new(&bytes);
-        let (header, _) = header::read_request(&mut reader).map_err(|error| Closed(error.to_string()))?;
+        let (header, _) =
+            header::read_request(&mut reader).map_err(|error| CloseReason(error.to_string()))?;
         let request = Request {
             api,
             version: header.version,
@@ -197,7 +199,7 @@ impl Handlers {
         self: &Arc<Self>,
         context: &Arc<ConnectionContext>,
         request: Request,
-    ) -> Result<PendingResponse, Closed> {
+    ) -> Result<PendingResponse, CloseReason> {
         let ready = |response| Ok(PendingResponse::Ready(response));
         match request.api.key {
             ApiKey::API_VERSIONS => ready(api_versions::handle(self, context, &request)?),
@@ -254,7 +256,7 @@ impl Handlers {
             ApiKey::OBSERVE => observe::begin(self, context, request),
             ApiKey::HELLO => ready(hello::handle(self, context, &request)?),
             key if request::is_for_controller(key) => controller::begin(self, context, request),
-            key => Err(Closed(format!("{key} has no handler"))),
+            key => Err(CloseReason(format!("{key} has no handler"))),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{
     Handlers,
-    request::{Closed, ConnectionContext, PendingResponse, Request, Response},
+    request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
 use crate::{
     broker,
@@ -15,17 +15,17 @@ pub(super) fn begin(
     handlers: &Arc<Handlers>,
     context: &ConnectionContext,
     request: Request,
-) -> Result<PendingResponse, Closed> {
+) -> Result<PendingResponse, CloseReason> {
     let is_identified = context.hello.get().is_some_and(|hello| hello.purpose == ConnectionPurpose::Observe);
     if !is_identified {
-        return Err(Closed(format!("{} without a preceding Hello", request.api.key)));
+        return Err(CloseReason(format!("{} without a preceding Hello", request.api.key)));
     }
     let requested = ObserveRequest::decode(&request.body)?;
     let broker = handlers.broker.clone();
     Ok(PendingResponse::later(async move {
         match broker::observe(&broker, &requested).await {
             Some(response) => request.respond_raw(|buffer| response.encode(buffer)),
-            None => Response::Close(Closed("the metadata log is not started".to_owned())),
+            None => Response::Close(CloseReason("the metadata log is not started".to_owned())),
         }
     }))
 }

@@ -2,7 +2,7 @@
 
 use super::{
     Handlers,
-    request::{Closed, Request, Response},
+    request::{CloseReason, Request, Response},
 };
 use crate::{
     ids::LeaderEpoch,
@@ -18,7 +18,7 @@ use crate::{
     },
 };
 
-pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, Closed> {
+pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, CloseReason> {
     let requested: OffsetForLeaderEpochRequest = request.decode()?;
     let image = handlers.broker.image_arc();
     let topics = requested.topics.iter().map(|topic| {

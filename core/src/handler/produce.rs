@@ -8,12 +8,12 @@ use smallvec::SmallVec;
 use super::{
     Handlers,
     partitions::CurrentLeaders,
-    request::{Closed, ConnectionContext, PendingResponse, Pipelining, Request, Response},
+    request::{CloseReason, ConnectionContext, PendingResponse, Pipelining, Request, Response},
 };
 use crate::{
     ids::Offset,
     metadata::{Image, internal_topics::is_internal},
-    partition::replica::{AckError, Acks, ProduceError, Replica, Written},
+    partition::replica::{AckError, Acks, AppendedBatch, ProduceError, Replica},
     protocol::{
         bodies::{StrBytes, text},
         errors::ErrorCode,
@@ -28,7 +28,7 @@ struct Unacknowledged {
     /// The partition's position in the response.
     at: usize,
     replica: Arc<Replica>,
-    written: Written,
+    written: AppendedBatch,
 }
 
 /// The response so far, and the batches that wait for acknowledgements.
@@ -44,7 +44,7 @@ pub(super) fn begin(
     handlers: &Arc<Handlers>,
     context: &Arc<ConnectionContext>,
     request: Request,
-) -> Result<PendingResponse, Closed> {
+) -> Result<PendingResponse, CloseReason> {
     let requested = ProduceRequest::decode(&request.body, request.version)?;
     let image = handlers.broker.image_arc();
     let acks = match acks(&requested) {
@@ -114,11 +114,14 @@ fn has_duplicates(partitions: &[ProducePartition]) -> bool {
 }
 
 /// With acks=0, closing the connection is the only way to report an error.
-fn close_with_error(error: ErrorCode) -> Closed {
-    Closed(format!("a Produce with acks=0 failed: {error}"))
+fn close_with_error(error: ErrorCode) -> CloseReason {
+    CloseReason(format!("a Produce with acks=0 failed: {error}"))
 }
 
-fn without_response(handlers: &Arc<Handlers>, mut appended: Appended) -> Result<PendingResponse, Closed> {
+fn without_response(
+    handlers: &Arc<Handlers>,
+    mut appended: Appended,
+) -> Result<PendingResponse, CloseReason> {
     if let Some(failed) = appended.partitions.iter().find(|partition| !partition.error.is_none()) {
         return Err(close_with_error(failed.error));
     }
@@ -205,7 +208,7 @@ impl Appended {
     }
 }
 
-fn set_written(result: &mut ProducedPartition, written: &Written) {
+fn set_written(result: &mut ProducedPartition, written: &AppendedBatch) {
     result.base_offset = written.base_offset;
     result.append_time_ms = written.append_time_ms.unwrap_or(-1);
     result.log_start = written.log_start;

@@ -70,14 +70,14 @@ pub(super) enum Response {
     /// No response: acks=0.
     Nothing,
     /// Closes the connection.
-    Close(Closed),
+    Close(CloseReason),
 }
 
 /// The reason for which this node closes a connection.
 #[derive(Debug)]
-pub(super) struct Closed(pub(super) String);
+pub(super) struct CloseReason(pub(super) String);
 
-impl From<Malformed> for Closed {
+impl From<Malformed> for CloseReason {
     fn from(malformed: Malformed) -> Self {
         Self(malformed.to_string())
     }
@@ -187,7 +187,7 @@ impl Request {
                 // The handler has set a field that the version does not have. This is a bug; only this connection is
                 // closed.
                 tracing::error!("{error}");
-                Response::Close(Closed(error.to_string()))
+                Response::Close(CloseReason(error.to_string()))
             }
         }
     }

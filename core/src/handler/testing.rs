@@ -201,7 +201,7 @@ impl Bench {
             })
             .collect();
         for replica in &replicas {
-            observe(replica, &state);
+            apply_state(replica, &state);
             broker.partitions.insert(replica.clone());
         }
         let (replica, handlers) = (replicas[0].clone(), Handlers::with_limits(broker, LIMITS));
@@ -223,7 +223,7 @@ impl Bench {
 }
 
 /// Applies a partition's state while all brokers are unfenced.
-pub(super) fn observe(replica: &Arc<Replica>, state: &Partition) {
+pub(super) fn apply_state(replica: &Arc<Replica>, state: &Partition) {
     replica.apply_partition_state(state, |node| Some(BrokerEpoch(i64::from(node.0) * 100)));
 }
 

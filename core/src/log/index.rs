@@ -11,8 +11,8 @@ use std::io;
 use super::{file_names::FileKind, files::Files, index_file::IndexFile};
 use crate::ids::Offset;
 
-const OFFSET_ENTRY: usize = 8;
-const TIME_ENTRY: usize = 12;
+const OFFSET_ENTRY_BYTES: usize = 8;
+const TIME_ENTRY_BYTES: usize = 12;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct OffsetEntry {
@@ -23,11 +23,11 @@ pub(super) struct OffsetEntry {
 }
 
 impl OffsetEntry {
-    fn encode(self) -> [u8; OFFSET_ENTRY] {
+    fn encode(self) -> [u8; OFFSET_ENTRY_BYTES] {
         (u64::from(self.offset) << 32 | u64::from(self.position)).to_be_bytes()
     }
 
-    fn decode(bytes: [u8; OFFSET_ENTRY]) -> Self {
+    fn decode(bytes: [u8; OFFSET_ENTRY_BYTES]) -> Self {
         let both = u64::from_be_bytes(bytes);
         Self { offset: (both >> 32) as u32, position: (both & u64::from(u32::MAX)) as u32 }
     }
@@ -42,17 +42,17 @@ pub(super) struct TimeEntry {
 }
 
 impl TimeEntry {
-    fn encode(self) -> [u8; TIME_ENTRY] {
+    fn encode(self) -> [u8; TIME_ENTRY_BYTES] {
         let both = (self.timestamp as u128) << 32 | u128::from(self.offset);
-        let mut bytes = [0; TIME_ENTRY];
+        let mut bytes = [0; TIME_ENTRY_BYTES];
         let all = both.to_be_bytes();
-        bytes.copy_from_slice(all.last_chunk::<TIME_ENTRY>().unwrap_or(&[0; TIME_ENTRY]));
+        bytes.copy_from_slice(all.last_chunk::<TIME_ENTRY_BYTES>().unwrap_or(&[0; TIME_ENTRY_BYTES]));
         bytes
     }
 
-    fn decode(bytes: [u8; TIME_ENTRY]) -> Self {
+    fn decode(bytes: [u8; TIME_ENTRY_BYTES]) -> Self {
         let mut all = [0; 16];
-        all.iter_mut().skip(16 - TIME_ENTRY).zip(bytes).for_each(|(to, from)| *to = from);
+        all.iter_mut().skip(16 - TIME_ENTRY_BYTES).zip(bytes).for_each(|(to, from)| *to = from);
         let both = u128::from_be_bytes(all);
         Self { timestamp: (both >> 32) as u64 as i64, offset: both as u32 }
     }
@@ -62,8 +62,8 @@ impl TimeEntry {
 #[derive(Clone, Debug)]
 pub(super) struct Indexes {
     base: Offset,
-    offsets: IndexFile<OFFSET_ENTRY>,
-    times: IndexFile<TIME_ENTRY>,
+    offsets: IndexFile<OFFSET_ENTRY_BYTES>,
+    times: IndexFile<TIME_ENTRY_BYTES>,
     /// The last entry of the time index; `None` until it is read.
     last_time: Option<TimeEntry>,
 }
@@ -106,10 +106,10 @@ impl Indexes {
 
     /// Opens the indexes without a check; `None` if a file is missing.
     pub(super) fn open_unchecked(base: Offset, files: &Files) -> io::Result<Option<Self>> {
-        let Some((offsets, _)) = entries(files, base, FileKind::Index, OFFSET_ENTRY)? else {
+        let Some((offsets, _)) = entries(files, base, FileKind::Index, OFFSET_ENTRY_BYTES)? else {
             return Ok(None);
         };
-        let Some((times, _)) = entries(files, base, FileKind::TimeIndex, TIME_ENTRY)? else {
+        let Some((times, _)) = entries(files, base, FileKind::TimeIndex, TIME_ENTRY_BYTES)? else {
             return Ok(None);
         };
         let (offsets, times) =
@@ -130,7 +130,9 @@ impl Indexes {
         let is_whole = |kind, entry| {
             Ok::<_, io::Error>(entries(files, base, kind, entry)?.is_some_and(|(_, rest)| rest == 0))
         };
-        if !is_whole(FileKind::Index, OFFSET_ENTRY)? || !is_whole(FileKind::TimeIndex, TIME_ENTRY)? {
+        if !is_whole(FileKind::Index, OFFSET_ENTRY_BYTES)?
+            || !is_whole(FileKind::TimeIndex, TIME_ENTRY_BYTES)?
+        {
             return Ok(None);
         }
         let last = found.offsets.last(files, base)?.map(OffsetEntry::decode);
@@ -145,7 +147,8 @@ impl Indexes {
     pub(super) fn is_full(&self, bytes: u32) -> bool {
         // One entry is reserved for the roll.
         let fits = |entry: usize| (bytes as usize / entry).saturating_sub(1);
-        self.offsets.len() as usize >= fits(OFFSET_ENTRY) || self.times.len() as usize >= fits(TIME_ENTRY)
+        self.offsets.len() as usize >= fits(OFFSET_ENTRY_BYTES)
+            || self.times.len() as usize >= fits(TIME_ENTRY_BYTES)
     }
 
     /// Truncates invalid entries. Valid ones cover batches below `relative_recovery_point` in a file of

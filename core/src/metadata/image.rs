@@ -225,7 +225,7 @@ impl Partition {
     /// Returns whether the replica of `node` can be replaced by an empty one without loss: it is neither in the ISR nor
     /// in the ELR, and it can fetch all records from the leader, which is another node.
     #[must_use]
-    pub fn can_refill(&self, node: NodeId) -> bool {
+    pub fn can_refetch(&self, node: NodeId) -> bool {
         let is_complete = self.isr.contains(&node) || self.elr.contains(&node);
         !is_complete && self.has_leader() && self.leader != node
     }

@@ -101,8 +101,8 @@ impl InSync {
     /// Returns the number of members without those that a pending change removes.
     #[must_use]
     pub fn staying(&self) -> usize {
-        let asked = self.change.as_ref().map_or(usize::MAX, |change| change.isr.len());
-        self.current.len().min(asked)
+        let proposed_len = self.change.as_ref().map_or(usize::MAX, |change| change.isr.len());
+        self.current.len().min(proposed_len)
     }
 
     /// Returns whether the replica is in the maximal ISR.

@@ -25,17 +25,17 @@ fn state(isr: &[NodeId], version: i32) -> Partition {
     }
 }
 
-fn everybody(node: NodeId) -> Option<BrokerEpoch> {
+fn broker_epoch_of(node: NodeId) -> Option<BrokerEpoch> {
     Some(BrokerEpoch(i64::from(node.0) * 100))
 }
 
 fn leading(isr: &[NodeId], min_isr: usize, epoch_start: i64) -> LeaderState {
     let limits = LeaderLimits { min_isr, lag_max: LAG };
-    LeaderState::begin(ONE, &state(isr, 7), Offset(epoch_start), limits, START, everybody)
+    LeaderState::begin(ONE, &state(isr, 7), Offset(epoch_start), limits, START, broker_epoch_of)
 }
 
 fn fetch(leader: &mut LeaderState, node: NodeId, end: i64, ack_end: i64, hw: i64, now: Moment) {
-    let fetch = follower_fetch(node, everybody(node).unwrap(), end, &LastRequest::new(now));
+    let fetch = follower_fetch(node, broker_epoch_of(node).unwrap(), end, &LastRequest::new(now));
     leader.fetched(fetch, Offset(ack_end), Offset(hw), now).unwrap();
 }
 
@@ -62,7 +62,7 @@ fn checks_positions(leader: &mut LeaderState, work: impl FnOnce(&mut LeaderState
     assert_ne!(leader.position_checks(), before, "no check of the followers' positions was requested");
 }
 
-fn settle(leader: &mut LeaderState, isr: &[NodeId], version: i32) {
+fn accept_alter_partition(leader: &mut LeaderState, isr: &[NodeId], version: i32) {
     let request = leader.take_alter_partition().unwrap();
     let result = AlterPartitionResult::Accepted {
         leader_epoch: LeaderEpoch(4),
@@ -130,7 +130,7 @@ fn the_high_watermark_waits_for_a_removed_replica_until_the_controller_confirms(
     fetch(&mut leader, TWO, 10, 10, 0, after(40));
     assert!(leader.shrink(Offset(10), after(40)));
     assert_eq!(leader.high_watermark(Offset(0), Offset(10), after(40)), Offset(0));
-    settle(&mut leader, &[ONE, TWO], 8);
+    accept_alter_partition(&mut leader, &[ONE, TWO], 8);
     assert_eq!(leader.high_watermark(Offset(0), Offset(10), after(40)), Offset(10));
 }
 
@@ -144,7 +144,7 @@ fn the_high_watermark_waits_for_a_caught_up_replica_outside_of_the_isr() {
     assert_eq!(leader.high_watermark(Offset(90), Offset(120), after(1)), Offset(90));
     assert_eq!(leader.high_watermark(Offset(90), Offset(120), after(31)), Offset(120));
 
-    leader.brokers_changed(|node| everybody(node).filter(|_| node != TWO));
+    leader.brokers_changed(|node| broker_epoch_of(node).filter(|_| node != TWO));
     assert_eq!(leader.high_watermark(Offset(90), Offset(120), after(1)), Offset(120), "a fenced broker");
 }
 
@@ -164,7 +164,7 @@ fn an_isr_below_its_minimum_grows_although_the_high_watermark_lags() {
     let mut leader = leading(&[ONE], 2, 100);
     assert!(!leader.is_high_watermark_known(Offset(50)));
     fetch(&mut leader, TWO, 100, 100, 50, START);
-    settle(&mut leader, &[ONE, TWO], 8);
+    accept_alter_partition(&mut leader, &[ONE, TWO], 8);
     assert_eq!(leader.high_watermark(Offset(50), Offset(100), START), Offset(100));
     assert!(leader.is_high_watermark_known(Offset(100)));
 }
@@ -173,11 +173,11 @@ fn an_isr_below_its_minimum_grows_although_the_high_watermark_lags() {
 fn fenced_brokers_do_not_join() {
     let limits = LeaderLimits { min_isr: 1, lag_max: LAG };
     let mut leader = LeaderState::begin(ONE, &state(&[ONE], 7), Offset(0), limits, START, |node| {
-        everybody(node).filter(|_| node != TWO)
+        broker_epoch_of(node).filter(|_| node != TWO)
     });
     fetch(&mut leader, TWO, 10, 10, 0, START);
     assert!(!leader.in_sync().is_changing());
-    leader.brokers_changed(everybody);
+    leader.brokers_changed(broker_epoch_of);
     fetch(&mut leader, TWO, 10, 10, 0, START);
     assert!(leader.in_sync().may_contain(TWO));
 }
@@ -185,9 +185,9 @@ fn fenced_brokers_do_not_join() {
 #[test]
 fn the_position_of_an_unfenced_follower_is_checked_before_it_joins() {
     let mut leader = leading(&[ONE, TWO], 2, 0);
-    leader.brokers_changed(|node| everybody(node).filter(|_| node != THREE));
+    leader.brokers_changed(|node| broker_epoch_of(node).filter(|_| node != THREE));
     fetch(&mut leader, THREE, 10, 10, 10, START);
-    leader.brokers_changed(everybody);
+    leader.brokers_changed(broker_epoch_of);
     checks_positions(&mut leader, |leader| leader.check_positions(Offset(10)));
     assert!(!leader.has_alter_partition(), "the follower may have lost its connection since its last fetch");
     fetch(&mut leader, THREE, 10, 10, 10, after(1));
@@ -212,9 +212,9 @@ fn a_disconnected_follower_leaves_the_isr_and_writes_continue() {
 #[test]
 fn the_high_watermark_does_not_wait_for_a_disconnected_follower_outside_of_the_isr() {
     let mut leader = leading(&[ONE], 1, 0);
-    leader.brokers_changed(|node| everybody(node).filter(|_| node != TWO));
+    leader.brokers_changed(|node| broker_epoch_of(node).filter(|_| node != TWO));
     fetch(&mut leader, TWO, 10, 10, 10, START);
-    leader.brokers_changed(everybody);
+    leader.brokers_changed(broker_epoch_of);
     leader.appended(Offset(10), Offset(11), after(100));
     assert_eq!(leader.high_watermark(Offset(10), Offset(11), after(100)), Offset(11));
 }
@@ -273,7 +273,7 @@ fn a_member_that_is_always_a_batch_behind_stays() {
 fn the_lag_on_an_idle_partition_counts_from_the_last_request_of_the_session() {
     let mut leader = leading(&[ONE, TWO], 1, 0);
     let session = LastRequest::new(START);
-    let fetch = follower_fetch(TWO, everybody(TWO).unwrap(), 10, &session);
+    let fetch = follower_fetch(TWO, broker_epoch_of(TWO).unwrap(), 10, &session);
     leader.fetched(fetch, Offset(10), Offset(0), START).unwrap();
     // The requests of the session do not list this partition.
     session.record(after(3_599));
@@ -289,7 +289,7 @@ fn the_first_write_after_an_idle_time_removes_a_disconnected_member_at_once() {
     let mut leader = leading(&[ONE, TWO, THREE], 1, 0);
     let silent = LastRequest::new(START);
     for (node, session) in [(TWO, &silent), (THREE, &LastRequest::new(after(3_600)))] {
-        let fetch = follower_fetch(node, everybody(node).unwrap(), 10, session);
+        let fetch = follower_fetch(node, broker_epoch_of(node).unwrap(), 10, session);
         leader.fetched(fetch, Offset(10), Offset(10), START).unwrap();
     }
     assert!(!leader.shrink(Offset(10), after(3_600)), "the member has all records");
@@ -304,7 +304,7 @@ fn the_first_write_after_an_idle_time_removes_a_disconnected_member_at_once() {
 fn a_session_without_the_partition_keeps_no_follower_in_sync() {
     let mut leader = leading(&[ONE, TWO], 1, 0);
     let (session, newer) = (LastRequest::new(START), LastRequest::new(START));
-    let fetch = |session| follower_fetch(TWO, everybody(TWO).unwrap(), 10, session);
+    let fetch = |session| follower_fetch(TWO, broker_epoch_of(TWO).unwrap(), 10, session);
     leader.fetched(fetch(&session), Offset(10), Offset(10), START).unwrap();
     leader.fetched(fetch(&newer), Offset(10), Offset(10), START).unwrap();
     leader.left_session(&session);
@@ -324,7 +324,7 @@ fn followers_start_without_a_position_in_each_epoch() {
     fetch(&mut leader, TWO, 10, 10, 0, START);
     let newer = Partition { leader_epoch: LeaderEpoch(5), ..state(&[ONE], 8) };
     let limits = LeaderLimits { min_isr: 1, lag_max: LAG };
-    let again = LeaderState::begin(ONE, &newer, Offset(10), limits, START, everybody);
+    let again = LeaderState::begin(ONE, &newer, Offset(10), limits, START, broker_epoch_of);
     assert_eq!(again.follower_end(TWO), None);
     assert!(!again.in_sync().is_changing());
 }
@@ -336,9 +336,9 @@ fn a_replica_that_is_removed_and_added_again_has_no_position() {
     leader.apply_partition_state(
         &Partition { replicas: smallvec![ONE, TWO], ..state(&[ONE, TWO], 8) },
         START,
-        everybody,
+        broker_epoch_of,
     );
-    leader.apply_partition_state(&state(&[ONE, TWO], 9), START, everybody);
+    leader.apply_partition_state(&state(&[ONE, TWO], 9), START, broker_epoch_of);
     assert_eq!(leader.follower_end(THREE), None);
 }
 
@@ -347,9 +347,9 @@ fn followers_join_one_after_the_other() {
     let mut leader = leading(&[ONE], 1, 0);
     fetch(&mut leader, TWO, 10, 10, 0, START);
     fetch(&mut leader, THREE, 10, 10, 0, START);
-    checks_positions(&mut leader, |leader| settle(leader, &[ONE, TWO], 8));
+    checks_positions(&mut leader, |leader| accept_alter_partition(leader, &[ONE, TWO], 8));
     fetch(&mut leader, THREE, 10, 10, 0, START);
-    settle(&mut leader, &[ONE, TWO, THREE], 9);
+    accept_alter_partition(&mut leader, &[ONE, TWO, THREE], 9);
     assert!(!leader.has_alter_partition());
 }
 
@@ -370,11 +370,11 @@ fn a_rejected_replica_is_added_again_only_after_its_next_fetch() {
 fn a_leader_completes_its_recovery_before_it_changes_the_isr() {
     let limits = LeaderLimits { min_isr: 1, lag_max: LAG };
     let recovering = Partition { recovering: true, ..state(&[ONE], 7) };
-    let mut leader = LeaderState::begin(ONE, &recovering, Offset(5), limits, START, everybody);
+    let mut leader = LeaderState::begin(ONE, &recovering, Offset(5), limits, START, broker_epoch_of);
     fetch(&mut leader, TWO, 5, 5, 0, START);
     assert_eq!(leader.in_sync().maximal().as_slice(), [ONE], "a leader in recovery is alone in the ISR");
     assert_eq!(leader.high_watermark(Offset(2), Offset(5), after(60)), Offset(2));
-    checks_positions(&mut leader, |leader| settle(leader, &[ONE], 8));
+    checks_positions(&mut leader, |leader| accept_alter_partition(leader, &[ONE], 8));
     fetch(&mut leader, TWO, 5, 5, 0, START);
     assert!(leader.in_sync().may_contain(TWO));
 }
@@ -384,7 +384,7 @@ fn without_a_pending_change_the_maximal_isr_is_the_isr() {
     let mut leader = leading(&[ONE, TWO], 1, 0);
     assert_eq!(leader.in_sync().maximal().as_slice(), leader.in_sync().current());
     fetch(&mut leader, THREE, 0, 0, 0, START);
-    settle(&mut leader, &[ONE, TWO, THREE], 8);
+    accept_alter_partition(&mut leader, &[ONE, TWO, THREE], 8);
     assert_eq!(leader.in_sync().maximal().as_slice(), leader.in_sync().current());
 }
 
@@ -395,7 +395,7 @@ fn the_position_of_a_new_process_of_a_rejected_replica_is_checked_at_once() {
     let request = leader.take_alter_partition().unwrap();
     // The process exits and the next one fetches before the response arrives.
     let next = BrokerEpoch(201);
-    leader.brokers_changed(|node| if node == TWO { Some(next) } else { everybody(node) });
+    leader.brokers_changed(|node| if node == TWO { Some(next) } else { broker_epoch_of(node) });
     let again = follower_fetch(TWO, next, 10, &LastRequest::new(START));
     leader.fetched(again.clone(), Offset(10), Offset(10), START).unwrap();
     let rejected = AlterPartitionResult::Rejected(ErrorCode::INELIGIBLE_REPLICA);
@@ -412,7 +412,7 @@ fn a_follower_with_a_full_disk_leaves_the_isr_at_once_and_joins_when_it_appends_
     let mut full = follower_fetch(TWO, BrokerEpoch(200), 5, &LastRequest::new(START));
     full.is_disk_full = true;
     leader.fetched(full.clone(), Offset(10), Offset(5), START).unwrap();
-    settle(&mut leader, &[ONE], 8);
+    accept_alter_partition(&mut leader, &[ONE], 8);
     leader.fetched(full, Offset(10), Offset(5), after(1)).unwrap();
     assert!(!leader.has_alter_partition(), "although it has reached the high watermark");
     fetch(&mut leader, TWO, 10, 10, 5, after(2));

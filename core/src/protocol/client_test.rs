@@ -7,7 +7,7 @@ use crate::protocol::{
     primitives::Reader,
 };
 
-const SOON: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn pair() -> (Client, DuplexStream) {
     let (near, far) = tokio::io::duplex(4096);
@@ -43,7 +43,8 @@ async fn pipelined_requests_receive_their_own_responses() {
         respond(&mut far, first, 1).await;
         respond(&mut far, second, 2).await;
     };
-    let (one, two, ()) = tokio::join!(client.call(&request, SOON), client.call(&request, SOON), server);
+    let (one, two, ()) =
+        tokio::join!(client.call(&request, REQUEST_TIMEOUT), client.call(&request, REQUEST_TIMEOUT), server);
     assert_eq!((one.unwrap().controller_id.0, two.unwrap().controller_id.0), (1, 2));
 }
 
@@ -55,10 +56,11 @@ async fn a_closed_connection_fails_all_waiting_requests() {
         read_request(&mut far).await;
         drop(far);
     };
-    let (one, two, ()) = tokio::join!(client.call(&request, SOON), client.call(&request, SOON), server);
+    let (one, two, ()) =
+        tokio::join!(client.call(&request, REQUEST_TIMEOUT), client.call(&request, REQUEST_TIMEOUT), server);
     assert!(matches!(one, Err(ClientError::Closed(_))));
     assert!(matches!(two, Err(ClientError::Closed(_))));
-    assert!(matches!(client.call(&request, SOON).await, Err(ClientError::Closed(_))));
+    assert!(matches!(client.call(&request, REQUEST_TIMEOUT).await, Err(ClientError::Closed(_))));
 }
 
 #[tokio::test]
@@ -70,7 +72,7 @@ async fn a_wrong_correlation_id_closes_the_connection() {
         respond(&mut far, correlation_id + 1, 1).await;
         far
     };
-    let (one, _far) = tokio::join!(client.call(&request, SOON), server);
+    let (one, _far) = tokio::join!(client.call(&request, REQUEST_TIMEOUT), server);
     assert!(matches!(one, Err(ClientError::Closed(_))));
 }
 
@@ -82,7 +84,7 @@ async fn a_missing_response_is_a_timeout() {
         read_request(&mut far).await;
         far
     };
-    let (one, _far) = tokio::join!(client.call(&request, SOON), server);
+    let (one, _far) = tokio::join!(client.call(&request, REQUEST_TIMEOUT), server);
     assert!(matches!(one, Err(ClientError::Timeout(_))));
 }
 
@@ -100,7 +102,8 @@ async fn a_task_scope_ends_while_a_client_still_exists() {
     let client = Client::over(Connection::Memory(near), &tasks, Clock::system(), ("test", "me"));
     let request = MetadataRequest::default();
     let clock = Clock::system();
-    let (response, stopped) = tokio::join!(client.call(&request, SOON), clock.timeout(SOON, tasks.stop()));
+    let (response, stopped) =
+        tokio::join!(client.call(&request, REQUEST_TIMEOUT), clock.timeout(REQUEST_TIMEOUT, tasks.stop()));
     assert!(matches!(response, Err(ClientError::Closed(_))), "{response:?}");
     stopped.unwrap();
     assert!(client.is_closed());

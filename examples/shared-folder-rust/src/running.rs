@@ -56,7 +56,7 @@ pub(crate) async fn start(
     let (failed, events) = (status.clone(), announcer.clone());
     let engine = catch_panic(engine.run(commands), move |reason| fail(&failed, &events, reason));
     tasks.spawn_thread("shared-folder", engine);
-    Ok(Arc::new(RunningNode {
+    Ok(Arc::new(SharedFolderHandle {
         settings,
         store,
         announcer,
@@ -68,7 +68,7 @@ pub(crate) async fn start(
 }
 
 /// A running node. Dropping it without a shutdown is a crash.
-struct RunningNode {
+struct SharedFolderHandle {
     settings: Settings,
     store: Arc<Store>,
     announcer: LeaderAnnouncer,
@@ -79,7 +79,7 @@ struct RunningNode {
     tasks: TaskScope,
 }
 
-impl Drop for RunningNode {
+impl Drop for SharedFolderHandle {
     fn drop(&mut self) {
         self.tasks.kill();
         self.announcer.stop();
@@ -87,7 +87,7 @@ impl Drop for RunningNode {
     }
 }
 
-impl RunningNode {
+impl SharedFolderHandle {
     fn commands(&self) -> Option<mpsc::Sender<Command>> {
         self.commands.lock().clone()
     }
@@ -119,7 +119,7 @@ impl RunningNode {
 }
 
 #[async_trait]
-impl ConsensusHandle for RunningNode {
+impl ConsensusHandle for SharedFolderHandle {
     fn leader_events(&self) -> LeaderEvents {
         self.announcer.subscribe()
     }

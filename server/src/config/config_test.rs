@@ -6,7 +6,7 @@ use quorate_core::{
     controller::{ConfigPlan, ConfigPlanner, plan_configs},
     metadata::{
         Image,
-        configs::{Configs, Kind, Scope, broker_keys},
+        configs::{ConfigScope, Configs, Kind, broker_keys},
         image::ProcessRoles,
     },
 };
@@ -207,7 +207,7 @@ fn a_number_is_accepted_in_the_file_if_and_only_if_a_request_may_set_it() {
         if let Some(below) = numbers.first() {
             rejected(&format!("node.id=0\n{name}={below}"));
         }
-        if matches!(key.scope, Scope::ReadOnly | Scope::PerBroker) {
+        if matches!(key.scope, ConfigScope::ReadOnly | ConfigScope::PerBroker) {
             continue;
         }
         for number in numbers {

@@ -1,9 +1,9 @@
 //! The configuration keys of the consensus backends.
 
-use quorate_core::metadata::configs::{Key, Kind, Scope};
+use quorate_core::metadata::configs::{ConfigScope, Key, Kind};
 
 const fn key(name: &'static str, kind: Kind, default: Option<&'static str>, doc: &'static str) -> Key {
-    Key { name, kind, default, scope: Scope::ReadOnly, doc }
+    Key { name, kind, default, scope: ConfigScope::ReadOnly, doc }
 }
 
 /// The keys of the backends.

@@ -1,6 +1,6 @@
 //! All keys of a configuration file: the broker's, which DescribeConfigs returns too, and the consensus backends'.
 
-use quorate_core::metadata::configs::{self, Key, Kind, Scope};
+use quorate_core::metadata::configs::{self, ConfigScope, Key, Kind};
 
 use super::consensus_keys;
 
@@ -12,7 +12,7 @@ const FILE_KEYS: &[Key] = &[Key {
     name: "config.providers.*",
     kind: Kind::Text,
     default: None,
-    scope: Scope::ReadOnly,
+    scope: ConfigScope::ReadOnly,
     doc: "The class of a provider that config.providers names (NAME.class), and its parameters (NAME.param.*).",
 }];
 

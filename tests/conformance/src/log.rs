@@ -318,7 +318,7 @@ pub(super) async fn concurrent_proposals_keep_first_poll_order(
 /// Retries a read barrier until it succeeds, as callers do after a leader change.
 async fn read_barrier_index(cluster: &Cluster, node: NodeId) -> Result<LogIndex, NotPassed> {
     let running = cluster.node(node)?;
-    let asked = async {
+    let retried_barrier = async {
         loop {
             match running.read_barrier().await {
                 Ok(index) => return index,
@@ -326,7 +326,7 @@ async fn read_barrier_index(cluster: &Cluster, node: NodeId) -> Result<LogIndex,
             }
         }
     };
-    cluster.in_time("a read barrier", asked).await
+    cluster.in_time("a read barrier", retried_barrier).await
 }
 
 pub(super) async fn read_barrier_covers_every_ack(backend: &dyn Backend, nodes: usize) -> CaseResult {

@@ -31,7 +31,7 @@ pub(super) const RECORDS: &str = "/data/records";
 const WAL_HEADER_BYTES: u64 = 44;
 
 /// Time in which a restarted node opens a log.
-const OPENED: Duration = Duration::from_secs(5);
+const LOG_OPEN_TIME: Duration = Duration::from_secs(5);
 
 /// Maximum step of a wall clock in milliseconds. A timestamp may be an hour ahead of the broker's clock.
 const STEP_MS: u64 = 600_000;
@@ -129,7 +129,7 @@ async fn corrupt_log(
     cluster.note(format!("node {node}: a bit flips at {position} in {}", path.display()));
     start_node(cluster, node).await?;
     // A power cut before the log is opened would make the damage look like a torn tail.
-    let deadline = cluster.shared.clock.now().plus(OPENED);
+    let deadline = cluster.shared.clock.now().plus(LOG_OPEN_TIME);
     while !is_opened(cluster, node, id) && cluster.shared.clock.now() < deadline {
         advance(cluster, STEP).await?;
     }

@@ -19,7 +19,7 @@ use quorate_consensus::{
     memory::{Memory, MemoryCluster},
     runtime::Clock,
 };
-use running::MutantRunning;
+use running::MutantHandle;
 
 use super::memory::{MemoryBackend, MemoryTestCluster};
 
@@ -306,6 +306,6 @@ impl Consensus for MutantConsensus {
         if self.mutation == Mutation::StartAwaitsLeader {
             let _ = inner.leader_events().next().await;
         }
-        Ok(Arc::new(MutantRunning::new(*self, inner, resume)))
+        Ok(Arc::new(MutantHandle::new(*self, inner, resume)))
     }
 }

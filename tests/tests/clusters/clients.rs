@@ -192,12 +192,12 @@ fn command_line_tools_work(cluster: &mut Cluster) {
 
 /// `DumpLogSegments` reads the files of a running and of a stopped node, and its index check passes.
 fn log_segments_can_be_dumped(cluster: &mut Cluster) {
-    let folder = cluster.node(1).data().join("matrix-0");
+    let directory = cluster.node(1).data().join("matrix-0");
     let dump = |is_running: bool| {
         for file in
             ["00000000000000000000.log", "00000000000000000000.index", "00000000000000000000.timeindex"]
         {
-            let path = folder.join(file);
+            let path = directory.join(file);
             let mut args = vec!["--files", path.to_str().unwrap()];
             if file.ends_with(".log") {
                 args.extend(["--deep-iteration", "--print-data-log"]);

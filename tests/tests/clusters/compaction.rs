@@ -58,8 +58,8 @@ fn content(records: Vec<Record>) -> Vec<(i64, String, Option<String>)> {
 
 /// `DumpLogSegments` reads all files of the partition.
 fn dump(cluster: &mut Cluster, node: u32, topic: &str) {
-    let folder = cluster.node(node).data().join(format!("{topic}-0"));
-    for entry in fs::read_dir(folder).unwrap() {
+    let directory = cluster.node(node).data().join(format!("{topic}-0"));
+    for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         let extension = path.extension().unwrap_or_default().to_str().unwrap();
         let check: &[&str] = match extension {

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, path::Path, time::Duration};
 
-use quorate_core::metadata::configs::{self, Key, Scope};
+use quorate_core::metadata::configs::{self, ConfigScope, Key};
 use quorate_tests::{clients::java, cluster::run};
 
 /// Values that are validated for every key.
@@ -71,11 +71,11 @@ fn describe(resource: &str, key: &'static Key) -> (String, Attributes) {
         ["", "BOOLEAN", "STRING", "INT", "SHORT", "LONG", "DOUBLE", "LIST", "CLASS", "PASSWORD"];
     let number = usize::try_from(key.kind.number()).unwrap_or_default();
     let scope = match key.scope {
-        Scope::Topic { .. } | Scope::TopicOnly => "topic",
-        Scope::Group { .. } | Scope::GroupOnly => "group",
-        Scope::ReadOnly => "read-only",
-        Scope::PerBroker => "per-broker",
-        Scope::ClusterWide | Scope::ClusterOnly => "cluster-wide",
+        ConfigScope::Topic { .. } | ConfigScope::TopicOnly => "topic",
+        ConfigScope::Group { .. } | ConfigScope::GroupOnly => "group",
+        ConfigScope::ReadOnly => "read-only",
+        ConfigScope::PerBroker => "per-broker",
+        ConfigScope::ClusterWide | ConfigScope::ClusterOnly => "cluster-wide",
     };
     let accepted = SAMPLES.map(|sample| if key.read(sample).is_ok() { '1' } else { '0' });
     let attributes = [

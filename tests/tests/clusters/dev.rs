@@ -23,11 +23,11 @@ struct Dev {
 }
 
 impl Dev {
-    fn start(folder: &Path, port: u16) -> Self {
-        let output = folder.join("output");
+    fn start(directory: &Path, port: u16) -> Self {
+        let output = directory.join("output");
         let mut command = Command::new(binary());
         command.args(["dev", "--nodes", "2", "--port", &port.to_string(), "--data-dir"]);
-        command.arg(folder.join("data")).args(["--consensus", "etcd", "--etcd-binary"]);
+        command.arg(directory.join("data")).args(["--consensus", "etcd", "--etcd-binary"]);
         command.arg(Release::Current.binary()).stdin(Stdio::null());
         let process = command.stdout(File::create(&output).unwrap()).spawn().unwrap();
         let dev = Self { process, output };
@@ -86,10 +86,10 @@ fn shell(line: &str) -> String {
 
 #[test]
 fn dev_starts_a_private_etcd_reports_its_failure_and_stops_it_last() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let port = free_ports(20);
 
-    let mut dev = Dev::start(folder.path(), port);
+    let mut dev = Dev::start(directory.path(), port);
     dev.wait_line("consensus   etcd (private, started by this command)");
     dev.wait_line(&format!("etcd        127.0.0.1:{}", port + 4));
     let line = dev.wait_line("echo hello | ");
@@ -104,7 +104,7 @@ fn dev_starts_a_private_etcd_reports_its_failure_and_stops_it_last() {
     assert!(!dev.text().contains("etcd: "), "etcd was restarted: {}", dev.text());
 
     // The next start uses the same data.
-    let mut dev = Dev::start(folder.path(), port);
+    let mut dev = Dev::start(directory.path(), port);
     assert!(shell(&line).ends_with(" at offset 2\nhello\nhello\nhello\n"));
     assert_eq!(dev.stop(Signal::INT), Some(0), "{}", dev.text());
     let text = dev.text();
@@ -112,7 +112,7 @@ fn dev_starts_a_private_etcd_reports_its_failure_and_stops_it_last() {
     assert_eq!((stopped.len(), stopped.last()), (3, Some(&"etcd")), "{text}");
     assert!(dev.pids().into_iter().all(|pid| !is_running(pid)), "{text}");
 
-    let mut dev = Dev::start(folder.path(), port);
+    let mut dev = Dev::start(directory.path(), port);
     let pids = dev.pids();
     assert_eq!(dev.stop(Signal::KILL), None);
     wait_for("the nodes and etcd to exit", TIMEOUT, || {

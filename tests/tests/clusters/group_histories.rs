@@ -30,7 +30,7 @@ const GROUP: &str = "history";
 struct Members {
     bootstrap: String,
     protocol: &'static str,
-    folder: PathBuf,
+    directory: PathBuf,
     running: Vec<Child>,
     started: u32,
 }
@@ -39,7 +39,7 @@ impl Members {
     fn start(&mut self) {
         self.started += 1;
         let name = format!("member-{}", self.started);
-        let output = |kind| File::create(self.folder.join(format!("{name}.{kind}"))).unwrap();
+        let output = |kind| File::create(self.directory.join(format!("{name}.{kind}"))).unwrap();
         let member = Command::new(installed("bin/quorate-go-client"))
             .args(["member", &self.bootstrap, "events", GROUP, &name])
             .env("GROUP_PROTOCOLS", self.protocol)
@@ -82,7 +82,7 @@ impl Members {
 
     fn events(&self) -> Vec<GroupEvent> {
         let mut events = Vec::new();
-        for entry in std::fs::read_dir(&self.folder).unwrap() {
+        for entry in std::fs::read_dir(&self.directory).unwrap() {
             let path = entry.unwrap().path();
             if path.extension().is_some_and(|extension| extension == "events") {
                 // The last line of a killed member may be incomplete.
@@ -112,7 +112,7 @@ fn test_group_history(
     backend: &str,
     protocol: &'static str,
     seconds: u64,
-    folder: &Path,
+    directory: &Path,
 ) {
     let seed = seed();
     println!("{backend}: REPRODUCE: HISTORY_SEED={seed}");
@@ -122,7 +122,7 @@ fn test_group_history(
     let mut members = Members {
         bootstrap: bootstrap.clone(),
         protocol,
-        folder: folder.to_owned(),
+        directory: directory.to_owned(),
         running: Vec::new(),
         started: 0,
     };
@@ -165,25 +165,26 @@ fn test_group_history(
 
 #[test]
 fn a_group_gets_every_record_on_raftrs() {
-    let folder = tempfile::tempdir().unwrap();
-    test_group_history(Cluster::start(3, &Backend::Raftrs), "raftrs", "classic", SECONDS, folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    test_group_history(Cluster::start(3, &Backend::Raftrs), "raftrs", "classic", SECONDS, directory.path());
 }
 
 #[test]
 fn a_group_gets_every_record_on_etcd() {
-    let (etcd, folder) = (EtcdServer::start(), tempfile::tempdir().unwrap());
+    let (etcd, directory) = (EtcdServer::start(), tempfile::tempdir().unwrap());
     test_group_history(
         Cluster::start(3, &Backend::etcd(&etcd.address())),
         "etcd",
         "classic",
         SECONDS,
-        folder.path(),
+        directory.path(),
     );
 }
 
 #[test]
 fn a_group_of_the_consumer_protocol_gets_every_record() {
     let configs = "group.consumer.min.session.timeout.ms=6000\ngroup.consumer.session.timeout.ms=6000\n";
-    let (cluster, folder) = (Cluster::start_with(3, &Backend::Raftrs, configs), tempfile::tempdir().unwrap());
-    test_group_history(cluster, "raftrs", "consumer", SECONDS, folder.path());
+    let (cluster, directory) =
+        (Cluster::start_with(3, &Backend::Raftrs, configs), tempfile::tempdir().unwrap());
+    test_group_history(cluster, "raftrs", "consumer", SECONDS, directory.path());
 }

@@ -156,16 +156,16 @@ fn no_acknowledged_record_is_lost_on_etcd() {
 /// Shorter, as the plugin interface has few calls, all of which are made in this time.
 #[test]
 fn no_acknowledged_record_is_lost_on_the_raftrs_plugin() {
-    let folder = tempfile::tempdir().unwrap();
-    let backend = Backend::library(folder.path(), "libraftrs_library.so");
+    let directory = tempfile::tempdir().unwrap();
+    let backend = Backend::library(directory.path(), "libraftrs_library.so");
     test_history(Cluster::start(3, &backend), "the raftrs plugin", SECONDS / 3);
 }
 
 /// The plugins in Rust and C share one directory, as their files have the same format.
 #[test]
 fn no_acknowledged_record_is_lost_on_the_example_plugins() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut cluster = example_plugin_cluster(folder.path(), "");
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = example_plugin_cluster(directory.path(), "");
     for id in cluster.ids() {
         cluster.node(id).start();
     }

@@ -189,20 +189,20 @@ macro_rules! voting {
 
             #[test]
             fn all_dedicated_controllers_may_fail() {
-                let folder = tempfile::tempdir().unwrap();
-                super::all_dedicated_controllers_may_fail(&$backend(folder.path()));
+                let directory = tempfile::tempdir().unwrap();
+                super::all_dedicated_controllers_may_fail(&$backend(directory.path()));
             }
 
             #[test]
             fn the_network_between_voters_may_fail() {
-                let folder = tempfile::tempdir().unwrap();
-                super::the_network_between_voters_may_fail(&$backend(folder.path()));
+                let directory = tempfile::tempdir().unwrap();
+                super::the_network_between_voters_may_fail(&$backend(directory.path()));
             }
 
             #[test]
             fn without_enough_replicas_only_reads_succeed() {
-                let folder = tempfile::tempdir().unwrap();
-                super::without_enough_replicas_only_reads_succeed(&$backend(folder.path()));
+                let directory = tempfile::tempdir().unwrap();
+                super::without_enough_replicas_only_reads_succeed(&$backend(directory.path()));
             }
         }
     };
@@ -210,14 +210,14 @@ macro_rules! voting {
 
 voting!(raftrs, |_: &Path| Backend::Raftrs);
 voting!(openraft, |_: &Path| Backend::Openraft);
-voting!(library, |folder: &Path| Backend::library(folder, "libraftrs_library.so"));
+voting!(library, |directory: &Path| Backend::library(directory, "libraftrs_library.so"));
 
 /// A process that is paused in a transaction holds the lock of the shared directory.
 #[test]
 fn the_shared_directory_of_the_example_plugins_may_stay_locked() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut cluster = start_with_topic(example_plugin_cluster(folder.path(), SHORT_LAG));
-    let lock = File::open(folder.path().join("store/lock")).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = start_with_topic(example_plugin_cluster(directory.path(), SHORT_LAG));
+    let lock = File::open(directory.path().join("store/lock")).unwrap();
     flock(&lock, FlockOperation::LockExclusive).unwrap();
     wait_for_creation_error(&cluster, "during");
     check_records_during_outage(&cluster);

@@ -45,7 +45,7 @@ fn the_tools_of_kafka_move_a_topic_and_unregister_its_broker() {
     let at = cluster.node(1).address();
     tool(&at, "TopicCommand", "--create --topic moved --replica-assignment 3");
     command(&at, "produce moved --value kept");
-    let file = cluster.folder().join("plan.json").display().to_string();
+    let file = cluster.directory().join("plan.json").display().to_string();
     fs::write(&file, r#"{"version": 1, "topics": [{"topic": "moved"}]}"#).unwrap();
     let plan = tool(&at, REASSIGN, &format!("--generate --broker-list 2 --topics-to-move-json-file {file}"));
     fs::write(&file, plan.lines().rfind(|line| line.starts_with('{')).unwrap()).unwrap();

@@ -175,7 +175,7 @@ fn check_node_without_controller(backend: &Backend) {
         return;
     }
     // Kafka's tool must report a timeout and not an empty cluster. Its default timeout is a minute.
-    let config = cluster.folder().join("client.properties");
+    let config = cluster.directory().join("client.properties");
     fs::write(&config, "request.timeout.ms=1000\ndefault.api.timeout.ms=2000\n").expect("a file");
     let config = config.to_str().expect("a path in UTF-8");
     let arguments = ["--bootstrap-server", &address, "--command-config", config, "--list"];

@@ -18,30 +18,30 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The example plugin in C, with functions that can be blocked.
 struct BlockingPlugin {
-    folder: TempDir,
+    directory: TempDir,
     library: PathBuf,
 }
 
 impl BlockingPlugin {
     fn new() -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
-        let real = build_c_example(folder.path());
+        let directory = tempfile::tempdir().expect("a folder");
+        let real = build_c_example(directory.path());
         let define = |name: &str, path: &Path| format!("-D{name}=\"{}\"", path.display());
-        let defines = [define("REAL", &real), define("BLOCK", folder.path())];
-        let library = build_fixture(folder.path(), "blocking", &defines);
-        Self { folder, library }
+        let defines = [define("REAL", &real), define("BLOCK", directory.path())];
+        let library = build_fixture(directory.path(), "blocking", &defines);
+        Self { directory, library }
     }
 
     fn prepare(&self) -> Cluster {
-        Cluster::prepare(1, &Backend::shared_folder(self.library.clone(), self.folder.path()))
+        Cluster::prepare(1, &Backend::shared_folder(self.library.clone(), self.directory.path()))
     }
 
     fn block(&self, entry: &str) {
-        fs::write(self.folder.path().join(entry), "").expect("a file");
+        fs::write(self.directory.path().join(entry), "").expect("a file");
     }
 
     fn unblock(&self, entry: &str) {
-        fs::remove_file(self.folder.path().join(entry)).expect("a file");
+        fs::remove_file(self.directory.path().join(entry)).expect("a file");
     }
 }
 

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use quorate_consensus::{Consensus, ConsensusHandle, Resume, StartError, runtime::TaskScope};
 
 use super::{
-    leader_poll, node::CreatedNode, node_state::NodeState, running::PluginRunning, table::LibraryInfo,
+    leader_poll, node::CreatedNode, node_state::NodeState, running::PluginHandle, table::LibraryInfo,
 };
 
 /// A configured node.
@@ -23,7 +23,7 @@ impl Consensus for PluginConsensus {
         let tasks = TaskScope::threaded();
         tasks.spawn(leader_poll::detect_blocked_entries(Arc::downgrade(&state), state.stopped.clone()));
         // If the start fails or is cancelled, dropping this destroys the node.
-        let running = PluginRunning::new(state.clone(), tasks.clone());
+        let running = PluginHandle::new(state.clone(), tasks.clone());
         let result = state.node.start(resume).reply_within(state.library.timeouts.start).await;
         state.check_start(result)?;
         tasks.spawn(leader_poll::poll_leaders(Arc::downgrade(&state)));

@@ -26,7 +26,7 @@ use crate::{raw::status, reply::Reply, status_json};
 /// busy machine some milliseconds.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// The state of a running node. Only `PluginRunning` owns it: streams and tasks have weak
+/// The state of a running node. Only `PluginHandle` owns it: streams and tasks have weak
 /// references while they wait, so that dropping the owner destroys the node at once.
 pub(super) struct NodeState {
     pub(super) node: Node,

@@ -21,13 +21,13 @@ use super::{
 use crate::{Capability, raw::status, reply::Reply};
 
 /// A running node. Dropping it without a shutdown destroys the node, as a crash does.
-pub(super) struct PluginRunning {
+pub(super) struct PluginHandle {
     state: Arc<NodeState>,
     tasks: TaskScope,
     stopped: OnceCell<()>,
 }
 
-impl PluginRunning {
+impl PluginHandle {
     pub(super) fn new(state: Arc<NodeState>, tasks: TaskScope) -> Self {
         Self { state, tasks, stopped: OnceCell::new() }
     }
@@ -95,7 +95,7 @@ impl PluginRunning {
     }
 }
 
-impl Drop for PluginRunning {
+impl Drop for PluginHandle {
     fn drop(&mut self) {
         self.state.stop();
         self.tasks.kill();
@@ -103,7 +103,7 @@ impl Drop for PluginRunning {
 }
 
 #[async_trait]
-impl ConsensusHandle for PluginRunning {
+impl ConsensusHandle for PluginHandle {
     fn leader_events(&self) -> LeaderEvents {
         self.state.leader.subscribe()
     }

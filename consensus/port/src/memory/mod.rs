@@ -93,7 +93,7 @@ impl Memory {
 #[async_trait]
 impl Consensus for Memory {
     async fn start(self: Box<Self>, resume: Resume) -> Result<Arc<dyn ConsensusHandle>, StartError> {
-        let running = running::MemoryRunning::start(&self.cluster, self.node, resume)?;
+        let running = running::MemoryHandle::start(&self.cluster, self.node, resume)?;
         Ok(Arc::new(running))
     }
 }

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// A run of a node. Dropping it is a crash.
-pub(super) struct MemoryRunning {
+pub(super) struct MemoryHandle {
     shared: Arc<Shared>,
     node: NodeId,
     number: u64,
@@ -31,7 +31,7 @@ pub(super) struct MemoryRunning {
     tasks: TaskScope,
 }
 
-impl MemoryRunning {
+impl MemoryHandle {
     pub(super) fn start(cluster: &MemoryCluster, node: NodeId, resume: Resume) -> Result<Self, StartError> {
         let shared = cluster.0.clone();
         let (announcer, _) = leader_channel();
@@ -60,7 +60,7 @@ impl MemoryRunning {
     }
 }
 
-impl Drop for MemoryRunning {
+impl Drop for MemoryHandle {
     fn drop(&mut self) {
         self.tasks.kill();
         self.shared.update(|state| state.end_process(self.node, self.number));
@@ -68,7 +68,7 @@ impl Drop for MemoryRunning {
 }
 
 #[async_trait]
-impl ConsensusHandle for MemoryRunning {
+impl ConsensusHandle for MemoryHandle {
     fn leader_events(&self) -> LeaderEvents {
         self.announcer.subscribe()
     }

@@ -144,6 +144,6 @@ fn encode_response<B: Body>(
     response: &ClientResponse<B>,
 ) -> Result<Result<Option<LogIndex>, ErrorCode>, ServeError> {
     bodies::encode(buffer, &response.body, request.key, request.version)?;
-    let is_lost = response.errors.contains(&ErrorCode::NOT_CONTROLLER.0);
-    Ok(if is_lost { Err(ErrorCode::NOT_CONTROLLER) } else { Ok(response.index) })
+    let is_not_controller = response.errors.contains(&ErrorCode::NOT_CONTROLLER.0);
+    Ok(if is_not_controller { Err(ErrorCode::NOT_CONTROLLER) } else { Ok(response.index) })
 }

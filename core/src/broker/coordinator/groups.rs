@@ -66,7 +66,7 @@ impl Broker {
 
     fn consumer_group_config(&self) -> ConsumerGroupConfig {
         let default = ConsumerGroupConfig::default();
-        let milliseconds = |name, default| self.parsed(name).map_or(default, Duration::from_millis);
+        let milliseconds = |name, default| self.numeric_setting(name).map_or(default, Duration::from_millis);
         let time = |[name, min, max]: [&'static str; 3], time: GroupTime| GroupTime {
             default: milliseconds(name, time.default),
             min: milliseconds(min, time.min),
@@ -100,7 +100,7 @@ impl Broker {
                 ],
                 default.assignment_interval,
             ),
-            members_max: self.parsed("group.consumer.max.size").unwrap_or(default.members_max),
+            members_max: self.numeric_setting("group.consumer.max.size").unwrap_or(default.members_max),
             assignors: assignors.map_or(default.assignors, |names| {
                 items(&names).into_iter().filter_map(Assignor::find).collect()
             }),
@@ -110,18 +110,18 @@ impl Broker {
 
     fn group_config(&self) -> GroupConfig {
         let default = GroupConfig::default();
-        let milliseconds = |name, default| self.parsed(name).map_or(default, Duration::from_millis);
-        let minutes: Option<i64> = self.parsed("offsets.retention.minutes");
+        let milliseconds = |name, default| self.numeric_setting(name).map_or(default, Duration::from_millis);
+        let minutes: Option<i64> = self.numeric_setting("offsets.retention.minutes");
         GroupConfig {
             session_timeout_min: milliseconds("group.min.session.timeout.ms", default.session_timeout_min),
             session_timeout_max: milliseconds("group.max.session.timeout.ms", default.session_timeout_max),
-            members_max: self.parsed("group.max.size").unwrap_or(default.members_max),
+            members_max: self.numeric_setting("group.max.size").unwrap_or(default.members_max),
             initial_rebalance_delay: milliseconds(
                 "group.initial.rebalance.delay.ms",
                 default.initial_rebalance_delay,
             ),
             offset_metadata_bytes_max: self
-                .parsed("offset.metadata.max.bytes")
+                .numeric_setting("offset.metadata.max.bytes")
                 .unwrap_or(default.offset_metadata_bytes_max),
             offsets_retention_ms: minutes
                 .map_or(default.offsets_retention_ms, |minutes| minutes.saturating_mul(60_000)),

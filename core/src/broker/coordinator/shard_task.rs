@@ -93,7 +93,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
             replica,
             clock,
             commit_timeout: broker
-                .parsed("offsets.commit.timeout.ms")
+                .numeric_setting("offsets.commit.timeout.ms")
                 .map_or(COMMIT_TIMEOUT, Duration::from_millis),
             shard: new_shard(),
             new_shard,

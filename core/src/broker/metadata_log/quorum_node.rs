@@ -16,7 +16,7 @@ use quorate_consensus::{
 };
 
 use crate::{
-    broker::metadata_log::observer_client::{Observer, QUORUM_CONTACT_AGE_MAX, RunningObserver},
+    broker::metadata_log::observer_client::{Observer, ObserverHandle, QUORUM_CONTACT_AGE_MAX},
     ids::{Epoch, LogIndex, NodeId},
     runtime::{Moment, Runtime, watch},
 };
@@ -55,7 +55,7 @@ impl Consensus for QuorumNode {
         }
         let (announcer, _) = leader_channel();
         let sources = watch::Sender::new(Sources::Backend);
-        let node = Arc::new(RunningQuorumNode { node: self.node, backend, observer, sources, announcer });
+        let node = Arc::new(QuorumNodeHandle { node: self.node, backend, observer, sources, announcer });
         self.runtime.tasks.spawn(node.clone().run(self.runtime.clone()));
         Ok(node)
     }
@@ -71,15 +71,15 @@ enum Sources {
     None,
 }
 
-struct RunningQuorumNode {
+struct QuorumNodeHandle {
     node: NodeId,
     backend: Arc<dyn ConsensusHandle>,
-    observer: Arc<RunningObserver>,
+    observer: Arc<ObserverHandle>,
     sources: watch::Sender<Sources>,
     announcer: LeaderAnnouncer,
 }
 
-impl RunningQuorumNode {
+impl QuorumNodeHandle {
     /// Updates the sources and the leader until the backend or the observer stops.
     async fn run(self: Arc<Self>, runtime: Runtime) {
         let (mut own, mut observed) = (self.backend.leader_events(), self.observer.leader_events());
@@ -134,7 +134,7 @@ impl RunningQuorumNode {
 }
 
 #[async_trait]
-impl ConsensusHandle for RunningQuorumNode {
+impl ConsensusHandle for QuorumNodeHandle {
     fn leader_events(&self) -> LeaderEvents {
         self.announcer.subscribe()
     }
@@ -219,7 +219,7 @@ fn log_mismatch(own: &Status, observed: &Status) -> Option<String> {
 /// Reads committed entries from the source that has the next one first.
 struct Reader {
     backend: Arc<dyn ConsensusHandle>,
-    observer: Arc<RunningObserver>,
+    observer: Arc<ObserverHandle>,
     sources: watch::Receiver<Sources>,
     own: BoxStream<'static, Committed>,
     observed: Option<BoxStream<'static, Committed>>,

@@ -41,7 +41,7 @@ const LAG_CHECK_INTERVAL_MS: RangeInclusive<u64> = 50..=10_000;
 
 /// Removes lagging followers from the ISRs and requests the eviction of unwritten replicas, until the node stops.
 pub(crate) async fn shrink_isrs(broker: Arc<Broker>) {
-    let lag_ms = broker.parsed("replica.lag.time.max.ms").unwrap_or(30_000_u64);
+    let lag_ms = broker.numeric_setting("replica.lag.time.max.ms").unwrap_or(30_000_u64);
     let (min, max) = (*LAG_CHECK_INTERVAL_MS.start(), *LAG_CHECK_INTERVAL_MS.end());
     let interval = Duration::from_millis((lag_ms / 2).clamp(min, max));
     loop {

@@ -108,7 +108,7 @@ pub(super) struct Loader {
 impl Loader {
     /// Starts the threads that take loads from the node's queue.
     pub(super) fn start(broker: &Arc<Broker>, dirs: Arc<PartitionDirs>) -> Arc<Self> {
-        let per_directory = broker.parsed("num.recovery.threads.per.data.dir").unwrap_or(1);
+        let per_directory = broker.numeric_setting("num.recovery.threads.per.data.dir").unwrap_or(1);
         let threads = THREADS_PER_DIRECTORY_MAX.min(per_directory) * dirs.directories.len();
         let loader = Arc::new(Self { broker: broker.clone(), dirs, completed: WorkQueue::default() });
         for number in 0..threads {

@@ -79,7 +79,7 @@ impl ReplicationQuota {
     fn refilled(&self, broker: &Broker, image: LogIndex) -> MutexGuard<'_, State> {
         let mut state = self.state.lock();
         if std::mem::replace(&mut state.image, image) != image {
-            state.bytes_per_second = broker.parsed(self.rate_key).unwrap_or(i64::MAX) as f64;
+            state.bytes_per_second = broker.numeric_setting(self.rate_key).unwrap_or(i64::MAX) as f64;
             state.listed.clear();
         }
         let (now, rate) = (broker.runtime.clock.now(), state.bytes_per_second);

@@ -288,7 +288,7 @@ impl Reconciler {
                 self.request_removal(name, Disposal::Delete, None);
             }
             // As a leader with an empty log, the replica would truncate records that only others have now.
-            Loaded::Missing(path) if !wanted.can_refill(node) => {
+            Loaded::Missing(path) if !wanted.can_refetch(node) => {
                 let reason = format!(
                     "{} is missing, although the checkpoints of its log directory list it. The replica is restored from another one \
                      that has all records; if there is none, stop this node, put the directory back and start again",

@@ -73,7 +73,7 @@ impl SimulatedCluster {
 
     /// Creates `orders` with two replicas and a minimum ISR of two, writes ten values, kills the follower and damages its
     /// log. Returns the values, the leader, and the follower, which stays in the ELR.
-    async fn with_an_eligible_damaged_one() -> (Self, Vec<String>, i32, i32) {
+    async fn with_damaged_elr_member() -> (Self, Vec<String>, i32, i32) {
         let mut cluster = Self::with_replicas(2, "2").await;
         let mut expected = Vec::new();
         for number in 0..10 {
@@ -105,7 +105,7 @@ fn read_all(replica: &Arc<Replica>) -> Result<LogReadResult, FetchError> {
 
 #[tokio::test(start_paused = true)]
 async fn a_damaged_replica_leaves_the_elr_and_is_replicated_again() {
-    let (mut cluster, mut expected, leader, damaged) = SimulatedCluster::with_an_eligible_damaged_one().await;
+    let (mut cluster, mut expected, leader, damaged) = SimulatedCluster::with_damaged_elr_member().await;
     cluster.start(damaged).await;
     cluster.until("the replica is in sync", |image| cluster.state(image).isr.len() == 2).await;
     cluster.write("after").await;
@@ -121,7 +121,7 @@ async fn a_damaged_replica_leaves_the_elr_and_is_replicated_again() {
 
 #[tokio::test(start_paused = true)]
 async fn a_damaged_replica_does_not_block_the_election_of_a_complete_one() {
-    let (mut cluster, expected, leader, damaged) = SimulatedCluster::with_an_eligible_damaged_one().await;
+    let (mut cluster, expected, leader, damaged) = SimulatedCluster::with_damaged_elr_member().await;
     // The complete replica is offline when the damaged one restarts.
     cluster.kill(leader);
     cluster.start(damaged).await;
@@ -201,7 +201,7 @@ impl Fault {
 }
 
 /// Applies `fault` to the leader while only it has the last record. Returns it and the other replica, which is offline.
-async fn with_harm_on_the_last(cluster: &mut SimulatedCluster, fault: Fault) -> (i32, i32) {
+async fn with_fault_on_last_isr_member(cluster: &mut SimulatedCluster, fault: Fault) -> (i32, i32) {
     cluster.write("first").await;
     // The recovery point of a new log rises at once. Recovery checks the batches after it.
     cluster.clock.sleep(Duration::from_secs(6)).await;
@@ -241,7 +241,7 @@ async fn with_harm_on_the_last(cluster: &mut SimulatedCluster, fault: Fault) -> 
 }
 
 /// Asserts that both replicas have the records of the intact log, and that the damaged files are kept.
-async fn expect_the_whole_copy(cluster: &SimulatedCluster, damaged: i32, other: i32, fault: Fault) {
+async fn assert_intact_log_is_replicated(cluster: &SimulatedCluster, damaged: i32, other: i32, fault: Fault) {
     cluster.until("the other replica leads", |image| cluster.state(image).leader.0 == other).await;
     cluster.until("both are in sync", |image| cluster.state(image).isr.len() == 2).await;
     cluster.write("after").await;
@@ -255,7 +255,7 @@ async fn expect_the_whole_copy(cluster: &SimulatedCluster, damaged: i32, other: 
 async fn an_unclean_election_prefers_an_intact_log_to_a_longer_damaged_one() {
     for fault in Fault::ALL {
         let mut cluster = SimulatedCluster::with_replicas(2, "1").await;
-        let (damaged, other) = with_harm_on_the_last(&mut cluster, fault).await;
+        let (damaged, other) = with_fault_on_last_isr_member(&mut cluster, fault).await;
         cluster.start(damaged).await;
         // The checkpoints are written, and must not make the shorter log a complete one at the next start.
         cluster.clock.sleep(Duration::from_secs(12)).await;
@@ -266,7 +266,7 @@ async fn an_unclean_election_prefers_an_intact_log_to_a_longer_damaged_one() {
         cluster.clock.sleep(Duration::from_secs(5)).await;
         assert_eq!(cluster.replica(other).unwrap().progress().log_end, Offset(3), "{fault:?}");
         cluster.permit_unclean_elections().await;
-        expect_the_whole_copy(&cluster, damaged, other, fault).await;
+        assert_intact_log_is_replicated(&cluster, damaged, other, fault).await;
     }
 }
 
@@ -275,20 +275,20 @@ async fn a_damaged_replica_that_restarts_first_waits_for_an_intact_one() {
     for fault in Fault::ALL {
         let mut cluster = SimulatedCluster::with_replicas(2, "1").await;
         cluster.permit_unclean_elections().await;
-        let (damaged, other) = with_harm_on_the_last(&mut cluster, fault).await;
+        let (damaged, other) = with_fault_on_last_isr_member(&mut cluster, fault).await;
         cluster.start(damaged).await;
         cluster
             .until("the partition is offline", |image| live(image) == 2 && !cluster.state(image).has_leader())
             .await;
         cluster.start(other).await;
-        expect_the_whole_copy(&cluster, damaged, other, fault).await;
+        assert_intact_log_is_replicated(&cluster, damaged, other, fault).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_partition_directory_that_is_put_back_has_every_record() {
     let mut cluster = SimulatedCluster::with_replicas(2, "1").await;
-    let (last, other) = with_harm_on_the_last(&mut cluster, Fault::DirectoryMissing).await;
+    let (last, other) = with_fault_on_last_isr_member(&mut cluster, Fault::DirectoryMissing).await;
     cluster.start(last).await;
     cluster.start(other).await;
     cluster.until("all nodes run", |image| live(image) == 3).await;

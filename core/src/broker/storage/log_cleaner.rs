@@ -124,7 +124,7 @@ fn start_threads(broker: &Arc<Broker>, count: usize) {
 /// Cleans one log after the other until the node stops, or `log.cleaner.threads` is reduced.
 async fn run(broker: Arc<Broker>, number: usize) {
     while !broker.runtime.tasks.is_stopping() && broker.fatal().borrow().is_none() {
-        let threads = broker.parsed("log.cleaner.threads").unwrap_or(1_usize);
+        let threads = broker.numeric_setting("log.cleaner.threads").unwrap_or(1_usize);
         if number >= threads {
             broker.log_cleaner.state.lock().threads.remove(&number);
             return;
@@ -137,7 +137,8 @@ async fn run(broker: Arc<Broker>, number: usize) {
         {
             continue;
         }
-        let backoff = Duration::from_millis(broker.parsed("log.cleaner.backoff.ms").unwrap_or(15_000));
+        let backoff =
+            Duration::from_millis(broker.numeric_setting("log.cleaner.backoff.ms").unwrap_or(15_000));
         tokio::select! { biased;
             () = broker.runtime.tasks.stopping() => return,
             () = broker.runtime.clock.sleep(backoff) => {}
@@ -181,10 +182,12 @@ fn next_log(broker: &Broker) -> Option<(Arc<Replica>, DirtyLog)> {
 /// Runs a pass over one log. Returns whether it was cleaned.
 async fn clean(broker: &Broker, replica: &Arc<Replica>, dirty: &DirtyLog, threads: usize) -> bool {
     let (cleaner, clock) = (&broker.log_cleaner, &broker.runtime.clock);
-    let bytes_max = broker.parsed("log.cleaner.dedupe.buffer.size").unwrap_or(128 << 20) / threads;
-    let load_factor = broker.parsed("log.cleaner.io.buffer.load.factor").unwrap_or(0.9);
+    let bytes_max = broker.numeric_setting("log.cleaner.dedupe.buffer.size").unwrap_or(128 << 20) / threads;
+    let load_factor = broker.numeric_setting("log.cleaner.io.buffer.load.factor").unwrap_or(0.9);
     let map = MapLimits { bytes_max: bytes_max.max(MAP_BYTES_MIN), load_factor };
-    cleaner.throttler.set_limit(broker.parsed("log.cleaner.io.max.bytes.per.second").unwrap_or(f64::MAX));
+    cleaner
+        .throttler
+        .set_limit(broker.numeric_setting("log.cleaner.io.max.bytes.per.second").unwrap_or(f64::MAX));
     let begun = clock.now();
     let pass = replica.clean(map, &broker.runtime.rng, &cleaner.throttler);
     // A log whose cleaning panics must not keep this thread from cleaning the others.

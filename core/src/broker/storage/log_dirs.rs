@@ -242,7 +242,7 @@ impl LogDirs {
         let known = self.all.iter().find_map(|meta| Some((meta.cluster?, meta.generation)));
         for (at, meta) in self.all.iter_mut().enumerate() {
             if self.new.contains(&at) || (meta.cluster.is_none() && known.is_some()) {
-                meta.set_log(known);
+                meta.set_cluster_and_generation(known);
                 meta.write(disk, meta_properties::NAME).map_err(|error| meta.io_error(error))?;
             }
         }

@@ -251,7 +251,8 @@ fn remove_clean_shutdown(disk: &dyn Disk, directory: &LogDirectory) -> io::Resul
 
 /// Removes segments by `retention.ms` and `retention.bytes` until the node stops.
 pub(crate) async fn apply_retention(broker: Arc<Broker>, directory: Arc<LogDirectory>) {
-    let interval = Duration::from_millis(broker.parsed("log.retention.check.interval.ms").unwrap_or(300_000));
+    let interval =
+        Duration::from_millis(broker.numeric_setting("log.retention.check.interval.ms").unwrap_or(300_000));
     let mut held = BTreeSet::new();
     loop {
         tokio::select! { biased;
@@ -295,7 +296,7 @@ pub(super) fn delete_old_segments(replica: &Arc<Replica>) -> Option<i64> {
 /// Monitors the free space and the health of a directory's disk until the node stops. While the disk is full, produce
 /// requests are rejected; any other failure ends the process, so that other replicas take over.
 pub(crate) async fn monitor_disk(broker: Arc<Broker>, directory: Arc<LogDirectory>) {
-    let reserve: u64 = broker.parsed("quorate.log.reserve.bytes").unwrap_or_default();
+    let reserve: u64 = broker.numeric_setting("quorate.log.reserve.bytes").unwrap_or_default();
     let path = directory.path.display();
     let begin_operation = || broker.fsyncs.begin(&directory.path, 0, broker.runtime.clock.now());
     let mut blocked_append = None;

@@ -118,7 +118,7 @@ impl MetaProperties {
         if (self.cluster, self.generation) == (Some(cluster), generation) {
             return Ok(());
         }
-        self.set_log(Some((cluster, generation)));
+        self.set_cluster_and_generation(Some((cluster, generation)));
         self.write(disk, NAME)
     }
 
@@ -147,7 +147,7 @@ impl MetaProperties {
         self.write(disk, NAME)
     }
 
-    pub(crate) fn set_log(&mut self, log: Option<(Uuid, u64)>) {
+    pub(crate) fn set_cluster_and_generation(&mut self, log: Option<(Uuid, u64)>) {
         let Some((cluster, generation)) = log else { return };
         (self.cluster, self.generation) = (Some(cluster), generation);
         self.keys.insert(CLUSTER.to_owned(), base64_id(cluster));

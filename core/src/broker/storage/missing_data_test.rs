@@ -31,7 +31,7 @@ use crate::{
 
 /// A fault injected into a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Harm {
+enum FileFault {
     Missing,
     Empty,
     Garbage,
@@ -41,12 +41,12 @@ enum Harm {
     Directory,
 }
 
-use Harm::{Denied, Directory, Empty, Garbage, Missing};
+use FileFault::{Denied, Directory, Empty, Garbage, Missing};
 
-impl Harm {
+impl FileFault {
     const ALL: [Self; 5] = [Missing, Empty, Garbage, Denied, Directory];
 
-    fn befall(self, disk: &SimulatedDisk, path: &Path) {
+    fn inject(self, disk: &SimulatedDisk, path: &Path) {
         let len = disk.open(path, Open::Write).unwrap().len().unwrap();
         match self {
             Missing => disk.remove_file(path).unwrap(),
@@ -128,28 +128,30 @@ async fn is_served(cluster: &SimulatedCluster, index: i32, what: &str) -> bool {
 
 #[tokio::test(start_paused = true)]
 async fn a_file_of_one_partition_takes_at_most_that_partition_out_of_service() {
-    let cases: &[(&str, &[Harm])] = &[
+    let cases: &[(&str, &[FileFault])] = &[
         ("partition.metadata", &[]),
         ("leader-epoch-checkpoint", &[Missing, Empty, Garbage]),
         ("recovery-point-lowered", &[Missing, Empty, Garbage]),
         ("00000000000000000000.log", &[]),
         ("00000000000000000000.index", &[Missing, Empty, Garbage]),
         ("00000000000000000000.timeindex", &[Missing, Empty, Garbage]),
-        ("00000000000000000003.snapshot", &Harm::ALL),
+        ("00000000000000000003.snapshot", &FileFault::ALL),
     ];
-    let cases: Vec<(&str, Harm, bool)> = cases
+    let cases: Vec<(&str, FileFault, bool)> = cases
         .iter()
-        .flat_map(|(file, served)| Harm::ALL.map(|harm| (*file, harm, served.contains(&harm))))
+        .flat_map(|(file, served)| {
+            FileFault::ALL.map(|file_fault| (*file, file_fault, served.contains(&file_fault)))
+        })
         .collect();
     let whole = i32::try_from(cases.len()).unwrap();
     let mut cluster = killed_node(whole + 1).await;
-    for (index, (file, harm, _)) in cases.iter().enumerate() {
-        harm.befall(&cluster.disks[&1], &Path::new(&format!("/data/orders-{index}")).join(file));
+    for (index, (file, file_fault, _)) in cases.iter().enumerate() {
+        file_fault.inject(&cluster.disks[&1], &Path::new(&format!("/data/orders-{index}")).join(file));
     }
     start_again(&mut cluster).await;
     assert!(is_served(&cluster, whole, "this partition is intact").await);
-    for (index, (file, harm, served)) in (0..).zip(cases) {
-        let what = format!("{file}: {harm:?}");
+    for (index, (file, file_fault, served)) in (0..).zip(cases) {
+        let what = format!("{file}: {file_fault:?}");
         assert_eq!(is_served(&cluster, index, &what).await, served, "{what}");
     }
 }
@@ -166,24 +168,24 @@ async fn a_file_of_a_log_directory_takes_nothing_out_of_service() {
         "kept-0.f00d-stray",
         "lost+found",
     ];
-    for harm in Harm::ALL {
+    for file_fault in FileFault::ALL {
         let mut cluster = killed_node(1).await;
         for file in files {
-            harm.befall(&cluster.disks[&1], &Path::new("/data").join(file));
+            file_fault.inject(&cluster.disks[&1], &Path::new("/data").join(file));
         }
         start_again(&mut cluster).await;
-        assert!(is_served(&cluster, 0, &format!("{harm:?}")).await, "{harm:?}");
+        assert!(is_served(&cluster, 0, &format!("{file_fault:?}")).await, "{file_fault:?}");
     }
 }
 
 /// Kills node 2 of three in-sync nodes, injects a fault into its `orders-0`, and restarts it.
-async fn with_harm_on_one_of_three(harm: Harm) -> (SimulatedCluster, Vec<String>) {
+async fn with_fault_on_one_of_three(file_fault: FileFault) -> (SimulatedCluster, Vec<String>) {
     let mut cluster = SimulatedCluster::with_orders().await;
     cluster.write("before").await;
     // The WAL restores the topic id of a directory that the checkpoints do not list yet.
     cluster.clock.sleep(Duration::from_secs(6)).await;
     cluster.kill(2);
-    harm.befall(&cluster.disks[&2], "/data/orders-0/partition.metadata".as_ref());
+    file_fault.inject(&cluster.disks[&2], "/data/orders-0/partition.metadata".as_ref());
     cluster.write("meanwhile").await;
     cluster.start(2).await;
     (cluster, vec!["before".to_owned(), "meanwhile".to_owned()])
@@ -191,7 +193,7 @@ async fn with_harm_on_one_of_three(harm: Harm) -> (SimulatedCluster, Vec<String>
 
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_cannot_be_opened_is_replicated_again_and_its_files_are_kept() {
-    let (cluster, mut expected) = with_harm_on_one_of_three(Missing).await;
+    let (cluster, mut expected) = with_fault_on_one_of_three(Missing).await;
     cluster.until("the replica is in sync", |image| cluster.state(image).isr.len() == 3).await;
     let names = cluster.disks[&2].list("/data".as_ref()).unwrap();
     let kept: Vec<&String> = names.iter().filter(|name| name.ends_with("-stray")).collect();
@@ -206,7 +208,7 @@ async fn a_replica_that_cannot_be_opened_is_replicated_again_and_its_files_are_k
 
 #[tokio::test(start_paused = true)]
 async fn a_replica_whose_files_are_denied_leaves_the_isr_and_waits_for_the_operator() {
-    let (mut cluster, mut expected) = with_harm_on_one_of_three(Denied).await;
+    let (mut cluster, mut expected) = with_fault_on_one_of_three(Denied).await;
     cluster.until("the node runs", |image| live(image) == 3).await;
     cluster.write("after").await;
     expected.push("after".to_owned());

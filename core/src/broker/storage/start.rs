@@ -42,7 +42,7 @@ impl Storage {
         ids: &[DirectoryId],
         previous: PreviousRun,
     ) -> Result<Self, LogDirectoryError> {
-        let wal_bytes = broker.parsed("quorate.log.wal.bytes").unwrap_or_default();
+        let wal_bytes = broker.numeric_setting("quorate.log.wal.bytes").unwrap_or_default();
         let directories = broker.config.log_dirs.iter().enumerate().map(|(at, path)| {
             let id = ids.get(at).copied().unwrap_or_default();
             LogDirectory::open(&broker.runtime, path, id, previous, wal_bytes)

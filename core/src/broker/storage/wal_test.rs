@@ -10,7 +10,7 @@ use crate::{
         replication::replication_test::{delete, values},
     },
     ids::{NodeId, Offset},
-    partition::replica::{Acks, Replica, Written},
+    partition::replica::{Acks, AppendedBatch, Replica},
     protocol::{
         bodies::{CreateTopicsRequest, create_topics_request::CreatableTopic, topic_name},
         builder::BatchBuilder,
@@ -56,13 +56,13 @@ async fn leaders(cluster: &SimulatedCluster, name: &str, count: usize) -> Vec<Ar
     serving()
 }
 
-fn append(replica: &Arc<Replica>, value: &str) -> Written {
+fn append(replica: &Arc<Replica>, value: &str) -> AppendedBatch {
     let batch = BatchBuilder::new(Codec::None.into()).simple(1_700_000_000_000, None, Some(value.as_bytes()));
     replica.append_as_leader(&batch.build().unwrap(), Acks::All).unwrap()
 }
 
 async fn write_to_all(replicas: &[Arc<Replica>], value: &str) {
-    let written: Vec<Written> = replicas.iter().map(|replica| append(replica, value)).collect();
+    let written: Vec<AppendedBatch> = replicas.iter().map(|replica| append(replica, value)).collect();
     for (replica, written) in replicas.iter().zip(written) {
         replica.acknowledged(&written, Acks::All).await.unwrap();
     }

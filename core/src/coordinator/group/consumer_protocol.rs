@@ -19,7 +19,7 @@ pub(super) fn decode_assignment(
     image: &Image,
 ) -> Result<Option<BTreeSet<PartitionId>>, Malformed> {
     let assignment = Assignment::decode(bytes)?;
-    Ok((!assignment.has_user_data).then(|| identify(&assignment.partitions, image)))
+    Ok((!assignment.has_user_data).then(|| partition_ids(&assignment.partitions, image)))
 }
 
 /// Encodes an assignment in the version of the consumer's subscription.
@@ -38,7 +38,7 @@ pub(super) fn encode_assignment(
 }
 
 /// The ids of partitions, without those of deleted topics.
-pub(super) fn identify(partitions: &TopicPartitions, image: &Image) -> BTreeSet<PartitionId> {
+pub(super) fn partition_ids(partitions: &TopicPartitions, image: &Image) -> BTreeSet<PartitionId> {
     let topics =
         partitions.iter().filter_map(|(name, indexes)| Some((*image.names.get(name.as_str())?, indexes)));
     topics

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::{
-    GroupShard, Scope, Timeout,
+    GroupScope, GroupShard, Timeout,
     classic::ClassicGroup,
-    consumer::{ConsumerGroup, GroupUpdate, Sessions},
+    consumer::{ConsumerGroup, GroupUpdate, MemberSessions},
     record::{ConsumerRecord, GroupRecord},
     request::{
         CommitOffsets, ConsumerGroupHeartbeat, DescribedConsumerGroup, FetchOffsets, GroupId, Heartbeat,
@@ -35,7 +35,7 @@ impl GroupShard {
         decision: impl FnOnce(&mut GroupUpdate<'_, '_>) -> Result<T, ErrorCode>,
     ) -> Result<T, ErrorCode> {
         let records = output.records.len();
-        let mut scope = Scope { context, config: &self.config, timers: &mut self.timers, output };
+        let mut scope = GroupScope { context, config: &self.config, timers: &mut self.timers, output };
         let group = self.consumer_groups.get(id).cloned().unwrap_or_default();
         let assignment_epoch = group.target().epoch;
         let sessions = self.sessions.entry(id.clone()).or_default();
@@ -57,7 +57,7 @@ impl GroupShard {
             let classic = ClassicGroup::from_consumer_group(id.clone(), metadata, &mut scope);
             self.active_classic_groups.insert(id.clone(), classic);
         }
-        if is_downgrade || self.sessions.get(id).is_some_and(Sessions::is_empty) {
+        if is_downgrade || self.sessions.get(id).is_some_and(MemberSessions::is_empty) {
             self.sessions.remove(id);
         }
         result
@@ -164,7 +164,7 @@ impl GroupShard {
             self.sessions.remove(group);
         } else if let Some(mut replaced) = self.active_classic_groups.remove(group) {
             let mut scope =
-                Scope { context, config: &self.config, timers: &mut self.timers, output: &mut output };
+                GroupScope { context, config: &self.config, timers: &mut self.timers, output: &mut output };
             replaced.abandon(ErrorCode::REBALANCE_IN_PROGRESS, &mut scope);
         }
         output

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{
-    GroupShard, Scope,
+    GroupScope, GroupShard,
     classic::{CONSUMER, ClassicGroup},
     consumer::ConsumerGroup,
     record::{GroupRecord, OffsetCommitKey},
@@ -76,7 +76,7 @@ impl GroupShard {
         id: RequestId,
         group: &GroupId,
         context: &Context<'_>,
-        decision: impl FnOnce(&mut ClassicGroup, &mut Scope<'_>),
+        decision: impl FnOnce(&mut ClassicGroup, &mut GroupScope<'_>),
     ) -> Output<Response> {
         self.decide(context, |groups, scope| match groups.get_mut(group) {
             Some(group) => decision(group, scope),
@@ -90,7 +90,7 @@ impl GroupShard {
         let has_replaced = self.consumer_groups.contains_key(&request.group);
         let replaced = if has_replaced { self.group_tombstones(&request.group) } else { Vec::new() };
         self.decide(context, |groups, scope| {
-            let fail = |scope: &mut Scope<'_>, error| {
+            let fail = |scope: &mut GroupScope<'_>, error| {
                 let response = JoinedGroup::failed(request.member.clone(), error);
                 scope.output.respond(id, Response::JoinGroup(response));
             };

@@ -32,7 +32,7 @@ pub use consumer::{LEAVE_EPOCH, LEAVE_TEMPORARILY_EPOCH};
 
 use self::{
     classic::ClassicGroup,
-    consumer::{ConsumerGroup, Sessions},
+    consumer::{ConsumerGroup, MemberSessions},
     consumer_requests::TOPICS_UPDATE_DELAY,
     offsets::Offsets,
     record::{GroupMetadata, GroupRecord},
@@ -81,7 +81,7 @@ pub struct GroupShard {
     /// The classic groups with their joining members, sessions and waiting requests. Empty on a follower.
     active_classic_groups: BTreeMap<GroupId, ClassicGroup>,
     /// The sessions of the consumer groups' members. Empty on a follower.
-    sessions: BTreeMap<GroupId, Sessions>,
+    sessions: BTreeMap<GroupId, MemberSessions>,
     /// Whether an update of the consumer groups' topics is scheduled.
     is_topics_update_due: bool,
     /// The consumer groups that wait for this update.
@@ -115,7 +115,7 @@ enum Timeout {
 }
 
 /// The environment of a decision about one group.
-struct Scope<'a> {
+struct GroupScope<'a> {
     context: &'a Context<'a>,
     config: &'a GroupConfig,
     timers: &'a mut Timers<Timeout>,
@@ -145,11 +145,11 @@ impl GroupShard {
     fn decide(
         &mut self,
         context: &Context<'_>,
-        decision: impl FnOnce(&mut BTreeMap<GroupId, ClassicGroup>, &mut Scope<'_>),
+        decision: impl FnOnce(&mut BTreeMap<GroupId, ClassicGroup>, &mut GroupScope<'_>),
     ) -> Output<Response> {
         let mut output = Output::default();
         let mut scope =
-            Scope { context, config: &self.config, timers: &mut self.timers, output: &mut output };
+            GroupScope { context, config: &self.config, timers: &mut self.timers, output: &mut output };
         decision(&mut self.active_classic_groups, &mut scope);
         output
     }
@@ -194,7 +194,7 @@ impl Shard for GroupShard {
         let groups = &self.logged_classic_groups;
         let mut output = Output::default();
         let mut scope =
-            Scope { context, config: &self.config, timers: &mut self.timers, output: &mut output };
+            GroupScope { context, config: &self.config, timers: &mut self.timers, output: &mut output };
         self.active_classic_groups = groups
             .iter()
             .map(|(id, logged)| (id.clone(), ClassicGroup::restore(id.clone(), logged, &mut scope)))
@@ -242,7 +242,7 @@ impl Shard for GroupShard {
         let logged = &self.logged_classic_groups;
         let mut output = Output::default();
         let mut scope =
-            Scope { context, config: &self.config, timers: &mut self.timers, output: &mut output };
+            GroupScope { context, config: &self.config, timers: &mut self.timers, output: &mut output };
         let mut consumer_groups = BTreeSet::new();
         for record in records {
             let id = match GroupRecord::decode(record) {

@@ -37,7 +37,7 @@ impl GroupShard {
                 if let Err(error) = group.validate_commit(&request.identity, request.generation) {
                     return scope.output.fail(id, error);
                 }
-                group.committed(&request.identity, scope);
+                group.renew_session_after_commit(&request.identity, scope);
             } else if request.generation >= 0 {
                 let error = if request.supports_group_id_not_found {
                     ErrorCode::GROUP_ID_NOT_FOUND

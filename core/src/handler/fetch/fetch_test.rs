@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
 use uuid::Uuid;
 
-use super::{Fetcher, session::Session};
+use super::{Fetcher, session::FetchSession};
 use crate::{
     handler::testing::{Bench, Peer, batch},
     ids::{BrokerEpoch, DirectoryId, LeaderEpoch, NodeId, Offset},
@@ -429,7 +429,7 @@ async fn a_replica_of_an_earlier_build_gets_the_next_records_once_it_has_moved_p
 #[tokio::test]
 async fn a_partition_that_leaves_a_session_and_returns_takes_up_no_more_memory() {
     let bench = alone();
-    let mut session = Session::new(false);
+    let mut session = FetchSession::new(false);
     for _ in 0..100 {
         session.begin(0, crate::runtime::Moment::default());
         session.update(from(&bench, 0), true);

@@ -21,12 +21,12 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::sync::oneshot;
 
-pub(super) use self::sessions::Sessions;
+pub(super) use self::sessions::FetchSessions;
 use self::sessions::{CheckedOut, SessionError};
 use super::{
     Handlers,
     partitions::CurrentLeaders,
-    request::{Closed, ConnectionContext, PendingResponse, Pipelining, Request, Response},
+    request::{CloseReason, ConnectionContext, PendingResponse, Pipelining, Request, Response},
 };
 use crate::{
     broker::ColdRead,
@@ -71,7 +71,7 @@ pub(super) fn begin(
     handlers: &Arc<Handlers>,
     context: &Arc<ConnectionContext>,
     request: Request,
-) -> Result<PendingResponse, Closed> {
+) -> Result<PendingResponse, CloseReason> {
     let mut requested = FetchRequest::decode(&request.body, request.version)?;
     let fetcher = match fetcher(context, &requested) {
         Ok(fetcher) => fetcher,

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::{
-    handler::testing::{Bench, Peer, batch, observe},
+    handler::testing::{Bench, Peer, apply_state, batch},
     ids::{LeaderEpoch, NodeId, Offset},
     metadata::image::DurabilityLevel,
     partition::replica::Acks,
@@ -27,13 +27,13 @@ type Positions = BTreeMap<i32, FetchPartition>;
 
 /// The client's side of a session (KIP-227): names only what differs from what the session has.
 #[derive(Default)]
-struct Session {
+struct ClientSession {
     id: i32,
     epoch: i32,
     named: Positions,
 }
 
-impl Session {
+impl ClientSession {
     /// The request for `wanted`. Partitions of `again` are named even if their position is the same.
     fn request(&mut self, wanted: &Positions, again: &BTreeSet<i32>) -> FetchRequest {
         let is_new = |(index, partition): &(&i32, &FetchPartition)| {
@@ -108,7 +108,7 @@ impl Scenario {
         }
         let mut state = self.bench.state.clone();
         state.leader_epoch = LeaderEpoch(self.epochs[index]);
-        observe(replica, &state);
+        apply_state(replica, &state);
     }
 }
 
@@ -130,7 +130,7 @@ fn check_limits(response: &FetchResponse, request: &FetchRequest, wanted: &Posit
 struct Consumer {
     scenario: Scenario,
     peer: Peer,
-    session: Session,
+    session: ClientSession,
     /// Positions of all partitions; paused ones are not fetched.
     positions: Positions,
     paused: BTreeSet<i32>,
@@ -148,7 +148,7 @@ impl Consumer {
         Self {
             scenario,
             peer,
-            session: Session::default(),
+            session: ClientSession::default(),
             positions,
             paused: BTreeSet::new(),
             offsets: BTreeMap::new(),
@@ -263,7 +263,7 @@ async fn a_consumers_session_returns_the_same_as_a_sessionless_fetch() {
 struct Follower {
     scenario: Scenario,
     peer: Peer,
-    session: Session,
+    session: ClientSession,
     positions: Positions,
     /// Partitions whose records were dropped.
     again: BTreeSet<i32>,

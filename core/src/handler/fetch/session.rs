@@ -22,7 +22,7 @@ use super::{
     Fetcher,
     announcements::Announcements,
     progress_watchers::ProgressWatchers,
-    slot::{ByteLimit, Outcome, Slot},
+    slot::{ByteLimit, ReadResult, Slot},
     throttle::Withheld,
 };
 use crate::{
@@ -49,7 +49,7 @@ pub(super) struct ReadProgress {
 }
 
 /// Partitions and their positions.
-pub(super) struct Session {
+pub(super) struct FetchSession {
     slots: Slab<Slot>,
     places: BTreeMap<(TopicRef, i32), usize>,
     /// Slots to be read, ordered by turn and place.
@@ -73,7 +73,7 @@ pub(super) struct Session {
     acknowledged: u64,
 }
 
-impl Session {
+impl FetchSession {
     /// Returns a session without partitions.
     pub(super) fn new(is_replica: bool) -> Self {
         Self {
@@ -279,7 +279,7 @@ impl Session {
         for (turn, place) in std::mem::take(&mut self.read) {
             let Some(slot) = self.slots.get_mut(place) else { continue };
             let outcome = slot.outcome.take();
-            if !outcome.as_ref().is_some_and(Outcome::is_idle) {
+            if !outcome.as_ref().is_some_and(ReadResult::is_idle) {
                 self.due.insert((turn, place));
             }
             let Some(outcome) = outcome.filter(|outcome| is_first || slot.has_changes(outcome)) else {

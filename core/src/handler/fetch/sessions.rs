@@ -8,7 +8,7 @@ use std::{
 
 use parking_lot::Mutex;
 
-use super::{Fetcher, session::Session};
+use super::{Fetcher, session::FetchSession};
 use crate::{
     handler::Handlers,
     ids::NodeId,
@@ -33,7 +33,7 @@ const INITIAL_EPOCH: i32 = 0;
 pub(super) struct SessionError(pub(super) ErrorCode);
 
 /// The cache of fetch sessions of all connections.
-pub(in crate::handler) struct Sessions {
+pub(in crate::handler) struct FetchSessions {
     kept: Arc<Mutex<BTreeMap<i32, Kept>>>,
     clock: Clock,
 }
@@ -46,7 +46,7 @@ struct Kept {
     used_at: Moment,
     partitions: usize,
     /// `None` while a request reads from it.
-    session: Option<Session>,
+    session: Option<FetchSession>,
 }
 
 /// A session that one request uses. Dropping it without `release` closes the session, because the connection has
@@ -56,10 +56,10 @@ pub(super) struct CheckedOut {
     clock: Clock,
     /// 0 if the session is not cached.
     id: i32,
-    session: Session,
+    session: FetchSession,
 }
 
-impl Sessions {
+impl FetchSessions {
     pub(in crate::handler) fn new(clock: Clock) -> Self {
         Self { kept: Arc::default(), clock }
     }
@@ -81,7 +81,7 @@ impl Sessions {
         {
             found.remove();
         }
-        let mut session = Session::new(fetcher != Fetcher::Consumer);
+        let mut session = FetchSession::new(fetcher != Fetcher::Consumer);
         session.begin(0, self.clock.now());
         let is_kept = requested.session_epoch == INITIAL_EPOCH
             && (fetcher != Fetcher::Consumer || !requested.partitions.is_empty());
@@ -124,7 +124,7 @@ impl Sessions {
 
     /// Allocates an id for a new session, and evicts others if the cache is full. Returns 0 if that is not permitted;
     /// the client then fetches without a session.
-    fn allocate(&self, fetcher: Fetcher, by_id: bool, session: &Session, handlers: &Handlers) -> i32 {
+    fn allocate(&self, fetcher: Fetcher, by_id: bool, session: &FetchSession, handlers: &Handlers) -> i32 {
         let now = self.clock.now();
         let owner = fetcher.node();
         let mut kept = self.kept.lock();
@@ -159,7 +159,7 @@ impl Sessions {
         id
     }
 
-    fn checked_out(&self, id: i32, session: Session) -> CheckedOut {
+    fn checked_out(&self, id: i32, session: FetchSession) -> CheckedOut {
         CheckedOut { kept: self.kept.clone(), clock: self.clock.clone(), id, session }
     }
 }
@@ -174,7 +174,7 @@ fn in_flight(requested: &FetchRequest, fetcher: Fetcher) -> u64 {
 }
 
 impl CheckedOut {
-    pub(super) fn get(&mut self) -> &mut Session {
+    pub(super) fn get(&mut self) -> &mut FetchSession {
         &mut self.session
     }
 
@@ -184,7 +184,7 @@ impl CheckedOut {
         if id == 0 {
             return 0;
         }
-        let session = std::mem::replace(&mut self.session, Session::new(false));
+        let session = std::mem::replace(&mut self.session, FetchSession::new(false));
         let mut kept = self.kept.lock();
         if session.is_unused() {
             kept.remove(&id);

@@ -29,7 +29,7 @@ pub(super) struct Slot {
     /// Watches the replica's progress; `None` once it has made some.
     pub(super) watch: Option<Watch>,
     /// The result of the last read for the current request.
-    pub(super) outcome: Option<Outcome>,
+    pub(super) outcome: Option<ReadResult>,
     /// The offsets that the client has received; `None` if it may have none.
     pub(super) known: Option<Offsets>,
     /// The last request whose response had records of this partition; `None` once the client has fetched beyond them,
@@ -47,7 +47,7 @@ pub(super) struct Offsets {
 }
 
 /// The result of reading a partition.
-pub(super) struct Outcome {
+pub(super) struct ReadResult {
     pub(super) fetched: FetchedPartition,
     /// True if the log has more records than `fetched`.
     has_more: bool,
@@ -69,7 +69,7 @@ impl ByteLimit {
     }
 }
 
-impl Outcome {
+impl ReadResult {
     /// True if a read at the same position returns nothing until the replica makes progress.
     pub(super) fn is_idle(&self) -> bool {
         let Self { fetched, has_more } = self;
@@ -159,7 +159,7 @@ impl Slot {
     pub(super) fn fail(&mut self, error: ErrorCode) {
         let fetched = FetchedPartition::failed(self.wanted.topic.clone(), self.wanted.index, error);
         (self.replica, self.watch) = (None, None);
-        self.outcome = Some(Outcome { fetched, has_more: false });
+        self.outcome = Some(ReadResult { fetched, has_more: false });
     }
 
     /// True if records were sent in the response to a request after `acknowledged`.
@@ -189,7 +189,7 @@ impl Slot {
     }
 
     /// True if the result has anything that the client of a session has not received.
-    pub(super) fn has_changes(&self, outcome: &Outcome) -> bool {
+    pub(super) fn has_changes(&self, outcome: &ReadResult) -> bool {
         let FetchedPartition { error, records, diverging, .. } = &outcome.fetched;
         !error.is_none() || !records.is_empty() || diverging.is_some() || self.known != outcome.offsets()
     }
@@ -197,7 +197,7 @@ impl Slot {
     /// True if the response is sent before `min_bytes` are available: because of an error, a diverging epoch, or for
     /// a follower a higher high watermark, which its own consumers need once it leads.
     pub(super) fn is_urgent(&self, is_replica: bool) -> bool {
-        let Some(Outcome { fetched, .. }) = &self.outcome else { return false };
+        let Some(ReadResult { fetched, .. }) = &self.outcome else { return false };
         let known = self.known.map(|known| known.high_watermark).or(self.wanted.high_watermark);
         // A follower's high watermark is limited by its log end offset.
         let reached = fetched.high_watermark.min(self.wanted.offset);
@@ -206,11 +206,17 @@ impl Slot {
     }
 }
 
-fn outcome(wanted: &FetchPartition, result: Result<LogReadResult, FetchError>, is_replica: bool) -> Outcome {
+fn outcome(
+    wanted: &FetchPartition,
+    result: Result<LogReadResult, FetchError>,
+    is_replica: bool,
+) -> ReadResult {
     let (topic, index) = (wanted.topic.clone(), wanted.index);
     let result = match result {
         Ok(result) => result,
-        Err(error) => return Outcome { fetched: failed(topic, index, &error, is_replica), has_more: false },
+        Err(error) => {
+            return ReadResult { fetched: failed(topic, index, &error, is_replica), has_more: false };
+        }
     };
     let mut fetched = FetchedPartition::failed(topic, index, ErrorCode::NONE);
     fetched.high_watermark = result.high_watermark;
@@ -223,7 +229,7 @@ fn outcome(wanted: &FetchPartition, result: Result<LogReadResult, FetchError>, i
     if let Some(region) = result.region {
         fetched.records = TransferableRecords([FramePart::File(region)].into_iter().collect());
     }
-    Outcome { fetched, has_more: result.has_more }
+    ReadResult { fetched, has_more: result.has_more }
 }
 
 fn failed(topic: TopicRef, index: i32, error: &FetchError, is_replica: bool) -> FetchedPartition {

@@ -6,7 +6,7 @@ use crate::{
     coordinator::group::request::{DescribeConsumerGroup, DescribedConsumerMember},
     handler::{
         Handlers, authorized_operations,
-        request::{Closed, PendingResponse, Request},
+        request::{CloseReason, PendingResponse, Request},
     },
     ids::PartitionId,
     metadata::Image,
@@ -26,7 +26,7 @@ const MEMBER_TYPE: i16 = 1;
 pub(in crate::handler) fn begin(
     handlers: &Arc<Handlers>,
     request: Request,
-) -> Result<PendingResponse, Closed> {
+) -> Result<PendingResponse, CloseReason> {
     let requested: ConsumerGroupDescribeRequest = request.decode()?;
     let handlers = handlers.clone();
     Ok(PendingResponse::later(async move {

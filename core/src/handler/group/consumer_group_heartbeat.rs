@@ -9,7 +9,7 @@ use crate::{
     },
     handler::{
         Handlers,
-        request::{Closed, ConnectionContext, PendingResponse, Request},
+        request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     ids::{PartitionId, TopicId},
     protocol::{
@@ -29,7 +29,7 @@ pub(in crate::handler) fn begin(
     handlers: &Arc<Handlers>,
     context: &ConnectionContext,
     request: Request,
-) -> Result<PendingResponse, Closed> {
+) -> Result<PendingResponse, CloseReason> {
     let requested: ConsumerGroupHeartbeatRequest = request.decode()?;
     if let Err(message) = validate(&requested, request.version) {
         let response = failed(ErrorCode::INVALID_REQUEST, Some(message.to_owned()));

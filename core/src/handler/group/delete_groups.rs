@@ -6,7 +6,7 @@ use crate::{
     coordinator::group::request::DeleteGroup,
     handler::{
         Handlers,
-        request::{Closed, PendingResponse, Request},
+        request::{CloseReason, PendingResponse, Request},
     },
     protocol::bodies::{
         DeleteGroupsRequest, DeleteGroupsResponse, delete_groups_response::DeletableGroupResult,
@@ -16,7 +16,7 @@ use crate::{
 pub(in crate::handler) fn begin(
     handlers: &Arc<Handlers>,
     request: Request,
-) -> Result<PendingResponse, Closed> {
+) -> Result<PendingResponse, CloseReason> {
     let requested: DeleteGroupsRequest = request.decode()?;
     let handlers = handlers.clone();
     Ok(PendingResponse::later(async move {

@@ -6,7 +6,7 @@ use crate::{
     coordinator::group::request::DescribeGroup,
     handler::{
         Handlers, authorized_operations,
-        request::{Closed, PendingResponse, Request},
+        request::{CloseReason, PendingResponse, Request},
     },
     protocol::{
         bodies::{
@@ -24,7 +24,7 @@ const GROUP_ID_NOT_FOUND: i16 = 6;
 pub(in crate::handler) fn begin(
     handlers: &Arc<Handlers>,
     request: Request,
-) -> Result<PendingResponse, Closed> {
+) -> Result<PendingResponse, CloseReason> {
     let requested: DescribeGroupsRequest = request.decode()?;
     let handlers = handlers.clone();
     Ok(PendingResponse::later(async move {

@@ -6,7 +6,7 @@ use crate::{
     coordinator::group::partition_of_group,
     handler::{
         Handlers,
-        request::{Closed, ConnectionContext, PendingResponse, Request},
+        request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     metadata::{Image, internal_topics::CONSUMER_OFFSETS},
     protocol::{
@@ -31,7 +31,7 @@ pub(in crate::handler) fn begin(
     handlers: &Arc<Handlers>,
     context: &Arc<ConnectionContext>,
     request: Request,
-) -> Result<PendingResponse, Closed> {
+) -> Result<PendingResponse, CloseReason> {
     let requested: FindCoordinatorRequest = request.decode()?;
     let (handlers, context) = (handlers.clone(), context.clone());
     Ok(PendingResponse::later(async move {

@@ -6,7 +6,7 @@ use crate::{
     coordinator::group::request::Heartbeat,
     handler::{
         Handlers,
-        request::{Closed, PendingResponse, Request},
+        request::{CloseReason, PendingResponse, Request},
     },
     protocol::{
         bodies::{HeartbeatRequest, HeartbeatResponse},
@@ -17,7 +17,7 @@ use crate::{
 pub(in crate::handler) fn begin(
     handlers: &Arc<Handlers>,
     request: Request,
-) -> Result<PendingResponse, Closed> {
+) -> Result<PendingResponse, CloseReason> {
     let requested: HeartbeatRequest = request.decode()?;
     let heartbeat = Heartbeat {
         group: (**requested.group_id).into(),

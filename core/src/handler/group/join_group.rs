@@ -8,7 +8,7 @@ use crate::{
     coordinator::group::request::{JoinGroup, JoinedGroup, Protocol},
     handler::{
         Handlers,
-        request::{Closed, ConnectionContext, PendingResponse, Request},
+        request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     protocol::bodies::{
         JoinGroupRequest, JoinGroupResponse, StrBytes, WithNulls as _,
@@ -31,7 +31,7 @@ pub(in crate::handler) fn begin(
     handlers: &Arc<Handlers>,
     context: &ConnectionContext,
     request: Request,
-) -> Result<PendingResponse, Closed> {
+) -> Result<PendingResponse, CloseReason> {
     let requested: JoinGroupRequest = request.decode()?;
     if requested.protocols.len() > PROTOCOLS_MAX {
         let failed =

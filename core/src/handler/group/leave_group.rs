@@ -6,7 +6,7 @@ use crate::{
     coordinator::group::request::LeaveGroup,
     handler::{
         Handlers,
-        request::{Closed, PendingResponse, Request},
+        request::{CloseReason, PendingResponse, Request},
     },
     protocol::{
         bodies::{
@@ -23,7 +23,7 @@ const MEMBERS: i16 = 3;
 pub(in crate::handler) fn begin(
     handlers: &Arc<Handlers>,
     request: Request,
-) -> Result<PendingResponse, Closed> {
+) -> Result<PendingResponse, CloseReason> {
     let requested: LeaveGroupRequest = request.decode()?;
     let members = if request.version >= MEMBERS {
         requested.members

@@ -6,7 +6,7 @@ use crate::{
     coordinator::group::request::ListGroups,
     handler::{
         Handlers,
-        request::{Closed, PendingResponse, Request},
+        request::{CloseReason, PendingResponse, Request},
     },
     metadata::internal_topics::CONSUMER_OFFSETS,
     protocol::{
@@ -20,7 +20,7 @@ use crate::{
 pub(in crate::handler) fn begin(
     handlers: &Arc<Handlers>,
     request: Request,
-) -> Result<PendingResponse, Closed> {
+) -> Result<PendingResponse, CloseReason> {
     let requested: ListGroupsRequest = request.decode()?;
     let handlers = handlers.clone();
     Ok(PendingResponse::later(async move {

@@ -10,7 +10,7 @@ use crate::{
     handler::{
         Handlers,
         partitions::find_topic,
-        request::{Closed, PendingResponse, Pipelining, Request, Response},
+        request::{CloseReason, PendingResponse, Pipelining, Request, Response},
     },
     ids::BrokerEpoch,
     metadata::image::Topic,
@@ -27,7 +27,7 @@ const GROUP_ID_NOT_FOUND: i16 = 9;
 pub(in crate::handler) fn begin(
     handlers: &Arc<Handlers>,
     request: Request,
-) -> Result<PendingResponse, Closed> {
+) -> Result<PendingResponse, CloseReason> {
     let requested = OffsetCommitRequest::decode(&request.body, request.version)?;
     let image = handlers.broker.image_arc();
     let wall_ms = handlers.broker.runtime.clock.wall_ms();

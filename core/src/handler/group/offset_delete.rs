@@ -6,7 +6,7 @@ use crate::{
     coordinator::group::request::DeleteOffsets,
     handler::{
         Handlers,
-        request::{Closed, PendingResponse, Request},
+        request::{CloseReason, PendingResponse, Request},
     },
     protocol::{
         bodies::{
@@ -20,7 +20,7 @@ use crate::{
 pub(in crate::handler) fn begin(
     handlers: &Arc<Handlers>,
     request: Request,
-) -> Result<PendingResponse, Closed> {
+) -> Result<PendingResponse, CloseReason> {
     let requested: OffsetDeleteRequest = request.decode()?;
     let image = handlers.broker.image_arc();
     let partitions = requested.topics.iter().flat_map(|topic| {

@@ -9,7 +9,7 @@ use crate::{
     },
     handler::{
         Handlers,
-        request::{Closed, PendingResponse, Request},
+        request::{CloseReason, PendingResponse, Request},
     },
     ids::TopicId,
     metadata::Image,
@@ -29,7 +29,7 @@ const TOPIC_IDS: i16 = 10;
 pub(in crate::handler) fn begin(
     handlers: &Arc<Handlers>,
     request: Request,
-) -> Result<PendingResponse, Closed> {
+) -> Result<PendingResponse, CloseReason> {
     let requested = OffsetFetchRequest::decode(&request.body, request.version)?;
     let handlers = handlers.clone();
     Ok(PendingResponse::later(async move {

@@ -8,7 +8,7 @@ use crate::{
     coordinator::group::request::SyncGroup,
     handler::{
         Handlers,
-        request::{Closed, PendingResponse, Request},
+        request::{CloseReason, PendingResponse, Request},
     },
     protocol::bodies::{SyncGroupRequest, SyncGroupResponse, WithNulls as _, text},
 };
@@ -16,7 +16,7 @@ use crate::{
 pub(in crate::handler) fn begin(
     handlers: &Arc<Handlers>,
     request: Request,
-) -> Result<PendingResponse, Closed> {
+) -> Result<PendingResponse, CloseReason> {
     let requested: SyncGroupRequest = request.decode()?;
     let assignments = requested.assignments.iter();
     let assignments =

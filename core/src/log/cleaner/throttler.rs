@@ -8,7 +8,7 @@ use super::CleanError;
 use crate::runtime::{Clock, Moment, TaskScope};
 
 /// Reads and writes that need no pause: a pause for each batch would be too short for the timer.
-const BURST: Duration = Duration::from_millis(50);
+const BURST_DURATION: Duration = Duration::from_millis(50);
 
 /// Limits the reads and writes of all cleaner threads together, and interrupts their passes when the node stops.
 pub struct Throttler {
@@ -51,7 +51,7 @@ impl Throttler {
             state.busy_until = state.busy_until.max(now).plus(time.unwrap_or(Duration::MAX));
             state.busy_until.since(now)
         };
-        if ahead <= BURST {
+        if ahead <= BURST_DURATION {
             return Ok(());
         }
         self.unless_stopped(self.clock.sleep(ahead)).await

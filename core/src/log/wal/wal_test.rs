@@ -240,8 +240,8 @@ async fn a_damaged_cut_or_missing_file_is_reported_and_a_torn_last_block_is_not(
     let path = Path::new("/data").join(FILE_NAMES[1]);
     let block = |number: usize| (number * ALIGNMENT) as u64;
     let cut = |disk: &SimulatedDisk| disk.open(&path, Open::Write)?.set_len(block(2));
-    type Harm<'a> = &'a dyn Fn(&SimulatedDisk) -> std::io::Result<()>;
-    let cases: [(Harm<'_>, Option<&str>); 6] = [
+    type FileFault<'a> = &'a dyn Fn(&SimulatedDisk) -> std::io::Result<()>;
+    let cases: [(FileFault<'_>, Option<&str>); 6] = [
         (&|disk| disk.flip_bit(&path, block(4) + 50, 1), None),
         (&|disk| disk.flip_bit(&path, block(2) + 50, 1), Some("the block at byte 8192")),
         (&|disk| disk.flip_bit(&path, 30, 1), Some("header")),
@@ -249,12 +249,12 @@ async fn a_damaged_cut_or_missing_file_is_reported_and_a_torn_last_block_is_not(
         (&|disk| disk.open(&path, Open::Write)?.set_len(block(3)), Some("has 12288 of")),
         (&cut, Some("has 8192 of")),
     ];
-    for (harm, problem) in cases {
+    for (file_fault, problem) in cases {
         let disk = disk(1);
         Process::with_entries(&disk, 1, 4).await;
         disk.sync_dir("/data".as_ref()).unwrap();
         disk.crash(Crash::PowerLoss);
-        harm(&disk).unwrap();
+        file_fault(&disk).unwrap();
         let damage = Wal::open(&options(&disk)).unwrap().damage;
         assert_eq!(damage.is_some(), problem.is_some(), "{damage:?} {problem:?}");
         assert!(damage.iter().zip(problem).all(|(damage, problem)| damage.contains(problem)), "{damage:?}");

@@ -1,6 +1,6 @@
 //! Group configs that have an effect. They are those of the consumer protocol (KIP-848).
 
-use super::{Key, Kind, Scope};
+use super::{ConfigScope, Key, Kind};
 
 const MAX: i64 = i32::MAX as i64;
 
@@ -10,14 +10,14 @@ pub(super) const GROUP_KEYS: &[Key] = &[
         name: "consumer.assignment.interval.ms",
         kind: Kind::Int(0, MAX),
         default: Some("1000"),
-        scope: Scope::Group { broker: "group.consumer.assignment.interval.ms" },
+        scope: ConfigScope::Group { broker: "group.consumer.assignment.interval.ms" },
         doc: "Minimum time between two target assignments of the group, in milliseconds.",
     },
     Key {
         name: "consumer.heartbeat.interval.ms",
         kind: Kind::Int(1, MAX),
         default: Some("5000"),
-        scope: Scope::Group { broker: "group.consumer.heartbeat.interval.ms" },
+        scope: ConfigScope::Group { broker: "group.consumer.heartbeat.interval.ms" },
         doc: "Heartbeat interval of the group's members, in milliseconds. It is shorter for members that wait for \
         partitions.",
     },
@@ -25,7 +25,7 @@ pub(super) const GROUP_KEYS: &[Key] = &[
         name: "consumer.session.timeout.ms",
         kind: Kind::Int(1, MAX),
         default: Some("45000"),
-        scope: Scope::Group { broker: "group.consumer.session.timeout.ms" },
+        scope: ConfigScope::Group { broker: "group.consumer.session.timeout.ms" },
         doc: "Time without a heartbeat after which a member is removed from the group, in milliseconds.",
     },
 ];

@@ -41,14 +41,14 @@ pub struct Key {
     pub kind: Kind,
     /// `None` if the key has no default, which differs from an empty one.
     pub default: Option<&'static str>,
-    pub scope: Scope,
+    pub scope: ConfigScope,
     /// Documentation; for a key without effect, the reason.
     pub doc: &'static str,
 }
 
 /// Resources that can set a key, and whether a running broker applies changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scope {
+pub enum ConfigScope {
     /// Topics, dynamically. Other topics use the broker key `broker`.
     Topic { broker: &'static str },
     /// Topics, dynamically. No broker key is the default.
@@ -199,7 +199,7 @@ pub fn topic_setting(
         return Setting { value: Some(value.clone()), source: Source::Topic, name: key.name };
     }
     match key.scope {
-        Scope::Topic { broker } => match broker_key(broker) {
+        ConfigScope::Topic { broker } => match broker_key(broker) {
             Ok(broker) => broker_setting(image, node, file, broker),
             Err(_) => default(key),
         },
@@ -232,7 +232,7 @@ pub fn broker_setting(image: &Image, node: NodeId, file: &Configs, key: &'static
 /// only for the bootstrap of the cluster.
 #[must_use]
 pub fn file_value<'a>(image: &Image, file: &'a Configs, key: &Key) -> Option<&'a String> {
-    file.get(key.name).filter(|_| key.scope != Scope::ClusterOnly || image.bootstrap.is_none())
+    file.get(key.name).filter(|_| key.scope != ConfigScope::ClusterOnly || image.bootstrap.is_none())
 }
 
 /// Returns the most similar of `names`, within an edit distance of `limit` or 2.
@@ -317,13 +317,13 @@ mod tests {
             if let Some(default) = key.default {
                 assert_eq!(key.read(default).unwrap(), default, "{}", key.name);
             }
-            if let Scope::Topic { broker } = key.scope {
+            if let ConfigScope::Topic { broker } = key.scope {
                 let broker = broker_key(broker).unwrap();
                 assert_eq!(broker.default, key.default, "{}", key.name);
                 // A topic may delete segments as soon as they are closed; a broker-wide default of 0 is rejected.
                 assert!(broker.kind == key.kind || key.name == "retention.ms", "{}", key.name);
             }
-            if let (Scope::Group { broker }, Some(default)) = (key.scope, key.default) {
+            if let (ConfigScope::Group { broker }, Some(default)) = (key.scope, key.default) {
                 assert_eq!(broker_key(broker).unwrap().default, Some(default), "{}", key.name);
             }
         }

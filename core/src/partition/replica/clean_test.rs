@@ -78,7 +78,7 @@ async fn a_deleted_key_does_not_return_with_a_follower_that_was_offline() {
     assert_eq!(keys(bench.at(NODES[2])).len(), 2);
     let present = [NODES[0], NODES[1]];
     bench.elect(NODES[0], &present);
-    bench.tell();
+    bench.apply_state();
     put(&leader, "deleted", None);
     for _ in 0..3 {
         put(&leader, "other", Some("1"));
@@ -92,7 +92,7 @@ async fn a_deleted_key_does_not_return_with_a_follower_that_was_offline() {
         bench.sync(NODES[2]).await;
     }
     bench.elect(NODES[2], &NODES);
-    bench.tell();
+    bench.apply_state();
     assert_eq!(keys(bench.leader()), keys(&leader));
     let removed_end = |node| bench.at(node).with_log(|log, _| log.removed_tombstones_end());
     assert_eq!(removed_end(NODES[2]), removed_end(NODES[0]), "the copy lacks the tombstone as well");
@@ -113,7 +113,7 @@ async fn delete_without_the_third(bench: &Bench, key: &str) {
 async fn with_an_interrupted_copy() -> Bench {
     let mut bench = compacted();
     bench.elect(NODES[0], &NODES[..2]);
-    bench.tell();
+    bench.apply_state();
     for key in ["copied", "kept", "deleted"] {
         put(bench.leader(), key, Some("1"));
     }
@@ -121,7 +121,7 @@ async fn with_an_interrupted_copy() -> Bench {
     bench.fetch(NODES[2]).unwrap();
     assert_eq!(keys(bench.at(NODES[2])), [(0, "copied".to_owned())]);
     bench.elect(NODES[1], &NODES[..2]);
-    bench.tell();
+    bench.apply_state();
     bench
 }
 
@@ -137,7 +137,7 @@ async fn a_copy_continues_after_leader_changes() {
     let mut bench = with_an_interrupted_copy().await;
     bench.fetch(NODES[2]).unwrap();
     bench.elect(NODES[0], &NODES[..2]);
-    bench.tell();
+    bench.apply_state();
     assert_eq!(complete_copy(&bench), 0);
 }
 

@@ -89,7 +89,7 @@ impl Replica {
         recovery.is_sole = is_sole;
         recovery.version = Some((partition.leader_epoch, partition.partition_epoch));
         recovery.predates_epoch |= is_damaged && is_new_epoch;
-        let can_refetch = recovery.predates_epoch && partition.can_refill(self.node);
+        let can_refetch = recovery.predates_epoch && partition.can_refetch(self.node);
         let permits_unclean = self.settings.load().unclean_election;
         let is_unclean_leader = is_sole
             && !is_unopened
@@ -147,7 +147,7 @@ impl State {
 
     /// Returns whether the replica must withdraw: it is in ISR or ELR, or its leader knows a fetch from before the
     /// damage. Once per partition epoch.
-    pub(super) fn wants_to_withdraw(&self) -> bool {
+    pub(super) fn must_withdraw(&self) -> bool {
         let DamageRecovery { predates_epoch, in_isr_or_elr, is_sole, version, requested, .. } =
             self.damage_recovery;
         // If no other replica can lead and the log is unreadable, there is nothing to recover.
@@ -162,13 +162,17 @@ impl State {
     /// Returns the request to withdraw, once.
     pub(super) fn take_withdrawal(&mut self) -> Option<AlterPartition> {
         let (leader_epoch, partition_epoch) =
-            self.damage_recovery.version.filter(|_| self.wants_to_withdraw())?;
+            self.damage_recovery.version.filter(|_| self.must_withdraw())?;
         self.damage_recovery.requested = self.damage_recovery.version;
         Some(AlterPartition { leader_epoch, partition_epoch, isr: Vec::new(), withdraws: true })
     }
 
     /// Handles the result of a withdrawal. It takes effect with the next metadata image.
-    pub(super) fn withdrawn(&mut self, request: &AlterPartition, result: &AlterPartitionResult) -> FollowUp {
+    pub(super) fn complete_withdrawal(
+        &mut self,
+        request: &AlterPartition,
+        result: &AlterPartitionResult,
+    ) -> FollowUp {
         match result {
             AlterPartitionResult::Accepted { .. } => FollowUp::Done,
             AlterPartitionResult::Rejected(code) if awaits_metadata(*code) => FollowUp::AwaitMetadata,

@@ -19,8 +19,8 @@ pub enum DeleteRecordsError {
     #[error("cleanup.policy does not permit the deletion of records")]
     PolicyViolation,
     /// Records above the high watermark cannot be deleted.
-    #[error("offset {asked} is not between 0 and the high watermark {high_watermark}")]
-    OutOfRange { asked: Offset, high_watermark: Offset },
+    #[error("offset {requested} is not between 0 and the high watermark {high_watermark}")]
+    OutOfRange { requested: Offset, high_watermark: Offset },
 }
 
 impl DeleteRecordsError {
@@ -52,7 +52,7 @@ impl Replica {
         let high_watermark = guard.high_watermark;
         let before = before.unwrap_or(high_watermark);
         if before < Offset(0) || before > high_watermark {
-            return Err(DeleteRecordsError::OutOfRange { asked: before, high_watermark });
+            return Err(DeleteRecordsError::OutOfRange { requested: before, high_watermark });
         }
         guard.log.raise_start(before);
         self.advance_and_notify(guard, self.clock.now());

@@ -20,7 +20,7 @@ async fn deleted_records_do_not_return_with_another_leader() {
     assert_eq!(bench.leader().progress().low_watermark, Offset(2));
 
     bench.elect(NODES[1], &NODES);
-    bench.tell();
+    bench.apply_state();
     bench.catch_up().await;
     assert_eq!(consume(bench.leader(), 1).unwrap_err().error_code(), ErrorCode::OFFSET_OUT_OF_RANGE);
     assert_eq!(bench.leader().delete_records(None).unwrap(), Offset(3), "up to the high watermark");

@@ -35,7 +35,7 @@ pub use delete_records::DeleteRecordsError;
 pub use follow::{FetchedData, FollowError, Position};
 pub use list_offsets::{FoundOffset, ListError, OffsetSpec};
 pub use local_read::LocalRead;
-pub use produce::{AckError, Acks, ProduceError, Written};
+pub use produce::{AckError, Acks, AppendedBatch, ProduceError};
 pub use read::{FetchError, FetchQuery, LogReadResult, NotServed, Reader};
 pub use sync::FullSync;
 use sync::SyncBacklog;
@@ -383,7 +383,7 @@ impl Replica {
     ) -> FollowUp {
         let mut guard = self.state.lock();
         if request.withdraws {
-            let follow_up = guard.withdrawn(request, result);
+            let follow_up = guard.complete_withdrawal(request, result);
             if follow_up != FollowUp::Retry {
                 self.advance_and_notify(guard, self.clock.now());
             }
@@ -413,7 +413,7 @@ impl Replica {
         let settings = self.settings.load();
         guard.advance(&settings, now);
         let has_alter_partition = matches!(&guard.role, Role::Leader(leader) if leader.has_alter_partition());
-        if has_alter_partition || guard.wants_to_withdraw() {
+        if has_alter_partition || guard.must_withdraw() {
             self.enqueue(&self.in_alter_partition, &self.queues.alter_partition);
         }
         self.request_sync(&guard, &settings);

@@ -31,7 +31,7 @@ pub enum Acks {
 
 /// A batch in the leader's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Written {
+pub struct AppendedBatch {
     pub base_offset: Offset,
     /// Offset after the last record.
     pub end: Offset,
@@ -115,7 +115,11 @@ impl Replica {
     ///
     /// # Errors
     /// [`ProduceError`]: nothing was appended.
-    pub fn append_as_leader(self: &Arc<Self>, records: &[u8], acks: Acks) -> Result<Written, ProduceError> {
+    pub fn append_as_leader(
+        self: &Arc<Self>,
+        records: &[u8],
+        acks: Acks,
+    ) -> Result<AppendedBatch, ProduceError> {
         self.append_batch(records, acks, None)
     }
 
@@ -128,7 +132,7 @@ impl Replica {
         self: &Arc<Self>,
         records: &[u8],
         epoch: LeaderEpoch,
-    ) -> Result<Written, ProduceError> {
+    ) -> Result<AppendedBatch, ProduceError> {
         self.append_batch(records, Acks::All, Some(epoch))
     }
 
@@ -137,7 +141,7 @@ impl Replica {
         records: &[u8],
         acks: Acks,
         epoch: Option<LeaderEpoch>,
-    ) -> Result<Written, ProduceError> {
+    ) -> Result<AppendedBatch, ProduceError> {
         // An early check, to save the validation. It is repeated under the lock.
         if !self.progress.borrow().leads {
             return Err(ProduceError::NotLeader);
@@ -179,7 +183,7 @@ impl Replica {
     ///
     /// # Errors
     /// [`AckError`]: the outcome of the batch is unknown.
-    pub async fn acknowledged(&self, written: &Written, acks: Acks) -> Result<(), AckError> {
+    pub async fn acknowledged(&self, written: &AppendedBatch, acks: Acks) -> Result<(), AckError> {
         let epoch = written.leader_epoch;
         let leads = |progress: &Progress| progress.leads && progress.leader_epoch == epoch;
         let is_synced = self.settings.load().is_synced();
@@ -207,7 +211,7 @@ impl Replica {
 }
 
 impl State {
-    fn append(&mut self, produced: &ValidatedBatch<'_>, acks: Acks) -> Result<Written, ProduceError> {
+    fn append(&mut self, produced: &ValidatedBatch<'_>, acks: Acks) -> Result<AppendedBatch, ProduceError> {
         let leader_epoch = match &self.role {
             Role::Leader(leader) if leader.in_sync().is_recovering() => return Err(ProduceError::NotLeader),
             Role::Leader(leader) if acks == Acks::All && !leader.can_acknowledge() => {
@@ -221,7 +225,7 @@ impl State {
             return Err(ProduceError::Storage(reason.clone().into()));
         }
         let is_log_append_time = produced.header.attributes.is_log_append_time();
-        let mut written = Written {
+        let mut written = AppendedBatch {
             base_offset: self.log.end_offset(),
             end: self.log.end_offset(),
             append_time_ms: is_log_append_time.then_some(produced.header.max_timestamp),
@@ -234,7 +238,7 @@ impl State {
             return Err(ProduceError::DiskFull);
         }
         if let SequenceCheck::Duplicate(before) = self.producers.check(&produced.header)? {
-            return Ok(Written {
+            return Ok(AppendedBatch {
                 base_offset: before.base_offset(),
                 end: before.last_offset.plus(1),
                 append_time_ms: is_log_append_time.then_some(before.timestamp),

@@ -24,11 +24,11 @@ pub enum NotServed {
     #[error("this node does not lead the partition")]
     NotLeader,
     /// The request has an older leader epoch (KIP-320).
-    #[error("leader epoch {asked} is older than the current epoch {current}")]
-    FencedLeaderEpoch { asked: LeaderEpoch, current: LeaderEpoch },
+    #[error("leader epoch {requested} is older than the current epoch {current}")]
+    FencedLeaderEpoch { requested: LeaderEpoch, current: LeaderEpoch },
     /// The request has a newer leader epoch than this node.
-    #[error("leader epoch {asked} is newer than the current epoch {current}")]
-    UnknownLeaderEpoch { asked: LeaderEpoch, current: LeaderEpoch },
+    #[error("leader epoch {requested} is newer than the current epoch {current}")]
+    UnknownLeaderEpoch { requested: LeaderEpoch, current: LeaderEpoch },
     /// The leader's log is damaged or its disk has failed, so that its log end is not that of the partition.
     #[error("the log of the leader is out of service")]
     OutOfService,
@@ -107,13 +107,13 @@ pub enum FetchError {
     #[error(transparent)]
     NotServed(#[from] NotServed),
     /// The offset is not in the log. A follower restarts at the log start.
-    #[error("offset {asked} is out of range: the log has offsets from {start} to {end}")]
-    OutOfRange { asked: Offset, start: Offset, end: Offset },
+    #[error("offset {requested} is out of range: the log has offsets from {start} to {end}")]
+    OutOfRange { requested: Offset, start: Offset, end: Offset },
     /// The follower's log may lack tombstones that the log cleaner has removed here. It must copy the log from its start.
     #[error(
-        "tombstones below offset {removed_end} were removed, and the log of the follower ends at {asked}"
+        "tombstones below offset {removed_end} were removed, and the log of the follower ends at {requested}"
     )]
-    LacksTombstones { asked: Offset, start: Offset, removed_end: Offset },
+    LacksTombstones { requested: Offset, start: Offset, removed_end: Offset },
     /// The metadata of this node has no such replica; that of the sender may be newer.
     #[error("the sender has no replica in the leader's metadata")]
     UnknownReplica,
@@ -125,7 +125,9 @@ pub enum FetchError {
 impl From<ReadError> for FetchError {
     fn from(error: ReadError) -> Self {
         match error {
-            ReadError::OutOfRange { offset, start, end } => Self::OutOfRange { asked: offset, start, end },
+            ReadError::OutOfRange { offset, start, end } => {
+                Self::OutOfRange { requested: offset, start, end }
+            }
             other => Self::Storage(other),
         }
     }
@@ -180,7 +182,7 @@ impl Replica {
         }
         let end = state.log.end_offset();
         if query.from < log_start || query.from > end {
-            return Err(FetchError::OutOfRange { asked: query.from, start: log_start, end });
+            return Err(FetchError::OutOfRange { requested: query.from, start: log_start, end });
         }
         let mut below = state.high_watermark;
         if let Reader::Replica {
@@ -259,34 +261,40 @@ impl Replica {
     pub fn epoch_end(
         &self,
         leader_epoch: LeaderEpoch,
-        asked: LeaderEpoch,
+        requested: LeaderEpoch,
     ) -> Result<Option<EpochEndOffset>, NotServed> {
         let state = self.state.lock();
         state.leading(leader_epoch)?;
-        Ok(state.log.end_offset_for_epoch(asked))
+        Ok(state.log.end_offset_for_epoch(requested))
     }
 }
 
 impl State {
     /// Returns the leader state if the epoch matches and the log is readable. The end of a damaged log must not be
     /// returned: followers would truncate records that only they have.
-    pub(super) fn leading(&self, asked: LeaderEpoch) -> Result<&LeaderState, NotServed> {
+    pub(super) fn leading(&self, requested: LeaderEpoch) -> Result<&LeaderState, NotServed> {
         let Role::Leader(leader) = &self.role else {
             // A follower knows the leader epoch, so that it can reject a reader with another one.
             let current = self.leader_epoch();
             return Err(match &self.role {
-                Role::Follower(_) if asked != LeaderEpoch::NONE && asked < current => {
-                    NotServed::FencedLeaderEpoch { asked, current }
+                Role::Follower(_) if requested != LeaderEpoch::NONE && requested < current => {
+                    NotServed::FencedLeaderEpoch { requested, current }
                 }
-                Role::Follower(_) if asked > current => NotServed::UnknownLeaderEpoch { asked, current },
+                Role::Follower(_) if requested > current => {
+                    NotServed::UnknownLeaderEpoch { requested, current }
+                }
                 _ => NotServed::NotLeader,
             });
         };
         let current = leader.epoch();
-        match asked {
+        match requested {
             LeaderEpoch::NONE => {}
-            asked if asked < current => return Err(NotServed::FencedLeaderEpoch { asked, current }),
-            asked if asked > current => return Err(NotServed::UnknownLeaderEpoch { asked, current }),
+            requested if requested < current => {
+                return Err(NotServed::FencedLeaderEpoch { requested, current });
+            }
+            requested if requested > current => {
+                return Err(NotServed::UnknownLeaderEpoch { requested, current });
+            }
             _ => {}
         }
         if leader.in_sync().is_recovering() {
@@ -333,7 +341,7 @@ impl State {
         // A member of the ISR had the tombstones, and keeps its records.
         if !has_all && !leader.in_sync().maximal().contains(&node) {
             let start = self.log.start_offset();
-            return Err(FetchError::LacksTombstones { asked: from, start, removed_end });
+            return Err(FetchError::LacksTombstones { requested: from, start, removed_end });
         }
         Ok(Some(removed_end).filter(|end| from < *end))
     }
@@ -358,7 +366,7 @@ impl State {
             return Ok(None);
         }
         let (start, end) = (self.log.start_offset(), self.log.end_offset());
-        let out_of_range = FetchError::OutOfRange { asked: query.from, start, end };
+        let out_of_range = FetchError::OutOfRange { requested: query.from, start, end };
         let Some(mut own) = self.log.end_offset_for_epoch(query.last_epoch) else { return Err(out_of_range) };
         // Retention raises the start of the first epoch in the log. A position that has diverged must not match because of that.
         if let Role::Leader(leader) = &self.role

@@ -29,12 +29,12 @@ async fn a_follower_that_has_diverged_below_the_log_start_does_not_join_the_isr_
         let mut bench = Bench::new(DurabilityLevel::Replicated);
         bench.leader().append_as_leader(&batch("diverged"), Acks::All).unwrap();
         bench.elect(NODES[1], &NODES[1..]);
-        bench.tell();
+        bench.apply_state();
         bench.leader().append_as_leader(&batch("committed"), Acks::All).unwrap();
         while bench.fetch(NODES[2]).unwrap() {}
         bench.leader().delete_records(Some(Offset(1))).unwrap();
         bench.state.leader_epoch.0 += later_epochs;
-        bench.tell();
+        bench.apply_state();
         bench.fetch(NODES[0]).unwrap();
         assert!(bench.leader().take_alter_partition().is_none(), "{later_epochs} epochs later");
         bench.catch_up().await;

@@ -34,7 +34,7 @@ struct Bench {
     state: Partition,
 }
 
-fn everybody(node: NodeId) -> Option<BrokerEpoch> {
+fn broker_epoch_of(node: NodeId) -> Option<BrokerEpoch> {
     Some(BrokerEpoch(i64::from(node.0) * 100))
 }
 
@@ -60,7 +60,7 @@ impl Bench {
             let replica = bench.open(node, PageCache::Kept);
             bench.replicas.push(replica);
         }
-        bench.tell();
+        bench.apply_state();
         bench
     }
 
@@ -80,9 +80,9 @@ impl Bench {
         Replica::new(partition, "orders".into(), log, self.settings, place, WorkQueues::default()).unwrap()
     }
 
-    fn tell(&self) {
+    fn apply_state(&self) {
         for replica in &self.replicas {
-            replica.apply_partition_state(&self.state, everybody);
+            replica.apply_partition_state(&self.state, broker_epoch_of);
         }
     }
 
@@ -116,7 +116,7 @@ impl Bench {
         let query = FetchQuery {
             reader: Reader::Replica {
                 node,
-                broker_epoch: everybody(node).unwrap(),
+                broker_epoch: broker_epoch_of(node).unwrap(),
                 log_start: position.log_start,
                 synced_end: self.settings.is_synced().then_some(position.synced_end),
                 is_disk_full: false,
@@ -280,7 +280,7 @@ async fn acknowledgements_fail_when_the_leader_epoch_ends() {
     let written = leader.append_as_leader(&batch("a"), Acks::All).unwrap();
     let waiting = leader.acknowledged(&written, Acks::All);
     bench.elect(NODES[1], &NODES);
-    bench.tell();
+    bench.apply_state();
     assert_eq!(waiting.await, Err(AckError::NotLeader));
 }
 
@@ -288,7 +288,7 @@ async fn acknowledgements_fail_when_the_leader_epoch_ends() {
 async fn an_isr_below_its_minimum_rejects_acks_all() {
     let mut bench = Bench::new(DurabilityLevel::Synced);
     bench.elect(NODES[0], &[NODES[0]]);
-    bench.tell();
+    bench.apply_state();
     let refused = bench.leader().append_as_leader(&batch("a"), Acks::All).unwrap_err();
     assert_eq!(refused.error_code(), ErrorCode::NOT_ENOUGH_REPLICAS);
     bench.leader().append_as_leader(&batch("a"), Acks::Leader).unwrap();
@@ -307,23 +307,23 @@ async fn a_producer_gets_an_error_if_the_isr_shrinks_after_the_append() {
     }
     bench.state.partition_epoch.0 += 1;
     bench.state.isr = smallvec![NODES[0]];
-    bench.tell();
+    bench.apply_state();
     assert_eq!(leader.acknowledged(&written, Acks::All).await, Err(AckError::NotEnoughReplicas));
 }
 
 #[tokio::test(start_paused = true)]
 async fn only_the_leader_of_the_requested_epoch_serves() {
     let mut bench = Bench::new(DurabilityLevel::Synced);
-    let ask = |replica: &Arc<Replica>, epoch: i32| {
+    let request_in_epoch = |replica: &Arc<Replica>, epoch: i32| {
         replica.list_offset(OffsetSpec::Latest, LeaderEpoch(epoch), true).map_err(|error| error.error_code())
     };
-    assert!(ask(bench.at(NODES[0]), 1).is_ok());
-    assert_eq!(ask(bench.at(NODES[0]), 0), Err(ErrorCode::FENCED_LEADER_EPOCH));
-    assert_eq!(ask(bench.at(NODES[0]), 2), Err(ErrorCode::UNKNOWN_LEADER_EPOCH));
-    assert_eq!(ask(bench.at(NODES[1]), 1), Err(ErrorCode::NOT_LEADER_OR_FOLLOWER));
+    assert!(request_in_epoch(bench.at(NODES[0]), 1).is_ok());
+    assert_eq!(request_in_epoch(bench.at(NODES[0]), 0), Err(ErrorCode::FENCED_LEADER_EPOCH));
+    assert_eq!(request_in_epoch(bench.at(NODES[0]), 2), Err(ErrorCode::UNKNOWN_LEADER_EPOCH));
+    assert_eq!(request_in_epoch(bench.at(NODES[1]), 1), Err(ErrorCode::NOT_LEADER_OR_FOLLOWER));
     bench.elect(NODES[1], &NODES);
-    bench.tell();
-    assert_eq!(ask(bench.at(NODES[0]), 1), Err(ErrorCode::FENCED_LEADER_EPOCH));
+    bench.apply_state();
+    assert_eq!(request_in_epoch(bench.at(NODES[0]), 1), Err(ErrorCode::FENCED_LEADER_EPOCH));
     assert!(bench.at(NODES[0]).append_as_leader(&batch("late"), Acks::Leader).is_err());
 }
 
@@ -347,8 +347,8 @@ async fn state_of_an_older_leader_epoch_is_ignored() {
     let mut bench = Bench::new(DurabilityLevel::Synced);
     let old = bench.state.clone();
     bench.elect(NODES[1], &NODES);
-    bench.tell();
-    bench.at(NODES[0]).apply_partition_state(&old, everybody);
+    bench.apply_state();
+    bench.at(NODES[0]).apply_partition_state(&old, broker_epoch_of);
     assert!(!bench.at(NODES[0]).progress().leads);
 }
 
@@ -359,7 +359,7 @@ async fn a_new_leader_returns_no_latest_offset_before_it_knows_the_high_watermar
     bench.catch_up().await;
     bench.elect(NODES[1], &[NODES[1], NODES[2]]);
     bench.replicas[1] = bench.open(NODES[1], PageCache::Kept);
-    bench.tell();
+    bench.apply_state();
     let latest = bench.leader().list_offset(OffsetSpec::Latest, LeaderEpoch::NONE, true);
     assert_eq!(latest.unwrap_err().error_code(), ErrorCode::OFFSET_NOT_AVAILABLE);
     bench.fetch(NODES[2]).unwrap();
@@ -377,7 +377,7 @@ async fn unreplicated_records_of_a_failed_leader_are_truncated_and_acknowledged_
     bench.leader().append_as_leader(&batch("lost"), Acks::Leader).unwrap();
     bench.leader().append_as_leader(&batch("lost too"), Acks::Leader).unwrap();
     bench.elect(NODES[1], &[NODES[1], NODES[2]]);
-    bench.tell();
+    bench.apply_state();
     bench.leader().append_as_leader(&batch("after"), Acks::Leader).unwrap();
     bench.catch_up().await;
     assert_eq!(bench.at(NODES[0]).progress().log_end, Offset(2));
@@ -393,9 +393,9 @@ async fn a_leader_epoch_without_records_is_removed_from_the_epoch_cache() {
     bench.leader().append_as_leader(&batch("before"), Acks::All).unwrap();
     bench.catch_up().await;
     bench.elect(NODES[1], &NODES);
-    bench.tell();
+    bench.apply_state();
     bench.elect(NODES[2], &NODES);
-    bench.tell();
+    bench.apply_state();
     bench.leader().append_as_leader(&batch("after"), Acks::All).unwrap();
     bench.catch_up().await;
     assert_eq!(bench.log_of(NODES[1]), bench.log_of(NODES[2]));
@@ -406,7 +406,7 @@ async fn a_leader_epoch_without_records_is_removed_from_the_epoch_cache() {
 async fn a_follower_below_the_leaders_log_start_restarts_there() {
     let mut bench = Bench::new(DurabilityLevel::Synced);
     bench.elect(NODES[0], &[NODES[0], NODES[1]]);
-    bench.tell();
+    bench.apply_state();
     for _ in 0..5 {
         bench.leader().append_as_leader(&batch("x"), Acks::All).unwrap();
     }
@@ -436,12 +436,12 @@ async fn a_retried_batch_keeps_its_offset_across_leaders_and_restarts() {
     bench.catch_up().await;
 
     bench.elect(NODES[1], &NODES);
-    bench.tell();
+    bench.apply_state();
     assert!(bench.leader().append_as_leader(&idempotent("c", 0, 2), Acks::All).unwrap().is_duplicate);
 
     bench.replicas[1] = bench.open(NODES[1], PageCache::Kept);
     bench.elect(NODES[1], &NODES);
-    bench.tell();
+    bench.apply_state();
     assert!(bench.leader().append_as_leader(&idempotent("c", 0, 2), Acks::All).unwrap().is_duplicate);
     let gap = bench.leader().append_as_leader(&idempotent("e", 0, 4), Acks::All).unwrap_err();
     assert_eq!(gap.error_code(), ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
@@ -457,10 +457,10 @@ async fn a_truncated_batch_can_be_retried_with_the_next_leader() {
     bench.catch_up().await;
     bench.leader().append_as_leader(&idempotent("b", 0, 1), Acks::All).unwrap();
     bench.elect(NODES[1], &[NODES[1], NODES[2]]);
-    bench.tell();
+    bench.apply_state();
     bench.catch_up().await;
     bench.elect(NODES[0], &NODES);
-    bench.tell();
+    bench.apply_state();
     let written = bench.leader().append_as_leader(&idempotent("b", 0, 1), Acks::All).unwrap();
     assert!(!written.is_duplicate);
     assert_eq!(written.base_offset, Offset(1));
@@ -479,7 +479,7 @@ async fn a_power_cut_of_all_nodes_loses_no_acknowledged_record() {
         bench.replicas[index(node)] = bench.open(node, PageCache::Lost);
     }
     bench.elect(NODES[2], &NODES);
-    bench.tell();
+    bench.apply_state();
     bench.catch_up().await;
     assert_eq!(visible(bench.leader(), 0), 1);
     bench.leader().append_as_leader(&batch("next"), Acks::All).unwrap();
@@ -500,7 +500,7 @@ async fn followers_do_not_truncate_their_logs_to_that_of_a_damaged_leader() {
     bench.disks[0].flip_bit(&file, second + 70, 1).unwrap();
     bench.replicas[0] = bench.open(NODES[0], PageCache::Kept);
     bench.elect(NODES[0], &NODES);
-    bench.tell();
+    bench.apply_state();
 
     let leader = bench.leader();
     assert_eq!(leader.progress().log_end, Offset(1), "the log ends at the damage");
@@ -523,7 +523,7 @@ async fn a_removed_replica_serves_nothing_and_wakes_its_watchers() {
     leader.mark_removed();
     assert_eq!(waiting.await, Err(AckError::NotLeader));
     assert!(consume(&leader, 0).is_err());
-    leader.apply_partition_state(&bench.state, everybody);
+    leader.apply_partition_state(&bench.state, broker_epoch_of);
     assert!(!leader.progress().leads, "no metadata brings it back");
     assert!(leader.begin_sync(SyncScope::Batches).unwrap().is_none());
 }

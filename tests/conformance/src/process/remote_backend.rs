@@ -44,7 +44,7 @@ impl Drop for RemoteConsensus {
 impl Consensus for RemoteConsensus {
     async fn start(mut self: Box<Self>, resume: Resume) -> Result<Arc<dyn ConsensusHandle>, StartError> {
         let Some(client) = self.client.take() else { return Err(StartError::Config(EXITED.to_owned())) };
-        let running = RemoteRunning { client };
+        let running = RemoteHandle { client };
         match running.client.call(Call::Start(resume.into())).await {
             Ok((Response::Started(None), _)) => Ok(Arc::new(running)),
             Ok((Response::Started(Some(error)), _)) => Err(error.into()),
@@ -59,18 +59,18 @@ impl Consensus for RemoteConsensus {
 }
 
 /// A running backend in another process. Dropping it kills the process.
-struct RemoteRunning {
+struct RemoteHandle {
     client: Arc<NodeClient>,
 }
 
-impl Drop for RemoteRunning {
+impl Drop for RemoteHandle {
     fn drop(&mut self) {
         self.client.kill();
     }
 }
 
 #[async_trait]
-impl ConsensusHandle for RemoteRunning {
+impl ConsensusHandle for RemoteHandle {
     fn leader_events(&self) -> LeaderEvents {
         self.client.state.announcer.subscribe()
     }

@@ -25,10 +25,10 @@ pub(crate) struct Candidate {
 }
 
 fn main() {
-    let folder = tempfile::tempdir().expect("a temporary directory");
+    let directory = tempfile::tempdir().expect("a temporary directory");
     let etcd = EtcdServer::start();
     let address = etcd.address();
-    let library = Backend::library(folder.path(), "libraftrs_library.so");
+    let library = Backend::library(directory.path(), "libraftrs_library.so");
     let candidates = [
         Candidate {
             name: "raftrs",

@@ -179,8 +179,8 @@ fn busy(runtime: &Runtime, candidate: &Candidate) -> (f64, f64) {
 
 /// Runs the conformance cases with partitions and random faults.
 fn faults(candidate: &Candidate, etcd: &str) -> (u64, u64) {
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let config = folder.path().join("config.json");
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let config = directory.path().join("config.json");
     let options = match (candidate.new_cluster)() {
         Backend::Etcd { .. } => serde_json::json!({ "endpoints": format!("http://{etcd}") }),
         _ => serde_json::json!({}),

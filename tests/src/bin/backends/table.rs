@@ -30,8 +30,8 @@ pub(crate) fn row(name: &str, measured: &Measured, library: &Path) -> String {
 
 /// The size of a library without debug symbols, in MiB.
 fn size(library: &Path) -> f64 {
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let stripped = folder.path().join("library");
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let stripped = directory.path().join("library");
     let done = Command::new("strip").arg("-o").arg(&stripped).arg(library).status();
     assert!(done.is_ok_and(|status| status.success()), "strip failed for {}", library.display());
     fs::metadata(&stripped).expect("the stripped library").len() as f64 / f64::from(1 << 20)

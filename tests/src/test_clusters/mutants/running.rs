@@ -26,7 +26,7 @@ const AFFECTED_INDEX: LogIndex = LogIndex(60);
 /// The epoch in which [`Mutation::SecondLeader`] announces a second leader.
 const CONTESTED_EPOCH: Epoch = Epoch(8);
 
-pub(super) struct MutantRunning {
+pub(super) struct MutantHandle {
     mutant: MutantConsensus,
     inner: Arc<dyn ConsensusHandle>,
     resume: Resume,
@@ -37,7 +37,7 @@ pub(super) struct MutantRunning {
     first: tokio::sync::Mutex<bool>,
 }
 
-impl MutantRunning {
+impl MutantHandle {
     pub(super) fn new(mutant: MutantConsensus, inner: Arc<dyn ConsensusHandle>, resume: Resume) -> Self {
         let tasks = TaskScope::threaded();
         let offset = mutant.shared.offset.load(Ordering::SeqCst);
@@ -110,7 +110,7 @@ impl EventRelay {
     }
 }
 
-impl Drop for MutantRunning {
+impl Drop for MutantHandle {
     fn drop(&mut self) {
         self.tasks.kill();
         self.mutant.announcer.stop();
@@ -177,7 +177,7 @@ fn mutate_item(mutation: Mutation, node: NodeId, item: Committed) -> Committed {
 }
 
 #[async_trait]
-impl ConsensusHandle for MutantRunning {
+impl ConsensusHandle for MutantHandle {
     fn leader_events(&self) -> LeaderEvents {
         let mut events = self.mutant.announcer.subscribe();
         if self.mutation() == Mutation::LateSubscriberWaits {

@@ -100,7 +100,7 @@ impl Observer {
     }
 
     /// Starts the observer. It connects to the voters once [`ConsensusHandle::committed`] is read.
-    pub(crate) fn start_observing(self, log_id: Option<LogId>) -> Result<Arc<RunningObserver>, StartError> {
+    pub(crate) fn start_observing(self, log_id: Option<LogId>) -> Result<Arc<ObserverHandle>, StartError> {
         let recorded = self.load()?;
         let status = Status { backend: "observer", log_id, is_observer: true, ..Status::default() };
         let not_contacted = |node: &NodeId| (*node, "not contacted yet".to_owned());
@@ -124,7 +124,7 @@ impl Observer {
         let writer = shared.clone();
         runtime.tasks.spawn_thread("observer", async move { writer.file.run(&writer.runtime, &dir).await });
         let (announcer, _) = leader_channel();
-        let observer = RunningObserver { shared, announcer };
+        let observer = ObserverHandle { shared, announcer };
         observer.spawn_leader_timeout();
         Ok(Arc::new(observer))
     }
@@ -178,13 +178,13 @@ impl State {
 }
 
 /// A running observer.
-pub(crate) struct RunningObserver {
+pub(crate) struct ObserverHandle {
     shared: Arc<Shared>,
     announcer: LeaderAnnouncer,
 }
 
 #[async_trait]
-impl ConsensusHandle for RunningObserver {
+impl ConsensusHandle for ObserverHandle {
     fn leader_events(&self) -> LeaderEvents {
         self.announcer.subscribe()
     }
@@ -239,7 +239,7 @@ impl ConsensusHandle for RunningObserver {
     }
 }
 
-impl RunningObserver {
+impl ObserverHandle {
     /// The last entry read from a voter.
     pub(crate) fn observed(&self) -> LogIndex {
         self.shared.state.lock().observed

@@ -38,7 +38,7 @@ pub(super) struct Limits {
 }
 
 /// The fetch session with one leader node.
-pub(super) struct FetchSession {
+pub(super) struct FetchSessionHandler {
     leader: NodeId,
     backoff: Backoff,
     /// 0 until the leader has opened it.
@@ -72,7 +72,7 @@ struct PartitionState {
     not_before: Option<Moment>,
 }
 
-/// A request and its positions, which are passed to [`FetchSession::handle_response`].
+/// A request and its positions, which are passed to [`FetchSessionHandler::handle_response`].
 pub(super) struct SentRequest {
     pub(super) request: FetchRequest,
     pub(super) positions: Vec<(PartitionId, Position)>,
@@ -82,7 +82,7 @@ pub(super) struct SentRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SessionLost(pub(super) ErrorCode);
 
-impl FetchSession {
+impl FetchSessionHandler {
     pub(super) fn new(leader: NodeId, backoff: Backoff) -> Self {
         Self {
             leader,

@@ -57,14 +57,14 @@ fn follow(replica: &Arc<Replica>, leader: NodeId, epoch: i32) {
     replica.apply_partition_state(&state, |_| None);
 }
 
-fn session(replicas: &[&Arc<Replica>]) -> FetchSession {
-    let mut session = FetchSession::new(LEADER, Backoff::new(640, Rng::seeded(3)));
+fn session(replicas: &[&Arc<Replica>]) -> FetchSessionHandler {
+    let mut session = FetchSessionHandler::new(LEADER, Backoff::new(640, Rng::seeded(3)));
     replicas.iter().for_each(|replica| session.update((*replica).clone()));
     session
 }
 
-fn positions(asked: &SentRequest) -> Vec<(i32, i64)> {
-    asked.request.partitions.iter().map(|wish| (wish.index, wish.offset.0)).collect()
+fn positions(sent: &SentRequest) -> Vec<(i32, i64)> {
+    sent.request.partitions.iter().map(|partition| (partition.index, partition.offset.0)).collect()
 }
 
 fn response(session_id: i32, partitions: Vec<FetchedPartition>) -> FetchResponse {

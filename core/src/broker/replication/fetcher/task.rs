@@ -8,7 +8,7 @@ use super::{
     Updates,
     backoff::Backoff,
     may_announce,
-    session::{FetchSession, Limits},
+    session::{FetchSessionHandler, Limits},
     throttle::FollowerThrottle,
     truncation,
 };
@@ -29,9 +29,9 @@ const IN_FLIGHT_MAX: usize = 2;
 
 /// Fetches the replicas in `updates` from `leader` until the node stops.
 pub(super) async fn run(broker: Arc<Broker>, leader: NodeId, updates: Updates) {
-    let pause_max = broker.parsed("replica.fetch.backoff.ms").unwrap_or(640);
+    let pause_max = broker.numeric_setting("replica.fetch.backoff.ms").unwrap_or(640);
     let backoff = Backoff::new(pause_max, broker.runtime.rng.clone());
-    let session = FetchSession::new(leader, backoff.clone());
+    let session = FetchSessionHandler::new(leader, backoff.clone());
     let mut fetcher = Fetcher {
         broker,
         leader,
@@ -52,7 +52,7 @@ struct Fetcher {
     broker: Arc<Broker>,
     leader: NodeId,
     updates: Updates,
-    session: FetchSession,
+    session: FetchSessionHandler,
     backoff: Backoff,
     throttle: FollowerThrottle,
     /// Connections since the last response.
@@ -196,7 +196,7 @@ impl Fetcher {
     }
 
     fn limits(&self) -> Limits {
-        let number = |name: &str, default: i32| self.broker.parsed(name).unwrap_or(default);
+        let number = |name: &str, default: i32| self.broker.numeric_setting(name).unwrap_or(default);
         Limits {
             wait_ms: number("replica.fetch.wait.max.ms", 500),
             bytes_min: number("replica.fetch.min.bytes", 1),

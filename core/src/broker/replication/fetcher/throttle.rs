@@ -1,7 +1,7 @@
 //! The follower's side of replication quotas. While its quota is exceeded, the fetcher marks the throttled partitions in
 //! its session, and the leader withholds their records. Only the leader can exempt a follower that is about to join the ISR.
 
-use super::session::FetchSession;
+use super::session::FetchSessionHandler;
 use crate::{
     broker::Broker,
     ids::{LogIndex, PartitionId},
@@ -16,7 +16,12 @@ pub(super) struct FollowerThrottle {
 
 impl FollowerThrottle {
     /// Counts the records of a response, and updates the marks. One arrives at least every `replica.fetch.wait.max.ms`.
-    pub(super) fn update(&mut self, broker: &Broker, session: &mut FetchSession, response: &FetchResponse) {
+    pub(super) fn update(
+        &mut self,
+        broker: &Broker,
+        session: &mut FetchSessionHandler,
+        response: &FetchResponse,
+    ) {
         let quota = &broker.follower_quota;
         let applies = |id| quota.applies(broker, id, broker.node());
         let mut bytes = 0;

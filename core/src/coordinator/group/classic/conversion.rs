@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{CONSUMER, ClassicGroup};
 use crate::{
     coordinator::group::{
-        Scope,
-        consumer_protocol::{decode_assignment, identify},
+        GroupScope,
+        consumer_protocol::{decode_assignment, partition_ids},
         record::{
             ClassicMemberMetadata, ConsumerGroupCurrentMemberAssignment, ConsumerGroupMemberMetadata,
             ConsumerGroupMetadata, ConsumerGroupTargetAssignmentMember,
@@ -54,8 +54,9 @@ impl ClassicGroup {
             })),
         ];
         for (id, member, subscription, assigned) in members {
-            let owned =
-                identify(&subscription.owned, image).into_iter().filter(|partition| held.insert(*partition));
+            let owned = partition_ids(&subscription.owned, image)
+                .into_iter()
+                .filter(|partition| held.insert(*partition));
             let pending_revocation: BTreeMap<PartitionId, i32> =
                 owned.map(|partition| (partition, epoch)).collect();
             let state = if pending_revocation.is_empty() {
@@ -96,7 +97,7 @@ impl ClassicGroup {
     pub(in crate::coordinator::group) fn from_consumer_group(
         id: GroupId,
         metadata: GroupMetadata,
-        scope: &mut Scope<'_>,
+        scope: &mut GroupScope<'_>,
     ) -> Self {
         let group = Self::restore(id.clone(), &metadata, scope);
         scope.output.records.push(GroupRecord::GroupMetadata(id, Some(metadata)).encode());

@@ -9,7 +9,7 @@ use crate::{
     coordinator::{
         RequestId,
         group::{
-            Scope, Timeout,
+            GroupScope, Timeout,
             request::{JoinGroup, JoinedGroup, MemberId, MemberIdentity, Response},
         },
     },
@@ -33,8 +33,8 @@ const STATIC_MEMBERS_WAIT_MIN: Duration = Duration::from_secs(1);
 const METADATA_BYTES_MAX: usize = 16 << 20;
 
 impl ClassicGroup {
-    pub(in super::super) fn join(&mut self, id: RequestId, request: &JoinGroup, scope: &mut Scope<'_>) {
-        let fail = |scope: &mut Scope<'_>, member: &str, error| {
+    pub(in super::super) fn join(&mut self, id: RequestId, request: &JoinGroup, scope: &mut GroupScope<'_>) {
+        let fail = |scope: &mut GroupScope<'_>, member: &str, error| {
             scope.output.respond(id, Response::JoinGroup(JoinedGroup::failed(member.into(), error)));
         };
         if !self.has_capacity_for(request, scope.config.members_max) {
@@ -80,7 +80,7 @@ impl ClassicGroup {
         }
     }
 
-    fn join_without_id(&mut self, id: RequestId, request: &JoinGroup, scope: &mut Scope<'_>) {
+    fn join_without_id(&mut self, id: RequestId, request: &JoinGroup, scope: &mut GroupScope<'_>) {
         let member = request.new_member_id(scope.context.rng);
         if let Some(instance) = &request.instance {
             return match self.instances.get(instance).cloned() {
@@ -101,7 +101,7 @@ impl ClassicGroup {
         scope.output.respond(id, Response::JoinGroup(response));
     }
 
-    fn add(&mut self, member: MemberId, id: RequestId, request: &JoinGroup, scope: &mut Scope<'_>) {
+    fn add(&mut self, member: MemberId, id: RequestId, request: &JoinGroup, scope: &mut GroupScope<'_>) {
         if let State::PreparingRebalance { initial: Some(initial), .. } = &mut self.state {
             initial.has_new_member = true;
         }
@@ -129,7 +129,7 @@ impl ClassicGroup {
         self.rebalance(&format!("member {member} joined"), scope);
     }
 
-    fn join_again(&mut self, id: RequestId, request: &JoinGroup, scope: &mut Scope<'_>) {
+    fn join_again(&mut self, id: RequestId, request: &JoinGroup, scope: &mut GroupScope<'_>) {
         let member = &request.member;
         let is_leader = self.leader.as_ref() == Some(member);
         let is_unchanged = self.members.get(member).is_some_and(|known| known.protocols == request.protocols);
@@ -164,7 +164,7 @@ impl ClassicGroup {
     }
 
     /// Begins a rebalance, or completes the join phase of the current one if all members have joined.
-    pub(super) fn rebalance(&mut self, reason: &str, scope: &mut Scope<'_>) {
+    pub(super) fn rebalance(&mut self, reason: &str, scope: &mut GroupScope<'_>) {
         let now = scope.context.now;
         let is_initial = match self.state {
             State::PreparingRebalance { .. } => return self.complete_join_if_ready(scope),
@@ -200,7 +200,7 @@ impl ClassicGroup {
 
     /// Completes the join phase if no member is awaited. The first rebalance of an empty group always waits for its
     /// deadline.
-    pub(super) fn complete_join_if_ready(&mut self, scope: &mut Scope<'_>) {
+    pub(super) fn complete_join_if_ready(&mut self, scope: &mut GroupScope<'_>) {
         let now = scope.context.now;
         let is_awaited = |pending: &PendingMember| pending.awaited_until > now;
         let has_all = self.joins.len() == self.members.len() && !self.pending.values().any(is_awaited);
@@ -210,7 +210,7 @@ impl ClassicGroup {
     }
 
     /// Handles a deadline of the join or sync phase.
-    pub(super) fn rebalance_timed_out(&mut self, scope: &mut Scope<'_>) {
+    pub(super) fn rebalance_timed_out(&mut self, scope: &mut GroupScope<'_>) {
         let now = scope.context.now;
         match &mut self.state {
             State::PreparingRebalance { deadline, .. } if *deadline > now => {
@@ -231,7 +231,7 @@ impl ClassicGroup {
     }
 
     /// Ends the join phase: removes dynamic members that have not joined, and begins the next generation.
-    fn complete_join(&mut self, scope: &mut Scope<'_>) {
+    fn complete_join(&mut self, scope: &mut GroupScope<'_>) {
         let is_absent = |member: &Member| member.join.is_none() && member.instance.is_none();
         let absent = self.members.iter().filter(|(_, member)| is_absent(member));
         for member in absent.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
@@ -269,7 +269,7 @@ impl ClassicGroup {
         self.begin_sync(scope);
     }
 
-    fn become_empty(&mut self, scope: &mut Scope<'_>) {
+    fn become_empty(&mut self, scope: &mut GroupScope<'_>) {
         self.generation = self.generation.checked_add(1).unwrap_or(1);
         self.state = State::Empty;
         self.state_time_ms = scope.context.wall_ms;

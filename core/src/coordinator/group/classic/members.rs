@@ -7,7 +7,7 @@ use crate::{
     coordinator::{
         RequestId,
         group::{
-            Scope, Timeout, most_preferred,
+            GroupScope, Timeout, most_preferred,
             request::{JoinGroup, JoinedGroup, MemberId, Protocol, Response},
         },
     },
@@ -30,7 +30,7 @@ impl ClassicGroup {
     }
 
     /// Removes a member. Its waiting requests get UNKNOWN_MEMBER_ID, so that a client that is still there joins again.
-    pub(super) fn remove(&mut self, id: &MemberId, scope: &mut Scope<'_>) -> Option<Member> {
+    pub(super) fn remove(&mut self, id: &MemberId, scope: &mut GroupScope<'_>) -> Option<Member> {
         self.remove_with(id, ErrorCode::UNKNOWN_MEMBER_ID, scope)
     }
 
@@ -38,7 +38,7 @@ impl ClassicGroup {
         &mut self,
         id: &MemberId,
         error: ErrorCode,
-        scope: &mut Scope<'_>,
+        scope: &mut GroupScope<'_>,
     ) -> Option<Member> {
         self.pending.remove(id);
         let mut member = self.members.remove(id)?;
@@ -66,7 +66,7 @@ impl ClassicGroup {
         id: &MemberId,
         request: &JoinGroup,
         join: RequestId,
-        scope: &mut Scope<'_>,
+        scope: &mut GroupScope<'_>,
     ) {
         let Some(member) = self.members.get_mut(id) else { return };
         let before = std::mem::replace(&mut member.protocols, request.protocols.clone());
@@ -109,13 +109,13 @@ impl ClassicGroup {
     }
 
     /// Begins the session of a member again. Its end is checked when it is due.
-    pub(super) fn renew_session(&mut self, id: &MemberId, scope: &mut Scope<'_>) {
+    pub(super) fn renew_session(&mut self, id: &MemberId, scope: &mut GroupScope<'_>) {
         let Some(member) = self.members.get_mut(id) else { return };
         let end = scope.context.now.plus(member.session_timeout);
         self.set_session_end(id, end, scope);
     }
 
-    pub(super) fn set_session_end(&mut self, id: &MemberId, end: Moment, scope: &mut Scope<'_>) {
+    pub(super) fn set_session_end(&mut self, id: &MemberId, end: Moment, scope: &mut GroupScope<'_>) {
         let Some(member) = self.members.get_mut(id) else { return };
         member.session_end = end;
         if member.session_check.is_none_or(|check| check > end) {

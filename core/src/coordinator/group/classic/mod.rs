@@ -24,7 +24,7 @@ use std::{
 use bytes::Bytes;
 
 use super::{
-    Scope, Timeout,
+    GroupScope, Timeout,
     record::{GroupMetadata, GroupMetadataMember, GroupRecord},
     request::{
         DescribedGroup, DescribedMember, GroupId, InstanceId, JoinedMember, MemberId, MemberIdentity,
@@ -144,7 +144,7 @@ impl ClassicGroup {
     }
 
     /// Restores a group from the log. The members' sessions begin now.
-    pub(super) fn restore(id: GroupId, logged: &GroupMetadata, scope: &mut Scope<'_>) -> Self {
+    pub(super) fn restore(id: GroupId, logged: &GroupMetadata, scope: &mut GroupScope<'_>) -> Self {
         let mut group = Self::new(id, logged.state_time_ms);
         group.generation = logged.generation;
         group.protocol_type = Some(logged.protocol_type.clone()).filter(|name| !name.is_empty());
@@ -205,7 +205,7 @@ impl ClassicGroup {
     }
 
     /// Fails all waiting requests, because the group continues with the state in the log.
-    pub(super) fn abandon(&mut self, error: ErrorCode, scope: &mut Scope<'_>) {
+    pub(super) fn abandon(&mut self, error: ErrorCode, scope: &mut GroupScope<'_>) {
         let joins = std::mem::take(&mut self.joins).into_keys();
         let syncs = self.members.values_mut().filter_map(|member| member.sync.take());
         joins.chain(syncs).for_each(|request| scope.output.fail(request, error));
@@ -331,7 +331,7 @@ impl ClassicGroup {
     }
 
     /// Schedules the check of the next deadline, unless an earlier check is due.
-    fn schedule_check(&mut self, scope: &mut Scope<'_>) {
+    fn schedule_check(&mut self, scope: &mut GroupScope<'_>) {
         let Some(next) = self.next_deadline(scope.context.now) else { return };
         if self.deadline_check.is_none_or(|check| check > next) {
             self.deadline_check = Some(next);
@@ -340,7 +340,7 @@ impl ClassicGroup {
     }
 
     /// Handles the scheduled check of the deadlines.
-    pub(super) fn check_deadline(&mut self, scope: &mut Scope<'_>) {
+    pub(super) fn check_deadline(&mut self, scope: &mut GroupScope<'_>) {
         let now = scope.context.now;
         if self.deadline_check.is_none_or(|check| check > now) {
             return;
@@ -356,7 +356,7 @@ impl ClassicGroup {
     }
 
     /// Continues the generations of a group whose last one was not logged, so that none has two memberships.
-    pub(super) fn continue_after(&mut self, generation: i32, scope: &mut Scope<'_>) {
+    pub(super) fn continue_after(&mut self, generation: i32, scope: &mut GroupScope<'_>) {
         if generation <= self.generation {
             return;
         }

@@ -5,7 +5,7 @@ use crate::{
     coordinator::{
         RequestId,
         group::{
-            Scope, Timeout,
+            GroupScope, Timeout,
             request::{Heartbeat, MemberId, MemberIdentity, Response},
         },
     },
@@ -13,7 +13,12 @@ use crate::{
 };
 
 impl ClassicGroup {
-    pub(in super::super) fn heartbeat(&mut self, id: RequestId, request: &Heartbeat, scope: &mut Scope<'_>) {
+    pub(in super::super) fn heartbeat(
+        &mut self,
+        id: RequestId,
+        request: &Heartbeat,
+        scope: &mut GroupScope<'_>,
+    ) {
         if let Err(error) = self.validate(&request.identity) {
             return scope.output.fail(id, error);
         }
@@ -28,7 +33,11 @@ impl ClassicGroup {
     }
 
     /// Renews the session of a member that has committed offsets.
-    pub(in super::super) fn committed(&mut self, identity: &MemberIdentity, scope: &mut Scope<'_>) {
+    pub(in super::super) fn renew_session_after_commit(
+        &mut self,
+        identity: &MemberIdentity,
+        scope: &mut GroupScope<'_>,
+    ) {
         if matches!(self.state, State::Stable | State::PreparingRebalance { .. }) {
             self.renew_session(&identity.member, scope);
         }
@@ -38,7 +47,7 @@ impl ClassicGroup {
         &mut self,
         id: RequestId,
         members: &[MemberIdentity],
-        scope: &mut Scope<'_>,
+        scope: &mut GroupScope<'_>,
     ) {
         let results: Vec<ErrorCode> = members.iter().map(|member| self.leave_one(member, scope)).collect();
         if results.contains(&ErrorCode::NONE) {
@@ -47,7 +56,7 @@ impl ClassicGroup {
         scope.output.respond(id, Response::LeaveGroup(results));
     }
 
-    fn leave_one(&mut self, identity: &MemberIdentity, scope: &mut Scope<'_>) -> ErrorCode {
+    fn leave_one(&mut self, identity: &MemberIdentity, scope: &mut GroupScope<'_>) -> ErrorCode {
         let member = if identity.member.is_empty() {
             // An administrator removes a static member by its instance id.
             let found = identity.instance.as_ref().and_then(|instance| self.instances.get(instance));
@@ -69,7 +78,7 @@ impl ClassicGroup {
     }
 
     /// Called when the group has fewer members than before.
-    pub(super) fn member_left(&mut self, reason: &str, scope: &mut Scope<'_>) {
+    pub(super) fn member_left(&mut self, reason: &str, scope: &mut GroupScope<'_>) {
         match self.state {
             State::Empty => {}
             State::PreparingRebalance { .. } => self.complete_join_if_ready(scope),
@@ -78,7 +87,7 @@ impl ClassicGroup {
     }
 
     /// Handles the scheduled check of a session.
-    pub(in super::super) fn check_session(&mut self, id: &MemberId, scope: &mut Scope<'_>) {
+    pub(in super::super) fn check_session(&mut self, id: &MemberId, scope: &mut GroupScope<'_>) {
         let now = scope.context.now;
         if self.pending.get(id).is_some_and(|pending| pending.session_end <= now) {
             self.pending.remove(id);
@@ -105,7 +114,7 @@ impl ClassicGroup {
 
     /// Called when the client of a waiting JoinGroup has disconnected. A new member does not know its id, and is removed;
     /// returns whether the request was found.
-    pub(in super::super) fn cancel(&mut self, request: RequestId, scope: &mut Scope<'_>) -> bool {
+    pub(in super::super) fn cancel(&mut self, request: RequestId, scope: &mut GroupScope<'_>) -> bool {
         let Some(id) = self.joins.get(&request).cloned() else { return false };
         let is_new = self.members.get(&id).is_some_and(|member| member.is_new);
         self.take_join(&id);

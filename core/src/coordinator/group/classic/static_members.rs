@@ -5,7 +5,7 @@ use crate::{
     coordinator::{
         RequestId,
         group::{
-            Scope,
+            GroupScope,
             request::{JoinGroup, MemberId, Response},
         },
     },
@@ -21,7 +21,7 @@ impl ClassicGroup {
         member: MemberId,
         id: RequestId,
         request: &JoinGroup,
-        scope: &mut Scope<'_>,
+        scope: &mut GroupScope<'_>,
     ) {
         let leader = self.leader.clone();
         let Some(mut replaced) = self.remove_with(before, ErrorCode::FENCED_INSTANCE_ID, scope) else {

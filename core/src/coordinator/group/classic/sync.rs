@@ -9,7 +9,7 @@ use crate::{
     coordinator::{
         RequestId,
         group::{
-            Scope,
+            GroupScope,
             request::{MemberId, Response, SyncGroup, SyncedGroup},
         },
     },
@@ -17,7 +17,7 @@ use crate::{
 };
 
 impl ClassicGroup {
-    pub(in super::super) fn sync(&mut self, id: RequestId, request: SyncGroup, scope: &mut Scope<'_>) {
+    pub(in super::super) fn sync(&mut self, id: RequestId, request: SyncGroup, scope: &mut GroupScope<'_>) {
         if let Err(error) = self.validate_sync(&request) {
             return scope.output.fail(id, error);
         }
@@ -59,7 +59,7 @@ impl ClassicGroup {
     }
 
     /// Stores the leader's assignment and sends it to the members that wait for it.
-    fn assign(&mut self, assignments: Vec<(MemberId, Bytes)>, scope: &mut Scope<'_>) {
+    fn assign(&mut self, assignments: Vec<(MemberId, Bytes)>, scope: &mut GroupScope<'_>) {
         for member in self.members.values_mut() {
             member.assignment = Bytes::new();
         }
@@ -96,13 +96,13 @@ impl ClassicGroup {
     }
 
     /// Begins to wait for the members' SyncGroup.
-    pub(super) fn begin_sync(&mut self, scope: &mut Scope<'_>) {
+    pub(super) fn begin_sync(&mut self, scope: &mut GroupScope<'_>) {
         self.sync_deadline = Some(scope.context.now.plus(self.rebalance_timeout()));
         self.schedule_check(scope);
     }
 
     /// Removes members that have not sent SyncGroup within the rebalance timeout.
-    pub(super) fn sync_timed_out(&mut self, scope: &mut Scope<'_>) {
+    pub(super) fn sync_timed_out(&mut self, scope: &mut GroupScope<'_>) {
         if self.sync_deadline.is_none_or(|deadline| deadline > scope.context.now) {
             return;
         }
@@ -120,7 +120,7 @@ impl ClassicGroup {
     }
 
     /// Ends the sync phase without an assignment: the members must join again.
-    pub(super) fn fail_syncs(&mut self, scope: &mut Scope<'_>) {
+    pub(super) fn fail_syncs(&mut self, scope: &mut GroupScope<'_>) {
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
             // The members keep their last assignments, because cooperative consumers still have the partitions.
             let request = self.members.get_mut(&id).and_then(|member| member.sync.take());

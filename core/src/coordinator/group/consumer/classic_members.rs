@@ -7,7 +7,7 @@ use super::{ConsumerGroup, GroupUpdate};
 use crate::{
     coordinator::group::{
         classic::CONSUMER,
-        consumer_protocol::{encode_assignment, identify},
+        consumer_protocol::{encode_assignment, partition_ids},
         record::{
             ClassicMemberMetadata, ConsumerGroupMemberMetadata, GroupMetadata, GroupMetadataMember,
             MemberState,
@@ -58,7 +58,7 @@ impl GroupUpdate<'_, '_> {
         self.update_member(&id, metadata, None);
         self.renew_session(&id);
         self.update_target();
-        self.reconcile(&id, Some(&identify(&subscription.owned, self.scope.context.image)));
+        self.reconcile(&id, Some(&partition_ids(&subscription.owned, self.scope.context.image)));
         self.limit_step(&id, Some(request.rebalance_timeout));
         Ok(JoinedGroup {
             error: ErrorCode::NONE,

@@ -16,10 +16,10 @@ mod sessions;
 mod target;
 
 pub(super) use group::ConsumerGroup;
-pub(super) use sessions::Sessions;
+pub(super) use sessions::MemberSessions;
 
 use super::{
-    Scope,
+    GroupScope,
     record::{ConsumerGroupMetadata, ConsumerRecord, GroupRecord},
     request::GroupId,
 };
@@ -35,8 +35,8 @@ pub const LEAVE_TEMPORARILY_EPOCH: i32 = -2;
 pub(super) struct GroupUpdate<'a, 's> {
     pub(super) id: &'a GroupId,
     pub(super) group: ConsumerGroup,
-    pub(super) sessions: &'a mut Sessions,
-    pub(super) scope: &'a mut Scope<'s>,
+    pub(super) sessions: &'a mut MemberSessions,
+    pub(super) scope: &'a mut GroupScope<'s>,
 }
 
 impl GroupUpdate<'_, '_> {

@@ -24,7 +24,7 @@ const REVOCATION_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// The sessions of a group.
 #[derive(Debug, Default)]
-pub(in crate::coordinator::group) struct Sessions {
+pub(in crate::coordinator::group) struct MemberSessions {
     members: BTreeMap<MemberId, MemberSession>,
     /// The time of the next target assignment, if it had to be delayed.
     assignment: Option<Moment>,
@@ -47,7 +47,7 @@ impl MemberSession {
     }
 }
 
-impl Sessions {
+impl MemberSessions {
     pub(in crate::coordinator::group) fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
@@ -64,7 +64,7 @@ impl Sessions {
 impl GroupUpdate<'_, '_> {
     /// Begins the sessions of all members.
     pub(in crate::coordinator::group) fn restore_sessions(&mut self) {
-        *self.sessions = Sessions::default();
+        *self.sessions = MemberSessions::default();
         for id in self.group.members().map(|(id, ..)| id.clone()).collect::<Vec<_>>() {
             self.renew_session(&id);
             self.limit_revocation(&id);

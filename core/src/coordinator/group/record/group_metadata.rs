@@ -13,7 +13,7 @@ use crate::{
 /// The version that Kafka writes.
 const WRITTEN: i16 = 3;
 /// The newest version, and the first flexible one.
-const NEWEST: i16 = 4;
+const VERSION_MAX: i16 = 4;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct GroupMetadata {
@@ -65,8 +65,8 @@ impl GroupMetadata {
     }
 
     pub(super) fn decode(value: &Bytes, key_type: i16) -> Result<Self, RecordError> {
-        let (version, mut reader) = versioned(value, key_type, NEWEST)?;
-        let flexible = version >= NEWEST;
+        let (version, mut reader) = versioned(value, key_type, VERSION_MAX)?;
+        let flexible = version >= VERSION_MAX;
         let mut group = Self {
             protocol_type: reader.string(flexible)?.into(),
             generation: reader.i32()?,
@@ -86,7 +86,7 @@ impl GroupMetadata {
 
 impl GroupMetadataMember {
     fn decode(reader: &mut Reader<'_>, version: i16) -> Result<Self, Malformed> {
-        let flexible = version >= NEWEST;
+        let flexible = version >= VERSION_MAX;
         let member = reader.string(flexible)?.into();
         let instance = if version >= 3 { reader.nullable_string(flexible)?.map(Arc::from) } else { None };
         let client_id = reader.string(flexible)?.into();

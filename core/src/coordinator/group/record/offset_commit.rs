@@ -15,7 +15,7 @@ use crate::{
 /// The only version with a time of expiry.
 const WITH_EXPIRY: i16 = 1;
 /// The newest version, and the first flexible one. It has the topic id as a tagged field.
-const NEWEST: i16 = 4;
+const VERSION_MAX: i16 = 4;
 const TAG_TOPIC_ID: u32 = 0;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,8 +53,8 @@ impl OffsetCommitValue {
 
     pub(super) fn encode(&self) -> Bytes {
         let offset = &self.offset;
-        let version = if offset.expire_time_ms.is_some() { WITH_EXPIRY } else { NEWEST };
-        let flexible = version >= NEWEST;
+        let version = if offset.expire_time_ms.is_some() { WITH_EXPIRY } else { VERSION_MAX };
+        let flexible = version >= VERSION_MAX;
         let mut buffer = BytesMut::new();
         buffer.put_i16(version);
         buffer.put_i64(offset.offset);
@@ -77,8 +77,8 @@ impl OffsetCommitValue {
     }
 
     pub(super) fn decode(value: &Bytes, key_type: i16) -> Result<Self, RecordError> {
-        let (version, mut reader) = versioned(value, key_type, NEWEST)?;
-        let flexible = version >= NEWEST;
+        let (version, mut reader) = versioned(value, key_type, VERSION_MAX)?;
+        let flexible = version >= VERSION_MAX;
         let offset = reader.i64()?;
         let leader_epoch = if version >= 3 { reader.i32()? } else { -1 };
         let metadata = reader.string(flexible)?.into();

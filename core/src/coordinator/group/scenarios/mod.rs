@@ -227,11 +227,11 @@ fn bytes(text: &str) -> Bytes {
 
 #[test]
 fn groups_behave_as_in_the_scenarios() {
-    let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src/coordinator/group/scenarios");
+    let directory = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src/coordinator/group/scenarios");
     #[expect(clippy::disallowed_methods, reason = "UPDATE_SCENARIOS=1 writes the responses into the scripts")]
     let is_update = std::env::var("UPDATE_SCENARIOS").is_ok();
     let mut count = 0;
-    for entry in std::fs::read_dir(folder).unwrap() {
+    for entry in std::fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         if path.extension().is_some_and(|extension| extension == "txt") {
             let text = std::fs::read_to_string(&path).unwrap();

@@ -2,9 +2,9 @@
 
 use super::{
     super::{
+        ConfigScope::{ClusterWide, PerBroker, ReadOnly},
         Key,
         Kind::{Boolean, Class, Int, List, Long, Text},
-        Scope::{ClusterWide, PerBroker, ReadOnly},
     },
     ANY_INT, ANY_LONG, DECOMPRESSION, DELETION, FLUSHING, LZ4, MAX, PREALLOCATION, UNLIMITED, key,
 };

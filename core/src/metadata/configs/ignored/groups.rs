@@ -2,9 +2,9 @@
 
 use super::{
     super::{
+        ConfigScope::{ClusterWide, GroupOnly, ReadOnly},
         Key,
         Kind::{Boolean, Class, Int, List, Long, OneOf, Short, Text},
-        Scope::{ClusterWide, GroupOnly, ReadOnly},
     },
     ANY_INT, MAX, SHARE, SHORT_MAX, group, key,
 };

@@ -7,9 +7,8 @@ mod security;
 mod storage;
 
 use super::{
-    Key,
+    ConfigScope, Key,
     Kind::{self, Boolean, Double, Int, Long},
-    Scope,
 };
 
 const DECOMPRESSION: &str = "the limit is 64 MiB plus 100 times the compressed size of a batch";
@@ -47,10 +46,16 @@ pub(super) const INTERNAL_GROUP_KEYS: &[&str] = &[
 /// Topic keys, sorted by name.
 pub(super) const TOPIC_KEYS: &[Key] = &[
     topic("compression.lz4.level", Int(1, 17), Some("9"), "compression.lz4.level", LZ4),
-    key("errors.deadletterqueue.group.enable", Boolean, Some("false"), Scope::TopicOnly, SHARE),
+    key("errors.deadletterqueue.group.enable", Boolean, Some("false"), ConfigScope::TopicOnly, SHARE),
     topic("file.delete.delay.ms", FROM_0, Some("60000"), "log.segment.delete.delay.ms", DELETION),
     topic("flush.ms", FROM_0, UNLIMITED, "log.flush.interval.ms", FLUSHING),
-    key("internal.segment.bytes", ANY_INT, None, Scope::TopicOnly, "segment.bytes sets the size of segments"),
+    key(
+        "internal.segment.bytes",
+        ANY_INT,
+        None,
+        ConfigScope::TopicOnly,
+        "segment.bytes sets the size of segments",
+    ),
     topic("local.retention.bytes", Long(-2, i64::MAX), Some("-2"), "log.local.retention.bytes", TIERS),
     topic("local.retention.ms", Long(-2, i64::MAX), Some("-2"), "log.local.retention.ms", TIERS),
     topic(
@@ -63,9 +68,9 @@ pub(super) const TOPIC_KEYS: &[Key] = &[
     topic("preallocate", Boolean, Some("false"), "log.preallocate", PREALLOCATION),
     topic("remote.copy.lag.bytes", Long(-1, i64::MAX), Some("-1"), "log.remote.copy.lag.bytes", TIERS),
     topic("remote.copy.lag.ms", Long(-1, i64::MAX), Some("0"), "log.remote.copy.lag.ms", TIERS),
-    key("remote.log.copy.disable", Boolean, Some("false"), Scope::TopicOnly, TIERS),
-    key("remote.log.delete.on.disable", Boolean, Some("false"), Scope::TopicOnly, TIERS),
-    key("remote.storage.enable", Boolean, Some("false"), Scope::TopicOnly, TIERS),
+    key("remote.log.copy.disable", Boolean, Some("false"), ConfigScope::TopicOnly, TIERS),
+    key("remote.log.delete.on.disable", Boolean, Some("false"), ConfigScope::TopicOnly, TIERS),
+    key("remote.storage.enable", Boolean, Some("false"), ConfigScope::TopicOnly, TIERS),
 ];
 
 const FROM_0: Kind = Long(0, i64::MAX);
@@ -74,7 +79,7 @@ const fn key(
     name: &'static str,
     kind: Kind,
     default: Option<&'static str>,
-    scope: Scope,
+    scope: ConfigScope,
     reason: &'static str,
 ) -> Key {
     Key { name, kind, default, scope, doc: reason }
@@ -88,7 +93,7 @@ const fn topic(
     broker: &'static str,
     reason: &'static str,
 ) -> Key {
-    key(name, kind, default, Scope::Topic { broker }, reason)
+    key(name, kind, default, ConfigScope::Topic { broker }, reason)
 }
 
 /// Returns a group key whose default is the broker key `broker`.
@@ -99,5 +104,5 @@ const fn group(
     broker: &'static str,
     reason: &'static str,
 ) -> Key {
-    key(name, kind, default, Scope::Group { broker }, reason)
+    key(name, kind, default, ConfigScope::Group { broker }, reason)
 }

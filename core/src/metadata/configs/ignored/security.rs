@@ -2,9 +2,9 @@
 
 use super::{
     super::{
+        ConfigScope::{PerBroker, ReadOnly},
         Key,
         Kind::{Boolean, Class, Int, List, Long, OneOf, Password, Text},
-        Scope::{PerBroker, ReadOnly},
     },
     ANY_DOUBLE, ANY_INT, ANY_LONG, ANY_SHORT, MAX, key,
 };

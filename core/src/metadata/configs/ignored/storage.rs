@@ -2,9 +2,9 @@
 
 use super::{
     super::{
+        ConfigScope::{ClusterWide, ReadOnly},
         Key,
         Kind::{Boolean, Class, Double, Int, Long, Text},
-        Scope::{ClusterWide, ReadOnly},
     },
     MAX, TIERS, UNLIMITED, key,
 };
