@@ -3,9 +3,10 @@
 use quorate_tests::{
     clients::{java, python},
     cluster::{Backend, Cluster},
+    kafka::Kafka,
 };
 
-use super::{cpu_seconds, create_topic, numbers, output};
+use super::{cpu_seconds, create_topic, first_acknowledged, numbers, output};
 
 pub(super) const TOPIC: &str = "load";
 const PARTITIONS: usize = 12;
@@ -29,6 +30,34 @@ pub(super) fn table() {
 pub(super) fn many_partitions() {
     heading();
     rounds(&[1000, 1500, 10_000]);
+}
+
+/// Compares `kafka-producer-perf-test` without a rate limit on Quorate and on Kafka.
+pub(super) fn producer_tool() {
+    println!("kafka-producer-perf-test, three nodes, acks=all, records of 1,000 bytes, MB/s");
+    let rate = |bootstrap: &str| {
+        let report = producer_perf_test(
+            bootstrap,
+            "--throughput -1 --record-size 1000 --num-records 400000 --command-property acks=all",
+        );
+        let rate = report.rsplit('(').find_map(|part| part.split_once(" MB/sec")?.0.parse::<f64>().ok());
+        rate.unwrap_or_else(|| panic!("no rate in {report}"))
+    };
+    let [replicated, synced] = on_both_levels(PARTITIONS, |cluster| rate(&cluster.bootstrap()));
+    let cluster = Kafka::start(3, "");
+    first_acknowledged(&cluster.bootstrap());
+    create_topic(&cluster.bootstrap(), TOPIC, PARTITIONS);
+    // The first run is not counted, as the JVM compiles during it.
+    let [_, kafka] = [(); 2].map(|()| rate(&cluster.bootstrap()));
+    println!(
+        "  replicated {replicated:.1}   synced {synced:.1}   kafka {kafka:.1}   synced/kafka {:.2}",
+        synced / kafka
+    );
+}
+
+fn producer_perf_test(bootstrap: &str, args: &str) -> String {
+    let mut tool = java("org.apache.kafka.tools.ProducerPerformance");
+    output(tool.args(["--bootstrap-server", bootstrap, "--topic", TOPIC]).args(args.split(' ')))
 }
 
 fn heading() {
@@ -73,13 +102,12 @@ fn rounds(counts: &[usize]) {
 /// Runs `kafka-producer-perf-test`, which reports whole milliseconds.
 fn java_median_ms(cluster: &Cluster, rate: usize, record_bytes: usize) -> f64 {
     let args = format!(
-        "--bootstrap-server {} --topic {TOPIC} --throughput {rate} --record-size {record_bytes} --num-records {} \
+        "--throughput {rate} --record-size {record_bytes} --num-records {} \
          --warmup-records {} --command-property acks=all linger.ms=0",
-        cluster.bootstrap(),
         rate * SECONDS,
         rate * WARM_UP_SECONDS
     );
-    let report = output(java("org.apache.kafka.tools.ProducerPerformance").args(args.split(' ')));
+    let report = producer_perf_test(&cluster.bootstrap(), &args);
     let median = report.rsplit(", ").find_map(|part| part.strip_suffix(" ms 50th")?.parse().ok());
     median.unwrap_or_else(|| panic!("no median in {report}"))
 }

@@ -29,10 +29,11 @@ use quorate_tests::{
 const REPEATS: usize = 5;
 
 /// The steps by name.
-const STEPS: [(&str, fn()); 15] = [
+const STEPS: [(&str, fn()); 16] = [
     ("start", start),
     ("memory", memory),
     ("throughput", throughput),
+    ("producer-tool", durability::producer_tool),
     ("durability", durability::table),
     ("partitions", durability::many_partitions),
     ("idle-partitions", storage::idle_partitions),
