@@ -22,6 +22,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::histories::{inject_faults, seed};
 
 const SECONDS: u64 = 60;
+const ROUNDS_MAX: u64 = 4;
+const GENERATIONS_MIN: usize = 4;
 const PARTITIONS: u32 = 6;
 const MEMBERS: usize = 3;
 const GROUP: &str = "history";
@@ -107,6 +109,34 @@ fn signal(member: &Child, signal: Signal) {
     kill_process(Pid::from_child(member), signal).unwrap();
 }
 
+fn generations(events: &[GroupEvent]) -> usize {
+    events.iter().map(|event| event.generation).collect::<BTreeSet<_>>().len()
+}
+
+fn produce_amid_faults(
+    cluster: &mut Cluster,
+    members: &mut Members,
+    seed: u64,
+    seconds: u64,
+) -> Vec<ProduceResult> {
+    let bootstrap = cluster.bootstrap();
+    let until = Instant::now() + Duration::from_secs(seconds - 5);
+    let (workload, faults) = std::thread::scope(|threads| {
+        let workload = threads.spawn(|| {
+            let mut command = Command::new(installed("bin/quorate-go-client"));
+            command.args(["workload", &bootstrap, "events", &PARTITIONS.to_string(), &seconds.to_string()]);
+            run(&mut command, "", Duration::from_secs(seconds + 90))
+        });
+        threads.spawn(|| members.disturb(&Rng::seeded(seed + 1), until));
+        let faults = inject_faults(cluster, "__consumer_offsets", &Rng::seeded(seed), until);
+        (workload.join().unwrap(), faults)
+    });
+    assert!(workload.ok, "{}\n{}", workload.stderr, cluster.logs());
+    cluster.wait_ready();
+    println!("{faults:?}");
+    workload.stdout.lines().map(|line| serde_json::from_str(line).expect(line)).collect()
+}
+
 fn test_group_history(
     mut cluster: Cluster,
     backend: &str,
@@ -118,30 +148,22 @@ fn test_group_history(
     println!("{backend}: REPRODUCE: HISTORY_SEED={seed}");
     cluster.wait_ready();
     cluster.create_topic("events", PARTITIONS, 3);
-    let bootstrap = cluster.bootstrap();
     let mut members = Members {
-        bootstrap: bootstrap.clone(),
+        bootstrap: cluster.bootstrap(),
         protocol,
         directory: directory.to_owned(),
         running: Vec::new(),
         started: 0,
     };
     (0..MEMBERS).for_each(|_| members.start());
-    let until = Instant::now() + Duration::from_secs(seconds - 5);
-    let (workload, faults) = std::thread::scope(|threads| {
-        let workload = threads.spawn(|| {
-            let mut command = Command::new(installed("bin/quorate-go-client"));
-            command.args(["workload", &bootstrap, "events", &PARTITIONS.to_string(), &seconds.to_string()]);
-            run(&mut command, "", Duration::from_secs(seconds + 90))
-        });
-        threads.spawn(|| members.disturb(&Rng::seeded(seed + 1), until));
-        let faults = inject_faults(&mut cluster, "__consumer_offsets", &Rng::seeded(seed), until);
-        (workload.join().unwrap(), faults)
-    });
-    assert!(workload.ok, "{}\n{}", workload.stderr, cluster.logs());
-    cluster.wait_ready();
-    let results: Vec<ProduceResult> =
-        workload.stdout.lines().map(|line| serde_json::from_str(line).expect(line)).collect();
+    let mut results = Vec::new();
+    // Sessions begin again with each coordinator. If it always fails within their timeout, no rebalance completes.
+    for round in 0..ROUNDS_MAX {
+        results.extend(produce_amid_faults(&mut cluster, &mut members, seed + 2 * round, seconds));
+        if generations(&members.events()) >= GENERATIONS_MIN {
+            break;
+        }
+    }
     // Records that are still missing after the timeout are reported below.
     let _ = wait_within(Duration::from_secs(60), || {
         std::thread::sleep(Duration::from_millis(200));
@@ -151,16 +173,15 @@ fn test_group_history(
     });
     let events = members.events();
     let acknowledged = results.iter().filter(|result| result.error.is_none()).count();
-    let generations: BTreeSet<i32> = events.iter().map(|event| event.generation).collect();
     println!(
-        "{backend}: {faults:?}; {} members, {} generations, {acknowledged} records, {} events",
+        "{backend}: {} members, {} generations, {acknowledged} records, {} events",
         members.started,
-        generations.len(),
+        generations(&events),
         events.len()
     );
     let found = group_anomalies(&results, &events);
     assert!(found.is_empty(), "seed {seed}: {} anomalies: {found:?}\n{}", found.len(), cluster.logs());
-    assert!(acknowledged > 1_000 && generations.len() > 3, "too little has happened");
+    assert!(acknowledged > 1_000 && generations(&events) >= GENERATIONS_MIN, "too little has happened");
 }
 
 #[test]
