@@ -6,10 +6,13 @@ use std::{collections::BTreeSet, sync::Arc};
 use super::{Handlers, forwarding, request::ConnectionContext};
 use crate::{
     metadata::internal_topics::{CONSUMER_OFFSETS, is_internal},
-    protocol::bodies::{
-        CreateTopicsRequest,
-        create_topics_request::{CreatableTopic, CreatableTopicConfig},
-        text, topic_name,
+    protocol::{
+        bodies::{
+            CreateTopicsRequest,
+            create_topics_request::{CreatableTopic, CreatableTopicConfig},
+            text, topic_name,
+        },
+        errors::ErrorCode,
     },
 };
 
@@ -52,7 +55,9 @@ impl Handlers {
             };
             match made {
                 Ok(response) => {
-                    for topic in response.topics.iter().filter(|topic| topic.error_code != 0) {
+                    // Another broker may have requested the same topic.
+                    let exists = [ErrorCode::NONE.0, ErrorCode::TOPIC_ALREADY_EXISTS.0];
+                    for topic in response.topics.iter().filter(|topic| !exists.contains(&topic.error_code)) {
                         let reason = topic.error_message.as_deref().unwrap_or_default();
                         log_failure(&topic.name, reason);
                     }

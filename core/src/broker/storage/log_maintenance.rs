@@ -145,7 +145,7 @@ async fn write_once(
     match collect_and_write(directory, changed).and_then(|written| unsynced.map_or(Ok(written), Err)) {
         Ok(written) => written,
         Err(error) if error.kind() == io::ErrorKind::StorageFull || is_path_error(&error) => {
-            tracing::warn!("{}: checkpoints were not written: {error}", directory.path.display());
+            tracing::warn!("{}: checkpoints are incomplete: {error}", directory.path.display());
             CheckpointResult::Postponed
         }
         Err(error) if is_out_of_descriptors(&error) => {

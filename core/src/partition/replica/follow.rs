@@ -149,13 +149,16 @@ impl Replica {
         let state = &mut *guard;
         state.check_following(position)?;
         let point = truncation_point(state.log.epochs(), state.log.end_offset(), leader);
-        tracing::info!(
-            "{}-{}: truncated from offset {} to {point}, where the log diverges from the leader of epoch {}",
-            self.topic,
-            self.partition.index,
-            state.log.end_offset(),
-            position.leader_epoch
-        );
+        // At the log end, only leader epochs without records are removed.
+        if point < state.log.end_offset() {
+            tracing::info!(
+                "{}-{}: truncated from offset {} to {point}, where the log diverges from the leader of epoch {}",
+                self.topic,
+                self.partition.index,
+                state.log.end_offset(),
+                position.leader_epoch
+            );
+        }
         let end = state.log.truncate_to(point)?;
         self.after_cut(state)?;
         self.advance_and_notify(guard, self.clock.now());
