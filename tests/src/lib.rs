@@ -6,6 +6,7 @@ pub mod clients;
 pub mod cluster;
 pub mod command;
 pub mod etcd;
+pub mod generated;
 pub mod kafka;
 pub mod namespace;
 pub mod test_clusters;
