@@ -14,6 +14,7 @@ mod dev;
 mod duplicate_filter;
 mod exec_child;
 mod exit;
+mod heap;
 mod http;
 mod http_client;
 mod leader_tracker;

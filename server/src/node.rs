@@ -304,6 +304,7 @@ async fn run_broker(node: Bound, dirs: Vec<MetaProperties>, mut node_io: NodeIo)
         node_io.status.leader.follow(consensus.leader_events(), tasks);
     }
     tasks.spawn(warnings::log_ineffective_configs(broker.clone()));
+    crate::heap::spawn_trimming(tasks);
     readiness_log::spawn(node_io.status.clone(), tasks);
     let outcome = wait_for_shutdown(&mut node_io.signals, &broker).await;
     node_io.status.is_stopping.cancel();

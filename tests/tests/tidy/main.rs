@@ -231,7 +231,7 @@ fn cargo_run_starts_the_broker() {
 }
 
 /// The crates with `unsafe` code.
-const UNSAFE_CRATES: [&str; 2] = ["consensus/plugin/", "consensus/time-slice/"];
+const UNSAFE_CRATES: [&str; 2] = ["consensus/plugin/", "os/"];
 
 #[test]
 fn unsafe_code_is_in_two_crates_and_has_safety_comments() {

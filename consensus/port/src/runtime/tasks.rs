@@ -2,7 +2,7 @@
 
 use std::{future::Future, io, time::Duration};
 
-use quorate_time_slice::set_time_slice;
+use quorate_os::set_time_slice;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 

@@ -57,11 +57,12 @@ impl IsrJoins {
         self.0.values().any(|queue| !queue.waiting.is_empty())
     }
 
-    /// Returns the replicas to activate now.
-    pub(super) fn take_due(&mut self, now: Moment) -> Vec<PartitionId> {
+    /// Returns the replicas to activate now. No replica joins without a controller, so that [`JOIN_TIMEOUT`] counts up to the
+    /// last heartbeat that one has accepted.
+    pub(super) fn take_due(&mut self, now: Moment, last_heartbeat: Moment) -> Vec<PartitionId> {
         let mut due = Vec::new();
         for Queue { waiting, joining } in self.0.values_mut().filter(|queue| !queue.waiting.is_empty()) {
-            joining.retain(|_, since| now.since(*since) < JOIN_TIMEOUT);
+            joining.retain(|_, since| last_heartbeat.since(*since) < JOIN_TIMEOUT);
             while joining.len() < JOINING_MAX
                 && let Some(partition) = waiting.pop_first()
             {
@@ -84,12 +85,14 @@ mod tests {
         let id = |index| PartitionId { topic: TopicId(uuid::Uuid::nil()), index };
         let (mut joins, now, limit) = (IsrJoins::default(), Moment(0), i32::try_from(JOINING_MAX).unwrap());
         (0..limit + 2).for_each(|index| joins.push(id(index), NodeId(1)));
-        assert_eq!(joins.take_due(now).len(), JOINING_MAX);
+        assert_eq!(joins.take_due(now, now).len(), JOINING_MAX);
         joins.push(id(limit + 2), NodeId(2));
-        assert_eq!(joins.take_due(now), [id(limit + 2)]);
+        assert_eq!(joins.take_due(now, now), [id(limit + 2)]);
         assert!(joins.remove(id(0)));
-        assert_eq!(joins.take_due(now), [id(limit)]);
-        assert_eq!(joins.take_due(now.plus(JOIN_TIMEOUT)), [id(limit + 1)]);
+        assert_eq!(joins.take_due(now, now), [id(limit)]);
+        let later = now.plus(JOIN_TIMEOUT);
+        assert_eq!(joins.take_due(later, now), [], "without a controller");
+        assert_eq!(joins.take_due(later, later), [id(limit + 1)]);
         assert!(!joins.has_waiting());
     }
 }

@@ -226,7 +226,9 @@ impl Reconciler {
     /// Activates the next replicas that have to join their ISR, unless this broker is fenced or shutting down.
     fn begin_joins(&mut self) {
         if self.applied.is_active(self.broker.node()) {
-            for partition in self.joins.take_due(self.broker.runtime.clock.now()) {
+            for partition in
+                self.joins.take_due(self.broker.runtime.clock.now(), self.broker.last_heartbeat())
+            {
                 drop(self.broker.replica(partition));
             }
         }

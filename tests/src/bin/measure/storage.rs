@@ -41,7 +41,9 @@ pub(super) fn idle_partitions() {
     let bytes_each = |pid| (resident(pid).0 - empty) * f64::from(1 << 20) / 1e5;
     row("memory of a node, bytes a partition", bytes_each(pid));
     kill_and_stop(&mut cluster, "idle9", TOPIC_PARTITIONS);
-    row("memory of that node afterwards, bytes a partition", bytes_each(pid));
+    row("memory of that node right afterwards, bytes a partition", bytes_each(pid));
+    thread::sleep(IDLE_TIME * 2);
+    row("memory of that node when idle again, bytes a partition", bytes_each(pid));
     row("memory of the restarted node, bytes a partition", bytes_each(cluster.node(3).pid()));
 }
 

@@ -1,4 +1,8 @@
-//! `sched_getattr` and `sched_setattr`.
+//! The time slice of a thread: the time for which the kernel runs it before it schedules others.
+//!
+//! A thread that mostly waits for a disk runs only for a moment after each operation. On busy processors it still waits
+//! until the slices of other threads end, often longer than for the disk. Since Linux 6.12 a thread can request a
+//! shorter slice without a privilege, and is scheduled sooner in return.
 
 use std::{io, time::Duration};
 

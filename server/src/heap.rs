@@ -1,0 +1,19 @@
+//! Returns free memory to the kernel. A failover or a restart of another node takes several times the memory of the
+//! metadata for a moment, which the allocator would keep.
+
+use std::time::Duration;
+
+use quorate_consensus::runtime::{Clock, TaskScope};
+
+/// Long enough that a busy node spends no measurable time on the page faults that follow.
+const TRIM_INTERVAL: Duration = Duration::from_secs(15);
+
+/// Trims the heap periodically until `scope` stops.
+pub(crate) fn spawn_trimming(scope: &TaskScope) {
+    let tasks = scope.clone();
+    scope.spawn(async move {
+        while Clock::system().timeout(TRIM_INTERVAL, tasks.stopping()).await.is_err() {
+            tasks.run_blocking(quorate_os::trim_heap).await;
+        }
+    });
+}
