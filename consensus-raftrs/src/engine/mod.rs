@@ -118,7 +118,9 @@ impl Engine {
     /// Runs until the backend is shut down. Returns the request to do so.
     pub(crate) async fn run(mut self) -> Result<oneshot::Sender<()>, EngineError> {
         let (_, membership) = self.storage.membership();
-        if membership.voters.len() == 1 && membership.is_voter(self.me, self.directory_id) {
+        // Neither the only voter nor the first one of a new cluster has a leader to wait for.
+        let is_first = self.node.term().0 == 0 && membership.voters.keys().next() == Some(&self.me);
+        if (is_first || membership.voters.len() == 1) && membership.is_voter(self.me, self.directory_id) {
             self.node.campaign()?;
         }
         loop {

@@ -18,8 +18,9 @@ use crate::{
     config::replace_voter,
 };
 
-/// Time between two requests to a listed voter. It is short because the start of a new cluster waits for it.
-const BOOTSTRAP_POLL_INTERVAL: Duration = Duration::from_millis(150);
+/// Time between two requests to a listed voter. It doubles up to the maximum while the bootstrap makes no progress.
+const BOOTSTRAP_POLL_INTERVAL_MIN: Duration = Duration::from_millis(5);
+const BOOTSTRAP_POLL_INTERVAL_MAX: Duration = Duration::from_millis(150);
 
 struct Target<'a> {
     node: NodeId,
@@ -160,11 +161,15 @@ pub(super) fn poll_listed_voters(inner: &Arc<Inner>) {
 async fn poll_until_bootstrapped(inner: Arc<Inner>, node: NodeId, endpoint: String) {
     let mut phase = inner.bootstrap.phase();
     let polling = async {
+        let (mut interval, mut progress) = (BOOTSTRAP_POLL_INTERVAL_MIN, inner.bootstrap.phase());
         loop {
             if let Err(problem) = fetch_info(&inner, node, &endpoint).await {
                 inner.bootstrap.record_problem(node, problem);
             }
-            inner.runtime.clock.sleep(BOOTSTRAP_POLL_INTERVAL).await;
+            interval = match inner.runtime.clock.timeout(interval, progress.changed()).await {
+                Ok(_) => BOOTSTRAP_POLL_INTERVAL_MIN,
+                Err(_) => (interval * 2).min(BOOTSTRAP_POLL_INTERVAL_MAX),
+            };
         }
     };
     tokio::select! { biased;

@@ -33,7 +33,9 @@ pub(crate) async fn run(broker: Arc<Broker>) {
         is_epoch_stored: false,
         broker: broker.clone(),
     };
+    let mut applied = broker.applied();
     loop {
+        let before = start_progress(&broker);
         let pause = tokio::select! { biased;
             () = broker.runtime.tasks.stopping() => return,
             pause = session.step() => pause,
@@ -47,8 +49,16 @@ pub(crate) async fn run(broker: Arc<Broker>) {
             // Both are sent at once instead of with the next heartbeat.
             _ = wants_shutdown.changed() => {}
             _ = location.changed() => {}
+            _ = applied.wait_for(|_| start_progress(&broker) != before) => {}
         }
     }
+}
+
+/// The changes of the image that permit the next step of the start: the cluster has an id, this process is registered, and
+/// it is unfenced.
+fn start_progress(broker: &Broker) -> (bool, BrokerEpoch, bool) {
+    let image = broker.image();
+    (image.bootstrap.is_some(), broker.broker_epoch(), image.is_active(broker.node()))
 }
 
 impl Broker {
@@ -93,7 +103,8 @@ impl BrokerSession {
                 .fail("this broker was unregistered while it was fenced: start it again to register it");
             return None;
         }
-        if *self.broker.controller_location.borrow() == ControllerLocation::Unknown {
+        let is_bootstrapped = self.broker.image().bootstrap.is_some();
+        if !is_bootstrapped || *self.broker.controller_location.borrow() == ControllerLocation::Unknown {
             return Some(interval);
         }
         if self.epoch == BrokerEpoch::NONE {
