@@ -72,6 +72,6 @@ pub use partition_dir::{PARTITION_METADATA, read_topic_id};
 pub use prefetch::{Prefetch, PrefetchTarget};
 pub use read::{FetchDataInfo, ReadError, ReadRequest, StoredBatch};
 pub use recovery_report::{OpenError, PageCache, RecoveryOptions, RecoveryReport, TornTail};
-pub use retention::DeletedSegments;
+pub use retention::{DeletedSegments, DirSync};
 pub use sync::{SyncJob, SyncPoint, SyncScope};
 pub use truncate::TruncateError;

@@ -2,7 +2,13 @@
 
 use std::io;
 
-use super::{file_names::FileKind, log::Log, read::ReadError, segment::Segment};
+use super::{
+    file_names::FileKind,
+    files::Files,
+    log::{DiskFailure, Log},
+    read::ReadError,
+    segment::Segment,
+};
 use crate::ids::Offset;
 
 /// A smaller segment is unlinked as fast as it is renamed.
@@ -17,7 +23,59 @@ pub struct DeletedSegments {
     pub held_by_timestamp: Option<i64>,
 }
 
+/// The sync of a partition's directory that precedes a deletion.
+pub struct DirSync {
+    files: Files,
+    /// The last write that it covers.
+    write: u64,
+}
+
+impl DirSync {
+    /// Blocks until the names of the segments are durable.
+    ///
+    /// # Errors
+    /// The disk failed.
+    pub fn run(&self) -> io::Result<()> {
+        self.files.disk.sync_dir(&self.files.dir)
+    }
+}
+
 impl Log {
+    /// Rolls the log if all its segments have expired, and returns the sync that [`Log::delete_old_segments`] would otherwise
+    /// run under the replica's lock.
+    ///
+    /// # Errors
+    /// As [`Log::read`].
+    pub fn prepare_deletion(
+        &mut self,
+        now_ms: i64,
+        high_watermark: Offset,
+    ) -> Result<Option<DirSync>, ReadError> {
+        self.check_usable()?;
+        if !self.config.deletes {
+            return Ok(None);
+        }
+        let (by_age, _) = self.count_past_retention_ms(now_ms, high_watermark)?;
+        let count = by_age.max(self.count_past_retention_bytes(high_watermark));
+        if count >= self.segments.len() {
+            self.roll(self.end)?;
+        }
+        let write = self.unsynced_dir_write;
+        Ok((count > 0 && write != 0).then(|| DirSync { files: self.files.clone(), write }))
+    }
+
+    /// Records the `result` of [`DirSync::run`].
+    ///
+    /// # Errors
+    /// The sync has failed.
+    pub fn finish_dir_sync(&mut self, sync: &DirSync, result: io::Result<()>) -> Result<(), DiskFailure> {
+        result.map_err(|source| self.failure(source))?;
+        if self.unsynced_dir_write <= sync.write {
+            self.unsynced_dir_write = 0;
+        }
+        Ok(())
+    }
+
     /// Deletes the oldest segments that lie below the log start offset, or exceed `retention.ms` or `retention.bytes`. Only whole segments below the high
     /// watermark are deleted. The active segment is rolled before it is deleted. The log start offset moves to the
     /// first segment that is left.

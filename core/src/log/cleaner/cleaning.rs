@@ -8,6 +8,7 @@ use super::{
     batch_filter::{BatchFilter, FilteredBatch},
     batch_reader::BatchReader,
     offset_map::{MapLimits, OffsetMap},
+    removed_tombstones,
     replacement::CleanedSegment,
     segment_groups::{SourceSegment, group_len},
     segment_writer::SegmentWriter,
@@ -289,6 +290,10 @@ impl Cleaning {
             return Ok(None);
         };
         let segment = writer.finish().await.map_err(|error| self.write_error(error))?;
+        if removed_tombstones_end > Offset(0) {
+            let prepared = removed_tombstones::prepare(&self.files, removed_tombstones_end).await;
+            prepared.map_err(|error| self.disk_error(error))?;
+        }
         self.bytes.written += u64::from(segment.size());
         let truncations = self.truncations;
         let files = self.cleaned_files.clone();

@@ -57,7 +57,8 @@ impl Log {
             let removed = CleanedSegment::remove_files(&cleaned.files, cleaned.segment.base());
             return removed.map(|()| false).map_err(|source| self.failure(source));
         };
-        self.raise_removed_tombstones_end(cleaned.removed_tombstones_end)?;
+        self.commit_removed_tombstones_end(cleaned.removed_tombstones_end)
+            .map_err(|source| self.failure(source))?;
         self.swap_files(&cleaned).map_err(|source| self.fail_log(source))?;
         let end = at + cleaned.sources.len();
         self.segments.splice(at..end, [cleaned.segment]);

@@ -11,6 +11,7 @@ mod local_read;
 mod prefetch;
 mod produce;
 mod read;
+mod retention;
 mod sync;
 
 use std::sync::{
@@ -24,7 +25,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
     ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionId},
-    log::{DeletedSegments, Log, PrefetchTarget, ReadError, Unusable, producer_states::ProducerStates},
+    log::{Log, ReadError, Unusable, producer_states::ProducerStates},
     metadata::image::Partition,
     protocol::fetch_response::EpochEndOffset,
     runtime::{Clock, Moment},
@@ -334,28 +335,6 @@ impl Replica {
         guard.log.age_cached_tail();
         guard.producers.expire(now, settings.producer_expiration);
         self.advance_and_notify(guard, now);
-    }
-
-    /// Deletes segments by retention time and size, up to the high watermark.
-    ///
-    /// # Errors
-    /// As [`Log::delete_old_segments`].
-    pub fn expire(self: &Arc<Self>) -> Result<DeletedSegments, ReadError> {
-        let config = self.settings.load().log;
-        if let Some(retention_ms) = config.retention_ms.filter(|_| config.deletes) {
-            self.prefetch(PrefetchTarget::MaxTimestamps(self.clock.wall_ms().saturating_sub(retention_ms)));
-        }
-        let mut guard = self.state.lock();
-        // The directory may belong to a new topic with the same name.
-        if matches!(guard.role, Role::Removed) {
-            return Ok(DeletedSegments::default());
-        }
-        let high_watermark = guard.high_watermark;
-        let expired = guard.log.delete_old_segments(self.clock.wall_ms(), high_watermark);
-        // A follower's high watermark may lie before what its leader has removed.
-        guard.high_watermark = high_watermark.max(guard.log.start_offset());
-        self.advance_and_notify(guard, self.clock.now());
-        expired
     }
 
     /// Returns the pending AlterPartition request once.

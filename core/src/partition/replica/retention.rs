@@ -1,0 +1,46 @@
+//! Retention of a replica. Reads of old segments and the sync of the directory run without the lock.
+
+use std::sync::Arc;
+
+use parking_lot::MutexGuard;
+
+use super::{Replica, Role, State};
+use crate::log::{DeletedSegments, PrefetchTarget, ReadError};
+
+impl Replica {
+    /// Deletes segments by retention time and size, up to the high watermark.
+    ///
+    /// # Errors
+    /// As [`Log::delete_old_segments`](crate::log::Log::delete_old_segments).
+    pub fn expire(self: &Arc<Self>) -> Result<DeletedSegments, ReadError> {
+        let (config, now_ms) = (self.settings.load().log, self.clock.wall_ms());
+        if let Some(retention_ms) = config.retention_ms.filter(|_| config.deletes) {
+            self.prefetch(PrefetchTarget::MaxTimestamps(now_ms.saturating_sub(retention_ms)));
+        }
+        let mut guard = self.state.lock();
+        let expired = delete_expired(&mut guard, now_ms);
+        // A follower's high watermark may lie before what its leader has removed.
+        guard.high_watermark = guard.high_watermark.max(guard.log.start_offset());
+        self.advance_and_notify(guard, self.clock.now());
+        expired
+    }
+}
+
+fn delete_expired(state: &mut MutexGuard<'_, State>, now_ms: i64) -> Result<DeletedSegments, ReadError> {
+    // The directory of a removed replica may belong to a new topic with the same name.
+    let is_removed = |state: &State| matches!(state.role, Role::Removed);
+    let before = state.high_watermark;
+    if !is_removed(state)
+        && let Some(sync) = state.log.prepare_deletion(now_ms, before)?
+    {
+        let result = MutexGuard::unlocked(state, || sync.run());
+        if !is_removed(state) {
+            state.log.finish_dir_sync(&sync, result)?;
+        }
+    }
+    if is_removed(state) {
+        return Ok(DeletedSegments::default());
+    }
+    let high_watermark = before.min(state.high_watermark);
+    state.log.delete_old_segments(now_ms, high_watermark)
+}
