@@ -22,3 +22,4 @@ mod reassignment;
 mod roles;
 mod silence;
 mod startup;
+mod upgrade;
