@@ -42,6 +42,8 @@ use crate::{
 /// Limits the Produce requests of a connection that wait for replicas, and so those that share a sync. Java has five in
 /// flight, librdkafka any number.
 const WAITING_PRODUCE_MAX: usize = 256;
+/// Limits their records, estimated from the latest request, so that a producer cannot run far ahead of the followers.
+const WAITING_BYTES_MAX: usize = 8 << 20;
 /// Responses are collected up to this size before they are written.
 const WRITE_BATCH_BYTES: usize = 256 << 10;
 /// The maximal interval between two checks of a connection's timeouts.
@@ -77,6 +79,7 @@ pub async fn serve(
         output,
         clock,
         pending: VecDeque::new(),
+        pending_max: WAITING_PRODUCE_MAX,
         open: true,
     };
     let ended = tokio::select! { biased;
@@ -132,6 +135,8 @@ struct ConnectionLoop {
     output: WriteHalf,
     clock: Clock,
     pending: VecDeque<PendingResponse>,
+    /// The limit of `pending` for requests of the size of the latest one.
+    pending_max: usize,
     /// False once the peer has closed its side.
     open: bool,
 }
@@ -261,6 +266,8 @@ impl ConnectionLoop {
     fn take(&mut self, frame: Result<Option<Frame>, FrameError>) -> Result<(), CloseReason> {
         match frame {
             Ok(Some(frame)) => {
+                self.pending_max =
+                    (WAITING_BYTES_MAX / frame.bytes.len().max(1)).clamp(2, WAITING_PRODUCE_MAX);
                 self.pending.push_back(self.handlers.begin(&self.context, frame));
                 Ok(())
             }
@@ -301,7 +308,7 @@ impl ConnectionLoop {
             PendingResponse::Ready(_) => true,
             PendingResponse::Waiting { pipelining, .. } => pipelining.permits(peek.key),
         };
-        self.pending.len() < WAITING_PRODUCE_MAX && self.pending.iter().all(permits)
+        self.pending.len() < self.pending_max && self.pending.iter().all(permits)
     }
 
     fn ready_bytes(&self) -> usize {

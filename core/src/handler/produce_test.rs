@@ -11,6 +11,8 @@ use crate::{
     protocol::{
         apis::{self, ApiKey},
         bodies::{ListOffsetsRequest, list_offsets_request::*, topic_name},
+        builder::BatchBuilder,
+        compression::Codec,
         header,
     },
 };
@@ -222,4 +224,21 @@ async fn the_ends_of_a_partition_are_listed() {
             assert_eq!((described.error_code, described.offset), (error.0, offset), "v{version} {time}");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_producer_of_large_batches_waits_for_the_followers_after_a_few_megabytes() {
+    let bench = Bench::new(DurabilityLevel::Replicated, &[1, 2]);
+    let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
+    let large =
+        BatchBuilder::new(Codec::None.into()).simple(0, None, Some(&vec![0; 500_000])).build().unwrap();
+    let requested = ProduceRequest { acks: -1, ..request(&bench, VERSION, 0, large.to_vec().into()) };
+    let sending = async {
+        for _ in 0..100 {
+            peer.send_produce(&requested, VERSION).await;
+        }
+    };
+    let clock = &bench.handlers.broker.runtime.clock;
+    assert!(clock.timeout(std::time::Duration::from_millis(500), sending).await.is_err());
+    assert_eq!(bench.replica.progress().log_end, Offset(16));
 }

@@ -53,8 +53,8 @@ struct Follower {
     end: Option<Offset>,
     /// Log start offset at the last fetch.
     log_start: Offset,
-    /// The leader's ack end offset at the last fetch.
-    leader_end: Offset,
+    /// The leader's ack end offset at an earlier fetch, and the time of that fetch.
+    leader_end: (Offset, Moment),
     fetched_at: Moment,
     /// The fetch session that covers this partition.
     last_request: Option<LastRequest>,
@@ -157,7 +157,7 @@ impl LeaderState {
                 node,
                 end: None,
                 log_start: Offset(0),
-                leader_end: Offset(0),
+                leader_end: (Offset(0), Moment::default()),
                 fetched_at: Moment::default(),
                 last_request: None,
                 // A member of the ISR has `replica.lag.time.max.ms` for its first fetch.
@@ -311,16 +311,20 @@ impl LeaderState {
         if follower.active.is_some_and(|active| active > fetch.broker_epoch) {
             return Err(FollowerError::StaleBrokerEpoch);
         }
+        let (earlier_end, earlier) = follower.leader_end;
         if fetch.end >= ack_end {
             follower.caught_up_at = Some(now);
-        } else if follower.end.is_some() && fetch.end >= follower.leader_end {
-            // The follower has the records that existed at its previous fetch. On a busy partition it never has all of
+        } else if follower.end.is_some() && fetch.end >= earlier_end {
+            // The follower has the records that existed at an earlier fetch. On a busy partition it never has all of
             // them.
-            follower.caught_up_at = follower.caught_up_at.max(Some(follower.fetched_at));
+            follower.caught_up_at = follower.caught_up_at.max(Some(earlier));
         }
         follower.end = Some(fetch.end);
         follower.log_start = fetch.log_start;
-        follower.leader_end = ack_end.max(follower.leader_end);
+        // A member may take several fetches to reach that offset: pipelined requests keep the leader ahead.
+        if fetch.end >= earlier_end || !self.in_sync.may_contain(fetch.node) {
+            follower.leader_end = (ack_end.max(earlier_end), now);
+        }
         follower.fetched_at = now;
         follower.last_request = Some(fetch.last_request);
         follower.broker_epoch = fetch.broker_epoch;
@@ -328,8 +332,12 @@ impl LeaderState {
             // The follower will not catch up, so that producers need not wait for `replica.lag.time.max.ms`.
             follower.caught_up_at = None;
             self.shrink(ack_end, now);
-        } else if self.could_join(fetch.node, high_watermark) {
-            self.in_sync.expand(fetch.node);
+        } else if self.could_join(fetch.node, high_watermark)
+            && self.in_sync.expand(fetch.node)
+            && let Some(follower) = self.followers.iter_mut().find(|follower| follower.node == fetch.node)
+        {
+            // With its old lag, the next append would remove it again.
+            follower.caught_up_at = Some(now);
         }
         Ok(())
     }

@@ -418,3 +418,25 @@ fn a_follower_with_a_full_disk_leaves_the_isr_at_once_and_joins_when_it_appends_
     fetch(&mut leader, TWO, 10, 10, 5, after(2));
     assert!(leader.has_alter_partition());
 }
+
+#[test]
+fn a_member_that_is_always_some_fetches_behind_stays_unless_its_lag_grows() {
+    let mut leader = leading(&[ONE, TWO, THREE], 2, 0);
+    for second in 3..200 {
+        let (end, now) = (second as i64 * 10, after(second));
+        fetch(&mut leader, TWO, end - 30, end, 0, now);
+        fetch(&mut leader, THREE, end / 2, end, 0, now);
+    }
+    assert!(leader.shrink(Offset(2000), after(200)));
+    let isr = leader.take_alter_partition().unwrap().isr;
+    assert_eq!(isr.iter().map(|(node, _)| *node).collect::<Vec<_>>(), [ONE, TWO]);
+}
+
+#[test]
+fn a_follower_that_joins_at_the_high_watermark_has_time_to_reach_the_log_end() {
+    let mut leader = leading(&[ONE], 2, 0);
+    fetch(&mut leader, TWO, 5, 100, 5, after(100));
+    accept_alter_partition(&mut leader, &[ONE, TWO], 8);
+    assert!(!leader.shrink(Offset(100), after(129)));
+    assert!(leader.shrink(Offset(100), after(131)));
+}

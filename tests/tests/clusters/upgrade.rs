@@ -18,7 +18,8 @@ fn upgrade(release: &str) {
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("releases/{release}.tar.gz"));
     let mut cluster = Cluster::prepare_with(3, &Backend::Raftrs, "offsets.retention.minutes=2147483647\n");
     let mut tar = Command::new("tar");
-    let extracted = run(tar.arg("-xf").arg(archive).current_dir(cluster.directory()), "", Duration::from_mins(1));
+    let extracted =
+        run(tar.arg("-xf").arg(archive).current_dir(cluster.directory()), "", Duration::from_mins(1));
     assert!(extracted.ok, "{extracted:?}");
 
     start(&mut cluster);
