@@ -1,6 +1,6 @@
 //! DeleteRecords (KIP-107): deletes the oldest records of partitions.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use tokio::sync::oneshot;
 
@@ -28,6 +28,9 @@ const HIGH_WATERMARK: i64 = -1;
 
 /// The low watermark in a response with an error.
 const NO_LOW_WATERMARK: i64 = -1;
+
+/// The time for this node's checkpoint. As in Kafka, the timeout of the request limits only the wait for followers.
+const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A deletion that the followers have to repeat.
 struct Deletion {
@@ -111,10 +114,9 @@ impl Handlers {
         let Deletion { before, mut progress, checkpoint } = deletion;
         let clock = &self.broker.runtime.clock;
         let is_decided = |progress: &Progress| !progress.leads || progress.low_watermark >= before;
-        let decided = async {
-            checkpoint.await.ok()?;
-            progress.wait_for(is_decided).await.ok().map(|progress| *progress)
-        };
+        let stored = clock.timeout(deadline.plus(CHECKPOINT_TIMEOUT).since(clock.now()), checkpoint).await;
+        stored.map_err(|_| ErrorCode::REQUEST_TIMED_OUT)?.map_err(|_| ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
+        let decided = async { progress.wait_for(is_decided).await.ok().map(|progress| *progress) };
         match clock.timeout(deadline.since(clock.now()), decided).await {
             Ok(Some(progress)) if progress.leads => Ok(progress.low_watermark),
             Ok(_) => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),

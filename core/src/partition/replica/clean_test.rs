@@ -6,7 +6,7 @@ use crate::{
         CompactionConfig, LogConfig,
         cleaner::{MapLimits, Throttler},
     },
-    runtime::TaskScope,
+    runtime::{TaskScope, simulated::Fault},
 };
 
 const DELETE_RETENTION: Duration = Duration::from_millis(1000);
@@ -146,4 +146,23 @@ async fn a_copy_begins_again_if_the_tombstone_of_a_copied_record_was_removed() {
     let bench = with_an_interrupted_copy().await;
     delete_without_the_third(&bench, "copied").await;
     assert_eq!(complete_copy(&bench), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_prepared_deletion_of_the_whole_log_needs_no_sync_and_keeps_its_end_after_a_power_cut() {
+    let mut bench = Bench::new(DurabilityLevel::Synced);
+    bench.settings.log.retention_ms = Some(0);
+    bench.leader().reconfigure(bench.settings);
+    put(bench.leader(), "key", Some("1"));
+    bench.sync(NODES[0]).await;
+    let (disk, later) = (&bench.disks[0], 2_000_000);
+    bench.leader().with_log(|log, _| {
+        let sync = log.prepare_deletion(later, Offset(1)).unwrap().unwrap();
+        log.finish_dir_sync(&sync, sync.run()).unwrap();
+        disk.inject("orders-0", Fault::FailSync, 1);
+        assert_eq!(log.delete_old_segments(later, Offset(1)).unwrap().segments, 1);
+    });
+    disk.heal();
+    disk.crash(Crash::PowerLoss);
+    assert_eq!(bench.open(NODES[0], PageCache::Lost).progress().log_end, Offset(1));
 }
