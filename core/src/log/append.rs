@@ -159,7 +159,11 @@ impl Log {
         self.write_count += 1;
         let (write, now) = (self.write_count, self.clock.wall_ms());
         let (active, files, config) = self.active();
-        active.unsynced = Some(Unsynced { write, file: Some(file) });
+        let pinned = active.unsynced.take().and_then(|unsynced| unsynced.file);
+        active.unsynced = Some(Unsynced { write, file: pinned.or_else(|| files.file_cache.pin(file)) });
+        if active.size() == 0 {
+            active.first_modified_ms = now;
+        }
         active.unsynced_index_write = write;
         active.last_modified_ms = now;
         let Err(error) = active.extend(files, config, batches) else { return Ok(()) };
@@ -191,7 +195,8 @@ impl Log {
         } else {
             active.first_timestamp(files).and_then(|oldest| {
                 let has_timestamps = oldest >= 0 && max_timestamp >= 0;
-                let age = if has_timestamps { max_timestamp - oldest } else { now - active.last_modified_ms };
+                let age =
+                    if has_timestamps { max_timestamp - oldest } else { now - active.first_modified_ms };
                 Ok(age > age_max || active.indexes(files, config)?.is_full(config.index_bytes_max))
             })
         };

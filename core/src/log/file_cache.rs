@@ -33,6 +33,15 @@ pub struct FileCache {
     budget: usize,
     next_log: AtomicU64,
     ring: Mutex<Ring>,
+    /// Each [`PinnedFile`] has a reference.
+    pins: Arc<()>,
+}
+
+/// A file that stays open although the cache evicts it.
+#[derive(Clone)]
+pub(super) struct PinnedFile {
+    pub(super) file: Arc<dyn DiskFile>,
+    _permit: Arc<()>,
 }
 
 /// The CLOCK algorithm: the hand skips files that were used since its last round and evicts the first that was not.
@@ -54,7 +63,12 @@ impl FileCache {
     #[must_use]
     pub fn new(budget: usize) -> Arc<Self> {
         let ring = Ring { slots: Vec::new(), places: HashMap::new(), free: Vec::new(), hand: 0 };
-        Arc::new(Self { budget: budget.max(1), next_log: AtomicU64::new(1), ring: Mutex::new(ring) })
+        Arc::new(Self {
+            budget: budget.max(1),
+            next_log: AtomicU64::new(1),
+            ring: Mutex::new(ring),
+            pins: Arc::default(),
+        })
     }
 
     /// The number of cached open files.
@@ -88,6 +102,12 @@ impl FileCache {
         let evicted = self.ring.lock().insert(key, file.clone(), self.budget);
         drop(evicted); // Closes the file outside the lock.
         Ok(file)
+    }
+
+    /// Keeps a file open; `None` if half as many are pinned as the cache holds.
+    pub(super) fn pin(&self, file: Arc<dyn DiskFile>) -> Option<PinnedFile> {
+        (Arc::strong_count(&self.pins) <= self.budget.div_ceil(2))
+            .then(|| PinnedFile { file, _permit: self.pins.clone() })
     }
 
     /// Removes all files from the cache. Files in use are closed by their last user.

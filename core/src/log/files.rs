@@ -15,7 +15,7 @@ use crate::{
 pub(super) struct Files {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) dir: PathBuf,
-    file_cache: Arc<FileCache>,
+    pub(super) file_cache: Arc<FileCache>,
     log: u64,
     /// Follows the names of Kafka's files.
     suffix: &'static str,

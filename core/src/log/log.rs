@@ -310,7 +310,12 @@ impl Log {
     /// Converts a failed scan of segment `at`. An invalid batch takes the log out of service.
     pub(super) fn handle_scan_error(&mut self, at: usize, error: ScanError) -> SegmentError {
         let (position, reason) = match error {
-            ScanError::Io(source) => return SegmentError::Disk(self.failure(source)),
+            ScanError::Io(source) => {
+                if source.kind() == io::ErrorKind::NotFound {
+                    self.mark_inaccessible(&source);
+                }
+                return SegmentError::Disk(self.failure(source));
+            }
             ScanError::Corrupt { position, reason } => (position, reason.to_string()),
         };
         let base = self.segments.get(at).map_or(self.start, Segment::base);

@@ -213,3 +213,53 @@ fn jitter_rolls_segments_of_the_same_age_at_different_times() {
     let times: std::collections::BTreeSet<i64> = (0..10).map(|_| rolls_at(500)).collect();
     assert!(times.len() > 1 && times.iter().all(|at| (502..=1001).contains(at)), "{times:?}");
 }
+
+/// Counts the descriptors of this process for files below `dir`.
+fn open_files_below(dir: &std::path::Path) -> usize {
+    let descriptors = std::fs::read_dir("/proc/self/fd").unwrap().flatten();
+    descriptors.flat_map(|entry| entry.path().read_link()).filter(|target| target.starts_with(dir)).count()
+}
+
+#[tokio::test]
+async fn unsynced_segments_and_their_sync_hold_a_bounded_number_of_descriptors() {
+    let (dir, mut log) = real(LogConfig { segment_bytes: 130, ..small() });
+    fill(&mut log, 150, 1);
+    let job = log.begin_sync(SyncScope::Full).unwrap().unwrap();
+    assert!(open_files_below(dir.path()) < 2 * 64);
+    job.run().await.unwrap();
+    assert_eq!(log.finish_sync(job), Offset(450));
+}
+
+#[test]
+fn a_failed_roll_leaves_no_segment_behind() {
+    let (_dir, mut log) = real(small());
+    fill(&mut log, 1, 1);
+    std::fs::create_dir(log.dir().join("00000000000000000003.index")).unwrap();
+    append(&mut log, &[&batch(3, 1, 1, 1000, 1900)]).unwrap_err();
+    assert!(!log.dir().join("00000000000000000003.log").exists());
+}
+
+#[tokio::test]
+async fn a_removed_segment_takes_the_log_out_of_service() {
+    let (_dir, mut log) = real(small());
+    fill(&mut log, 40, 1);
+    sync(&mut log, SyncScope::Full).await;
+    log.files.remove(Offset(0), file_names::FileKind::Log).unwrap();
+    assert!(
+        log.read(ReadRequest { from: Offset(0), below: Offset(3), max_bytes: 700, at_least_one: true })
+            .is_err()
+    );
+    assert!(matches!(log.unusable(), Some(Unusable::Inaccessible(_))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_without_timestamps_rolls_by_time_while_it_is_written() {
+    let mut bench = Bench::new(1);
+    bench.config.segment_ms = 2500;
+    let (mut log, _) = bench.open(known(0));
+    for offset in 0..7 {
+        append(&mut log, &[&batch(offset, 1, 1, -1, 10)]).unwrap();
+        bench.context.clock.sleep(std::time::Duration::from_secs(1)).await;
+    }
+    assert_eq!(log.segment_count(), 3);
+}

@@ -200,7 +200,7 @@ impl LogLoader {
             }
         }
         for (base, kind) in names.iter().filter_map(|name| parse_file_name(name)) {
-            if matches!(kind, FileKind::Index | FileKind::TimeIndex) && !bases.contains(&base) {
+            if matches!(kind, FileKind::Index | FileKind::TimeIndex) && bases.binary_search(&base).is_err() {
                 files.remove(base, kind)?;
             }
         }

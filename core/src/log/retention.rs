@@ -64,6 +64,12 @@ impl Log {
         Ok((count > 0 && write != 0).then(|| DirSync { files: self.files.clone(), write }))
     }
 
+    /// The offset where the oldest `count` segments end; `None` if the log has no further one.
+    #[must_use]
+    pub fn end_of_oldest(&self, count: usize) -> Option<Offset> {
+        self.segments.get(count).map(Segment::base)
+    }
+
     /// Records the `result` of [`DirSync::run`].
     ///
     /// # Errors
@@ -128,11 +134,18 @@ impl Log {
                 break;
             }
             let (largest, touched) = self.with_segment(at, |segment, files, config| {
-                Ok((segment.max_timestamp(files, config)?, segment.last_modified_ms))
+                let largest = segment.max_timestamp(files, config)?;
+                // The age of records without timestamps must survive a restart.
+                if largest.is_none()
+                    && let Some(modified_ms) = segment.file(files)?.modified_ms()
+                {
+                    segment.last_modified_ms = segment.last_modified_ms.min(modified_ms);
+                }
+                Ok((largest, segment.last_modified_ms))
             })?;
             let newest = largest.map_or(touched, |largest| largest.timestamp);
             if now_ms.saturating_sub(newest) <= retention_ms {
-                // A segment that the log cleaner has emptied is as old as the last start: it expires with the next one.
+                // A segment that the log cleaner has emptied is as old as that pass: it expires with the next one.
                 if largest.is_none() && self.is_compacted() {
                     continue;
                 }

@@ -4,6 +4,7 @@ use std::{io, ops::Range, sync::Arc};
 
 use super::{
     config::LogConfig,
+    file_cache::PinnedFile,
     file_names::FileKind,
     files::Files,
     index::{Indexes, OffsetEntry, TimeEntry},
@@ -34,8 +35,8 @@ pub(super) struct Unsynced {
     /// The sequence number of the last write, from [`super::Log`]'s counter.
     pub(super) write: u64,
     /// Keeps the file open until it is synced: the kernel could otherwise drop a write-back error together with the
-    /// descriptor.
-    pub(super) file: Option<Arc<dyn DiskFile>>,
+    /// descriptor and the inode. With more unsynced files than can be pinned, the sync of their file system reports it.
+    pub(super) file: Option<PinnedFile>,
 }
 
 #[derive(Clone)]
@@ -60,6 +61,8 @@ pub(super) struct Segment {
     pub(super) unsynced_index_write: u64,
     /// The wall clock at the last write or when the log was opened. Replaces the timestamps of records that have none.
     pub(super) last_modified_ms: i64,
+    /// The wall clock at the first write or when the log was opened: the base of `segment.ms` without timestamps.
+    pub(super) first_modified_ms: i64,
 }
 
 /// A batch and its position in the segment.
@@ -85,6 +88,7 @@ impl Segment {
             unsynced: None,
             unsynced_index_write: 0,
             last_modified_ms: now_ms,
+            first_modified_ms: now_ms,
         }
     }
 
@@ -113,16 +117,20 @@ impl Segment {
         self.created
     }
 
-    /// Creates the three files.
+    /// Creates the three files, that of the batches last: recovery removes the indexes that an error leaves behind.
     pub(super) fn create(&mut self, files: &Files) -> io::Result<()> {
+        let indexes = Indexes::create(self.base, files)?;
         files.create(self.base, FileKind::Log)?;
-        self.indexes = Some(Indexes::create(self.base, files)?);
+        self.indexes = Some(indexes);
         self.created = true;
         Ok(())
     }
 
     pub(super) fn file(&self, files: &Files) -> io::Result<Arc<dyn DiskFile>> {
-        files.open(self.base, FileKind::Log)
+        match self.unsynced.as_ref().and_then(|unsynced| unsynced.file.as_ref()) {
+            Some(pinned) => Ok(pinned.file.clone()),
+            None => files.open(self.base, FileKind::Log),
+        }
     }
 
     /// The offset relative to the base offset; `None` if it exceeds the range of an index entry.

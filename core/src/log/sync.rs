@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 
 use super::{
     file_names::FileKind,
+    files::Files,
     leader_epoch_cache::EPOCH_FILE,
     log::{DiskFailure, Log, SegmentError},
     partition_dir::{DirState, sync_new_dir},
@@ -16,8 +17,28 @@ use super::{
 };
 use crate::{
     ids::Offset,
-    runtime::{Disk, DiskFile, Open, is_out_of_descriptors, is_path_error},
+    runtime::{Disk, DiskFile, Open, is_out_of_descriptors, is_out_of_space, is_path_error},
 };
+
+/// A job keeps as many files open. It opens further ones by name, one at a time.
+const OPEN_FILES_MAX: usize = 6;
+
+#[derive(Default)]
+struct UnsyncedFiles {
+    open: SmallVec<[Arc<dyn DiskFile>; 2]>,
+    closed: Vec<PathBuf>,
+}
+
+impl UnsyncedFiles {
+    fn add(&mut self, segment: &Segment, files: &Files, kind: FileKind) -> io::Result<()> {
+        match kind {
+            _ if self.open.len() >= OPEN_FILES_MAX => self.closed.push(files.path(segment.base(), kind)),
+            FileKind::Log => self.open.push(segment.file(files)?),
+            _ => self.open.push(files.open(segment.base(), kind)?),
+        }
+        Ok(())
+    }
+}
 
 /// The files that a sync covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +62,7 @@ pub struct SyncJob {
     dir: PathBuf,
     disk: Arc<dyn Disk>,
     wal: Arc<WalReleases>,
-    files: SmallVec<[Arc<dyn DiskFile>; 2]>,
+    files: UnsyncedFiles,
     /// The content of the leader epoch checkpoint, if it has changed.
     epochs: Option<String>,
     syncs_directory: bool,
@@ -84,7 +105,7 @@ impl SyncJob {
     /// # Errors
     /// A file cannot be written.
     pub fn write_files(&mut self) -> Result<(), DiskFailure> {
-        self.files.clear();
+        self.files = UnsyncedFiles::default();
         self.write_epochs().map(drop).map_err(|source| self.failure(source))
     }
 
@@ -97,7 +118,14 @@ impl SyncJob {
     }
 
     async fn sync(&self) -> io::Result<()> {
-        for file in self.files.iter().chain(&self.write_epochs()?) {
+        for path in &self.files.closed {
+            match self.disk.open(path, Open::Read) {
+                // Retention or a truncation has removed the segment.
+                Err(error) if error.kind() == io::ErrorKind::NotFound && self.disk.exists(&self.dir)? => {}
+                file => self.wal.segment_syncs.sync(&*file?).await.map_err(in_doubt)?,
+            }
+        }
+        for file in self.files.open.iter().chain(&self.write_epochs()?) {
             self.wal.segment_syncs.sync(&**file).await.map_err(in_doubt)?;
         }
         if self.rename_epochs()? || self.syncs_directory {
@@ -145,7 +173,7 @@ impl SyncJob {
 
 /// A write without space on the disk can be retried; a sync that fails for lack of space has lost data.
 pub(super) fn in_doubt(error: io::Error) -> io::Error {
-    if error.kind() == io::ErrorKind::StorageFull { io::Error::other(error) } else { error }
+    if is_out_of_space(&error) { io::Error::other(error) } else { error }
 }
 
 impl std::fmt::Debug for SyncJob {
@@ -180,7 +208,7 @@ impl Log {
         if self.unusable.is_some() || !self.needs_sync(scope) {
             return Ok(None);
         }
-        let mut files = SmallVec::new();
+        let mut files = UnsyncedFiles::default();
         for at in 0..self.segments.len() {
             self.collect(at, scope, &mut files)?;
         }
@@ -204,23 +232,17 @@ impl Log {
     }
 
     /// Adds the unsynced files of a segment.
-    fn collect(
-        &mut self,
-        at: usize,
-        scope: SyncScope,
-        into: &mut SmallVec<[Arc<dyn DiskFile>; 2]>,
-    ) -> Result<(), DiskFailure> {
+    fn collect(&mut self, at: usize, scope: SyncScope, into: &mut UnsyncedFiles) -> Result<(), DiskFailure> {
         let collected = self.with_segment(at, |segment, files, config| {
-            let base = segment.base();
-            if let Some(unsynced) = &segment.unsynced {
-                into.push(unsynced.file.clone().map_or_else(|| segment.file(files), Ok)?);
+            if has_unsynced_batches(segment) {
+                into.add(segment, files, FileKind::Log)?;
             }
             if scope != SyncScope::Full || segment.unsynced_index_write == 0 || !segment.is_created() {
                 return Ok(());
             }
             segment.write_indexes(files, config, false)?;
             for kind in [FileKind::Index, FileKind::TimeIndex] {
-                into.push(files.open(base, kind)?);
+                into.add(segment, files, kind)?;
             }
             Ok(())
         });

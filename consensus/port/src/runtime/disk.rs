@@ -79,6 +79,12 @@ pub fn is_path_error(error: &io::Error) -> bool {
     kinds.contains(&error.kind())
 }
 
+/// Returns whether the file system is full, or a quota on it is exceeded.
+#[must_use]
+pub fn is_out_of_space(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
 /// The mode in which a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Open {
@@ -156,6 +162,11 @@ pub trait Disk: Send + Sync + 'static {
     fn total_bytes(&self, path: &Path) -> io::Result<u64>;
     /// The process's limit of open descriptors, for files and connections together.
     fn descriptors_max(&self) -> usize;
+    /// Returns whether two paths lead to the same file system.
+    ///
+    /// # Errors
+    /// The system's error.
+    fn is_same_file_system(&self, one: &Path, other: &Path) -> io::Result<bool>;
 }
 
 /// An open file.
@@ -177,6 +188,8 @@ pub trait DiskFile: Send + Sync + 'static {
     /// # Errors
     /// The system's error.
     fn len(&self) -> io::Result<u64>;
+    /// The time of the last write in milliseconds since 1970, if the disk records it.
+    fn modified_ms(&self) -> Option<i64>;
     /// Returns true if the file is empty.
     ///
     /// # Errors
@@ -290,6 +303,10 @@ impl Disk for RealDisk {
         Ok(stat.f_blocks.saturating_mul(stat.f_frsize))
     }
 
+    fn is_same_file_system(&self, one: &Path, other: &Path) -> io::Result<bool> {
+        Ok(rustix::fs::stat(one)?.st_dev == rustix::fs::stat(other)?.st_dev)
+    }
+
     fn descriptors_max(&self) -> usize {
         let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
         limit.and_then(|count| usize::try_from(count).ok()).unwrap_or(usize::MAX)
@@ -340,6 +357,11 @@ impl DiskFile for RealFile {
 
     fn len(&self) -> io::Result<u64> {
         Ok(self.0.metadata()?.len())
+    }
+
+    fn modified_ms(&self) -> Option<i64> {
+        let modified = self.0.metadata().ok()?.modified().ok()?;
+        modified.duration_since(std::time::UNIX_EPOCH).ok()?.as_millis().try_into().ok()
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

@@ -15,7 +15,10 @@ pub mod watch;
 
 pub use clock::{Clock, Elapsed, Moment};
 pub use descriptors::{Descriptors, is_out_of_descriptors};
-pub use disk::{Disk, DiskFile, Open, RealDisk, create_dir_durably, is_path_error, read_file, replace_file};
+pub use disk::{
+    Disk, DiskFile, Open, RealDisk, create_dir_durably, is_out_of_space, is_path_error, read_file,
+    replace_file,
+};
 pub use network::{Connection, Listener, Network, ReadHalf, RealNetwork, USER_TIMEOUT, WriteHalf};
 pub use rng::Rng;
 pub use tasks::TaskScope;

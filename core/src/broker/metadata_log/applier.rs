@@ -1,6 +1,6 @@
 //! Applies the committed entries of the metadata log to the metadata image. It is the only writer of the image on this node.
 
-use std::{io::ErrorKind, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::StreamExt as _;
@@ -12,7 +12,7 @@ use crate::{
     broker::Broker,
     ids::{Epoch, LogIndex},
     metadata::{ApplyResult, Image, apply, command::request_of, snapshot::Reader},
-    runtime::{Moment, is_out_of_descriptors},
+    runtime::{Moment, is_out_of_descriptors, is_out_of_space},
 };
 
 /// Entries after which a snapshot is written and the log compacted.
@@ -108,7 +108,7 @@ pub(crate) async fn store(
         }
         let meta = match image_file::store(&broker.runtime, dir, &image, &broker.fsyncs).await {
             Ok(meta) => meta,
-            Err(error) if error.kind() == ErrorKind::StorageFull => {
+            Err(error) if is_out_of_space(&error) => {
                 tracing::error!(%error, "disk full: the metadata image was not written; the next change tries again");
                 continue;
             }

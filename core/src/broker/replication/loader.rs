@@ -18,7 +18,7 @@ use crate::{
         replica::{Replica, WorkQueues},
         work_queue::WorkQueue,
     },
-    runtime::{is_out_of_descriptors, is_path_error},
+    runtime::{is_out_of_descriptors, is_out_of_space, is_path_error},
 };
 
 /// Limits `num.recovery.threads.per.data.dir`.
@@ -51,7 +51,7 @@ impl OpenReplicaError {
     /// `cause` is the IO error, if there is one.
     fn new(error: &dyn std::fmt::Display, cause: Option<&io::Error>) -> Self {
         match cause {
-            Some(cause) if cause.kind() == io::ErrorKind::StorageFull => Self::DiskFull(error.to_string()),
+            Some(cause) if is_out_of_space(cause) => Self::DiskFull(error.to_string()),
             Some(cause) if is_out_of_descriptors(cause) => Self::OutOfDescriptors(error.to_string()),
             Some(cause) if is_path_error(cause) => Self::OutOfService {
                 reason: error.to_string(),
@@ -176,6 +176,17 @@ impl Loader {
             Found::Obsolete => return Ok(Loaded::Obsolete),
             Found::Missing(path) => return Ok(Loaded::Missing(path)),
         };
+        // Checkpoints and the WAL rely on syncs of the log directory's file system.
+        if let Ok(false) =
+            self.broker.runtime.disk.is_same_file_system(&directory.path, &path(&directory, load))
+        {
+            let reason = format!(
+                "its directory is a link or mount on another file system than {}. Add a directory of that file system \
+                 to log.dirs instead, move the partition there, and start this node again",
+                directory.path.display()
+            );
+            return Ok(Loaded::OutOfService { reason, is_denied: true });
+        }
         let mut replayed_end = None;
         for any in &self.dirs.directories {
             match any.replayed.lock().get(&partition) {

@@ -18,7 +18,7 @@ use crate::{
     broker::Broker,
     log::{DeletedSegments, Log, SyncScope},
     partition::replica::Replica,
-    runtime::{Disk, is_out_of_descriptors, is_path_error, replace_file, watch},
+    runtime::{Disk, is_out_of_descriptors, is_out_of_space, is_path_error, replace_file, watch},
 };
 
 /// Bounds the age of the high watermarks that consumers see after a restart.
@@ -144,7 +144,7 @@ async fn write_once(
     }
     match collect_and_write(directory, changed).and_then(|written| unsynced.map_or(Ok(written), Err)) {
         Ok(written) => written,
-        Err(error) if error.kind() == io::ErrorKind::StorageFull || is_path_error(&error) => {
+        Err(error) if is_out_of_space(&error) || is_path_error(&error) => {
             tracing::warn!("{}: checkpoints are incomplete: {error}", directory.path.display());
             CheckpointResult::Postponed
         }

@@ -28,5 +28,5 @@ mod wal_test;
 
 /// Returns true for a full disk and a lack of file descriptors. Both pass, and neither loses data.
 fn is_retriable(error: &std::io::Error) -> bool {
-    error.kind() == std::io::ErrorKind::StorageFull || crate::runtime::is_out_of_descriptors(error)
+    crate::runtime::is_out_of_space(error) || crate::runtime::is_out_of_descriptors(error)
 }

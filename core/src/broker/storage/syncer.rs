@@ -11,7 +11,7 @@ use crate::{
     broker::Broker,
     log::{DiskFailure, SyncScope},
     partition::replica::Replica,
-    runtime::{is_out_of_descriptors, watch},
+    runtime::{is_out_of_descriptors, is_out_of_space, watch},
 };
 
 /// Threads per log directory. Disks process several fsyncs at once, and a file system combines them in its journal;
@@ -109,7 +109,7 @@ impl Syncer {
         let scope = if full_sync.is_some() { SyncScope::Full } else { SyncScope::Batches };
         let (synced, mut result) = match self.try_sync(replica, scope).await {
             // The indexes and snapshots only shorten the next start. The batches have their space and their file already.
-            Err(failure) if full_sync.is_some() && failure.source.kind() == io::ErrorKind::StorageFull => (
+            Err(failure) if full_sync.is_some() && is_out_of_space(&failure.source) => (
                 self.try_sync(replica, SyncScope::Batches).await,
                 Err(with_path(&failure.path, failure.source)),
             ),

@@ -43,9 +43,8 @@ impl Log {
         let (point, epoch, end) = (self.sync_point(), self.wal_epoch, self.end);
         let is_new_dir = !self.is_dir_synced();
         let (active, files, _) = self.active();
-        let open = active.unsynced.as_ref().and_then(|unsynced| unsynced.file.clone());
         // The sync of the segment reports the error.
-        let file = open.or_else(|| active.file(files).ok())?;
+        let file = active.file(files).ok()?;
         active.wal_number = number;
         let region =
             FileRegion { file, position: u64::from(position), length: (active.size() - position) as usize };

@@ -7,6 +7,9 @@ use parking_lot::MutexGuard;
 use super::{Replica, Role, State};
 use crate::log::{DeletedSegments, PrefetchTarget, ReadError};
 
+/// The lock is released after the deletion of as many segments.
+const SEGMENTS_PER_STEP: usize = 32;
+
 impl Replica {
     /// Deletes segments by retention time and size, up to the high watermark.
     ///
@@ -38,9 +41,22 @@ fn delete_expired(state: &mut MutexGuard<'_, State>, now_ms: i64) -> Result<Dele
             state.log.finish_dir_sync(&sync, result)?;
         }
     }
-    if is_removed(state) {
-        return Ok(DeletedSegments::default());
+    let mut total = DeletedSegments::default();
+    let mut has_progress = true;
+    while !is_removed(state) {
+        let limit = before.min(state.high_watermark);
+        let step = state.log.end_of_oldest(SEGMENTS_PER_STEP).filter(|end| has_progress && *end < limit);
+        let deleted = state.log.delete_old_segments(now_ms, step.unwrap_or(limit))?;
+        total = DeletedSegments {
+            segments: total.segments + deleted.segments,
+            bytes: total.bytes + deleted.bytes,
+            ..deleted
+        };
+        if step.is_none() {
+            break;
+        }
+        has_progress = deleted.segments > 0;
+        MutexGuard::bump(state);
     }
-    let high_watermark = before.min(state.high_watermark);
-    state.log.delete_old_segments(now_ms, high_watermark)
+    Ok(total)
 }

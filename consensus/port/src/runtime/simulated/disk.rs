@@ -364,6 +364,10 @@ impl Disk for SimulatedDisk {
         Ok(())
     }
 
+    fn is_same_file_system(&self, _: &Path, _: &Path) -> io::Result<bool> {
+        Ok(true)
+    }
+
     fn boot_id(&self) -> io::Result<String> {
         Ok(format!("boot-{}", self.0.state.lock().power_losses))
     }
@@ -509,6 +513,10 @@ impl DiskFile for SimulatedFile {
             content.finish_flush(&flush);
         }
         Ok(())
+    }
+
+    fn modified_ms(&self) -> Option<i64> {
+        None
     }
 
     fn can_sync_file_system(&self) -> bool {
