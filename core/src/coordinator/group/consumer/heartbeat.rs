@@ -38,9 +38,16 @@ impl GroupUpdate<'_, '_> {
         let is_complete = request.rebalance_timeout.is_some()
             && (request.topics.is_some() || request.regex.is_some())
             && request.owned.is_some();
+        // librdkafka drops a response that takes longer than the heartbeat interval, and sends no full request afterwards.
+        let is_changed_in_epoch = assigned != before && self.epoch(id) == epoch;
+        let is_owned = request.owned.as_ref() == Some(&assigned);
+        let is_unacknowledged = self.sessions.track_acknowledgement(id, is_changed_in_epoch, is_owned);
         // With an older epoch, the client has not received its last assignment.
-        let sends_assignment =
-            request.epoch == 0 || request.epoch != epoch || is_complete || assigned != before;
+        let sends_assignment = request.epoch == 0
+            || request.epoch != epoch
+            || is_complete
+            || assigned != before
+            || is_unacknowledged;
         Ok(HeartbeatAssignment {
             member: id.clone(),
             epoch: self.epoch(id),

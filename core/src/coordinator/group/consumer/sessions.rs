@@ -38,6 +38,8 @@ struct MemberSession {
     step_end: Option<Moment>,
     /// The earliest scheduled check.
     check: Option<Moment>,
+    /// The assignment has changed within the member's epoch, and the member has not reported it as owned.
+    is_unacknowledged: bool,
 }
 
 impl MemberSession {
@@ -54,6 +56,13 @@ impl MemberSessions {
 
     pub(super) fn has_step(&self, id: &MemberId) -> bool {
         self.members.get(id).is_some_and(|session| session.step_end.is_some())
+    }
+
+    /// Returns whether the member has yet to acknowledge a change of its assignment.
+    pub(super) fn track_acknowledgement(&mut self, id: &MemberId, is_changed: bool, is_owned: bool) -> bool {
+        let Some(session) = self.members.get_mut(id) else { return false };
+        session.is_unacknowledged = (session.is_unacknowledged || is_changed) && !is_owned;
+        session.is_unacknowledged
     }
 
     pub(super) fn remove(&mut self, id: &MemberId) {
