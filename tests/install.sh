@@ -39,7 +39,7 @@ again() {
 system_packages() {
     missing=
     for pair in kcat:kcat mvn:maven javac:default-jdk-headless cc:gcc make:make strace:strace openssl:openssl \
-        ip:iproute2; do
+        ip:iproute2 faketime:faketime; do
         command -v "${pair%%:*}" >/dev/null 2>&1 || missing="$missing ${pair##*:}"
     done
     # Debian's Python comes without what makes a virtual environment.

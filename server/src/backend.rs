@@ -1,6 +1,6 @@
 //! Selects and constructs the consensus backend. No other module names one.
 
-use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use quorate_consensus::{
     Consensus,
@@ -58,6 +58,12 @@ pub(crate) struct SelectedBackend {
 /// # Errors
 /// The reason why the backend cannot be used.
 pub(crate) fn find(name: &str) -> Result<SelectedBackend, String> {
+    if cfg!(target_feature = "crt-static") && name.starts_with("plugin:") {
+        return Err(format!(
+            "consensus={name}: a statically linked binary cannot load plugins: install the Debian package, or build \
+             from source"
+        ));
+    }
     #[cfg(feature = "plugin")]
     if let Some(path) = name.strip_prefix(plugin::PREFIX) {
         let library = plugin::open(path)?;
@@ -101,7 +107,8 @@ pub(crate) struct BackendContext<'a> {
 pub(crate) fn select(context: BackendContext<'_>) -> Result<Box<dyn Consensus>, String> {
     let (config, runtime) = (context.config, context.runtime.clone());
     let (dir, directory_id) = (config.metadata_dir.clone(), context.directory_id);
-    let observer = Observer::new(runtime.clone(), config.node, directory_id, voters(config), dir);
+    let observer = Observer::new(runtime.clone(), config.node, directory_id, voters(config), dir)
+        .with_bootstrap_servers(config.bootstrap_servers.iter().map(ToString::to_string));
     if !config.roles.controller {
         return Ok(Box::new(observer));
     }
@@ -198,7 +205,7 @@ fn etcd(
 pub(crate) struct StandaloneContext {
     pub(crate) node: NodeId,
     pub(crate) directory_id: DirectoryId,
-    pub(crate) dir: PathBuf,
+    pub(crate) dir: std::path::PathBuf,
     pub(crate) voters: BTreeMap<NodeId, String>,
     pub(crate) options: BTreeMap<String, String>,
     pub(crate) runtime: Runtime,

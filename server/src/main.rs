@@ -41,6 +41,11 @@ use clap::Parser as _;
 
 use cli::{Cli, Command};
 
+/// The allocator of musl has one lock for all threads.
+#[cfg(target_env = "musl")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     let outcome = match Cli::parse().command {
         Command::Dev(args) => dev::run(&args),
@@ -51,6 +56,7 @@ fn main() -> ExitCode {
         Command::Group(command) => client::group(&command),
         Command::Broker(command) => client::broker(&command),
         Command::Rebalance(args) => client::rebalance(&args),
+        Command::Doctor(args) => client::doctor(&args),
         Command::Consensus(command) => consensus::run(&command),
         Command::LogDirs(command) => log_dirs::run(&command),
         Command::Version(args) => {

@@ -159,9 +159,19 @@ impl Sockets {
         let backlog = config.file.get("socket.listen.backlog.size").and_then(|text| text.parse().ok());
         let bind = |listener| listener::bind(listener, backlog);
         let listeners = config.listeners.iter().map(bind).collect::<Result<_, _>>()?;
-        let http =
-            config.http.as_ref().map(|endpoint| listener::bind_endpoint("quorate.http.listener", endpoint));
-        Ok(Self { listeners, http: http.transpose()? })
+        Ok(Self { listeners, http: Self::bind_http(config)? })
+    }
+
+    /// The default address is optional: Kafka's files for several nodes on one host do not set the key.
+    fn bind_http(config: &ServerConfig) -> Result<Option<TcpListener>, listener::BindError> {
+        const KEY: &str = "quorate.http.listener";
+        match config.http.as_ref().map(|endpoint| listener::bind_endpoint(KEY, endpoint)).transpose() {
+            Err(error) if !config.file.contains_key(KEY) => {
+                warn!("this node serves no /livez, /readyz and /metrics: {error}");
+                Ok(None)
+            }
+            bound => bound,
+        }
     }
 
     /// The addresses that this node advertises to clients and other nodes.

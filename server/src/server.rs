@@ -22,7 +22,7 @@ pub(crate) fn run(args: &ServerArgs) -> Result<(), Failure> {
     }
     let environment = config::environment();
     let filter = environment.iter().find(|(name, _)| name == "RUST_LOG").map(|(_, value)| value.clone());
-    let (settings, config) = load(&args.file, &args.all_overrides(), environment)?;
+    let (settings, config) = load(args.file.as_deref(), &args.all_overrides(), environment)?;
     if args.check {
         node::check(&config)?;
         print!("{}", check::report(&settings));
@@ -49,13 +49,13 @@ pub(crate) fn run(args: &ServerArgs) -> Result<(), Failure> {
 /// # Errors
 /// All errors of the configuration.
 pub(crate) fn load(
-    path: &Path,
+    path: Option<&Path>,
     overrides: &[String],
     environment: Vec<(String, String)>,
 ) -> Result<(Settings, ServerConfig), Failure> {
-    let text =
-        fs::read_to_string(path).map_err(|error| Failure::config(format!("{}: {error}", path.display())))?;
-    let sources = Sources { file: Some((path, &text)), environment, overrides };
+    let read = |path: &Path| fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()));
+    let text = path.map(read).transpose().map_err(Failure::Config)?;
+    let sources = Sources { file: path.zip(text.as_deref()), environment, overrides };
     let settings = Settings::gather(&sources).map_err(Failure::config)?;
     let config = ServerConfig::from_settings(&settings).map_err(Failure::config)?;
     Ok((settings, config))

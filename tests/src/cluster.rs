@@ -18,7 +18,7 @@ use tempfile::TempDir;
 use crate::namespace::Namespace;
 pub use crate::{
     backend::Backend,
-    command::{Output, run},
+    command::{Background, Output, run},
 };
 
 /// A cluster. Its processes are killed and its files are removed on drop.

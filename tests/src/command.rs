@@ -4,7 +4,7 @@
 
 use std::{
     io::{Read as _, Write as _},
-    process::{Command, Stdio},
+    process::{Child, Command, Stdio},
     time::{Duration, Instant},
 };
 
@@ -56,4 +56,14 @@ pub fn run(command: &mut Command, input: &str, within: Duration) -> Output {
             stderr: err.join().unwrap() + if status.is_none() { "\nkilled after a timeout" } else { "" },
         }
     })
+}
+
+/// A process in the background. It is killed on drop.
+pub struct Background(pub Child);
+
+impl Drop for Background {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
 }

@@ -8,11 +8,11 @@ use crate::{
         command::{ConfigChange, ConfigOperation, ConfigTarget, NoOp, SetConfigs},
         configs::{
             AddressLimits, ConfigError, ConfigScope, Configs, Key, broker_key, broker_keys, broker_setting,
-            conflict, group_conflict, group_key, items,
+            conflict, flush_conflict, group_conflict, group_key, items,
             resource_type::{BROKER, GROUP, TOPIC},
             topic_key, topic_setting,
         },
-        settings::MIN_ISR,
+        settings::{MIN_ISR, cluster_durability, cluster_durability_with},
         version::{self, MetadataVersion},
     },
     protocol::errors::ErrorCode,
@@ -135,21 +135,36 @@ impl ConfigPlanner<'_> {
             let key = broker_keys().find(|key| key.name == name)?;
             broker_setting(self.image, self.node, self.file, key).value?.parse().ok()
         };
+        let durability = cluster_durability(self.image);
         let problem = match target {
             ConfigTarget::Group(_) => group_conflict(&configs, &broker),
-            ConfigTarget::Topic(_) => conflict(&configs),
+            ConfigTarget::Topic(_) => conflict(&configs).or_else(|| flush_conflict(&configs, durability)),
             // The default of 1 would apply, not the value of the config files.
             ConfigTarget::Cluster(_)
                 if self.image.cluster_configs.contains_key(MIN_ISR) && !configs.contains_key(MIN_ISR) =>
             {
                 Some(format!("Cluster-level {MIN_ISR} cannot be removed while ELR is enabled."))
             }
-            ConfigTarget::Cluster(_) | ConfigTarget::Broker(_) => None,
+            ConfigTarget::Cluster(_) => self.cluster_flush_conflict(&configs),
+            ConfigTarget::Broker(_) => flush_conflict(&configs, durability),
         };
         match problem {
             Some(reason) => Err(RequestError::new(ErrorCode::INVALID_CONFIG, reason)),
             None => Ok(()),
         }
+    }
+
+    /// Returns the reason if new cluster-wide configs void a flush interval, their own or that of a topic.
+    fn cluster_flush_conflict(self, configs: &Configs) -> Option<String> {
+        let durability = cluster_durability_with(self.image, configs);
+        if durability != cluster_durability(self.image) {
+            for topic in self.image.topics.values() {
+                if let Some(reason) = flush_conflict(&topic.configs, durability) {
+                    return Some(format!("Topic '{}': {reason}", topic.name));
+                }
+            }
+        }
+        flush_conflict(configs, durability)
     }
 
     /// Returns the changes that set a value, or append to or subtract from a list. If the resource has no value, the

@@ -49,6 +49,24 @@ fn metadata() -> TestMetadata {
 }
 
 #[test]
+fn a_flush_interval_and_replicated_durability_exclude_each_other() {
+    let mut metadata = metadata();
+    for (resource_type, name, key, value, code) in [
+        (BROKER, "", "quorate.durability", "synced", ErrorCode::NONE),
+        (TOPIC, "a", "flush.ms", "5", ErrorCode::NONE),
+        (TOPIC, "a", "flush.messages", "9223372036854775807", ErrorCode::INVALID_CONFIG),
+        (BROKER, "", "quorate.durability", "replicated", ErrorCode::INVALID_CONFIG),
+        (TOPIC, "a", "flush.messages", "1", ErrorCode::NONE),
+        (BROKER, "", "quorate.durability", "replicated", ErrorCode::NONE),
+        (BROKER, "", "log.flush.interval.ms", "5", ErrorCode::INVALID_CONFIG),
+        (BROKER, "1", "log.flush.interval.messages", "5", ErrorCode::INVALID_CONFIG),
+    ] {
+        let plans = [plan(resource_type, name, &[(key, SET, Some(value))])];
+        assert_eq!(alter(&mut metadata, &Configs::new(), &plans), [code], "{key}={value}");
+    }
+}
+
+#[test]
 fn invalid_changes_get_kafkas_error_codes() {
     let mut metadata = metadata();
     let mut change = |resource_type, name: &str, key: &str, operation, value: Option<&str>| {

@@ -11,6 +11,7 @@ use crate::{
         configs::{self, Configs, broker_key, broker_setting, topic_key},
         image::{Nodes, Topic},
         internal_topics::is_internal,
+        settings::cluster_durability,
         version::{self, MetadataVersion},
     },
     protocol::errors::ErrorCode,
@@ -173,7 +174,7 @@ impl TopicPlanner<'_> {
     ) -> Result<(PlannedTopic, Command), RequestError> {
         check_name(&request.name)?;
         self.check_free(&request.name)?;
-        let configs = topic_configs(&request.configs)?;
+        let configs = topic_configs(self.image, &request.configs)?;
         let assignments = if request.assignments.is_empty() {
             self.place(request, partitions_left)?
         } else {
@@ -362,7 +363,7 @@ fn check_name(name: &str) -> Result<(), RequestError> {
     Err(RequestError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, format!("Topic name is invalid: {problem}")))
 }
 
-fn topic_configs(pairs: &[(String, Option<String>)]) -> Result<Configs, RequestError> {
+fn topic_configs(image: &Image, pairs: &[(String, Option<String>)]) -> Result<Configs, RequestError> {
     let mut configs = Configs::new();
     for (name, value) in pairs {
         let key = topic_key(name)?;
@@ -372,7 +373,8 @@ fn topic_configs(pairs: &[(String, Option<String>)]) -> Result<Configs, RequestE
         };
         configs.insert(name.clone(), key.read(value)?);
     }
-    match configs::conflict(&configs) {
+    let durability = cluster_durability(image);
+    match configs::conflict(&configs).or_else(|| configs::flush_conflict(&configs, durability)) {
         Some(message) => Err(RequestError::new(ErrorCode::INVALID_CONFIG, message)),
         None => Ok(configs),
     }

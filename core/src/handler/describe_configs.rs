@@ -11,7 +11,7 @@ use crate::{
     metadata::{
         Image,
         configs::{
-            ConfigScope, Key, Setting, Source, broker_key, broker_keys, broker_setting, file_value,
+            ConfigScope, Key, Setting, Source, broker_key, broker_keys, broker_setting, broker_synonyms,
             group_keys, ignored_reason, is_internal_key,
             resource_type::{BROKER, GROUP, TOPIC},
             topic_keys, topic_setting,
@@ -189,8 +189,10 @@ impl Describer<'_> {
     /// All values of a topic's key, by precedence.
     fn topic_synonyms(&self, topic: &Topic, key: &'static Key) -> Vec<Setting> {
         let mut settings = self.synonyms(Some(&topic.configs), Source::Topic, key);
-        if !matches!(key.scope, ConfigScope::Topic { .. }) {
-            settings.extend(self.fallback(topic, key, settings.is_empty()));
+        if settings.is_empty() {
+            // The cluster's durability is the default of `flush.messages`.
+            let effective = topic_setting(self.image, topic, self.node, self.file, key);
+            settings.extend(Some(effective).filter(|setting| setting.source != Source::Default));
         }
         settings
     }
@@ -206,28 +208,8 @@ impl Describer<'_> {
         own.into_iter().chain(broker.into_iter().flat_map(|key| self.broker_synonyms(key))).collect()
     }
 
-    /// The effective value if the topic does not set the key.
-    fn fallback(&self, topic: &Topic, key: &'static Key, unset: bool) -> Option<Setting> {
-        if unset {
-            let setting = topic_setting(self.image, topic, self.node, self.file, key);
-            return setting.value.is_some().then_some(setting);
-        }
-        default(key)
-    }
-
     fn broker_synonyms(&self, key: &'static Key) -> Vec<Setting> {
-        let own = self.image.broker_configs.get(&self.node).and_then(|configs| configs.get(key.name));
-        let default = key.default.map(str::to_owned);
-        let places = [
-            (own.cloned(), Source::DynamicBroker),
-            (self.image.cluster_configs.get(key.name).cloned(), Source::DynamicCluster),
-            (file_value(self.image, self.file, key).cloned(), Source::StaticBroker),
-            (default, Source::Default),
-        ];
-        let settings = places
-            .into_iter()
-            .filter_map(|(value, source)| Some(Setting { value: Some(value?), source, name: key.name }));
-        settings.collect()
+        broker_synonyms(self.image, self.node, self.file, key)
     }
 }
 

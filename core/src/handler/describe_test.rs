@@ -153,9 +153,12 @@ async fn configs_are_described_with_their_synonyms() {
         let [durability] = &response.results[2].configs[..] else { panic!("one key") };
         assert_eq!(durability.value.as_deref(), Some("1"));
         assert_eq!(durability.config_source, Source::DynamicCluster as i8);
-        let retention =
-            response.results[0].configs.iter().find(|config| config.name.as_str() == "retention.ms").unwrap();
-        assert_eq!(retention.synonyms.last().unwrap().name.as_str(), "log.retention.ms");
+        let retention = response.results[0]
+            .configs
+            .iter()
+            .find(|config| config.name.as_str() == "retention.bytes")
+            .unwrap();
+        assert_eq!(retention.synonyms.last().unwrap().name.as_str(), "log.retention.bytes");
         if version >= 3 {
             assert!(retention.documentation.as_ref().is_some_and(|text| !text.is_empty()));
         }

@@ -30,20 +30,31 @@ pub fn unclean_election(image: &Image, topic: &Topic) -> bool {
 /// [`Synced`]: DurabilityLevel::Synced
 #[must_use]
 pub fn durability(image: &Image, topic: &Topic) -> DurabilityLevel {
-    if let Some(text) = topic.configs.get(FLUSH_MESSAGES) {
-        let unlimited = text.parse::<i64>().is_ok_and(|messages| messages == i64::MAX);
-        return if unlimited { DurabilityLevel::Replicated } else { DurabilityLevel::Synced };
-    }
-    cluster_durability(image)
+    own_durability(&topic.configs).unwrap_or_else(|| cluster_durability(image))
 }
 
 /// Returns the durability of topics that do not set one: the dynamic config, else the level of the bootstrap.
 #[must_use]
 pub fn cluster_durability(image: &Image) -> DurabilityLevel {
-    match image.cluster_configs.get(DURABILITY).map(String::as_str) {
-        Some("replicated") => DurabilityLevel::Replicated,
-        Some("synced") => DurabilityLevel::Synced,
-        _ => image.bootstrap.map_or(DurabilityLevel::Synced, |bootstrap| bootstrap.durability),
+    cluster_durability_with(image, &image.cluster_configs)
+}
+
+/// As [`cluster_durability`], with other cluster-wide configs than those of the image.
+pub(crate) fn cluster_durability_with(image: &Image, configs: &Configs) -> DurabilityLevel {
+    let initial = image.bootstrap.map_or(DurabilityLevel::Synced, |bootstrap| bootstrap.durability);
+    own_durability(configs).unwrap_or(initial)
+}
+
+/// Returns the durability that the configs of a topic or of brokers set.
+pub(super) fn own_durability(configs: &Configs) -> Option<DurabilityLevel> {
+    if let Some(text) = configs.get(FLUSH_MESSAGES) {
+        let unlimited = text.parse::<i64>().is_ok_and(|messages| messages == i64::MAX);
+        return Some(if unlimited { DurabilityLevel::Replicated } else { DurabilityLevel::Synced });
+    }
+    match configs.get(DURABILITY)?.as_str() {
+        "replicated" => Some(DurabilityLevel::Replicated),
+        "synced" => Some(DurabilityLevel::Synced),
+        _ => None,
     }
 }
 

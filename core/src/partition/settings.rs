@@ -244,11 +244,11 @@ mod tests {
     #[test]
     fn the_config_file_of_the_broker_has_the_defaults_of_topics() {
         let file = Configs::from([
-            ("log.retention.ms".to_owned(), "5000".to_owned()),
+            ("log.retention.minutes".to_owned(), "5".to_owned()),
             ("replica.lag.time.max.ms".to_owned(), "1000".to_owned()),
         ]);
         let settings = Settings::of(&Image::default(), &topic(&[]), NodeId(1), &file);
-        assert_eq!(settings.log.retention_ms, Some(5_000));
+        assert_eq!(settings.log.retention_ms, Some(300_000));
         assert_eq!(settings.leader.lag_max, Duration::from_secs(1));
     }
 }

@@ -7,6 +7,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
 
+use crate::config::endpoints::Endpoint;
+
 pub(crate) use group::{
     GroupCommand, GroupDeleteArgs, GroupDescribeArgs, GroupListArgs, ResetOffsetsArgs, ResetScope,
     ResetTarget, TopicPartitions,
@@ -24,7 +26,7 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Run a local cluster for development, without configuration and on loopback only.
     Dev(DevArgs),
-    /// Run a node from a configuration file.
+    /// Run a node from a configuration file, the environment, or both.
     Server(ServerArgs),
     /// Create, list, describe and delete topics.
     #[command(subcommand)]
@@ -41,6 +43,8 @@ pub(crate) enum Command {
     Broker(BrokerCommand),
     /// Spread replicas and preferred leaders evenly over racks and running brokers, and wait until they have moved.
     Rebalance(ReassignArgs),
+    /// Test a cluster as a client uses it, and print the first problem with its remedy.
+    Doctor(DoctorArgs),
     /// Manage the controller quorum and the metadata log.
     #[command(subcommand)]
     Consensus(ConsensusCommand),
@@ -90,10 +94,11 @@ pub(crate) struct DevArgs {
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ServerArgs {
-    /// The configuration file, in the format of Kafka's server.properties
+    /// The configuration file, in the format of Kafka's server.properties [default: only the environment]
     #[arg(value_name = "FILE")]
-    pub(crate) file: PathBuf,
-    /// A config that overrides the file and the environment (QUORATE_KEY, with underscores for dots); may be repeated
+    pub(crate) file: Option<PathBuf>,
+    /// A config that overrides the file and the environment (KAFKA_KEY or QUORATE_KEY, with underscores for dots);
+    /// may be repeated
     #[arg(long = "override", value_name = "KEY=VALUE")]
     pub(crate) overrides: Vec<String>,
     /// The consensus backend: short for --override consensus=NAME
@@ -175,6 +180,16 @@ pub(crate) struct AcceptRestoreArgs {
     /// A config that overrides the file and the environment; may be repeated
     #[arg(long = "override", value_name = "KEY=VALUE")]
     pub(crate) overrides: Vec<String>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct DoctorArgs {
+    /// The address of a broker
+    #[arg(value_name = "HOST:PORT", default_value = "127.0.0.1:9092", value_parser = Endpoint::parse)]
+    pub(crate) broker: Endpoint,
+    /// The time for which a request is retried
+    #[arg(long, value_name = "SECONDS", default_value_t = 15)]
+    pub(crate) timeout: u64,
 }
 
 /// The cluster to connect to.

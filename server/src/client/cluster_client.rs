@@ -15,7 +15,7 @@ use quorate_core::protocol::{
 use super::{describe_quorum, error_text::error_text};
 use crate::{cli::ClusterArgs, config::endpoints::items};
 
-const CLIENT_ID: &str = "quorate-cli";
+pub(super) const CLIENT_ID: &str = "quorate-cli";
 /// Shorter than [`REQUEST_TIMEOUT`], as there may be more brokers to try.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Includes the time that a broker waits for records.
@@ -33,6 +33,11 @@ pub(crate) enum AttemptError {
 }
 
 impl AttemptError {
+    /// As [`AttemptError::new`], for a code that may be a success.
+    pub(super) fn check(code: ErrorCode, subject: &str, message: Option<&str>) -> Result<(), Self> {
+        if code.is_none() { Ok(()) } else { Err(Self::new(code, subject, message)) }
+    }
+
     /// Classifies an error code about `subject` as Kafka's clients do.
     pub(crate) fn new(error: ErrorCode, subject: &str, message: Option<&str>) -> Self {
         let text = error_text(error, subject, message);
@@ -337,7 +342,7 @@ pub(super) fn endpoint(host: &str, port: i32) -> String {
 }
 
 /// A request for the metadata of the named topics, or of all topics.
-fn topics_request(names: Option<Vec<String>>) -> MetadataRequest {
+pub(super) fn topics_request(names: Option<Vec<String>>) -> MetadataRequest {
     let topic =
         |name: String| metadata_request::MetadataRequestTopic::default().with_name(Some(topic_name(name)));
     MetadataRequest::default()

@@ -1,5 +1,5 @@
-//! `quorate topic`, `group`, `broker`, `rebalance`, `produce`, `consume` and the `quorate consensus` commands for a running
-//! cluster: small Kafka clients, so that a cluster can be tried without installing another one.
+//! `quorate topic`, `group`, `broker`, `rebalance`, `produce`, `consume`, `doctor` and the `quorate consensus` commands
+//! for a running cluster: small Kafka clients, so that a cluster can be tried without installing another one.
 
 mod broker;
 mod change;
@@ -7,6 +7,7 @@ mod cluster_client;
 mod consensus_status;
 mod consume;
 mod describe_quorum;
+mod doctor;
 mod error_text;
 mod group;
 mod list_offsets;
@@ -23,8 +24,8 @@ use quorate_consensus::runtime::Runtime;
 
 use crate::{
     cli::{
-        AddVoterArgs, BrokerCommand, ClusterArgs, ConsumeArgs, GroupCommand, ProduceArgs, ReassignArgs,
-        RemoveVoterArgs, TopicCommand,
+        AddVoterArgs, BrokerCommand, ClusterArgs, ConsumeArgs, DoctorArgs, GroupCommand, ProduceArgs,
+        ReassignArgs, RemoveVoterArgs, TopicCommand,
     },
     exit::Failure,
 };
@@ -75,6 +76,14 @@ pub(crate) fn produce(args: &ProduceArgs) -> Result<(), Failure> {
 /// As [`topic()`].
 pub(crate) fn consume(args: &ConsumeArgs) -> Result<(), Failure> {
     run(|runtime| consume::run(args, runtime))
+}
+
+/// Tests a cluster.
+///
+/// # Errors
+/// Names the check that has failed.
+pub(crate) fn doctor(args: &DoctorArgs) -> Result<(), Failure> {
+    run(|runtime| doctor::run(args, runtime))
 }
 
 /// Adds a node to the voters.

@@ -128,6 +128,11 @@ fn missing_and_contradictory_values_are_errors_that_name_the_key() {
              controller.listener.names=CONTROLLER\ncontroller.quorum.bootstrap.servers=10.0.0.1:9093",
             "controller.quorum.bootstrap.servers: is not supported without the ids",
         ),
+        ("process.roles=broker\nlistener.security.protocol.map=CONTROLLER:SSL", "CONTROLLER uses SSL"),
+        (
+            "quorate.durability=replicated\nlog.flush.interval.ms=5",
+            "log.flush.interval.ms=5 is not supported",
+        ),
         ("node.id=1\nlog.dirs=", "f:2: log.dirs: is empty"),
         (
             "node.id=1\nbroker.heartbeat.interval.ms=900\nbroker.session.timeout.ms=1000",

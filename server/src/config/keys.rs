@@ -34,23 +34,16 @@ fn matches_pattern(key: &Key, name: &str) -> bool {
     rest.is_some_and(|rest| !rest.is_empty())
 }
 
-/// The key that differs from `name` in two characters at most, apart from case and from `_` and `-` instead of `.`, or that has
-/// another unit: `log.retention` instead of `log.retention.ms`.
-pub(crate) fn near_miss(name: &str) -> Option<&'static str> {
-    let name = normalized(name);
+/// The message for an unknown key, with the most similar one.
+pub(crate) fn unknown(name: &str) -> String {
+    let hint = nearest(name).map(|near| format!("; did you mean '{near}'?"));
+    format!("unknown key '{name}'{}", hint.unwrap_or_default())
+}
+
+/// Ignores case and the kind of separators. A missing unit, as in `log.retention`, is the smallest difference.
+fn nearest(name: &str) -> Option<&'static str> {
+    let name = name.to_lowercase().replace(['_', '-'], ".");
     let names = || all().map(|key| key.name);
-    let lacks_unit = |known: &&str| {
-        known.strip_prefix(name.as_str()).is_some_and(|rest| [".ms", ".bytes"].contains(&rest))
-    };
-    configs::nearest(&name, 2, names()).or_else(|| names().find(lacks_unit))
-}
-
-/// The hint "; did you mean …?" with the key nearest to an unknown name; empty if none is near.
-pub(crate) fn suggestion(name: &str) -> String {
-    configs::nearest(&normalized(name), name.len() / 3, all().map(|key| key.name))
-        .map_or_else(String::new, |near| format!("; did you mean '{near}'?"))
-}
-
-fn normalized(name: &str) -> String {
-    name.to_lowercase().replace(['_', '-'], ".")
+    let adds_unit = |known: &&str| matches!(known.strip_prefix(name.as_str()), Some(".ms" | ".bytes"));
+    names().find(adds_unit).or_else(|| configs::nearest(&name, name.len() / 3, names()))
 }

@@ -11,6 +11,7 @@ pub(crate) mod properties;
 mod providers;
 mod server_config;
 pub(crate) mod settings;
+pub(crate) mod variables;
 
 pub(crate) use server_config::{ListenerConfig, ServerConfig};
 
@@ -23,3 +24,5 @@ pub(crate) fn environment() -> Vec<(String, String)> {
 
 #[cfg(test)]
 mod config_test;
+#[cfg(test)]
+mod reference_test;

@@ -1,13 +1,16 @@
 //! The configuration of a node as one typed struct, read from its [`Settings`].
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
 
 use quorate_consensus::ids::NodeId;
 use quorate_core::{
     broker::config::ListenerPurpose,
     metadata::{
         configs::{self, AddressLimits},
-        image::{Configs, ProcessRoles},
+        image::{Configs, DurabilityLevel, ProcessRoles},
     },
 };
 
@@ -17,6 +20,9 @@ use super::{
     origin::{ConfigError, ConfigErrors},
     settings::Settings,
 };
+
+const VOTERS: &str = "controller.quorum.voters";
+const SERVERS: &str = "controller.quorum.bootstrap.servers";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ServerConfig {
@@ -29,6 +35,8 @@ pub(crate) struct ServerConfig {
     pub(crate) inter_broker_listener: String,
     /// `controller.quorum.voters`: all controllers, including this node if it is one.
     pub(crate) voters: BTreeMap<NodeId, Endpoint>,
+    /// `controller.quorum.bootstrap.servers` of a broker without `voters`.
+    pub(crate) bootstrap_servers: Vec<Endpoint>,
     /// `log.dirs`; at least one.
     pub(crate) log_dirs: Vec<PathBuf>,
     /// `metadata.log.dir`; by default the first log directory.
@@ -44,7 +52,7 @@ pub(crate) struct ServerConfig {
     pub(crate) max_per_ip: AddressLimits,
     /// `quorate.log.format` is `json`: the format of the messages on standard error.
     pub(crate) json_logs: bool,
-    /// All configured broker and topic configs; values in hours or minutes are converted to milliseconds.
+    /// All configured broker and topic configs.
     pub(crate) file: Configs,
 }
 
@@ -103,7 +111,8 @@ impl Reader<'_> {
         let node = self.node();
         let roles = self.roles();
         let (listeners, inter_broker_listener) = self.listeners(roles);
-        let voters = self.voters(node, roles, &listeners);
+        let servers = self.parsed(SERVERS, endpoints::parse_servers);
+        let voters = self.voters(node, roles, &listeners, &servers);
         let log_dirs = self.log_dirs();
         let metadata_dir = self.text("metadata.log.dir").map(PathBuf::from);
         let metadata_dir = metadata_dir.or_else(|| log_dirs.first().cloned()).unwrap_or_default();
@@ -112,6 +121,7 @@ impl Reader<'_> {
             roles,
             listeners,
             inter_broker_listener,
+            bootstrap_servers: if voters.is_empty() { servers } else { Vec::new() },
             voters,
             log_dirs,
             metadata_dir,
@@ -172,7 +182,8 @@ impl Reader<'_> {
             endpoints_by_name
                 .retain(|(name, _)| if controllers.contains(name) { controller } else { broker });
         }
-        self.reject_protocols(&endpoints_by_name);
+        // A broker connects to the controller listeners, though it has none itself.
+        self.reject_protocols(endpoints_by_name.iter().map(|(name, _)| name).chain(&controllers).collect());
         for (name, endpoint) in &advertised {
             if endpoint.is_wildcard() {
                 self.fail("advertised.listeners", format!("{name} needs a host that clients can connect to"));
@@ -213,20 +224,11 @@ impl Reader<'_> {
         (listeners, inter_broker)
     }
 
-    fn reject_protocols(&mut self, endpoints_by_name: &[(String, Endpoint)]) {
+    fn reject_protocols(&mut self, listeners: BTreeSet<&String>) {
         let protocols = self.parsed("listener.security.protocol.map", endpoints::parse_protocols);
-        for (name, _) in endpoints_by_name {
-            let protocol = protocols.get(name).map_or_else(
-                || {
-                    if ["SSL", "SASL_PLAINTEXT", "SASL_SSL"].contains(&name.as_str()) {
-                        name
-                    } else {
-                        "PLAINTEXT"
-                    }
-                },
-                String::as_str,
-            );
-            if protocol != "PLAINTEXT" {
+        for name in listeners {
+            let protocol = protocols.get(name).unwrap_or(name);
+            if ["SSL", "SASL_PLAINTEXT", "SASL_SSL"].contains(&protocol.as_str()) {
                 let problem = format!(
                     "the listener {name} uses {protocol}, which is not supported yet: use PLAINTEXT on a trusted network"
                 );
@@ -271,11 +273,9 @@ impl Reader<'_> {
         node: NodeId,
         roles: ProcessRoles,
         listeners: &[ListenerConfig],
+        servers: &[Endpoint],
     ) -> BTreeMap<NodeId, Endpoint> {
-        const VOTERS: &str = "controller.quorum.voters";
-        const SERVERS: &str = "controller.quorum.bootstrap.servers";
         let voters = self.parsed(VOTERS, endpoints::parse_voters);
-        let servers = self.parsed(SERVERS, endpoints::parse_servers);
         let own = listeners.iter().find(|listener| listener.purpose == ListenerPurpose::Controller);
         if !voters.is_empty() {
             let listed = voters.contains_key(&node);
@@ -286,7 +286,7 @@ impl Reader<'_> {
             }
             return voters;
         }
-        match (servers.as_slice(), own) {
+        match (servers, own) {
             ([], Some(own)) => BTreeMap::from([(node, own.advertised.clone())]),
             // A single controller that names itself, as in the `server.properties` that Kafka ships.
             ([server], Some(own)) if is_own(server, own) => BTreeMap::from([(node, server.clone())]),
@@ -297,7 +297,9 @@ impl Reader<'_> {
                 self.errors.push(ConfigError::general(problem));
                 BTreeMap::new()
             }
-            _ => {
+            (_, None) => BTreeMap::new(),
+            // Kafka takes the initial voters from its format step, which does not exist here.
+            (_, Some(_)) => {
                 let problem = format!(
                     "is not supported without the ids of the controllers: set {VOTERS}=id@host:port,… instead"
                 );
@@ -341,9 +343,10 @@ impl Reader<'_> {
 
     fn file(&mut self) -> Configs {
         let own = self.settings.all_set().filter(|(key, _)| !key.starts_with(keys::BACKEND_PREFIX));
-        let mut file = configs::with_unit_synonyms(
-            own.map(|(key, setting)| (key.to_owned(), setting.value.clone())).collect(),
-        );
+        let mut file = own.map(|(key, setting)| (key.to_owned(), setting.value.clone())).collect();
+        if let Some(problem) = configs::flush_conflict(&file, DurabilityLevel::Synced) {
+            self.fail("quorate.durability", problem);
+        }
         self.match_session_timeout(&mut file);
         file
     }

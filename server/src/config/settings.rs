@@ -9,6 +9,7 @@ use super::{
     origin::{Assignment, ConfigError, ConfigErrors, Origin},
     properties::{self, Property},
     providers::Providers,
+    variables,
 };
 
 /// One effective value.
@@ -24,7 +25,7 @@ pub(crate) struct Setting {
 pub(crate) struct Sources<'a> {
     /// The file's name as given, and its text.
     pub(crate) file: Option<(&'a Path, &'a str)>,
-    /// The environment of the process. Variables without the prefix `QUORATE_` are ignored.
+    /// The environment of the process. Variables without one of [`variables::PREFIXES`] are ignored.
     pub(crate) environment: Vec<(String, String)>,
     /// `key=value` from the command line.
     pub(crate) overrides: &'a [String],
@@ -38,8 +39,6 @@ pub(crate) struct Settings {
     pub(crate) notes: Vec<String>,
 }
 
-const ENVIRONMENT_PREFIX: &str = "QUORATE_";
-
 impl Settings {
     /// Merges the sources, resolves placeholders and validates every key and value.
     ///
@@ -49,7 +48,7 @@ impl Settings {
         let mut gathered = Self::default();
         let mut errors = Vec::new();
         let mut assignments = gathered.read_file(sources, &mut errors);
-        assignments.extend(gathered.read_environment(sources));
+        assignments.extend(variables::read(&sources.environment, &mut gathered.notes));
         assignments.extend(read_overrides(sources, &mut errors));
         let providers = Providers::declared(&assignments, &sources.environment, &mut errors);
         for Assignment { key, value, origin } in assignments {
@@ -57,6 +56,7 @@ impl Settings {
             let outcome = outcome.and_then(|value| gathered.set(&key, &value, &origin));
             errors.extend(outcome.err().map(|problem| ConfigError { origin, problem }));
         }
+        gathered.set_default_listeners();
         errors.sort_by(|one, other| one.origin.cmp(&other.origin));
         if errors.is_empty() { Ok(gathered) } else { Err(ConfigErrors(errors)) }
     }
@@ -79,37 +79,17 @@ impl Settings {
         properties.into_iter().map(assignment).collect()
     }
 
-    fn read_environment(&mut self, sources: &Sources<'_>) -> Vec<Assignment> {
-        let mut assignments = Vec::new();
-        for (variable, value) in &sources.environment {
-            let Some(name) = variable.strip_prefix(ENVIRONMENT_PREFIX) else { continue };
-            let key = name.to_lowercase().replace('_', ".");
-            let own = format!("quorate.{key}");
-            let known = [&key, &own].into_iter().find(|key| keys::find(key).is_some());
-            if let Some(key) = known {
-                let (key, value) = (key.clone(), value.clone());
-                assignments.push(Assignment { key, value, origin: Origin::Environment(variable.clone()) });
-            } else if !is_service_variable(name) {
-                // Other programs may use the prefix too, so this is not an error.
-                let hint = keys::suggestion(&key);
-                self.notes.push(format!("environment {variable}: unknown key '{key}'{hint}; ignored"));
-            }
+    fn set_default_listeners(&mut self) {
+        let Some(Setting { value, origin }) = self.explicit("advertised.listeners").cloned() else { return };
+        if let Some(value) = variables::default_listeners(&value, &origin) {
+            self.set.entry("listeners".to_owned()).or_insert(Setting { value, origin });
         }
-        assignments
     }
 
     fn set(&mut self, key: &str, value: &str, origin: &Origin) -> Result<(), String> {
         let Some(known) = keys::find(key) else {
-            let note = match (ignored_keys::reason(key), keys::near_miss(key)) {
-                (Some(reason), _) => format!("{origin}: {key} {reason}; ignored"),
-                (None, Some(near)) => return Err(format!("unknown key '{key}'; did you mean '{near}'?")),
-                // No other program has keys with these prefixes.
-                (None, None) if key.starts_with("quorate.") || key.starts_with(keys::BACKEND_PREFIX) => {
-                    return Err(format!("unknown key '{key}'{}", keys::suggestion(key)));
-                }
-                (None, None) => format!("{origin}: unknown key '{key}'; ignored"),
-            };
-            self.notes.push(note);
+            let reason = ignored_keys::reason(key).ok_or_else(|| keys::unknown(key))?;
+            self.notes.push(format!("{origin}: {key} {reason}; ignored"));
             return Ok(());
         };
         let value = known.read(value).map_err(|error| error.to_string())?;
@@ -143,11 +123,6 @@ impl Settings {
         let origin = self.get(key).map_or(Origin::Default, |setting| setting.origin);
         ConfigError { origin, problem: format!("{key}: {problem}") }
     }
-}
-
-/// Kubernetes sets such variables in each container for every service, and a service may be named `quorate`.
-fn is_service_variable(name: &str) -> bool {
-    name == "PORT" || name.starts_with("PORT_") || name.starts_with("SERVICE_")
 }
 
 fn read_overrides(sources: &Sources<'_>, errors: &mut Vec<ConfigError>) -> Vec<Assignment> {
@@ -185,7 +160,7 @@ mod tests {
     #[test]
     fn flag_wins_over_environment_over_file_over_default() {
         let text = "broker.rack=file\nnode.id=1\nlog.dirs=/f";
-        let environment = [("QUORATE_BROKER_RACK", "env"), ("QUORATE_NODE_ID", "2"), ("PATH", "/bin")];
+        let environment = [("QUORATE_BROKER_RACK", "env"), ("QUORATE_NODE_ID", "2"), ("KAFKA_NODE_ID", "3")];
         let settings = gather(text, &environment, &["broker.rack=flag"]).unwrap();
         let value = |key| settings.get(key).map(|setting| (setting.value, setting.origin)).unwrap();
         assert_eq!(value("broker.rack"), ("flag".to_owned(), Origin::Flag));
@@ -205,6 +180,28 @@ mod tests {
         );
     }
 
+    #[test]
+    fn an_unknown_key_is_a_warning_only_in_the_environment() {
+        assert!(gather("frobnicate=1", &[], &[]).is_err());
+        assert!(gather("", &[], &["frobnicate=1"]).is_err());
+        let notes = gather("", &[("KAFKA_FROBNICATE", "1")], &[]).unwrap().notes;
+        assert_eq!(notes, ["environment KAFKA_FROBNICATE: unknown key 'frobnicate'; ignored"]);
+    }
+
+    #[test]
+    fn a_missing_protection_is_an_error_also_in_the_environment() {
+        let error = gather("", &[("KAFKA_AUTHORIZER_CLASS_NAME", "A")], &[]).unwrap_err().to_string();
+        assert!(error.contains("authorizer.class.name=A is not supported"), "{error}");
+    }
+
+    #[test]
+    fn the_advertised_listeners_of_the_image_are_the_default_of_the_listeners() {
+        let environment = [("KAFKA_ADVERTISED_LISTENERS", "A://h:1,B://[::1]:2")];
+        let listeners = |file| gather(file, &environment, &[]).unwrap().get("listeners").unwrap().value;
+        assert_eq!(listeners(""), "A://0.0.0.0:1,B://0.0.0.0:2");
+        assert_eq!(listeners("listeners=A://h:3"), "A://h:3");
+    }
+
     /// Container images write such keys, one for each environment variable.
     #[test]
     fn keys_of_clients_plug_ins_and_former_brokers_are_ignored_with_a_warning() {
@@ -214,7 +211,6 @@ mod tests {
             ("confluent.support.metrics.enable", "is a config of a Java plug-in"),
             ("zookeeper.connect", "was removed from Kafka's broker configs"),
             ("inter.broker.protocol.version", "was removed from Kafka's broker configs"),
-            ("frobnicate", "unknown key 'frobnicate'; ignored"),
         ] {
             let settings = gather(&format!("{key}=x"), &[], &[]).unwrap();
             assert!(settings.notes.len() == 1 && settings.notes[0].contains(note), "{:?}", settings.notes);

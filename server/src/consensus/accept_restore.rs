@@ -40,7 +40,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// # Errors
 /// If the node is running, no entries were lost, or etcd or a disk fails. The command can be repeated.
 pub(crate) fn run(args: &AcceptRestoreArgs) -> Result<(), Failure> {
-    let (settings, config) = server::load(&args.file, &args.overrides, config::environment())?;
+    let (settings, config) = server::load(Some(&args.file), &args.overrides, config::environment())?;
     for note in &settings.notes {
         eprintln!("quorate: {note}");
     }

@@ -71,7 +71,9 @@ impl Children {
 
     fn start(&mut self, role: ProcessRole, mut command: Command, log: &Path) -> io::Result<u32> {
         let log = fs::OpenOptions::new().create(true).append(true).open(log)?;
-        for (name, _) in config::environment().iter().filter(|(name, _)| name.starts_with("QUORATE_")) {
+        let is_config =
+            |name: &str| config::variables::PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+        for (name, _) in config::environment().iter().filter(|(name, _)| is_config(name)) {
             command.env_remove(name);
         }
         // With its own process group, Ctrl-C reaches this process only, which then stops the children one by one.

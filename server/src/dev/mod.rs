@@ -63,7 +63,9 @@ pub(crate) fn run(args: &DevArgs) -> Result<(), Failure> {
 
 /// Locks the data directory, and validates the arguments and the configuration of all nodes.
 fn prepare(args: &DevArgs) -> Result<(DataDir, Plan), Failure> {
-    let environment = config::environment();
+    let mut environment = config::environment();
+    // In a developer's shell these variables configure clients.
+    environment.retain(|(name, _)| !name.starts_with(config::variables::KAFKA_PREFIX));
     let path = environment.iter().find(|(name, _)| name == "PATH").map(|(_, value)| value.clone());
     let sources = Sources { file: None, environment, overrides: &args.overrides };
     let settings = Settings::gather(&sources).map_err(Failure::config)?;

@@ -28,20 +28,22 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("broker listener.security.protocol.map", "scope", "listeners are bound at the start"),
     ("broker listeners", "default", ONE_LINE),
     ("broker listeners", "scope", "listeners are bound at the start"),
-    ("broker log.flush.interval.ms", "default", COMPUTED),
-    ("broker log.retention.ms", "default", COMPUTED),
-    ("broker log.roll.jitter.ms", "default", COMPUTED),
-    ("broker log.roll.ms", "default", COMPUTED),
+    ("broker max.decompressed.message.bytes", "values", UNPROTECTED),
     ("broker process.roles", "default", ONE_LINE),
     ("broker queued.max.request.bytes", "default", "memory is bounded by default"),
     ("broker remote.log.storage.system.enable", "values", UNPROTECTED),
     ("broker replica.fetch.backoff.ms", "default", SOONER),
     ("broker socket.listen.backlog.size", "default", "many clients connect at once after a failure"),
     ("group streams.assignor.name", "values", "Kafka compares it with group.streams.assignors later"),
+    ("topic compression.lz4.level", "values", NOT_IMPLEMENTED),
+    ("topic errors.deadletterqueue.group.enable", "values", NOT_IMPLEMENTED),
     ("topic flush.messages", "default", "quorate.durability determines it"),
+    ("topic internal.segment.bytes", "values", NOT_IMPLEMENTED),
+    ("topic max.decompressed.message.bytes", "values", UNPROTECTED),
+    ("topic preallocate", "values", NOT_IMPLEMENTED),
     ("topic remote.storage.enable", "values", UNPROTECTED),
 ];
-const COMPUTED: &str = "Kafka computes it from a key with a coarser unit";
+const NOT_IMPLEMENTED: &str = "the value would have no effect";
 const ONE_LINE: &str = "node.id alone configures a single node";
 const SOONER: &str = "failures are detected sooner";
 const TOO_SHORT: &str = "shorter than the latency of a network permits";

@@ -57,7 +57,7 @@ fn a_node_starts_without_a_lost_disk_after_accept_loss_and_restores_its_replicas
     node.wait_ready();
 }
 
-/// Follows "Changing the voters" and "Replacing a disk" in README.
+/// Follows "Replacing a voter" in `docs/raft.md` and "Replacing a disk" in `docs/operations.md`.
 #[test]
 fn a_voter_that_has_lost_its_metadata_disk_is_replaced_and_keeps_the_replicas_on_other_disks() {
     let mut cluster = Cluster::prepare(3, &Backend::Raftrs);

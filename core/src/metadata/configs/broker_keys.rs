@@ -96,7 +96,8 @@ pub(super) const BROKER_KEYS: &[Key] = &[
         kind: Kind::List(&[]),
         default: Some(""),
         scope: ConfigScope::ReadOnly,
-        doc: "Controllers as host:port; their node ids are looked up.",
+        doc: "Controllers as host:port, used if controller.quorum.voters is not set. Sufficient for a node that is \
+        only a broker, and for a single controller that names itself.",
     },
     Key {
         name: "controller.quorum.election.timeout.ms",
@@ -355,7 +356,8 @@ pub(super) const BROKER_KEYS: &[Key] = &[
         kind: Kind::Text,
         default: Some("127.0.0.1:9644"),
         scope: ConfigScope::ReadOnly,
-        doc: "Address of the HTTP server with /livez, /readyz and /metrics.",
+        doc: "Address of the HTTP server with /livez, /readyz and /metrics, or 'none'. If the key is not set and \
+        the default address is in use, the node starts without the server and logs a warning.",
     },
     Key {
         name: "quorate.log.format",

@@ -1,6 +1,6 @@
 //! Types of config values, and their canonical text.
 
-use super::{ConfigError, Key};
+use super::{ConfigError, ConfigScope, Key};
 
 /// Type of a config value. Numbers have a minimum and a maximum.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -87,7 +87,9 @@ impl Kind {
         }
     }
 
-    fn expected(self) -> String {
+    /// Describes the valid values.
+    #[must_use]
+    pub fn expected(self) -> String {
         match self {
             Self::Boolean => "true or false".to_owned(),
             Self::Short(from, to) | Self::Int(from, to) | Self::Long(from, to) => {
@@ -110,32 +112,31 @@ pub fn items(text: &str) -> Vec<&str> {
     text.split(',').map(str::trim).filter(|item| !item.is_empty()).collect()
 }
 
-/// Keys whose other values promise a protection that this build does not have: the key, the supported value, and the
-/// effect that any other value would have.
-const REQUIRED_VALUES: &[(&str, &str, &str)] = &[
-    ("alter.config.policy.class.name", "", "config changes would not be checked by the policy"),
+/// Keys that promise a protection that this build does not have, with the effect of ignoring them.
+const UNSAFE_TO_IGNORE: &[(&str, &str)] = &[
+    ("alter.config.policy.class.name", "config changes would not be checked by the policy"),
     (
         "authorizer.class.name",
-        "",
         "authorization is not supported yet: every client could read and write all topics",
     ),
-    ("cordoned.log.dirs", "", "new partitions would still be placed in a cordoned log directory"),
-    ("create.topic.policy.class.name", "", "new topics would not be checked by the policy"),
-    (
-        "remote.log.storage.system.enable",
-        "false",
-        "tiered storage is not supported yet: local disks would fill up",
-    ),
-    ("remote.storage.enable", "false", "tiered storage is not supported yet: local disks would fill up"),
-    ("security.inter.broker.protocol", "PLAINTEXT", "replication would not be encrypted"),
+    ("cordoned.log.dirs", "new partitions would still be placed in a cordoned log directory"),
+    ("create.topic.policy.class.name", "new topics would not be checked by the policy"),
+    ("max.decompressed.message.bytes", "larger records would still be accepted"),
+    ("remote.log.storage.system.enable", "tiered storage is not supported yet: local disks would fill up"),
+    ("remote.storage.enable", "tiered storage is not supported yet: local disks would fill up"),
+    ("security.inter.broker.protocol", "replication would not be encrypted"),
 ];
+
+/// Topic keys that would have an effect in Kafka. They are rejected, because a client does not see a broker's warnings.
+const UNSUPPORTED_FOR_TOPICS: [&str; 4] =
+    ["compression.lz4.level", "errors.deadletterqueue.group.enable", "internal.segment.bytes", "preallocate"];
 
 impl Key {
     /// Parses a value and returns its canonical text: trimmed, booleans in lower case.
     ///
     /// # Errors
-    /// [`ConfigError::Invalid`] if the value has another type or range; [`ConfigError::Unsupported`] if ignoring it
-    /// would be unsafe.
+    /// [`ConfigError::Invalid`] if the value has another type or range; [`ConfigError::Unsupported`] if this build
+    /// does not implement it.
     pub fn read(&'static self, value: &str) -> Result<String, ConfigError> {
         /// Enough for every config, and small compared with the largest entry of the metadata log.
         const VALUE_BYTES_MAX: usize = 32 * 1024;
@@ -145,12 +146,22 @@ impl Key {
             return Err(invalid(format!("at most {VALUE_BYTES_MAX} bytes")));
         }
         let canonical = self.kind.canonical(value.trim()).ok_or_else(|| invalid(self.kind.expected()))?;
-        match REQUIRED_VALUES.iter().find(|(name, ..)| *name == self.name) {
-            Some((name, supported, effect)) if canonical != *supported => {
-                Err(ConfigError::Unsupported { name, value: shown(), supported, effect })
+        match self.unsupported_reason() {
+            Some(reason) if canonical != self.default.unwrap_or_default() => {
+                Err(ConfigError::Unsupported { name: self.name, value: shown(), reason })
             }
             _ => Ok(canonical),
         }
+    }
+
+    /// Returns the reason if the key accepts only its default.
+    #[must_use]
+    pub fn unsupported_reason(&self) -> Option<&'static str> {
+        let is_of_topics = matches!(self.scope, ConfigScope::Topic { .. } | ConfigScope::TopicOnly);
+        if is_of_topics && UNSUPPORTED_FOR_TOPICS.contains(&self.name) {
+            return Some(self.doc);
+        }
+        UNSAFE_TO_IGNORE.iter().find(|(name, _)| *name == self.name).map(|(_, effect)| *effect)
     }
 
     /// Returns whether values are secrets.

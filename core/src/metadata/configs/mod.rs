@@ -4,21 +4,23 @@
 mod address_limits;
 mod broker_keys;
 mod coordinator_keys;
+mod flush;
 mod group_keys;
 mod group_limits;
 mod ignored;
 mod kind;
 pub mod resource_type;
+mod synonyms;
 mod topic_default_keys;
 mod topic_keys;
-
-use std::collections::BTreeMap;
 
 use thiserror::Error;
 
 pub use address_limits::AddressLimits;
+pub use flush::flush_conflict;
 pub use group_limits::group_conflict;
 pub use kind::{Kind, items};
+pub use synonyms::broker_synonyms;
 
 use broker_keys::BROKER_KEYS;
 use coordinator_keys::COORDINATOR_KEYS;
@@ -109,9 +111,9 @@ pub enum ConfigError {
         /// Valid values.
         expected: String,
     },
-    /// The key protects something, and ignoring the value would be unsafe.
-    #[error("{name}={value} is not supported, because {effect}; the only supported value is '{supported}'")]
-    Unsupported { name: &'static str, value: String, supported: &'static str, effect: &'static str },
+    /// This build implements only the default of the key.
+    #[error("{name}={value} is not supported, because {reason}; remove the config")]
+    Unsupported { name: &'static str, value: String, reason: &'static str },
     /// The broker reads the key at its start alone.
     #[error("'{0}' cannot be changed dynamically: set it in the broker's config file and restart the broker")]
     ReadOnly(&'static str),
@@ -198,13 +200,15 @@ pub fn topic_setting(
     if let Some(value) = topic.configs.get(key.name) {
         return Setting { value: Some(value.clone()), source: Source::Topic, name: key.name };
     }
-    match key.scope {
-        ConfigScope::Topic { broker } => match broker_key(broker) {
-            Ok(broker) => broker_setting(image, node, file, broker),
-            Err(_) => default(key),
-        },
-        _ => default(key),
-    }
+    let ConfigScope::Topic { broker } = key.scope else { return default(key) };
+    let inherited = broker_key(broker).ok().map(|broker| broker_setting(image, node, file, broker));
+    inherited.filter(|setting| setting.value.is_some()).unwrap_or_else(|| {
+        // Kafka reports a value that the file sets in another unit as a default.
+        match synonyms::milliseconds(file, broker) {
+            Some(value) => Setting { value: Some(value.to_string()), ..default(key) },
+            None => default(key),
+        }
+    })
 }
 
 /// Returns the effective value for a broker with the config file `file`.
@@ -287,26 +291,6 @@ pub fn conflict(configs: &Configs) -> Option<String> {
     (min > max).then(|| format!("min.compaction.lag.ms ({min}) is above max.compaction.lag.ms ({max})"))
 }
 
-/// Converts broker keys with coarse units, such as `log.retention.hours`, to the key in milliseconds if that is not
-/// set, as Kafka does.
-#[must_use]
-pub fn with_unit_synonyms(mut file: BTreeMap<String, String>) -> Configs {
-    const UNITS: &[(&str, &str, i64)] = &[
-        ("log.retention.minutes", "log.retention.ms", 60_000),
-        ("log.retention.hours", "log.retention.ms", 3_600_000),
-        ("log.roll.hours", "log.roll.ms", 3_600_000),
-        ("log.roll.jitter.hours", "log.roll.jitter.ms", 3_600_000),
-    ];
-    for (coarse, fine, factor) in UNITS {
-        let number = file.get(*coarse).and_then(|text| text.trim().parse::<i64>().ok());
-        if let (Some(number), false) = (number, file.contains_key(*fine)) {
-            let value = if number < 0 { -1 } else { number.saturating_mul(*factor) };
-            file.insert((*fine).to_owned(), value.to_string());
-        }
-    }
-    file
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -319,7 +303,7 @@ mod tests {
             }
             if let ConfigScope::Topic { broker } = key.scope {
                 let broker = broker_key(broker).unwrap();
-                assert_eq!(broker.default, key.default, "{}", key.name);
+                assert_eq!(broker.default.or(key.default), key.default, "{}", key.name);
                 // A topic may delete segments as soon as they are closed; a broker-wide default of 0 is rejected.
                 assert!(broker.kind == key.kind || key.name == "retention.ms", "{}", key.name);
             }
@@ -368,7 +352,7 @@ mod tests {
         assert!(ok("cleanup.policy", "compact, delete") && !ok("cleanup.policy", "compacted"));
         assert!(ok("min.cleanable.dirty.ratio", "0.5") && !ok("min.cleanable.dirty.ratio", "1.5"));
         assert!(!ok("min.cleanable.dirty.ratio", "NaN"));
-        assert!(ok("preallocate", "TRUE") && !ok("preallocate", "yes"));
+        assert!(ok("preallocate", "FALSE") && !ok("preallocate", "yes"));
         assert!(ok("min.insync.replicas", "2") && !ok("min.insync.replicas", "0"));
         assert!(ok("compression.gzip.level", "-1") && !ok("compression.gzip.level", "0"));
         assert!(ok("cleanup.policy", "") && !ok("cleanup.policy", "delete,delete"));
@@ -378,16 +362,11 @@ mod tests {
     }
 
     #[test]
-    fn coarse_units_are_converted_to_milliseconds_unless_these_are_set() {
-        let file = |pairs: &[(&str, &str)]| -> Configs {
-            pairs.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect()
-        };
-        let configs =
-            with_unit_synonyms(file(&[("log.retention.hours", "2"), ("log.retention.minutes", "3")]));
-        assert_eq!(configs.get("log.retention.ms").unwrap(), "180000");
-        let configs = with_unit_synonyms(file(&[("log.retention.hours", "-1")]));
-        assert_eq!(configs.get("log.retention.ms").unwrap(), "-1");
-        let configs = with_unit_synonyms(file(&[("log.retention.hours", "2"), ("log.retention.ms", "5")]));
-        assert_eq!(configs.get("log.retention.ms").unwrap(), "5");
+    fn a_topic_config_that_is_not_implemented_accepts_only_its_default() {
+        for name in ["compression.lz4.level", "internal.segment.bytes", "max.decompressed.message.bytes"] {
+            let error = topic_key(name).unwrap().read("5").unwrap_err().to_string();
+            assert!(error.starts_with(&format!("{name}=5 is not supported")), "{error}");
+        }
+        assert!(broker_key("compression.lz4.level").unwrap().read("5").is_ok());
     }
 }

@@ -118,7 +118,7 @@ pub(super) const TOPIC_DEFAULT_KEYS: &[Key] = &[
     Key {
         name: "log.retention.ms",
         kind: Kind::LongOrUnset(1, i64::MAX),
-        default: Some("604800000"),
+        default: None,
         scope: ConfigScope::ClusterWide,
         doc: "Default of the topic config retention.ms: age after which segments are deleted, in milliseconds; -1 \
         disables it.",
@@ -126,7 +126,7 @@ pub(super) const TOPIC_DEFAULT_KEYS: &[Key] = &[
     Key {
         name: "log.roll.jitter.ms",
         kind: Kind::Long(0, i64::MAX),
-        default: Some("0"),
+        default: None,
         scope: ConfigScope::ClusterWide,
         doc: "Default of the topic config segment.jitter.ms: maximum random time by which a segment is rolled \
         earlier than segment.ms, in milliseconds.",
@@ -134,7 +134,7 @@ pub(super) const TOPIC_DEFAULT_KEYS: &[Key] = &[
     Key {
         name: "log.roll.ms",
         kind: Kind::Long(1, i64::MAX),
-        default: Some("604800000"),
+        default: None,
         scope: ConfigScope::ClusterWide,
         doc: "Default of the topic config segment.ms: time after which a segment is rolled though it is not full, in \
         milliseconds.",

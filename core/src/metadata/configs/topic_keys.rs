@@ -50,6 +50,14 @@ pub(super) const TOPIC_KEYS: &[Key] = &[
         anything smaller after their fdatasync (synced). Unset, the topic follows quorate.durability.",
     },
     Key {
+        name: "flush.ms",
+        kind: Kind::Long(0, i64::MAX),
+        default: Some("9223372036854775807"),
+        scope: ConfigScope::Topic { broker: "log.flush.interval.ms" },
+        doc: "Maximum time before the fdatasync of a record, in milliseconds. A synced topic starts it at once, \
+        which satisfies any value; a replicated topic accepts only the default.",
+    },
+    Key {
         name: "follower.replication.throttled.replicas",
         kind: Kind::Replicas,
         default: Some(""),

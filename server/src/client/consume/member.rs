@@ -36,14 +36,14 @@ const REBALANCE_TIMEOUT: Duration = Duration::from_secs(60);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(305);
 
 /// A member of a group that consumes one topic.
-pub(super) struct Member {
+pub(in crate::client) struct Member {
     pub(super) group: String,
     pub(super) topic: String,
-    pub(super) membership: Membership,
+    pub(in crate::client) membership: Membership,
 }
 
 impl Member {
-    pub(super) fn new(group: &str, topic: &str) -> Self {
+    pub(in crate::client) fn new(group: &str, topic: &str) -> Self {
         Self { group: group.to_owned(), topic: topic.to_owned(), membership: Membership::none() }
     }
 
@@ -51,7 +51,10 @@ impl Member {
     ///
     /// # Errors
     /// The message for the user.
-    pub(super) async fn join(&mut self, cluster: &mut ClusterClient) -> Result<BTreeSet<i32>, String> {
+    pub(in crate::client) async fn join(
+        &mut self,
+        cluster: &mut ClusterClient,
+    ) -> Result<BTreeSet<i32>, String> {
         loop {
             // Each rebalance has its own timeout.
             if let Some(assigned) = cluster.retry(async |cluster| self.try_join(cluster).await).await? {
@@ -141,7 +144,7 @@ impl Member {
     ///
     /// # Errors
     /// The message for the user.
-    pub(super) async fn leave(&self, cluster: &mut ClusterClient) -> Result<(), String> {
+    pub(in crate::client) async fn leave(&self, cluster: &mut ClusterClient) -> Result<(), String> {
         if self.membership == Membership::none() {
             return Ok(());
         }

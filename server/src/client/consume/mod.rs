@@ -1,7 +1,7 @@
 //! `quorate consume`: reads records and prints their values.
 
 mod group;
-mod member;
+pub(super) mod member;
 mod output;
 mod reader;
 

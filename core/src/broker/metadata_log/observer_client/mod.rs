@@ -84,6 +84,13 @@ impl Observer {
         Self { runtime, hello, configured: voters, dir }
     }
 
+    /// Adds controllers whose ids are not known. As in Kafka, they have ids below -1, which no node has.
+    #[must_use]
+    pub fn with_bootstrap_servers(mut self, endpoints: impl IntoIterator<Item = String>) -> Self {
+        self.configured.extend((i32::MIN..-1).rev().map(NodeId).zip(endpoints));
+        self
+    }
+
     /// Whether this node has observed before, so that its image may be ahead of its backend's log.
     ///
     /// # Errors
@@ -218,8 +225,9 @@ impl ConsensusHandle for ObserverHandle {
         // While one voter serves this observer, the others are not contacted, and their last errors are out of date.
         let is_served = quorum_contact_age.is_some_and(|age| age < QUORUM_CONTACT_AGE_MAX)
             && state.voters.keys().any(|voter| !state.problems.contains_key(voter));
+        let is_node_id = |node: &NodeId| *node > NodeId::NONE;
         let peer = |(node, endpoint): (NodeId, String)| Peer {
-            node: Some(node),
+            node: Some(node).filter(is_node_id),
             endpoint,
             problem: state.problems.get(&node).filter(|_| !is_served).cloned(),
             ..Peer::default()
@@ -227,7 +235,7 @@ impl ConsensusHandle for ObserverHandle {
         let voters = if state.voters.is_empty() { &self.shared.configured } else { &state.voters };
         Status {
             quorum_contact_age,
-            voters: voters.clone(),
+            voters: voters.clone().into_iter().filter(|(node, _)| is_node_id(node)).collect(),
             peers: voters.clone().into_iter().map(peer).collect(),
             ..state.status.clone()
         }

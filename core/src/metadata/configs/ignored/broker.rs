@@ -64,7 +64,7 @@ pub(super) const KEYS: &[Key] = &[
     key("kafka.metrics.reporters", List(&[]), Some(""), ReadOnly, METRICS),
     key("log.dir.failure.timeout.ms", Long(1, i64::MAX), Some("30000"), ReadOnly, DIRECTORY_FAILURE),
     key("log.flush.interval.messages", Long(1, i64::MAX), UNLIMITED, ClusterWide, FLUSHING),
-    key("log.flush.interval.ms", Long(0, i64::MAX), UNLIMITED, ClusterWide, FLUSHING),
+    key("log.flush.interval.ms", Long(0, i64::MAX), None, ClusterWide, FLUSHING),
     key("log.flush.offset.checkpoint.interval.ms", Int(0, MAX), Some("60000"), ReadOnly, CHECKPOINTS),
     key("log.flush.scheduler.interval.ms", ANY_LONG, UNLIMITED, ReadOnly, FLUSHING),
     key("log.flush.start.offset.checkpoint.interval.ms", Int(0, MAX), Some("60000"), ReadOnly, CHECKPOINTS),

@@ -12,7 +12,7 @@ use super::{
 };
 
 const DECOMPRESSION: &str = "the limit is 64 MiB plus 100 times the compressed size of a batch";
-const DELETION: &str = "deleted segments are removed from the disk at once";
+const DELETION: &str = "deleted segments are removed at once; reads in progress keep their open file";
 const FLUSHING: &str = "quorate.durability and a topic's flush.messages control fsync";
 const LZ4: &str = "the LZ4 encoder has one level";
 const PREALLOCATION: &str = "segments are not preallocated";
@@ -48,7 +48,6 @@ pub(super) const TOPIC_KEYS: &[Key] = &[
     topic("compression.lz4.level", Int(1, 17), Some("9"), "compression.lz4.level", LZ4),
     key("errors.deadletterqueue.group.enable", Boolean, Some("false"), ConfigScope::TopicOnly, SHARE),
     topic("file.delete.delay.ms", FROM_0, Some("60000"), "log.segment.delete.delay.ms", DELETION),
-    topic("flush.ms", FROM_0, UNLIMITED, "log.flush.interval.ms", FLUSHING),
     key(
         "internal.segment.bytes",
         ANY_INT,

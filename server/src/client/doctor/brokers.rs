@@ -1,0 +1,179 @@
+//! The checks of a client's bootstrap: from the first connection to one with every broker.
+
+use std::{collections::BTreeMap, io::ErrorKind, str::FromStr};
+
+use quorate_consensus::runtime::Runtime;
+use quorate_core::{
+    metadata::configs::resource_type::BROKER,
+    protocol::{
+        apis::{self, ApiKey},
+        bodies::{
+            self, ApiVersionsRequest, ApiVersionsResponse, DescribeConfigsRequest, MetadataResponse,
+            describe_configs_request::DescribeConfigsResource, text,
+        },
+        client::{Client, ClientError},
+        errors::ErrorCode,
+        header::InternalFields,
+        primitives::Malformed,
+    },
+};
+
+use super::report::{Checked, Passed, Problem};
+use crate::{
+    client::cluster_client::{CLIENT_ID, REQUEST_TIMEOUT, endpoint, topics_request},
+    plural::plural,
+};
+
+pub(super) const DELETE_TOPICS: &str = "delete.topic.enable";
+pub(super) const MIN_ISR: &str = "min.insync.replicas";
+pub(super) const REPLICATION_FACTOR: &str = "default.replication.factor";
+pub(super) const RESERVE: &str = "quorate.log.reserve.bytes";
+
+/// The APIs of the checks. The client sends their newest versions.
+const USED_APIS: [ApiKey; 15] = [
+    ApiKey::METADATA,
+    ApiKey::PRODUCE,
+    ApiKey::FETCH,
+    ApiKey::DESCRIBE_CONFIGS,
+    ApiKey::DESCRIBE_QUORUM,
+    ApiKey::DESCRIBE_LOG_DIRS,
+    ApiKey::CREATE_TOPICS,
+    ApiKey::DELETE_TOPICS,
+    ApiKey::FIND_COORDINATOR,
+    ApiKey::JOIN_GROUP,
+    ApiKey::SYNC_GROUP,
+    ApiKey::LEAVE_GROUP,
+    ApiKey::OFFSET_COMMIT,
+    ApiKey::OFFSET_FETCH,
+    ApiKey::DELETE_GROUPS,
+];
+
+/// A broker that responds at its advertised address.
+pub(super) struct Broker {
+    pub(super) id: i32,
+    pub(super) client: Client,
+    configs: BTreeMap<String, String>,
+}
+
+impl Broker {
+    pub(super) fn config<T: FromStr>(&self, name: &str) -> Option<T> {
+        self.configs.get(name)?.parse().ok()
+    }
+}
+
+pub(super) async fn connect(runtime: &Runtime, address: &str) -> Checked<Client> {
+    let client = Client::connect(runtime, address, CLIENT_ID, REQUEST_TIMEOUT).await.map_err(|error| {
+        let remedy = match &error {
+            ClientError::Connect { reason, .. } if reason.kind() == ErrorKind::ConnectionRefused => {
+                "start the broker, or use an address of its config 'listeners'; in a container, publish the port"
+            }
+            _ => "check the host name, and that routes and firewalls permit connections from this host",
+        };
+        Problem::new(error, remedy)
+    })?;
+    Ok(Passed::ok(address).with(client))
+}
+
+pub(super) async fn api_versions(client: &Client) -> Checked {
+    const OTHER_PORT: &str = "use the port of a PLAINTEXT listener for clients, by default 9092";
+    let address = client.endpoint();
+    let response = request_api_versions(client).await.map_err(|error| {
+        let finding = format!("{address} does not respond in Kafka's protocol: {error}");
+        Problem::new(
+            finding,
+            format!("{OTHER_PORT}; if this is one, check max.connections and the broker's log"),
+        )
+    })?;
+    let served = |key: ApiKey| response.api_keys.iter().find(|api| api.api_key == key.0);
+    if served(ApiKey::PRODUCE).is_none() {
+        return Err(Problem::new(format!("{address} is a controller listener"), OTHER_PORT));
+    }
+    for api in USED_APIS.into_iter().filter_map(apis::find) {
+        if !served(api.key).is_some_and(|served| (served.min_version..=served.max_version).contains(&api.max))
+        {
+            return Err(Problem::new(
+                format!(
+                    "{address} does not support version {} of {}, which this command uses",
+                    api.max, api.key
+                ),
+                "use the command of the broker's release; Apache Kafka is supported in version 4.4",
+            ));
+        }
+    }
+    Ok(Passed::ok(plural(response.api_keys.len(), "API")))
+}
+
+/// Sends version 0, which every broker supports.
+async fn request_api_versions(client: &Client) -> Result<ApiVersionsResponse, ClientError> {
+    let api = apis::find(ApiKey::API_VERSIONS).ok_or(Malformed::Version)?;
+    let (_, body) = client.exchange(api, 0, InternalFields::default(), |_| Ok(()), REQUEST_TIMEOUT).await?;
+    Ok(bodies::decode_response::<ApiVersionsRequest>(body, 0)?)
+}
+
+pub(super) async fn metadata(client: &Client) -> Checked<MetadataResponse> {
+    let response = request_metadata(client).await.map_err(|error| {
+        Problem::new(error, "use a listener without SASL; if this is one, read the broker's log")
+    })?;
+    match response.cluster_id.as_deref() {
+        Some(id) if !response.brokers.is_empty() => {
+            Ok(Passed::ok(format!("cluster {id}, {}", plural(response.brokers.len(), "broker")))
+                .with(response))
+        }
+        _ => Err(Problem::new(
+            "the broker has not joined a cluster",
+            "start all nodes of controller.quorum.voters; the broker's log names those that it waits for",
+        )),
+    }
+}
+
+async fn request_metadata(client: &Client) -> Result<MetadataResponse, ClientError> {
+    client.call(&topics_request(Some(Vec::new())), REQUEST_TIMEOUT).await
+}
+
+pub(super) async fn addresses(runtime: &Runtime, metadata: &MetadataResponse) -> Checked<Vec<Broker>> {
+    let mut brokers = Vec::new();
+    for advertised in &metadata.brokers {
+        let (id, address) = (advertised.node_id.0, endpoint(&advertised.host, advertised.port));
+        let broker = identify(runtime, metadata.cluster_id.as_deref(), id, &address).await.map_err(|error| {
+            Problem::new(
+                format!("broker {id} advertises {address}: {error}"),
+                format!("if broker {id} is running, set its advertised.listeners to an address at which clients reach it"),
+            )
+        })?;
+        brokers.push(broker);
+    }
+    brokers.sort_by_key(|broker| broker.id);
+    let list: Vec<_> =
+        brokers.iter().map(|broker| format!("{}@{}", broker.id, broker.client.endpoint())).collect();
+    Ok(Passed::ok(list.join(", ")).with(brokers))
+}
+
+/// Checks that the process at `address` is the broker `id` of `cluster`. A broker describes only its own configs.
+async fn identify(
+    runtime: &Runtime,
+    cluster: Option<&str>,
+    id: i32,
+    address: &str,
+) -> Result<Broker, Box<dyn std::error::Error>> {
+    let client = Client::connect(runtime, address, CLIENT_ID, REQUEST_TIMEOUT).await?;
+    if request_metadata(&client).await?.cluster_id.as_deref() != cluster {
+        return Err("a broker of another cluster responds there".into());
+    }
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(BROKER)
+        .with_resource_name(text(id.to_string()))
+        .with_configuration_keys(Some(
+            [DELETE_TOPICS, MIN_ISR, REPLICATION_FACTOR, RESERVE].map(text).to_vec(),
+        ));
+    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+    let result = client.call(&request, REQUEST_TIMEOUT).await?.results.pop();
+    let result = result.ok_or("the response to DescribeConfigs is empty")?;
+    match ErrorCode(result.error_code) {
+        ErrorCode::NONE => {}
+        ErrorCode::INVALID_REQUEST => return Err("another broker responds there".into()),
+        error => return Err(format!("DescribeConfigs: {error}").into()),
+    }
+    let configs = result.configs.into_iter();
+    let configs = configs.filter_map(|config| Some((config.name.to_string(), config.value?.to_string())));
+    Ok(Broker { id, client, configs: configs.collect() })
+}

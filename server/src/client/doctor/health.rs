@@ -1,0 +1,161 @@
+//! The checks of a cluster's state: controller, disks, partitions and clocks.
+
+use std::collections::BTreeMap;
+
+use quorate_core::{
+    metadata::configs::resource_type::TOPIC,
+    protocol::{
+        bodies::{
+            DescribeConfigsRequest, DescribeLogDirsRequest,
+            describe_configs_request::DescribeConfigsResource, text,
+        },
+        errors::ErrorCode,
+    },
+};
+
+use super::{
+    brokers::{Broker, MIN_ISR, RESERVE},
+    report::{Checked, Passed, Problem},
+};
+use crate::{
+    client::{
+        cluster_client::{AttemptError, ClusterClient, PartitionDescription, REQUEST_TIMEOUT},
+        describe_quorum::{describe_request, metadata_partition},
+    },
+    plural::plural,
+};
+
+const MIB: i64 = 1 << 20;
+/// A disk with less free space counts as full, also if its broker keeps no reserve.
+const FREE_BYTES_MIN: i64 = 16 * MIB;
+/// A disk with less free space causes a warning.
+const FREE_PERCENT_MIN: i64 = 10;
+/// Far more than clocks with NTP differ.
+const SKEW_MS_MAX: u64 = 2000;
+
+/// The milliseconds by which the clock of each broker is ahead of this host's.
+pub(super) type ClockSkews = BTreeMap<i32, i64>;
+
+pub(super) async fn controller(cluster: &mut ClusterClient) -> Checked {
+    let leader = cluster.retry(async |cluster| {
+        let quorum = cluster.send_to_controller(&describe_request()).await?;
+        Ok(metadata_partition(&quorum).map_err(AttemptError::Retriable)?.leader_id.0)
+    });
+    let remedy =
+        "start a majority of the controllers, and etcd with consensus=etcd; check the network between them";
+    let leader = leader.await.map_err(|error| Problem::new(error, remedy))?;
+    Ok(Passed::ok(format!("node {leader} is active")))
+}
+
+pub(super) async fn disks(brokers: &[Broker]) -> Checked {
+    const FREE_SPACE: &str = "enlarge the disk, delete topics, or reduce their retention";
+    let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
+    let mut volumes = Vec::new();
+    for broker in brokers {
+        let response = broker.client.call(&request, REQUEST_TIMEOUT).await.map_err(Problem::unexpected)?;
+        let required = broker.config(RESERVE).unwrap_or(0).max(FREE_BYTES_MIN);
+        for directory in response.results {
+            let name = format!("{} of broker {}", &*directory.log_dir, broker.id);
+            let (error, free) = (ErrorCode(directory.error_code), directory.usable_bytes);
+            if !error.is_none() {
+                let remedy = "mount or replace the disk, and restart the broker";
+                return Err(Problem::new(format!("{name} is offline: {error}"), remedy));
+            }
+            if (0..required).contains(&free) {
+                let finding = format!(
+                    "{name} is full: {} MiB are free, {} MiB are required",
+                    free / MIB,
+                    required / MIB
+                );
+                return Err(Problem::new(finding, FREE_SPACE));
+            }
+            if free >= 0 && directory.total_bytes > 0 {
+                volumes.push((free.saturating_mul(100) / directory.total_bytes, free / MIB, name));
+            }
+        }
+    }
+    let Some((percent, free_mib, name)) = volumes.into_iter().min() else {
+        return Ok(Passed::warning("no broker reports its free space"));
+    };
+    let summary = format!("the fullest has {percent} % free ({free_mib} MiB): {name}");
+    Ok(if percent < FREE_PERCENT_MIN {
+        Passed::warning(format!("{summary}; {FREE_SPACE}"))
+    } else {
+        Passed::ok(summary)
+    })
+}
+
+pub(super) async fn partitions(cluster: &mut ClusterClient) -> Checked {
+    let topics = cluster.retry(async |cluster| cluster.topics(None, false).await);
+    let topics = topics.await.map_err(Problem::unexpected)?;
+    let mut under_replicated = Vec::new();
+    for topic in &topics {
+        let is_degraded = |partition: &&PartitionDescription| {
+            partition.leader < 0 || partition.isr.len() < partition.replicas.len()
+        };
+        let degraded: Vec<_> = topic.partitions.iter().filter(is_degraded).collect();
+        if degraded.is_empty() {
+            continue;
+        }
+        let min_isr = cluster.retry(async |cluster| min_isr(cluster, &topic.name).await);
+        let min_isr = min_isr.await.map_err(Problem::unexpected)?;
+        for partition in degraded {
+            let name = format!("{}-{}", topic.name, partition.index);
+            if partition.leader < 0 {
+                return Err(Problem::new(format!("{name} has no leader"), restore_replicas(partition)));
+            }
+            if partition.isr.len() < min_isr {
+                let isr = plural(partition.isr.len(), "in-sync replica");
+                let finding = format!("{name} rejects acks=all: it has {isr}, and {MIN_ISR} is {min_isr}");
+                return Err(Problem::new(finding, restore_replicas(partition)));
+            }
+            under_replicated.push((name, partition));
+        }
+    }
+    let total: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
+    let summary = format!("{} of {total} are under-replicated", under_replicated.len());
+    Ok(match under_replicated.first() {
+        Some((name, partition)) => {
+            Passed::warning(format!("{summary}; for {name}, {}", restore_replicas(partition)))
+        }
+        None => Passed::ok(summary),
+    })
+}
+
+fn restore_replicas(partition: &PartitionDescription) -> String {
+    let missing =
+        partition.replicas.iter().filter(|node| partition.leader < 0 || !partition.isr.contains(node));
+    let missing: Vec<String> = missing.map(i32::to_string).collect();
+    format!(
+        "start broker {}; if it is running, check its log and its inter-broker listener",
+        missing.join(" or ")
+    )
+}
+
+async fn min_isr(cluster: &mut ClusterClient, topic: &str) -> Result<usize, AttemptError> {
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(TOPIC)
+        .with_resource_name(text(topic))
+        .with_configuration_keys(Some(vec![text(MIN_ISR)]));
+    let response = cluster.send(&DescribeConfigsRequest::default().with_resources(vec![resource])).await?;
+    let mut configs = response.results.iter().flat_map(|result| &result.configs);
+    configs.find_map(|config| config.value.as_ref()?.parse().ok()).ok_or_else(|| {
+        AttemptError::Retriable(format!("DescribeConfigs returns no {MIN_ISR} for topic '{topic}'"))
+    })
+}
+
+pub(super) fn clocks(skews: &ClockSkews) -> Checked {
+    match skews.iter().max_by_key(|(_, skew)| skew.unsigned_abs()) {
+        Some((broker, skew)) if skew.unsigned_abs() > SKEW_MS_MAX => {
+            let direction = if *skew > 0 { "ahead of" } else { "behind" };
+            let seconds = skew.unsigned_abs().div_ceil(1000);
+            Err(Problem::new(
+                format!("the clock of broker {broker} is {seconds} s {direction} the clock of this host"),
+                "synchronize both with NTP: retention and the validation of timestamps depend on them",
+            ))
+        }
+        _ => {
+            Ok(Passed::ok(format!("{} within {SKEW_MS_MAX} ms of this host", plural(skews.len(), "broker"))))
+        }
+    }
+}

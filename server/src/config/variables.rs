@@ -1,0 +1,108 @@
+//! Configs in environment variables, named as in Kafka's container image.
+
+use super::{
+    endpoints::{self, Endpoint},
+    ignored_keys, keys,
+    origin::{Assignment, Origin},
+};
+
+pub(crate) const KAFKA_PREFIX: &str = "KAFKA_";
+/// The prefixes of the variables. A later one overrides an earlier one.
+pub(crate) const PREFIXES: [&str; 2] = [KAFKA_PREFIX, "QUORATE_"];
+
+/// Returns the configs in the environment. Unknown keys are added to `notes`: other programs use the prefixes too.
+pub(super) fn read(environment: &[(String, String)], notes: &mut Vec<String>) -> Vec<Assignment> {
+    let mut assignments = Vec::new();
+    for prefix in PREFIXES {
+        for (variable, value) in environment {
+            let Some(name) = variable.strip_prefix(prefix) else { continue };
+            let origin = Origin::Environment(variable.clone());
+            // `QUORATE_SHARDS` is `quorate.shards`, without a second prefix.
+            match [key_of(name), key_of(variable)].into_iter().find(|key| keys::find(key).is_some()) {
+                Some(key) => assignments.push(Assignment { key, value: value.clone(), origin }),
+                None if is_service_variable(name) => {}
+                None => notes.push(format!("{origin}: {}; ignored", ignored_reason(name))),
+            }
+        }
+    }
+    if environment.iter().any(|(variable, _)| variable == "CLUSTER_ID") {
+        notes.push(format!("environment CLUSTER_ID: {}; ignored", ignored_reason("CLUSTER_ID")));
+    }
+    assignments
+}
+
+/// The image's default of `listeners`: those of `KAFKA_ADVERTISED_LISTENERS`, on all interfaces.
+pub(super) fn default_listeners(advertised: &str, origin: &Origin) -> Option<String> {
+    if !matches!(origin, Origin::Environment(variable) if variable.starts_with(KAFKA_PREFIX)) {
+        return None;
+    }
+    // An invalid value is reported for `advertised.listeners`.
+    let advertised = endpoints::parse_listeners(advertised).ok().filter(|listeners| !listeners.is_empty())?;
+    let listeners = advertised.iter().map(|(name, Endpoint { port, .. })| format!("{name}://0.0.0.0:{port}"));
+    Some(listeners.collect::<Vec<_>>().join(","))
+}
+
+/// One underscore stands for `.`, two for `_` and three for `-`.
+fn key_of(name: &str) -> String {
+    name.to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_")
+}
+
+/// Kubernetes sets such variables in each container for every service, such as `kafka` or `kafka-0-external`.
+fn is_service_variable(name: &str) -> bool {
+    name.ends_with("SERVICE_HOST") || name.split('_').any(|word| word == "PORT")
+}
+
+fn is_script_variable(name: &str) -> bool {
+    ["DEBUG", "HOME", "VERSION"].contains(&name)
+        || name.split('_').any(|word| ["JMX", "LOG4J", "OPTS"].contains(&word))
+}
+
+fn ignored_reason(name: &str) -> String {
+    let key = key_of(name);
+    match ignored_keys::reason(&key) {
+        Some(reason) => format!("{key} {reason}"),
+        None if name == "CLUSTER_ID" => "a cluster generates its id at the bootstrap".to_owned(),
+        None if is_script_variable(name) => "an option of Kafka's scripts or of the JVM".to_owned(),
+        None => keys::unknown(&key),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The keys and the notes that result from variables with these names.
+    fn keys_and_notes(variables: &str) -> (Vec<String>, Vec<String>) {
+        let environment: Vec<_> =
+            variables.split_whitespace().map(|name| (name.to_owned(), "1".to_owned())).collect();
+        let mut notes = Vec::new();
+        (read(&environment, &mut notes).into_iter().map(|assignment| assignment.key).collect(), notes)
+    }
+
+    #[test]
+    fn underscores_stand_for_dots_underscores_and_hyphens() {
+        let (keys, _) = keys_and_notes("KAFKA_CONSENSUS_PLUGIN_A__B___C KAFKA_QUORATE_SHARDS QUORATE_SHARDS");
+        assert_eq!(keys, ["consensus.plugin.a_b-c", "quorate.shards", "quorate.shards"]);
+    }
+
+    #[test]
+    fn variables_of_kubernetes_services_are_ignored_without_a_warning() {
+        let variables = "KAFKA_PORT KAFKA_PORT_9092_TCP_ADDR KAFKA_SERVICE_HOST KAFKA_SERVICE_PORT_CLIENTS \
+            KAFKA_0_EXTERNAL_PORT KAFKA_UI_SERVICE_HOST QUORATE_PORT";
+        assert_eq!(keys_and_notes(variables), (vec![], vec![]));
+    }
+
+    #[test]
+    fn other_variables_are_ignored_with_the_reason() {
+        for (variable, reason) in [
+            ("KAFKA_HEAP_OPTS", "of the JVM"),
+            ("KAFKA_LOG4J_ROOT_LOGLEVEL", "of the JVM"),
+            ("KAFKA_ZOOKEEPER_CONNECT", "was removed"),
+            ("KAFKA_LISTENER", "did you mean 'listeners'?"),
+            ("CLUSTER_ID", "generates its id"),
+        ] {
+            let (keys, notes) = keys_and_notes(variable);
+            assert!(keys.is_empty() && notes[0].contains(variable) && notes[0].contains(reason), "{notes:?}");
+        }
+    }
+}
