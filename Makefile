@@ -10,10 +10,21 @@ CARGO ?= cargo
 TEST = $(CARGO) test --release --locked --workspace
 
 help: ## this text
-	@grep -E '^[a-z]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 12
+	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 14
 
 build: ## the release binary
 	$(CARGO) build --release --locked --bin quorate
+
+.PHONY: package package-test book
+package: ## stripped binary, Debian package, static tarball, SBOMs and checksums in target/dist
+	packaging/build.sh
+
+package-test: ## installs and starts the packages without changing this machine; needs root
+	packaging/test.sh
+
+book: ## renders docs/ to target/book
+	@command -v mdbook >/dev/null || { echo "run 'cargo install --locked mdbook@0.5.2' first" >&2; exit 1; }
+	mdbook build docs
 
 deps: ## installs the test dependencies (clients, etcd, jars) into .deps
 	tests/install.sh

@@ -1,0 +1,118 @@
+#!/bin/sh
+# Usage: packaging/build.sh [GLIBC_BINARY STATIC_BINARY]
+# Writes the packages for this machine's architecture to target/dist. Without arguments it compiles both binaries.
+set -eu
+umask 022
+
+root=$(cd "$(dirname "$0")/.." && pwd)
+dist=$root/target/dist
+machine=$(uname -m)
+static_target=$machine-unknown-linux-musl
+# Plugins and the conformance suite need the dynamic loader.
+static_features=etcd,openraft,raftrs
+
+fail() {
+    echo "packaging/build.sh: $*" >&2
+    exit 1
+}
+
+# require PROGRAM DEBIAN_PACKAGE
+require() {
+    command -v "$1" >/dev/null || fail "$1 is missing: run 'apt-get install $2'"
+}
+
+# with_static_options COMMAND…: appends the options of cargo for the static binary.
+with_static_options() {
+    "$@" --target "$static_target" --no-default-features --features "$static_features"
+}
+
+compile() (
+    cd "$root"
+    require musl-gcc musl-tools
+    [ -d "$(rustc --print target-libdir --target "$static_target")" ] ||
+        fail "the Rust target is missing: run 'rustup target add $static_target'"
+    cargo build --release --locked --target-dir target --bin quorate
+    with_static_options cargo build --release --locked --target-dir target --bin quorate
+)
+
+# copy_documents DIRECTORY
+copy_documents() {
+    install -D -m 644 -t "$1" README.md ARCHITECTURE.md LICENSE
+    install -D -m 644 -t "$1/docs" docs/*.md
+}
+
+# copy_monitoring DIRECTORY
+copy_monitoring() {
+    install -D -m 644 -t "$1/monitoring" packaging/monitoring/dashboard.json packaging/monitoring/alerts.yml
+}
+
+# library_dependencies BINARY: dpkg-shlibdeps runs only in the tree of a source package.
+library_dependencies() (
+    mkdir "$staging/debian"
+    cd "$staging"
+    echo "Source: quorate" >debian/control
+    variable=$(dpkg-shlibdeps -O "$1")
+    echo "${variable#shlibs:Depends=}"
+)
+
+# debian_package STRIPPED_BINARY
+debian_package() {
+    tree=$staging/deb
+    install -D "$1" "$tree/usr/bin/quorate"
+    install -D -m 644 -t "$tree/etc/quorate" packaging/server.properties
+    install -D -m 644 -t "$tree/lib/systemd/system" packaging/quorate.service
+    copy_documents "$tree/usr/share/doc/quorate"
+    copy_monitoring "$tree/usr/share/quorate"
+    install -m 644 LICENSE "$tree/usr/share/doc/quorate/copyright"
+
+    install -D -t "$tree/DEBIAN" packaging/debian/postinst packaging/debian/prerm packaging/debian/postrm
+    install -m 644 -t "$tree/DEBIAN" packaging/debian/conffiles
+    (cd "$tree" && find lib usr -type f | sort | xargs md5sum >DEBIAN/md5sums)
+    libraries=$(library_dependencies "$tree/usr/bin/quorate")
+    sed -e "s/@VERSION@/$version/" \
+        -e "s/@ARCHITECTURE@/$(dpkg --print-architecture)/" \
+        -e "s/@SIZE@/$(du -sk --apparent-size "$tree" | cut -f 1)/" \
+        -e "s/@LIBRARIES@/$libraries/" \
+        packaging/debian/control >"$tree/DEBIAN/control"
+    dpkg-deb --root-owner-group --build "$tree" "$dist"
+}
+
+# tarball STATIC_BINARY NAME
+tarball() {
+    tree=$staging/$2
+    install -D --strip "$1" "$tree/quorate"
+    install -m 644 -t "$tree" packaging/server.properties packaging/quorate.service
+    copy_documents "$tree"
+    copy_monitoring "$tree"
+    tar --create --gzip --file "$dist/$2.tar.gz" --directory "$staging" \
+        --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" "$2"
+}
+
+require dpkg-shlibdeps dpkg-dev
+require python3 python3
+if [ $# = 0 ]; then
+    compile
+    set -- "$root/target/release/quorate" "$root/target/$static_target/release/quorate"
+fi
+[ $# = 2 ] || fail "expected no arguments, or GLIBC_BINARY STATIC_BINARY"
+glibc_binary=$(realpath -e "$1")
+static_binary=$(realpath -e "$2")
+
+cd "$root"
+# With fixed timestamps, the same binaries result in the same archives.
+SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
+export SOURCE_DATE_EPOCH
+version=$("$glibc_binary" --version)
+version=${version#quorate }
+name=quorate-$version-$machine-linux
+staging=$(mktemp -d)
+trap 'rm -rf "$staging"' EXIT
+rm -rf "$dist"
+
+install -D --strip "$glibc_binary" "$dist/$name-gnu"
+debian_package "$dist/$name-gnu"
+tarball "$static_binary" "$name-musl"
+packaging/sbom.py >"$dist/$name-gnu.cdx.json"
+with_static_options packaging/sbom.py >"$dist/$name-musl.cdx.json"
+(cd "$dist" && sha256sum quorate* >SHA256SUMS)
+ls -lh "$dist"
