@@ -9,7 +9,7 @@ use quorate_consensus::{
 };
 use tokio::sync::mpsc;
 
-/// The recipe of `README.md` for a voter whose votes or entries are lost. Its records remain.
+/// The recipe of `docs/raft.md` for a voter whose votes or entries are lost. Its records remain.
 macro_rules! replacement_steps {
     () => {
         "run 'quorate log-dirs accept-loss FILE' (FILE is this node's configuration), start the node, and replace the voter: \

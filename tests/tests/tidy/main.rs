@@ -1,5 +1,6 @@
 //! Rules for the source code: permitted imports, sizes of files, language, and forbidden text.
 
+mod book;
 mod imports;
 mod prose;
 
