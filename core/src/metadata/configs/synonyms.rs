@@ -26,8 +26,8 @@ pub(super) fn milliseconds(file: &Configs, name: &str) -> Option<i64> {
     })
 }
 
-/// Returns the values of a broker key and of the keys with other units, by precedence. As in Kafka, the list begins with
-/// the first value of `key` itself, and is empty without one.
+/// Returns the values of a broker key and of the keys with other units, by precedence. As in Kafka, the list begins
+/// with the first value of `key` itself, and is empty without one.
 #[must_use]
 pub fn broker_synonyms(image: &Image, node: NodeId, file: &Configs, key: &'static Key) -> Vec<Setting> {
     let keys = match units(key.name) {
