@@ -2,7 +2,7 @@
 # output; `make fix` applies automatic fixes.
 .DEFAULT_GOAL := help
 .PHONY: help build deps test verify check format lint docs tidy fix simulate conformance sanitize bench backends \
-	differences clients
+	differences clients librdkafka tools
 
 CARGO ?= cargo
 # Always select the same packages, so that cargo resolves the same features for shared dependencies and builds each
@@ -30,7 +30,7 @@ format:
 	$(CARGO) fmt --all --check
 
 lint:
-	$(CARGO) clippy --release --locked --workspace --all-targets -- -D warnings
+	$(CARGO) clippy --release --locked --workspace --all-targets --test ecosystem -- -D warnings
 
 docs:
 	RUSTDOCFLAGS="-D warnings -A rustdoc::private_intra_doc_links" $(CARGO) doc --release --locked --workspace --no-deps
@@ -65,9 +65,20 @@ sanitize: ## the plugin interface in Rust, and libraries in C, correct and hosti
 	SANITIZE=address,undefined $(CHECK) -p quorate-consensus-plugin --test blocked_entries --test hostile
 	SANITIZE=address,undefined $(CHECK) -p quorate-tests --test in_process shared_folder_in_c
 
-clients: ## groups with further clients: kafkajs, sarama, aiokafka
+clients: ## every feature with twelve clients (CLIENTS="kcat sarama" selects some); writes docs/clients.md
 	tests/install.sh clients
-	CLIENTS=all $(TEST) --test clusters group_clients -- --nocapture
+	CLIENTS="$(or $(CLIENTS),all)" UPDATE_DOCS=1 $(TEST) --test cli --test clusters matrix:: -- --nocapture
+
+# `--test cli` builds the broker with the same features as `make test`.
+ECOSYSTEM = $(TEST) --test cli --test ecosystem -- --nocapture --test-threads 1
+librdkafka: ## librdkafka's test suite (CASES="0030 0081" selects cases, BROKER=kafka runs them on Apache Kafka)
+	tests/install.sh librdkafka
+	$(ECOSYSTEM) librdkafka
+
+tools: deps ## Kafka's command line tools, and MirrorMaker 2 between Apache Kafka and Quorate
+	$(ECOSYSTEM) follow_their_transcripts
+	tests/install.sh mirror-maker
+	$(ECOSYSTEM) mirror_maker
 
 differences: ## sends admin requests to Quorate and to Apache Kafka from its jars, and prints the differences
 	tests/install.sh

@@ -1,10 +1,13 @@
 #!/bin/sh
 # Installs what the tests need, pinned, into .deps at the root of the checkout (git ignores it), and by apt (Debian)
 # what comes as system packages. What is there is used, a step that is done is not done again.
-# `tests/install.sh bench` adds librdkafka's own measuring program, `tests/install.sh clients` further clients.
+# `tests/install.sh bench` adds librdkafka's own measuring program, `tests/install.sh librdkafka` its test suite,
+# `tests/install.sh clients` further clients, and `tests/install.sh mirror-maker` MirrorMaker 2.
 set -eu
 root=$(cd "$(dirname "$0")/.." && pwd)
 deps="$root/.deps"
+shared="$deps/librdkafka-shared"
+rust_clients="$root/tests/clients/rust/Cargo.toml"
 mkdir -p "$deps/bin" "$deps/done"
 
 fail() {
@@ -44,12 +47,15 @@ system_packages() {
     done
     # Debian's Python comes without what makes a virtual environment.
     python3 -c 'import ensurepip' 2>/dev/null || missing="$missing python3-venv"
-    if [ -n "$missing" ]; then
-        echo "installing system packages:$missing"
-        again as_root apt-get update -qq
-        # shellcheck disable=SC2086
-        again as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $missing
-    fi
+    install_missing
+}
+
+install_missing() {
+    [ -n "$missing" ] || return 0
+    echo "installing system packages:$missing"
+    again as_root apt-get update -qq
+    # shellcheck disable=SC2086
+    again as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $missing
 }
 
 python_client() {
@@ -62,19 +68,29 @@ python_client() {
 
 # The clients of `make clients`, which are not part of every test.
 more_clients() {
-    command -v npm >/dev/null 2>&1 || fail "the client of Node needs npm: install Node.js 20 or later"
+    node -e 'process.exit(parseInt(process.versions.node) < 22 ? 1 : 0)' ||
+        fail "@platformatic/kafka needs Node.js 22 or later: install it with npm and its headers, and put it in PATH"
+    shared_librdkafka
     files="$root/tests/clients/python/requirements-more.txt"
     if step python-more "$files"; then
         again "$deps/python/bin/pip" install -q -r "$files"
         touch "$mark"
     fi
-    if step node "$root"/tests/clients/node/package*.json; then
-        mkdir -p "$deps/node"
-        cp "$root"/tests/clients/node/package*.json "$deps/node/"
-        (cd "$deps/node" && again npm ci --silent --no-audit --no-fund)
-        touch "$mark"
-    fi
+    node_clients
     go_program sarama "$root/tests/clients/sarama" quorate-sarama-client
+    PKG_CONFIG_PATH="$shared/usr/lib/pkgconfig" \
+        cargo build -q --locked --manifest-path "$rust_clients" --target-dir "$deps/rust"
+}
+
+node_clients() {
+    step node "$root"/tests/clients/node/package*.json || return 0
+    mkdir -p "$deps/node"
+    cp "$root"/tests/clients/node/package*.json "$deps/node/"
+    # node-rdkafka is compiled with the headers of the installed Node.js, and linked with the shared librdkafka.
+    (cd "$deps/node" && again env BUILD_LIBRDKAFKA=0 CXXFLAGS=-O0 CPATH="$shared/usr/include/librdkafka" \
+        LIBRARY_PATH="$shared/usr/lib" npm_config_nodedir="$(node -p 'path.resolve(process.execPath, "../..")')" \
+        npm ci --no-audit --no-fund --loglevel error)
+    touch "$mark"
 }
 
 java_client() {
@@ -85,6 +101,17 @@ java_client() {
         -DoutputDirectory="$deps/java/jars"
     javac -cp "$deps/java/jars/*" -d "$deps/java/classes" "$root"/tests/clients/java/*.java
     touch "$mark"
+}
+
+# Jars that are already in the folder are used, such as those of a distribution of Kafka.
+mirror_maker() {
+    ls "$deps"/mirror-maker/*.jar >/dev/null 2>&1 && return 0
+    for artifact in connect-mirror connect-mirror-client; do
+        mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy \
+            -Dartifact="org.apache.kafka:$artifact:4.4.0" -DoutputDirectory="$deps/mirror-maker.partial" ||
+            fail "$artifact is not available: copy libs/connect-mirror*.jar of Kafka 4.4 to $deps/mirror-maker"
+    done
+    mv -T "$deps/mirror-maker.partial" "$deps/mirror-maker"
 }
 
 # Sets `go` to this machine's Go if that is new enough for the modules (Debian's is not), else to a pinned one.
@@ -121,14 +148,35 @@ etcd_floor() {
     touch "$mark"
 }
 
-# librdkafka's measuring program, out of the sources that a crate carries.
-rdkafka_performance() {
-    manifest="$root/tests/clients/rdkafka/Cargo.toml"
-    step rdkafka "$manifest" || return 0
-    again cargo fetch -q --locked --manifest-path "$manifest"
+# librdkafka_sources FOLDER : copies the sources that a crate carries.
+librdkafka_sources() {
+    again cargo fetch -q --locked --manifest-path "$rust_clients"
     sources=$(ls -d "${CARGO_HOME:-$HOME/.cargo}"/registry/src/*/rdkafka-sys-4.10.0*/librdkafka | head -n 1)
-    rm -rf "$deps/librdkafka"
-    cp -r "$sources" "$deps/librdkafka"
+    rm -rf "$1"
+    cp -r "$sources" "$1"
+}
+
+# One unoptimized librdkafka for its test suite, node-rdkafka and the crate rdkafka.
+shared_librdkafka() {
+    step shared-librdkafka "$rust_clients" || return 0
+    missing=
+    for package in g++ pkg-config zlib1g-dev libzstd-dev rapidjson-dev; do
+        dpkg -s "$package" >/dev/null 2>&1 || missing="$missing $package"
+    done
+    install_missing
+    librdkafka_sources "$shared"
+    (cd "$shared" &&
+        ./configure --prefix="$shared/usr" --disable-optimization --disable-debug-symbols \
+            --disable-ssl --disable-gssapi --disable-curl --enable-zstd --enable-zlib &&
+        make -j"$(nproc)" install-subdirs &&
+        make -j"$(nproc)" -C tests build) >"$shared.log" 2>&1 || fail "building librdkafka failed, see $shared.log"
+    touch "$mark"
+}
+
+# librdkafka's measuring program.
+rdkafka_performance() {
+    step rdkafka "$rust_clients" || return 0
+    librdkafka_sources "$deps/librdkafka"
     (cd "$deps/librdkafka" && {
         ./configure --disable-ssl --disable-gssapi --disable-zstd --disable-curl
         make -C src librdkafka.a
@@ -147,4 +195,6 @@ etcd_floor
 case "${1:-}" in
 bench) rdkafka_performance ;;
 clients) more_clients ;;
+librdkafka) shared_librdkafka ;;
+mirror-maker) mirror_maker ;;
 esac

@@ -60,10 +60,12 @@ pub fn python(script: &str) -> Command {
 }
 
 impl Client {
-    fn command(self) -> Command {
+    /// The client's driver, or kcat itself.
+    #[must_use]
+    pub fn command(self) -> Command {
         match self {
-            Self::Python => python("roundtrip.py"),
-            Self::Java => java("Roundtrip"),
+            Self::Python => python("confluent_driver.py"),
+            Self::Java => java("Driver"),
             Self::Go => Command::new(installed("bin/quorate-go-client")),
             Self::Kcat => Command::new("kcat"),
         }
@@ -110,7 +112,7 @@ impl Client {
             command.args(["-C", "-q", "-J", "-e", "-b", bootstrap, "-t", topic, "-p", &partition]);
             command.args(["-o", "beginning", "-c", &count]);
         } else {
-            command.args(["consume", bootstrap, topic, &partition, &count]);
+            command.args(["consume", bootstrap, topic, &partition, "0", &count]);
         }
         let out = run(&mut command, "", CLIENT_TIMEOUT);
         assert!(out.ok, "{self:?} failed to consume: {}", out.stderr);

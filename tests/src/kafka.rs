@@ -101,6 +101,15 @@ impl Kafka {
         self.directory.path().join(format!("kafka-{id}"))
     }
 
+    /// Sets a key in a node's `server.properties` for its next start.
+    ///
+    /// # Panics
+    /// If the file cannot be read or written.
+    pub fn set(&self, id: u16, key: &str, value: &str) {
+        let text = fs::read_to_string(self.properties(id)).expect("the properties");
+        fs::write(self.properties(id), format!("{text}\n{key}={value}\n")).expect("the properties");
+    }
+
     fn properties(&self, id: u16) -> PathBuf {
         self.directory.path().join(format!("kafka-{id}.properties"))
     }

@@ -1,11 +1,8 @@
-// Produces and consumes records with franz-go, as one JSON object per line.
+// The driver of franz-go. Besides the commands of ../README.md it has:
 //
-//	quorate-go-client produce  BOOTSTRAP TOPIC PARTITION CODEC   records on standard input
-//	quorate-go-client consume  BOOTSTRAP TOPIC PARTITION COUNT   records on standard output, with their offsets
 //	quorate-go-client files    BOOTSTRAP TOPIC PARTITION FOLDER BYTES   produces the files of a directory in chunks
 //	quorate-go-client workload BOOTSTRAP TOPIC PARTITIONS SECONDS       produces numbered values and prints their outcomes
 //	quorate-go-client dump     BOOTSTRAP TOPIC PARTITIONS ENDS          prints all records up to the end offsets
-//	quorate-go-client group    BOOTSTRAP TOPIC GROUP                    two members share a topic, one leaves, one continues
 //	quorate-go-client member   BOOTSTRAP TOPIC GROUP NAME               consumes in a group until SIGTERM, and prints its events
 //	quorate-go-client seek     BOOTSTRAP TOPIC PARTITIONS RECORDS       consumes with seeks, pauses and small limits
 //
@@ -23,8 +20,6 @@
 //	quorate-go-client set-config   BOOTSTRAP TOPIC NAME VALUE         sets a topic config
 //
 // With GROUP_PROTOCOLS=consumer, members use the consumer protocol (KIP-848).
-//
-// A record is {"key", "value", "headers": [[name, value]], "timestamp"}; key, value and header values may be null.
 package main
 
 import (
@@ -32,7 +27,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -44,8 +41,8 @@ const deadline = 90 * time.Second
 
 func main() {
 	args := os.Args
-	if len(args) == 5 && args[1] == "group" {
-		group(args[2], args[3], args[4])
+	if len(args) > 2 && slices.Contains([]string{"create", "list", "delete"}, args[1]) {
+		administer(args[1], args[2], args[3:])
 		return
 	}
 	if len(args) < 6 {
@@ -65,7 +62,9 @@ func main() {
 	case "produce":
 		produce(bootstrap, topic, int32(number(4)), args[5])
 	case "consume":
-		consume(bootstrap, topic, int32(number(4)), number(5))
+		consume(bootstrap, topic, int32(number(4)), int64(number(5)), number(6))
+	case "subscribe":
+		subscribe(bootstrap, topic, args[4], args[5])
 	case "files":
 		files(bootstrap, topic, int32(number(4)), args[5], number(6))
 	case "workload":
@@ -169,9 +168,9 @@ func produce(bootstrap, topic string, partition int32, codec string) {
 	check(c.Flush(ctx))
 }
 
-// each calls take with the first count records of a partition.
-func each(bootstrap, topic string, partition int32, count int, take func(*kgo.Record)) {
-	start := map[string]map[int32]kgo.Offset{topic: {partition: kgo.NewOffset().AtStart()}}
+// each calls take with count records of a partition.
+func each(bootstrap, topic string, partition int32, from kgo.Offset, count int, take func(*kgo.Record)) {
+	start := map[string]map[int32]kgo.Offset{topic: {partition: from}}
 	c := client(bootstrap, kgo.ConsumePartitions(start))
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), deadline)
@@ -190,10 +189,8 @@ func each(bootstrap, topic string, partition int32, count int, take func(*kgo.Re
 	}
 }
 
-func consume(bootstrap, topic string, partition int32, count int) {
-	out := bufio.NewWriter(os.Stdout)
-	defer out.Flush()
-	each(bootstrap, topic, partition, count, func(r *kgo.Record) {
+func consume(bootstrap, topic string, partition int32, offset int64, count int) {
+	each(bootstrap, topic, partition, kgo.NewOffset().At(offset), count, func(r *kgo.Record) {
 		l := line{Offset: &r.Offset, Key: text(r.Key), Value: text(r.Value), Headers: [][]*string{},
 			Timestamp: r.Timestamp.UnixMilli()}
 		for _, h := range r.Headers {
@@ -202,6 +199,25 @@ func consume(bootstrap, topic string, partition int32, count int) {
 		}
 		encoded, err := json.Marshal(l)
 		check(err)
-		fmt.Fprintf(out, "%s\n", encoded)
+		fmt.Printf("%s\n", encoded)
 	})
+}
+
+func subscribe(bootstrap, topic, group, protocol string) {
+	options := []kgo.Opt{kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic)}
+	if protocol == "consumer" {
+		options = append(options, kgo.ServerSideBalancer())
+	}
+	c := client(bootstrap, options...)
+	defer c.Close()
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() {
+		defer cancel()
+		_, err := io.ReadAll(os.Stdin)
+		check(err)
+	}()
+	for ctx.Err() == nil {
+		c.PollFetches(ctx).EachRecord(func(r *kgo.Record) { fmt.Println(string(r.Value)) })
+	}
+	check(c.CommitUncommittedOffsets(context.Background()))
 }

@@ -1,99 +1,155 @@
-// Consumes a topic in a group with sarama: one member, then two that share the partitions, then a restarted one that continues.
-//
-//	quorate-sarama-client BOOTSTRAP TOPIC GROUP
+// The driver of sarama. ../README.md has its commands.
 package main
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"io"
+	"log"
 	"os"
+	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/IBM/sarama"
 )
 
-type member struct {
-	group      sarama.ConsumerGroup
-	cancel     context.CancelFunc
-	partitions atomic.Int64
-	records    atomic.Int64
-}
-
-func (m *member) Setup(session sarama.ConsumerGroupSession) error {
-	count := 0
-	for _, partitions := range session.Claims() {
-		count += len(partitions)
-	}
-	m.partitions.Store(int64(count))
-	return nil
-}
-
-func (m *member) Cleanup(session sarama.ConsumerGroupSession) error {
-	session.Commit()
-	return nil
-}
-
-func (m *member) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
-	for message := range claim.Messages() {
-		m.records.Add(1)
-		session.MarkMessage(message, "")
-	}
-	return nil
+type record struct {
+	Offset    int64        `json:"offset"`
+	Key       *string      `json:"key"`
+	Value     *string      `json:"value"`
+	Headers   [][2]*string `json:"headers"`
+	Timestamp int64        `json:"timestamp"`
 }
 
 func check(err error) {
 	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
+		log.Fatal(err)
 	}
 }
 
-func start() *member {
-	config := sarama.NewConfig()
-	config.Version = sarama.V3_6_0_0
-	config.Consumer.Offsets.Initial = sarama.OffsetOldest
-	config.Consumer.Group.Heartbeat.Interval = 300 * time.Millisecond
-	config.Consumer.MaxWaitTime = 100 * time.Millisecond
-	group, err := sarama.NewConsumerGroup(strings.Split(os.Args[1], ","), os.Args[3], config)
+func must[T any](value T, err error) T {
 	check(err)
-	ctx, cancel := context.WithCancel(context.Background())
-	m := &member{group: group, cancel: cancel}
+	return value
+}
+
+func encode(text *string) sarama.ByteEncoder {
+	if text == nil {
+		return nil
+	}
+	return []byte(*text)
+}
+
+func decode(bytes []byte) *string {
+	if bytes == nil {
+		return nil
+	}
+	return new(string(bytes))
+}
+
+func newConfig() *sarama.Config {
+	config := sarama.NewConfig()
+	config.Version = sarama.MaxVersion
+	config.Consumer.Offsets.Initial = sarama.OffsetOldest
+	return config
+}
+
+func produce(brokers []string, topic string, partition int32, codec string) {
+	config := newConfig()
+	check(config.Producer.Compression.UnmarshalText([]byte(codec)))
+	config.Producer.Idempotent = true
+	config.Net.MaxOpenRequests = 1
+	config.Producer.RequiredAcks = sarama.WaitForAll
+	config.Producer.Partitioner = sarama.NewManualPartitioner
+	config.Producer.Return.Successes = true
+	// The default retries end after 300 ms, which may be before a new leader is elected.
+	config.Producer.Retry.Max = 300
+	producer := must(sarama.NewAsyncProducer(brokers, config))
 	go func() {
-		// Each call lasts until the next rebalance.
-		for ctx.Err() == nil {
-			check(group.Consume(ctx, []string{os.Args[2]}, m))
+		defer producer.AsyncClose()
+		for input := json.NewDecoder(os.Stdin); input.More(); {
+			var r record
+			check(input.Decode(&r))
+			message := &sarama.ProducerMessage{Topic: topic, Partition: partition, Key: encode(r.Key),
+				Value: encode(r.Value), Timestamp: time.UnixMilli(r.Timestamp)}
+			for _, h := range r.Headers {
+				message.Headers = append(message.Headers, sarama.RecordHeader{Key: encode(h[0]), Value: encode(h[1])})
+			}
+			producer.Input() <- message
 		}
 	}()
-	return m
-}
-
-func (m *member) stop() {
-	m.cancel()
-	check(m.group.Close())
-}
-
-func until(done func() bool) {
-	for end := time.Now().Add(30 * time.Second); !done(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			check(fmt.Errorf("the group has not reached the expected state"))
+	go func() {
+		for err := range producer.Errors() {
+			log.Fatal(err)
 		}
+	}()
+	for message := range producer.Successes() {
+		fmt.Printf("{\"offset\": %d}\n", message.Offset)
 	}
+}
+
+func consume(brokers []string, topic string, partition int32, offset int64, count int) {
+	consumer := must(sarama.NewConsumer(brokers, newConfig()))
+	messages := must(consumer.ConsumePartition(topic, partition, offset)).Messages()
+	for range count {
+		m := <-messages
+		r := record{m.Offset, decode(m.Key), decode(m.Value), [][2]*string{}, m.Timestamp.UnixMilli()}
+		for _, h := range m.Headers {
+			r.Headers = append(r.Headers, [2]*string{decode(h.Key), decode(h.Value)})
+		}
+		check(json.NewEncoder(os.Stdout).Encode(r))
+	}
+}
+
+type member struct{}
+
+func (member) Setup(sarama.ConsumerGroupSession) error   { return nil }
+func (member) Cleanup(sarama.ConsumerGroupSession) error { return nil }
+
+func (member) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
+	for message := range claim.Messages() {
+		session.MarkMessage(message, "")
+		fmt.Println(string(message.Value))
+	}
+	return nil
+}
+
+func subscribe(brokers []string, topic, id string) {
+	group := must(sarama.NewConsumerGroup(brokers, id, newConfig()))
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() {
+		defer cancel()
+		must(io.ReadAll(os.Stdin))
+	}()
+	// Each call lasts until the next rebalance.
+	for ctx.Err() == nil {
+		check(group.Consume(ctx, []string{topic}, member{}))
+	}
+	check(group.Close())
 }
 
 func main() {
-	first := start()
-	until(func() bool { return first.records.Load() >= 40 })
-	fmt.Printf("one member: %d partitions, %d records\n", first.partitions.Load(), first.records.Load())
-	second := start()
-	until(func() bool { return first.partitions.Load() == 2 && second.partitions.Load() == 2 })
-	fmt.Printf("two members: %d and %d partitions\n", first.partitions.Load(), second.partitions.Load())
-	second.stop()
-	first.stop()
-	restarted := start()
-	until(func() bool { return restarted.partitions.Load() == 4 })
-	time.Sleep(time.Second)
-	fmt.Printf("after a restart: %d partitions, %d records\n", restarted.partitions.Load(), restarted.records.Load())
-	restarted.stop()
+	command, brokers, args := os.Args[1], strings.Split(os.Args[2], ","), os.Args[3:]
+	number := func(at int) int { return must(strconv.Atoi(args[at])) }
+	admin := func() sarama.ClusterAdmin { return must(sarama.NewClusterAdmin(brokers, newConfig())) }
+	switch command {
+	case "produce":
+		produce(brokers, args[0], int32(number(1)), args[2])
+	case "consume":
+		consume(brokers, args[0], int32(number(1)), int64(number(2)), number(3))
+	case "subscribe":
+		subscribe(brokers, args[0], args[1])
+	case "create":
+		detail := sarama.TopicDetail{NumPartitions: int32(number(1)), ReplicationFactor: 3}
+		check(admin().CreateTopic(args[0], &detail, false))
+	case "list":
+		for name := range must(admin().ListTopics()) {
+			fmt.Println(name)
+		}
+	case "delete":
+		check(admin().DeleteTopic(args[0]))
+	default:
+		log.Fatal("unknown command ", command)
+	}
 }

@@ -259,7 +259,7 @@ fn files_are_unchanged_after_all_nodes_were_killed(cluster: &mut Cluster) {
     }
     cluster.wait_ready();
     let read = run(
-        python("roundtrip.py").args(["files", &bootstrap, "files", "0", count]),
+        Client::Python.command().args(["files", &bootstrap, "files", "0", count]),
         "",
         Duration::from_secs(300),
     );

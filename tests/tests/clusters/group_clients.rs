@@ -1,5 +1,4 @@
 //! Consumer groups with Kafka's clients and tools.
-#![expect(clippy::disallowed_methods, reason = "an environment variable selects the clients")]
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic here is a failed test")]
 
 use std::{
@@ -10,57 +9,15 @@ use std::{
 };
 
 use quorate_tests::{
-    clients::{java, kafka_tool, kcat_produce, python, script},
-    cluster::{Backend, Cluster, installed, quorate, run, wait_for},
+    clients::{kafka_tool, kcat_produce},
+    cluster::{Backend, Cluster, quorate, run, wait_for},
 };
 use rustix::process::{Pid, Signal, kill_process};
 
 const PARTITIONS: usize = 4;
 
-/// A client's program: two members share the partitions, one leaves, and a restarted one continues at the committed offsets.
-/// It prints the same lines with every client.
-fn lines(name: &str, mut command: Command, bootstrap: &str, group: &str) -> String {
-    command.args([bootstrap, "groups", group]);
-    let output = run(&mut command, "", Duration::from_secs(120));
-    assert!(output.ok, "{name}: {}{}", output.stdout, output.stderr);
-    output.stdout
-}
-
-/// With `CLIENTS=all`, also those that `tests/install.sh clients` installs.
-fn clients() -> Vec<(&'static str, Command)> {
-    let with = |mut command: Command, argument: &str| {
-        command.arg(argument);
-        command
-    };
-    let with_protocols = |mut command: Command, protocols: &str| {
-        command.env("GROUP_PROTOCOLS", protocols);
-        command
-    };
-    let librdkafka = || with(python("group.py"), "confluent-kafka");
-    let franz_go = || with(Command::new(installed("bin/quorate-go-client")), "group");
-    let mut clients = vec![
-        ("java", java("Group")),
-        ("java-consumer", with_protocols(java("Group"), "consumer,consumer,consumer")),
-        ("java-mixed", with_protocols(java("Group"), "classic,consumer,classic")),
-        ("librdkafka-consumer", with_protocols(librdkafka(), "consumer,consumer,consumer")),
-        ("librdkafka-mixed", with_protocols(librdkafka(), "consumer,classic,consumer")),
-        ("franz-go", franz_go()),
-        ("franz-go-consumer", with_protocols(franz_go(), "consumer")),
-        ("confluent-kafka", librdkafka()),
-        ("kafka-python", with(python("group.py"), "kafka-python")),
-    ];
-    if std::env::var("CLIENTS").is_ok_and(|clients| clients == "all") {
-        let mut node = Command::new("node");
-        node.env("NODE_PATH", installed("node/node_modules")).arg(script("node/group.js"));
-        clients.push(("aiokafka", with(python("group.py"), "aiokafka")));
-        clients.push(("kafkajs", node));
-        clients.push(("sarama", Command::new(installed("bin/quorate-sarama-client"))));
-    }
-    clients
-}
-
 #[test]
-fn the_members_of_each_client_share_partitions_and_continue_after_a_restart() {
+fn kafkas_tools_manage_groups_and_clients_cannot_write_their_topic() {
     let mut cluster = Cluster::start_with(
         3,
         &Backend::Raftrs,
@@ -72,12 +29,8 @@ fn the_members_of_each_client_share_partitions_and_continue_after_a_restart() {
     for partition in 0..PARTITIONS {
         kcat_produce(&bootstrap, "groups", partition, &[], &"k:v\n".repeat(10));
     }
-    for (name, command) in clients() {
-        let lines = lines(name, command, &bootstrap, name);
-        let expected = "one member: 4 partitions, 40 records\ntwo members: 2 and 2 partitions\n\
-                        after a restart: 4 partitions, 0 records\n";
-        assert_eq!(lines, expected, "{name}");
-    }
+    let consumed = quorate(&["consume", "groups", "--group", "billing", "-b", &bootstrap], "");
+    assert_eq!(consumed.stdout.lines().count(), 10 * PARTITIONS, "{consumed:?}");
     kafkas_tool_manages_groups(&bootstrap);
     let arguments = ["--bootstrap-server", &bootstrap, "describe"];
     let features = kafka_tool("org.apache.kafka.tools.FeatureCommand", &arguments, "");
@@ -101,28 +54,25 @@ fn kafkas_tool_manages_groups(bootstrap: &str) {
         output.stdout
     };
     let listed = tool(&["--list", "--state"]);
-    for (group, _) in clients() {
-        let is_empty = |line: &str| line.split_whitespace().eq([group, "Empty"]);
-        assert!(listed.lines().any(is_empty), "{listed}");
-    }
+    assert!(listed.lines().any(|line| line.split_whitespace().eq(["billing", "Empty"])), "{listed}");
     let row = |text: &str, partition: &str| -> Vec<String> {
         let rows = text.lines().map(|line| line.split_whitespace().map(str::to_owned).collect::<Vec<_>>());
         rows.into_iter().find(|row| row.get(2).is_some_and(|index| index == partition)).unwrap()
     };
-    let described = tool(&["--describe", "--group", "java"]);
+    let described = tool(&["--describe", "--group", "billing"]);
     assert_eq!(row(&described, "1")[3..6], ["10", "10", "0"], "{described}");
-    tool(&["--reset-offsets", "--group", "java", "--topic", "groups:1", "--to-offset", "4", "--execute"]);
-    let described = tool(&["--describe", "--group", "java"]);
+    tool(&["--reset-offsets", "--group", "billing", "--topic", "groups:1", "--to-offset", "4", "--execute"]);
+    let described = tool(&["--describe", "--group", "billing"]);
     assert_eq!(row(&described, "1")[3..6], ["4", "10", "6"], "{described}");
-    tool(&["--delete-offsets", "--group", "java", "--topic", "groups:1"]);
-    let described = tool(&["--describe", "--group", "java"]);
+    tool(&["--delete-offsets", "--group", "billing", "--topic", "groups:1"]);
+    let described = tool(&["--describe", "--group", "billing"]);
     assert!(
         described.contains("groups") && !described.lines().any(|line| line.contains(" 1  ")),
         "{described}"
     );
-    tool(&["--delete", "--group", "java"]);
+    tool(&["--delete", "--group", "billing"]);
     let listed = tool(&["--list"]);
-    assert!(!listed.lines().any(|line| line.trim() == "java"), "{listed}");
+    assert!(!listed.lines().any(|line| line.trim() == "billing"), "{listed}");
 }
 
 #[test]

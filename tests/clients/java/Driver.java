@@ -4,12 +4,17 @@ import com.fasterxml.jackson.databind.node.ArrayNode;
 import com.fasterxml.jackson.databind.node.ObjectNode;
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
+import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.Properties;
 import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
+import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
@@ -20,26 +25,23 @@ import org.apache.kafka.common.header.Header;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
-/**
- * Produces and consumes records with the Java client, as one JSON object per line, like roundtrip.py.
- *
- * <pre>
- *   Roundtrip produce BOOTSTRAP TOPIC PARTITION CODEC
- *   Roundtrip consume BOOTSTRAP TOPIC PARTITION COUNT
- * </pre>
- */
-public final class Roundtrip {
+/** The driver of the Java client. ../README.md has its commands. */
+public final class Driver {
     private static final ObjectMapper JSON = new ObjectMapper();
-    private static final long DEADLINE_MS = 90_000;
+    private static final Duration POLL_TIMEOUT = Duration.ofMillis(100);
 
     public static void main(String[] args) throws Exception {
-        String verb = args[0];
-        TopicPartition partition = new TopicPartition(args[2], Integer.parseInt(args[3]));
-        if (verb.equals("produce")) {
-            produce(args[1], partition, args[4]);
-        } else {
-            consume(args[1], partition, Integer.parseInt(args[4]));
+        System.setOut(new PrintStream(System.out, true, StandardCharsets.UTF_8));
+        switch (args[0]) {
+            case "produce" -> produce(args[1], partition(args), args[4]);
+            case "consume" -> consume(args[1], partition(args), Long.parseLong(args[4]), Integer.parseInt(args[5]));
+            case "subscribe" -> subscribe(args[1], args[2], args[3], args[4]);
+            default -> administer(args);
         }
+    }
+
+    private static TopicPartition partition(String[] args) {
+        return new TopicPartition(args[2], Integer.parseInt(args[3]));
     }
 
     private static byte[] bytes(JsonNode text) {
@@ -76,26 +78,50 @@ public final class Roundtrip {
         }
     }
 
-    private static void consume(String bootstrap, TopicPartition from, int count) throws Exception {
+    private static KafkaConsumer<byte[], byte[]> consumer(String bootstrap, Map<String, String> group) {
         Properties settings = new Properties();
         settings.put("bootstrap.servers", bootstrap);
-        settings.put("enable.auto.commit", "false");
-        ByteArrayDeserializer bytes = new ByteArrayDeserializer();
-        long deadline = System.currentTimeMillis() + DEADLINE_MS;
-        try (KafkaConsumer<byte[], byte[]> consumer = new KafkaConsumer<>(settings, bytes, bytes)) {
+        settings.put("auto.offset.reset", "earliest");
+        settings.putAll(group);
+        return new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer());
+    }
+
+    private static void consume(String bootstrap, TopicPartition from, long offset, int count) throws Exception {
+        try (var consumer = consumer(bootstrap, Map.of())) {
             consumer.assign(List.of(from));
-            consumer.seekToBeginning(List.of(from));
+            consumer.seek(from, offset);
             int seen = 0;
             while (seen < count) {
-                if (System.currentTimeMillis() > deadline) {
-                    System.err.println("only " + seen + " of " + count + " records received in time");
-                    System.exit(1);
-                }
-                for (ConsumerRecord<byte[], byte[]> record : consumer.poll(Duration.ofSeconds(1))) {
+                for (ConsumerRecord<byte[], byte[]> record : consumer.poll(POLL_TIMEOUT)) {
                     if (seen++ < count) {
                         System.out.println(line(record));
                     }
                 }
+            }
+        }
+    }
+
+    private static void subscribe(String bootstrap, String topic, String group, String protocol) {
+        FutureTask<byte[]> input = new FutureTask<>(System.in::readAllBytes);
+        new Thread(input).start();
+        try (var consumer = consumer(bootstrap, Map.of("group.id", group, "group.protocol", protocol))) {
+            consumer.subscribe(List.of(topic));
+            while (!input.isDone()) {
+                consumer.poll(POLL_TIMEOUT).forEach(record -> System.out.println(text(record.value())));
+            }
+        }
+    }
+
+    private static void administer(String[] args) throws Exception {
+        try (Admin admin = Admin.create(Map.of("bootstrap.servers", args[1]))) {
+            switch (args[0]) {
+                case "create" -> {
+                    NewTopic topic = new NewTopic(args[2], Integer.parseInt(args[3]), (short) 3);
+                    admin.createTopics(List.of(topic)).all().get();
+                }
+                case "list" -> admin.listTopics().names().get().forEach(System.out::println);
+                case "delete" -> admin.deleteTopics(List.of(args[2])).all().get();
+                default -> throw new IllegalArgumentException("unknown command " + args[0]);
             }
         }
     }

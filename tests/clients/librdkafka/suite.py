@@ -1,0 +1,116 @@
+"""Runs the cases of librdkafka's test suite that need a broker, with both group protocols.
+
+  suite.py BOOTSTRAP SCENARIO LOG_DIRECTORY [PREFIX...]
+
+SCENARIO is librdkafka's name for the configuration of the brokers: default or noautocreate. A PREFIX selects cases,
+such as 0081 or 0081/do_test_ListOffsets. Each case has its own process, because a timeout ends the test runner.
+"""
+
+import configparser
+import os
+import re
+import subprocess
+import sys
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+HERE = Path(__file__).absolute().parent
+DEPS = HERE.parents[2] / ".deps"
+LIBRDKAFKA = DEPS / "librdkafka-shared"
+PROTOCOLS = ["classic", "consumer"]
+# The cases mostly wait.
+PARALLEL_CASES = 8
+TIMEOUT_MULTIPLIER = 3
+
+SKIPPED = configparser.ConfigParser(interpolation=None)
+SKIPPED.read_string((HERE / "skipped.ini").read_text())
+
+
+def numbers(scenario):
+    """Returns the numbers of the tests that need a broker, from the table in test.c."""
+    table = (LIBRDKAFKA / "tests/test.c").read_text().split("struct test tests[]")[1].split("{NULL}")[0]
+    found = set()
+    for entry in table.split("_TEST(")[1:]:
+        scenarios = re.search(r'\.scenario = "(.*)"', entry)
+        applies = scenario in (scenarios[1] if scenarios else "default")
+        if applies and not re.search("TEST_F_LOCAL|TEST_F_MANUAL", entry):
+            found.add(entry.strip()[:4])
+    return sorted(found)
+
+
+def cases(number):
+    """Splits a test into its subtests if one of them is skipped: the runner can select them, but not exclude them."""
+    if not any(section.startswith(f"{number}/") for section in SKIPPED):
+        return [number]
+    (source,) = (LIBRDKAFKA / "tests").glob(f"{number}-*.c*")
+    functions = re.findall(r"^(?:\w+ )*(\w+)\([^;{]*\{$(.*?)^\}", source.read_text(), re.MULTILINE | re.DOTALL)
+    return [f"{number}/{name}" for name, body in functions if "SUB_TEST" in body]
+
+
+class Suite:
+    def __init__(self, bootstrap, scenario, logs):
+        self.scenario = scenario
+        self.logs = Path(logs, scenario).absolute()
+        self.logs.mkdir(parents=True, exist_ok=True)
+        config = f"bootstrap.servers={bootstrap}\ntest.timeout.multiplier={TIMEOUT_MULTIPLIER}\n"
+        (self.logs / "test.conf").write_text(config)
+        self.environment = os.environ | {
+            "LD_LIBRARY_PATH": LIBRDKAFKA / "usr/lib",
+            "BROKERS": bootstrap,
+            "KAFKA_PATH": HERE,
+            "CLASSPATH": DEPS / "java/jars/*",
+        }
+
+    def execute(self, case, protocol, log):
+        number, _, subtest = case.partition("/")
+        environment = self.environment | {
+            "TESTS": number,
+            "TEST_CONSUMER_GROUP_PROTOCOL": protocol,
+            # The names of topics and groups are derived from it.
+            "TEST_SEED": str(int.from_bytes(os.urandom(3), "big")),
+        }
+        if subtest:
+            environment["SUBTESTS"] = f"{subtest}:"
+        command = [LIBRDKAFKA / "tests/test-runner", "-p1", "-L", "-V", "4.4.0", "-s", self.scenario]
+        with log.open("w") as output:
+            return subprocess.call(command, cwd=self.logs, env=environment, stdout=output, stderr=output) == 0
+
+    def outcome(self, case, protocol):
+        """Returns the result of a case and its explanation."""
+        is_listed = case in SKIPPED and SKIPPED[case].get("protocol", protocol) == protocol
+        entry = SKIPPED[case] if is_listed else {}
+        if is_listed and "stops_at" not in entry:
+            return "skipped", entry["reason"]
+        log = self.logs / f"{case.replace('/', '-')}-{protocol}.log"
+        has_passed = self.execute(case, protocol, log)
+        output = log.read_text(errors="replace")
+        if is_listed:
+            if not has_passed and entry["stops_at"] in output:
+                return "partial", entry["reason"]
+            return "FAILED", f"has not stopped at '{entry['stops_at']}': see {log}"
+        if not has_passed:
+            return "FAILED", f"see {log}"
+        if not re.search(r"Test \w+ PASSED", output):
+            return "FAILED", f"has skipped itself, and is not in skipped.ini: see {log}"
+        omitted = re.findall(r"(?:SKIPPING TEST|: SKIP): (?!Filtered)([^\n\]\x1b]*)", output)
+        return "passed", "; ".join(f"librdkafka omits a part: {reason}" for reason in sorted(set(omitted)))
+
+    def run(self, case, protocol):
+        result, explanation = self.outcome(case, protocol)
+        print(f"{result:8}{protocol:9}{case}  {explanation}\n", end="", flush=True)
+        return result
+
+
+def main(bootstrap, scenario, logs, *prefixes):
+    suite = Suite(bootstrap, scenario, logs)
+    selected = [case for number in numbers(scenario) for case in cases(number) if case.startswith(prefixes or "")]
+    with ThreadPoolExecutor(PARALLEL_CASES) as pool:
+        runs = [pool.submit(suite.run, case, protocol) for protocol in PROTOCOLS for case in selected]
+    results = Counter(run.result() for run in runs)
+    print(f"{scenario}: {dict(results)}")
+    sys.exit(1 if results["FAILED"] else 0)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,96 @@
+"""The driver of confluent-kafka (librdkafka), with one further command:
+
+  files BOOTSTRAP TOPIC PARTITION COUNT   joins the chunks of files; prints name, length, SHA-256
+"""
+
+import hashlib
+import sys
+
+from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
+
+import driver
+
+
+def delivered(error, message):
+    if error is not None:
+        sys.exit(f"not delivered: {error}")
+    driver.print_offset(message.offset())
+
+
+def produce(bootstrap, topic, partition, codec):
+    config = {"bootstrap.servers": bootstrap, "compression.type": codec, "enable.idempotence": True, "linger.ms": 20}
+    producer = Producer(config)
+    for line in sys.stdin:
+        producer.produce(topic, partition=partition, on_delivery=delivered, **driver.parse_record(line))
+        producer.poll(0)
+    producer.flush()
+
+
+def new_consumer(bootstrap, config):
+    return Consumer({"bootstrap.servers": bootstrap, "auto.offset.reset": "earliest"} | config)
+
+
+def poll(consumer, count):
+    for message in consumer.consume(count, timeout=0.1):
+        if message.error() is None:
+            yield message
+        else:
+            print(f"consumer: {message.error()}", file=sys.stderr)
+
+
+def messages(bootstrap, topic, partition, offset, count):
+    consumer = new_consumer(bootstrap, {"group.id": "unused: the partition is assigned", "enable.auto.commit": False})
+    consumer.assign([TopicPartition(topic, partition, offset)])
+    while count > 0:
+        for message in poll(consumer, min(500, count)):
+            count -= 1
+            yield message
+    consumer.close()
+
+
+def consume(bootstrap, topic, partition, offset, count):
+    for message in messages(bootstrap, topic, partition, offset, count):
+        driver.print_record(message.offset(), message.key(), message.value(), message.headers(), message.timestamp()[1])
+
+
+def subscribe(bootstrap, topic, group, protocol):
+    consumer = new_consumer(bootstrap, {"group.id": group, "group.protocol": protocol})
+    consumer.subscribe([topic])
+    is_open = driver.watch_input()
+    while is_open():
+        for message in poll(consumer, 1):
+            print(driver.decode(message.value()))
+    consumer.close()
+
+
+def create(bootstrap, topic, partitions):
+    admin = AdminClient({"bootstrap.servers": bootstrap})
+    admin.create_topics([NewTopic(topic, partitions, 3)])[topic].result()
+
+
+def list_topics(bootstrap):
+    print(*AdminClient({"bootstrap.servers": bootstrap}).list_topics().topics, sep="\n")
+
+
+def delete(bootstrap, topic):
+    admin = AdminClient({"bootstrap.servers": bootstrap})
+    admin.delete_topics([topic])[topic].result()
+
+
+def files(bootstrap, topic, partition, count):
+    name, digest, length = None, None, 0
+    for message in messages(bootstrap, topic, partition, 0, count):
+        key = driver.decode(message.key())
+        if key != name:
+            if name is not None:
+                print(f"{name} {length} {digest.hexdigest()}")
+            name, digest, length = key, hashlib.sha256(), 0
+        digest.update(message.value())
+        length += len(message.value())
+    print(f"{name} {length} {digest.hexdigest()}")
+
+
+driver.main(
+    produce=produce, consume=consume, subscribe=subscribe, create=create, list=list_topics, delete=delete, files=files
+)

@@ -1,0 +1,52 @@
+"""The common part of the Python drivers. ../README.md has their commands."""
+
+import json
+import sys
+import threading
+
+
+def encode(text):
+    return None if text is None else text.encode()
+
+
+def decode(raw):
+    return None if raw is None else bytes(raw).decode()
+
+
+def parse_record(line, timestamp="timestamp"):
+    """Returns a record as keyword arguments, with the client's name for the timestamp."""
+    record = json.loads(line)
+    return {
+        "key": encode(record["key"]),
+        "value": encode(record["value"]),
+        "headers": [(name, encode(value)) for name, value in record["headers"]],
+        timestamp: record["timestamp"],
+    }
+
+
+def print_offset(offset):
+    print(json.dumps({"offset": offset}))
+
+
+def print_record(offset, key, value, headers, timestamp):
+    record = {
+        "offset": offset,
+        "key": decode(key),
+        "value": decode(value),
+        "headers": [[name, decode(raw)] for name, raw in headers or []],
+        "timestamp": timestamp,
+    }
+    print(json.dumps(record))
+
+
+def watch_input():
+    """Returns a function that is true until standard input ends."""
+    reader = threading.Thread(target=sys.stdin.read, daemon=True)
+    reader.start()
+    return reader.is_alive
+
+
+def main(**commands):
+    sys.stdout.reconfigure(line_buffering=True)
+    command, *arguments = sys.argv[1:]
+    return commands[command](*(int(argument) if argument.isdigit() else argument for argument in arguments))

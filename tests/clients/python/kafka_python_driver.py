@@ -1,0 +1,54 @@
+"""The driver of kafka-python."""
+
+import itertools
+import sys
+from contextlib import closing
+
+from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
+
+import driver
+
+
+def produce(bootstrap, topic, partition, codec):
+    codec = None if codec == "none" else codec
+    producer = KafkaProducer(bootstrap_servers=bootstrap, compression_type=codec, enable_idempotence=True, linger_ms=20)
+    records = (driver.parse_record(line, "timestamp_ms") for line in sys.stdin)
+    results = [producer.send(topic, partition=partition, **record) for record in records]
+    for result in results:
+        driver.print_offset(result.get().offset)
+    producer.close()
+
+
+def consume(bootstrap, topic, partition, offset, count):
+    with closing(KafkaConsumer(bootstrap_servers=bootstrap)) as consumer:
+        consumer.assign([TopicPartition(topic, partition)])
+        consumer.seek(TopicPartition(topic, partition), offset)
+        for record in itertools.islice(consumer, count):
+            driver.print_record(record.offset, record.key, record.value, record.headers, record.timestamp)
+
+
+def subscribe(bootstrap, topic, group, _protocol):
+    consumer = KafkaConsumer(topic, bootstrap_servers=bootstrap, group_id=group, auto_offset_reset="earliest")
+    is_open = driver.watch_input()
+    while is_open():
+        for record in itertools.chain(*consumer.poll(timeout_ms=100).values()):
+            print(driver.decode(record.value))
+    consumer.close()
+
+
+def create(bootstrap, topic, partitions):
+    with closing(KafkaAdminClient(bootstrap_servers=bootstrap)) as admin:
+        admin.create_topics({topic: {"num_partitions": partitions, "replication_factor": 3}})
+
+
+def list_topics(bootstrap):
+    with closing(KafkaAdminClient(bootstrap_servers=bootstrap)) as admin:
+        print(*admin.list_topics(), sep="\n")
+
+
+def delete(bootstrap, topic):
+    with closing(KafkaAdminClient(bootstrap_servers=bootstrap)) as admin:
+        admin.delete_topics([topic])
+
+
+driver.main(produce=produce, consume=consume, subscribe=subscribe, create=create, list=list_topics, delete=delete)

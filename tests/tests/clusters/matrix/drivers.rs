@@ -1,0 +1,147 @@
+//! The clients of the matrix. `tests/clients/README.md` has the commands of their drivers.
+
+use std::{fs, process::Command};
+
+use quorate_tests::{
+    clients::{Client, python, script},
+    cluster::{installed, run},
+};
+
+use super::{
+    Feature::{self, Admin, Assignment, Codec, Group, Idempotence, MixedGroup, Timestamps},
+    TIMEOUT,
+};
+
+pub(super) struct Driver {
+    pub(super) name: &'static str,
+    pub(super) command: fn() -> Command,
+    /// False if only `tests/install.sh clients` installs it.
+    pub(super) is_always_installed: bool,
+    version: Version,
+    /// The features that the client itself does not implement.
+    lacks: &'static [Feature],
+}
+
+enum Version {
+    /// A file in `tests/clients`, and the text before the number.
+    Pinned(&'static str, &'static str),
+    /// kcat is a package of the system.
+    OfKcat,
+}
+
+pub(super) const DRIVERS: [Driver; 12] = [
+    Driver {
+        name: "kcat",
+        command: || python("kcat_driver.py"),
+        is_always_installed: true,
+        version: Version::OfKcat,
+        lacks: &[Timestamps, Group("consumer"), Admin],
+    },
+    Driver {
+        name: "confluent-kafka",
+        command: || Client::Python.command(),
+        is_always_installed: true,
+        version: Version::Pinned("python/requirements.txt", "confluent-kafka=="),
+        lacks: &[],
+    },
+    Driver {
+        name: "aiokafka",
+        command: || python("aiokafka_driver.py"),
+        is_always_installed: false,
+        version: Version::Pinned("python/requirements-more.txt", "aiokafka=="),
+        lacks: &[Group("consumer")],
+    },
+    Driver {
+        name: "kafka-python",
+        command: || python("kafka_python_driver.py"),
+        is_always_installed: true,
+        version: Version::Pinned("python/requirements.txt", "kafka-python=="),
+        lacks: &[Group("consumer")],
+    },
+    Driver {
+        name: "kafkajs",
+        command: || node("kafkajs.js"),
+        is_always_installed: false,
+        version: Version::Pinned("node/package.json", "kafkajs"),
+        lacks: &[Codec("snappy"), Codec("lz4"), Codec("zstd"), Assignment, Group("consumer")],
+    },
+    Driver {
+        name: "@platformatic/kafka",
+        command: || node("platformatic.js"),
+        is_always_installed: false,
+        version: Version::Pinned("node/package.json", "@platformatic/kafka"),
+        lacks: &[Assignment],
+    },
+    Driver {
+        name: "node-rdkafka",
+        command: || with_librdkafka(node("node-rdkafka.js")),
+        is_always_installed: false,
+        version: Version::Pinned("node/package.json", "node-rdkafka"),
+        lacks: &[],
+    },
+    Driver {
+        name: "rdkafka",
+        command: || with_librdkafka(Command::new(installed("rust/debug/rdkafka"))),
+        is_always_installed: false,
+        version: Version::Pinned("rust/Cargo.toml", "rdkafka ="),
+        lacks: &[],
+    },
+    Driver {
+        name: "rskafka",
+        command: || Command::new(installed("rust/debug/rskafka")),
+        is_always_installed: false,
+        version: Version::Pinned("rust/Cargo.toml", "rskafka ="),
+        lacks: &[Idempotence, Group("classic"), Group("consumer")],
+    },
+    Driver {
+        name: "Java",
+        command: || Client::Java.command(),
+        is_always_installed: true,
+        version: Version::Pinned("java/pom.xml", "kafka-tools"),
+        lacks: &[],
+    },
+    Driver {
+        name: "franz-go",
+        command: || Client::Go.command(),
+        is_always_installed: true,
+        version: Version::Pinned("go/go.mod", "franz-go v"),
+        lacks: &[],
+    },
+    Driver {
+        name: "sarama",
+        command: || Command::new(installed("bin/quorate-sarama-client")),
+        is_always_installed: false,
+        version: Version::Pinned("sarama/go.mod", "sarama v"),
+        lacks: &[Group("consumer")],
+    },
+];
+
+impl Driver {
+    pub(super) fn has(&self, feature: Feature) -> bool {
+        match feature {
+            MixedGroup => self.has(Group("classic")) && self.has(Group("consumer")),
+            _ => !self.lacks.contains(&feature),
+        }
+    }
+
+    pub(super) fn version(&self) -> String {
+        let (text, before) = match self.version {
+            Version::Pinned(file, before) => (fs::read_to_string(script(file)).unwrap(), before),
+            Version::OfKcat => (run(Command::new("kcat").arg("-V"), "", TIMEOUT).stdout, "Version"),
+        };
+        let (_, rest) = text.split_once(before).unwrap();
+        let number = rest.chars().skip_while(|c| !c.is_ascii_digit());
+        number.take_while(|c| c.is_ascii_digit() || *c == '.').collect()
+    }
+}
+
+fn node(file: &str) -> Command {
+    let mut node = Command::new("node");
+    node.env("NODE_PATH", installed("node/node_modules")).arg(script("node").join(file));
+    node
+}
+
+fn with_librdkafka(mut command: Command) -> Command {
+    command.env("LD_LIBRARY_PATH", installed("librdkafka-shared/usr/lib"));
+    command
+}
