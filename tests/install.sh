@@ -87,8 +87,9 @@ node_clients() {
     mkdir -p "$deps/node"
     cp "$root"/tests/clients/node/package*.json "$deps/node/"
     # node-rdkafka is compiled with the headers of the installed Node.js, and linked with the shared librdkafka.
-    (cd "$deps/node" && again env BUILD_LIBRDKAFKA=0 CXXFLAGS=-O0 CPATH="$shared/usr/include/librdkafka" \
-        LIBRARY_PATH="$shared/usr/lib" npm_config_nodedir="$(node -p 'path.resolve(process.execPath, "../..")')" \
+    prefix=$(node -p 'path.resolve(process.execPath, "../..")')
+    (cd "$deps/node" && again env BUILD_LIBRDKAFKA=0 CXXFLAGS=-O0 npm_config_nodedir="$prefix" \
+        CPATH="$shared/usr/include/librdkafka:$prefix/include" LIBRARY_PATH="$shared/usr/lib" \
         npm ci --no-audit --no-fund --loglevel error)
     touch "$mark"
 }

@@ -12,7 +12,6 @@ use quorate_tests::{
 
 /// The configuration of the brokers that librdkafka's suite expects, besides their racks.
 const LIBRDKAFKA_CONFIGS: &str = "num.partitions=4\n\
-                                  group.initial.rebalance.delay.ms=0\n\
                                   group.min.session.timeout.ms=1000\n\
                                   replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector\n";
 const TOOL_CONFIGS: &str = "group.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=1\n";
@@ -46,17 +45,20 @@ fn start_kafka(count: u16, configs: &str) -> Kafka {
 
 fn run_librdkafka(scenario: &str, configs: &str) {
     let configs = format!("{LIBRDKAFKA_CONFIGS}{configs}");
-    let suite = |bootstrap: &str| {
+    let suite = |bootstrap: &str, protocol| {
         let mut suite = python("../librdkafka/suite.py");
-        suite.args([bootstrap, scenario]).arg(Path::new(env!("CARGO_TARGET_TMPDIR")).join("librdkafka"));
+        suite
+            .args([bootstrap, scenario, protocol])
+            .arg(Path::new(env!("CARGO_TARGET_TMPDIR")).join("librdkafka"));
         suite.args(env::var("CASES").unwrap_or_default().split_whitespace());
-        assert!(suite.status().unwrap().success());
+        suite.status().unwrap().success()
     };
-    match env::var("BROKER").as_deref() {
-        Ok("kafka") => suite(&start_kafka(3, &configs).bootstrap()),
-        Ok("quorate") | Err(_) => suite(&start_quorate(&configs).bootstrap()),
+    let has_passed = ["classic", "consumer"].map(|protocol| match env::var("BROKER").as_deref() {
+        Ok("kafka") => suite(&start_kafka(3, &configs).bootstrap(), protocol),
+        Ok("quorate") | Err(_) => suite(&start_quorate(&configs).bootstrap(), protocol),
         Ok(other) => panic!("BROKER is {other}: set it to kafka or quorate"),
-    }
+    });
+    assert_eq!(has_passed, [true; 2]);
 }
 
 #[test]

@@ -1,7 +1,8 @@
-"""Runs the cases of librdkafka's test suite that need a broker, with both group protocols.
+"""Runs the cases of librdkafka's test suite that need a broker.
 
-  suite.py BOOTSTRAP SCENARIO LOG_DIRECTORY [PREFIX...]
+  suite.py BOOTSTRAP SCENARIO PROTOCOL LOG_DIRECTORY [PREFIX...]
 
+The cluster must be new, because some cases subscribe to patterns. PROTOCOL is the group protocol: classic or consumer.
 SCENARIO is librdkafka's name for the configuration of the brokers: default or noautocreate. A PREFIX selects cases,
 such as 0081 or 0081/do_test_ListOffsets. Each case has its own process, because a timeout ends the test runner.
 """
@@ -18,7 +19,7 @@ from pathlib import Path
 HERE = Path(__file__).absolute().parent
 DEPS = HERE.parents[2] / ".deps"
 LIBRDKAFKA = DEPS / "librdkafka-shared"
-PROTOCOLS = ["classic", "consumer"]
+TESTS = LIBRDKAFKA / "tests"
 # The cases mostly wait.
 PARALLEL_CASES = 8
 TIMEOUT_MULTIPLIER = 3
@@ -29,7 +30,7 @@ SKIPPED.read_string((HERE / "skipped.ini").read_text())
 
 def numbers(scenario):
     """Returns the numbers of the tests that need a broker, from the table in test.c."""
-    table = (LIBRDKAFKA / "tests/test.c").read_text().split("struct test tests[]")[1].split("{NULL}")[0]
+    table = (TESTS / "test.c").read_text().split("struct test tests[]")[1].split("{NULL}")[0]
     found = set()
     for entry in table.split("_TEST(")[1:]:
         scenarios = re.search(r'\.scenario = "(.*)"', entry)
@@ -43,47 +44,49 @@ def cases(number):
     """Splits a test into its subtests if one of them is skipped: the runner can select them, but not exclude them."""
     if not any(section.startswith(f"{number}/") for section in SKIPPED):
         return [number]
-    (source,) = (LIBRDKAFKA / "tests").glob(f"{number}-*.c*")
+    (source,) = TESTS.glob(f"{number}-*.c*")
     functions = re.findall(r"^(?:\w+ )*(\w+)\([^;{]*\{$(.*?)^\}", source.read_text(), re.MULTILINE | re.DOTALL)
     return [f"{number}/{name}" for name, body in functions if "SUB_TEST" in body]
 
 
 class Suite:
-    def __init__(self, bootstrap, scenario, logs):
+    def __init__(self, bootstrap, scenario, protocol, logs):
         self.scenario = scenario
-        self.logs = Path(logs, scenario).absolute()
+        self.variant = {scenario, protocol}
+        self.logs = Path(logs, f"{scenario}-{protocol}").absolute()
         self.logs.mkdir(parents=True, exist_ok=True)
         config = f"bootstrap.servers={bootstrap}\ntest.timeout.multiplier={TIMEOUT_MULTIPLIER}\n"
         (self.logs / "test.conf").write_text(config)
         self.environment = os.environ | {
             "LD_LIBRARY_PATH": LIBRDKAFKA / "usr/lib",
+            "RDKAFKA_TEST_CONF": self.logs / "test.conf",
+            "TEST_CONSUMER_GROUP_PROTOCOL": protocol,
             "BROKERS": bootstrap,
             "KAFKA_PATH": HERE,
             "CLASSPATH": DEPS / "java/jars/*",
         }
 
-    def execute(self, case, protocol, log):
+    def execute(self, case, log):
         number, _, subtest = case.partition("/")
         environment = self.environment | {
             "TESTS": number,
-            "TEST_CONSUMER_GROUP_PROTOCOL": protocol,
             # The names of topics and groups are derived from it.
             "TEST_SEED": str(int.from_bytes(os.urandom(3), "big")),
         }
         if subtest:
             environment["SUBTESTS"] = f"{subtest}:"
-        command = [LIBRDKAFKA / "tests/test-runner", "-p1", "-L", "-V", "4.4.0", "-s", self.scenario]
+        command = [TESTS / "test-runner", "-p1", "-L", "-V", "4.4.0", "-s", self.scenario]
         with log.open("w") as output:
-            return subprocess.call(command, cwd=self.logs, env=environment, stdout=output, stderr=output) == 0
+            return subprocess.call(command, cwd=TESTS, env=environment, stdout=output, stderr=output) == 0
 
-    def outcome(self, case, protocol):
+    def outcome(self, case):
         """Returns the result of a case and its explanation."""
-        is_listed = case in SKIPPED and SKIPPED[case].get("protocol", protocol) == protocol
+        is_listed = case in SKIPPED and self.variant.issuperset(SKIPPED[case].get("only", "").split())
         entry = SKIPPED[case] if is_listed else {}
         if is_listed and "stops_at" not in entry:
             return "skipped", entry["reason"]
-        log = self.logs / f"{case.replace('/', '-')}-{protocol}.log"
-        has_passed = self.execute(case, protocol, log)
+        log = self.logs / f"{case.replace('/', '-')}.log"
+        has_passed = self.execute(case, log)
         output = log.read_text(errors="replace")
         if is_listed:
             if not has_passed and entry["stops_at"] in output:
@@ -96,19 +99,18 @@ class Suite:
         omitted = re.findall(r"(?:SKIPPING TEST|: SKIP): (?!Filtered)([^\n\]\x1b]*)", output)
         return "passed", "; ".join(f"librdkafka omits a part: {reason}" for reason in sorted(set(omitted)))
 
-    def run(self, case, protocol):
-        result, explanation = self.outcome(case, protocol)
-        print(f"{result:8}{protocol:9}{case}  {explanation}\n", end="", flush=True)
+    def run(self, case):
+        result, explanation = self.outcome(case)
+        print(f"{result:8}{case}  {explanation}\n", end="", flush=True)
         return result
 
 
-def main(bootstrap, scenario, logs, *prefixes):
-    suite = Suite(bootstrap, scenario, logs)
+def main(bootstrap, scenario, protocol, logs, *prefixes):
+    suite = Suite(bootstrap, scenario, protocol, logs)
     selected = [case for number in numbers(scenario) for case in cases(number) if case.startswith(prefixes or "")]
     with ThreadPoolExecutor(PARALLEL_CASES) as pool:
-        runs = [pool.submit(suite.run, case, protocol) for protocol in PROTOCOLS for case in selected]
-    results = Counter(run.result() for run in runs)
-    print(f"{scenario}: {dict(results)}")
+        results = Counter(pool.map(suite.run, selected))
+    print(f"{scenario}, {protocol}: {dict(results)}")
     sys.exit(1 if results["FAILED"] else 0)
 
 

@@ -54,9 +54,8 @@ const FEATURES: [Feature; 15] = [
 ];
 
 /// The timestamps of the records are older than the default retention.
-const CONFIGS: &str = "log.retention.ms=-1\n\
-                       group.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=5\n\
-                       group.consumer.min.heartbeat.interval.ms=500\ngroup.consumer.heartbeat.interval.ms=500\n";
+const CONFIGS: &str =
+    "log.retention.ms=-1\ngroup.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=5\n";
 const FAILED: &str = "**fails**";
 
 impl Feature {
