@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 import sys
+from contextlib import asynccontextmanager
 
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic
@@ -39,18 +40,26 @@ async def subscribe(bootstrap, topic, group, _protocol):
                 print(driver.decode(record.value))
 
 
+@asynccontextmanager
+async def admin_client(bootstrap):
+    admin = AIOKafkaAdminClient(bootstrap_servers=bootstrap)
+    await admin.start()
+    yield admin
+    await admin.close()
+
+
 async def create(bootstrap, topic, partitions):
-    async with AIOKafkaAdminClient(bootstrap_servers=bootstrap) as admin:
+    async with admin_client(bootstrap) as admin:
         await admin.create_topics([NewTopic(topic, partitions, 3)])
 
 
 async def list_topics(bootstrap):
-    async with AIOKafkaAdminClient(bootstrap_servers=bootstrap) as admin:
+    async with admin_client(bootstrap) as admin:
         print(*await admin.list_topics(), sep="\n")
 
 
 async def delete(bootstrap, topic):
-    async with AIOKafkaAdminClient(bootstrap_servers=bootstrap) as admin:
+    async with admin_client(bootstrap) as admin:
         await admin.delete_topics([topic])
 
 
