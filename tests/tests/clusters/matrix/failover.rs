@@ -10,7 +10,7 @@ use super::{
     records::{numbered, parse},
 };
 
-/// The records of a step fit into a pipe, so that sending them does not wait for the driver.
+/// Three steps fit into a pipe, so that sending does not wait for the driver while the leader is paused.
 const STEP_RECORDS: usize = 50;
 const RECORDS: usize = 30 * STEP_RECORDS;
 
@@ -24,10 +24,13 @@ pub(super) fn kill_the_leader(case: &mut Case) {
     for (step, records) in numbered(0..RECORDS).chunks(STEP_RECORDS).enumerate() {
         producer.send(records);
         match step {
-            0 => wait_for("the first record", TIMEOUT, || (!consumer.lines().is_empty()).then_some(())),
+            0..10 => {
+                let has_arrived = || (consumer.lines().len() > step * STEP_RECORDS).then_some(());
+                wait_for("the first record of a step", TIMEOUT, has_arrived);
+            }
             // The pause leaves requests without a response at the time of the kill.
             10 => leader.signal(Signal::STOP),
-            12 => leader.kill(),
+            11 => leader.kill(),
             _ => {}
         }
     }

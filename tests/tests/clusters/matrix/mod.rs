@@ -56,6 +56,7 @@ const FEATURES: [Feature; 15] = [
 /// The timestamps of the records are older than the default retention.
 const CONFIGS: &str =
     "log.retention.ms=-1\ngroup.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=5\n";
+const CLIENTS_PER_THREAD: usize = 3;
 const FAILED: &str = "**fails**";
 
 impl Feature {
@@ -148,7 +149,13 @@ fn each_client_works_with_each_of_its_features() {
         // The tests of `clients` have every codec.
         features.retain(|feature| !matches!(feature, Feature::Codec(_)));
     }
-    let rows: String = DRIVERS.iter().filter(is_selected).map(|driver| row(driver, &features)).collect();
+    let drivers: Vec<_> = DRIVERS.iter().filter(is_selected).collect();
+    let test = |drivers: &[&Driver]| drivers.iter().map(|driver| row(driver, &features)).collect::<String>();
+    let rows: String = std::thread::scope(|scope| {
+        let threads: Vec<_> =
+            drivers.chunks(CLIENTS_PER_THREAD).map(|drivers| scope.spawn(|| test(drivers))).collect();
+        threads.into_iter().map(|thread| thread.join().unwrap()).collect()
+    });
     assert!(!rows.is_empty(), "CLIENTS has no known name: see docs/clients.md");
     let names: Vec<String> = features.iter().map(|feature| feature.name()).collect();
     let table = format!("| client | {} |\n|---|{}\n{rows}", names.join(" | "), ":-:|".repeat(names.len()));
