@@ -18,6 +18,7 @@ mod group_histories;
 mod histories;
 mod kafka_configuration;
 mod limits;
+mod matrix;
 mod outage;
 mod procedures;
 mod quickstart;
