@@ -2,7 +2,7 @@
 # output; `make fix` applies automatic fixes.
 .DEFAULT_GOAL := help
 .PHONY: help build deps test verify check format lint docs tidy fix simulate conformance sanitize bench backends \
-	differences clients
+	compare corpus clients
 
 CARGO ?= cargo
 # Always select the same packages, so that cargo resolves the same features for shared dependencies and builds each
@@ -69,10 +69,11 @@ clients: ## groups with further clients: kafkajs, sarama, aiokafka
 	tests/install.sh clients
 	CLIENTS=all $(TEST) --test clusters group_clients -- --nocapture
 
-differences: ## sends admin requests to Quorate and to Apache Kafka from its jars, and prints the differences
-	tests/install.sh
-	$(MAKE) build
-	$(CARGO) run --release --locked -p quorate-tests --bin differences
+compare: deps build ## compares every version of every API with Apache Kafka from its jars (APIS="Fetch" selects APIs)
+	$(CARGO) run --release --locked -p quorate-tests --bin compare -- $(APIS)
+
+corpus: deps build ## records the requests of real clients as seeds for the fuzz test
+	$(CARGO) run --release --locked -p quorate-tests --bin corpus
 
 bench: ## measures against Apache Kafka from its jars (STEPS="groups commits" selects steps); keep the machine otherwise idle
 	tests/install.sh bench

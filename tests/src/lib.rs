@@ -9,4 +9,5 @@ pub mod etcd;
 pub mod generated;
 pub mod kafka;
 pub mod namespace;
+pub mod scenarios;
 pub mod test_clusters;

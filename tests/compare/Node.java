@@ -1,0 +1,76 @@
+import com.fasterxml.jackson.databind.JsonNode;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.concurrent.Callable;
+import org.apache.kafka.common.protocol.ApiKeys;
+
+/** A cluster of one node, which is broker and controller. */
+final class Node {
+    private static final Duration TIMEOUT = Duration.ofMinutes(2);
+    private static final long POLL_INTERVAL_MS = 2;
+
+    private final Listener broker;
+    private final Listener controller;
+    private int barriers = 0;
+
+    /** Waits until the node coordinates groups and has producer ids. The controller listener has the next port. */
+    Node(int port) throws Exception {
+        broker = new Listener(port);
+        controller = new Listener(port + 1);
+        create("barrier");
+        awaitSuccess(ApiKeys.FIND_COORDINATOR, "{coordinatorKeys: [group]}");
+        awaitSuccess(ApiKeys.OFFSET_FETCH, "{groups: [{groupId: group}]}");
+        awaitSuccess(ApiKeys.INIT_PRODUCER_ID, "{transactionalId: null}");
+    }
+
+    Listener listener(boolean isForController) {
+        return isForController ? controller : broker;
+    }
+
+    /** Replaces the topics of the last run by an empty one, and returns its id. */
+    JsonNode resetTopics() throws Exception {
+        for (JsonNode topic : broker.call(ApiKeys.METADATA, "{topics: null}").get("topics")) {
+            if (!topic.get("isInternal").asBoolean() && !topic.get("name").asText().equals("barrier")) {
+                broker.call(ApiKeys.DELETE_TOPICS, "{topics: [{name: " + topic.get("name") + "}], timeoutMs: 30000}");
+            }
+        }
+        JsonNode id = create("topic");
+        awaitMetadata();
+        awaitSuccess(ApiKeys.DESCRIBE_PRODUCERS, "{topics: [{name: topic, partitionIndexes: [0, 1]}]}");
+        return id;
+    }
+
+    /**
+     * Waits until the broker has acted on all changes of the metadata. Kafka's broker shows a batch of changes before
+     * it acts on them, so only a second change proves that it has completed the batch of the first.
+     */
+    void awaitMetadata() throws Exception {
+        String resource = "{resources: [{resourceType: 2, resourceName: barrier, %s}]}";
+        String describe = resource.formatted("configurationKeys: [retention.ms]");
+        for (int change = 0; change < 2; change++) {
+            int value = ++barriers;
+            String alter = resource.formatted("configs: [{name: retention.ms, value: " + value + "}]");
+            broker.call(ApiKeys.INCREMENTAL_ALTER_CONFIGS, alter);
+            await(alter, () -> broker.call(ApiKeys.DESCRIBE_CONFIGS, describe).findPath("value").asInt() == value);
+        }
+    }
+
+    private JsonNode create(String topic) throws Exception {
+        String request = "{topics: [{name: " + topic + ", numPartitions: 2, replicationFactor: 1}]}";
+        return broker.call(ApiKeys.CREATE_TOPICS, request).findValue("topicId");
+    }
+
+    private void awaitSuccess(ApiKeys api, String request) throws Exception {
+        await(request, () -> broker.call(api, request).findValuesAsText("errorCode").stream().allMatch("0"::equals));
+    }
+
+    private void await(String request, Callable<Boolean> condition) throws Exception {
+        Instant deadline = Instant.now().plus(TIMEOUT);
+        while (!condition.call()) {
+            if (Instant.now().isAfter(deadline)) {
+                throw new IllegalStateException(broker + " timed out: " + request);
+            }
+            Thread.sleep(POLL_INTERVAL_MS);
+        }
+    }
+}

@@ -1,0 +1,115 @@
+import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.node.ObjectNode;
+import com.fasterxml.jackson.databind.node.TextNode;
+import java.util.HashMap;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+import org.apache.kafka.common.Uuid;
+import org.apache.kafka.common.protocol.ApiKeys;
+
+/** Plays a scenario in one version against one node. */
+final class Run {
+    private static final Pattern VARIABLE = Pattern.compile("\"\\$(\\w+)\"");
+    private static final Pattern COLUMN = Pattern.compile("\\$(\\d)");
+
+    private final Node node;
+    private final Scenario scenario;
+    private final short version;
+    private final Map<String, JsonNode> variables = new HashMap<>();
+    private final Map<String, JsonNode> responses = new LinkedHashMap<>();
+    private boolean mayHaveChangedMetadata = false;
+    private boolean hasTestedApi = false;
+
+    /** Plays every scenario in all of Kafka's versions against the node at PORT, so that a proxy can record them. */
+    public static void main(String[] arguments) throws Exception {
+        Node node = new Node(Integer.parseInt(arguments[0]));
+        for (Scenario scenario : Scenario.readAll()) {
+            ApiKeys api = scenario.api();
+            if (!scenario.isForController()) {
+                for (short version = api.oldestVersion(); version <= api.latestVersion(false); version++) {
+                    new Run(node, scenario, version).play();
+                }
+            }
+        }
+    }
+
+    Run(Node node, Scenario scenario, short version) {
+        this.node = node;
+        this.scenario = scenario;
+        this.version = version;
+    }
+
+    /** Returns the normalized responses by the names of their cases. */
+    Map<String, JsonNode> play() throws Exception {
+        variables.put("topicId", node.resetTopics());
+        variables.put("unknownId", TextNode.valueOf(new Uuid(7, 7).toString()));
+        variables.put("group", TextNode.valueOf(scenario.api().name + version));
+        playCases(scenario.cases());
+        if (!hasTestedApi) {
+            throw new IllegalStateException(scenario.title() + " has no case for version " + version);
+        }
+        return responses;
+    }
+
+    private void playCases(JsonNode cases) throws Exception {
+        for (var entry : cases.properties()) {
+            ObjectNode fields = entry.getValue().deepCopy();
+            if (version < fields.path("_since").asInt(version) || version > fields.path("_until").asInt(version)) {
+                continue;
+            }
+            JsonNode following = fields.path("_then");
+            fields.remove("_then");
+            for (JsonNode row : fields.has("_each") ? fields.remove("_each") : List.of(fields.arrayNode())) {
+                int column = 1;
+                for (JsonNode value : row.isArray() ? row : List.of(row)) {
+                    variables.put(String.valueOf(column++), substitute(value));
+                }
+                send(entry.getKey(), fields);
+                playCases(following);
+            }
+        }
+    }
+
+    private void send(String template, ObjectNode fields) throws Exception {
+        String name = COLUMN.matcher(template).replaceAll(column -> Responses.text(variable(column.group(1))));
+        boolean isTested = !fields.has("_api");
+        ApiKeys api = isTested ? scenario.api() : Scenario.api(fields.get("_api").asText());
+        if (isTested) {
+            scenario.defaults().properties().forEach(field -> fields.putIfAbsent(field.getKey(), field.getValue()));
+            hasTestedApi = true;
+        }
+        if (mayHaveChangedMetadata && !api.forwardable) {
+            node.awaitMetadata();
+        }
+        mayHaveChangedMetadata = api.forwardable;
+        Listener listener = node.listener(isTested && scenario.isForController());
+        JsonNode response;
+        try {
+            response = listener.call(api, isTested ? version : api.latestVersion(false), substitute(fields));
+        } catch (Exception failure) {
+            throw new IllegalStateException(scenario.title() + " v" + version + ": " + name, failure);
+        }
+        for (var saved : fields.path("_save").properties()) {
+            JsonNode value = response.at(saved.getValue().asText());
+            // The comparison reports the missing field; the following cases are still sent.
+            variables.put(saved.getKey(), value.isMissingNode() ? variable("unknownId") : value);
+        }
+        if (responses.put(name, Responses.normalize("", response, variables)) != null) {
+            throw new IllegalStateException(scenario.title() + " has two cases with the name: " + name);
+        }
+    }
+
+    private JsonNode substitute(JsonNode template) throws Exception {
+        Matcher names = VARIABLE.matcher(template.toString());
+        String json = names.replaceAll(name -> Matcher.quoteReplacement(variable(name.group(1)).toString()));
+        return Scenario.YAML.readTree(json);
+    }
+
+    private JsonNode variable(String name) {
+        return Objects.requireNonNull(variables.get(name), "undefined variable " + name);
+    }
+}
