@@ -3,6 +3,7 @@ import com.fasterxml.jackson.databind.node.TextNode;
 import java.io.DataInputStream;
 import java.io.EOFException;
 import java.net.Socket;
+import java.net.SocketTimeoutException;
 import java.nio.ByteBuffer;
 import java.util.List;
 import java.util.Map;
@@ -17,14 +18,14 @@ import org.apache.kafka.common.requests.RequestUtils;
 
 /** A listener on this machine. */
 record Listener(int port) {
-    private static final int TIMEOUT_MS = 60_000;
+    private static final int TIMEOUT_MS = 20_000;
 
     /** Sends a request, which is written in YAML, in its newest version. */
     JsonNode call(ApiKeys api, String fields) throws Exception {
         return call(api, api.latestVersion(false), Scenario.YAML.readTree(fields));
     }
 
-    /** Sends a request on a new connection. Returns the response, or the text "closed". */
+    /** Sends a request on a new connection. Returns the response, or a text that describes its absence. */
     JsonNode call(ApiKeys api, short version, JsonNode fields) throws Exception {
         RequestHeader header = new RequestHeader(api, version, "compare", 1);
         ApiMessage request = Messages.request(api, version, fields);
@@ -37,6 +38,8 @@ record Listener(int port) {
             return decode(api, version, input.readNBytes(input.readInt()));
         } catch (EOFException closed) {
             return TextNode.valueOf("closed");
+        } catch (SocketTimeoutException timeout) {
+            return TextNode.valueOf("no response");
         }
     }
 

@@ -27,6 +27,10 @@ final class Responses {
         if (json.isObject()) {
             ObjectNode struct = Scenario.YAML.createObjectNode();
             json.forEachEntry((name, value) -> struct.set(name, normalize(name, value, variables)));
+            if (json.path("currentVoters").size() > 0) {
+                // The number of elections depends on time.
+                struct.remove("leaderEpoch");
+            }
             return struct;
         }
         if (json.isArray() && (json.isEmpty() || json.get(0).isObject())) {

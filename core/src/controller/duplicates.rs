@@ -7,3 +7,10 @@ pub fn duplicates<T: Copy + Ord>(items: impl IntoIterator<Item = T>) -> BTreeSet
     let mut seen = BTreeSet::new();
     items.into_iter().filter(|item| !seen.insert(*item)).collect()
 }
+
+/// Returns the first item with each key. A short request must not get a large description many times.
+pub fn distinct<T, K: Ord>(mut items: Vec<T>, key: impl Fn(&T) -> K) -> Vec<T> {
+    let mut seen = BTreeSet::new();
+    items.retain(|item| seen.insert(key(item)));
+    items
+}

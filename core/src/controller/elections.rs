@@ -1,5 +1,7 @@
 //! Handles ElectLeaders requests (KIP-460).
 
+use std::sync::Arc;
+
 use crate::metadata::{
     Command, Image,
     command::{ElectLeaders, Election, PartitionKey},
@@ -9,7 +11,7 @@ use crate::metadata::{
 /// A partition of an ElectLeaders request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestedElection {
-    pub topic: String,
+    pub topic: Arc<str>,
     pub partition: i32,
 }
 
@@ -23,9 +25,7 @@ pub fn needed_elections(image: &Image, election: Election) -> Vec<RequestedElect
     let topics = image.names.values().filter_map(|id| image.topics.get(id));
     let partitions = topics.flat_map(|topic| (0_i32..).zip(&topic.partitions).map(move |one| (topic, one)));
     let needed = partitions.filter(|(_, (_, partition))| is_needed(partition));
-    needed
-        .map(|(topic, (partition, _))| RequestedElection { topic: topic.name.to_string(), partition })
-        .collect()
+    needed.map(|(topic, (partition, _))| RequestedElection { topic: topic.name.clone(), partition }).collect()
 }
 
 /// Returns the command that elects the leaders. Its output has a result for each partition, in this order.
@@ -52,7 +52,7 @@ mod tests {
         assert_eq!(needed_elections(&metadata.image, Election::Preferred), []);
         metadata.fence(1);
         metadata.unfence(1);
-        let of = |topic: &str, partition| RequestedElection { topic: topic.to_owned(), partition };
+        let of = |topic: &str, partition| RequestedElection { topic: topic.into(), partition };
         assert_eq!(needed_elections(&metadata.image, Election::Preferred), [of("orders", 0)]);
         let requested = [of("orders", 0), of("other", 0), of("orders", 1)];
         let elected = metadata.accept(plan_elections(&metadata.image, Election::Preferred, &requested));

@@ -21,7 +21,7 @@ mod topics_test;
 
 pub use configs::{ConfigPlan, ConfigPlanner, plan_configs};
 pub use decide::{Decision, PRODUCER_ID_BLOCK, controller_up, decide};
-pub use duplicates::duplicates;
+pub use duplicates::{distinct, duplicates};
 pub use elections::{RequestedElection, needed_elections, plan_elections};
 pub use liveness::{BrokerSession, Heartbeat, HeartbeatResponse, Liveness};
 pub use placement::{PlacementError, place};

@@ -152,6 +152,9 @@ pub fn plan_deletion(
             let message = "Topic name and topic id can not both be specified.";
             return Err(RequestError::new(ErrorCode::INVALID_REQUEST, message));
         }
+        None if id.0.is_nil() => {
+            Err((ErrorCode::INVALID_REQUEST, "Specify a topic name or a topic id.".to_owned()))
+        }
         Some(name) => image
             .topic(name)
             .ok_or((ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, format!("There is no topic '{name}'."))),

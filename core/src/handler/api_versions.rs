@@ -1,7 +1,5 @@
 //! ApiVersions (KIP-35, KIP-511, KIP-584, KIP-1242): derived from the table that also dispatches requests.
 
-use bytes::BytesMut;
-
 use super::{
     Handlers,
     request::{CloseReason, ConnectionContext, Request, Response},
@@ -46,12 +44,7 @@ pub(super) fn handle(
         Some(error) => ApiVersionsResponse::default().with_error_code(error.0),
         None => response(handlers, context, request.version),
     };
-    let mut encoded = Ok(());
-    let response = request.respond_raw(|buffer: &mut BytesMut| {
-        encoded = bodies::encode(buffer, &response, ApiKey::API_VERSIONS, request.version.min(RESPONSE_MAX));
-    });
-    encoded.map_err(|error| CloseReason(error.to_string()))?;
-    Ok(response)
+    Ok(request.respond_up_to(&response, RESPONSE_MAX))
 }
 
 /// The request's fields. They are decoded here because the codec does not have version 5.
@@ -89,10 +82,13 @@ impl DecodedRequest {
         let Some(cluster) = &self.cluster else {
             return (self.node != NodeId::NONE).then_some(ErrorCode::INVALID_REQUEST);
         };
+        if self.node == NodeId::NONE {
+            return Some(ErrorCode::INVALID_REQUEST);
+        }
         // Not checked before this node has a cluster id.
         let own = handlers.broker.image().bootstrap?.cluster;
         let elsewhere = *cluster != base64_id(own);
-        let another = self.node != NodeId::NONE && self.node != handlers.broker.node();
+        let another = self.node != handlers.broker.node();
         (elsewhere || another).then_some(ErrorCode::REBOOTSTRAP_REQUIRED)
     }
 }

@@ -36,7 +36,7 @@ impl Forwarded for DeleteTopicsRequest {
         self
     }
 
-    fn downgrade(mut response: DeleteTopicsResponse, version: i16) -> DeleteTopicsResponse {
+    fn downgrade(&self, mut response: DeleteTopicsResponse, version: i16) -> DeleteTopicsResponse {
         for topic in &mut response.responses {
             topic.topic_id = if version >= 6 { topic.topic_id } else { TopicId::default().0 };
             topic.error_message = topic.error_message.take().filter(|_| version >= 5);

@@ -1,12 +1,16 @@
-//! DescribeCluster (KIP-700, KIP-919, KIP-1073).
+//! DescribeCluster (KIP-700, KIP-919, KIP-1073): the brokers, or on a controller listener the controllers.
+
+use std::sync::Arc;
 
 use super::{
-    Handlers, authorized_operations, metadata,
-    request::{CloseReason, ConnectionContext, Request, Response},
+    Handlers, authorized_operations, describe_quorum, forwarding,
+    metadata::{self, Reachable},
+    request::{CloseReason, ConnectionContext, PendingResponse, Request},
 };
 use crate::{
     ids::{NodeId, base64_id},
     protocol::{
+        apis::ListenerPurposes,
         bodies::{DescribeClusterRequest, DescribeClusterResponse, describe_cluster_response::*, text},
         errors::ErrorCode,
     },
@@ -16,46 +20,70 @@ use crate::{
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-pub(super) fn handle(
+pub(super) fn begin(
     handlers: &Handlers,
     context: &ConnectionContext,
-    request: &Request,
-) -> Result<Response, CloseReason> {
+    request: Request,
+) -> Result<PendingResponse, CloseReason> {
     let requested: DescribeClusterRequest = request.decode()?;
-    let refused = match requested.endpoint_type {
-        BROKERS => None,
-        CONTROLLERS => Some((ErrorCode::MISMATCHED_ENDPOINT_TYPE, "this is a listener of brokers")),
-        _ => Some((
-            ErrorCode::UNSUPPORTED_ENDPOINT_TYPE,
-            "an endpoint is a broker's (1) or a controller's (2)",
-        )),
-    };
-    let mut response = DescribeClusterResponse::default().with_controller_id(NodeId::NONE.0.into());
-    if let Some((error, message)) = refused {
-        response.error_code = error.0;
-        response.error_message = Some(text(message));
-        return Ok(request.respond(&response));
+    let own_type =
+        if context.purposes.intersects(ListenerPurposes::CONTROLLER) { CONTROLLERS } else { BROKERS };
+    if requested.endpoint_type != own_type {
+        return Ok(PendingResponse::Ready(
+            request.respond(&wrong_type(requested.endpoint_type, request.version)),
+        ));
     }
     let image = handlers.broker.image_arc();
-    let brokers = metadata::reachable(handlers, &image, &context.listener, requested.include_fenced_brokers);
-    response.cluster_id =
-        text(image.bootstrap.map(|bootstrap| base64_id(bootstrap.cluster)).unwrap_or_default());
-    response.controller_id = metadata::admin_target(handlers, &brokers).0.into();
-    response.cluster_authorized_operations =
-        authorized_operations::cluster(requested.include_cluster_authorized_operations);
-    response.brokers = brokers
-        .into_iter()
-        .map(|broker| {
-            let mut described = DescribeClusterBroker::default()
-                .with_broker_id(broker.node.0.into())
-                .with_host(text(broker.host))
-                .with_port(i32::from(broker.port))
-                .with_rack(broker.rack.map(text));
-            if request.version >= 2 {
-                described.is_fenced = broker.fenced;
-            }
-            described
-        })
-        .collect();
-    Ok(request.respond(&response))
+    let operations = authorized_operations::cluster(requested.include_cluster_authorized_operations);
+    let response = DescribeClusterResponse::default()
+        .with_endpoint_type(own_type)
+        .with_cluster_id(text(
+            image.bootstrap.map(|bootstrap| base64_id(bootstrap.cluster)).unwrap_or_default(),
+        ))
+        .with_cluster_authorized_operations(operations);
+    if own_type == BROKERS {
+        let brokers =
+            metadata::reachable(handlers, &image, &context.listener, requested.include_fenced_brokers);
+        let target = metadata::admin_target(handlers, &brokers);
+        return Ok(PendingResponse::Ready(request.respond(&with_nodes(response, target, brokers))));
+    }
+    let (broker, client) = (Arc::clone(&handlers.broker), forwarding::client_identity(context));
+    Ok(PendingResponse::later(async move {
+        let controllers = describe_quorum::controllers(&broker, &client).await;
+        request.respond(&with_nodes(response, controllers.active, controllers.members))
+    }))
+}
+
+fn wrong_type(requested: i8, version: i16) -> DescribeClusterResponse {
+    let (error, message) = match requested {
+        BROKERS => {
+            (ErrorCode::MISMATCHED_ENDPOINT_TYPE, "this is a controller listener: use --bootstrap-controller")
+        }
+        CONTROLLERS => {
+            (ErrorCode::MISMATCHED_ENDPOINT_TYPE, "this is a broker listener: use --bootstrap-server")
+        }
+        _ => (ErrorCode::UNSUPPORTED_ENDPOINT_TYPE, "an endpoint is a broker's (1) or a controller's (2)"),
+    };
+    // Version 0 has neither error.
+    let error = if version == 0 { ErrorCode::INVALID_REQUEST } else { error };
+    DescribeClusterResponse::default()
+        .with_controller_id(NodeId::NONE.0.into())
+        .with_error_code(error.0)
+        .with_error_message(Some(text(message)))
+}
+
+fn with_nodes(
+    response: DescribeClusterResponse,
+    controller: NodeId,
+    nodes: Vec<Reachable>,
+) -> DescribeClusterResponse {
+    let nodes = nodes.into_iter().map(|node| {
+        DescribeClusterBroker::default()
+            .with_broker_id(node.node.0.into())
+            .with_host(text(node.host))
+            .with_port(i32::from(node.port))
+            .with_rack(node.rack.map(text))
+            .with_is_fenced(node.fenced)
+    });
+    response.with_controller_id(controller.0.into()).with_brokers(nodes.collect())
 }

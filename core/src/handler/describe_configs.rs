@@ -7,6 +7,7 @@ use super::{
     request::{CloseReason, Request, Response},
 };
 use crate::{
+    controller::distinct,
     ids::NodeId,
     metadata::{
         Image,
@@ -27,6 +28,10 @@ use crate::{
     },
 };
 
+/// Limits the resources of a request besides one for each topic and each group with configs. Any group name
+/// has a description of many kilobytes.
+const OTHER_RESOURCES_MAX: usize = 10_000;
+
 pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, CloseReason> {
     let requested: DescribeConfigsRequest = request.decode()?;
     let image = handlers.broker.image_arc();
@@ -39,7 +44,12 @@ pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response,
         documentation: requested.include_documentation && request.version >= 3,
         types: request.version >= 3,
     };
-    let results = requested.resources.iter().map(|resource| describer.resource(resource)).collect();
+    let resources = distinct(requested.resources, |one| {
+        (one.resource_type, one.resource_name.clone(), one.configuration_keys.clone())
+    });
+    let resources_max = image.topics.len() + image.group_configs.len() + OTHER_RESOURCES_MAX;
+    let is_too_large = resources.len() > resources_max;
+    let results = resources.iter().map(|resource| describer.resource(resource, is_too_large)).collect();
     Ok(request.respond(&DescribeConfigsResponse::default().with_results(results)))
 }
 
@@ -56,11 +66,15 @@ struct Describer<'a> {
 type DescribeError = (ErrorCode, String);
 
 impl Describer<'_> {
-    fn resource(&self, resource: &DescribeConfigsResource) -> DescribeConfigsResult {
-        let result = DescribeConfigsResult::with_nulls()
+    fn resource(&self, resource: &DescribeConfigsResource, is_too_large: bool) -> DescribeConfigsResult {
+        let result = DescribeConfigsResult::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone());
         let described = match resource.resource_type {
+            _ if is_too_large => Err((
+                ErrorCode::INVALID_REQUEST,
+                format!("request at most {OTHER_RESOURCES_MAX} resources at once"),
+            )),
             TOPIC => self.topic(&resource.resource_name),
             BROKER => self.broker(&resource.resource_name),
             GROUP => self.group(&resource.resource_name),
@@ -72,6 +86,7 @@ impl Describer<'_> {
                     resource.configuration_keys.iter().flatten().map(|key| key.as_str()).collect();
                 // An empty list requests all keys.
                 configs.retain(|config| wanted.is_empty() || wanted.contains(config.name.as_str()));
+                configs.shrink_to_fit();
                 result.with_configs(configs)
             }
             Err((error, message)) => result.with_error_code(error.0).with_error_message(Some(text(message))),

@@ -11,13 +11,17 @@ use crate::protocol::{
         DescribeLogDirsRequest, DescribeLogDirsResponse, describe_log_dirs_response::*, text, topic_name,
     },
     errors::ErrorCode,
+    newer_bodies,
 };
 
 /// The size of a volume that is unknown.
 const UNKNOWN_BYTES: i64 = -1;
 
+/// The newest version of the generated codec. Version 5 changed the response only.
+const GENERATED_MAX: i16 = 4;
+
 pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, CloseReason> {
-    let requested: DescribeLogDirsRequest = request.decode()?;
+    let requested: DescribeLogDirsRequest = request.decode_up_to(GENERATED_MAX)?;
     let is_requested = |name: &str, index: i32| {
         requested.topics.as_ref().is_none_or(|topics| {
             let mut topics = topics.iter().filter(|topic| **topic.topic == *name);
@@ -62,7 +66,11 @@ pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response,
             .with_total_bytes(total.map_or(UNKNOWN_BYTES, saturated))
             .with_usable_bytes(free.map_or(UNKNOWN_BYTES, saturated))
     });
-    Ok(request.respond(&DescribeLogDirsResponse::default().with_results(results.collect())))
+    let response = DescribeLogDirsResponse::default().with_results(results.collect());
+    if request.version <= GENERATED_MAX {
+        return Ok(request.respond(&response));
+    }
+    Ok(request.respond_raw(|buffer| newer_bodies::encode_describe_log_dirs_v5(buffer, &response)))
 }
 
 fn saturated(bytes: u64) -> i64 {

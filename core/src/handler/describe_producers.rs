@@ -1,7 +1,9 @@
 //! DescribeProducers (KIP-664): the producers that a partition knows.
 
+use std::collections::BTreeSet;
+
 use super::{
-    Handlers,
+    Handlers, metadata,
     request::{CloseReason, Request, Response},
 };
 use crate::{
@@ -9,8 +11,9 @@ use crate::{
     metadata::Image,
     protocol::{
         bodies::{
-            DescribeProducersRequest, DescribeProducersResponse, WithNulls as _,
+            DescribeProducersRequest, DescribeProducersResponse, TopicName, WithNulls as _,
             describe_producers_response::{PartitionResponse, ProducerState, TopicResponse},
+            text,
         },
         errors::ErrorCode,
         topics::TopicRef,
@@ -23,12 +26,17 @@ const NO_TRANSACTION: Offset = Offset(-1);
 pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, CloseReason> {
     let requested: DescribeProducersRequest = request.decode()?;
     let image = handlers.broker.image_arc();
+    let mut seen = BTreeSet::new();
     let topics = requested.topics.into_iter().map(|topic| {
-        let partitions = topic.partition_indexes.iter().map(|index| {
+        let indexes =
+            topic.partition_indexes.iter().filter(|index| seen.insert((**index, topic.name.clone())));
+        let partitions = indexes.map(|index| {
             let response = PartitionResponse::with_nulls().with_partition_index(*index);
-            match producers(handlers, &image, &TopicRef::Name(topic.name.0.clone()), *index) {
+            match producers(handlers, &image, &topic.name, *index) {
                 Ok(producers) => response.with_active_producers(producers),
-                Err(error) => response.with_error_code(error.0),
+                Err(error) => {
+                    response.with_error_code(error.0).with_error_message(Some(text(error.to_string())))
+                }
             }
         });
         let partitions = partitions.collect();
@@ -40,10 +48,13 @@ pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response,
 fn producers(
     handlers: &Handlers,
     image: &Image,
-    topic: &TopicRef,
+    topic: &TopicName,
     index: i32,
 ) -> Result<Vec<ProducerState>, ErrorCode> {
-    let replica = handlers.find(image, topic, index)?;
+    if !metadata::is_topic_name(topic) {
+        return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
+    }
+    let replica = handlers.find(image, &TopicRef::Name(topic.0.clone()), index)?;
     Ok(replica.with_log(|_, producers| {
         let described = producers.iter().map(|(id, state)| {
             ProducerState::default()

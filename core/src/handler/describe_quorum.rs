@@ -7,11 +7,18 @@ use uuid::Uuid;
 
 use super::{
     Handlers, forwarding,
+    metadata::Reachable,
     request::{CloseReason, ConnectionContext, PendingResponse, Request},
 };
 use crate::{
-    broker::{ControllerLocation, describe_quorum},
-    protocol::bodies::{DescribeQuorumRequest, DescribeQuorumResponse},
+    broker::{Broker, ClientIdentity, ControllerLocation, describe_quorum},
+    controller::METADATA_TOPIC,
+    ids::NodeId,
+    protocol::bodies::{
+        DescribeQuorumRequest, DescribeQuorumResponse,
+        describe_quorum_request::{PartitionData, TopicData},
+        topic_name,
+    },
 };
 
 pub(super) fn begin(
@@ -20,22 +27,52 @@ pub(super) fn begin(
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: DescribeQuorumRequest = request.decode()?;
-    let broker = handlers.broker.clone();
+    let (broker, client) = (handlers.broker.clone(), forwarding::client_identity(context));
+    Ok(PendingResponse::later(async move {
+        request.respond(&to_version(describe(&broker, &client, &requested).await, request.version))
+    }))
+}
+
+/// The quorum as other APIs need it.
+pub(super) struct Controllers {
+    /// [`NodeId::NONE`] without a leader.
+    pub(super) active: NodeId,
+    /// Voters and learners, with their controller listeners.
+    pub(super) members: Vec<Reachable>,
+}
+
+pub(super) async fn controllers(broker: &Arc<Broker>, client: &ClientIdentity) -> Controllers {
+    let topic = TopicData::default()
+        .with_topic_name(topic_name(METADATA_TOPIC))
+        .with_partitions(vec![PartitionData::default()]);
+    let quorum = describe(broker, client, &DescribeQuorumRequest::default().with_topics(vec![topic])).await;
+    let partition = quorum.topics.first().and_then(|topic| topic.partitions.first());
+    let members = quorum.nodes.iter().filter_map(|node| {
+        let listener = node.listeners.first()?;
+        let (host, port) = (listener.host.to_string(), listener.port);
+        Some(Reachable { node: NodeId(node.node_id.0), host, port, rack: None, fenced: false })
+    });
+    Controllers {
+        active: partition.map_or(NodeId::NONE, |partition| NodeId(partition.leader_id.0)),
+        members: members.collect(),
+    }
+}
+
+/// Returns the response of the active controller, or the state of this node if there is none.
+async fn describe(
+    broker: &Arc<Broker>,
+    client: &ClientIdentity,
+    requested: &DescribeQuorumRequest,
+) -> DescribeQuorumResponse {
     let is_elsewhere = matches!(*broker.controller_location().borrow(), ControllerLocation::Remote { .. });
     if !is_elsewhere {
-        let response = to_version(describe_quorum(&broker, &requested), request.version);
-        return Ok(PendingResponse::Ready(request.respond(&response)));
+        return describe_quorum(broker, requested);
     }
-    let client = forwarding::client_identity(context);
     let deadline = broker.runtime.clock.now().plus(broker.config.timings.request);
-    Ok(PendingResponse::later(async move {
-        let forwarded = broker.forward(&requested, &client, deadline).await;
-        let response = forwarded.unwrap_or_else(|error| {
-            tracing::debug!("DescribeQuorum was not forwarded to the active controller: {error}");
-            describe_quorum(&broker, &requested)
-        });
-        request.respond(&to_version(response, request.version))
-    }))
+    broker.forward(requested, client, deadline).await.unwrap_or_else(|error| {
+        tracing::debug!("DescribeQuorum was not forwarded to the active controller: {error}");
+        describe_quorum(broker, requested)
+    })
 }
 
 /// Converts the response to an older version: timestamps came with version 1, node endpoints and directories with 2.

@@ -38,8 +38,10 @@ pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response,
         .cursor
         .as_ref()
         .map_or(("", 0), |cursor| (cursor.topic_name.as_str(), cursor.partition_index));
-    let Ok(first_partition) = usize::try_from(first_partition) else {
-        return Err(CloseReason("a cursor with a negative partition".to_owned()));
+    let has_cursor_topic = every || requested.cursor.is_none() || names.contains(first_name);
+    let (true, Ok(first_partition)) = (has_cursor_topic, usize::try_from(first_partition)) else {
+        let topics = requested.topics.iter().map(|topic| failed(&topic.name, ErrorCode::INVALID_REQUEST));
+        return Ok(request.respond(&DescribeTopicPartitionsResponse::default().with_topics(topics.collect())));
     };
     let limit = usize::try_from(requested.response_partition_limit.clamp(1, PARTITIONS_MAX)).unwrap_or(1);
     let mut page = Page { left: limit, topics: Vec::new(), next: None };
@@ -106,13 +108,16 @@ impl Page {
             (true, true) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
             (true, false) => ErrorCode::LEADER_NOT_AVAILABLE,
         };
-        self.topics.push(
-            DescribeTopicPartitionsResponseTopic::with_nulls()
-                .with_name(Some(topic_name(name)))
-                .with_error_code(error.0)
-                .with_is_internal(is_internal(name)),
-        );
+        self.topics
+            .push(failed(name, error).with_topic_authorized_operations(authorized_operations::topic(true)));
     }
+}
+
+fn failed(name: &str, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
+    DescribeTopicPartitionsResponseTopic::with_nulls()
+        .with_name(Some(topic_name(name)))
+        .with_error_code(error.0)
+        .with_is_internal(is_internal(name))
 }
 
 fn described(image: &Image, partition: &Partition, index: i32) -> DescribeTopicPartitionsResponsePartition {

@@ -15,7 +15,7 @@ impl Forwarded for ElectLeadersRequest {
         Some(self.timeout_ms)
     }
 
-    fn downgrade(response: ElectLeadersResponse, version: i16) -> ElectLeadersResponse {
+    fn downgrade(&self, response: ElectLeadersResponse, version: i16) -> ElectLeadersResponse {
         // Version 0 has no error for the whole request.
         if version >= 1 { response } else { response.with_error_code(0) }
     }

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     broker::{ClientIdentity, ForwardError},
-    protocol::bodies::RequestBody,
+    protocol::{bodies::RequestBody, primitives::Malformed},
     runtime::Moment,
 };
 
@@ -18,6 +18,11 @@ pub(super) const WAIT_MAX: Duration = Duration::from_secs(300);
 
 /// A request that this broker forwards.
 pub(super) trait Forwarded: RequestBody {
+    /// Decodes the body. An API may have versions that the generated codec lacks, if they leave the response unchanged.
+    fn read(request: &Request) -> Result<Self, Malformed> {
+        request.decode()
+    }
+
     /// The response to a request that was not forwarded, or has no response from the controller.
     fn error_response(&self, error: &ForwardError) -> Self::Response;
 
@@ -34,7 +39,7 @@ pub(super) trait Forwarded: RequestBody {
 
     /// Converts a response of the newest version to `version`.
     #[must_use]
-    fn downgrade(response: Self::Response, _version: i16) -> Self::Response {
+    fn downgrade(&self, response: Self::Response, _version: i16) -> Self::Response {
         response
     }
 }
@@ -48,7 +53,7 @@ pub(super) fn begin<R: Forwarded + Send + Sync + 'static>(
 where
     R::Response: Send,
 {
-    let body = request.decode::<R>()?.upgrade();
+    let body = R::read(&request)?.upgrade();
     let (broker, client) = (handlers.broker.clone(), client_identity(context));
     let deadline = match body.timeout_ms() {
         Some(timeout_ms) => handlers.deadline(timeout_ms),
@@ -57,7 +62,7 @@ where
     Ok(PendingResponse::later(async move {
         let forwarded = broker.forward(&body, &client, deadline).await;
         let response = forwarded.unwrap_or_else(|error| body.error_response(&error));
-        request.respond(&R::downgrade(response, request.version))
+        request.respond_up_to(&body.downgrade(response, request.version), R::VERSIONS.max)
     }))
 }
 

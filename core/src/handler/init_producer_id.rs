@@ -19,6 +19,10 @@ pub(super) fn begin(handlers: &Arc<Handlers>, request: Request) -> Result<Pendin
     let handlers = handlers.clone();
     Ok(PendingResponse::later(async move {
         let id = match &requested.transactional_id {
+            // A producer has both an id and an epoch, or neither (KIP-360).
+            _ if (requested.producer_id.0 == -1) != (requested.producer_epoch == -1) => {
+                Err(ErrorCode::INVALID_REQUEST)
+            }
             Some(id) if id.is_empty() => Err(ErrorCode::INVALID_REQUEST),
             // There is no transaction coordinator yet. The error is retriable, and clients log it.
             Some(_) => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),

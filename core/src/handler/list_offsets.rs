@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     broker::ColdRead,
+    controller::duplicates,
     ids::LeaderEpoch,
     log::PrefetchTarget,
     metadata::Image,
@@ -24,18 +25,22 @@ use crate::{
 };
 
 /// Kafka's special timestamps: the end of the log, its start, the record with the largest timestamp, the first offset
-/// in local storage, and the last one in tiered storage.
+/// in local storage, the last one in tiered storage, and the first one that waits for its upload.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
+
+/// The newest version with its own schema. Version 11 adds only a special timestamp (KIP-1023).
+const SCHEMA_MAX: i16 = 10;
 
 /// Kafka's replica id for debugging. It reads up to the log end offset; any other id is treated as a consumer.
 const DEBUGGER: i32 = -2;
 
 pub(super) fn begin(handlers: &Arc<Handlers>, request: Request) -> Result<PendingResponse, CloseReason> {
-    let requested: ListOffsetsRequest = request.decode()?;
+    let requested: ListOffsetsRequest = request.decode_up_to(SCHEMA_MAX)?;
     let cold = cold_reads(handlers, &requested);
     if cold.is_empty() {
         return Ok(PendingResponse::Ready(respond(handlers, &request, &requested)));
@@ -75,18 +80,24 @@ fn respond(handlers: &Handlers, request: &Request, requested: &ListOffsetsReques
         is_consumer: requested.replica_id.0 != DEBUGGER,
         version: request.version,
     };
+    let repeated = duplicates(requested.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|partition| (topic.name.as_str(), partition.partition_index))
+    }));
     let mut seen = BTreeSet::new();
-    let topics = requested.topics.iter().map(|topic| {
-        let partitions = topic.partitions.iter().map(|partition| {
-            let twice = !seen.insert((topic.name.as_str(), partition.partition_index));
-            let found = if twice { Err(ErrorCode::INVALID_REQUEST) } else { lister.find(topic, partition) };
-            lister.response(partition.partition_index, found)
-        });
+    let topics = requested.topics.iter().filter(|topic| !topic.partitions.is_empty()).map(|topic| {
+        let key = |partition: &ListOffsetsPartition| (topic.name.as_str(), partition.partition_index);
+        let partitions =
+            topic.partitions.iter().filter(|partition| seen.insert(key(partition))).map(|partition| {
+                let twice = repeated.contains(&key(partition));
+                let found =
+                    if twice { Err(ErrorCode::INVALID_REQUEST) } else { lister.find(topic, partition) };
+                lister.response(partition.partition_index, found)
+            });
         let partitions = partitions.collect();
         ListOffsetsTopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions)
     });
     let response = ListOffsetsResponse::default().with_topics(topics.collect());
-    request.respond(&response)
+    request.respond_up_to(&response, SCHEMA_MAX)
 }
 
 struct Lister<'a> {
@@ -103,17 +114,19 @@ impl Lister<'_> {
         partition: &ListOffsetsPartition,
     ) -> Result<Option<FoundOffset>, ErrorCode> {
         let wanted = match partition.timestamp {
-            LATEST => OffsetSpec::Latest,
-            EARLIEST => OffsetSpec::Earliest,
-            MAX_TIMESTAMP if self.version >= 7 => OffsetSpec::MaxTimestamp,
-            EARLIEST_LOCAL if self.version >= 8 => OffsetSpec::Earliest,
+            LATEST => Some(OffsetSpec::Latest),
+            EARLIEST => Some(OffsetSpec::Earliest),
+            MAX_TIMESTAMP if self.version >= 7 => Some(OffsetSpec::MaxTimestamp),
+            EARLIEST_LOCAL if self.version >= 8 => Some(OffsetSpec::Earliest),
             // There is no tiered storage.
-            LATEST_TIERED if self.version >= 9 => return Ok(None),
-            time if time >= 0 => OffsetSpec::ForTimestamp(time),
+            LATEST_TIERED if self.version >= 9 => None,
+            EARLIEST_PENDING_UPLOAD if self.version >= 11 => None,
+            time if time >= 0 => Some(OffsetSpec::ForTimestamp(time)),
             _ => return Err(ErrorCode::UNSUPPORTED_VERSION),
         };
         let topic = TopicRef::Name(topic.name.0.clone());
         let replica = self.handlers.find(self.image, &topic, partition.partition_index)?;
+        let Some(wanted) = wanted else { return Ok(None) };
         // Versions before 4 have no epoch; the codec sets -1.
         let epoch = LeaderEpoch(partition.current_leader_epoch);
         replica.list_offset(wanted, epoch, self.is_consumer).map_err(|error| {

@@ -8,6 +8,7 @@ use super::{
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
 use crate::{
+    controller::distinct,
     ids::{NodeId, TopicId, base64_id},
     metadata::{
         Image,
@@ -30,12 +31,19 @@ const IMAGE_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The first version with the field `allow_auto_topic_creation`. Earlier versions permit it.
 const AUTO_CREATION_VERSION_MIN: i16 = 4;
 
+/// The first version that can request a topic by its id. Versions 10 and 11 have the field, but no null name in the response.
+const TOPIC_ID_VERSION_MIN: i16 = 12;
+
 pub(super) fn begin(
     handlers: &Arc<Handlers>,
     context: &Arc<ConnectionContext>,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: MetadataRequest = request.decode()?;
+    let is_by_id = |topic: &MetadataRequestTopic| topic.name.is_none() || !topic.topic_id.is_nil();
+    if request.version < TOPIC_ID_VERSION_MIN && requested.topics.iter().flatten().any(is_by_id) {
+        return Ok(PendingResponse::Ready(request.respond(&invalid(&requested))));
+    }
     if handlers.broker.is_image_loaded() {
         return Ok(PendingResponse::Ready(respond(handlers, context, &request, requested)));
     }
@@ -51,6 +59,13 @@ pub(super) fn begin(
             _ => Response::Close(CloseReason("the metadata image is not loaded".to_owned())),
         }
     }))
+}
+
+fn invalid(requested: &MetadataRequest) -> MetadataResponse {
+    let topics = requested.topics.iter().flatten().map(|topic| {
+        unknown(topic, ErrorCode::INVALID_REQUEST).with_name(Some(topic.name.clone().unwrap_or_default()))
+    });
+    MetadataResponse::default().with_topics(topics.collect())
 }
 
 /// Null requests all topics; in version 0, an empty list does.
@@ -104,14 +119,19 @@ fn respond(
         return request.respond(&response);
     }
     let mut missing = BTreeSet::new();
-    for topic in requested.topics.unwrap_or_default() {
+    let key = |topic: &MetadataRequestTopic| {
+        (topic.topic_id, topic.name.clone().filter(|_| topic.topic_id.is_nil()))
+    };
+    for topic in distinct(requested.topics.unwrap_or_default(), key) {
         response.topics.push(match describer.find(&topic) {
             Ok(topic) => describer.topic(topic),
             Err(error) => {
                 if let (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, Some(name)) = (error, &topic.name) {
                     missing.insert(name.to_string());
                 }
-                unknown(&topic, error)
+                let operations =
+                    authorized_operations::topic(describer.operations && topic.topic_id.is_nil());
+                unknown(&topic, error).with_topic_authorized_operations(operations)
             }
         });
     }

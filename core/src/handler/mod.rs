@@ -44,6 +44,7 @@ mod request;
 #[cfg(test)]
 mod testing;
 mod unregister_broker;
+mod unregister_controller;
 mod update_features;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -223,7 +224,7 @@ impl Handlers {
                 group::consumer_group_heartbeat::begin(self, context, request)
             }
             ApiKey::CONSUMER_GROUP_DESCRIBE => group::consumer_group_describe::begin(self, request),
-            ApiKey::DESCRIBE_CLUSTER => ready(describe_cluster::handle(self, context, &request)?),
+            ApiKey::DESCRIBE_CLUSTER => describe_cluster::begin(self, context, request),
             ApiKey::DESCRIBE_CONFIGS => ready(describe_configs::handle(self, &request)?),
             ApiKey::LIST_CONFIG_RESOURCES => ready(list_config_resources::handle(self, &request)?),
             ApiKey::DESCRIBE_LOG_DIRS => ready(describe_log_dirs::handle(self, &request)?),
@@ -251,6 +252,7 @@ impl Handlers {
                 forwarding::begin::<ListPartitionReassignmentsRequest>(self, context, request)
             }
             ApiKey::UNREGISTER_BROKER => forwarding::begin::<UnregisterBrokerRequest>(self, context, request),
+            ApiKey::UNREGISTER_CONTROLLER => unregister_controller::begin(self, context, request),
             ApiKey::DELETE_RECORDS => delete_records::begin(self, request),
             ApiKey::INIT_PRODUCER_ID => init_producer_id::begin(self, request),
             ApiKey::OBSERVE => observe::begin(self, context, request),

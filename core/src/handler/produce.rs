@@ -15,13 +15,18 @@ use crate::{
     metadata::{Image, internal_topics::is_internal},
     partition::replica::{AckError, Acks, AppendedBatch, ProduceError, Replica},
     protocol::{
+        batch::BatchHeader,
         bodies::{StrBytes, text},
+        compression::Codec,
         errors::ErrorCode,
         produce::{ProducePartition, ProduceRequest, ProduceResponse, ProducedPartition, RecordError},
         topics::TopicRef,
     },
     runtime::Moment,
 };
+
+/// The first version that permits zstd (KIP-110).
+const ZSTD_VERSION_MIN: i16 = 7;
 
 /// A batch in this node's log that has too few acknowledgements.
 struct Unacknowledged {
@@ -64,7 +69,7 @@ pub(super) fn begin(
         deadline: handlers.deadline(requested.timeout_ms),
     };
     for partition in requested.partitions {
-        appended.append(handlers, &image, partition);
+        appended.append(handlers, &image, partition, request.version);
     }
     if acks == Acks::None {
         return without_response(handlers, appended);
@@ -153,7 +158,7 @@ fn respond(
 }
 
 impl Appended {
-    fn append(&mut self, handlers: &Handlers, image: &Image, partition: ProducePartition) {
+    fn append(&mut self, handlers: &Handlers, image: &Image, partition: ProducePartition, version: i16) {
         let ProducePartition { topic, index, records } = partition;
         let at = self.partitions.len();
         let replica = match handlers.find(image, &topic, index) {
@@ -166,8 +171,15 @@ impl Appended {
             failed.message = Some(text("clients cannot write to internal topics"));
             return self.partitions.push(failed);
         }
+        let records = records.as_deref().unwrap_or_default();
+        if version < ZSTD_VERSION_MIN
+            && BatchHeader::parse(records).is_ok_and(|header| header.codec() == Some(Codec::Zstd))
+        {
+            let error = ErrorCode::UNSUPPORTED_COMPRESSION_TYPE;
+            return self.partitions.push(ProducedPartition::failed(topic, index, error));
+        }
         let mut result = ProducedPartition::failed(topic, index, ErrorCode::NONE);
-        match replica.append_as_leader(records.as_deref().unwrap_or_default(), self.acks) {
+        match replica.append_as_leader(records, self.acks) {
             Ok(written) => {
                 set_written(&mut result, &written);
                 match replica.acknowledged(&written, self.acks).now_or_never() {
@@ -176,7 +188,7 @@ impl Appended {
                     None => self.waiting.push(Unacknowledged { at, replica, written }),
                 }
             }
-            Err(error) => set_rejected(&mut result, &error),
+            Err(error) => set_rejected(&mut result, &error, &replica),
         }
         self.partitions.push(result);
     }
@@ -220,8 +232,12 @@ fn set_unacknowledged(result: &mut ProducedPartition, error: ErrorCode) {
     result.append_time_ms = -1;
 }
 
-fn set_rejected(result: &mut ProducedPartition, error: &ProduceError) {
+fn set_rejected(result: &mut ProducedPartition, error: &ProduceError, replica: &Replica) {
     result.error = error.error_code();
+    // By this offset a producer detects that its earlier batches were deleted, and not lost.
+    if let ProduceError::Sequence(_) = error {
+        result.log_start = replica.progress().log_start;
+    }
     // Other errors have no message, as in Kafka.
     if let ProduceError::Invalid(invalid) = error {
         result.message = Some(text(invalid.to_string()));

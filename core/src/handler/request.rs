@@ -173,15 +173,20 @@ impl Request {
         bodies::decode_request(self.body.clone(), self.version)
     }
 
-    /// Encodes a response of a generated schema.
-    pub(super) fn respond<B: Body>(&self, body: &B) -> Response {
-        self.respond_with(body, &InternalFields::default())
+    /// Decodes the body of an API whose later versions have the fields of `newest`.
+    pub(super) fn decode_up_to<R: RequestBody>(&self, newest: i16) -> Result<R, Malformed> {
+        bodies::decode_request(self.body.clone(), self.version.min(newest))
     }
 
-    /// Encodes a response of a generated schema with the internal fields of brokers.
-    pub(super) fn respond_with<B: Body>(&self, body: &B, internal_fields: &InternalFields) -> Response {
-        let mut frame = self.begin_response(internal_fields);
-        match bodies::encode(frame.buffer(), body, self.api.key, self.version) {
+    /// Encodes a response of a generated schema.
+    pub(super) fn respond<B: Body>(&self, body: &B) -> Response {
+        self.respond_up_to(body, self.version)
+    }
+
+    /// Encodes the response of an API whose later versions have the fields of `newest`.
+    pub(super) fn respond_up_to<B: Body>(&self, body: &B, newest: i16) -> Response {
+        let mut frame = self.begin_response(&InternalFields::default());
+        match bodies::encode(frame.buffer(), body, self.api.key, self.version.min(newest)) {
             Ok(()) => Response::Frame(frame),
             Err(error) => {
                 // The handler has set a field that the version does not have. This is a bug; only this connection is

@@ -3,7 +3,10 @@
 use super::forwarding::Forwarded;
 use crate::{
     broker::ForwardError,
-    protocol::bodies::{UpdateFeaturesRequest, UpdateFeaturesResponse, WithNulls as _, text},
+    protocol::bodies::{
+        UpdateFeaturesRequest, UpdateFeaturesResponse, WithNulls as _, text,
+        update_features_response::UpdatableFeatureResult,
+    },
 };
 
 /// The last version with a result for each feature.
@@ -25,7 +28,16 @@ impl Forwarded for UpdateFeaturesRequest {
         self
     }
 
-    fn downgrade(response: UpdateFeaturesResponse, version: i16) -> UpdateFeaturesResponse {
-        if version <= RESULTS_MAX { response } else { response.with_results(Vec::new()) }
+    /// Older versions have a result for each feature, if all were updated.
+    fn downgrade(&self, response: UpdateFeaturesResponse, version: i16) -> UpdateFeaturesResponse {
+        if version > RESULTS_MAX || response.error_code != 0 {
+            return response;
+        }
+        let results = self.feature_updates.iter().map(|update| {
+            UpdatableFeatureResult::default()
+                .with_feature(update.feature.clone())
+                .with_error_message(Some(text("NONE")))
+        });
+        response.with_results(results.collect())
     }
 }

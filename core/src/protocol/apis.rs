@@ -71,6 +71,7 @@ keys! {
     DESCRIBE_TOPIC_PARTITIONS = 75,
     ADD_RAFT_VOTER = 80,
     REMOVE_RAFT_VOTER = 81,
+    UNREGISTER_CONTROLLER = 94,
     HELLO = 32000,
     OBSERVE = 32001,
 }
@@ -98,7 +99,7 @@ impl ListenerPurposes {
     pub const CLIENTS: Self = Self(1);
     /// Replica fetches of other brokers.
     pub const INTER_BROKER: Self = Self(2);
-    /// Requests of brokers to the controller, and observers of the metadata log.
+    /// Requests of brokers to the controller, observers of the metadata log, and admin tools (KIP-919).
     pub const CONTROLLER: Self = Self(4);
 
     #[must_use]
@@ -137,13 +138,10 @@ const fn api(key: ApiKey, versions: (i16, i16), flexible: i16, listeners: Listen
 }
 
 /// Every supported API, sorted by key.
-///
-/// ListOffsets ends at version 10 where Kafka 4.4 has 11, which is for tiered storage. DeleteGroups ends at version 2:
-/// version 3 adds error messages alone. DescribeLogDirs ends at version 4: version 5 tells cordoned log directories.
 pub const APIS: &[Api] = &[
     api(ApiKey::PRODUCE, (3, 13), 9, CLIENTS),
     api(ApiKey::FETCH, (4, 18), 12, CLIENTS),
-    api(ApiKey::LIST_OFFSETS, (1, 10), 6, CLIENTS),
+    api(ApiKey::LIST_OFFSETS, (1, 11), 6, CLIENTS),
     api(ApiKey::METADATA, (0, 13), 9, CLIENTS),
     api(ApiKey::OFFSET_COMMIT, (2, 10), 8, CLIENTS),
     api(ApiKey::OFFSET_FETCH, (1, 10), 6, CLIENTS),
@@ -163,32 +161,33 @@ pub const APIS: &[Api] = &[
     api(ApiKey::DESCRIBE_ACLS, (1, 3), 2, CLIENTS),
     api(ApiKey::CREATE_ACLS, (1, 3), 2, CLIENTS),
     api(ApiKey::DELETE_ACLS, (1, 3), 2, CLIENTS),
-    api(ApiKey::DESCRIBE_CONFIGS, (1, 4), 4, CLIENTS),
+    api(ApiKey::DESCRIBE_CONFIGS, (1, 4), 4, EVERYWHERE),
     api(ApiKey::ALTER_CONFIGS, (0, 2), 2, CLIENTS),
-    api(ApiKey::DESCRIBE_LOG_DIRS, (1, 4), 2, CLIENTS),
+    api(ApiKey::DESCRIBE_LOG_DIRS, (1, 5), 2, CLIENTS),
     api(ApiKey::CREATE_PARTITIONS, (0, 3), 2, CLIENTS),
-    api(ApiKey::DELETE_GROUPS, (0, 2), 2, CLIENTS),
+    api(ApiKey::DELETE_GROUPS, (0, 3), 2, CLIENTS),
     api(ApiKey::ELECT_LEADERS, (0, 2), 2, CLIENTS),
-    api(ApiKey::INCREMENTAL_ALTER_CONFIGS, (0, 1), 1, CLIENTS),
+    api(ApiKey::INCREMENTAL_ALTER_CONFIGS, (0, 1), 1, EVERYWHERE),
     api(ApiKey::ALTER_PARTITION_REASSIGNMENTS, (0, 1), 0, CLIENTS),
-    api(ApiKey::LIST_PARTITION_REASSIGNMENTS, (0, 0), 0, CLIENTS),
+    api(ApiKey::LIST_PARTITION_REASSIGNMENTS, (0, 0), 0, EVERYWHERE),
     api(ApiKey::OFFSET_DELETE, (0, 0), NEVER_FLEXIBLE, CLIENTS),
-    api(ApiKey::DESCRIBE_QUORUM, (0, 2), 0, CLIENTS),
+    api(ApiKey::DESCRIBE_QUORUM, (0, 2), 0, EVERYWHERE),
     api(ApiKey::ALTER_PARTITION, (2, 3), 0, ListenerPurposes::CONTROLLER),
-    api(ApiKey::UPDATE_FEATURES, (0, 2), 0, CLIENTS),
+    api(ApiKey::UPDATE_FEATURES, (0, 2), 0, EVERYWHERE),
     api(ApiKey::ENVELOPE, (0, 0), 0, ListenerPurposes::CONTROLLER),
-    api(ApiKey::DESCRIBE_CLUSTER, (0, 2), 0, CLIENTS),
+    api(ApiKey::DESCRIBE_CLUSTER, (0, 2), 0, EVERYWHERE),
     api(ApiKey::DESCRIBE_PRODUCERS, (0, 0), 0, CLIENTS),
     api(ApiKey::BROKER_REGISTRATION, (0, 4), 0, ListenerPurposes::CONTROLLER),
     api(ApiKey::BROKER_HEARTBEAT, (0, 1), 0, ListenerPurposes::CONTROLLER),
-    api(ApiKey::UNREGISTER_BROKER, (0, 0), 0, CLIENTS),
+    api(ApiKey::UNREGISTER_BROKER, (0, 0), 0, EVERYWHERE),
     api(ApiKey::ALLOCATE_PRODUCER_IDS, (0, 0), 0, ListenerPurposes::CONTROLLER),
     api(ApiKey::CONSUMER_GROUP_HEARTBEAT, (0, 1), 0, CLIENTS),
     api(ApiKey::CONSUMER_GROUP_DESCRIBE, (0, 1), 0, CLIENTS),
     api(ApiKey::LIST_CONFIG_RESOURCES, (0, 1), 0, CLIENTS),
     api(ApiKey::DESCRIBE_TOPIC_PARTITIONS, (0, 0), 0, CLIENTS),
-    api(ApiKey::ADD_RAFT_VOTER, (0, 0), 0, CLIENTS),
-    api(ApiKey::REMOVE_RAFT_VOTER, (0, 0), 0, CLIENTS),
+    api(ApiKey::ADD_RAFT_VOTER, (0, 1), 0, EVERYWHERE),
+    api(ApiKey::REMOVE_RAFT_VOTER, (0, 0), 0, EVERYWHERE),
+    api(ApiKey::UNREGISTER_CONTROLLER, (0, 0), 0, EVERYWHERE),
     api(ApiKey::HELLO, (0, 0), 0, INTERNAL),
     api(ApiKey::OBSERVE, (0, 0), 0, ListenerPurposes::CONTROLLER),
 ];

@@ -77,15 +77,21 @@ pub struct EncodeError {
 /// Bytes after the request are ignored, here and in the other request decoders, as in Kafka: librdkafka appends three
 /// when it requests the metadata of all topics.
 pub fn decode_request<R: Request>(body: Bytes, version: i16) -> Result<R, Malformed> {
-    let key = ApiKey(R::KEY);
-    check(key, schemas::request(key), &body, version)?;
+    check_request(ApiKey(R::KEY), &body, version)?;
     decode(body, version)
+}
+
+/// Checks a request body against its schema.
+pub fn check_request(key: ApiKey, body: &[u8], version: i16) -> Result<(), Malformed> {
+    let schema = schemas::request(key).ok_or(Malformed::Version)?;
+    schema::check(schema, body, version, is_flexible(key, version)?)
 }
 
 /// Decodes a response body after a check against its schema.
 pub fn decode_response<R: Request>(body: Bytes, version: i16) -> Result<R::Response, Malformed> {
     let key = ApiKey(R::KEY);
-    check(key, schemas::response(key), &body, version)?;
+    let schema = schemas::response(key).ok_or(Malformed::Version)?;
+    schema::check_response(schema, &body, version, is_flexible(key, version)?)?;
     decode(body, version)
 }
 
@@ -100,12 +106,10 @@ pub fn encode<B: Encodable>(
     encoded.map_err(|error| EncodeError { key, version, reason: error.to_string() })
 }
 
-fn check(key: ApiKey, schema: Option<&str>, body: &[u8], version: i16) -> Result<(), Malformed> {
-    let (Some(schema), Some(api)) = (schema, apis::find(key)) else { return Err(Malformed::Version) };
-    if !api.serves(version) {
-        return Err(Malformed::Version);
-    }
-    schema::check(schema, body, version, api.is_flexible(version))
+/// Returns an error for a version that is not served.
+fn is_flexible(key: ApiKey, version: i16) -> Result<bool, Malformed> {
+    let api = apis::find(key).filter(|api| api.serves(version));
+    api.map(|api| api.is_flexible(version)).ok_or(Malformed::Version)
 }
 
 fn decode<D: Decodable>(mut body: Bytes, version: i16) -> Result<D, Malformed> {
@@ -122,8 +126,8 @@ pub fn topic_name(value: impl Into<String>) -> TopicName {
     TopicName(text(value))
 }
 
-/// Responses whose nullable fields default to null. The crate defaults to empty strings, and clients treat an empty
-/// error message as an error.
+/// Responses whose nullable fields default to null. The crate defaults to empty strings, which Kafka sends in some
+/// responses and not in others. Clients depend on both.
 pub trait WithNulls: Default {
     fn with_nulls() -> Self;
 }
@@ -142,30 +146,24 @@ macro_rules! with_nulls {
 
 with_nulls! {
     UpdateFeaturesResponse: error_message;
-    update_features_response::UpdatableFeatureResult: error_message;
     describe_producers_response::PartitionResponse: error_message;
     AlterPartitionReassignmentsResponse: error_message;
     ListPartitionReassignmentsResponse: error_message;
     UnregisterBrokerResponse: error_message;
     AddRaftVoterResponse: error_message;
-    DescribeQuorumResponse: error_message;
     RemoveRaftVoterResponse: error_message;
     ConsumerGroupHeartbeatResponse: error_message;
     consumer_group_describe_response::DescribedGroup: error_message;
     consumer_group_describe_response::Member: instance_id, rack_id, subscribed_topic_regex;
     create_partitions_response::CreatePartitionsTopicResult: error_message;
     create_topics_response::CreatableTopicConfigs: value;
-    create_topics_response::CreatableTopicResult: error_message, configs;
+    create_topics_response::CreatableTopicResult: error_message;
     delete_topics_response::DeletableTopicResult: name, error_message;
     describe_configs_response::DescribeConfigsResourceResult: value, documentation;
-    describe_configs_response::DescribeConfigsResult: error_message;
     describe_configs_response::DescribeConfigsSynonym: value;
     describe_groups_response::DescribedGroup: error_message;
-    describe_quorum_response::PartitionData: error_message;
     describe_topic_partitions_response::DescribeTopicPartitionsResponseTopic: name;
     elect_leaders_response::PartitionResult: error_message;
-    find_coordinator_response::Coordinator: error_message;
-    FindCoordinatorResponse: error_message;
     incremental_alter_configs_response::AlterConfigsResourceResponse: error_message;
     JoinGroupResponse: protocol_type, protocol_name;
     metadata_response::MetadataResponseTopic: name;

@@ -133,7 +133,6 @@ fn prove<M: Decodable + Encodable + kafka_protocol::protocol::Message>(key: i16,
     let schema = schema.unwrap_or_else(|| panic!("{key} has no schema"));
     let rng = Rng::seeded(u64::from(key.0.unsigned_abs()));
     let newest = api.max.min(M::VERSIONS.max);
-    assert!(newest == api.max || key == ApiKey::API_VERSIONS, "{key} is limited by the codec");
     for version in api.min..=newest {
         let flexible = api.is_flexible(version);
         for _ in 0..100 {

@@ -153,7 +153,7 @@ impl Client {
         timeout: Duration,
     ) -> Result<(R::Response, InternalFields), ClientError> {
         let (api, version) = served(ApiKey(R::KEY))?;
-        // `kafka_protocol` may lack the newest version of ApiVersions.
+        // `kafka_protocol` may lack the newest version.
         let version = version.min(R::VERSIONS.max);
         let write = |buffer: &mut BytesMut| bodies::encode(buffer, request, api.key, version);
         let (internal_fields, body) = self.exchange(api, version, internal_fields, write, timeout).await?;

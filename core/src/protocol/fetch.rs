@@ -246,7 +246,8 @@ fn read_partition(
 ) -> Result<FetchPartition, Malformed> {
     let mut partition = FetchPartition::new(topic, reader.i32()?, Offset(0), 0);
     if version >= 9 {
-        partition.leader_epoch = LeaderEpoch(reader.i32()?);
+        // Any negative epoch means none, as in Kafka.
+        partition.leader_epoch = LeaderEpoch(reader.i32()?.max(-1));
     }
     partition.offset = Offset(reader.i64()?);
     if version >= 12 {

@@ -16,6 +16,7 @@ pub mod frame;
 pub mod header;
 pub mod internal;
 pub mod memory_pool;
+pub mod newer_bodies;
 pub mod observe;
 pub mod offset_commit;
 pub mod offset_fetch;

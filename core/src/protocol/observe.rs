@@ -72,7 +72,8 @@ impl ObserveRequest {
 
     pub fn decode(body: &[u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(body);
-        let after = LogIndex(u64_of(&mut reader)?);
+        // Backends add to the index, so it must be far from an overflow.
+        let after = LogIndex(u64::try_from(reader.i64()?).map_err(|_| Malformed::Value)?);
         let (max_bytes, wait_ms) = (u32_of(&mut reader)?, u32_of(&mut reader)?);
         let chunk = match reader.bool()? {
             true => Some((LogIndex(u64_of(&mut reader)?), u32_of(&mut reader)?)),

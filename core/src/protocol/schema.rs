@@ -22,12 +22,22 @@ use super::primitives::{Malformed, Reader};
 /// after decoding, so that this limits a request to about 7 MB.
 pub const ELEMENTS_MAX: usize = 100_000;
 
+/// The same for the response of a broker. That to CreateTopics has some 40 configs for each of up to 10,000 topics.
+const RESPONSE_ELEMENTS_MAX: usize = 10 * ELEMENTS_MAX;
+
 /// The maximum nesting; Kafka's deepest schema has 5 levels.
 const DEPTH_MAX: usize = 8;
 
 /// Checks `body` against `schema`. Trailing bytes are ignored.
 pub fn check(schema: &str, body: &[u8], version: i16, flexible: bool) -> Result<(), Malformed> {
     let mut checker = SchemaChecker { reader: Reader::new(body), version, flexible, elements: ELEMENTS_MAX };
+    checker.structure(schema, DEPTH_MAX)
+}
+
+/// Like [`check`], with the limit for responses.
+pub fn check_response(schema: &str, body: &[u8], version: i16, flexible: bool) -> Result<(), Malformed> {
+    let mut checker =
+        SchemaChecker { reader: Reader::new(body), version, flexible, elements: RESPONSE_ELEMENTS_MAX };
     checker.structure(schema, DEPTH_MAX)
 }
 

@@ -61,8 +61,9 @@ const REQUESTS: &[(ApiKey, &str)] = &[
     (ApiKey::CONSUMER_GROUP_DESCRIBE, "( s ) b"),
     (ApiKey::LIST_CONFIG_RESOURCES, "(1+ b )"),
     (ApiKey::DESCRIBE_TOPIC_PARTITIONS, "[ s ] i { s i }"),
-    (ApiKey::ADD_RAFT_VOTER, "s i i u [ s s h ]"),
+    (ApiKey::ADD_RAFT_VOTER, "s i i u [ s s h ] b1+"),
     (ApiKey::REMOVE_RAFT_VOTER, "s i u"),
+    (ApiKey::UNREGISTER_CONTROLLER, "i"),
 ];
 
 const RESPONSES: &[(ApiKey, &str)] = &[
@@ -89,9 +90,9 @@ const RESPONSES: &[(ApiKey, &str)] = &[
     (ApiKey::DELETE_ACLS, "i [ h s [ h s b s b s s b b ] ]"),
     (ApiKey::DESCRIBE_CONFIGS, "i [ h s b s [ s s b b b [ s s b ] b3+ s3+ ] ]"),
     (ApiKey::ALTER_CONFIGS, "i [ h s b s ]"),
-    (ApiKey::DESCRIBE_LOG_DIRS, "i h3+ [ h s [ s [ i l l b ] ] l4+ l4+ ]"),
+    (ApiKey::DESCRIBE_LOG_DIRS, "i h3+ [ h s [ s [ i l l b ] ] l4+ l4+ b5+ ]"),
     (ApiKey::CREATE_PARTITIONS, "i [ s h s ]"),
-    (ApiKey::DELETE_GROUPS, "i [ s h ]"),
+    (ApiKey::DELETE_GROUPS, "i [ s h s3+ ]"),
     (ApiKey::ELECT_LEADERS, "i h1+ [ s [ i h s ] ]"),
     (ApiKey::INCREMENTAL_ALTER_CONFIGS, "i [ h s b s ]"),
     (ApiKey::ALTER_PARTITION_REASSIGNMENTS, "i b1+ h s [ s [ i h s ] ]"),
@@ -119,4 +120,5 @@ const RESPONSES: &[(ApiKey, &str)] = &[
     (ApiKey::DESCRIBE_TOPIC_PARTITIONS, "i [ h s u b [ h i i i ( i ) ( i ) ( i ) ( i ) ( i ) ] i ] { s i }"),
     (ApiKey::ADD_RAFT_VOTER, "i h s"),
     (ApiKey::REMOVE_RAFT_VOTER, "i h s"),
+    (ApiKey::UNREGISTER_CONTROLLER, "i h s"),
 ];

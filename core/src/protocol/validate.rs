@@ -133,7 +133,9 @@ impl InvalidBatch {
     #[must_use]
     pub fn error_code(&self) -> ErrorCode {
         match self {
-            Self::Malformed(BatchError::Magic(_) | BatchError::Offsets { .. })
+            Self::Malformed(
+                BatchError::Magic(0 | 1) | BatchError::Incomplete { .. } | BatchError::Offsets { .. },
+            )
             | Self::NotOneBatch
             | Self::Header(_)
             | Self::Records(_)

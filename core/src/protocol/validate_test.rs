@@ -84,10 +84,12 @@ fn a_damaged_batch_is_corrupt_and_an_unsupported_one_is_invalid() {
     let mut flipped = valid(Codec::None);
     flipped[70] ^= 1;
     assert_eq!(code(&flipped, &rules()), ErrorCode::CORRUPT_MESSAGE);
-    for magic in [0, 1, 3] {
+    for (magic, expected) in
+        [(0, ErrorCode::INVALID_RECORD), (1, ErrorCode::INVALID_RECORD), (3, ErrorCode::CORRUPT_MESSAGE)]
+    {
         let mut old = valid(Codec::None);
         old[16] = magic;
-        assert_eq!(code(&old, &rules()), ErrorCode::INVALID_RECORD, "magic {magic}");
+        assert_eq!(code(&old, &rules()), expected, "magic {magic}");
     }
 }
 

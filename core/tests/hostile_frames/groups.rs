@@ -17,6 +17,7 @@ use quorate_core::protocol::{
 };
 
 use super::{
+    corpus::encoded,
     node::{Node, Peer, framed},
     records::create_topic,
 };
@@ -28,9 +29,7 @@ const FETCH_VERSION: i16 = 7;
 const SESSION_TIMEOUT: Duration = Duration::from_secs(300);
 
 fn frame<R: RequestBody>(body: &R, version: i16) -> BytesMut {
-    let (key, mut encoded) = (ApiKey(R::KEY), BytesMut::new());
-    bodies::encode(&mut encoded, body, key, version).unwrap();
-    framed(key, version, 1, &encoded)
+    framed(ApiKey(R::KEY), version, 1, &encoded(body, version))
 }
 
 async fn receive(peer: &mut Peer, key: ApiKey, version: i16) -> Bytes {
@@ -39,7 +38,7 @@ async fn receive(peer: &mut Peer, key: ApiKey, version: i16) -> Bytes {
 }
 
 /// Waits until the group has a coordinator.
-async fn connect(node: &Node, group: &str) -> Peer {
+pub(crate) async fn connect(node: &Node, group: &str) -> Peer {
     let mut peer = node.connect("PLAINTEXT");
     let find = frame(&FindCoordinatorRequest::default().with_key(text(group)), 0);
     loop {

@@ -4,7 +4,11 @@
 
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test")]
 
+mod amplification;
 mod connections;
+mod corpus;
+mod faults;
+mod fuzz;
 mod groups;
 mod node;
 mod records;
@@ -14,12 +18,7 @@ use std::time::Duration;
 use bytes::{BufMut as _, BytesMut};
 use peak_alloc::PeakAlloc;
 use quorate_consensus::runtime::Rng;
-use quorate_core::protocol::{
-    apis::{self, APIS, ApiKey},
-    bodies::{self, *},
-    fetch::FetchRequest,
-    produce::ProduceRequest,
-};
+use quorate_core::protocol::apis::{self, APIS, ApiKey};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use node::{FIXED_BYTES, Node, exchange, framed, prefixed, request};
@@ -29,24 +28,29 @@ static ALLOCATIONS: PeakAlloc = PeakAlloc;
 
 #[tokio::test(start_paused = true)]
 async fn a_hostile_client_does_not_affect_others() {
+    faults::watch();
+    fuzz::every_api().await;
     let node = Node::start().await;
     frames_with_invalid_lengths(&node).await;
     invalid_headers(&node).await;
     invalid_bodies(&node).await;
     arrays_without_elements(&node).await;
-    truncated_and_changed_requests(&node).await;
     many_elements_and_requests(&node).await;
     records::unknown_topics(&node).await;
     records::duplicate_partitions(&node).await;
     records::fetches_with_maximum_limits(&node).await;
     groups::a_member_that_disconnects_while_it_joins(&node).await;
     groups::commits_without_waiting_for_responses(&node).await;
+    amplification::repeated_resources(&node).await;
+    amplification::resources_that_do_not_exist(&node).await;
+    amplification::a_long_name_with_many_partitions(&node).await;
     connections::length_prefixes_without_frames(&node).await;
     connections::requests_without_their_last_byte(&node).await;
     connections::requests_pipelined_after_a_long_poll(&node).await;
     connections::a_client_that_never_reads(&node).await;
     connections::thousands_of_idle_connections(&node).await;
     node.serves().await;
+    assert_eq!(faults::first(), None);
     node.tasks.kill();
 }
 
@@ -158,110 +162,6 @@ async fn arrays_without_elements(node: &Node) {
                     let body = [&vec![0; at][..], count, &[0; 30]].concat();
                     exchange(node, api, &request(node, api, version, &body)).await;
                 }
-            }
-        }
-    }
-    node.serves().await;
-}
-
-/// Default requests of every API, from the codecs, in every version.
-fn valid_bodies(version: i16, key: ApiKey) -> Option<BytesMut> {
-    let mut body = BytesMut::new();
-    macro_rules! default_of {
-        ($($key:ident => $request:ty,)*) => {
-            match key {
-                ApiKey::PRODUCE => ProduceRequest { acks: 1, ..ProduceRequest::default() }.encode(&mut body, version),
-                ApiKey::FETCH => FetchRequest::default().encode(&mut body, version),
-                // Client software name and version, no cluster id, no node id, no tagged fields.
-                ApiKey::API_VERSIONS if version >= 3 => {
-                    body.extend_from_slice(&[2, b'a', 2, b'b']);
-                    if version >= 5 {
-                        body.extend_from_slice(&[0, 0xff, 0xff, 0xff, 0xff]);
-                    }
-                    body.put_u8(0);
-                }
-                $(ApiKey::$key => bodies::encode(&mut body, &<$request>::default(), key, version).ok()?,)*
-                _ => return None,
-            }
-        };
-    }
-    default_of! {
-        LIST_OFFSETS => ListOffsetsRequest,
-        METADATA => MetadataRequest,
-        API_VERSIONS => ApiVersionsRequest,
-        CREATE_TOPICS => CreateTopicsRequest,
-        DELETE_TOPICS => DeleteTopicsRequest,
-        INIT_PRODUCER_ID => InitProducerIdRequest,
-        OFFSET_FOR_LEADER_EPOCH => OffsetForLeaderEpochRequest,
-        DESCRIBE_CONFIGS => DescribeConfigsRequest,
-        INCREMENTAL_ALTER_CONFIGS => IncrementalAlterConfigsRequest,
-        DESCRIBE_QUORUM => DescribeQuorumRequest,
-        DESCRIBE_CLUSTER => DescribeClusterRequest,
-        DESCRIBE_TOPIC_PARTITIONS => DescribeTopicPartitionsRequest,
-        ADD_RAFT_VOTER => AddRaftVoterRequest,
-        REMOVE_RAFT_VOTER => RemoveRaftVoterRequest,
-        DELETE_RECORDS => DeleteRecordsRequest,
-        DESCRIBE_ACLS => DescribeAclsRequest,
-        CREATE_ACLS => CreateAclsRequest,
-        DELETE_ACLS => DeleteAclsRequest,
-        UPDATE_FEATURES => UpdateFeaturesRequest,
-        ALTER_CONFIGS => AlterConfigsRequest,
-        DESCRIBE_LOG_DIRS => DescribeLogDirsRequest,
-        DESCRIBE_PRODUCERS => DescribeProducersRequest,
-        LIST_CONFIG_RESOURCES => ListConfigResourcesRequest,
-        CREATE_PARTITIONS => CreatePartitionsRequest,
-        ELECT_LEADERS => ElectLeadersRequest,
-        ALTER_PARTITION_REASSIGNMENTS => AlterPartitionReassignmentsRequest,
-        LIST_PARTITION_REASSIGNMENTS => ListPartitionReassignmentsRequest,
-        UNREGISTER_BROKER => UnregisterBrokerRequest,
-        JOIN_GROUP => JoinGroupRequest,
-        SYNC_GROUP => SyncGroupRequest,
-        HEARTBEAT => HeartbeatRequest,
-        LEAVE_GROUP => LeaveGroupRequest,
-        LIST_GROUPS => ListGroupsRequest,
-        DESCRIBE_GROUPS => DescribeGroupsRequest,
-        DELETE_GROUPS => DeleteGroupsRequest,
-        OFFSET_DELETE => OffsetDeleteRequest,
-        CONSUMER_GROUP_HEARTBEAT => ConsumerGroupHeartbeatRequest,
-        CONSUMER_GROUP_DESCRIBE => ConsumerGroupDescribeRequest,
-        ALTER_PARTITION => AlterPartitionRequest,
-        ALLOCATE_PRODUCER_IDS => AllocateProducerIdsRequest,
-    }
-    Some(body)
-}
-
-async fn truncated_and_changed_requests(node: &Node) {
-    let rng = Rng::seeded(6);
-    for api in APIS {
-        for version in api.min..=api.max {
-            let Some(body) = valid_bodies(version, api.key) else { continue };
-            let whole = request(node, api, version, &body);
-            assert!(exchange(node, api, &whole).await.is_some(), "{} v{version} needs a response", api.key);
-            let longer = [&whole[..], b"x"].concat();
-            // Kafka ignores trailing bytes, and librdkafka relies on it.
-            assert!(
-                exchange(node, api, &longer).await.is_some(),
-                "{} v{version} with a trailing byte",
-                api.key
-            );
-            for cut in 0..body.len() {
-                let frame = request(node, api, version, &body[..cut]);
-                assert_eq!(
-                    exchange(node, api, &frame).await,
-                    None,
-                    "{} v{version} truncated at {cut}",
-                    api.key
-                );
-            }
-            for _ in 0..30 {
-                let mut changed = body.clone();
-                for _ in 0..=rng.below(3) {
-                    let at = usize::try_from(rng.below(changed.len() as u64)).unwrap();
-                    if let Some(byte) = changed.get_mut(at) {
-                        *byte = u8::try_from(rng.below(256)).unwrap();
-                    }
-                }
-                exchange(node, api, &request(node, api, version, &changed)).await;
             }
         }
     }

@@ -108,14 +108,19 @@ impl Node {
     }
 
     /// Connects to the listener that supports an API, and sends the hello request that a controller listener needs.
-    async fn connect_for(&self, api: &Api) -> Peer {
+    pub(crate) async fn connect_for(&self, api: &Api) -> Peer {
         if api.listeners.intersects(ListenerPurposes::CLIENTS) {
             return self.connect("PLAINTEXT");
         }
         let mut peer = self.connect("CONTROLLER");
         if api.key != ApiKey::HELLO {
             let mut body = BytesMut::new();
-            hello(self).encode(&mut body);
+            let purpose = if api.key == ApiKey::OBSERVE {
+                ConnectionPurpose::Observe
+            } else {
+                ConnectionPurpose::Controller
+            };
+            HelloRequest { purpose, ..hello(self) }.encode(&mut body);
             peer.send(&framed(ApiKey::HELLO, 0, 1, &body)).await;
             assert!(peer.receive().await.is_some());
         }
@@ -130,7 +135,7 @@ impl Node {
     }
 }
 
-fn hello(node: &Node) -> HelloRequest {
+pub(crate) fn hello(node: &Node) -> HelloRequest {
     HelloRequest {
         cluster: Uuid::nil(),
         node: NodeId(1),

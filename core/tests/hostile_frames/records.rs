@@ -58,7 +58,7 @@ pub(crate) async fn create_topic(node: &Node, name: &str, partitions: i32) -> To
 }
 
 /// Appends a batch of `bytes` to each of `partitions`, in one request.
-async fn produce(node: &Node, topic: TopicId, partitions: &[i32], bytes: usize) -> Vec<ErrorCode> {
+pub(crate) async fn produce(node: &Node, topic: TopicId, partitions: &[i32], bytes: usize) -> Vec<ErrorCode> {
     let value = vec![b'x'; bytes];
     let batch = BatchBuilder::new(Codec::None.into()).simple(1, None, Some(&value)).build().unwrap();
     let partition = |index: &i32| ProducePartition {

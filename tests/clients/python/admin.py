@@ -38,7 +38,8 @@ def main(bootstrap, name):
     # Without a name, librdkafka requests all topics, which it encodes differently.
     listed = lambda: name in admin.list_topics(timeout=DEADLINE_S).topics
     seen = {}
-    result(admin.create_topics([NewTopic(name, num_partitions=2, replication_factor=3)]))
+    replicas = min(3, len(admin.list_topics(timeout=DEADLINE_S).brokers))
+    result(admin.create_topics([NewTopic(name, num_partitions=2, replication_factor=replicas)]))
     wait_for(listed)
 
     cluster = admin.describe_cluster().result(DEADLINE_S)

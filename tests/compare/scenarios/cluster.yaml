@@ -24,7 +24,13 @@
   cases:
     # Kafka changes its voters only with kraft.version 1.
     $1 to $2:
-      _each: [[kraft.version, 1], [group.version, 1], [group.version, 0], [group.version, 9], [group.version, -1], [x, 1]]
+      _each:
+        - [kraft.version, 1]
+        - [group.version, 1]
+        - [group.version, 0]
+        - [group.version, 9]
+        - [group.version, -1]
+        - [x, 1]
       featureUpdates: [{feature: $1, maxVersionLevel: $2}]
     type $1 to $2:
       _since: 1

@@ -40,14 +40,23 @@
     a key twice:
       resources:
         - {resourceType: 2, resourceName: topic, configs: [{name: segment.ms, value: 5}, {name: segment.ms, value: 6}]}
-    a resource twice: {resources: [{resourceType: 2, resourceName: topic}, {resourceType: 2, resourceName: topic}]}
+    # Kafka does not respond to a request with a resource twice.
     no resources: {}
 
 - api: IncrementalAlterConfigs
   cases:
     operation $1 with $2:
-      _each: [[2, compact], [2, delete], [2, frobnicate], [3, compact], [3, frobnicate], [3, delete], [1, x], [7, delete]]
-      resources: [{resourceType: 2, resourceName: topic, configs: [{name: cleanup.policy, configOperation: $1, value: $2}]}]
+      _each:
+        - [2, compact]
+        - [2, delete]
+        - [2, frobnicate]
+        - [3, compact]
+        - [3, frobnicate]
+        - [3, delete]
+        - [1, x]
+        - [7, delete]
+      resources:
+        - {resourceType: 2, resourceName: topic, configs: [{name: cleanup.policy, configOperation: $1, value: $2}]}
       _then:
         after operation $1 with $2:
           _api: DescribeConfigs
@@ -138,4 +147,5 @@
         $1=$2, described:
           _api: DescribeConfigs
           resources: [{resourceType: 32, resourceName: group, configurationKeys: [$1]}]
-        $1=$2, deleted: {resources: [{resourceType: 32, resourceName: group, configs: [{name: $1, configOperation: 1}]}]}
+        $1=$2, deleted:
+          resources: [{resourceType: 32, resourceName: group, configs: [{name: $1, configOperation: 1}]}]

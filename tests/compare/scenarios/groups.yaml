@@ -156,19 +156,25 @@
     commit: &commit
       _api: OffsetCommit
       groupId: $group
-      topics: [{topicId: $topicId, partitions: [{committedOffset: 5, committedLeaderEpoch: 0, committedMetadata: text}]}]
+      topics:
+        - {topicId: $topicId, partitions: [{committedOffset: 5, committedLeaderEpoch: 0, committedMetadata: text}]}
     $1:
       _each:
-        - [partitions, $group, [{name: topic, topicId: $topicId, partitionIndexes: [0, 1, 2, -1]}]]
-        - [a partition twice, $group, [{name: topic, topicId: $topicId, partitionIndexes: [0, 0]}]]
-        - [unknown topic, $group, [{name: unknown, topicId: $unknownId, partitionIndexes: [0]}]]
-        - [unknown group, unknown, [{name: topic, topicId: $topicId, partitionIndexes: [0]}]]
-        - [empty group id, "", [{name: topic, topicId: $topicId, partitionIndexes: [0]}]]
-        - [no topics, $group, []]
+        - [partitions, $group, topic, $topicId, [0, 1, 2, -1]]
+        - [a partition twice, $group, topic, $topicId, [0, 0]]
+        - [unknown topic, $group, unknown, $unknownId, [0]]
+        - [unknown group, unknown, topic, $topicId, [0]]
+        - [empty group id, "", topic, $topicId, [0]]
       groupId: $2
-      topics: $3
-      groups: [{groupId: $2, topics: $3}]
-    all topics: {_since: 2, groupId: $group, topics: null, groups: [{groupId: $group, topics: null}], requireStable: true}
+      topics: [{name: $3, partitionIndexes: $5}]
+      groups: [{groupId: $2, topics: [{name: $3, topicId: $4, partitionIndexes: $5}]}]
+    no topics: {groupId: $group, groups: [{groupId: $group}]}
+    all topics:
+      _since: 2
+      groupId: $group
+      topics: null
+      groups: [{groupId: $group, topics: null}]
+      requireStable: true
     a group twice: {_since: 8, groups: [{groupId: $group, topics: null}, {groupId: $group, topics: null}]}
     no groups: {_since: 8}
     subscribe: &subscribe
@@ -189,17 +195,22 @@
   defaults: {groupId: $group, topics: [{name: topic, partitions: [{}, {partitionIndex: 1}]}]}
   cases:
     commit: *commit
-    without members: {}
-    the offsets: {_api: OffsetFetch, groups: [{groupId: $group, topics: null}]}
     group '$1': {_each: ["", unknown], groupId: $1}
     unknown: {topics: [{name: topic, partitions: [{partitionIndex: 2}, {partitionIndex: -1}]}, {partitions: [{}]}]}
-    a partition twice: {topics: [{name: topic, partitions: [{}, {}]}]}
     no topics: {topics: []}
+    a partition twice: {topics: [{name: topic, partitions: [{}, {}]}]}
+    the offsets: {_api: OffsetFetch, groups: [{groupId: $group, topics: null}]}
+    after the last offset: {}
     subscribe: *subscribe
     subscribed: {}
 
 - api: ConsumerGroupHeartbeat
-  defaults: {groupId: $group, memberId: first, rebalanceTimeoutMs: 600000, subscribedTopicNames: [topic], topicPartitions: []}
+  defaults:
+    groupId: $group
+    memberId: first
+    rebalanceTimeoutMs: 600000
+    subscribedTopicNames: [topic]
+    topicPartitions: []
   cases:
     join: {_save: {epoch: /memberEpoch}}
     acknowledge: {memberEpoch: $epoch, topicPartitions: [{topicId: $topicId, partitions: [0, 1]}]}

@@ -24,9 +24,9 @@
     the log:
       _api: Fetch
       topics: [{topicId: $topicId, partitions: [{partitionMaxBytes: 100000}]}]
+    # Kafka does not respond to null records.
     invalid batch, $1:
       _each:
-        - ["null", null]
         - [empty, {copies: 0}]
         - [two batches, {copies: 2}]
         - [truncated, {cut: 1}]
@@ -156,7 +156,11 @@
 - api: OffsetForLeaderEpoch
   defaults: {replicaId: -1}
   cases:
-    produce: {_api: Produce, acks: -1, timeoutMs: 30000, topicData: [{topicId: $topicId, partitionData: [{records: {}}]}]}
+    produce:
+      _api: Produce
+      acks: -1
+      timeoutMs: 30000
+      topicData: [{topicId: $topicId, partitionData: [{records: {}}]}]
     epoch $1, current $2:
       _each: [[0, 0], [0, -1], [1, -1], [-1, -1], [0, 5], [0, -5]]
       topics: [{topic: topic, partitions: [{leaderEpoch: $1, currentLeaderEpoch: $2}, {partition: 1, leaderEpoch: $1}]}]
@@ -204,7 +208,11 @@
 
 - api: DescribeLogDirs
   cases:
-    produce: {_api: Produce, acks: -1, timeoutMs: 30000, topicData: [{topicId: $topicId, partitionData: [{records: {}}]}]}
+    produce:
+      _api: Produce
+      acks: -1
+      timeoutMs: 30000
+      topicData: [{topicId: $topicId, partitionData: [{records: {}}]}]
     topic '$1': {_each: [topic, unknown, ""], topics: [{topic: $1, partitions: [0, 0, 1, 2, -1]}]}
     all topics: {topics: null}
     no topics: {}

@@ -1,7 +1,10 @@
 - api: Metadata
   cases:
     one topic: {topics: [{name: topic}]}
-    operations: {topics: [{name: topic}], includeClusterAuthorizedOperations: true, includeTopicAuthorizedOperations: true}
+    operations:
+      topics: [{name: topic}]
+      includeClusterAuthorizedOperations: true
+      includeTopicAuthorizedOperations: true
     no topics: {}
     all topics: {_since: 1, topics: null}
     a topic twice: {topics: [{name: topic}, {name: topic}]}
@@ -25,7 +28,7 @@
       cursor: {topicName: $1, partitionIndex: $2}
     all topics: {topics: []}
     all topics from a cursor: {topics: [], cursor: {topicName: c}}
-    unknown: {topics: [{name: unknown}, {name: ""}, {name: a/b}]}
+    topic '$1': {_each: [unknown, "", a/b], topics: [{name: $1}]}
     a topic twice: {topics: [{name: topic}, {name: topic}]}
 
 - api: CreateTopics
@@ -46,7 +49,8 @@
         - [a partition twice, [{brokerIds: [1]}, {brokerIds: [1]}]]
         - [valid, [{brokerIds: [1]}]]
       topics: [{name: assigned, numPartitions: -1, replicationFactor: -1, assignments: $2}]
-    assignment and counts: {topics: [{name: new, numPartitions: 1, replicationFactor: 1, assignments: [{brokerIds: [1]}]}]}
+    assignment and counts:
+      topics: [{name: new, numPartitions: 1, replicationFactor: 1, assignments: [{brokerIds: [1]}]}]
     a topic twice: {topics: [{name: twice}, {name: once, numPartitions: 1, replicationFactor: 1}, {name: twice}]}
     no topics: {}
     contradiction:

@@ -5,6 +5,7 @@
 mod clients;
 mod compaction;
 mod configs;
+mod controller_tools;
 mod dev;
 mod disks;
 mod etcd;

@@ -13,7 +13,7 @@ use crate::{
     ids::{LogIndex, NodeId, TopicId},
     metadata::{
         Image,
-        configs::{topic_keys, topic_setting},
+        configs::{is_internal_key, topic_keys, topic_setting},
         image::Topic,
     },
     protocol::bodies::{
@@ -48,7 +48,7 @@ pub(super) async fn serve(
     let topics = requests.iter().zip(&request.topics).zip(results).map(|((wanted, topic), result)| {
         let response = CreatableTopicResult::with_nulls().with_name(topic.name.clone());
         match result {
-            Ok((Some(plan), index)) => created(context, response, &plan, index.is_some()),
+            Ok((Some(plan), _)) => created(context, response, &plan),
             Ok((None, _)) => created_before(context, response, wanted.id),
             Err(error) => response
                 .with_error_code(error.code.0)
@@ -81,15 +81,14 @@ fn created_before(
         replication_factor: topic.partitions.get(0).map_or(0, |partition| partition.replication_factor()),
         configs: (*topic.configs).clone(),
     };
-    created(context, response, &plan, true)
+    created(context, response, &plan)
 }
 
-/// The result for a topic that was created, or validated: a validated one has no id.
+/// The result for a topic that was created, or validated.
 fn created(
     context: &RequestContext<'_>,
     response: CreatableTopicResult,
     plan: &PlannedTopic,
-    is_created: bool,
 ) -> CreatableTopicResult {
     let topic = Topic {
         id: plan.id,
@@ -98,7 +97,8 @@ fn created(
         configs: Arc::new(plan.configs.clone()),
     };
     let (node, file) = (context.broker.node(), &context.broker.config.file);
-    let configs = topic_keys().map(|key| {
+    let keys = topic_keys().filter(|key| !is_internal_key(key) || plan.configs.contains_key(key.name));
+    let configs = keys.map(|key| {
         let setting = topic_setting(&context.image, &topic, node, file, key);
         CreatableTopicConfigs::with_nulls()
             .with_name(text(key.name))
@@ -106,8 +106,8 @@ fn created(
             .with_config_source(setting.source as i8)
             .with_is_sensitive(key.is_sensitive())
     });
-    let response = if is_created { response.with_topic_id(plan.id.0) } else { response };
     response
+        .with_topic_id(plan.id.0)
         .with_num_partitions(i32::try_from(plan.partitions).unwrap_or(i32::MAX))
         .with_replication_factor(i16::try_from(plan.replication_factor).unwrap_or(i16::MAX))
         .with_configs(Some(configs.collect()))

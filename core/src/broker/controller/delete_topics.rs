@@ -28,13 +28,23 @@ pub(super) async fn serve(
         by_either.map(|topic| (topic.name.as_ref().map(|name| name.to_string()), TopicId(topic.topic_id)));
     let requested: Vec<(Option<String>, TopicId)> = by_name.chain(by_either).collect();
     let repeated = &duplicates(&requested);
+    let image = &client.context.image;
+    let ids = requested
+        .iter()
+        .map(|(name, id)| name.as_ref().and_then(|name| image.topic(name)).map_or(*id, |topic| topic.id));
+    let repeated_ids = &duplicates(ids);
     let proposals = requested.iter().enumerate().map(|(part, topic)| async move {
         let (name, id) = topic;
         let plan = |image: &Image| -> Plan<(Option<String>, TopicId)> {
+            let duplicate =
+                || Err(RequestError::new(ErrorCode::INVALID_REQUEST, "Duplicate topic name or id."));
             if repeated.contains(topic) {
-                return Err(RequestError::new(ErrorCode::INVALID_REQUEST, "Duplicate topic name or id."));
+                return duplicate();
             }
             let (id, name, command) = plan_deletion(&client.topics(image), name.as_deref(), *id)?;
+            if repeated_ids.contains(&id) {
+                return duplicate();
+            }
             Ok(((Some(name), id), command))
         };
         let (index, deleted) = client.apply(part, plan(&client.context.image), plan).await?;

@@ -17,7 +17,7 @@ use crate::{
     metadata::Image,
     protocol::{
         bodies::{
-            DescribeQuorumRequest, DescribeQuorumResponse, WithNulls as _, describe_quorum_response::*, text,
+            DescribeQuorumRequest, DescribeQuorumResponse, describe_quorum_response::*, text, topic_name,
         },
         errors::ErrorCode,
     },
@@ -34,6 +34,9 @@ pub const TAG_PROBLEM: i32 = 10_000;
 /// Describes the quorum with the fields of the newest version. Nodes with an endpoint that are not voters are learners.
 #[must_use]
 pub fn describe_quorum(broker: &Broker, request: &DescribeQuorumRequest) -> DescribeQuorumResponse {
+    if !is_for_metadata_log(request) {
+        return unknown_partitions(request);
+    }
     let image = broker.image_arc();
     let status = broker.consensus().map(|consensus| consensus.status()).unwrap_or_default();
     let quorum = Quorum {
@@ -44,20 +47,32 @@ pub fn describe_quorum(broker: &Broker, request: &DescribeQuorumRequest) -> Desc
         status: &status,
         sessions: broker_sessions(broker),
     };
-    let topics = request.topics.iter().map(|topic| {
-        let is_metadata = topic.topic_name.as_str() == METADATA_TOPIC;
-        let partitions =
-            topic.partitions.iter().map(|partition| match (is_metadata, partition.partition_index) {
-                (true, 0) => quorum.partition(),
-                (_, index) => failed(index, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
-            });
-        TopicData::default().with_topic_name(topic.topic_name.clone()).with_partitions(partitions.collect())
-    });
+    let topic = TopicData::default()
+        .with_topic_name(topic_name(METADATA_TOPIC))
+        .with_partitions(vec![quorum.partition()]);
     let change = status.change.iter().map(|change| (TAG_CHANGE, Bytes::copy_from_slice(change.as_bytes())));
-    DescribeQuorumResponse::with_nulls()
-        .with_topics(topics.collect())
+    DescribeQuorumResponse::default()
+        .with_topics(vec![topic])
         .with_nodes(quorum.nodes())
         .with_unknown_tagged_fields(change.collect())
+}
+
+/// True if the request names the metadata log, and nothing else.
+fn is_for_metadata_log(request: &DescribeQuorumRequest) -> bool {
+    let [topic] = request.topics.as_slice() else { return false };
+    topic.topic_name.as_str() == METADATA_TOPIC
+        && matches!(topic.partitions.as_slice(), [only] if only.partition_index == 0)
+}
+
+fn unknown_partitions(request: &DescribeQuorumRequest) -> DescribeQuorumResponse {
+    let topics = request.topics.iter().map(|topic| {
+        let partitions = topic
+            .partitions
+            .iter()
+            .map(|one| failed(one.partition_index, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
+        TopicData::default().with_topic_name(topic.topic_name.clone()).with_partitions(partitions.collect())
+    });
+    DescribeQuorumResponse::default().with_topics(topics.collect())
 }
 
 /// The age of each broker's last heartbeat and the last entry that it had applied; empty unless this node is the
@@ -82,13 +97,10 @@ fn leader(broker: &Broker) -> Option<(NodeId, Epoch)> {
 }
 
 fn failed(index: i32, error: ErrorCode) -> PartitionData {
-    PartitionData::with_nulls()
+    PartitionData::default()
         .with_partition_index(index)
         .with_error_code(error.0)
         .with_error_message(Some(text(error.to_string())))
-        .with_leader_id(NodeId::NONE.0.into())
-        .with_leader_epoch(-1)
-        .with_high_watermark(-1)
 }
 
 struct Quorum<'a> {
@@ -104,7 +116,11 @@ impl Quorum<'_> {
     fn partition(&self) -> PartitionData {
         let Some((leader, epoch)) = self.leader else {
             let message = format!("There is no leader; waiting for {}.", self.status.waiting_for());
-            return failed(0, ErrorCode::NOT_LEADER_OR_FOLLOWER).with_error_message(Some(text(message)));
+            return failed(0, ErrorCode::NOT_LEADER_OR_FOLLOWER)
+                .with_error_message(Some(text(message)))
+                .with_leader_id(NodeId::NONE.0.into())
+                .with_leader_epoch(-1)
+                .with_high_watermark(-1);
         };
         // Kafka's tool fails if the leader is not a voter.
         let mut voters: BTreeSet<NodeId> = self.status.voters.keys().copied().collect();
@@ -112,7 +128,7 @@ impl Quorum<'_> {
         let others: BTreeSet<NodeId> =
             self.image.brokers.keys().chain(self.status.learners.keys()).copied().collect();
         let observers = others.difference(&voters);
-        PartitionData::with_nulls()
+        PartitionData::default()
             .with_leader_id(leader.0.into())
             .with_leader_epoch(i32::try_from(epoch.0).unwrap_or(i32::MAX))
             .with_high_watermark(offset(self.status.committed))

@@ -1,6 +1,6 @@
 //! ElectLeaders (KIP-460, KIP-183) on the active controller.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
     client_request::{ClientRequest, ClientResponse},
@@ -36,13 +36,16 @@ pub(super) async fn serve(
         None => needed_elections(image, election),
         Some(topics) => {
             let partitions = topics.iter().flat_map(|topic| {
-                let name = topic.topic.to_string();
+                let name = Arc::<str>::from(topic.topic.as_str());
                 topic.partitions.iter().map(move |partition| (name.clone(), *partition))
             });
             partitions.map(|(topic, partition)| RequestedElection { topic, partition }).collect()
         }
     };
     let mut topics: BTreeMap<&str, Vec<PartitionResult>> = BTreeMap::new();
+    if request.topic_partitions.is_none() {
+        topics.extend(image.names.keys().map(|name| (&**name, Vec::new())));
+    }
     let (mut errors, mut last) = (Vec::new(), None);
     for (part, requested) in requested.chunks(PARTITIONS_PER_ENTRY).enumerate() {
         let results = match elect(client, part, election, requested).await {

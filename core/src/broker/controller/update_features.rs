@@ -11,13 +11,13 @@ use crate::{
         version::SUPPORTED_FEATURES,
     },
     protocol::{
-        bodies::{
-            UpdateFeaturesRequest, UpdateFeaturesResponse, WithNulls as _, text,
-            update_features_response::UpdatableFeatureResult,
-        },
+        bodies::{UpdateFeaturesRequest, UpdateFeaturesResponse, WithNulls as _, text},
         errors::ErrorCode,
     },
 };
+
+/// Upgrade, safe downgrade and unsafe downgrade.
+const UPDATE_TYPES: [i8; 3] = [1, 2, 3];
 
 pub(super) async fn serve(
     client: &ClientRequest<'_>,
@@ -27,16 +27,7 @@ pub(super) async fn serve(
     let error = updated.as_ref().err();
     let message = error.map(|error| text(error.message.clone()));
     let code = error.map_or(ErrorCode::NONE, |error| error.code).0;
-    let results = request.feature_updates.iter().map(|update| {
-        UpdatableFeatureResult::with_nulls()
-            .with_feature(update.feature.clone())
-            .with_error_code(code)
-            .with_error_message(message.clone())
-    });
-    let body = UpdateFeaturesResponse::with_nulls()
-        .with_error_code(code)
-        .with_error_message(message.clone())
-        .with_results(results.collect());
+    let body = UpdateFeaturesResponse::with_nulls().with_error_code(code).with_error_message(message);
     ClientResponse { body, errors: vec![code], index: updated.ok().flatten() }
 }
 
@@ -57,6 +48,12 @@ fn plan(image: &Image, request: &UpdateFeaturesRequest) -> Result<Command, Reque
     let mut features = Vec::with_capacity(request.feature_updates.len());
     for update in &request.feature_updates {
         let (name, level) = (update.feature.to_string(), update.max_version_level);
+        if !UPDATE_TYPES.contains(&update.upgrade_type) {
+            return Err(refused(format!(
+                "The update type {} is not one of {UPDATE_TYPES:?}.",
+                update.upgrade_type
+            )));
+        }
         let known = SUPPORTED_FEATURES.iter().find(|(known, ..)| *known == name);
         let Some((_, min, max)) = known else {
             return Err(refused(format!("The controller does not support the feature {name}.")));

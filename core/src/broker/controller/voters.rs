@@ -48,7 +48,7 @@ pub(super) async fn remove(
 async fn try_add(client: &ClientRequest<'_>, request: &AddRaftVoterRequest) -> Result<(), RequestError> {
     let context = client.context;
     check_cluster(&context.image, request.cluster_id.as_deref())?;
-    let node = NodeId(request.voter_id);
+    let node = voter_id(request.voter_id)?;
     let Some(listener) = request.listeners.first().filter(|listener| !listener.host.is_empty()) else {
         return Err(RequestError::new(
             ErrorCode::INVALID_REQUEST,
@@ -74,7 +74,7 @@ async fn try_remove(
 ) -> Result<(), RequestError> {
     let context = client.context;
     check_cluster(&context.image, request.cluster_id.as_deref())?;
-    let node = NodeId(request.voter_id);
+    let node = voter_id(request.voter_id)?;
     let known = context.image.brokers.get(&node).and_then(|broker| broker.directories.first());
     let is_same_directory = request.voter_directory_id.is_nil()
         || known.is_none_or(|directory| directory.0 == request.voter_directory_id);
@@ -110,6 +110,16 @@ fn check_remaining_voters(status: &Status, removed: NodeId) -> Result<(), Reques
         missing.join(", ")
     );
     Err(RequestError::new(ErrorCode::INVALID_REQUEST, message))
+}
+
+fn voter_id(id: i32) -> Result<NodeId, RequestError> {
+    if id < 0 {
+        return Err(RequestError::new(
+            ErrorCode::INVALID_REQUEST,
+            format!("A node id is 0 or more, not {id}."),
+        ));
+    }
+    Ok(NodeId(id))
 }
 
 /// Rejects a request that names another cluster.

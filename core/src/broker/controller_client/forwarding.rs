@@ -39,7 +39,7 @@ impl Broker {
         deadline: Moment,
     ) -> Result<R::Response, ForwardError> {
         let api = apis::find(ApiKey(R::KEY)).ok_or(Malformed::Version)?;
-        let version = api.max;
+        let version = api.max.min(R::VERSIONS.max);
         let header = RequestHeader {
             key: api.key,
             version,

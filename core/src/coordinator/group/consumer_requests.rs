@@ -14,6 +14,7 @@ use super::{
 };
 use crate::{
     coordinator::{Context, Output, RequestId},
+    ids::TopicId,
     metadata::{Image, diff},
     protocol::errors::ErrorCode,
 };
@@ -253,6 +254,11 @@ impl ConsumerGroup {
     pub(super) fn validate_fetch(&self, request: &FetchOffsets, image: &Image) -> Result<(), ErrorCode> {
         let Some((member, epoch)) = &request.member else { return Ok(()) };
         let validate = self.commit_validator(member, *epoch)?;
+        // All offsets include those of partitions that the member does not own.
+        let unowned = validate(TopicId::default(), 0);
+        if request.topics.is_none() && !unowned.is_none() {
+            return Err(unowned);
+        }
         for (topic, partitions) in request.topics.iter().flatten() {
             let topic = image.names.get(topic).copied().unwrap_or_default();
             let invalid =

@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use crate::{
+    controller::distinct,
     coordinator::group::request::{DescribeConsumerGroup, DescribedConsumerMember},
     handler::{
         Handlers, authorized_operations,
@@ -31,9 +32,11 @@ pub(in crate::handler) fn begin(
     let handlers = handlers.clone();
     Ok(PendingResponse::later(async move {
         let mut groups = Vec::with_capacity(requested.group_ids.len());
-        for group in requested.group_ids {
+        for group in distinct(requested.group_ids, Clone::clone) {
             let described = describe(&handlers, group, request.version).await;
-            let operations = authorized_operations::group(requested.include_authorized_operations);
+            let operations = authorized_operations::group(
+                requested.include_authorized_operations && described.error_code == 0,
+            );
             groups.push(described.with_authorized_operations(operations));
         }
         request.respond(&ConsumerGroupDescribeResponse::default().with_groups(groups))
@@ -73,7 +76,7 @@ fn member(image: &Image, member: DescribedConsumerMember, version: i16) -> Membe
         .with_client_id(text(&*member.client_id))
         .with_client_host(text(&*member.client_host))
         .with_subscribed_topic_names(member.topics.iter().map(|name| topic_name(&**name)).collect())
-        .with_subscribed_topic_regex(shared(member.regex))
+        .with_subscribed_topic_regex(Some(shared(member.regex).unwrap_or_default()))
         .with_assignment(assignment(image, &member.assigned))
         .with_target_assignment(assignment(image, &member.target));
     if version >= MEMBER_TYPE {

@@ -150,6 +150,12 @@ fn message(error: ErrorCode, requested: &ConsumerGroupHeartbeat) -> Option<Strin
         ErrorCode::GROUP_MAX_SIZE_REACHED => {
             Some("The group has group.consumer.max.size members.".to_owned())
         }
+        ErrorCode::FENCED_MEMBER_EPOCH | ErrorCode::UNKNOWN_MEMBER_ID => {
+            Some("The member must abandon its partitions and join again.".to_owned())
+        }
+        ErrorCode::GROUP_ID_NOT_FOUND => {
+            Some("The group is not a consumer group and cannot become one. Use another group id.".to_owned())
+        }
         _ => None,
     }
 }

@@ -3,29 +3,38 @@
 use std::sync::Arc;
 
 use crate::{
+    controller::distinct,
     coordinator::group::request::DeleteGroup,
     handler::{
         Handlers,
         request::{CloseReason, PendingResponse, Request},
     },
-    protocol::bodies::{
-        DeleteGroupsRequest, DeleteGroupsResponse, delete_groups_response::DeletableGroupResult,
+    protocol::{
+        bodies::{DeleteGroupsRequest, DeleteGroupsResponse, delete_groups_response::DeletableGroupResult},
+        newer_bodies,
     },
 };
+
+/// The newest version of the generated codec. Version 3 changed the response only.
+const GENERATED_MAX: i16 = 2;
 
 pub(in crate::handler) fn begin(
     handlers: &Arc<Handlers>,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
-    let requested: DeleteGroupsRequest = request.decode()?;
+    let requested: DeleteGroupsRequest = request.decode_up_to(GENERATED_MAX)?;
     let handlers = handlers.clone();
     Ok(PendingResponse::later(async move {
         let mut results = Vec::with_capacity(requested.groups_names.len());
-        for id in requested.groups_names {
+        for id in distinct(requested.groups_names, Clone::clone) {
             let deleted = handlers.broker.call_group(&id, DeleteGroup { group: (**id).into() }).await;
             let error = deleted.err().map_or(0, |error| error.0);
             results.push(DeletableGroupResult::default().with_group_id(id).with_error_code(error));
         }
-        request.respond(&DeleteGroupsResponse::default().with_results(results))
+        let response = DeleteGroupsResponse::default().with_results(results);
+        if request.version <= GENERATED_MAX {
+            return request.respond(&response);
+        }
+        request.respond_raw(|buffer| newer_bodies::encode_delete_groups_v3(buffer, &response))
     }))
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::{
+    controller::distinct,
     coordinator::group::request::DescribeGroup,
     handler::{
         Handlers, authorized_operations,
@@ -29,9 +30,9 @@ pub(in crate::handler) fn begin(
     let handlers = handlers.clone();
     Ok(PendingResponse::later(async move {
         let mut groups = Vec::with_capacity(requested.groups.len());
-        for group in requested.groups {
+        for group in distinct(requested.groups, Clone::clone) {
             let mut described = describe(&handlers, group, request.version).await;
-            if request.version >= 3 {
+            if request.version >= 3 && described.error_code == 0 {
                 described.authorized_operations =
                     authorized_operations::group(requested.include_authorized_operations);
             }

@@ -11,8 +11,7 @@ use crate::{
     metadata::{Image, internal_topics::CONSUMER_OFFSETS},
     protocol::{
         bodies::{
-            FindCoordinatorRequest, FindCoordinatorResponse, WithNulls as _,
-            find_coordinator_response::Coordinator, text,
+            FindCoordinatorRequest, FindCoordinatorResponse, find_coordinator_response::Coordinator, text,
         },
         errors::ErrorCode,
     },
@@ -24,8 +23,13 @@ const SEVERAL_KEYS: i16 = 4;
 /// The time that the first request waits for the creation of the topic. Clients repeat it later than that.
 const CREATION_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// The type of a group's id as the key. There are no coordinators for transactions and share groups yet.
+/// The types of keys. There are no coordinators for transactions and share groups yet.
 const GROUP: i8 = 0;
+const TRANSACTION: i8 = 1;
+const SHARE: i8 = 2;
+
+/// The first version with keys of share groups (KIP-932).
+const SHARE_KEYS: i16 = 6;
 
 pub(in crate::handler) fn begin(
     handlers: &Arc<Handlers>,
@@ -45,7 +49,8 @@ pub(in crate::handler) fn begin(
         let found = keys.into_iter().map(|key| {
             let found = match requested.key_type {
                 GROUP => find(&image, &key, &context.listener),
-                1 | 2 => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
+                TRANSACTION => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
+                SHARE if request.version >= SHARE_KEYS => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
                 _ => Err(ErrorCode::INVALID_REQUEST),
             };
             found.unwrap_or_else(unavailable).with_key(key)
@@ -61,24 +66,26 @@ fn find(image: &Image, group: &str, listener: &str) -> Result<Coordinator, Error
     let broker = leader.and_then(|leader| image.brokers.get(&leader)).filter(|broker| !broker.fenced);
     let broker = broker.ok_or(unavailable)?;
     let endpoint = broker.endpoint(listener).ok_or(unavailable)?;
-    Ok(Coordinator::with_nulls()
+    Ok(Coordinator::default()
         .with_node_id(broker.node.0.into())
         .with_host(text(endpoint.host.clone()))
         .with_port(endpoint.port.into()))
 }
 
 fn unavailable(error: ErrorCode) -> Coordinator {
-    Coordinator::with_nulls().with_node_id((-1).into()).with_port(-1).with_error_code(error.0)
+    let coordinator = Coordinator::default().with_node_id((-1).into()).with_port(-1).with_error_code(error.0);
+    coordinator.with_error_message(Some(text(error.to_string())))
 }
 
 fn response(mut coordinators: Vec<Coordinator>, version: i16) -> FindCoordinatorResponse {
-    let response = FindCoordinatorResponse::with_nulls();
+    let response = FindCoordinatorResponse::default();
     if version >= SEVERAL_KEYS {
         return response.with_coordinators(coordinators);
     }
     let Some(only) = coordinators.pop() else { return response };
     response
         .with_error_code(only.error_code)
+        .with_error_message(Some(text(ErrorCode(only.error_code).to_string())))
         .with_node_id(only.node_id)
         .with_host(only.host)
         .with_port(only.port)

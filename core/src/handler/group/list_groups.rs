@@ -64,7 +64,7 @@ async fn list(
         }
     }
     let matches = |filter: &[StrBytes], value: &str| {
-        filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(value))
+        filter.is_empty() || filter.iter().any(|wanted| wanted.trim().eq_ignore_ascii_case(value))
     };
     let groups = groups.into_iter().filter(|group| {
         matches(&requested.states_filter, group.state) && matches(&requested.types_filter, group.group_type)

@@ -41,7 +41,7 @@ pub(in crate::handler) fn begin(
         offsets: Vec::new(),
     };
     let mut response = OffsetCommitResponse::default();
-    for (topic, partitions) in requested.topics {
+    for (topic, partitions) in requested.topics.into_iter().filter(|(_, partitions)| !partitions.is_empty()) {
         let found = find_topic(&image, &topic);
         // The error of partitions that exist comes from the coordinator.
         let error = |index| match found {
@@ -57,6 +57,11 @@ pub(in crate::handler) fn begin(
             commit.offsets.extend(existing.map(|one| offset_commit(found, one, wall_ms, expire_time_ms)));
         }
         response.topics.push((topic, results));
+    }
+    // The record of each offset repeats the group id, which may have 32 KiB.
+    if commit.group.len().saturating_mul(commit.offsets.len()) > handlers.limits.request_bytes {
+        set_results(&mut response, vec![ErrorCode::INVALID_COMMIT_OFFSET_SIZE; commit.offsets.len()]);
+        commit.offsets.clear();
     }
     if commit.offsets.is_empty() {
         let response = request.respond_raw(|buffer| response.encode(buffer, request.version));

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
+    controller::distinct,
     coordinator::group::request::DeleteOffsets,
     handler::{
         Handlers,
@@ -30,6 +31,7 @@ pub(in crate::handler) fn begin(
     let known: Vec<_> = partitions
         .filter(|(name, index)| image.topic(name).is_some_and(|topic| topic.partition(*index).is_some()))
         .collect();
+    let known = distinct(known, Clone::clone);
     let delete = DeleteOffsets { group: (**requested.group_id).into(), partitions: known.clone() };
     let handlers = handlers.clone();
     Ok(PendingResponse::later(async move {

@@ -1,8 +1,12 @@
 //! OffsetFetch: returns the committed offsets of groups.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use crate::{
+    controller::distinct,
     coordinator::group::{
         offsets::OffsetAndMetadata,
         request::{FetchOffsets, FetchedTopic},
@@ -34,7 +38,7 @@ pub(in crate::handler) fn begin(
     let handlers = handlers.clone();
     Ok(PendingResponse::later(async move {
         let mut response = OffsetFetchResponse::default();
-        for group in requested.groups {
+        for group in distinct(requested.groups, |one| one.group.clone()) {
             response.groups.push(fetch(&handlers, group, requested.require_stable, request.version).await);
         }
         request.respond_raw(|buffer| response.encode(buffer, request.version))
@@ -49,10 +53,14 @@ async fn fetch(
 ) -> FetchedGroup {
     let image = handlers.broker.image_arc();
     let (mut known, mut unknown) = (Vec::new(), Vec::new());
+    let mut seen: BTreeMap<&TopicRef, BTreeSet<i32>> = BTreeMap::new();
     for (topic, partitions) in requested.topics.iter().flatten() {
+        // A repeated partition would repeat its metadata.
+        let seen = seen.entry(topic).or_default();
+        let partitions: Vec<i32> = partitions.iter().copied().filter(|index| seen.insert(*index)).collect();
         match topic_name(&image, topic) {
-            Some(name) => known.push((name, partitions.clone())),
-            None => unknown.push((topic.clone(), partitions.clone())),
+            Some(name) => known.push((name, partitions)),
+            None => unknown.push((topic.clone(), partitions)),
         }
     }
     let query = FetchOffsets {

@@ -10,14 +10,26 @@ use crate::{
         Handlers,
         request::{CloseReason, PendingResponse, Request},
     },
-    protocol::bodies::{SyncGroupRequest, SyncGroupResponse, WithNulls as _, text},
+    protocol::{
+        bodies::{SyncGroupRequest, SyncGroupResponse, WithNulls as _, text},
+        errors::ErrorCode,
+    },
 };
+
+/// The first version in which a member must name its protocol (KIP-559).
+const NAMED_PROTOCOL: i16 = 5;
 
 pub(in crate::handler) fn begin(
     handlers: &Arc<Handlers>,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: SyncGroupRequest = request.decode()?;
+    let has_protocol = requested.protocol_type.is_some() && requested.protocol_name.is_some();
+    if request.version >= NAMED_PROTOCOL && !has_protocol {
+        let response =
+            SyncGroupResponse::with_nulls().with_error_code(ErrorCode::INCONSISTENT_GROUP_PROTOCOL.0);
+        return Ok(PendingResponse::Ready(request.respond(&response)));
+    }
     let assignments = requested.assignments.iter();
     let assignments =
         assignments.map(|one| ((*one.member_id).into(), Bytes::copy_from_slice(&one.assignment))).collect();

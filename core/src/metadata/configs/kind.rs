@@ -1,5 +1,7 @@
 //! Types of config values, and their canonical text.
 
+use std::collections::BTreeSet;
+
 use super::{ConfigError, Key};
 
 /// Type of a config value. Numbers have a minimum and a maximum.
@@ -69,10 +71,9 @@ impl Kind {
             }
             Self::OneOf(allowed) => is_one(allowed, value).then(|| value.to_owned()),
             Self::List(allowed) if !allowed.is_empty() => {
-                let items = items(value);
-                let repeats =
-                    items.iter().enumerate().any(|(at, item)| items.iter().skip(at + 1).any(|i| i == item));
-                (!repeats && items.iter().all(|item| is_one(allowed, item))).then(|| items.join(","))
+                let (mut items, mut seen) = (items(value), BTreeSet::new());
+                items.retain(|item| seen.insert(*item));
+                items.iter().all(|item| is_one(allowed, item)).then(|| items.join(","))
             }
             Self::Replicas => {
                 let is_replica = |item: &&str| {
@@ -99,7 +100,7 @@ impl Kind {
             Self::Double(from, to) => format!("a number from {from} to {to}"),
             Self::Text | Self::Class | Self::Password => "text".to_owned(),
             Self::OneOf(allowed) => format!("one of {}", allowed.join(", ")),
-            Self::List(allowed) => format!("a list of {}, without duplicates", allowed.join(", ")),
+            Self::List(allowed) => format!("a list of {}", allowed.join(", ")),
             Self::Replicas => "a list of partition:broker, or *".to_owned(),
         }
     }

@@ -371,7 +371,7 @@ mod tests {
         assert!(ok("preallocate", "TRUE") && !ok("preallocate", "yes"));
         assert!(ok("min.insync.replicas", "2") && !ok("min.insync.replicas", "0"));
         assert!(ok("compression.gzip.level", "-1") && !ok("compression.gzip.level", "0"));
-        assert!(ok("cleanup.policy", "") && !ok("cleanup.policy", "delete,delete"));
+        assert!(ok("cleanup.policy", "") && ok("cleanup.policy", "delete,delete"));
         let throttled = "leader.replication.throttled.replicas";
         assert!(ok(throttled, "0:1, 1:2") && ok(throttled, "*") && ok(throttled, ""));
         assert!(!ok(throttled, "none") && !ok(throttled, "*,0:1"));

@@ -143,8 +143,8 @@ impl GroupMember {
             .with_generation_id(self.generation)
             .with_member_id(self.member.clone())
             .with_group_instance_id(None)
-            .with_protocol_type(None)
-            .with_protocol_name(None)
+            .with_protocol_type(joined.protocol_type.clone())
+            .with_protocol_name(joined.protocol_name.clone())
             .with_assignments(assignments.collect());
         let response = coordinator.call(&request, JOIN_TIMEOUT).await.ok()?;
         self.accept(ErrorCode(response.error_code))?;

@@ -1,0 +1,48 @@
+//! UnregisterController (KIP-1312). The metadata has no registrations of controllers, so nothing remains of one that has
+//! left the quorum. The request changes nothing, and succeeds if that is the case.
+
+use std::sync::Arc;
+
+use super::{
+    Handlers, describe_quorum, forwarding,
+    request::{CloseReason, ConnectionContext, PendingResponse, Request},
+};
+use crate::{
+    ids::NodeId,
+    protocol::{errors::ErrorCode, newer_bodies},
+};
+
+pub(super) fn begin(
+    handlers: &Arc<Handlers>,
+    context: &ConnectionContext,
+    request: Request,
+) -> Result<PendingResponse, CloseReason> {
+    let node = newer_bodies::decode_unregister_controller(&request.body)?;
+    let (broker, client) = (handlers.broker.clone(), forwarding::client_identity(context));
+    Ok(PendingResponse::later(async move {
+        let (error, message) =
+            match check_removed(&describe_quorum::controllers(&broker, &client).await, node) {
+                Ok(()) => (ErrorCode::NONE, None),
+                Err((error, message)) => (error, Some(message)),
+            };
+        request.respond_raw(|buffer| {
+            newer_bodies::encode_unregister_controller(buffer, error, message.as_deref())
+        })
+    }))
+}
+
+fn check_removed(
+    controllers: &describe_quorum::Controllers,
+    node: NodeId,
+) -> Result<(), (ErrorCode, String)> {
+    if controllers.active == NodeId::NONE || controllers.members.is_empty() {
+        let message = "No active controller has responded. Repeat the request when the quorum has a leader.";
+        return Err((ErrorCode::REQUEST_TIMED_OUT, message.to_owned()));
+    }
+    if controllers.members.iter().any(|member| member.node == node) {
+        let message =
+            format!("Controller {node} is a member of the quorum. Remove it from the voters first.");
+        return Err((ErrorCode::INVALID_REQUEST, message));
+    }
+    Ok(())
+}

@@ -1,0 +1,92 @@
+//! The seeds of the fuzz test.
+
+use bytes::BytesMut;
+use quorate_consensus::ids::{LogIndex, TopicId};
+use quorate_core::protocol::{
+    apis::{Api, ApiKey},
+    bodies::*,
+    header,
+    observe::ObserveRequest,
+    primitives::Reader,
+};
+
+use super::node::{Node, framed, hello};
+
+/// A request body.
+pub(crate) struct Seed {
+    pub(crate) body: Vec<u8>,
+    /// False if the client may have appended bytes, as librdkafka does.
+    pub(crate) is_exact: bool,
+}
+
+pub(crate) fn seeds(node: &Node, api: &Api, version: i16, topic: TopicId) -> Vec<Seed> {
+    if let Some(body) = between_nodes(node, api.key, version) {
+        return vec![Seed { body: body.to_vec(), is_exact: true }];
+    }
+    let corpus =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/hostile_frames/corpus.txt"))
+            .unwrap();
+    let start = format!("{} {version} ", api.key.0);
+    let lines = corpus.lines().filter_map(|line| line.strip_prefix(&start)?.split_once(' '));
+    let seed = |(source, request): (&str, &str)| {
+        let request = request.replace("{topic}", &topic.0.simple().to_string());
+        let frame = from_hexadecimal(&format!("{:04x}{version:04x}00000000{request}", api.key.0));
+        let mut reader = Reader::new(&frame);
+        header::read_request(&mut reader).unwrap();
+        Seed { body: reader.rest().to_vec(), is_exact: source == "scenarios" }
+    };
+    lines.map(seed).collect()
+}
+
+fn from_hexadecimal(text: &str) -> Vec<u8> {
+    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).unwrap()).collect()
+}
+
+/// A request of an API that no client uses.
+fn between_nodes(node: &Node, key: ApiKey, version: i16) -> Option<BytesMut> {
+    let (id, epoch) = (BrokerId(1), node.started.broker().broker_epoch().0);
+    let mut body = BytesMut::new();
+    match key {
+        ApiKey::ALTER_PARTITION => {
+            let partitions = vec![alter_partition_request::PartitionData::default()];
+            let topic = alter_partition_request::TopicData::default().with_partitions(partitions);
+            let request = AlterPartitionRequest::default().with_broker_id(id).with_broker_epoch(epoch);
+            body = encoded(&request.with_topics(vec![topic]), version);
+        }
+        ApiKey::ENVELOPE => {
+            let inner = framed(ApiKey::ELECT_LEADERS, 2, 1, &encoded(&ElectLeadersRequest::default(), 2));
+            body = encoded(&EnvelopeRequest::default().with_request_data(inner.freeze()), version);
+        }
+        ApiKey::BROKER_REGISTRATION => {
+            let listeners = vec![broker_registration_request::Listener::default()];
+            body = encoded(
+                &BrokerRegistrationRequest::default().with_broker_id(id).with_listeners(listeners),
+                version,
+            );
+        }
+        ApiKey::BROKER_HEARTBEAT => {
+            body = encoded(
+                &BrokerHeartbeatRequest::default().with_broker_id(id).with_broker_epoch(epoch),
+                version,
+            );
+        }
+        ApiKey::ALLOCATE_PRODUCER_IDS => {
+            body = encoded(
+                &AllocateProducerIdsRequest::default().with_broker_id(id).with_broker_epoch(epoch),
+                version,
+            );
+        }
+        ApiKey::HELLO => hello(node).encode(&mut body),
+        ApiKey::OBSERVE => {
+            ObserveRequest { after: LogIndex(1), max_bytes: 1000, wait_ms: 0, chunk: None }.encode(&mut body)
+        }
+        _ => return None,
+    }
+    Some(body)
+}
+
+pub(crate) fn encoded<R: RequestBody>(request: &R, version: i16) -> BytesMut {
+    let mut body = BytesMut::new();
+    encode(&mut body, request, ApiKey(R::KEY), version).unwrap();
+    body
+}

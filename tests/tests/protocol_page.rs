@@ -1,0 +1,52 @@
+//! Generates `docs/protocol.md` from the table that dispatches requests.
+
+use quorate_core::protocol::apis::{APIS, Api, ListenerPurposes};
+use quorate_tests::generated::assert_current;
+
+const INTRODUCTION: &str = "\
+# Protocol
+
+<!-- Generated from core/src/protocol/apis.rs by tests/tests/protocol_page.rs. -->
+
+Quorate serves each of these APIs in all stable versions of Apache Kafka 4.4. [Differences from Kafka](differences.md) lists
+the responses that differ. The APIs of SASL, quotas, delegation tokens, transactions, share groups and streams groups are not
+served and not advertised.
+
+- A request for another API or version closes the connection. Only ApiVersions responds with `UNSUPPORTED_VERSION`.
+- Produce is advertised from version 0, as in Kafka, because librdkafka before 2.11 would otherwise not compress.
+- The ACL APIs respond with `SECURITY_DISABLED`, like Kafka without an authorizer.
+- Tools with `--bootstrap-controller` (KIP-919) can use the APIs of the controller listener.
+
+## For clients and tools
+";
+
+const INTERNAL: &str = "\
+## Between nodes
+
+These are not advertised. Nodes of Quorate and of Kafka cannot form one cluster.
+";
+
+#[test]
+fn the_protocol_page_is_current() {
+    assert_current("docs/protocol.md", &[INTRODUCTION, &table(true), INTERNAL, &table(false)].join("\n"));
+}
+
+fn table(advertised: bool) -> String {
+    let rows: String = APIS.iter().filter(|api| api.advertised == advertised).map(row).collect();
+    format!("| key | API | versions | listeners |\n|--:|---|---|---|\n{rows}")
+}
+
+fn row(api: &Api) -> String {
+    let capitalized = |word: &str| word[..1].to_owned() + &word[1..].to_lowercase();
+    let name: String = api.key.to_string().split('_').map(capitalized).collect();
+    let versions =
+        if api.min == api.max { api.min.to_string() } else { format!("{}–{}", api.min, api.max) };
+    let purposes = [
+        (ListenerPurposes::CLIENTS, "client"),
+        (ListenerPurposes::INTER_BROKER, "inter-broker"),
+        (ListenerPurposes::CONTROLLER, "controller"),
+    ];
+    let served = purposes.into_iter().filter(|(purpose, _)| api.listeners.intersects(*purpose));
+    let listeners: Vec<&str> = served.map(|(_, name)| name).collect();
+    format!("| {} | {name} | {versions} | {} |\n", api.key.0, listeners.join(", "))
+}
