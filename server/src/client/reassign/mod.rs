@@ -44,13 +44,13 @@ pub(super) async fn run(goal: Goal<'_>, args: &ReassignArgs, runtime: Runtime) -
         return Ok(());
     }
     let executed = async {
-        if args.throttle.is_some() {
-            throttle::set(&mut cluster, &brokers, &moves, args.throttle).await?;
+        if let Some(rate) = args.throttle {
+            throttle::set(&mut cluster, &brokers, &moves, rate).await?;
         }
         requests::start(&mut cluster, &moves).await?;
         wait(&mut cluster).await?;
         if args.throttle.is_some() {
-            throttle::set(&mut cluster, &brokers, &moves, None).await?;
+            throttle::remove(&mut cluster, &brokers).await?;
         }
         requests::elect_preferred_leaders(&mut cluster, &moves).await?;
         verify(goal, &moves, &cluster.retry(requests::assignments).await?.0)

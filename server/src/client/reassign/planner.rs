@@ -2,7 +2,7 @@
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, BinaryHeap},
 };
 
 /// The replicas of each partition by topic and index, the preferred leader first.
@@ -70,6 +70,15 @@ struct Planner<'a> {
 struct Load<'a> {
     replicas: usize,
     topics: BTreeMap<&'a str, BTreeSet<&'a PartitionName>>,
+}
+
+/// A topic whose replicas may move between two brokers.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate<'a> {
+    /// [`Planner::surplus`] when the topic was examined last.
+    surplus: usize,
+    /// The partitions before this one have moved, or cannot move.
+    next: Reverse<&'a PartitionName>,
 }
 
 impl Load<'_> {
@@ -141,8 +150,10 @@ impl<'a> Planner<'a> {
     /// Moves replicas between the brokers that differ most, until racks prevent it. Returns whether it has moved any.
     fn balance_replicas(&mut self) -> bool {
         let (mut blocked, mut has_moved) = (BTreeSet::new(), false);
+        let mut by_pair = BTreeMap::new();
         while let Some((from, to)) = self.most_uneven_pair(&blocked) {
-            if let Some(partition) = self.movable(from, to) {
+            let candidates = by_pair.entry((from, to)).or_insert_with(|| self.candidates(from, to));
+            if let Some(partition) = self.movable(candidates, from, to) {
                 self.shift(partition, from, to);
                 has_moved = true;
             } else {
@@ -164,17 +175,43 @@ impl<'a> Planner<'a> {
             .map(|(_, pair)| pair)
     }
 
-    /// Returns a partition that can move without a worse spread over racks, of the topic in which the brokers differ most.
-    fn movable(&self, from: i32, to: i32) -> Option<&'a PartitionName> {
-        let (source, destination) = (self.loads.get(&from)?, self.loads.get(&to)?);
-        let mut topics: Vec<_> = source.topics.iter().collect();
-        topics.sort_by_cached_key(|(topic, own)| {
-            Reverse(own.len().saturating_sub(destination.of_topic(topic)))
+    /// Returns the number of replicas of a topic that `from` has more than `to`.
+    fn surplus(&self, topic: &str, from: i32, to: i32) -> usize {
+        let count = |node| self.loads.get(&node).map_or(0, |load| load.of_topic(topic));
+        count(from).saturating_sub(count(to))
+    }
+
+    fn candidates(&self, from: i32, to: i32) -> BinaryHeap<Candidate<'a>> {
+        let topics = self.loads.get(&from).into_iter().flat_map(|load| &load.topics);
+        let candidates = topics.filter_map(|(topic, own)| {
+            Some(Candidate { surplus: self.surplus(topic, from, to), next: Reverse(*own.first()?) })
         });
-        topics.into_iter().flat_map(|(_, own)| own).copied().find(|partition| {
+        candidates.collect()
+    }
+
+    /// Returns a partition that can move without a worse spread over racks, of the topic in which the brokers differ most.
+    fn movable(
+        &self,
+        candidates: &mut BinaryHeap<Candidate<'a>>,
+        from: i32,
+        to: i32,
+    ) -> Option<&'a PartitionName> {
+        let can_move = |partition: &&PartitionName| {
             let replicas = self.replicas(partition);
             !replicas.contains(&to) && self.in_rack(replicas, from, to) <= self.in_rack(replicas, from, from)
-        })
+        };
+        while let Some(candidate) = candidates.pop() {
+            let Reverse(next) = candidate.next;
+            let surplus = self.surplus(&next.0, from, to);
+            let own = self.loads.get(&from)?.topics.get(next.0.as_str())?;
+            if surplus < candidate.surplus {
+                candidates.push(Candidate { surplus, ..candidate });
+            } else if let Some(partition) = own.range::<&PartitionName, _>(next..).copied().find(can_move) {
+                candidates.push(Candidate { surplus, next: Reverse(partition) });
+                return Some(partition);
+            }
+        }
+        None
     }
 
     /// Reorders replicas, which copies no records. Returns whether a preferred leader has changed.

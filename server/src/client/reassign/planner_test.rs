@@ -96,3 +96,11 @@ fn brokers_that_are_drained_together_get_no_replicas() {
     let (brokers, before) = (brokers("aaaa"), striped(&["a"], 6, 1, 3));
     assert_eq!(loads(&drain(&brokers, &before, &[3, 4]).unwrap(), 4), [3, 3, 0, 0]);
 }
+
+#[test]
+fn a_plan_scales_to_100_000_partitions() {
+    let names: Vec<String> = (0..25_000).map(|number| format!("small-{number}")).collect();
+    let mut before = striped(&names.iter().map(String::as_str).collect::<Vec<_>>(), 2, 3, 3);
+    before.extend(striped(&["large"], 50_000, 3, 3));
+    assert_eq!(loads(&rebalance(&brokers("aaaa"), &before), 4), [75_000; 4]);
+}

@@ -6,7 +6,8 @@ use quorate_core::{
         configs::resource_type::{BROKER, TOPIC},
     },
     protocol::bodies::{
-        IncrementalAlterConfigsRequest,
+        DescribeConfigsRequest, IncrementalAlterConfigsRequest,
+        describe_configs_request::DescribeConfigsResource,
         incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
         text,
     },
@@ -17,7 +18,7 @@ use super::{
     planner::Brokers,
     requests::{by_topic, check},
 };
-use crate::client::cluster_client::ClusterClient;
+use crate::client::cluster_client::{AttemptError, ClusterClient};
 
 /// Each resource is an entry of the metadata log.
 const RESOURCES_PER_REQUEST: usize = 100;
@@ -25,23 +26,62 @@ const RESOURCES_PER_REQUEST: usize = 100;
 /// A longer list may exceed the size of a config value: all replicas of its topic are throttled.
 const LISTED_REPLICAS_MAX: usize = 1500;
 
-/// Throttles the moves to `bytes_per_second`; `None` removes the throttle.
+const SIDES: [&str; 2] = ["leader", "follower"];
+
 pub(super) async fn set(
     cluster: &mut ClusterClient,
     brokers: &Brokers,
     moves: &[Move],
-    bytes_per_second: Option<i64>,
+    bytes_per_second: i64,
 ) -> Result<(), String> {
-    let rates = brokers.keys().map(|node| {
-        let rate = bytes_per_second.map(|rate| rate.to_string());
-        resource(BROKER, &node.to_string(), "rate", [rate.clone(), rate])
-    });
     let replicas = by_topic(moves).map(|(topic, moves)| {
         // An added replica may become the leader while another one is still copying.
         let lists = [list(moves, |one| one.from.iter().chain(one.adding())), list(moves, Move::adding)];
-        resource(TOPIC, topic, "replicas", lists.map(|list| bytes_per_second.map(|_| list)))
+        resource(TOPIC, topic, "replicas", lists.map(Some))
     });
-    for resources in rates.chain(replicas).collect::<Vec<_>>().chunks(RESOURCES_PER_REQUEST) {
+    alter(cluster, rates(brokers, Some(bytes_per_second)).chain(replicas).collect()).await
+}
+
+/// Removes the throttle from all topics: the moves of an interrupted command may have completed, and be in no plan.
+pub(super) async fn remove(cluster: &mut ClusterClient, brokers: &Brokers) -> Result<(), String> {
+    let topics = cluster.retry(throttled_topics).await?;
+    let replicas = topics.iter().map(|topic| resource(TOPIC, topic, "replicas", [None, None]));
+    alter(cluster, rates(brokers, None).chain(replicas).collect()).await
+}
+
+async fn throttled_topics(cluster: &mut ClusterClient) -> Result<Vec<String>, AttemptError> {
+    let keys = SIDES.map(|side| text(config_name(side, "replicas")));
+    let mut throttled = Vec::new();
+    for topics in cluster.topics(None, false).await?.chunks(RESOURCES_PER_REQUEST) {
+        let resources = topics.iter().map(|topic| {
+            DescribeConfigsResource::default()
+                .with_resource_type(TOPIC)
+                .with_resource_name(text(topic.name.clone()))
+                .with_configuration_keys(Some(keys.to_vec()))
+        });
+        let request = DescribeConfigsRequest::default().with_resources(resources.collect());
+        for result in cluster.send(&request).await?.results {
+            check(result.error_code, "the throttle", result.error_message.as_deref())?;
+            if result.configs.iter().any(|config| config.value.as_ref().is_some_and(|list| !list.is_empty()))
+            {
+                throttled.push(result.resource_name.to_string());
+            }
+        }
+    }
+    Ok(throttled)
+}
+
+fn rates(brokers: &Brokers, bytes_per_second: Option<i64>) -> impl Iterator<Item = AlterConfigsResource> {
+    let values = SIDES.map(|_| bytes_per_second.map(|rate| rate.to_string()));
+    brokers.keys().map(move |node| resource(BROKER, &node.to_string(), "rate", values.clone()))
+}
+
+fn config_name(side: &str, key: &str) -> String {
+    format!("{side}.replication.throttled.{key}")
+}
+
+async fn alter(cluster: &mut ClusterClient, resources: Vec<AlterConfigsResource>) -> Result<(), String> {
+    for resources in resources.chunks(RESOURCES_PER_REQUEST) {
         let request = IncrementalAlterConfigsRequest::default().with_resources(resources.to_vec());
         let altered = cluster.retry(async |cluster| {
             let results = cluster.send_to_controller(&request).await?.responses;
@@ -62,10 +102,10 @@ fn list<'a, I: Iterator<Item = &'a i32>>(moves: &'a [Move], nodes: impl Fn(&'a M
 
 /// `values` are those of the leader's and of the follower's key; `None` deletes it.
 fn resource(kind: i8, name: &str, key: &str, values: [Option<String>; 2]) -> AlterConfigsResource {
-    let configs = ["leader", "follower"].into_iter().zip(values).map(|(side, value)| {
+    let configs = SIDES.into_iter().zip(values).map(|(side, value)| {
         let operation = if value.is_some() { ConfigOperation::Set } else { ConfigOperation::Delete };
         AlterableConfig::default()
-            .with_name(text(format!("{side}.replication.throttled.{key}")))
+            .with_name(text(config_name(side, key)))
             .with_config_operation(operation as i8)
             .with_value(value.map(text))
     });
