@@ -54,6 +54,8 @@ pub(crate) struct SimulatedCluster {
     pub(crate) consensus: MemoryCluster,
     pub(crate) nodes: BTreeMap<i32, Node>,
     pub(crate) disks: BTreeMap<i32, SimulatedDisk>,
+    /// Changes the configuration of each node that starts.
+    pub(crate) configure: fn(&mut BrokerConfig),
     starts: u64,
 }
 
@@ -77,7 +79,15 @@ impl SimulatedCluster {
         let mut config = MemoryConfig::timed(voters, ELECTION);
         (config.voters, config.delay) = (controllers(voters), delay);
         let consensus = MemoryCluster::new(config, clock.clone(), Rng::seeded(2));
-        Self { clock, network, consensus, nodes: BTreeMap::new(), disks: BTreeMap::new(), starts: 0 }
+        Self {
+            clock,
+            network,
+            consensus,
+            nodes: BTreeMap::new(),
+            disks: BTreeMap::new(),
+            configure: |_| {},
+            starts: 0,
+        }
     }
 
     /// Returns three nodes whose brokers are unfenced.
@@ -126,7 +136,9 @@ impl SimulatedCluster {
         } else {
             Box::new(observer)
         };
-        let constructed = Constructed::new(config(node), runtime, consensus);
+        let mut config = config(node);
+        (self.configure)(&mut config);
+        let constructed = Constructed::new(config, runtime, consensus);
         let connections = TaskScope::single_threaded();
         let bound = bind(constructed.broker(), &machine, &connections);
         let started = constructed.bound(bound).start(storage_state).await.unwrap();

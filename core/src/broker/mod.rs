@@ -47,7 +47,7 @@ use self::{
     controller_client::{channel::ControllerChannel, producer_ids::ProducerIds},
     coordinator::GroupCoordinators,
     metadata_log::{apply_results::ApplyResults, request_ids::RequestIds, snapshot_chunks::SnapshotChunks},
-    replication::quota::ReplicationQuota,
+    replication::{moves::Moves, quota::ReplicationQuota},
     shutdown_state::ShutdownState,
     storage::{
         fd_exhaustion::FdExhaustion, fsyncs::Fsyncs, log_cleaner::LogCleaner, log_directory::LogDirectory,
@@ -75,6 +75,7 @@ pub struct Broker {
     pub incarnation: Uuid,
     /// The replicas on this node.
     pub partitions: Partitions,
+    pub(crate) moves: Moves,
     pub(crate) leader_quota: ReplicationQuota,
     follower_quota: ReplicationQuota,
     /// The fsyncs in flight. All fsyncs of new records are registered here, because a hanging disk must suppress heartbeats.
@@ -175,6 +176,7 @@ impl Broker {
             runtime,
             incarnation,
             partitions: Partitions::default(),
+            moves: Moves::default(),
             leader_quota: ReplicationQuota::of_leaders(),
             follower_quota: ReplicationQuota::of_followers(),
             fsyncs: Fsyncs::default(),

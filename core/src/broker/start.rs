@@ -212,6 +212,9 @@ impl Started {
             return false;
         }
         self.write_image().await;
+        if self.broker.moves.is_switching() {
+            return false;
+        }
         // After a crash, a log that was not loaded is neither recovered nor synced.
         let is_recovered = !self.broker.config.roles.broker || self.broker.partitions.are_logs_loaded();
         let mut state = self.broker.shutdown_state.lock();

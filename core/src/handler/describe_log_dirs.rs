@@ -26,13 +26,29 @@ pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response,
     };
     let mut directories: BTreeMap<PathBuf, BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>>> =
         handlers.broker.log_dirs().into_iter().map(|path| (path, BTreeMap::new())).collect();
+    let futures = handlers.broker.moves.future_replicas();
     let running = handlers.broker.list_replicas(|topic, index, directory| {
         if let Some(topics) = directories.get_mut(directory).filter(|_| is_requested(topic, index)) {
             let empty = DescribeLogDirsPartition::default().with_partition_index(index);
             topics.entry(topic.clone()).or_default().push(empty);
         }
     });
-    for replica in running.iter().filter(|replica| is_requested(&replica.topic, replica.partition.index)) {
+    let mut running: BTreeMap<_, _> =
+        running.into_iter().map(|replica| (replica.partition, replica)).collect();
+    for future in futures {
+        // A replica is closed at the end of its move.
+        let replica = running.entry(future.current.partition).or_insert_with(|| future.current.clone());
+        if Arc::ptr_eq(replica, &future.current) && is_requested(&replica.topic, replica.partition.index) {
+            let partition = DescribeLogDirsPartition::default()
+                .with_partition_index(replica.partition.index)
+                .with_partition_size(saturated(future.size_bytes))
+                .with_offset_lag((replica.progress().log_end.0 - future.end.0).max(0))
+                .with_is_future_key(true);
+            let topics = directories.entry(future.directory).or_default();
+            topics.entry(replica.topic.clone()).or_default().push(partition);
+        }
+    }
+    for replica in running.values().filter(|replica| is_requested(&replica.topic, replica.partition.index)) {
         let (directory, size) = replica
             .with_log(|log, _| (log.dir().parent().map(PathBuf::from).unwrap_or_default(), log.size_bytes()));
         let progress = replica.progress();

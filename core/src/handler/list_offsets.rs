@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
     Handlers,
+    fetch::DEBUGGING_REPLICA,
     request::{CloseReason, PendingResponse, Request, Response},
 };
 use crate::{
@@ -31,9 +32,6 @@ const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 
-/// Kafka's replica id for debugging. It reads up to the log end offset; any other id is treated as a consumer.
-const DEBUGGER: i32 = -2;
-
 pub(super) fn begin(handlers: &Arc<Handlers>, request: Request) -> Result<PendingResponse, CloseReason> {
     let requested: ListOffsetsRequest = request.decode()?;
     let cold = cold_reads(handlers, &requested);
@@ -52,7 +50,7 @@ fn cold_reads(handlers: &Handlers, requested: &ListOffsetsRequest) -> Vec<ColdRe
     let image = handlers.broker.image();
     let cold_read = |topic: &ListOffsetsTopic, partition: &ListOffsetsPartition| {
         let target = match partition.timestamp {
-            MAX_TIMESTAMP => PrefetchTarget::MaxTimestamps(i64::MAX),
+            MAX_TIMESTAMP => PrefetchTarget::MaxTimestampOfLog,
             time if time >= 0 => PrefetchTarget::Timestamp(time),
             _ => return None,
         };
@@ -72,7 +70,7 @@ fn respond(handlers: &Handlers, request: &Request, requested: &ListOffsetsReques
     let lister = Lister {
         handlers,
         image: &image,
-        is_consumer: requested.replica_id.0 != DEBUGGER,
+        is_consumer: requested.replica_id.0 != DEBUGGING_REPLICA.0,
         version: request.version,
     };
     let mut seen = BTreeSet::new();

@@ -7,6 +7,7 @@ mod acls;
 mod add_raft_voter;
 mod alter_configs;
 mod alter_partition_reassignments;
+mod alter_replica_log_dirs;
 mod api_versions;
 mod authorized_operations;
 mod auto_creation;
@@ -226,6 +227,7 @@ impl Handlers {
             ApiKey::DESCRIBE_CLUSTER => ready(describe_cluster::handle(self, context, &request)?),
             ApiKey::DESCRIBE_CONFIGS => ready(describe_configs::handle(self, &request)?),
             ApiKey::LIST_CONFIG_RESOURCES => ready(list_config_resources::handle(self, &request)?),
+            ApiKey::ALTER_REPLICA_LOG_DIRS => ready(alter_replica_log_dirs::handle(self, &request)?),
             ApiKey::DESCRIBE_LOG_DIRS => ready(describe_log_dirs::handle(self, &request)?),
             ApiKey::DESCRIBE_PRODUCERS => ready(describe_producers::handle(self, &request)?),
             ApiKey::DESCRIBE_ACLS => ready(acls::describe(&request)?),

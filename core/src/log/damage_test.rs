@@ -250,7 +250,7 @@ fn probe(bench: &Bench, page_cache: PageCache) {
     let Ok((mut log, _)) = Log::open(&bench.dir, bench.config, &bench.context, options) else { return };
     let _ = log.load_producer_states();
     let _ = log.first_batch_since(1040);
-    let _ = log.batch_with_max_timestamp();
+    let _ = log.batch_with_max_timestamp(Offset(0));
     let (start, end) = (log.start_offset(), log.end_offset());
     let mut from = start;
     while let Ok(FetchDataInfo { region: Some(region), .. }) =

@@ -95,8 +95,15 @@ pub fn renamed_dir_name(name: &str, id: Uuid, suffix: &str) -> String {
 /// Returns whether [`renamed_dir_name`] has made this name with `suffix`.
 #[must_use]
 pub fn is_renamed_dir_name(name: &str, suffix: &str) -> bool {
-    let parts = name.strip_suffix(suffix).and_then(|name| name.rsplit_once('.'));
-    parts.is_some_and(|(name, id)| parse_partition_dir_name(name).is_some() && Uuid::try_parse(id).is_ok())
+    parse_renamed_dir_name(name, suffix).is_some()
+}
+
+/// Parses topic, partition and id in a result of [`renamed_dir_name`].
+#[must_use]
+pub fn parse_renamed_dir_name<'a>(name: &'a str, suffix: &str) -> Option<(&'a str, i32, Uuid)> {
+    let (name, id) = name.strip_suffix(suffix)?.rsplit_once('.')?;
+    let (topic, partition) = parse_partition_dir_name(name)?;
+    Some((topic, partition, Uuid::try_parse(id).ok()?))
 }
 
 #[cfg(test)]

@@ -208,6 +208,18 @@ impl Log {
         self.epochs.end_offset_for(epoch, self.end)
     }
 
+    /// Takes over the leader epochs of a log with the same records. They include epochs without records.
+    pub fn restore_epochs(&mut self, epochs: LeaderEpochCache) {
+        self.epochs = epochs;
+        self.write_count += 1;
+    }
+
+    /// The number of truncations since the log was opened.
+    #[must_use]
+    pub fn truncations(&self) -> u64 {
+        self.truncations
+    }
+
     /// The number of times that all records were removed since the log was opened.
     #[must_use]
     pub fn full_truncations(&self) -> u64 {

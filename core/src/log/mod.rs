@@ -63,7 +63,10 @@ pub use append::{AppendError, AppendInfo};
 pub use config::{CompactionConfig, LogConfig};
 pub use deleted_files::DeletedFiles;
 pub use file_cache::FileCache;
-pub use file_names::{is_renamed_dir_name, parse_partition_dir_name, partition_dir_name, renamed_dir_name};
+pub use file_names::{
+    is_renamed_dir_name, parse_partition_dir_name, parse_renamed_dir_name, partition_dir_name,
+    renamed_dir_name,
+};
 pub use file_system_sync::FileSystemSync;
 pub use health::DiskHealth;
 pub use leader_epoch_cache::{EpochCheckpointError, EpochEntry, LeaderEpochCache};

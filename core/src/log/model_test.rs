@@ -319,7 +319,7 @@ impl Model {
         let log = self.log();
         if start == log.segments[0].base().0 {
             assert_eq!(
-                log.batch_with_max_timestamp().unwrap().map(|batch| batch.header.max_timestamp),
+                log.batch_with_max_timestamp(Offset(0)).unwrap().map(|batch| batch.header.max_timestamp),
                 newest
             );
         }

@@ -30,9 +30,10 @@ pub enum PrefetchTarget {
     Batches { from: Offset, max_bytes: u32 },
     /// [`Log::first_batch_since`].
     Timestamp(i64),
-    /// The largest timestamp of each segment, up to the first that reaches this one: [`Log::delete_old_segments`] and
-    /// [`Log::batch_with_max_timestamp`].
+    /// The largest timestamp of each segment, up to the first that reaches this one: [`Log::delete_old_segments`].
     MaxTimestamps(i64),
+    /// [`Log::batch_with_max_timestamp`].
+    MaxTimestampOfLog,
 }
 
 /// Works on copies of the segments, with read-only files. Errors are left to the read that follows.
@@ -76,7 +77,9 @@ impl Log {
         let (first, count) = match target {
             _ if self.unusable.is_some() || self.start == self.end => return None,
             PrefetchTarget::Batches { from, .. } => (self.segment_of(from), 1),
-            PrefetchTarget::Timestamp(_) | PrefetchTarget::MaxTimestamps(_) => (0, usize::MAX),
+            PrefetchTarget::Timestamp(_)
+            | PrefetchTarget::MaxTimestamps(_)
+            | PrefetchTarget::MaxTimestampOfLog => (0, usize::MAX),
         };
         let segments = self.segments.iter().enumerate().skip(first).take(count);
         Some(Prefetch {
@@ -123,6 +126,10 @@ impl Prefetch {
                     }
                     _ => continue,
                 },
+                PrefetchTarget::MaxTimestampOfLog => {
+                    segment.max_timestamp_since(files, config, *log_start, 0)?;
+                    continue;
+                }
                 PrefetchTarget::MaxTimestamps(time) => match segment.max_timestamp(files, config)? {
                     Some(max) if max.timestamp >= time => break,
                     _ => continue,

@@ -8,7 +8,7 @@ use super::{
     log::{DiskFailure, Log, SegmentError, Unusable},
     recovery::is_far,
     scan::ScanError,
-    segment::BatchPosition,
+    segment::{BatchPosition, MaxTimestamp},
 };
 use crate::{
     ids::Offset,
@@ -141,23 +141,22 @@ impl Log {
         Ok(None)
     }
 
-    /// Returns the batch with the largest timestamp; `None` if no batch has one.
+    /// Returns the first batch with the largest timestamp, from the one with offset `from` on; `None` if no batch has one.
     ///
     /// # Errors
     /// As [`Log::read`].
-    pub fn batch_with_max_timestamp(&mut self) -> Result<Option<StoredBatch>, ReadError> {
+    pub fn batch_with_max_timestamp(&mut self, from: Offset) -> Result<Option<StoredBatch>, ReadError> {
         self.check_usable()?;
-        let mut newest = None;
-        for at in 0..self.segments.len() {
-            let largest =
-                self.with_segment(at, |segment, files, config| segment.max_timestamp(files, config))?;
-            if let Some(largest) = largest
-                && newest.is_none_or(|(_, timestamp, _)| largest.timestamp > timestamp)
-            {
-                newest = Some((at, largest.timestamp, largest.offset));
-            }
+        let mut newest: Option<(usize, MaxTimestamp)> = None;
+        // Backwards, so that the segment with `from` is scanned only if it may have the result.
+        for at in (self.segment_of(from)..self.segments.len()).rev() {
+            let at_least = newest.map_or(0, |(_, newest)| newest.timestamp);
+            let largest = self.with_segment(at, |segment, files, config| {
+                segment.max_timestamp_since(files, config, from, at_least)
+            })?;
+            newest = largest.map(|largest| (at, largest)).or(newest);
         }
-        let Some((at, _, offset)) = newest else { return Ok(None) };
+        let Some((at, MaxTimestamp { offset, .. })) = newest else { return Ok(None) };
         let found = self.with_segment(at, |segment, files, config| segment.locate(files, config, offset))?;
         found.map(|found| self.batch_at(at, found)).transpose()
     }

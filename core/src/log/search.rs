@@ -8,8 +8,8 @@ use std::io;
 use super::{
     config::LogConfig,
     files::Files,
-    scan::{BatchScanner, LOOKUP_BYTES, ScanError},
-    segment::{BatchPosition, Segment},
+    scan::{BatchScanner, LOOKUP_BYTES, SCAN_BYTES, ScanError},
+    segment::{BatchPosition, MaxTimestamp, Segment},
 };
 use crate::ids::Offset;
 
@@ -105,6 +105,32 @@ impl Segment {
             first = false;
         }
         Ok(Some(None))
+    }
+
+    /// As [`Segment::max_timestamp`], from the batch with offset `from` on; `None` if it is below `at_least`. Scans these
+    /// batches if an earlier one has the largest timestamp, because the time index has no entries for them.
+    pub(super) fn max_timestamp_since(
+        &mut self,
+        files: &Files,
+        config: &LogConfig,
+        from: Offset,
+        at_least: i64,
+    ) -> Result<Option<MaxTimestamp>, ScanError> {
+        let of_all = self.max_timestamp(files, config)?.filter(|largest| largest.timestamp >= at_least);
+        if of_all.is_none_or(|largest| largest.offset >= from) {
+            return Ok(of_all);
+        }
+        let Some(start) = self.locate(files, config, from)? else { return Ok(None) };
+        let file = self.file(files)?;
+        let mut scan = BatchScanner::new(&*file, start.position, self.size(), SCAN_BYTES);
+        let mut largest: Option<MaxTimestamp> = None;
+        while let Some((_, header)) = scan.next()? {
+            if largest.is_none_or(|largest| header.max_timestamp > largest.timestamp) {
+                largest =
+                    Some(MaxTimestamp { timestamp: header.max_timestamp, offset: header.last_offset() });
+            }
+        }
+        Ok(largest.filter(|largest| largest.timestamp >= at_least))
     }
 
     /// Returns the first batch from offset `from` on whose largest timestamp is at least `timestamp`; `None` if there is none.

@@ -427,11 +427,24 @@ impl LeaderState {
     pub fn last_isr_contact(&self) -> Option<Moment> {
         let members =
             self.followers.iter().filter(|follower| self.in_sync.current().contains(&follower.node));
-        members
-            .map(|follower| {
-                follower.last_request.as_ref().map_or(follower.fetched_at, LastRequest::arrived_at)
-            })
-            .min()
+        members.map(Follower::last_contact).min()
+    }
+
+    /// Returns the most advanced follower in the ISR that has offset `from`, among those that `is_candidate` accepts with the
+    /// time of their last request (KIP-392).
+    #[must_use]
+    pub fn read_replica(
+        &self,
+        from: Offset,
+        is_candidate: impl Fn(NodeId, Moment) -> bool,
+    ) -> Option<NodeId> {
+        let candidates = self.followers.iter().filter(|follower| {
+            self.in_sync.current().contains(&follower.node)
+                && follower.is_eligible()
+                && follower.end.is_some_and(|end| (follower.log_start..=end).contains(&from))
+                && is_candidate(follower.node, follower.last_contact())
+        });
+        candidates.max_by_key(|follower| follower.end).map(|follower| follower.node)
     }
 
     /// Returns the ack end offset of a follower; `None` if it has not fetched in this epoch.
@@ -446,6 +459,10 @@ impl LeaderState {
 }
 
 impl Follower {
+    fn last_contact(&self) -> Moment {
+        self.last_request.as_ref().map_or(self.fetched_at, LastRequest::arrived_at)
+    }
+
     /// Returns whether the follower may be in an ISR: its broker is active, and its process is the registered one
     /// (KIP-841, KIP-903).
     fn is_eligible(&self) -> bool {

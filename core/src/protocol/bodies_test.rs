@@ -182,6 +182,7 @@ fn schemas_of_client_messages_match_the_codec() {
     prove_both::<OffsetForLeaderEpochRequest>();
     prove_both::<DescribeConfigsRequest>();
     prove_both::<IncrementalAlterConfigsRequest>();
+    prove_both::<AlterReplicaLogDirsRequest>();
     prove_both::<DescribeQuorumRequest>();
     prove_both::<DescribeClusterRequest>();
     prove_both::<AlterPartitionReassignmentsRequest>();

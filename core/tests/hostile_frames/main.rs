@@ -206,6 +206,7 @@ fn valid_bodies(version: i16, key: ApiKey) -> Option<BytesMut> {
         DELETE_ACLS => DeleteAclsRequest,
         UPDATE_FEATURES => UpdateFeaturesRequest,
         ALTER_CONFIGS => AlterConfigsRequest,
+        ALTER_REPLICA_LOG_DIRS => AlterReplicaLogDirsRequest,
         DESCRIBE_LOG_DIRS => DescribeLogDirsRequest,
         DESCRIBE_PRODUCERS => DescribeProducersRequest,
         LIST_CONFIG_RESOURCES => ListConfigResourcesRequest,

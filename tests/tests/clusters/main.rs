@@ -18,6 +18,7 @@ mod histories;
 mod limits;
 mod outage;
 mod procedures;
+mod rack_awareness;
 mod reassignment;
 mod roles;
 mod silence;

@@ -1,12 +1,13 @@
 //! Reassignments with Kafka's tools and with the commands of `quorate`.
 #![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
-use std::{fs, time::Duration};
+use std::{fs, path::Path, time::Duration};
 
 use quorate_tests::{
     clients::kafka_tool,
     cluster::{Backend, Cluster, quorate, wait_for},
 };
+use serde_json::json;
 
 use crate::histories::{PARTITIONS, check_history};
 
@@ -58,6 +59,12 @@ fn the_tools_of_kafka_move_a_topic_and_unregister_its_broker() {
 
     reassign("--execute --throttle 1000000 --disallow-replication-factor-change");
     wait_for("the deletion", TIMEOUT, || (directories(&mut cluster, 3, "moved") == 0).then_some(()));
+    // The move is complete, and its throttle is left as by an interrupted command.
+    let is_throttled =
+        || tool(&at, "TopicCommand", "--describe --topic moved").contains("throttled.replicas");
+    assert!(is_throttled());
+    command(&at, "broker drain 3 --throttle 1000000");
+    wait_for("the removal of the throttle", TIMEOUT, || (!is_throttled()).then_some(()));
     assert_contains(&reassign("--verify"), "moved-0 is completed");
     assert_eq!(command(&at, "consume moved"), "kept\n");
 
@@ -98,4 +105,52 @@ fn a_loaded_topic_is_drained_and_rebalanced_while_the_controller_is_killed() {
     assert_eq!(command(&at, "consume large").len(), 3 * records.len());
     command(&at, "topic delete large");
     assert_eq!(command(&at, "topic list"), "history\n");
+}
+
+/// Returns a plan that puts the first partitions of each topic into a log directory of broker 1.
+fn log_dirs_plan(topics: &[(&str, usize)], dir: &Path) -> String {
+    let entry =
+        |topic, index| json!({"topic": topic, "partition": index, "replicas": [1], "log_dirs": [dir]});
+    let entries = topics.iter().flat_map(|(topic, count)| (0..*count).map(move |index| entry(topic, index)));
+    json!({"version": 1, "partitions": entries.collect::<Vec<_>>()}).to_string()
+}
+
+#[test]
+fn loaded_replicas_move_between_log_directories_of_a_broker_that_is_killed() {
+    let mut cluster = Cluster::start_with(1, &Backend::Raftrs, "offsets.topic.num.partitions=1\n");
+    cluster.wait_ready();
+    cluster.create_topic("history", u32::try_from(PARTITIONS).unwrap(), 1);
+    cluster.create_topic("grouped", 1, 1);
+    let (at, old, new) = (cluster.bootstrap(), cluster.node(1).data(), cluster.directory().join("new"));
+    let produce_and_consume = |value: &str| {
+        command(&at, &format!("produce grouped --value {value}"));
+        assert_eq!(command(&at, "consume grouped --group readers").trim(), value);
+    };
+    produce_and_consume("before");
+    cluster.node(1).set("log.dirs", &format!("{},{}", old.display(), new.display()));
+    let restart = |cluster: &mut Cluster| {
+        cluster.node(1).kill();
+        cluster.node(1).start();
+        cluster.wait_ready();
+    };
+    restart(&mut cluster);
+    let file = cluster.directory().join("plan.json").display().to_string();
+    fs::write(&file, log_dirs_plan(&[("history", PARTITIONS), ("__consumer_offsets", 1)], &new)).unwrap();
+    let reassign = |args: &str| tool(&at, REASSIGN, &format!("{args} --reassignment-json-file {file}"));
+
+    reassign("--execute --replica-alter-log-dirs-throttle 0");
+    assert_contains(&reassign("--verify"), "replica __consumer_offsets-0-1 is still in progress");
+    assert_contains(&reassign("--cancel"), "Successfully started moving log directory");
+    let acknowledged = check_history(&mut cluster, "log-dirs", 12, |cluster| {
+        reassign("--execute --replica-alter-log-dirs-throttle 1");
+        restart(cluster);
+        reassign("--execute --replica-alter-log-dirs-throttle 100000000");
+        for topic in ["history", "__consumer_offsets"] {
+            wait_for("the moves", TIMEOUT, || (directories(cluster, 1, topic) == 0).then_some(()));
+        }
+        produce_and_consume("after");
+        restart(cluster);
+    });
+    assert!(acknowledged > 0);
+    assert_eq!(reassign("--verify").matches("completed successfully").count(), PARTITIONS + 1);
 }

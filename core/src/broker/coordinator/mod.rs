@@ -157,7 +157,7 @@ impl<S: Shard> Coordinators<S> {
                 () = ticks.run() => {}
             }
         });
-        let mut applied = broker.applied();
+        let (mut applied, mut moves) = (broker.applied(), broker.moves.changes.subscribe());
         loop {
             let is_complete = self.start_shards(&broker, &clock, &new_shard);
             let retry = async {
@@ -169,6 +169,8 @@ impl<S: Shard> Coordinators<S> {
             tokio::select! { biased;
                 () = broker.runtime.tasks.stopping() => return,
                 changed = applied.changed() => if changed.is_err() { return },
+                // A move to another log directory replaces the replica.
+                Ok(()) = moves.changed() => {}
                 () = retry => {}
             }
         }

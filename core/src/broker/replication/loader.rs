@@ -119,7 +119,12 @@ impl Loader {
 
     /// Creates a replica with an empty log, without access to the disk.
     pub(super) fn create(&self, load: &Load) -> Option<Arc<Replica>> {
-        create_in(&self.broker, &self.dirs, self.dirs.place()?, load)
+        create_in(&self.broker, &self.dirs, &*self.place(&load.topic, load.partition.index)?, load)
+    }
+
+    /// Chooses the log directory of a new replica.
+    pub(super) fn place(&self, topic: &Arc<str>, index: i32) -> Option<Arc<LogDirectory>> {
+        self.dirs.place(self.broker.moves.take_preferred(&(topic.clone(), index)))
     }
 
     /// Creates a replica without a log, which leaves the ISR so that others can lead.

@@ -6,12 +6,15 @@ pub(crate) mod fetcher;
 mod isr_joins;
 mod load_queue;
 mod loader;
+pub(crate) mod moves;
 pub(crate) mod partitions;
 pub(crate) mod quota;
 pub(crate) mod reconciler;
 
 #[cfg(test)]
 mod dormant_test;
+#[cfg(test)]
+mod follower_fetch_test;
 #[cfg(test)]
 mod reassignment_test;
 #[cfg(test)]

@@ -13,11 +13,12 @@ use parking_lot::{Mutex, RwLock};
 use super::{dormant::DormantReplicas, load_queue::LoadQueue};
 use crate::{
     broker::storage::log_directory::LogDirectory,
-    ids::PartitionId,
+    ids::{NodeId, PartitionId},
     metadata::image::Partition,
     partition::{
         first_records::FirstRecords, replica::Replica, traffic::TrafficCounts, work_queue::WorkQueue,
     },
+    runtime::Moment,
 };
 
 /// The replicas of a node by partition, and the queues of their tasks.
@@ -33,6 +34,8 @@ pub struct Partitions {
     pub(crate) alter_partition: Arc<WorkQueue<Arc<Replica>>>,
     /// Followers with a new fetch position or another leader.
     pub(crate) fetch_updates: Arc<WorkQueue<Arc<Replica>>>,
+    /// The time of the last Fetch response from each other broker.
+    pub(super) fetch_responses: Mutex<BTreeMap<NodeId, Moment>>,
     pub(super) loads: LoadQueue,
     pub(super) are_logs_loaded: AtomicBool,
 }
@@ -42,6 +45,10 @@ impl Partitions {
     #[must_use]
     pub fn get(&self, partition: PartitionId) -> Option<Arc<Replica>> {
         self.running.read().get(&partition).cloned()
+    }
+
+    pub(crate) fn last_fetch_response(&self, leader: NodeId) -> Option<Moment> {
+        self.fetch_responses.lock().get(&leader).copied()
     }
 
     /// Returns whether this node has an empty replica that is not in memory.

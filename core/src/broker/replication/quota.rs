@@ -13,10 +13,11 @@ use crate::{
     runtime::Moment,
 };
 
-/// A token bucket that the throttled leaders, or the throttled followers, of a broker share.
+/// A token bucket that the throttled leaders, the throttled followers, or the moves between the log directories of a
+/// broker share.
 pub(crate) struct ReplicationQuota {
     rate_key: &'static str,
-    replicas_key: &'static str,
+    replicas_key: Option<&'static str>,
     state: Mutex<State>,
 }
 
@@ -36,7 +37,7 @@ impl ReplicationQuota {
     pub(crate) fn of_leaders() -> Self {
         Self {
             rate_key: "leader.replication.throttled.rate",
-            replicas_key: "leader.replication.throttled.replicas",
+            replicas_key: Some("leader.replication.throttled.replicas"),
             state: Mutex::default(),
         }
     }
@@ -44,7 +45,15 @@ impl ReplicationQuota {
     pub(crate) fn of_followers() -> Self {
         Self {
             rate_key: "follower.replication.throttled.rate",
-            replicas_key: "follower.replication.throttled.replicas",
+            replicas_key: Some("follower.replication.throttled.replicas"),
+            state: Mutex::default(),
+        }
+    }
+
+    pub(super) fn of_moves() -> Self {
+        Self {
+            rate_key: "replica.alter.log.dirs.io.max.bytes.per.second",
+            replicas_key: None,
             state: Mutex::default(),
         }
     }
@@ -53,7 +62,7 @@ impl ReplicationQuota {
     pub(crate) fn applies(&self, broker: &Broker, id: PartitionId, follower: NodeId) -> bool {
         let image = broker.image();
         let Some(topic) = image.topics.get(&id.topic) else { return false };
-        let Some(replicas) = topic.configs.get(self.replicas_key) else { return false };
+        let Some(replicas) = self.replicas_key.and_then(|key| topic.configs.get(key)) else { return false };
         if topic.partition(id.index).is_none_or(|partition| partition.isr.contains(&follower)) {
             return false;
         }

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use crate::{
-    broker::cluster_test::{SimulatedCluster, client_identity},
+    broker::{
+        BrokerConfig,
+        cluster_test::{SimulatedCluster, client_identity},
+    },
     ids::NodeId,
     metadata::configs::resource_type::{BROKER, TOPIC},
     protocol::bodies::{
@@ -18,7 +21,7 @@ use crate::{
 const RECORDS: i64 = 16;
 const RECORD_BYTES: usize = 500_000;
 
-async fn call<R: RequestBody>(cluster: &SimulatedCluster, request: R) -> R::Response {
+pub(super) async fn call<R: RequestBody>(cluster: &SimulatedCluster, request: R) -> R::Response {
     let deadline = cluster.clock.now().plus(Duration::from_secs(30));
     cluster.broker(1).forward(&request, &client_identity(), deadline).await.unwrap()
 }
@@ -114,4 +117,26 @@ async fn a_broker_that_was_unregistered_while_it_was_cut_off_stops() {
     let response = call(&cluster, UnregisterBrokerRequest::default().with_broker_id(BrokerId(node))).await;
     assert_eq!(response.error_code, 0, "{response:?}");
     cluster.eventually("the broker fails", || cluster.broker(node).fatal().borrow().is_some()).await;
+}
+
+async fn leads_again_after_a_restart(configure: fn(&mut BrokerConfig)) -> bool {
+    let mut cluster = SimulatedCluster::configured(configure).await;
+    cluster.write("one").await;
+    let (preferred, _) = cluster.leader().await;
+    cluster.kill(preferred);
+    cluster.write("two").await;
+    cluster.start(preferred).await;
+    cluster.clock.sleep(Duration::from_secs(20)).await;
+    cluster.leader().await.0 == preferred
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_preferred_leader_returns_unless_automatic_rebalances_are_disabled() {
+    const INTERVAL: Duration = Duration::from_secs(5);
+    assert!(leads_again_after_a_restart(|config| config.timings.rebalance = INTERVAL).await);
+    let disabled = |config: &mut BrokerConfig| {
+        config.timings.rebalance = INTERVAL;
+        config.file.insert("auto.leader.rebalance.enable".into(), "false".into());
+    };
+    assert!(!leads_again_after_a_restart(disabled).await);
 }

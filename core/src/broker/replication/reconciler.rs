@@ -12,6 +12,7 @@ use super::{
     isr_joins::{IsrJoins, JOIN_TIMEOUT, has_to_join},
     load_queue::{Load, Priority},
     loader::{Loaded, Loader},
+    moves::{Switch, mover},
 };
 use crate::{
     broker::{
@@ -38,6 +39,9 @@ use crate::{
 pub(crate) async fn run(broker: Arc<Broker>, dirs: Arc<PartitionDirs>, stored: Vec<PartitionName>) {
     let removals = Arc::new(RemovalQueues::default());
     broker.spawn_disk_thread("log-removal", remove_logs(broker.clone(), dirs.clone(), removals.clone()));
+    if dirs.directories.len() > 1 {
+        broker.spawn_disk_thread("log-mover", mover::run(broker.clone(), dirs.clone()));
+    }
     let loader = Loader::start(&broker, dirs);
     let mut reconciler = Reconciler {
         broker: broker.clone(),
@@ -48,6 +52,7 @@ pub(crate) async fn run(broker: Arc<Broker>, dirs: Arc<PartitionDirs>, stored: V
         stored: stored.into_iter().collect(),
         in_progress: BTreeSet::new(),
         denied: BTreeSet::new(),
+        closed: BTreeMap::new(),
         joins: IsrJoins::default(),
     };
     let mut applied = broker.applied();
@@ -63,6 +68,7 @@ pub(crate) async fn run(broker: Arc<Broker>, dirs: Arc<PartitionDirs>, stored: V
             removed = removals.completed.take() => {
                 removed.into_iter().for_each(|(name, result)| reconciler.complete_removal(name, result));
             }
+            switch = broker.moves.switches.next() => reconciler.switch(switch),
             evictions = broker.partitions.evictions.take() => {
                 evictions.into_iter().flatten().for_each(|partition| reconciler.evict(partition));
             }
@@ -82,10 +88,12 @@ struct Reconciler {
     settings: BTreeMap<TopicId, Arc<Settings>>,
     /// Names that are in use on the disks, without a replica or a job.
     stored: BTreeSet<PartitionName>,
-    /// Names whose log is being loaded or removed.
+    /// Names whose log is being loaded or removed, or is closed for a move.
     in_progress: BTreeSet<PartitionName>,
     /// Partitions whose files the process has no permission to use or rename.
     denied: BTreeSet<PartitionId>,
+    /// Replicas that are closed for a move to another log directory.
+    closed: BTreeMap<PartitionId, Arc<Replica>>,
     joins: IsrJoins,
 }
 
@@ -204,10 +212,10 @@ impl Reconciler {
     }
 
     fn add_dormant(&mut self, topic: &Topic, partition: PartitionId, wanted: &Partition) {
-        let Some(directory) = self.loader.dirs.place() else { return };
+        let Some(directory) = self.loader.place(&topic.name, partition.index) else { return };
         let is_announced = {
             let mut dormant = self.broker.partitions.dormant.lock();
-            dormant.insert(partition, topic.partitions.len(), directory.clone());
+            dormant.insert(partition, topic.partitions.len(), directory);
             dormant.announced.remove(&partition)
         };
         if is_announced {
@@ -242,7 +250,8 @@ impl Reconciler {
             && !has_to_join(applied, self.broker.node())
             && let Some(directory) = directories.iter().find(|one| replica.is_synced_by(&one.sync_queue))
         {
-            partitions.evict(replica, applied, topic.partitions.len(), directory);
+            let evict = || partitions.evict(replica, applied, topic.partitions.len(), directory);
+            self.broker.moves.unless_moving(partition, evict);
         }
     }
 
@@ -263,7 +272,43 @@ impl Reconciler {
         }
     }
 
+    /// A closed replica is treated like a log that is being loaded: changes of the metadata apply afterwards.
+    fn switch(&mut self, switch: Switch) {
+        match switch {
+            Switch::Close(replica, respond) => {
+                let is_closed = replica.close();
+                if is_closed {
+                    self.broker.partitions.remove(replica.partition);
+                    self.in_progress.insert((replica.topic.clone(), replica.partition.index));
+                    self.closed.insert(replica.partition, replica);
+                }
+                // The receiver is gone if the node stops.
+                let _ = respond.send(is_closed);
+            }
+            Switch::Reopen { closed, is_moved } => {
+                let load = Load {
+                    partition: closed.partition,
+                    topic: closed.topic.clone(),
+                    settings: closed.settings(),
+                };
+                match is_moved {
+                    true => self.broker.partitions.loads.push(Priority::Requested, load),
+                    false => self.complete_load(&load, Loaded::Replica(closed)),
+                }
+            }
+        }
+    }
+
     fn complete_load(&mut self, load: &Load, loaded: Loaded) {
+        let closed = self.closed.remove(&load.partition);
+        self.add_loaded(load, loaded, closed.as_ref());
+        // The last sync of a node that stops may have missed the replica.
+        if closed.is_some() && !self.broker.runtime.tasks.is_stopping() {
+            self.broker.moves.complete(load.partition);
+        }
+    }
+
+    fn add_loaded(&mut self, load: &Load, loaded: Loaded, closed: Option<&Arc<Replica>>) {
         let (image, node) = (self.applied.clone(), self.broker.node());
         let name = (load.topic.clone(), load.partition.index);
         self.in_progress.remove(&name);
@@ -274,6 +319,9 @@ impl Reconciler {
         let load = self.load_of(topic, partition);
         match loaded {
             Loaded::Replica(replica) => {
+                if let Some(closed) = closed {
+                    replica.resume(closed);
+                }
                 replica.reconfigure(load.settings);
                 self.add(&replica, wanted);
             }
@@ -338,6 +386,7 @@ impl Reconciler {
     /// Stops serving a replica, and requests the removal of its directory.
     fn remove(&mut self, partition: PartitionId, disposal: Disposal) {
         self.joins.remove(partition);
+        self.broker.moves.cancel(partition);
         if let Some(directory) = self.broker.partitions.dormant.lock().remove(partition) {
             return PartitionDirs::unplace_from(&directory);
         }

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use crate::{
     broker::{
-        ClientIdentity,
+        BrokerConfig, ClientIdentity,
         cluster_test::{Node, SimulatedCluster, client_identity, live},
     },
     ids::{LeaderEpoch, NodeId, Offset, PartitionId},
@@ -23,9 +23,18 @@ use crate::{
 impl SimulatedCluster {
     /// Three nodes and the topic `orders`.
     pub(crate) async fn with_orders() -> Self {
-        let cluster = Self::of_three().await;
-        let response = cluster.create(1, "orders").await.unwrap();
-        assert_eq!(response.topics[0].error_code, 0, "{response:?}");
+        Self::configured(|_| {}).await
+    }
+
+    /// As [`Self::with_orders`], with another configuration.
+    pub(crate) async fn configured(configure: fn(&mut BrokerConfig)) -> Self {
+        let mut cluster = Self::new(3);
+        cluster.configure = configure;
+        for node in 1..=3 {
+            cluster.start(node).await;
+        }
+        cluster.until("all brokers run", |image| live(image) == 3).await;
+        cluster.create(1, "orders").await.unwrap();
         cluster.until("leaders are elected", |image| image.topic("orders").is_some()).await;
         cluster
     }
@@ -107,7 +116,7 @@ fn visible(replica: &Arc<Replica>) -> Vec<(i64, String)> {
     let mut from = replica.progress().log_start;
     loop {
         let query = FetchQuery {
-            reader: Reader::Consumer,
+            reader: Reader::ConsumerOfAnyReplica,
             from,
             leader_epoch: LeaderEpoch::NONE,
             last_epoch: LeaderEpoch::NONE,

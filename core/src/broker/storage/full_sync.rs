@@ -52,7 +52,7 @@ async fn sync_together(
     let (mut jobs, mut errors) = (Vec::new(), Vec::new());
     // The directory of a partition may be deleted at any time.
     let mut failed = |replica: &Arc<Replica>, failure: DiskFailure| {
-        if !replica.is_removed() {
+        if !replica.can_ignore(&failure) {
             if failure.is_inaccessible() {
                 replica.mark_inaccessible(&failure.source);
             }

@@ -89,7 +89,7 @@ impl LogCleaner {
         }
     }
 
-    pub(super) fn is_cleaning(&self, replica: &Replica) -> bool {
+    pub(crate) fn is_cleaning(&self, replica: &Replica) -> bool {
         self.state.lock().in_progress.contains(&name_of(replica))
     }
 
@@ -166,7 +166,8 @@ fn next_log(broker: &Broker) -> Option<(Arc<Replica>, DirtyLog)> {
         let delay = Duration::from_millis(dirty.delay_ms.unsigned_abs());
         max_compaction_delay = delay.max(max_compaction_delay);
         let is_dirtier = dirtiest.as_ref().is_none_or(|(_, other)| dirty.dirty_ratio() > other.dirty_ratio());
-        if dirty.is_due(&config) && is_dirtier && broker.log_cleaner.is_available(&replica, now) {
+        let is_due = dirty.is_due(&config) && !broker.moves.is_copying(replica.partition);
+        if is_due && is_dirtier && broker.log_cleaner.is_available(&replica, now) {
             dirtiest = Some((replica, dirty));
         }
     }
@@ -175,8 +176,10 @@ fn next_log(broker: &Broker) -> Option<(Arc<Replica>, DirtyLog)> {
     state.uncleanable.retain(|name, _| compacted.contains(name));
     state.checked_at = Some(now);
     state.status = CleanerStatus { max_dirty_percent, max_compaction_delay, ..state.status };
-    // Another thread may have chosen the same log.
-    dirtiest.filter(|(replica, _)| state.in_progress.insert(name_of(replica)))
+    // Another thread may have chosen the same log, or begun to move it.
+    dirtiest.filter(|(replica, _)| {
+        !broker.moves.is_copying(replica.partition) && state.in_progress.insert(name_of(replica))
+    })
 }
 
 /// Runs a pass over one log. Returns whether it was cleaned.

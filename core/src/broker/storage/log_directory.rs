@@ -10,7 +10,10 @@ use std::{
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
 
-use super::checkpoints::{Checkpoints, PartitionName};
+use super::{
+    checkpoints::{Checkpoints, PartitionName},
+    future_dir::FutureDir,
+};
 use crate::{
     ids::{DirectoryId, PartitionId},
     log::{
@@ -65,6 +68,8 @@ pub(crate) struct OpenedDirectory {
     pub(crate) write_back: WriteBack,
     /// The partitions with a directory, a checkpoint or deferred WAL entries.
     pub(crate) stored: Vec<PartitionName>,
+    /// The copies of interrupted moves.
+    pub(crate) futures: Vec<FutureDir>,
     /// See [`Wal::damage`].
     pub(crate) wal_damage: Option<String>,
 }
@@ -96,11 +101,12 @@ impl LogDirectory {
         })?;
         let shared = Arc::new(LogDirState { wal: wal.releases, ..LogDirState::default() });
         let mut stored = Vec::new();
-        for name in disk.list(path)? {
-            if is_renamed_dir_name(&name, DELETED) {
-                shared.deleted_files.push(path.join(&name));
+        let names = disk.list(path)?;
+        for name in &names {
+            if is_renamed_dir_name(name, DELETED) {
+                shared.deleted_files.push(path.join(name));
             }
-            stored.extend(parse_partition_dir_name(&name).map(|(topic, index)| (Arc::from(topic), index)));
+            stored.extend(parse_partition_dir_name(name).map(|(topic, index)| (Arc::from(topic), index)));
         }
         let partitions = AtomicUsize::new(stored.len());
         stored.extend(checkpoints.partitions());
@@ -122,7 +128,8 @@ impl LogDirectory {
             replayed: Mutex::new(wal.replayed),
             partitions,
         });
-        Ok(OpenedDirectory { directory, write_back: wal.write_back, stored, wal_damage: wal.damage })
+        let futures = names.iter().filter_map(|name| FutureDir::parse(&directory, name)).collect();
+        Ok(OpenedDirectory { directory, write_back: wal.write_back, stored, futures, wal_damage: wal.damage })
     }
 
     /// Deletes the deferred WAL entries of the partitions for which `is_removed` returns true, without a sync.

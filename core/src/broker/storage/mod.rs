@@ -8,6 +8,7 @@ pub mod directory_lock;
 pub(crate) mod fd_exhaustion;
 pub mod fsyncs;
 mod full_sync;
+pub(crate) mod future_dir;
 pub(crate) mod log_cleaner;
 pub(crate) mod log_directory;
 pub mod log_dirs;
@@ -27,6 +28,6 @@ mod missing_data_test;
 mod wal_test;
 
 /// Returns true for a full disk and a lack of file descriptors. Both pass, and neither loses data.
-fn is_retriable(error: &std::io::Error) -> bool {
+pub(super) fn is_retriable(error: &std::io::Error) -> bool {
     error.kind() == std::io::ErrorKind::StorageFull || crate::runtime::is_out_of_descriptors(error)
 }

@@ -80,12 +80,13 @@ impl PartitionDirs {
         &*self.runtime.disk
     }
 
-    /// Places a new partition in the log directory with the fewest, without access to the disk.
-    pub(crate) fn place(&self) -> Option<&Arc<LogDirectory>> {
+    /// Places a new partition in the preferred log directory or in that with the fewest, without access to the disk.
+    pub(crate) fn place(&self, preferred: Option<Arc<LogDirectory>>) -> Option<Arc<LogDirectory>> {
         let fewest =
-            self.directories.iter().min_by_key(|directory| directory.partitions.load(Ordering::Relaxed))?;
-        fewest.partitions.fetch_add(1, Ordering::Relaxed);
-        Some(fewest)
+            self.directories.iter().min_by_key(|directory| directory.partitions.load(Ordering::Relaxed));
+        let directory = preferred.or(fewest.cloned())?;
+        directory.partitions.fetch_add(1, Ordering::Relaxed);
+        Some(directory)
     }
 
     /// Stops counting the partition at `path` for [`PartitionDirs::place`].

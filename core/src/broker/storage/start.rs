@@ -48,7 +48,30 @@ impl Storage {
             LogDirectory::open(&broker.runtime, path, id, previous, wal_bytes)
                 .map_err(|error| LogDirectoryError { dir: path.display().to_string(), error })
         });
-        Ok(Self { directories: directories.collect::<Result<_, _>>()?, previous })
+        let mut storage = Self { directories: directories.collect::<Result<_, _>>()?, previous };
+        storage.resolve_moves(broker)?;
+        Ok(storage)
+    }
+
+    /// Completes or cancels the moves between log directories that the previous process has left.
+    fn resolve_moves(&mut self, broker: &Broker) -> Result<(), LogDirectoryError> {
+        let all: Vec<_> = self.directories.iter().map(|opened| opened.directory.clone()).collect();
+        for opened in &mut self.directories {
+            for future in opened.futures.drain(..) {
+                let dir = opened.directory.path.display().to_string();
+                match future.resolve(&*broker.runtime.disk, &all) {
+                    Ok(true) => opened.stored.push(future.name),
+                    Ok(false) => {
+                        let (topic, index) = future.name;
+                        tracing::warn!(
+                            "{topic}-{index}: the restart has cancelled the move to {dir}; repeat it"
+                        );
+                    }
+                    Err(error) => return Err(LogDirectoryError { dir, error: error.into() }),
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Logs damage of the WALs. Returns true if acknowledged records may be lost because of it.

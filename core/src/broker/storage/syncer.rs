@@ -118,7 +118,7 @@ impl Syncer {
         let mut is_out_of_fds = false;
         // The directory of a partition may be deleted during the fsync.
         if let Err(failure) = synced
-            && !replica.is_removed()
+            && !replica.can_ignore(&failure)
         {
             is_out_of_fds = is_out_of_descriptors(&failure.source);
             if is_out_of_fds {

@@ -1,4 +1,4 @@
-//! Fetch (KIP-74, KIP-227, KIP-320, KIP-951): consumers read up to the high watermark, replicas up to the log end
+//! Fetch (KIP-74, KIP-227, KIP-320, KIP-392, KIP-951): consumers read up to the high watermark, replicas up to the log end
 //! offset.
 //!
 //! A request reads the partitions of its session that are not idle. If there are fewer than `min_bytes`, it waits for
@@ -7,6 +7,7 @@
 
 mod announcements;
 mod progress_watchers;
+mod replica_selector;
 mod session;
 mod sessions;
 mod slot;
@@ -21,8 +22,11 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::sync::oneshot;
 
-pub(super) use self::sessions::FetchSessions;
-use self::sessions::{CheckedOut, SessionError};
+pub(super) use self::{replica_selector::DEBUGGING_REPLICA, sessions::FetchSessions};
+use self::{
+    replica_selector::ReplicaSelector,
+    sessions::{CheckedOut, SessionError},
+};
 use super::{
     Handlers,
     partitions::CurrentLeaders,
@@ -77,11 +81,13 @@ pub(super) fn begin(
         Ok(fetcher) => fetcher,
         Err(error) => return Ok(PendingResponse::Ready(refused(&request, &requested, error))),
     };
-    let session = match handlers.sessions.open(&mut requested, fetcher, request.version, handlers) {
+    let mut session = match handlers.sessions.open(&mut requested, fetcher, request.version, handlers) {
         Ok(session) => session,
         Err(SessionError(error)) => return Ok(PendingResponse::Ready(failed(&request, error))),
     };
     let now = handlers.broker.runtime.clock.now();
+    let selector = ReplicaSelector::of(&handlers.broker, &context.listener, &requested, request.version);
+    session.get().set_selector(selector, now);
     let wait = Duration::from_millis(u64::try_from(requested.max_wait_ms).unwrap_or(0));
     let bytes_max = bytes_max(handlers, fetcher, &requested);
     let mut fetching = Fetching {

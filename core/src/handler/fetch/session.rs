@@ -10,6 +10,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 use futures_util::{
@@ -22,6 +23,7 @@ use super::{
     Fetcher,
     announcements::Announcements,
     progress_watchers::ProgressWatchers,
+    replica_selector::{ReplicaSelector, Route},
     slot::{ByteLimit, ReadResult, Slot},
     throttle::Withheld,
 };
@@ -34,6 +36,9 @@ use crate::{
     protocol::{bodies::StrBytes, fetch::FetchPartition, fetch_response::FetchedPartition, topics::TopicRef},
     runtime::Moment,
 };
+
+/// The interval in which a follower reads the idle partitions of a consumer: it makes no progress when it falls out of sync.
+const FOLLOWER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state of the response after the due partitions were read.
 #[derive(Clone, Copy, Debug, Default)]
@@ -57,6 +62,8 @@ pub(super) struct FetchSession {
     /// Slots that the current request has read.
     read: BTreeSet<(u64, usize)>,
     withheld: Withheld,
+    selector: ReplicaSelector,
+    next_follower_check: Moment,
     turns: u64,
     watchers: ProgressWatchers,
     announcements: Announcements,
@@ -82,6 +89,8 @@ impl FetchSession {
             due: BTreeSet::new(),
             read: BTreeSet::new(),
             withheld: Withheld::default(),
+            selector: ReplicaSelector::LeaderOnly,
+            next_follower_check: Moment::default(),
             turns: 0,
             watchers: ProgressWatchers::new(is_replica),
             is_replica,
@@ -111,6 +120,16 @@ impl FetchSession {
         self.announcements.begin_request(now);
         self.request += 1;
         self.acknowledged = (self.request - 1).saturating_sub(in_flight);
+    }
+
+    /// Sets the selector of the current request.
+    pub(super) fn set_selector(&mut self, selector: ReplicaSelector, now: Moment) {
+        if self.selector.permits_followers() && now >= self.next_follower_check {
+            self.next_follower_check = now.plus(FOLLOWER_CHECK_INTERVAL);
+            let followers = self.slots.iter().filter(|(_, slot)| slot.route == Route::AnyReplica);
+            self.due.extend(followers.map(|(place, slot)| (slot.turn, place)));
+        }
+        self.selector = selector;
     }
 
     /// Adds a partition or sets its position. `keep` copies the topic's name, which is a slice of the request's
@@ -157,8 +176,8 @@ impl FetchSession {
             let replica = slot.replica.clone().or_else(find)?;
             let progress = replica.progress();
             let end = if self.is_replica { progress.log_end } else { progress.high_watermark };
-            let is_cold =
-                progress.leads && (progress.log_start..end.min(progress.cached_start)).contains(&from);
+            let is_cold = (progress.leads || self.selector.permits_followers())
+                && (progress.log_start..end.min(progress.cached_start)).contains(&from);
             let max_bytes = u32::try_from(max_bytes).unwrap_or(0);
             is_cold.then_some((replica, PrefetchTarget::Batches { from, max_bytes }))
         };
@@ -230,6 +249,7 @@ impl FetchSession {
                 slot.replica = Some(replica.clone());
                 slot.watch = Some(self.watchers.add(place, replica.watch()));
             }
+            slot.route = self.selector.route(&handlers.broker, &image, &replica, slot.wanted.offset);
             let limit =
                 if is_in_flight { ByteLimit::None } else { ByteLimit::left(bytes_max, progress.bytes) };
             self.withheld.read(&handlers.broker, fetcher, (place, slot), counted, |slot, is_withheld| {

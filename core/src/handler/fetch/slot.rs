@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::{Fetcher, progress_watchers::Watch};
+use super::{Fetcher, progress_watchers::Watch, replica_selector::Route};
 use crate::{
-    ids::Offset,
+    ids::{NodeId, Offset},
     partition::{
         last_request::LastRequest,
         replica::{FetchError, FetchQuery, LogReadResult, Reader, Replica},
@@ -26,6 +26,8 @@ pub(super) struct Slot {
     pub(super) turn: u64,
     /// The replica that was read last; `None` if this node has none.
     pub(super) replica: Option<Arc<Replica>>,
+    /// Selected before each read.
+    pub(super) route: Route,
     /// Watches the replica's progress; `None` once it has made some.
     pub(super) watch: Option<Watch>,
     /// The result of the last read for the current request.
@@ -72,8 +74,13 @@ impl ByteLimit {
 impl ReadResult {
     /// True if a read at the same position returns nothing until the replica makes progress.
     pub(super) fn is_idle(&self) -> bool {
-        let Self { fetched, has_more } = self;
-        fetched.error.is_none() && fetched.diverging.is_none() && fetched.records.is_empty() && !has_more
+        !self.needs_action() && self.fetched.records.is_empty() && !self.has_more
+    }
+
+    /// True for an error, a diverging epoch and a preferred read replica.
+    fn needs_action(&self) -> bool {
+        let FetchedPartition { error, diverging, preferred_replica, .. } = &self.fetched;
+        !error.is_none() || diverging.is_some() || *preferred_replica != NodeId::NONE
     }
 
     /// Returns the offsets for the client; `None` after an error, so that they are sent again.
@@ -89,6 +96,7 @@ impl Slot {
             wanted,
             turn,
             replica: None,
+            route: Route::LeaderOnly,
             watch: None,
             outcome: None,
             known: None,
@@ -122,6 +130,7 @@ impl Slot {
     ) {
         let wanted = &self.wanted;
         let own_max = usize::try_from(wanted.max_bytes).unwrap_or(0);
+        let limit = if matches!(self.route, Route::Redirect(_)) { ByteLimit::None } else { limit };
         let (max_bytes, at_least_one) = match limit {
             ByteLimit::None => (0, false),
             ByteLimit::Bytes(bytes) => (bytes.min(own_max), false),
@@ -129,6 +138,7 @@ impl Slot {
         };
         let query = FetchQuery {
             reader: match fetcher {
+                Fetcher::Consumer if self.route == Route::AnyReplica => Reader::ConsumerOfAnyReplica,
                 Fetcher::Consumer => Reader::Consumer,
                 Fetcher::Replica { node, broker_epoch } => {
                     let FetchPartition { log_start, synced_end, cleaned_end, is_disk_full, .. } = *wanted;
@@ -152,7 +162,13 @@ impl Slot {
         };
         let result = replica.read(&query);
         self.is_reported = true;
-        self.outcome = Some(outcome(wanted, result, fetcher != Fetcher::Consumer));
+        let mut outcome = outcome(wanted, result, fetcher != Fetcher::Consumer);
+        if let Route::Redirect(follower) = self.route
+            && !outcome.needs_action()
+        {
+            outcome.fetched.preferred_replica = follower;
+        }
+        self.outcome = Some(outcome);
     }
 
     /// Sets an error. The next request looks the partition up again.
@@ -190,19 +206,18 @@ impl Slot {
 
     /// True if the result has anything that the client of a session has not received.
     pub(super) fn has_changes(&self, outcome: &ReadResult) -> bool {
-        let FetchedPartition { error, records, diverging, .. } = &outcome.fetched;
-        !error.is_none() || !records.is_empty() || diverging.is_some() || self.known != outcome.offsets()
+        outcome.needs_action() || !outcome.fetched.records.is_empty() || self.known != outcome.offsets()
     }
 
-    /// True if the response is sent before `min_bytes` are available: because of an error, a diverging epoch, or for
-    /// a follower a higher high watermark, which its own consumers need once it leads.
+    /// True if the response is sent before `min_bytes` are available: because the client has to act, or for
+    /// a follower a higher high watermark, which its own consumers wait for.
     pub(super) fn is_urgent(&self, is_replica: bool) -> bool {
-        let Some(ReadResult { fetched, .. }) = &self.outcome else { return false };
+        let Some(outcome) = &self.outcome else { return false };
         let known = self.known.map(|known| known.high_watermark).or(self.wanted.high_watermark);
         // A follower's high watermark is limited by its log end offset.
-        let reached = fetched.high_watermark.min(self.wanted.offset);
+        let reached = outcome.fetched.high_watermark.min(self.wanted.offset);
         let is_ahead = is_replica && known.is_some_and(|known| reached > known);
-        !fetched.error.is_none() || fetched.diverging.is_some() || is_ahead
+        outcome.needs_action() || is_ahead
     }
 }
 

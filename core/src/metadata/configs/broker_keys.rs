@@ -389,6 +389,13 @@ pub(super) const BROKER_KEYS: &[Key] = &[
         the default is one per core. It does not concern partitions.",
     },
     Key {
+        name: "replica.alter.log.dirs.io.max.bytes.per.second",
+        kind: Kind::Long(0, i64::MAX),
+        default: Some("9223372036854775807"),
+        scope: ConfigScope::ClusterWide,
+        doc: "Bytes per second at which this broker copies replicas between its log directories.",
+    },
+    Key {
         name: "replica.fetch.backoff.ms",
         kind: Kind::Int(0, i32::MAX as i64),
         default: Some("640"),
@@ -432,6 +439,14 @@ pub(super) const BROKER_KEYS: &[Key] = &[
         default: Some("30000"),
         scope: ConfigScope::ReadOnly,
         doc: "Time after which a follower that has not caught up is removed from the ISR, in milliseconds.",
+    },
+    Key {
+        name: "replica.selector.class",
+        kind: Kind::OneOf(&["org.apache.kafka.common.replica.RackAwareReplicaSelector"]),
+        default: None,
+        scope: ConfigScope::ReadOnly,
+        doc: "Redirects a consumer to an in-sync replica whose broker.rack equals its client.rack. By default the \
+        leader serves all consumers.",
     },
     Key {
         name: "replica.socket.timeout.ms",

@@ -57,3 +57,19 @@ async fn a_search_by_time_continues_after_deleted_records() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_largest_timestamp_is_that_of_a_record_that_is_not_deleted() {
+    let bench = Bench::new(DurabilityLevel::Synced);
+    for [first, second] in [[900, 100], [800, 750], [400, 700], [700, 200]] {
+        let batch =
+            BatchBuilder::new(Codec::None.into()).simple(first, None, None).simple(second, None, None);
+        bench.leader().append_as_leader(&batch.build().unwrap(), Acks::All).unwrap();
+    }
+    bench.catch_up().await;
+    for (start, expected) in (0..).zip([0, 2, 2, 3, 5, 5, 6, 7, -1]) {
+        bench.leader().delete_records(Some(Offset(start))).unwrap();
+        let found = bench.leader().list_offset(OffsetSpec::MaxTimestamp, LeaderEpoch::NONE, true);
+        assert_eq!(found.unwrap().map_or(-1, |found| found.offset.0), expected, "from {start}");
+    }
+}

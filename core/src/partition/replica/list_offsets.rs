@@ -66,8 +66,8 @@ impl ListError {
 }
 
 impl Replica {
-    /// Finds an offset. With `is_consumer`, offsets end at the high watermark, otherwise at the log end. Returns `None`
-    /// if there is no such record.
+    /// Finds an offset. With `is_consumer`, a leader searches up to the high watermark; otherwise any replica searches up to
+    /// its log end. Returns `None` if there is no such record.
     ///
     /// # Errors
     /// [`ListError`].
@@ -78,9 +78,12 @@ impl Replica {
         is_consumer: bool,
     ) -> Result<Option<FoundOffset>, ListError> {
         let mut state = self.state.lock();
-        let leader = state.leading(leader_epoch)?;
-        let is_known = leader.is_high_watermark_known(state.high_watermark);
-        let current = leader.epoch();
+        let is_known = match state.leading_or_following(leader_epoch)? {
+            Some(leader) => leader.is_high_watermark_known(state.high_watermark),
+            None if is_consumer => return Err(NotServed::NotLeader.into()),
+            None => false,
+        };
+        let current = state.leader_epoch();
         let (start, end) = (state.log.start_offset(), state.log.end_offset());
         let visible = if is_consumer { state.high_watermark } else { end };
         let found = match wanted {
@@ -93,7 +96,7 @@ impl Replica {
                 let leader_epoch = state.log.epochs().epoch_for_offset(start).unwrap_or(LeaderEpoch::NONE);
                 return Ok(Some(FoundOffset { offset: start, timestamp: NO_TIMESTAMP, leader_epoch }));
             }
-            OffsetSpec::MaxTimestamp => state.log.batch_with_max_timestamp()?,
+            OffsetSpec::MaxTimestamp => state.log.batch_with_max_timestamp(start)?,
             OffsetSpec::ForTimestamp(timestamp) => state.log.first_batch_since(timestamp)?,
         };
         // The matching records of a batch that contains the log start offset may all be deleted.
@@ -101,12 +104,16 @@ impl Replica {
             (OffsetSpec::ForTimestamp(timestamp), Some(first)) if first.header.base_offset < start => {
                 state.log.next_batch_since(timestamp, first.header.next_offset())?
             }
+            (OffsetSpec::MaxTimestamp, Some(first)) if first.header.base_offset < start => {
+                state.log.batch_with_max_timestamp(first.header.next_offset())?
+            }
             _ => None,
         };
-        // A leader does not truncate its log, so that the batch can be read without the lock.
+        // A leader does not truncate its log, so that the batch can be read without the lock. On a follower that may fail.
         drop(state);
-        let record = found.iter().chain(&next).find_map(|batch| search(batch, wanted, start).transpose());
-        let record = record.transpose().map_err(|error| match error {
+        let record =
+            found.iter().chain(&next).try_fold(None, |best, batch| search(batch, wanted, start, best));
+        let record = record.map_err(|error| match error {
             SearchError::Records(error) => ListError::Records(error),
             SearchError::Disk(error) => ListError::Storage(error),
             SearchError::Found => ListError::Records(MalformedRecord::Truncated),
@@ -132,19 +139,23 @@ impl From<MalformedRecord> for SearchError {
     }
 }
 
-/// The record of a batch that is wanted: the first that is late enough, or the latest; at or after `start`.
+/// The record of a batch that is wanted: the first that is late enough, or the latest; at or after `start`. `best` is
+/// that of the batches before.
 fn search(
     found: &StoredBatch,
     wanted: OffsetSpec,
     start: Offset,
+    mut best: Option<FoundOffset>,
 ) -> Result<Option<FoundOffset>, SearchError> {
+    if best.is_some() && wanted != OffsetSpec::MaxTimestamp {
+        return Ok(best);
+    }
     let bytes = found.region.read().map_err(|source| {
         let path = std::path::PathBuf::from("a segment");
         SearchError::Disk(ReadError::Disk(crate::log::DiskFailure { path, source }))
     })?;
     let (batch, _) = Batch::split_first(&bytes).map_err(|_| MalformedRecord::Truncated)?;
     let header = batch.header();
-    let mut best: Option<FoundOffset> = None;
     let visit = |delta: i32, timestamp_delta: i64| {
         let offset = header.base_offset.plus(i64::from(delta));
         let timestamp = match header.attributes.is_log_append_time() {

@@ -2,10 +2,12 @@
 //! progress. A replica has no task: the node's tasks take long work from the [`WorkQueues`].
 
 mod clean;
+mod close;
 mod damage;
 mod delete_records;
 mod evict;
 mod follow;
+mod future_log;
 mod list_offsets;
 mod local_read;
 mod prefetch;
@@ -33,6 +35,7 @@ use crate::{
 use damage::DamageRecovery;
 pub use delete_records::DeleteRecordsError;
 pub use follow::{FetchedData, FollowError, Position};
+pub use future_log::{CopiedChunk, CopyError, FutureLog};
 pub use list_offsets::{FoundOffset, ListError, OffsetSpec};
 pub use local_read::LocalRead;
 pub use produce::{AckError, Acks, AppendedBatch, ProduceError};
@@ -117,6 +120,8 @@ struct State {
     producers: ProducerStates,
     high_watermark: Offset,
     role: Role,
+    /// The role before [`Replica::close`].
+    closed_role: Option<Role>,
     damage_recovery: DamageRecovery,
     /// Set while a follower copies a compacted log, see [`removed_tombstones`](super::removed_tombstones).
     cleaned_end: Option<EpochEndOffset>,
@@ -168,6 +173,7 @@ impl Replica {
             producers,
             high_watermark,
             role: Role::None,
+            closed_role: None,
             damage_recovery,
             cleaned_end: None,
             full_sync: None,

@@ -1,6 +1,6 @@
 //! Reads for consumers and followers, and the check whether their logs diverge from the leader's.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use thiserror::Error;
 
@@ -51,6 +51,8 @@ impl NotServed {
 pub enum Reader {
     /// A client, which reads up to the high watermark.
     Consumer,
+    /// A client that a follower serves too, up to its own high watermark (KIP-392).
+    ConsumerOfAnyReplica,
     /// A follower, authenticated by its connection, which reads up to the log end.
     Replica {
         node: NodeId,
@@ -114,6 +116,9 @@ pub enum FetchError {
         "tombstones below offset {removed_end} were removed, and the log of the follower ends at {requested}"
     )]
     LacksTombstones { requested: Offset, start: Offset, removed_end: Offset },
+    /// The log of this follower lacks the reader's last record. Only the leader can decide that the reader has diverged.
+    #[error("the offset is not available on this follower")]
+    NotAvailable,
     /// The metadata of this node has no such replica; that of the sender may be newer.
     #[error("the sender has no replica in the leader's metadata")]
     UnknownReplica,
@@ -149,6 +154,7 @@ impl FetchError {
         match self {
             Self::NotServed(reason) => reason.error_code(),
             Self::OutOfRange { .. } | Self::LacksTombstones { .. } => ErrorCode::OFFSET_OUT_OF_RANGE,
+            Self::NotAvailable => ErrorCode::OFFSET_NOT_AVAILABLE,
             Self::UnknownReplica => ErrorCode::UNKNOWN_LEADER_EPOCH,
             Self::Storage(_) => ErrorCode::KAFKA_STORAGE_ERROR,
         }
@@ -165,7 +171,7 @@ impl Replica {
         let now = self.clock.now();
         let mut guard = self.state.lock();
         let state = &mut *guard;
-        state.leading(query.leader_epoch)?;
+        state.check_reader(query)?;
         let log_start = state.log.start_offset();
         let mut result = LogReadResult {
             region: None,
@@ -230,6 +236,19 @@ impl Replica {
         Ok(result)
     }
 
+    /// Returns a follower that can serve a consumer from an offset, and has sent a request within `contact_timeout`. `None`
+    /// for an empty partition, whose followers may be dormant.
+    pub fn preferred_read_replica(
+        &self,
+        from: Offset,
+        contact_timeout: Duration,
+        is_near: impl Fn(NodeId) -> bool,
+    ) -> Option<NodeId> {
+        let (now, state) = (self.clock.now(), self.state.lock());
+        let leader = state.leading(LeaderEpoch::NONE).ok().filter(|_| state.high_watermark > Offset(0))?;
+        leader.read_replica(from, |node, contact| now.since(contact) <= contact_timeout && is_near(node))
+    }
+
     /// Returns whether this replica leads, and its high watermark waits for the follower.
     #[must_use]
     pub fn waits_for(&self, follower: NodeId) -> bool {
@@ -270,6 +289,31 @@ impl Replica {
 }
 
 impl State {
+    fn check_reader(&self, query: &FetchQuery) -> Result<(), FetchError> {
+        if !matches!(query.reader, Reader::ConsumerOfAnyReplica) {
+            self.leading(query.leader_epoch)?;
+        } else if self.leading_or_following(query.leader_epoch)?.is_none()
+            && query.from >= self.log.start_offset()
+            && !matches!(self.divergence(query), Ok(None))
+        {
+            return Err(FetchError::NotAvailable);
+        }
+        Ok(())
+    }
+
+    /// As [`State::leading`]; `None` on a follower in the requested epoch.
+    pub(super) fn leading_or_following(
+        &self,
+        requested: LeaderEpoch,
+    ) -> Result<Option<&LeaderState>, NotServed> {
+        match self.leading(requested) {
+            Err(NotServed::NotLeader) if self.following().is_some() => {
+                self.log.unusable().map_or(Ok(None), |_| Err(NotServed::OutOfService))
+            }
+            leader => leader.map(Some),
+        }
+    }
+
     /// Returns the leader state if the epoch matches and the log is readable. The end of a damaged log must not be
     /// returned: followers would truncate records that only they have.
     pub(super) fn leading(&self, requested: LeaderEpoch) -> Result<&LeaderState, NotServed> {

@@ -175,6 +175,7 @@ impl Fetcher {
                         return lost.0.to_string();
                     }
                     self.failures = 0;
+                    self.broker.partitions.fetch_responses.lock().insert(self.leader, clock.now());
                     self.truncate().await;
                 }
                 () = sleep_until(&clock, retry) => {}

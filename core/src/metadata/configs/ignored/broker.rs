@@ -24,13 +24,12 @@ const JAVA: &str = "Java classes are not loaded";
 const LISTENERS: &str = "all listeners are bound before the broker starts";
 const LOG: &str = "the metadata log belongs to the consensus backend, whose keys begin with 'consensus.'";
 const METRICS: &str = "metrics are read from /metrics; see quorate.http.listener";
-const MOVES: &str = "partitions cannot be moved between log directories yet";
+const MOVES: &str = "one thread moves replicas between log directories";
 const PARTITION_LIMIT: &str = "DescribeTopicPartitions returns at most 2,000 partitions";
 const PRODUCER_CHECK: &str = "producer ids expire with the check of replica lag";
 const PURGATORY: &str = "pending requests are not kept in a purgatory";
 const QUEUE: &str = "queued.max.request.bytes limits the requests that wait";
 const REGISTRATION: &str = "registration is retried without a timeout";
-const REPLICA_SELECTOR: &str = "followers do not serve consumers yet";
 const RETENTION_DELAY: &str = "retention starts with the broker";
 const STARTUP: &str = "startup has no timeout; /readyz shows what it waits for";
 const TELEMETRY: &str = "client telemetry is not supported yet";
@@ -112,7 +111,6 @@ pub(super) const KEYS: &[Key] = &[
     key("producer.purgatory.purge.interval.requests", ANY_INT, Some("1000"), ReadOnly, PURGATORY),
     key("queued.max.requests", Int(1, MAX), Some("500"), ReadOnly, QUEUE),
     key("replica.high.watermark.checkpoint.interval.ms", ANY_LONG, Some("5000"), ReadOnly, CHECKPOINTS),
-    key("replica.selector.class", Text, None, ReadOnly, REPLICA_SELECTOR),
     key("replica.socket.receive.buffer.bytes", ANY_INT, Some("65536"), ReadOnly, BUFFERS),
     key("server.max.startup.time.ms", Long(0, i64::MAX), UNLIMITED, ReadOnly, STARTUP),
     key("socket.connection.setup.timeout.max.ms", ANY_LONG, Some("30000"), ReadOnly, CONNECTING),

@@ -68,7 +68,6 @@ pub(super) const KEYS: &[Key] = &[
     key("remote.log.storage.manager.class.path", Text, None, ReadOnly, TIERS),
     key("remote.log.storage.manager.impl.prefix", Text, Some("rsm.config."), ReadOnly, TIERS),
     key("remote.log.storage.system.enable", Boolean, Some("false"), ReadOnly, TIERS),
-    key("replica.alter.log.dirs.io.max.bytes.per.second", Long(0, i64::MAX), UNLIMITED, ClusterWide, QUOTAS),
     key("replication.quota.window.num", Int(1, MAX), Some("11"), ReadOnly, WINDOWS),
     key("replication.quota.window.size.seconds", Int(1, MAX), Some("1"), ReadOnly, WINDOWS),
 ];

@@ -1,0 +1,245 @@
+//! The thread that performs the moves, one after the other.
+
+use std::{io, sync::Arc, time::Duration};
+
+use thiserror::Error;
+use tokio::sync::oneshot;
+
+use super::{Move, Phase, Switch};
+use crate::{
+    broker::{
+        Broker,
+        replication::quota::ReplicationQuota,
+        storage::{
+            checkpoints::Checkpoint, future_dir::FutureDir, is_retriable, partition_dirs::PartitionDirs,
+        },
+    },
+    log::{Log, partition_dir_name, wal::WalNumber},
+    partition::replica::{CopyError, FutureLog},
+    runtime::is_path_error,
+};
+
+/// The pause while a move waits for its quota, the log cleaner, an ISR change or file descriptors.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The copy is synced after as many bytes, so that other syncs of its disk never wait for many.
+const SYNC_BYTES: u64 = 16 << 20;
+
+#[derive(Debug, Error)]
+enum MoveError {
+    #[error("it was cancelled, or the replica was removed")]
+    Cancelled,
+    #[error("the node stops")]
+    Stopped,
+    #[error("{free} bytes are free, and {needed} are needed for the log and quorate.log.reserve.bytes")]
+    NoSpace { free: u64, needed: u64 },
+    #[error(transparent)]
+    Copy(#[from] CopyError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// Performs the requested moves until the node stops.
+pub(crate) async fn run(broker: Arc<Broker>, dirs: Arc<PartitionDirs>) {
+    let quota = ReplicationQuota::of_moves();
+    let mut changes = broker.moves.changes.subscribe();
+    loop {
+        let Some(request) = broker.moves.next_queued() else {
+            tokio::select! { biased;
+                () = broker.runtime.tasks.stopping() => return,
+                _ = changes.changed() => continue,
+            }
+        };
+        let name = partition_dir_name(&request.replica.topic, request.replica.partition.index);
+        let (from, to) = (request.source.path.display(), request.destination.path.display());
+        tracing::info!("{name}: moving from {from} to {to}");
+        match Mover::new(&broker, &dirs, &quota, &request).run().await {
+            Ok(()) => tracing::info!("{name}: moved to {to}"),
+            Err(MoveError::Stopped) => return,
+            Err(error @ MoveError::Cancelled) => {
+                tracing::info!("{name}: the move to {to} has ended: {error}")
+            }
+            Err(error) => tracing::error!(
+                "{name}: the move to {to} failed: {error}. The replica stays in {from}; correct the cause and repeat the move"
+            ),
+        }
+    }
+}
+
+struct Mover<'a> {
+    broker: &'a Broker,
+    dirs: &'a PartitionDirs,
+    quota: &'a ReplicationQuota,
+    request: &'a Arc<Move>,
+    dir: FutureDir,
+    copy: FutureLog,
+}
+
+impl<'a> Mover<'a> {
+    fn new(
+        broker: &'a Broker,
+        dirs: &'a PartitionDirs,
+        quota: &'a ReplicationQuota,
+        request: &'a Arc<Move>,
+    ) -> Self {
+        let Move { replica, destination, .. } = &**request;
+        let name = (replica.topic.clone(), replica.partition.index);
+        let dir = FutureDir { name, destination: destination.clone(), id: broker.runtime.rng.uuid() };
+        let context = dirs.log_context(destination);
+        let log = Log::create(&dir.path(), replica.partition.topic, replica.settings().log, &context);
+        Self { broker, dirs, quota, request, dir, copy: FutureLog::new(replica.clone(), log) }
+    }
+
+    async fn run(mut self) -> Result<(), MoveError> {
+        match self.copy_and_close().await {
+            Ok(()) => {}
+            Err(MoveError::Stopped) => return Err(MoveError::Stopped),
+            Err(error) => {
+                self.dir.discard(&*self.broker.runtime.disk);
+                self.broker.moves.abandon(self.request);
+                return Err(if self.request.replica.is_removed() { MoveError::Cancelled } else { error });
+            }
+        }
+        let committed = self.commit().await;
+        if matches!(committed, Err(MoveError::Stopped)) {
+            return committed;
+        }
+        let is_moved = self.resolve().await?;
+        self.broker.moves.switches.push(Switch::Reopen { closed: self.request.replica.clone(), is_moved });
+        if !is_moved {
+            return committed;
+        }
+        self.dir.delete_source(&self.request.source);
+        Ok(())
+    }
+
+    async fn copy_and_close(&mut self) -> Result<(), MoveError> {
+        self.wait_while(|| self.broker.log_cleaner.is_cleaning(&self.request.replica)).await?;
+        self.catch_up().await?;
+        // Both are repeated while the replica is closed, and have little left to do then.
+        self.sync().await?;
+        self.release_wal_entries().await?;
+        loop {
+            self.catch_up().await?;
+            self.enter(Phase::Switching)?;
+            let (respond, response) = oneshot::channel();
+            self.broker.moves.switches.push(Switch::Close(self.request.replica.clone(), respond));
+            if self.unless_stopped(response).await? == Ok(true) {
+                return Ok(());
+            }
+            self.enter(Phase::Copying)?;
+            self.pause().await?;
+        }
+    }
+
+    async fn catch_up(&mut self) -> Result<(), MoveError> {
+        loop {
+            if self.copy.log().unsynced_bytes() >= SYNC_BYTES {
+                self.sync().await?;
+            }
+            self.wait_while(|| self.quota.is_exceeded(self.broker)).await?;
+            self.check_space()?;
+            let chunk = self.copy.copy_chunk()?;
+            self.quota.record(self.broker, chunk.bytes);
+            let mut status = self.request.status.lock();
+            (status.size_bytes, status.end) = (self.copy.log().size_bytes(), self.copy.log().end_offset());
+            if !chunk.has_more {
+                return Ok(());
+            }
+        }
+    }
+
+    /// A move must not fill a disk, because its other partitions would reject producers.
+    fn check_space(&self) -> Result<(), MoveError> {
+        let reserve: u64 = self.broker.numeric_setting("quorate.log.reserve.bytes").unwrap_or_default();
+        let size = self.request.replica.with_log(|log, _| log.size_bytes());
+        let needed = size.saturating_sub(self.copy.log().size_bytes()).saturating_add(reserve);
+        let free = self.broker.runtime.disk.free_bytes(&self.request.destination.path)?;
+        if free < needed { Err(MoveError::NoSpace { free, needed }) } else { Ok(()) }
+    }
+
+    async fn commit(&mut self) -> Result<(), MoveError> {
+        // First, because the reconciler also relies on it if the partition is deleted meanwhile.
+        self.release_wal_entries().await?;
+        self.copy.complete()?;
+        self.sync().await?;
+        let Move { replica, source, .. } = &**self.request;
+        let offsets = Checkpoint {
+            recovery_point: self.copy.log().recovery_point(),
+            log_start: self.copy.log().start_offset(),
+            high_watermark: replica.progress().high_watermark,
+            first_dirty: replica.with_log(|log, _| log.is_compacted().then(|| log.first_dirty_offset())),
+        };
+        self.dir.commit(&*self.broker.runtime.disk, source, offsets).map_err(|error| self.sync_error(error))
+    }
+
+    async fn resolve(&self) -> Result<bool, MoveError> {
+        loop {
+            match self.dir.resolve(&*self.broker.runtime.disk, &self.dirs.directories) {
+                Ok(is_moved) => return Ok(is_moved),
+                Err(error) if is_retriable(&error) => {
+                    let path = self.dir.path();
+                    tracing::warn!(
+                        "{}: {error}; the replica is closed until that is corrected",
+                        path.display()
+                    );
+                    self.pause().await?;
+                }
+                Err(error) => return Err(self.fail_node(&error)),
+            }
+        }
+    }
+
+    /// A replay must find no entry of the partition in a log directory that it leaves, or has left before a restart.
+    async fn release_wal_entries(&self) -> Result<(), MoveError> {
+        let own = self.request.replica.with_log(|log, _| log.wal_entries());
+        let replayed = self.request.destination.shared.wal.entries_up_to(WalNumber::REPLAYED);
+        self.unless_stopped(own.release()).await?;
+        self.unless_stopped(replayed.release()).await
+    }
+
+    async fn sync(&mut self) -> Result<(), MoveError> {
+        let (bytes, now) = (self.copy.log().unsynced_bytes(), self.broker.runtime.clock.now());
+        let _in_flight = self.broker.fsyncs.begin(&self.request.destination.path, bytes, now);
+        self.copy.sync().await.map_err(|failure| self.sync_error(failure.source))
+    }
+
+    /// Fails the node if an fsync may have failed.
+    fn sync_error(&self, error: io::Error) -> MoveError {
+        if is_retriable(&error) || is_path_error(&error) { error.into() } else { self.fail_node(&error) }
+    }
+
+    fn fail_node(&self, error: &io::Error) -> MoveError {
+        self.broker.fail_disk(&format!("the move of a replica to {}", self.dir.path().display()), error);
+        MoveError::Stopped
+    }
+
+    fn enter(&self, phase: Phase) -> Result<(), MoveError> {
+        let is_requested = self.broker.moves.enter(self.request, phase) && !self.request.replica.is_removed();
+        if self.broker.runtime.tasks.is_stopping() || self.broker.fatal().borrow().is_some() {
+            return Err(MoveError::Stopped);
+        }
+        if is_requested { Ok(()) } else { Err(MoveError::Cancelled) }
+    }
+
+    async fn wait_while(&self, condition: impl Fn() -> bool) -> Result<(), MoveError> {
+        loop {
+            self.enter(Phase::Copying)?;
+            if !condition() {
+                return Ok(());
+            }
+            self.pause().await?;
+        }
+    }
+
+    async fn pause(&self) -> Result<(), MoveError> {
+        self.unless_stopped(self.broker.runtime.clock.sleep(RETRY_INTERVAL)).await
+    }
+
+    async fn unless_stopped<T>(&self, event: impl Future<Output = T>) -> Result<T, MoveError> {
+        tokio::select! { biased;
+            () = self.broker.runtime.tasks.stopping() => Err(MoveError::Stopped),
+            result = event => Ok(result),
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! AlterReplicaLogDirs (KIP-113): requests moves of this node's replicas between its log directories.
+
+use std::{collections::BTreeMap, path::Path};
+
+use super::{
+    Handlers,
+    request::{CloseReason, Request, Response},
+};
+use crate::protocol::{
+    bodies::{
+        AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, TopicName,
+        alter_replica_log_dirs_response::*,
+    },
+    errors::ErrorCode,
+};
+
+pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, CloseReason> {
+    let requested: AlterReplicaLogDirsRequest = request.decode()?;
+    // As in Kafka, the last directory of a repeated partition counts.
+    let mut topics: BTreeMap<&TopicName, BTreeMap<i32, &Path>> = BTreeMap::new();
+    for dir in &requested.dirs {
+        for topic in dir.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
+            let partitions = topic.partitions.iter().map(|index| (*index, Path::new(dir.path.as_str())));
+            topics.entry(&topic.name).or_default().extend(partitions);
+        }
+    }
+    let results = topics.into_iter().map(|(topic, partitions)| {
+        let partitions = partitions.into_iter().map(|(index, path)| {
+            let error = handlers.broker.alter_replica_log_dir(topic, index, path).err();
+            AlterReplicaLogDirPartitionResult::default()
+                .with_partition_index(index)
+                .with_error_code(error.unwrap_or(ErrorCode::NONE).0)
+        });
+        AlterReplicaLogDirTopicResult::default()
+            .with_topic_name(topic.clone())
+            .with_partitions(partitions.collect())
+    });
+    Ok(request.respond(&AlterReplicaLogDirsResponse::default().with_results(results.collect())))
+}

@@ -1,0 +1,55 @@
+//! Interrupts the service of a replica while its log changes the log directory. The role outlasts that: a leader keeps the
+//! start of its epoch, its ISR and its high watermark.
+
+use std::sync::Arc;
+
+use super::{DamageRecovery, Replica, Role};
+use crate::log::DiskFailure;
+
+impl Replica {
+    /// Makes the replica behave like a removed one, so that its log stays as it is. Returns false if it is not in service,
+    /// or waits for the result of an AlterPartition request, which its successor would not receive.
+    pub fn close(self: &Arc<Self>) -> bool {
+        let mut state = self.state.lock();
+        let is_settled = match &state.role {
+            Role::Leader(leader) => !leader.in_sync().is_changing(),
+            Role::Follower(_) => true,
+            Role::None | Role::Removed => false,
+        };
+        if !is_settled || state.log.unusable().is_some() {
+            return false;
+        }
+        state.closed_role = Some(std::mem::replace(&mut state.role, Role::Removed));
+        self.enqueue(&self.in_fetch_updates, &self.queues.fetch_updates);
+        self.publish(&state);
+        true
+    }
+
+    /// Continues the service of `closed`, which is this replica or one with the same records.
+    pub fn resume(self: &Arc<Self>, closed: &Arc<Self>) {
+        let mut before = closed.state.lock();
+        let Some(role) = before.closed_role.take() else { return };
+        let (high_watermark, cleaned_end) = (before.high_watermark, before.cleaned_end);
+        let (epochs, producers) = (before.log.epochs().clone(), before.producers.clone());
+        drop(before);
+        let mut state = self.state.lock();
+        state.role = role;
+        state.high_watermark = high_watermark.min(state.log.end_offset());
+        // The leader has received fetches of this process, so damage does not count as older than them.
+        state.damage_recovery = DamageRecovery::default();
+        if state.log.unusable().is_none() {
+            (state.producers, state.cleaned_end) = (producers, cleaned_end);
+            state.log.restore_epochs(epochs);
+        }
+        self.enqueue(&self.in_fetch_updates, &self.queues.fetch_updates);
+        self.publish(&state);
+    }
+
+    /// Returns whether a failed sync concerns files that are not needed any more. A closed replica may resume, unless its
+    /// directory is gone.
+    #[must_use]
+    pub fn can_ignore(&self, failure: &DiskFailure) -> bool {
+        let state = self.state.lock();
+        matches!(state.role, Role::Removed) && (state.closed_role.is_none() || failure.is_inaccessible())
+    }
+}
