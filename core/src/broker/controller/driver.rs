@@ -153,7 +153,7 @@ async fn decide_until_lost(
         applied.borrow_and_update();
         let now = clock.now();
         let rebalance = rebalances && now >= rebalance_at;
-        if rebalance {
+        if now >= rebalance_at {
             rebalance_at = now.plus(broker.config.timings.rebalance);
         }
         let image = broker.image_arc();
