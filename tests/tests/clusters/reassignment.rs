@@ -117,7 +117,8 @@ fn log_dirs_plan(topics: &[(&str, usize)], dir: &Path) -> String {
 
 #[test]
 fn loaded_replicas_move_between_log_directories_of_a_broker_that_is_killed() {
-    let mut cluster = Cluster::start_with(1, &Backend::Raftrs, "offsets.topic.num.partitions=1\n");
+    let offsets = "offsets.topic.num.partitions=1\noffsets.topic.replication.factor=1\n";
+    let mut cluster = Cluster::start_with(1, &Backend::Raftrs, offsets);
     cluster.wait_ready();
     cluster.create_topic("history", u32::try_from(PARTITIONS).unwrap(), 1);
     cluster.create_topic("grouped", 1, 1);
