@@ -23,6 +23,7 @@ mod matrix;
 mod outage;
 mod procedures;
 mod quickstart;
+mod rack_awareness;
 mod reassignment;
 mod roles;
 mod silence;
