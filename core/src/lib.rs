@@ -13,7 +13,9 @@ pub mod coordinator;
 pub mod handler;
 pub mod log;
 pub mod metadata;
+pub mod metrics;
 pub mod partition;
 pub mod protocol;
+pub mod telemetry;
 
 pub use quorate_consensus::{ids, runtime};

@@ -38,6 +38,16 @@ struct State {
     /// Permits in use: open connections and those about to be accepted.
     permits: usize,
     addresses: BTreeMap<IpAddr, AddressState>,
+    refused: u64,
+}
+
+/// The metrics of [`ConnectionLimits`].
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ConnectionUsage {
+    pub(crate) open: usize,
+    pub(crate) limit: usize,
+    /// Connections that have exceeded the limit of their address.
+    pub(crate) refused: u64,
 }
 
 #[derive(Debug)]
@@ -86,6 +96,12 @@ impl ConnectionLimits {
 
     pub(crate) fn unlimited() -> Arc<Self> {
         Arc::default()
+    }
+
+    pub(crate) fn usage(&self) -> ConnectionUsage {
+        let state = self.state.lock();
+        let open = state.addresses.values().map(|address| address.count).sum();
+        ConnectionUsage { open, limit: state.limits.total, refused: state.refused }
     }
 
     /// Changes the limits. Open connections are not closed.
@@ -144,6 +160,7 @@ impl ConnectionLimits {
                  max.connections.per.ip.overrides"
             );
         }
+        state.refused += 1;
         // Dropping the permit locks the state.
         drop(state);
         None

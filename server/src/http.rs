@@ -1,12 +1,12 @@
-//! The HTTP listener: `/livez`, `/readyz` and `/metrics`.
+//! The HTTP listener: `/livez`, `/readyz`, `/metrics` and `/metrics/clients`.
 
-use std::{net::TcpListener as StdListener, sync::Arc, time::Duration};
+use std::{fmt, net::TcpListener as StdListener, sync::Arc, time::Duration};
 
 use axum::{
     Json, Router,
     extract::State,
     http::{StatusCode, header},
-    response::IntoResponse,
+    response::{IntoResponse, Response},
     routing::get,
 };
 use futures_util::future::BoxFuture;
@@ -16,11 +16,15 @@ use tracing::warn;
 
 use crate::{listener::NetworkThreads, readiness::Readiness};
 
+/// Metrics in the OpenMetrics text format.
+pub(crate) type Page = Result<String, fmt::Error>;
+
 /// The state of the node, read for each request.
 pub(crate) trait StatusSource: Send + Sync + 'static {
     fn readiness(&self) -> Readiness;
-    /// The metrics in the OpenMetrics text format.
-    fn metrics(&self) -> BoxFuture<'_, String>;
+    fn metrics(&self) -> BoxFuture<'_, Page>;
+    /// The metrics that clients have pushed; `None` if telemetry is disabled.
+    fn client_metrics(&self) -> Option<Page>;
 }
 
 struct Server {
@@ -74,6 +78,7 @@ fn router(status: Arc<dyn StatusSource>, event_loops: EventLoops) -> Router {
         .route("/livez", get(livez))
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics))
+        .route("/metrics/clients", get(client_metrics))
         .with_state(Arc::new(Server { status, event_loops }))
 }
 
@@ -99,9 +104,26 @@ async fn readyz(State(server): State<Arc<Server>>) -> impl IntoResponse {
     (code, Json(readiness))
 }
 
-async fn metrics(State(server): State<Arc<Server>>) -> impl IntoResponse {
+async fn metrics(State(server): State<Arc<Server>>) -> Response {
+    page_response(server.status.metrics().await)
+}
+
+async fn client_metrics(State(server): State<Arc<Server>>) -> Response {
+    let disabled = "client telemetry is disabled: set quorate.telemetry.enable=true and restart the broker\n";
+    server
+        .status
+        .client_metrics()
+        .map_or_else(|| (StatusCode::NOT_FOUND, disabled).into_response(), page_response)
+}
+
+fn page_response(page: Page) -> Response {
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-    ([(header::CONTENT_TYPE, kind)], server.status.metrics().await)
+    match page {
+        Ok(text) => ([(header::CONTENT_TYPE, kind)], text).into_response(),
+        Err(fmt::Error) => {
+            (StatusCode::INTERNAL_SERVER_ERROR, "a metric cannot be encoded\n").into_response()
+        }
+    }
 }
 
 #[cfg(test)]
@@ -121,8 +143,11 @@ mod tests {
             response.ready = self.0;
             response
         }
-        fn metrics(&self) -> BoxFuture<'_, String> {
-            Box::pin(async { "# EOF\n".to_owned() })
+        fn client_metrics(&self) -> Option<Page> {
+            None
+        }
+        fn metrics(&self) -> BoxFuture<'_, Page> {
+            Box::pin(async { Ok("# EOF\n".to_owned()) })
         }
     }
 

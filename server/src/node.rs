@@ -34,10 +34,10 @@ use crate::{
     connection_limits::ConnectionLimits,
     descriptors,
     exit::Failure,
-    http::{self, StatusSource},
+    http::{self, Page, StatusSource},
     leader_tracker::LeaderTracker,
     listener::{self, NetworkThreads, Serve},
-    metrics::{self, PartitionCounter, Sample},
+    metrics::{ConnectionCounter, Exporter},
     peers,
     readiness::{Progress, Readiness, readiness},
     readiness_log,
@@ -212,6 +212,7 @@ impl NodeIo {
         let descriptor_limit = Descriptors::share(RealDisk.descriptors_max()).connections;
         let clients = ConnectionLimits::new(connections_max(config, descriptor_limit), &config.max_per_ip)?;
         clients.follow_configs(broker, descriptor_limit, &connections);
+        let exporter = Exporter::start(broker, &handlers, &clients, &connections);
         let unlimited = ConnectionLimits::unlimited();
         for bound in sockets.listeners {
             info!(listener = bound.name, address = %bound.address, advertised = %bound.advertised, "listening");
@@ -225,6 +226,7 @@ impl NodeIo {
             let serve = KafkaListener {
                 handlers: handlers.clone(),
                 tasks: connections.clone(),
+                counter: exporter.connection_counter(&bound.name),
                 config: ListenerConfig {
                     name: bound.name.clone(),
                     protocol: SecurityProtocol::Plaintext,
@@ -236,7 +238,7 @@ impl NodeIo {
             let limits = if is_for_clients { &clients } else { &unlimited };
             listener::accept(bound, Arc::new(serve), &threads, limits.clone(), &connections);
         }
-        let status = Arc::new(NodeStatus::new(broker.clone()));
+        let status = Arc::new(NodeStatus::new(broker.clone(), exporter));
         if let Some(socket) = sockets.http {
             info!(address = %socket.local_addr()?, "HTTP listener for /livez, /readyz and /metrics");
             let event_loops = [threads.clone(), http_threads.clone()];
@@ -262,6 +264,7 @@ fn connections_max(config: &ServerConfig, descriptor_limit: usize) -> usize {
 struct KafkaListener {
     handlers: Arc<Handlers>,
     tasks: TaskScope,
+    counter: Arc<ConnectionCounter>,
     config: ListenerConfig,
     peers: Option<peers::Sender>,
 }
@@ -270,12 +273,14 @@ impl Serve for KafkaListener {
     fn serve(&self, connection: Connection, peer: SocketAddr) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         let (handlers, tasks) = (self.handlers.clone(), self.tasks.clone());
         let (config, peers) = (self.config.clone(), self.peers.clone());
+        let counter = self.counter.clone();
         Box::pin(async move {
             let connection = match peers {
                 Some(peers) => peers::route_connection(connection, peer, &peers, &tasks).await,
                 None => Some(connection),
             };
             if let Some(connection) = connection {
+                let _open = counter.open();
                 handler::serve(handlers, tasks, connection, peer, &config).await;
             }
         })
@@ -375,18 +380,18 @@ async fn wait_for_shutdown(signals: &mut Signals, broker: &Broker) -> Result<(),
 struct NodeStatus {
     broker: Arc<Broker>,
     leader: LeaderTracker,
-    partition_counter: PartitionCounter,
+    exporter: Arc<Exporter>,
     is_stopping: CancellationToken,
     /// The warnings about partitions, for the image of this index.
     partition_warnings: Mutex<(LogIndex, Vec<String>)>,
 }
 
 impl NodeStatus {
-    fn new(broker: Arc<Broker>) -> Self {
+    fn new(broker: Arc<Broker>, exporter: Arc<Exporter>) -> Self {
         Self {
             leader: LeaderTracker::new(broker.node(), Clock::system()),
             broker,
-            partition_counter: PartitionCounter::default(),
+            exporter,
             is_stopping: CancellationToken::new(),
             partition_warnings: Mutex::default(),
         }
@@ -430,20 +435,11 @@ impl StatusSource for NodeStatus {
         readiness(broker.node(), &progress)
     }
 
-    fn metrics(&self) -> BoxFuture<'_, String> {
-        Box::pin(async {
-            let sample = Sample {
-                node: self.broker.node(),
-                groups: self.broker.group_metrics().await,
-                image: self.broker.image_arc(),
-                leader: self.leader.now(),
-                status: self.broker.consensus().map(|consensus| consensus.status()),
-                offline_replicas: self.broker.partitions.out_of_service().len(),
-                log_cleaner: self.broker.log_cleaner_status(),
-                topics: self.broker.partitions.traffic(),
-                disks: self.broker.disk_space(),
-            };
-            metrics::render(&self.partition_counter, sample).unwrap_or_default()
-        })
+    fn metrics(&self) -> BoxFuture<'_, Page> {
+        Box::pin(self.exporter.node_page(self.leader.now()))
+    }
+
+    fn client_metrics(&self) -> Option<Page> {
+        self.exporter.clients_page()
     }
 }

@@ -38,7 +38,7 @@ pub use controller_client::{
 };
 pub use coordinator::GroupMetrics;
 pub use metadata_log::observer_server::observe;
-pub use replication::partitions::Partitions;
+pub use replication::partitions::{Partitions, ReplicaMetrics};
 pub(crate) use storage::cold_reads::ColdRead;
 pub use storage::log_cleaner::CleanerStatus;
 
@@ -61,6 +61,7 @@ use crate::{
         configs::{broker_key, broker_setting},
         image::Endpoint,
     },
+    metrics::HistogramSnapshot,
     partition::replica::Replica,
     runtime::{Elapsed, Moment, Runtime, watch},
 };
@@ -301,6 +302,13 @@ impl Broker {
             .filter(|directory| directory.shared.health.is_full())
             .map(|directory| directory.path.clone())
             .collect()
+    }
+
+    /// The durations of the syncs of new records in each log directory, since the start.
+    #[must_use]
+    pub fn sync_latencies(&self) -> Vec<(PathBuf, HistogramSnapshot)> {
+        let directories = self.log_directories.get().into_iter().flatten();
+        directories.map(|directory| (directory.path.clone(), directory.sync_latency.snapshot())).collect()
     }
 
     /// The metrics of the log cleaner.

@@ -1,6 +1,6 @@
 //! Handles IncrementalAlterConfigs (KIP-339) and AlterConfigs (KIP-133) requests: checks the changes and makes commands of them.
 
-use super::{RequestError, duplicates};
+use super::{RequestError, client_metrics, duplicates};
 use crate::{
     ids::{NodeId, TopicId},
     metadata::{
@@ -8,8 +8,8 @@ use crate::{
         command::{ConfigChange, ConfigOperation, ConfigTarget, NoOp, SetConfigs},
         configs::{
             AddressLimits, ConfigError, ConfigScope, Configs, Key, broker_key, broker_keys, broker_setting,
-            conflict, group_conflict, group_key, items,
-            resource_type::{BROKER, GROUP, TOPIC},
+            client_metrics_keys, conflict, group_conflict, group_key, items,
+            resource_type::{BROKER, CLIENT_METRICS, GROUP, TOPIC},
             topic_key, topic_setting,
         },
         settings::MIN_ISR,
@@ -76,6 +76,9 @@ impl ConfigPlanner<'_> {
                     changes.extend(is_set.then(|| change(name, operation, String::new())));
                 }
                 (_, None) => return Err(invalid(format!("Null value not supported for : {name}"))),
+                (ConfigOperation::Set, Some(value)) if plan.resource_type == CLIENT_METRICS => {
+                    changes.push(change(name, operation, client_metrics::read(name, value)?));
+                }
                 (_, Some(value)) => {
                     let key = key(&target, name)?;
                     changes.extend(self.changes(&target, key, operation, value)?);
@@ -144,7 +147,7 @@ impl ConfigPlanner<'_> {
             {
                 Some(format!("Cluster-level {MIN_ISR} cannot be removed while ELR is enabled."))
             }
-            ConfigTarget::Cluster(_) | ConfigTarget::Broker(_) => None,
+            ConfigTarget::Cluster(_) | ConfigTarget::Broker(_) | ConfigTarget::ClientMetrics(_) => None,
         };
         match problem {
             Some(reason) => Err(RequestError::new(ErrorCode::INVALID_CONFIG, reason)),
@@ -164,8 +167,8 @@ impl ConfigPlanner<'_> {
         if operation == ConfigOperation::Set {
             return Ok(vec![change(key.name, operation, key.read(value)?)]);
         }
-        // As in Kafka, the lists of groups have no items to append or subtract.
-        if !key.is_list() || matches!(target, ConfigTarget::Group(_)) {
+        // As in Kafka, the lists of groups and subscriptions have no items to append or subtract.
+        if !key.is_list() || matches!(target, ConfigTarget::Group(_) | ConfigTarget::ClientMetrics(_)) {
             return Err(ConfigError::NoList(key.name).into());
         }
         // An item to subtract may be invalid by now.
@@ -209,6 +212,11 @@ impl ConfigPlanner<'_> {
                 version::require(self.image, MetadataVersion::GroupConfigs)?;
                 Ok(ConfigTarget::Group(name.to_owned()))
             }
+            CLIENT_METRICS if name.is_empty() => Err(invalid("Subscription name can't be empty")),
+            CLIENT_METRICS => {
+                version::require(self.image, MetadataVersion::ClientMetrics)?;
+                Ok(ConfigTarget::ClientMetrics(name.to_owned()))
+            }
             other => Err(invalid(format!("Resources of type {other} have no configs."))),
         }
     }
@@ -222,6 +230,9 @@ impl ConfigPlanner<'_> {
             }
             ConfigTarget::Group(group) => {
                 self.image.group_configs.get(group.as_str()).map(|configs| &**configs)
+            }
+            ConfigTarget::ClientMetrics(name) => {
+                self.image.client_metrics_configs.get(name.as_str()).map(|configs| &**configs)
             }
             ConfigTarget::Cluster(_) => Some(&self.image.cluster_configs),
         }
@@ -238,7 +249,7 @@ impl ConfigPlanner<'_> {
             ConfigTarget::Cluster(_) => {
                 file.get(key.name).cloned().or_else(|| key.default.map(str::to_owned))
             }
-            ConfigTarget::Group(_) => None,
+            ConfigTarget::Group(_) | ConfigTarget::ClientMetrics(_) => None,
         }
     }
 }
@@ -248,6 +259,7 @@ fn key(target: &ConfigTarget, name: &str) -> Result<&'static Key, ConfigError> {
     let key = match target {
         ConfigTarget::Topic(_) => return topic_key(name),
         ConfigTarget::Group(_) => return group_key(name),
+        ConfigTarget::ClientMetrics(_) => return client_metrics_keys::key(name),
         ConfigTarget::Broker(_) | ConfigTarget::Cluster(_) => broker_key(name)?,
     };
     match (key.scope, target) {

@@ -4,7 +4,7 @@ use crate::{
     metadata::{
         configs::{
             Configs,
-            resource_type::{BROKER, GROUP, TOPIC},
+            resource_type::{BROKER, CLIENT_METRICS, GROUP, TOPIC},
         },
         testing::*,
     },
@@ -144,6 +144,28 @@ fn group_configs_need_the_metadata_version() {
     let mut metadata = TestMetadata::of_initial_version(1, &[]);
     let plans = [plan(GROUP, "g", &[("consumer.session.timeout.ms", SET, Some("50000"))])];
     assert_eq!(alter(&mut metadata, &Configs::new(), &plans), [ErrorCode::UNSUPPORTED_VERSION]);
+}
+
+#[test]
+fn subscriptions_to_client_metrics_are_checked_with_kafkas_errors() {
+    let mut metadata = metadata();
+    for (key, operation, value, code) in [
+        ("interval.ms", SET, "100", ErrorCode::NONE),
+        ("interval.ms", SET, "99", ErrorCode::INVALID_REQUEST),
+        ("interval.ms", SET, "x", ErrorCode::INVALID_CONFIG),
+        ("interval", SET, "100", ErrorCode::INVALID_REQUEST),
+        ("match", SET, "client_id=a.*,client_source_port=1", ErrorCode::NONE),
+        ("match", SET, "client_id=(", ErrorCode::INVALID_CONFIG),
+        ("match", SET, "client=a", ErrorCode::INVALID_CONFIG),
+        ("metrics", SET, "a,,b", ErrorCode::INVALID_CONFIG),
+        ("match", APPEND, "client_id=a", ErrorCode::INVALID_CONFIG),
+        ("match", DELETE, "", ErrorCode::NONE),
+        ("interval.ms", DELETE, "", ErrorCode::NONE),
+    ] {
+        let plans = [plan(CLIENT_METRICS, "s", &[(key, operation, Some(value))])];
+        assert_eq!(alter(&mut metadata, &Configs::new(), &plans), [code], "{key}={value}");
+    }
+    assert!(metadata.image.client_metrics_configs.is_empty());
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Decisions of the active controller: pure functions of the image, of the brokers' heartbeats, and of the time. They
 //! do not wait and read no clock; `broker` performs them.
 
+mod client_metrics;
 mod configs;
 mod decide;
 mod duplicates;

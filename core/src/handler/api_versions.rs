@@ -22,6 +22,9 @@ use crate::{
 /// The newest version with its own response schema. Version 5 changed the request only.
 const RESPONSE_MAX: i16 = 4;
 
+/// Limits the name and the version of a client's software that its connection keeps.
+const SOFTWARE_BYTES_MAX: usize = 255;
+
 /// The response to an unsupported version: in version 0, with the supported range (KIP-511).
 pub(super) fn unsupported(correlation_id: i32) -> Response {
     let own = apis::find(ApiKey::API_VERSIONS).into_iter().map(range).collect();
@@ -46,8 +49,16 @@ pub(super) fn handle(
         Some(error) => ApiVersionsResponse::default().with_error_code(error.0),
         None => response(handlers, context, request.version),
     };
+    if let Some(mut software) = requested.software.filter(|_| response.error_code == ErrorCode::NONE.0) {
+        // Valid names are ASCII.
+        for text in [&mut software.0, &mut software.1] {
+            text.truncate(SOFTWARE_BYTES_MAX);
+            text.shrink_to_fit();
+        }
+        context.software.get_or_init(|| software);
+    }
     let mut encoded = Ok(());
-    let response = request.respond_raw(|buffer: &mut BytesMut| {
+    let response = request.respond_raw(&response, |buffer: &mut BytesMut| {
         encoded = bodies::encode(buffer, &response, ApiKey::API_VERSIONS, request.version.min(RESPONSE_MAX));
     });
     encoded.map_err(|error| CloseReason(error.to_string()))?;
@@ -106,7 +117,9 @@ fn is_software_name(name: &str) -> bool {
 }
 
 fn response(handlers: &Handlers, context: &ConnectionContext, version: i16) -> ApiVersionsResponse {
-    let served = |api: &&Api| api.advertised && api.listeners.intersects(context.purposes);
+    let served = |api: &&Api| {
+        api.advertised && api.listeners.intersects(context.purposes) && !handlers.telemetry.hides(api.key)
+    };
     let mut response =
         ApiVersionsResponse::default().with_api_keys(apis::APIS.iter().filter(served).map(range).collect());
     if version < 3 {

@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::{
     Handlers,
     request::{CloseReason, ConnectionContext, PendingResponse, Pipelining, Request, Response},
@@ -10,9 +12,15 @@ use super::{
 use crate::{
     broker::controller::service::{self, ControllerRequest, Peer, ServeError},
     protocol::{
+        apis::ApiKey,
+        bodies::{
+            self, AllocateProducerIdsRequest, AlterPartitionRequest, BrokerHeartbeatRequest,
+            BrokerRegistrationRequest, EnvelopeRequest, RequestBody,
+        },
         errors::ErrorCode,
         header::InternalFields,
         internal::{ConnectionPurpose, HelloRequest},
+        response_errors::ResponseErrors,
     },
 };
 
@@ -39,10 +47,28 @@ pub(super) fn begin(
             Err(error) => return Response::Close(CloseReason(error.to_string())),
         };
         let mut frame = request.begin_response(&internal_fields);
-        frame.buffer().unsplit(body);
+        frame.buffer().extend_from_slice(&body);
+        count_errors(&request, body.freeze());
         Response::Frame(frame)
     };
     Ok(PendingResponse::pipelined(response, Pipelining::Controller))
+}
+
+/// Counts the errors of a response that the controller has encoded.
+fn count_errors(request: &Request, body: Bytes) {
+    fn count<R: RequestBody<Response: ResponseErrors>>(request: &Request, body: Bytes) {
+        if let Ok(response) = bodies::decode_response::<R>(body, request.version) {
+            request.timer.count_errors(&response);
+        }
+    }
+    match request.api.key {
+        ApiKey::ALLOCATE_PRODUCER_IDS => count::<AllocateProducerIdsRequest>(request, body),
+        ApiKey::ALTER_PARTITION => count::<AlterPartitionRequest>(request, body),
+        ApiKey::BROKER_HEARTBEAT => count::<BrokerHeartbeatRequest>(request, body),
+        ApiKey::BROKER_REGISTRATION => count::<BrokerRegistrationRequest>(request, body),
+        ApiKey::ENVELOPE => count::<EnvelopeRequest>(request, body),
+        _ => {}
+    }
 }
 
 /// Reports a closed connection to the active controller, which may fence the broker.

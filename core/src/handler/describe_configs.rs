@@ -11,9 +11,9 @@ use crate::{
     metadata::{
         Image,
         configs::{
-            ConfigScope, Key, Setting, Source, broker_key, broker_keys, broker_setting, file_value,
-            group_keys, ignored_reason, is_internal_key,
-            resource_type::{BROKER, GROUP, TOPIC},
+            ConfigScope, Key, Setting, Source, broker_key, broker_keys, broker_setting, client_metrics_keys,
+            file_value, group_keys, ignored_reason, is_internal_key,
+            resource_type::{BROKER, CLIENT_METRICS, GROUP, TOPIC},
             topic_keys, topic_setting,
         },
         image::{Configs, Topic},
@@ -63,6 +63,7 @@ impl Describer<'_> {
         let described = match resource.resource_type {
             TOPIC => self.topic(&resource.resource_name),
             BROKER => self.broker(&resource.resource_name),
+            CLIENT_METRICS => self.client_metrics(&resource.resource_name),
             GROUP => self.group(&resource.resource_name),
             other => Err((ErrorCode::INVALID_REQUEST, format!("resource type {other} is not supported"))),
         };
@@ -151,6 +152,21 @@ impl Describer<'_> {
             is_shown.then(|| self.describe(key, &setting, synonyms, false))
         };
         Ok(group_keys().filter_map(describe).collect())
+    }
+
+    /// Describes a subscription to metrics of clients, which need not exist. As in Kafka, a default is not a synonym.
+    fn client_metrics(&self, name: &str) -> Result<Vec<DescribeConfigsResourceResult>, DescribeError> {
+        if name.is_empty() {
+            let message = "Client metrics subscription name must not be empty";
+            return Err((ErrorCode::INVALID_REQUEST, message.to_owned()));
+        }
+        let configs = self.image.client_metrics_configs.get(name);
+        let describe = |key: &'static Key| {
+            let synonyms = self.synonyms(configs, Source::ClientMetrics, key);
+            let setting = synonyms.first().cloned().or_else(|| default(key))?;
+            Some(self.describe(key, &setting, synonyms, false))
+        };
+        Ok(client_metrics_keys::KEYS.iter().filter_map(describe).collect())
     }
 
     fn describe(

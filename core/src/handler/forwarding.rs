@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     broker::{ClientIdentity, ForwardError},
-    protocol::bodies::RequestBody,
+    protocol::{bodies::RequestBody, response_errors::ResponseErrors},
     runtime::Moment,
 };
 
@@ -46,7 +46,7 @@ pub(super) fn begin<R: Forwarded + Send + Sync + 'static>(
     request: Request,
 ) -> Result<PendingResponse, CloseReason>
 where
-    R::Response: Send,
+    R::Response: Send + ResponseErrors,
 {
     let body = request.decode::<R>()?.upgrade();
     let (broker, client) = (handlers.broker.clone(), client_identity(context));

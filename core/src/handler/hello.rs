@@ -30,7 +30,7 @@ pub(super) fn handle(
     if response.error.is_none() && context.hello.set(hello).is_err() {
         return Err(CloseReason("second Hello on a connection".to_owned()));
     }
-    Ok(request.respond_raw(|buffer| response.encode(buffer)))
+    Ok(request.respond_raw(&response, |buffer| response.encode(buffer)))
 }
 
 fn problem(

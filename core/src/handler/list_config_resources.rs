@@ -51,6 +51,7 @@ fn names(image: &Image, resource_type: i8) -> Vec<String> {
             let brokers = image.brokers.values().filter(|broker| !broker.fenced);
             brokers.map(|broker| broker.node.to_string()).collect()
         }
+        CLIENT_METRICS => image.client_metrics_configs.keys().map(ToString::to_string).collect(),
         GROUP => image.group_configs.keys().map(ToString::to_string).collect(),
         _ => Vec::new(),
     }

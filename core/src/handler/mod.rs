@@ -35,12 +35,14 @@ mod list_config_resources;
 mod list_offsets;
 mod list_partition_reassignments;
 mod metadata;
+mod metrics;
 mod observe;
 mod offset_for_leader_epoch;
 mod partitions;
 mod produce;
 mod remove_raft_voter;
 mod request;
+mod telemetry;
 #[cfg(test)]
 mod testing;
 mod unregister_broker;
@@ -51,12 +53,14 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use parking_lot::Mutex;
 
 pub use connection::serve;
+pub use metrics::HandlerMetrics;
 pub use request::ConnectionContext;
 
 use self::request::{CloseReason, PendingResponse, Request, Response};
 use crate::{
     broker::{Broker, config::ListenerConfig},
     metadata::configs::broker_key,
+    metrics::RequestMetrics,
     protocol::{
         apis::{self, ApiKey},
         bodies::{
@@ -86,6 +90,8 @@ pub struct Handlers {
     /// Topics whose automatic creation is in progress.
     creations: Mutex<BTreeSet<String>>,
     sessions: fetch::FetchSessions,
+    request_metrics: RequestMetrics,
+    telemetry: telemetry::Telemetry,
 }
 
 /// Limits on connections, fixed when the node starts.
@@ -132,6 +138,8 @@ impl Handlers {
             limits,
             creations: Mutex::default(),
             sessions: fetch::FetchSessions::new(clock.clone()),
+            request_metrics: RequestMetrics::new(clock.clone()),
+            telemetry: telemetry::Telemetry::new(&broker),
             broker,
         })
     }
@@ -182,14 +190,16 @@ impl Handlers {
         let mut reader = Reader::new(&bytes);
         let (header, _) =
             header::read_request(&mut reader).map_err(|error| CloseReason(error.to_string()))?;
+        let timer = self.request_metrics.begin(api, header.version, context.hello.get().is_some());
         let request = Request {
             api,
             version: header.version,
             correlation_id: header.correlation_id,
-            client_id: group::client_id(&header),
+            client_id: request::client_id(&header),
             internal_fields: header.internal_fields,
             body: bytes.slice(reader.position()..),
             memory,
+            timer: timer.ok_or_else(unserved)?,
         };
         self.handle(context, request)
     }
@@ -253,6 +263,8 @@ impl Handlers {
             ApiKey::UNREGISTER_BROKER => forwarding::begin::<UnregisterBrokerRequest>(self, context, request),
             ApiKey::DELETE_RECORDS => delete_records::begin(self, request),
             ApiKey::INIT_PRODUCER_ID => init_producer_id::begin(self, request),
+            ApiKey::GET_TELEMETRY_SUBSCRIPTIONS => ready(telemetry::subscribe(self, context, &request)?),
+            ApiKey::PUSH_TELEMETRY => ready(telemetry::push(self, context, &request)?),
             ApiKey::OBSERVE => observe::begin(self, context, request),
             ApiKey::HELLO => ready(hello::handle(self, context, &request)?),
             key if request::is_for_controller(key) => controller::begin(self, context, request),

@@ -24,7 +24,7 @@ pub(super) fn begin(
     let broker = handlers.broker.clone();
     Ok(PendingResponse::later(async move {
         match broker::observe(&broker, &requested).await {
-            Some(response) => request.respond_raw(|buffer| response.encode(buffer)),
+            Some(response) => request.respond_raw(&response, |buffer| response.encode(buffer)),
             None => Response::Close(CloseReason("the metadata log is not started".to_owned())),
         }
     }))

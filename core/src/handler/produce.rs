@@ -49,7 +49,7 @@ pub(super) fn begin(
     let image = handlers.broker.image_arc();
     let acks = match acks(&requested) {
         Ok(acks) => acks,
-        Err(error) if requested.acks == 0 => return Err(close_with_error(error)),
+        Err(error) if requested.acks == 0 => return Err(close_with_error(&request, error)),
         Err(error) => {
             let refused = requested.partitions.into_iter();
             let refused =
@@ -67,7 +67,7 @@ pub(super) fn begin(
         appended.append(handlers, &image, partition);
     }
     if acks == Acks::None {
-        return without_response(handlers, appended);
+        return without_response(handlers, &request, appended);
     }
     if appended.waiting.is_empty() {
         return Ok(PendingResponse::Ready(respond(&request, &image, context, appended.partitions)));
@@ -114,16 +114,18 @@ fn has_duplicates(partitions: &[ProducePartition]) -> bool {
 }
 
 /// With acks=0, closing the connection is the only way to report an error.
-fn close_with_error(error: ErrorCode) -> CloseReason {
+fn close_with_error(request: &Request, error: ErrorCode) -> CloseReason {
+    request.timer.count_errors(&error);
     CloseReason(format!("a Produce with acks=0 failed: {error}"))
 }
 
 fn without_response(
     handlers: &Arc<Handlers>,
+    request: &Request,
     mut appended: Appended,
 ) -> Result<PendingResponse, CloseReason> {
     if let Some(failed) = appended.partitions.iter().find(|partition| !partition.error.is_none()) {
-        return Err(close_with_error(failed.error));
+        return Err(close_with_error(request, failed.error));
     }
     if appended.waiting.is_empty() {
         return Ok(PendingResponse::Ready(Response::Nothing));
@@ -149,7 +151,7 @@ fn respond(
     }
     let response =
         ProduceResponse { partitions, throttle_ms: 0, endpoints: current_leaders.into_endpoints() };
-    request.respond_raw(|buffer| response.encode(buffer, request.version))
+    request.respond_raw(&response, |buffer| response.encode(buffer, request.version))
 }
 
 impl Appended {

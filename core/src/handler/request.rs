@@ -9,16 +9,19 @@ use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
+use super::telemetry::is_telemetry;
 use crate::{
     broker::config::{ListenerConfig, ListenerPurpose},
+    metrics::RequestTimer,
     protocol::{
         apis::{Api, ApiKey, ListenerPurposes},
         bodies::{self, Body, RequestBody},
-        header::{self, InternalFields},
+        header::{self, InternalFields, RequestHeader},
         internal::HelloRequest,
         memory_pool::MemoryPermit,
         outgoing::OutgoingFrame,
         primitives::Malformed,
+        response_errors::ResponseErrors,
     },
 };
 
@@ -33,6 +36,8 @@ pub struct ConnectionContext {
     pub peer: SocketAddr,
     /// The peer's identity, set by its Hello request.
     pub hello: OnceLock<HelloRequest>,
+    /// Name and version of the client's software, set by its ApiVersions request (KIP-511).
+    pub software: OnceLock<(String, String)>,
 }
 
 impl ConnectionContext {
@@ -44,7 +49,13 @@ impl ConnectionContext {
             ListenerPurpose::InterBroker => ListenerPurposes::CLIENTS.union(ListenerPurposes::INTER_BROKER),
             ListenerPurpose::Controller => ListenerPurposes::CONTROLLER,
         };
-        Self { listener: listener.name.clone(), purposes, peer, hello: OnceLock::new() }
+        Self {
+            listener: listener.name.clone(),
+            purposes,
+            peer,
+            hello: OnceLock::new(),
+            software: OnceLock::new(),
+        }
     }
 }
 
@@ -54,13 +65,24 @@ pub(super) struct Request {
     pub(super) api: &'static Api,
     pub(super) version: i16,
     pub(super) correlation_id: i32,
-    /// The client's name for itself, in requests that register a group member.
+    /// The client's name for itself, see [`client_id`].
     pub(super) client_id: Option<Arc<str>>,
     pub(super) internal_fields: InternalFields,
     pub(super) body: Bytes,
     /// The permit for the frame's memory, released together with `body`.
     #[expect(dead_code, reason = "holds the memory until the request is dropped")]
     pub(super) memory: MemoryPermit,
+    /// Counts the request as in progress until it is dropped.
+    pub(super) timer: RequestTimer,
+}
+
+/// Copies the client id if the API needs it: descriptions of groups contain it, and subscriptions to metrics match it.
+pub(super) fn client_id(header: &RequestHeader<'_>) -> Option<Arc<str>> {
+    let registers = matches!(header.key, ApiKey::JOIN_GROUP | ApiKey::CONSUMER_GROUP_HEARTBEAT);
+    header
+        .client_id
+        .filter(|_| registers || is_telemetry(header.key))
+        .map(|id| String::from_utf8_lossy(id).into())
 }
 
 /// The outcome of a request.
@@ -174,12 +196,17 @@ impl Request {
     }
 
     /// Encodes a response of a generated schema.
-    pub(super) fn respond<B: Body>(&self, body: &B) -> Response {
+    pub(super) fn respond<B: Body + ResponseErrors>(&self, body: &B) -> Response {
         self.respond_with(body, &InternalFields::default())
     }
 
     /// Encodes a response of a generated schema with the internal fields of brokers.
-    pub(super) fn respond_with<B: Body>(&self, body: &B, internal_fields: &InternalFields) -> Response {
+    pub(super) fn respond_with<B: Body + ResponseErrors>(
+        &self,
+        body: &B,
+        internal_fields: &InternalFields,
+    ) -> Response {
+        self.timer.count_errors(body);
         let mut frame = self.begin_response(internal_fields);
         match bodies::encode(frame.buffer(), body, self.api.key, self.version) {
             Ok(()) => Response::Frame(frame),
@@ -192,14 +219,19 @@ impl Request {
         }
     }
 
-    /// Returns a response whose body is appended by `write`.
-    pub(super) fn respond_raw(&self, write: impl FnOnce(&mut BytesMut)) -> Response {
+    /// Returns a response whose `body` is appended by `write`.
+    pub(super) fn respond_raw(
+        &self,
+        body: &impl ResponseErrors,
+        write: impl FnOnce(&mut BytesMut),
+    ) -> Response {
+        self.timer.count_errors(body);
         let mut frame = self.begin_response(&InternalFields::default());
         write(frame.buffer());
         Response::Frame(frame)
     }
 
-    /// Returns a frame with the response header.
+    /// Returns a frame with the response header. The caller counts the errors of the response.
     pub(super) fn begin_response(&self, internal_fields: &InternalFields) -> OutgoingFrame {
         let mut frame = OutgoingFrame::new();
         let flexible = self.api.has_flexible_response_header(self.version);

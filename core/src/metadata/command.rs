@@ -517,7 +517,7 @@ pub struct PartitionKey {
 /// See [`Command::SetConfigs`]. Applies all changes or none.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct SetConfigs {
-    #[prost(oneof = "ConfigTarget", tags = "1, 2, 3, 5")]
+    #[prost(oneof = "ConfigTarget", tags = "1, 2, 3, 5, 6")]
     pub target: Option<ConfigTarget>,
     /// Changes in order.
     #[prost(message, repeated, tag = "4")]
@@ -536,6 +536,9 @@ pub enum ConfigTarget {
     /// A group, which need not exist. Rejected below [`GroupConfigs`](super::version::MetadataVersion::GroupConfigs).
     #[prost(string, tag = "5")]
     Group(String),
+    /// A subscription to metrics of clients (KIP-714).
+    #[prost(string, tag = "6")]
+    ClientMetrics(String),
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]

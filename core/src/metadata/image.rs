@@ -43,6 +43,8 @@ pub struct Image {
     pub broker_configs: OrdMap<NodeId, Arc<Configs>>,
     /// Dynamic configs by group; groups without any have no entry. A group can have configs before it exists.
     pub group_configs: OrdMap<Arc<str>, Arc<Configs>>,
+    /// Subscriptions to metrics of clients (KIP-714) by name; each has at least one config.
+    pub client_metrics_configs: OrdMap<Arc<str>, Arc<Configs>>,
     /// Finalized features with a level above 0.
     pub features: OrdMap<Arc<str>, u32>,
     /// First producer id that is not allocated.

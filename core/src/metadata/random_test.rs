@@ -148,6 +148,7 @@ fn step(metadata: &mut TestMetadata, expected: &mut ExpectedRecords, draw: Rando
         14 => {
             let target = match c % 4 {
                 0 => ConfigTarget::Cluster(NoOp {}),
+                1 if b.is_multiple_of(2) => ConfigTarget::ClientMetrics(name.to_owned()),
                 1 => ConfigTarget::Group(name.to_owned()),
                 _ => ConfigTarget::Topic(topic_id(name).0.into()),
             };

@@ -48,11 +48,13 @@ pub enum MetadataVersion {
     Reassignments = 7,
     /// Followers in the ISR do not fetch an empty partition until its leader announces the first records.
     DormantReplicas = 8,
+    /// Subscriptions to metrics of clients have configs.
+    ClientMetrics = 9,
 }
 
 impl MetadataVersion {
     /// The highest level that this build supports. A new cluster starts with it.
-    pub const LATEST: Self = Self::DormantReplicas;
+    pub const LATEST: Self = Self::ClientMetrics;
 
     #[must_use]
     pub fn level(self) -> u32 {
@@ -73,7 +75,8 @@ pub fn of(image: &Image) -> MetadataVersion {
         5 => MetadataVersion::WriteAheadLog,
         6 => MetadataVersion::DemotedBrokers,
         7 => MetadataVersion::Reassignments,
-        _ => MetadataVersion::DormantReplicas,
+        8 => MetadataVersion::DormantReplicas,
+        _ => MetadataVersion::ClientMetrics,
     }
 }
 

@@ -84,6 +84,28 @@ fn groups_have_configs_from_their_metadata_version_on() {
 }
 
 #[test]
+fn subscriptions_to_client_metrics_need_their_version_are_limited_and_are_in_snapshots() {
+    let subscribe = |number: u32| {
+        let (name, value) = ("metrics".to_owned(), "*".to_owned());
+        let changes = vec![ConfigChange { name, value, operation: ConfigOperation::Set.into() }];
+        Command::SetConfigs(SetConfigs {
+            target: Some(ConfigTarget::ClientMetrics(number.to_string())),
+            changes,
+        })
+    };
+    let rejected = TestMetadata::of_initial_version(1, &[]).run(subscribe(0));
+    assert!(matches!(rejected, Err(Rejection::MetadataVersion { .. })));
+    let mut metadata = TestMetadata::with_brokers(1, &[]);
+    for number in 0..=100 {
+        assert_eq!(metadata.run(subscribe(number)).is_ok(), number < 100);
+    }
+    assert_eq!(metadata.image.client_metrics_configs.len(), 100);
+    let mut reader = Reader::new();
+    Chunks::of(metadata.image.clone()).for_each(|chunk| reader.push(&chunk).unwrap());
+    assert_eq!(reader.finish().as_ref(), Ok(&*metadata.image));
+}
+
+#[test]
 fn rules_change_with_the_version_alone() {
     for (mut metadata, is_latest) in
         [(TestMetadata::of_initial_version(2, &[]), false), (TestMetadata::with_brokers(2, &[]), true)]

@@ -1,4 +1,4 @@
-//! Counts the records that clients produce to a replica and fetch from it, for metrics.
+//! Counts the records that a replica receives and sends, for metrics.
 
 use std::{
     ops::AddAssign,
@@ -11,6 +11,9 @@ pub struct Traffic {
     produced_records: AtomicU64,
     produced_bytes: AtomicU64,
     fetched_bytes: AtomicU64,
+    replication_bytes_in: AtomicU64,
+    replication_bytes_out: AtomicU64,
+    follower_lag: AtomicU64,
 }
 
 /// The values of [`Traffic`], or their sum over several replicas.
@@ -21,6 +24,10 @@ pub struct TrafficCounts {
     pub produced_bytes: u64,
     /// The size of the batches that consumers have fetched.
     pub fetched_bytes: u64,
+    /// The size of the batches that were fetched from leaders.
+    pub replication_bytes_in: u64,
+    /// The size of the batches that followers have fetched.
+    pub replication_bytes_out: u64,
 }
 
 impl Traffic {
@@ -29,9 +36,24 @@ impl Traffic {
         self.produced_bytes.fetch_add(bytes as u64, Relaxed);
     }
 
-    /// Counts batches that are sent to a consumer.
-    pub fn fetched(&self, bytes: usize) {
-        self.fetched_bytes.fetch_add(bytes as u64, Relaxed);
+    /// Counts batches that are sent to a consumer or a follower.
+    pub fn fetched(&self, bytes: usize, is_follower: bool) {
+        let counter = if is_follower { &self.replication_bytes_out } else { &self.fetched_bytes };
+        counter.fetch_add(bytes as u64, Relaxed);
+    }
+
+    pub(super) fn replicated(&self, bytes: usize) {
+        self.replication_bytes_in.fetch_add(bytes as u64, Relaxed);
+    }
+
+    pub(super) fn set_follower_lag(&self, records: i64) {
+        self.follower_lag.store(u64::try_from(records).unwrap_or(0), Relaxed);
+    }
+
+    /// The records below the leader's high watermark that a follower lacked after its last fetch.
+    #[must_use]
+    pub fn follower_lag(&self) -> u64 {
+        self.follower_lag.load(Relaxed)
     }
 
     #[must_use]
@@ -40,6 +62,8 @@ impl Traffic {
             produced_records: self.produced_records.load(Relaxed),
             produced_bytes: self.produced_bytes.load(Relaxed),
             fetched_bytes: self.fetched_bytes.load(Relaxed),
+            replication_bytes_in: self.replication_bytes_in.load(Relaxed),
+            replication_bytes_out: self.replication_bytes_out.load(Relaxed),
         }
     }
 }
@@ -49,5 +73,7 @@ impl AddAssign for TrafficCounts {
         self.produced_records += other.produced_records;
         self.produced_bytes += other.produced_bytes;
         self.fetched_bytes += other.fetched_bytes;
+        self.replication_bytes_in += other.replication_bytes_in;
+        self.replication_bytes_out += other.replication_bytes_out;
     }
 }

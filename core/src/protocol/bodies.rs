@@ -39,6 +39,10 @@ pub use kafka_protocol::messages::{
     UpdateFeaturesResponse,
 };
 pub use kafka_protocol::messages::{
+    GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, PushTelemetryRequest,
+    PushTelemetryResponse,
+};
+pub use kafka_protocol::messages::{
     add_raft_voter_request, allocate_producer_ids_request, allocate_producer_ids_response,
     alter_configs_response, alter_partition_reassignments_request, alter_partition_reassignments_response,
     alter_partition_request, alter_partition_response, api_versions_request, api_versions_response,

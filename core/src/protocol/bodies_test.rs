@@ -184,6 +184,8 @@ fn schemas_of_client_messages_match_the_codec() {
     prove_both::<IncrementalAlterConfigsRequest>();
     prove_both::<DescribeQuorumRequest>();
     prove_both::<DescribeClusterRequest>();
+    prove_both::<GetTelemetrySubscriptionsRequest>();
+    prove_both::<PushTelemetryRequest>();
     prove_both::<AlterPartitionReassignmentsRequest>();
     prove_both::<ListPartitionReassignmentsRequest>();
     prove_both::<UnregisterBrokerRequest>();

@@ -28,6 +28,8 @@ const FRAME_PARTS: usize = 32;
 pub struct MemoryPool {
     small: Arc<Semaphore>,
     large: Arc<Semaphore>,
+    small_bytes: usize,
+    large_bytes: usize,
     /// Permits one frame at a time to exceed `large`.
     overdraft: Arc<Semaphore>,
     clock: Clock,
@@ -46,9 +48,12 @@ impl MemoryPool {
     pub fn new(bytes: usize, clock: Clock) -> Self {
         let bytes = bytes.min(Semaphore::MAX_PERMITS);
         let small = (bytes / 4).max(SMALL_BYTES);
+        let large = bytes.saturating_sub(small);
         Self {
             small: Arc::new(Semaphore::new(small)),
-            large: Arc::new(Semaphore::new(bytes.saturating_sub(small))),
+            large: Arc::new(Semaphore::new(large)),
+            small_bytes: small,
+            large_bytes: large,
             overdraft: Arc::new(Semaphore::new(1)),
             clock,
         }
@@ -58,6 +63,13 @@ impl MemoryPool {
     #[must_use]
     pub fn is_exhausted(&self) -> bool {
         self.small.available_permits() == 0 || self.large.available_permits() == 0
+    }
+
+    /// The used and the total bytes of the parts for small and for large frames.
+    #[must_use]
+    pub fn usage(&self) -> [(usize, usize); 2] {
+        let parts = [(&self.small, self.small_bytes), (&self.large, self.large_bytes)];
+        parts.map(|(part, bytes)| (bytes.saturating_sub(part.available_permits()), bytes))
     }
 
     /// Allocates memory for a frame of at most [`SMALL_BYTES`]; waits until it is available.

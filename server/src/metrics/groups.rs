@@ -1,29 +1,31 @@
 //! Metrics of the group coordinators. Each node reports the groups that it coordinates, so that a sum over all nodes is
 //! correct.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
-use prometheus_client::{
-    encoding::{DescriptorEncoder, EncodeMetric as _},
-    metrics::{MetricType, counter::ConstCounter, gauge::ConstGauge},
-};
+use prometheus_client::encoding::DescriptorEncoder;
 use quorate_core::broker::GroupMetrics;
 
-use super::{gauge, size};
+use super::{
+    encoding::{counter, gauge, gauges},
+    size,
+};
 
 pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, groups: &GroupMetrics) -> fmt::Result {
     for (group_type, name, help) in [
         ("classic", "classic_group_count", "Groups of the classic protocol by state"),
         ("consumer", "consumer_group_count", "Groups of the consumer protocol by state"),
     ] {
-        let counts = groups.groups.iter().filter(|((found, _), _)| *found == group_type);
-        let counts = counts.map(|((_, state), count)| ([("state", *state)], *count));
-        labelled(encoder, &kafka(name), help, counts.map(|(label, count)| (label, super::wide(count))))?;
+        let of_type = groups.groups.iter().filter(|((found, _), _)| *found == group_type);
+        // One state is always reported, so that a dashboard shows 0 without groups.
+        let mut counts = BTreeMap::from([([("state", "Stable")], 0)]);
+        counts.extend(of_type.map(|((_, state), count)| ([("state", *state)], *count)));
+        gauges(encoder, &kafka(name), help, counts)?;
     }
     let partitions = [("active", groups.active_partitions), ("loading", groups.loading_partitions)];
     let partitions = partitions.map(|(state, count)| ([("state", state)], size(count)));
     let help = "Partitions of __consumer_offsets led by this broker, by the state of their coordinator";
-    labelled(encoder, &kafka("num_partitions"), help, partitions.into_iter())?;
+    gauges(encoder, &kafka("num_partitions"), help, partitions)?;
     gauge(encoder, &kafka("offset_count"), "Committed offsets that are stored", size(groups.offset_count))?;
     let help = "Records of __consumer_offsets that were skipped, because this release cannot read them";
     gauge(encoder, &kafka("skipped_record_count"), help, super::wide(groups.skipped_records))?;
@@ -31,47 +33,26 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, groups: &GroupMetrics)
         ("offset_commit_count", "Offsets that were committed", groups.offset_commits),
         ("group_completed_rebalance_count", "Completed rebalances of groups", groups.completed_rebalances),
     ] {
-        let metric = ConstCounter::new(value);
-        metric.encode(encoder.encode_descriptor(&kafka(name), help, None, metric.metric_type())?)?;
+        counter(encoder, &kafka(name), help, value)?;
     }
-    let metric = ConstCounter::new(groups.offset_commit_time.as_secs_f64());
     let help =
         "Time that offsets have waited until they were committed; divided by their number, the latency";
-    let name = kafka("offset_commit_seconds");
-    metric.encode(encoder.encode_descriptor(&name, help, None, metric.metric_type())?)?;
+    counter(encoder, &kafka("offset_commit_seconds"), help, groups.offset_commit_time.as_secs_f64())?;
     let lags = groups.lags.iter();
     let lags = lags.map(|((group, topic), lag)| ([("consumergroup", &**group), ("topic", &**topic)], *lag));
     let help = "Records of a topic that a group has not committed yet: the largest 200 values of this broker";
-    labelled(encoder, "kafka_consumergroup_lag_sum", help, lags)
+    gauges(encoder, "kafka_consumergroup_lag_sum", help, lags)
 }
 
 fn kafka(name: &str) -> String {
     format!("kafka_server_group_coordinator_metrics_{name}")
 }
 
-/// Encodes a gauge with a value for each set of labels. Without any, the metric is left out.
-fn labelled<'a, const LABELS: usize>(
-    encoder: &mut DescriptorEncoder<'_>,
-    name: &str,
-    help: &str,
-    values: impl Iterator<Item = ([(&'a str, &'a str); LABELS], i64)>,
-) -> fmt::Result {
-    let mut values = values.peekable();
-    if values.peek().is_none() {
-        return Ok(());
-    }
-    let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-    for (labels, value) in values {
-        ConstGauge::new(value).encode(family.encode_family(&labels)?)?;
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
-    use prometheus_client::{collector::Collector, encoding::text, registry::Registry};
+    use prometheus_client::collector::Collector;
 
     use super::*;
 
@@ -94,10 +75,7 @@ mod tests {
             lags: vec![(("a \"b\"".into(), "t".into()), 7)],
             ..GroupMetrics::default()
         };
-        let mut registry = Registry::default();
-        registry.register_collector(Box::new(Page(groups)));
-        let mut page = String::new();
-        text::encode(&mut page, &registry).unwrap();
+        let page = crate::metrics::encoding::render(Page(groups)).unwrap();
         for line in [
             "kafka_server_group_coordinator_metrics_classic_group_count{state=\"Stable\"} 2",
             "kafka_server_group_coordinator_metrics_consumer_group_count{state=\"Empty\"} 1",

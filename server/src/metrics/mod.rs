@@ -1,41 +1,58 @@
-//! `/metrics`: Kafka's metrics by the names that dashboards and alerts use, and metrics of the consensus backend. Most
-//! are gauges of the current state.
+//! `/metrics`: Kafka's metrics by the names that Strimzi's rules for the JMX exporter give them, and Quorate's own. A
+//! test generates `docs/metrics.md` from the page.
 
+mod clients;
+mod connections;
+mod disks;
+mod encoding;
+mod exporter;
 mod groups;
+mod latency;
+mod process;
+mod requests;
 mod topics;
 
 use std::{collections::BTreeMap, fmt, path::PathBuf, sync::Arc};
 
 use parking_lot::Mutex;
-use prometheus_client::{
-    collector::Collector,
-    encoding::{DescriptorEncoder, EncodeMetric as _, text},
-    metrics::gauge::ConstGauge,
-    registry::Registry,
-};
+use prometheus_client::{collector::Collector, encoding::DescriptorEncoder};
 use quorate_consensus::{Status, ids::NodeId};
 use quorate_core::{
-    broker::{CleanerStatus, GroupMetrics},
+    broker::{CleanerStatus, GroupMetrics, ReplicaMetrics},
+    handler::HandlerMetrics,
     metadata::{Image, settings},
-    partition::traffic::TrafficCounts,
+    metrics::HistogramSnapshot,
+    telemetry::TelemetryStatus,
 };
 
-use crate::leader_tracker::LeaderStatus;
+pub(crate) use self::{connections::ConnectionCounter, exporter::Exporter};
+use self::{
+    encoding::{counter, gauge},
+    latency::Latencies,
+};
+use crate::{connection_limits::ConnectionUsage, leader_tracker::LeaderStatus};
 
 /// The state that the metrics show.
-#[derive(Clone, Debug)]
-pub(crate) struct Sample {
-    pub(crate) node: NodeId,
-    pub(crate) groups: GroupMetrics,
-    pub(crate) image: Arc<Image>,
-    pub(crate) leader: LeaderStatus,
+#[derive(Debug, Default)]
+struct Sample {
+    node: NodeId,
+    groups: GroupMetrics,
+    image: Arc<Image>,
+    leader: LeaderStatus,
     /// The status of the consensus backend; `None` before its start.
-    pub(crate) status: Option<Status>,
-    pub(crate) offline_replicas: usize,
-    pub(crate) log_cleaner: CleanerStatus,
-    pub(crate) topics: BTreeMap<Arc<str>, TrafficCounts>,
+    status: Option<Status>,
+    log_cleaner: CleanerStatus,
+    replicas: ReplicaMetrics,
     /// The log directories with free and total bytes.
-    pub(crate) disks: Vec<(PathBuf, Option<(u64, u64)>)>,
+    disks: Vec<(PathBuf, Option<(u64, u64)>)>,
+    /// The syncs of each log directory since the start.
+    syncs: Vec<(PathBuf, HistogramSnapshot)>,
+    handlers: HandlerMetrics,
+    telemetry: TelemetryStatus,
+    client_connections: ConnectionUsage,
+    /// The latencies of the last minute.
+    latencies: Latencies,
+    listeners: BTreeMap<String, Arc<ConnectionCounter>>,
 }
 
 /// Caches the partition counts of an image, as counting a large one takes a while.
@@ -88,13 +105,9 @@ fn count(image: &Image, node: NodeId) -> PartitionCounts {
 ///
 /// # Errors
 /// If a metric cannot be encoded.
-pub(crate) fn render(counter: &PartitionCounter, sample: Sample) -> Result<String, fmt::Error> {
+fn render(counter: &PartitionCounter, sample: Sample) -> Result<String, fmt::Error> {
     let counts = counter.counts(&sample.image, sample.node);
-    let mut registry = Registry::default();
-    registry.register_collector(Box::new(Page { counts, sample }));
-    let mut page = String::new();
-    text::encode(&mut page, &registry)?;
-    Ok(page)
+    encoding::render(Page { counts, sample })
 }
 
 #[derive(Debug)]
@@ -105,8 +118,12 @@ struct Page {
 
 impl Collector for Page {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        topics::encode_traffic(&mut encoder, &self.sample.topics)?;
-        topics::encode_disks(&mut encoder, &self.sample.disks)?;
+        topics::encode(&mut encoder, &self.sample.replicas)?;
+        requests::encode(&mut encoder, &self.sample)?;
+        connections::encode(&mut encoder, &self.sample)?;
+        clients::encode_status(&mut encoder, self.sample.telemetry)?;
+        process::encode(&mut encoder)?;
+        disks::encode(&mut encoder, &self.sample)?;
         self.encode_partitions(&mut encoder)?;
         self.encode_log_cleaner(&mut encoder)?;
         self.encode_controller(&mut encoder)?;
@@ -123,7 +140,7 @@ impl Page {
             (
                 "offlinereplicacount",
                 "Replicas on this broker that are out of service",
-                size(self.sample.offline_replicas),
+                size(self.sample.replicas.out_of_service),
             ),
             ("leadercount", "Partitions led by this broker", counts.led),
             (
@@ -212,7 +229,14 @@ impl Page {
         ] {
             gauge(encoder, &format!("kafka_controller_kafkacontroller_{name}"), help, value)?;
         }
-        Ok(())
+        // Every node reports it: a value that jumps on a new controller would look like new elections.
+        let help = "Elections of leaders that may lack acknowledged records, in the whole cluster; equal on all nodes";
+        counter(
+            encoder,
+            "kafka_controller_controllerstats_uncleanleaderelections",
+            help,
+            image.unclean_elections,
+        )
     }
 
     fn encode_consensus(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
@@ -223,9 +247,7 @@ impl Page {
             ("leaderless_seconds", "Time without an active controller", gap),
             ("last_gap_seconds", "Time without an active controller before the present one", last_gap),
         ] {
-            let name = format!("quorate_consensus_{name}");
-            let metric = ConstGauge::new(value);
-            metric.encode(encoder.encode_descriptor(&name, help, None, metric.metric_type())?)?;
+            gauge(encoder, &format!("quorate_consensus_{name}"), help, value)?;
         }
         self.encode_store(encoder)?;
         let committed = status.as_ref().map_or(0, |status| status.committed.0);
@@ -271,11 +293,6 @@ impl Page {
     }
 }
 
-fn gauge(encoder: &mut DescriptorEncoder<'_>, name: &str, help: &str, value: i64) -> fmt::Result {
-    let metric = ConstGauge::new(value);
-    metric.encode(encoder.encode_descriptor(name, help, None, metric.metric_type())?)
-}
-
 fn size(count: usize) -> i64 {
     i64::try_from(count).unwrap_or(i64::MAX)
 }
@@ -288,7 +305,10 @@ fn wide(number: u64) -> i64 {
 mod tests {
     use super::*;
     use quorate_consensus::{StoreSpace, ids::TopicId};
-    use quorate_core::metadata::image::{Partition, Topic};
+    use quorate_core::{
+        metadata::image::{Partition, Topic},
+        partition::traffic::TrafficCounts,
+    };
 
     fn partition(leader: i32, replicas: &[i32], isr: &[i32]) -> Partition {
         let nodes = |ids: &[i32]| ids.iter().copied().map(NodeId).collect();
@@ -313,23 +333,15 @@ mod tests {
         let mut image = Image::default();
         image.topics.insert(topic.id, Arc::new(topic));
         let leader = LeaderStatus { leader: Some(NodeId(leader)), ..LeaderStatus::default() };
-        let groups = GroupMetrics::default();
-        let log_cleaner = CleanerStatus::default();
-        let traffic = TrafficCounts { produced_records: 2, produced_bytes: 200, fetched_bytes: 400 };
-        let topics = BTreeMap::from([("t".into(), traffic)]);
+        let traffic = TrafficCounts {
+            produced_records: 2,
+            produced_bytes: 200,
+            fetched_bytes: 400,
+            ..TrafficCounts::default()
+        };
+        let replicas = ReplicaMetrics { topics: vec![("t".into(), traffic)], ..ReplicaMetrics::default() };
         let disks = vec![("/data".into(), Some((5, 10)))];
-        let image = Arc::new(image);
-        Sample {
-            node: NodeId(1),
-            groups,
-            image,
-            leader,
-            status: None,
-            offline_replicas: 0,
-            log_cleaner,
-            topics,
-            disks,
-        }
+        Sample { node: NodeId(1), image: Arc::new(image), leader, replicas, disks, ..Sample::default() }
     }
 
     #[test]

@@ -1,53 +1,58 @@
-//! Metrics of the traffic by topic, and of the disks.
+//! Metrics of the traffic by topic, and of its replication.
 
-use std::{collections::BTreeMap, fmt, path::PathBuf, sync::Arc};
+use std::{cmp::Reverse, collections::BTreeMap, fmt};
 
-use prometheus_client::{
-    encoding::{DescriptorEncoder, EncodeMetric as _},
-    metrics::{MetricType, counter::ConstCounter, gauge::ConstGauge},
-};
-use quorate_core::partition::traffic::TrafficCounts;
+use prometheus_client::encoding::DescriptorEncoder;
+use quorate_core::{broker::ReplicaMetrics, partition::traffic::TrafficCounts};
 
-/// The traffic of each topic on this broker.
-pub(super) fn encode_traffic(
-    encoder: &mut DescriptorEncoder<'_>,
-    topics: &BTreeMap<Arc<str>, TrafficCounts>,
-) -> fmt::Result {
+use super::encoding::{counters, gauge, gauges};
+
+/// Limits the topics with series, and so this part of the page to about 2 MB.
+const TOPICS_MAX: usize = 5000;
+
+pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, replicas: &ReplicaMetrics) -> fmt::Result {
     type Value = fn(&TrafficCounts) -> u64;
-    let metrics: [(&str, &str, Value); 3] = [
+    let metrics: [(&str, &str, Value); 5] = [
         ("messagesin", "Records that clients have produced", |counts| counts.produced_records),
         ("bytesin", "Size of the batches that clients have produced", |counts| counts.produced_bytes),
         ("bytesout", "Size of the batches that consumers have fetched", |counts| counts.fetched_bytes),
+        ("replicationbytesin", "Bytes fetched from leaders", |counts| counts.replication_bytes_in),
+        ("replicationbytesout", "Bytes sent to followers", |counts| counts.replication_bytes_out),
     ];
-    for (name, help, value) in metrics.into_iter().filter(|_| !topics.is_empty()) {
-        let name = format!("kafka_server_brokertopicmetrics_{name}");
-        let mut family = encoder.encode_descriptor(&name, help, None, MetricType::Counter)?;
-        for (topic, counts) in topics {
-            ConstCounter::new(value(counts)).encode(family.encode_family(&[("topic", &**topic)])?)?;
-        }
+    let topics = busiest_topics(replicas);
+    for (name, help, value) in metrics {
+        let series = topics.iter().map(|(topic, counts)| ([("topic", *topic)], value(counts)));
+        counters(encoder, &format!("kafka_server_brokertopicmetrics_{name}"), help, series)?;
     }
-    Ok(())
+    let help = format!("Topics whose traffic is not reported, because {TOPICS_MAX} others have had more");
+    gauge(encoder, "quorate_unreported_topics", &help, replicas.topics.len().saturating_sub(TOPICS_MAX))?;
+    let help = "Most records that a follower on this broker lacked after its last fetch";
+    let lag = [([("clientId", "Replica")], replicas.follower_lag_max)];
+    gauges(encoder, "kafka_server_replicafetchermanager_maxlag", help, lag)?;
+    let help =
+        "Records above the high watermarks of this broker's leaders: they wait for followers or for a sync";
+    gauge(encoder, "quorate_uncommitted_records", help, replicas.uncommitted_records)
 }
 
-/// The free and total bytes of the log directories' file systems.
-pub(super) fn encode_disks(
-    encoder: &mut DescriptorEncoder<'_>,
-    disks: &[(PathBuf, Option<(u64, u64)>)],
-) -> fmt::Result {
-    let known = || disks.iter().filter_map(|(path, space)| Some((path.display().to_string(), (*space)?)));
-    if known().next().is_none() {
-        return Ok(());
+fn busiest_topics(replicas: &ReplicaMetrics) -> BTreeMap<&str, &TrafficCounts> {
+    let mut topics: Vec<_> = replicas.topics.iter().map(|(name, counts)| (&**name, counts)).collect();
+    topics.sort_by_cached_key(|(_, counts)| {
+        Reverse(counts.produced_bytes + counts.fetched_bytes + counts.replication_bytes_in)
+    });
+    topics.into_iter().take(TOPICS_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_topics_with_the_least_traffic_are_left_out() {
+        let traffic = |produced_bytes| TrafficCounts { produced_bytes, ..TrafficCounts::default() };
+        let topics =
+            (0..=TOPICS_MAX as u64).map(|bytes| (bytes.to_string().into(), traffic(bytes))).collect();
+        let replicas = ReplicaMetrics { topics, ..ReplicaMetrics::default() };
+        let reported = busiest_topics(&replicas);
+        assert_eq!((reported.len(), reported.get("0")), (TOPICS_MAX, None));
     }
-    for (name, help, is_free) in [
-        ("free_bytes", "Free space in the file system of a log directory", true),
-        ("total_bytes", "Size of the file system of a log directory", false),
-    ] {
-        let name = format!("quorate_log_directory_{name}");
-        let mut family = encoder.encode_descriptor(&name, help, None, MetricType::Gauge)?;
-        for (path, (free, total)) in known() {
-            let value = super::wide(if is_free { free } else { total });
-            ConstGauge::new(value).encode(family.encode_family(&[("directory", path.as_str())])?)?;
-        }
-    }
-    Ok(())
 }

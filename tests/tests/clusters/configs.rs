@@ -73,6 +73,7 @@ fn describe(resource: &str, key: &'static Key) -> (String, Attributes) {
     let scope = match key.scope {
         ConfigScope::Topic { .. } | ConfigScope::TopicOnly => "topic",
         ConfigScope::Group { .. } | ConfigScope::GroupOnly => "group",
+        ConfigScope::ClientMetrics => "client-metrics",
         ConfigScope::ReadOnly => "read-only",
         ConfigScope::PerBroker => "per-broker",
         ConfigScope::ClusterWide | ConfigScope::ClusterOnly => "cluster-wide",

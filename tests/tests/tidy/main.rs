@@ -13,11 +13,13 @@ use std::{
 use imports::Uses;
 
 /// The modules of `core` from the bottom up with their permitted imports. Each module may also import `ids`.
-const MODULES: [(&str, &[&str]); 10] = [
+const MODULES: [(&str, &[&str]); 12] = [
     ("protocol", &["runtime", "quorate_consensus"]),
     ("log", &["runtime", "protocol"]),
     ("metadata", &["quorate_consensus"]),
-    ("controller", &["runtime", "quorate_consensus", "protocol", "metadata"]),
+    ("metrics", &["runtime", "protocol"]),
+    ("telemetry", &["runtime", "protocol", "metadata", "metrics"]),
+    ("controller", &["runtime", "quorate_consensus", "protocol", "metadata", "telemetry"]),
     ("partition", &["runtime", "protocol", "log", "metadata"]),
     ("coordinator", &["runtime", "protocol", "metadata"]),
     (
@@ -31,6 +33,7 @@ const MODULES: [(&str, &[&str]); 10] = [
             "controller",
             "partition",
             "coordinator",
+            "metrics",
         ],
     ),
     (
@@ -45,6 +48,8 @@ const MODULES: [(&str, &[&str]); 10] = [
             "partition",
             "coordinator",
             "broker",
+            "metrics",
+            "telemetry",
         ],
     ),
     // Re-exported from the consensus port, which has no other dependency in the workspace.

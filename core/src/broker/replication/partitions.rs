@@ -13,7 +13,7 @@ use parking_lot::{Mutex, RwLock};
 use super::{dormant::DormantReplicas, load_queue::LoadQueue};
 use crate::{
     broker::storage::log_directory::LogDirectory,
-    ids::PartitionId,
+    ids::{PartitionId, TopicId},
     metadata::image::Partition,
     partition::{
         first_records::FirstRecords, replica::Replica, traffic::TrafficCounts, work_queue::WorkQueue,
@@ -24,6 +24,8 @@ use crate::{
 #[derive(Default)]
 pub struct Partitions {
     running: RwLock<BTreeMap<PartitionId, Arc<Replica>>>,
+    /// Locked after `running`.
+    removed_traffic: Mutex<BTreeMap<TopicId, TrafficCounts>>,
     /// Locked before `running`. A replica is in one of the two.
     pub(super) dormant: Mutex<DormantReplicas>,
     /// Replicas that the reconciler evicts if they are unwritten and unused.
@@ -35,6 +37,19 @@ pub struct Partitions {
     pub(crate) fetch_updates: Arc<WorkQueue<Arc<Replica>>>,
     pub(super) loads: LoadQueue,
     pub(super) are_logs_loaded: AtomicBool,
+}
+
+/// The metrics of the running replicas of a node.
+#[derive(Clone, Debug, Default)]
+pub struct ReplicaMetrics {
+    /// The topics with traffic.
+    pub topics: Vec<(Arc<str>, TrafficCounts)>,
+    /// The number of replicas whose logs are damaged or not accessible.
+    pub out_of_service: usize,
+    /// The largest lag of a follower, in records.
+    pub follower_lag_max: u64,
+    /// The records above the high watermarks of all leaders.
+    pub uncommitted_records: u64,
 }
 
 impl Partitions {
@@ -69,6 +84,7 @@ impl Partitions {
             return;
         }
         running.remove(&replica.partition);
+        self.keep_traffic(&running, &replica);
         dormant.insert(replica.partition, count, directory.clone());
     }
 
@@ -96,7 +112,8 @@ impl Partitions {
 
     /// Adds a replica and returns the one that it replaces.
     pub fn insert(&self, replica: Arc<Replica>) -> Option<Arc<Replica>> {
-        self.running.write().insert(replica.partition, replica)
+        let mut running = self.running.write();
+        running.insert(replica.partition, replica).inspect(|replaced| self.keep_traffic(&running, replaced))
     }
 
     /// The replicas whose logs are damaged or not accessible. Waits for no disk.
@@ -105,21 +122,48 @@ impl Partitions {
         self.running.read().values().filter(|replica| replica.progress().is_out_of_service).cloned().collect()
     }
 
-    /// The traffic of each topic whose partitions this node has led since its start.
+    /// Reads the metrics of all running replicas in one pass. Waits for no disk.
     #[must_use]
-    pub fn traffic(&self) -> BTreeMap<Arc<str>, TrafficCounts> {
-        let mut topics: BTreeMap<Arc<str>, TrafficCounts> = BTreeMap::new();
-        for replica in self.running.read().values() {
-            let counts = replica.traffic.counts();
-            if counts != TrafficCounts::default() {
-                *topics.entry(replica.topic.clone()).or_default() += counts;
+    pub fn metrics(&self) -> ReplicaMetrics {
+        let (running, removed) = (self.running.read(), self.removed_traffic.lock());
+        let (mut metrics, mut topic) = (ReplicaMetrics::default(), None);
+        for (id, replica) in running.iter() {
+            if topic.replace(id.topic) != Some(id.topic) {
+                metrics
+                    .topics
+                    .push((replica.topic.clone(), removed.get(&id.topic).copied().unwrap_or_default()));
+            }
+            if let Some((_, counts)) = metrics.topics.last_mut() {
+                *counts += replica.traffic.counts();
+            }
+            let progress = replica.progress();
+            metrics.out_of_service += usize::from(progress.is_out_of_service);
+            metrics.follower_lag_max = metrics.follower_lag_max.max(replica.traffic.follower_lag());
+            if progress.leads {
+                metrics.uncommitted_records += progress.log_end.0.abs_diff(progress.high_watermark.0);
             }
         }
-        topics
+        metrics.topics.retain(|(_, counts)| *counts != TrafficCounts::default());
+        metrics
     }
 
     /// Takes a replica out of the map. Its files are not affected.
     pub fn remove(&self, partition: PartitionId) -> Option<Arc<Replica>> {
-        self.running.write().remove(&partition)
+        let mut running = self.running.write();
+        running.remove(&partition).inspect(|removed| self.keep_traffic(&running, removed))
+    }
+
+    /// Keeps the traffic of a removed replica while its topic has running ones: Prometheus takes a falling counter for a
+    /// restart, and its whole value for new traffic.
+    fn keep_traffic(&self, running: &BTreeMap<PartitionId, Arc<Replica>>, removed: &Replica) {
+        let topic = removed.partition.topic;
+        let mut others =
+            running.range(PartitionId { topic, index: 0 }..=PartitionId { topic, index: i32::MAX });
+        let mut kept = self.removed_traffic.lock();
+        if others.next().is_some() {
+            *kept.entry(topic).or_default() += removed.traffic.counts();
+        } else {
+            kept.remove(&topic);
+        }
     }
 }

@@ -17,6 +17,7 @@ use crate::{
         FileSystemSync, LogDirState, PageCache, is_renamed_dir_name, parse_partition_dir_name,
         wal::{Replayed, Wal, WalError, WalOptions, WalWriter, WriteBack},
     },
+    metrics::Histogram,
     partition::{replica::Replica, work_queue::WorkQueue},
     runtime::{Disk, Runtime, create_dir_durably},
 };
@@ -37,6 +38,8 @@ pub(crate) struct LogDirectory {
     pub(crate) checkpoint_queue: Arc<WorkQueue<Arc<Replica>>>,
     /// Requests for a checkpoint before its interval has passed. Each is completed when the files are durable.
     pub(super) checkpoint_requests: WorkQueue<oneshot::Sender<()>>,
+    /// The durations of the commits of the WAL, and of the syncs of single logs.
+    pub(crate) sync_latency: Histogram,
     pub(super) cold_reads: Arc<Semaphore>,
     pub(crate) wal_writer: Arc<tokio::sync::Mutex<WalWriter>>,
     pub(crate) checkpoints: Checkpoints,
@@ -114,6 +117,7 @@ impl LogDirectory {
             sync_queue: Arc::default(),
             checkpoint_queue: Arc::default(),
             checkpoint_requests: WorkQueue::default(),
+            sync_latency: Histogram::default(),
             cold_reads: Arc::new(Semaphore::new(COLD_READS_MAX)),
             wal_writer: wal.writer,
             checkpoints,

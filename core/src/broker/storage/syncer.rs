@@ -145,9 +145,10 @@ impl Syncer {
 
     async fn try_sync(&self, replica: &Arc<Replica>, scope: SyncScope) -> Result<(), DiskFailure> {
         let Some(job) = replica.begin_sync(scope)? else { return Ok(()) };
-        let in_flight =
-            self.broker.fsyncs.begin(&self.directory.path, job.bytes(), self.broker.runtime.clock.now());
+        let begun = self.broker.runtime.clock.now();
+        let in_flight = self.broker.fsyncs.begin(&self.directory.path, job.bytes(), begun);
         let synced = job.run().await;
+        self.directory.sync_latency.record(self.broker.runtime.clock.now().since(begun));
         drop(in_flight);
         synced?;
         replica.finish_sync(job);

@@ -60,10 +60,11 @@ async fn commit_block(
     if added.is_empty() {
         return Ok(());
     }
-    let in_flight =
-        broker.fsyncs.begin(&directory.path, writer.block_bytes() as u64, broker.runtime.clock.now());
+    let begun = broker.runtime.clock.now();
+    let in_flight = broker.fsyncs.begin(&directory.path, writer.block_bytes() as u64, begun);
     let committed = writer.commit().await;
     drop((in_flight, writer));
+    directory.sync_latency.record(broker.runtime.clock.now().since(begun));
     match committed {
         Ok(()) => added.iter().for_each(|(replica, point)| replica.finish_wal_append(*point)),
         Err(CommitError::NoSpace) => {

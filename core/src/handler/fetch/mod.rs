@@ -209,6 +209,7 @@ impl Fetching {
 }
 
 fn respond(request: &Request, response: FetchResponse) -> Response {
+    request.timer.count_errors(&response);
     let mut frame = request.begin_response(&InternalFields::default());
     response.encode(&mut frame, request.version);
     Response::Frame(frame)

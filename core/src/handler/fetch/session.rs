@@ -287,8 +287,8 @@ impl FetchSession {
             };
             slot.known = outcome.offsets();
             if !outcome.fetched.records.is_empty() {
-                if let Some(replica) = slot.replica.as_ref().filter(|_| fetcher == Fetcher::Consumer) {
-                    replica.traffic.fetched(outcome.fetched.records.len());
+                if let Some(replica) = &slot.replica {
+                    replica.traffic.fetched(outcome.fetched.records.len(), fetcher != Fetcher::Consumer);
                 }
                 slot.sent_in = Some(self.request);
                 self.turns += 1;

@@ -64,6 +64,12 @@ impl FetchSessions {
         Self { kept: Arc::default(), clock }
     }
 
+    /// The number of cached sessions, and of their partitions.
+    pub(in crate::handler) fn size(&self) -> (usize, usize) {
+        let kept = self.kept.lock();
+        (kept.len(), kept.values().map(|kept| kept.partitions).sum())
+    }
+
     /// Returns the session of a request, updated with the request's partitions.
     pub(super) fn open(
         &self,

@@ -20,14 +20,8 @@ use super::request::ConnectionContext;
 use crate::{
     broker::Broker,
     coordinator::group::request::{Call, MemberIdentity},
-    protocol::{apis::ApiKey, bodies::StrBytes, errors::ErrorCode, header::RequestHeader},
+    protocol::{bodies::StrBytes, errors::ErrorCode},
 };
-
-/// The client id of a request that registers a member. Group descriptions contain it.
-pub(super) fn client_id(header: &RequestHeader<'_>) -> Option<Arc<str>> {
-    let registers = matches!(header.key, ApiKey::JOIN_GROUP | ApiKey::CONSUMER_GROUP_HEARTBEAT);
-    header.client_id.filter(|_| registers).map(|id| String::from_utf8_lossy(id).into())
-}
 
 fn identity(member: &StrBytes, instance: Option<&StrBytes>) -> MemberIdentity {
     MemberIdentity { member: (**member).into(), instance: instance.map(|instance| (**instance).into()) }

@@ -59,7 +59,7 @@ pub(in crate::handler) fn begin(
         response.topics.push((topic, results));
     }
     if commit.offsets.is_empty() {
-        let response = request.respond_raw(|buffer| response.encode(buffer, request.version));
+        let response = request.respond_raw(&response, |buffer| response.encode(buffer, request.version));
         return Ok(PendingResponse::Ready(response));
     }
     let waiting =
@@ -101,7 +101,7 @@ impl Waiting {
             handlers.broker.group_counters().offsets_committed(count, latency);
         }
         set_results(&mut response, results.unwrap_or_else(|error| vec![error; count]));
-        request.respond_raw(|buffer| response.encode(buffer, request.version))
+        request.respond_raw(&response, |buffer| response.encode(buffer, request.version))
     }
 }
 

@@ -37,7 +37,7 @@ pub(in crate::handler) fn begin(
         for group in requested.groups {
             response.groups.push(fetch(&handlers, group, requested.require_stable, request.version).await);
         }
-        request.respond_raw(|buffer| response.encode(buffer, request.version))
+        request.respond_raw(&response, |buffer| response.encode(buffer, request.version))
     }))
 }
 

@@ -126,6 +126,7 @@ pub(super) fn set_configs(draft: &mut Image, command: SetConfigs) -> Result<Comm
             version::require(draft, MetadataVersion::GroupConfigs)?;
             change_resource(&mut draft.group_configs, Arc::from(group), &command.changes)?;
         }
+        Some(ConfigTarget::ClientMetrics(name)) => change_subscription(draft, &name, &command.changes)?,
         Some(ConfigTarget::Cluster(_)) => {
             draft.cluster_configs = Arc::new(changed(&draft.cluster_configs, &command.changes)?);
             if command.changes.iter().any(|change| settings::affects_elections(&change.name)) {
@@ -137,6 +138,19 @@ pub(super) fn set_configs(draft: &mut Image, command: SetConfigs) -> Result<Comm
         }
     }
     Ok(CommandOutput::Done)
+}
+
+fn change_subscription(draft: &mut Image, name: &str, changes: &[ConfigChange]) -> Result<(), Rejection> {
+    /// Brokers match each telemetry request against all subscriptions.
+    const SUBSCRIPTIONS_MAX: usize = 100;
+    version::require(draft, MetadataVersion::ClientMetrics)?;
+    change_resource(&mut draft.client_metrics_configs, Arc::from(name), changes)?;
+    if draft.client_metrics_configs.len() > SUBSCRIPTIONS_MAX {
+        return Err(Rejection::Malformed(
+            "a cluster has at most 100 client metrics subscriptions: delete one",
+        ));
+    }
+    Ok(())
 }
 
 /// Allocates a block of producer ids.

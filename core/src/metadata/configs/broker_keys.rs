@@ -389,6 +389,20 @@ pub(super) const BROKER_KEYS: &[Key] = &[
         the default is one per core. It does not concern partitions.",
     },
     Key {
+        name: "quorate.telemetry.enable",
+        kind: Kind::Boolean,
+        default: Some("false"),
+        scope: ConfigScope::ReadOnly,
+        doc: "Lets clients push the metrics of subscriptions (KIP-714), and exports them at /metrics/clients.",
+    },
+    Key {
+        name: "quorate.telemetry.memory.bytes",
+        kind: Kind::Long(0, i64::MAX),
+        default: Some("33554432"),
+        scope: ConfigScope::ReadOnly,
+        doc: "Memory for the pushed metrics of all clients, in bytes. A push that does not fit is dropped.",
+    },
+    Key {
         name: "replica.fetch.backoff.ms",
         kind: Kind::Int(0, i32::MAX as i64),
         default: Some("640"),
@@ -460,5 +474,12 @@ pub(super) const BROKER_KEYS: &[Key] = &[
         default: Some("104857600"),
         scope: ConfigScope::ReadOnly,
         doc: "Maximum size of a request, in bytes.",
+    },
+    Key {
+        name: "telemetry.max.bytes",
+        kind: Kind::Int(1, i32::MAX as i64),
+        default: Some("1048576"),
+        scope: ConfigScope::ReadOnly,
+        doc: "Maximum size of the metrics in one push of a client, before and after decompression, in bytes.",
     },
 ];

@@ -3,6 +3,7 @@
 
 mod address_limits;
 mod broker_keys;
+pub mod client_metrics_keys;
 mod coordinator_keys;
 mod group_keys;
 mod group_limits;
@@ -57,6 +58,8 @@ pub enum ConfigScope {
     Group { broker: &'static str },
     /// Groups, dynamically. No broker key is the default.
     GroupOnly,
+    /// Subscriptions to metrics of clients, dynamically.
+    ClientMetrics,
     /// Brokers at their start.
     ReadOnly,
     /// Single brokers, dynamically.
@@ -80,6 +83,8 @@ pub enum Source {
     /// Config file of the broker.
     StaticBroker = 4,
     Default = 5,
+    /// Dynamic config of the subscription to metrics of clients.
+    ClientMetrics = 7,
     /// Dynamic config of the group.
     Group = 8,
 }

@@ -173,6 +173,10 @@ fn take_configs(image: &mut Image, record: ConfigsRecord) -> Result<(), DecodeEr
             let configs = image.group_configs.entry(Arc::from(group)).or_default();
             Arc::make_mut(configs).extend(entries);
         }
+        Some(ConfigsOf::ClientMetrics(name)) => {
+            let configs = image.client_metrics_configs.entry(Arc::from(name)).or_default();
+            Arc::make_mut(configs).extend(entries);
+        }
         Some(ConfigsOf::Topic(_)) | None => return Err(damaged("configs without a resource")),
     }
     Ok(())

@@ -126,7 +126,7 @@ pub(super) struct BrokerRecord {
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct ConfigsRecord {
-    #[prost(oneof = "ConfigsOf", tags = "1, 2, 3, 5")]
+    #[prost(oneof = "ConfigsOf", tags = "1, 2, 3, 5, 6")]
     pub(super) of: Option<ConfigsOf>,
     #[prost(message, repeated, tag = "4")]
     pub(super) entries: Vec<ConfigEntry>,
@@ -144,6 +144,8 @@ pub(super) enum ConfigsOf {
     /// Groups are in order of their ids.
     #[prost(string, tag = "5")]
     Group(String),
+    #[prost(string, tag = "6")]
+    ClientMetrics(String),
 }
 
 #[derive(Clone, PartialEq, Message)]

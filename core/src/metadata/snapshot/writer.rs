@@ -67,6 +67,9 @@ impl Chunks {
                 for (node, configs) in &image.broker_configs {
                     self.push_configs(ConfigsOf::Broker(node.0), configs);
                 }
+                for (name, configs) in &image.client_metrics_configs {
+                    self.push_configs(ConfigsOf::ClientMetrics(name.to_string()), configs);
+                }
                 Stage::Group(Bound::Unbounded)
             }
             Stage::Group(after) => {

@@ -112,7 +112,9 @@ impl Replica {
         let mut guard = self.state.lock();
         let state = &mut *guard;
         state.check_following(position)?;
+        let lag = |state: &State| response.high_watermark.0.saturating_sub(state.log.end_offset().0);
         if state.log.health().is_full() && !records.headers().is_empty() {
+            self.traffic.set_follower_lag(lag(state));
             // A higher log start offset frees space.
             state.follow_offsets(response)?;
             self.advance_and_notify(guard, self.clock.now());
@@ -129,7 +131,9 @@ impl Replica {
                 return Err(self.append_failed(guard, error));
             }
             state.cleaned_end = response.cleaned_end;
+            self.traffic.replicated(response.records.len());
         }
+        self.traffic.set_follower_lag(lag(state));
         state.follow_offsets(response)?;
         self.advance_and_notify(guard, self.clock.now());
         Ok(())

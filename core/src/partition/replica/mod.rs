@@ -266,6 +266,7 @@ impl Replica {
             }
         }
         if is_repaired || state.following() != followed {
+            self.traffic.set_follower_lag(0);
             self.enqueue(&self.in_fetch_updates, &self.queues.fetch_updates);
         }
         self.advance_and_notify(guard, now);

@@ -1,4 +1,4 @@
-//! Fetch requests that a leader rejects.
+//! Fetch requests that a leader rejects, and the lag of followers.
 
 use super::*;
 
@@ -40,4 +40,22 @@ async fn a_follower_that_has_diverged_below_the_log_start_does_not_join_the_isr_
         bench.catch_up().await;
         assert_eq!(bench.leader().take_alter_partition().unwrap().isr.len(), 3);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_reports_its_lag_behind_the_high_watermark_until_it_leads() {
+    let mut bench = Bench::new(DurabilityLevel::Replicated);
+    let follower = bench.at(NODES[1]).clone();
+    let response = FetchedData {
+        records: &[],
+        high_watermark: Offset(7),
+        log_start: Offset(0),
+        removed_tombstones_end: None,
+        cleaned_end: None,
+    };
+    follower.append_as_follower(&follower.position().unwrap(), &response).unwrap();
+    assert_eq!(follower.traffic.follower_lag(), 7);
+    bench.elect(NODES[1], &NODES[1..]);
+    bench.apply_state();
+    assert_eq!(follower.traffic.follower_lag(), 0);
 }

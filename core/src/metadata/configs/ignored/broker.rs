@@ -33,7 +33,6 @@ const REGISTRATION: &str = "registration is retried without a timeout";
 const REPLICA_SELECTOR: &str = "followers do not serve consumers yet";
 const RETENTION_DELAY: &str = "retention starts with the broker";
 const STARTUP: &str = "startup has no timeout; /readyz shows what it waits for";
-const TELEMETRY: &str = "client telemetry is not supported yet";
 const THREADS: &str = "network threads do this work; quorate.shards sets their number";
 
 pub(super) const KEYS: &[Key] = &[
@@ -119,7 +118,6 @@ pub(super) const KEYS: &[Key] = &[
     key("socket.connection.setup.timeout.ms", ANY_LONG, Some("10000"), ReadOnly, CONNECTING),
     key("socket.receive.buffer.bytes", ANY_INT, Some("102400"), ReadOnly, BUFFERS),
     key("socket.send.buffer.bytes", ANY_INT, Some("102400"), ReadOnly, BUFFERS),
-    key("telemetry.max.bytes", Int(1, MAX), Some("1048576"), ReadOnly, TELEMETRY),
     key("unclean.leader.election.interval.ms", Long(1, i64::MAX), Some("300000"), ReadOnly, ELECTIONS),
     key("unstable.api.versions.enable", Boolean, Some("false"), ReadOnly, INTERNAL),
     key("unstable.feature.versions.enable", Boolean, Some("false"), ReadOnly, INTERNAL),

@@ -1,0 +1,41 @@
+//! The metrics of the request handlers.
+
+use super::Handlers;
+use crate::metrics::{ApiSnapshot, Usage};
+
+/// The state of the handlers at one time.
+#[derive(Clone, Debug, Default)]
+pub struct HandlerMetrics {
+    /// The APIs that have had requests.
+    pub apis: Vec<ApiSnapshot>,
+    /// The bytes of each memory budget, by its name.
+    pub memory: Vec<(&'static str, Usage)>,
+    /// The number of cached fetch sessions.
+    pub fetch_sessions: usize,
+    /// The number of partitions in all cached fetch sessions.
+    pub fetch_session_partitions: usize,
+}
+
+impl Handlers {
+    /// Reads the metrics. The cost does not depend on the number of partitions or connections.
+    #[must_use]
+    pub fn metrics(&self) -> HandlerMetrics {
+        let pools = [
+            (["small_client_requests", "large_client_requests"], &self.client_memory),
+            (["small_node_requests", "large_node_requests"], &self.node_memory),
+        ];
+        let parts = pools.into_iter().flat_map(|(names, pool)| names.into_iter().zip(pool.usage()));
+        let memory = parts.map(|(name, (used, limit))| (name, Usage { used, limit })).collect();
+        let (fetch_sessions, fetch_session_partitions) = self.sessions.size();
+        HandlerMetrics {
+            apis: self.request_metrics.snapshot(),
+            memory,
+            fetch_sessions,
+            fetch_session_partitions,
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "metrics_test.rs"]
+mod tests;

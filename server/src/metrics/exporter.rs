@@ -1,0 +1,96 @@
+//! Reads the state of a node for its pages of metrics.
+
+use std::{collections::BTreeMap, fmt, sync::Arc};
+
+use parking_lot::Mutex;
+use quorate_consensus::runtime::TaskScope;
+use quorate_core::{broker::Broker, handler::Handlers};
+
+use super::{
+    ConnectionCounter, PartitionCounter, Sample,
+    clients::ClientsPage,
+    encoding,
+    latency::{self, Latencies, LatencyWindow},
+    requests::request_name,
+};
+use crate::{connection_limits::ConnectionLimits, leader_tracker::LeaderStatus};
+
+pub(crate) struct Exporter {
+    broker: Arc<Broker>,
+    handlers: Arc<Handlers>,
+    client_limits: Arc<ConnectionLimits>,
+    listeners: Mutex<BTreeMap<String, Arc<ConnectionCounter>>>,
+    partition_counter: PartitionCounter,
+    window: Mutex<LatencyWindow>,
+}
+
+impl Exporter {
+    /// Creates the exporter, and advances its window of latencies until `scope` stops.
+    pub(crate) fn start(
+        broker: &Arc<Broker>,
+        handlers: &Arc<Handlers>,
+        client_limits: &Arc<ConnectionLimits>,
+        scope: &TaskScope,
+    ) -> Arc<Self> {
+        let exporter = Arc::new(Self {
+            broker: broker.clone(),
+            handlers: handlers.clone(),
+            client_limits: client_limits.clone(),
+            listeners: Mutex::default(),
+            partition_counter: PartitionCounter::default(),
+            window: Mutex::default(),
+        });
+        scope.spawn(exporter.clone().advance_window(scope.clone()));
+        exporter
+    }
+
+    pub(crate) fn connection_counter(&self, listener: &str) -> Arc<ConnectionCounter> {
+        self.listeners.lock().entry(listener.to_owned()).or_default().clone()
+    }
+
+    /// Renders `/metrics`.
+    pub(crate) async fn node_page(&self, leader: LeaderStatus) -> Result<String, fmt::Error> {
+        let broker = &self.broker;
+        let groups = broker.group_metrics().await;
+        let sample = Sample {
+            node: broker.node(),
+            groups,
+            image: broker.image_arc(),
+            leader,
+            status: broker.consensus().map(|consensus| consensus.status()),
+            log_cleaner: broker.log_cleaner_status(),
+            replicas: broker.partitions.metrics(),
+            disks: broker.disk_space(),
+            syncs: broker.sync_latencies(),
+            handlers: self.handlers.metrics(),
+            telemetry: self.handlers.telemetry_status(),
+            client_connections: self.client_limits.usage(),
+            latencies: self.window.lock().recent(self.latencies()),
+            listeners: self.listeners.lock().clone(),
+        };
+        super::render(&self.partition_counter, sample)
+    }
+
+    /// Renders `/metrics/clients`; `None` if telemetry is disabled.
+    pub(crate) fn clients_page(&self) -> Option<Result<String, fmt::Error>> {
+        self.handlers.client_series().map(|series| encoding::render(ClientsPage(series)))
+    }
+
+    async fn advance_window(self: Arc<Self>, scope: TaskScope) {
+        loop {
+            tokio::select! { biased;
+                () = scope.stopping() => return,
+                () = self.broker.runtime.clock.sleep(latency::STEP) => self.window.lock().advance(self.latencies()),
+            }
+        }
+    }
+
+    /// The latencies since the start of the node.
+    fn latencies(&self) -> Latencies {
+        let (apis, syncs) = (self.handlers.metrics().apis, self.broker.sync_latencies());
+        Latencies {
+            requests: apis.into_iter().map(|api| (request_name(&api), api.latency)).collect(),
+            syncs: syncs.into_iter().map(|(path, latency)| (path.display().to_string(), latency)).collect(),
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Quantiles of the last minute. The broker's histograms count from its start, so a snapshot of a minute ago is
+//! subtracted. Scrapes change nothing: any number of scrapers get the same values.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
+
+use quorate_core::metrics::HistogramSnapshot;
+
+/// The interval of [`LatencyWindow::advance`].
+pub(super) const STEP: Duration = Duration::from_secs(15);
+/// The oldest of these is 60 to 75 s old, so that one scrape a minute misses no request.
+const SNAPSHOTS: usize = 5;
+
+/// The labels that Strimzi's rules for the JMX exporter give to Kafka's percentiles.
+const QUANTILES: [(&str, u64); 6] =
+    [("0.50", 500), ("0.75", 750), ("0.95", 950), ("0.98", 980), ("0.99", 990), ("0.999", 999)];
+
+/// Histograms by the value of their label.
+type Histograms = BTreeMap<String, HistogramSnapshot>;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Latencies {
+    pub(super) requests: Histograms,
+    pub(super) syncs: Histograms,
+}
+
+/// Earlier snapshots, the oldest first.
+#[derive(Debug, Default)]
+pub(super) struct LatencyWindow(VecDeque<Latencies>);
+
+impl LatencyWindow {
+    pub(super) fn advance(&mut self, current: Latencies) {
+        if self.0.len() == SNAPSHOTS {
+            self.0.pop_front();
+        }
+        self.0.push_back(current);
+    }
+
+    /// Removes the durations from before the window.
+    pub(super) fn recent(&self, mut current: Latencies) -> Latencies {
+        if let Some(oldest) = self.0.front().filter(|_| self.0.len() == SNAPSHOTS) {
+            subtract(&mut current.requests, &oldest.requests);
+            subtract(&mut current.syncs, &oldest.syncs);
+        }
+        current
+    }
+}
+
+fn subtract(current: &mut Histograms, earlier: &Histograms) {
+    for (name, histogram) in current {
+        if let Some(earlier) = earlier.get(name) {
+            histogram.subtract(earlier);
+        }
+    }
+}
+
+/// The series of all quantiles, in milliseconds. An empty histogram has none.
+pub(super) fn quantiles<'a>(
+    label: &'a str,
+    histograms: &'a Histograms,
+) -> impl Iterator<Item = ([(&'a str, &'a str); 2], f64)> {
+    histograms.iter().flat_map(move |(name, histogram)| {
+        QUANTILES.into_iter().filter_map(move |(quantile, per_mille)| {
+            let millis = histogram.quantile(per_mille)?.as_micros() as f64 / 1000.0;
+            Some(([(label, name.as_str()), ("quantile", quantile)], millis))
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::metrics::Histogram;
+
+    use super::*;
+
+    #[test]
+    fn a_slow_request_leaves_the_quantiles_after_a_minute() {
+        let (histogram, mut window) = (Histogram::default(), LatencyWindow::default());
+        let current = || {
+            let histograms = Histograms::from([("a".to_owned(), histogram.snapshot())]);
+            Latencies { requests: histograms.clone(), syncs: histograms }
+        };
+        let slowest = |window: &LatencyWindow| {
+            let recent = window.recent(current());
+            assert_eq!(recent.requests, recent.syncs);
+            quantiles("request", &recent.requests).last().map(|(_, millis)| millis.round())
+        };
+        for _ in 0..2 {
+            histogram.record(Duration::from_millis(8));
+            for _ in 0..SNAPSHOTS {
+                assert_eq!(slowest(&window), Some(8.0));
+                window.advance(current());
+            }
+            assert_eq!(slowest(&window), None);
+        }
+    }
+}
