@@ -16,6 +16,7 @@ mod group_failover;
 mod group_histories;
 mod histories;
 mod limits;
+mod monitoring;
 mod outage;
 mod procedures;
 mod reassignment;

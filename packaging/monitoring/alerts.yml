@@ -1,0 +1,204 @@
+# Alert rules for Prometheus. Each cluster is one scrape job whose name begins with "quorate".
+groups:
+  - name: quorate
+    rules:
+      - alert: QuorateNodeDown
+        expr: |
+          up{job=~"quorate.*"} == 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} does not respond to scrapes"
+          runbook: docs/runbooks.md#quoratenodedown
+
+      - alert: QuorateNoActiveController
+        expr: |
+          sum by (job) (kafka_controller_kafkacontroller_activecontrollercount{job=~"quorate.*"}) == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} has no active controller"
+          runbook: docs/runbooks.md#quoratenoactivecontroller
+
+      - alert: QuorateConsensusPeerUnresponsive
+        expr: |
+          max by (job) (quorate_consensus_silent_peers{job=~"quorate.*"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A voter or an etcd member of {{ $labels.job }} does not respond"
+          runbook: docs/runbooks.md#quorateconsensuspeerunresponsive
+
+      - alert: QuorateControllerUnstable
+        expr: |
+          max by (job) (changes(quorate_consensus_epoch{job=~"quorate.*"}[15m])) > 5
+        labels:
+          severity: warning
+        annotations:
+          summary: "The active controller of {{ $labels.job }} changes often"
+          runbook: docs/runbooks.md#quoratecontrollerunstable
+
+      - alert: QuorateEtcdNearQuota
+        expr: |
+          max by (job) (
+            quorate_consensus_store_used_bytes{job=~"quorate.*"}
+            / quorate_consensus_store_quota_bytes{job=~"quorate.*"}
+          ) > 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The etcd of {{ $labels.job }} has used more than 80% of its quota"
+          runbook: docs/runbooks.md#quorateetcdnearquota
+
+      - alert: QuorateBrokerFenced
+        expr: |
+          sum by (job) (kafka_controller_kafkacontroller_fencedbrokercount{job=~"quorate.*"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }} has fenced brokers"
+          runbook: docs/runbooks.md#quoratebrokerfenced
+
+      - alert: QuorateOfflinePartitions
+        expr: |
+          sum by (job) (kafka_controller_kafkacontroller_offlinepartitionscount{job=~"quorate.*"}) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} has partitions without a leader"
+          runbook: docs/runbooks.md#quorateofflinepartitions
+
+      - alert: QuorateUnderMinIsr
+        expr: |
+          kafka_server_replicamanager_underminisrpartitioncount{job=~"quorate.*"} > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} leads partitions with fewer in-sync replicas than min.insync.replicas"
+          runbook: docs/runbooks.md#quorateunderminisr
+
+      - alert: QuorateUnderReplicatedPartitions
+        expr: |
+          kafka_server_replicamanager_underreplicatedpartitions{job=~"quorate.*"} > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} leads partitions with replicas that are not in sync"
+          runbook: docs/runbooks.md#quorateunderreplicatedpartitions
+
+      - alert: QuorateOfflineReplicas
+        expr: |
+          kafka_server_replicamanager_offlinereplicacount{job=~"quorate.*"} > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has replicas that are out of service"
+          runbook: docs/runbooks.md#quorateofflinereplicas
+
+      - alert: QuorateUncleanLeaderElection
+        expr: |
+          max by (job) (kafka_controller_controllerstats_uncleanleaderelections_total{job=~"quorate.*"})
+          > max by (job) (max_over_time(
+            kafka_controller_controllerstats_uncleanleaderelections_total{job=~"quorate.*"}[1d] offset 30m
+          ))
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} has elected a leader that may lack acknowledged records"
+          runbook: docs/runbooks.md#quorateuncleanleaderelection
+
+      - alert: QuorateDiskFilling
+        expr: |
+          quorate_log_directory_free_bytes{job=~"quorate.*"}
+          / quorate_log_directory_total_bytes{job=~"quorate.*"} < 0.15
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.directory }} of {{ $labels.instance }} has less than 15% of free space"
+          runbook: docs/runbooks.md#quoratediskfilling
+
+      - alert: QuorateSlowSyncs
+        expr: |
+          kafka_log_logflushstats_logflushrateandtimems{job=~"quorate.*", quantile="0.99"} > 500
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Syncs in {{ $labels.directory }} of {{ $labels.instance }} take more than 500 ms"
+          runbook: docs/runbooks.md#quorateslowsyncs
+
+      - alert: QuorateUncleanablePartitions
+        expr: |
+          kafka_log_logcleanermanager_uncleanable_partitions_count{job=~"quorate.*"} > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot compact some partitions"
+          runbook: docs/runbooks.md#quorateuncleanablepartitions
+
+      - alert: QuorateSlowProduce
+        expr: |
+          kafka_network_requestmetrics_totaltimems{job=~"quorate.*", request="Produce", quantile="0.99"} > 1000
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Produce requests to {{ $labels.instance }} take more than a second"
+          runbook: docs/runbooks.md#quorateslowproduce
+
+      - alert: QuorateRequestErrors
+        expr: |
+          sum by (job, instance, request, error) (rate(kafka_network_requestmetrics_errors_total{
+            job=~"quorate.*",
+            error=~"UNKNOWN_SERVER_ERROR|KAFKA_STORAGE_ERROR|CORRUPT_MESSAGE|REQUEST_TIMED_OUT"
+          }[5m])) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} responds to {{ $labels.request }} with {{ $labels.error }}"
+          runbook: docs/runbooks.md#quoraterequesterrors
+
+      - alert: QuorateConnectionsNearLimit
+        expr: |
+          quorate_client_connections{job=~"quorate.*"}
+          / quorate_client_connections_limit{job=~"quorate.*"} > 0.9
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has more than 90% of its permitted connections"
+          runbook: docs/runbooks.md#quorateconnectionsnearlimit
+
+      - alert: QuorateMemoryBudgetNearLimit
+        expr: |
+          avg_over_time(quorate_memory_used_bytes{job=~"quorate.*"}[5m])
+          / quorate_memory_limit_bytes{job=~"quorate.*"} > 0.9
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} uses more than 90% of the memory for {{ $labels.budget }}"
+          runbook: docs/runbooks.md#quoratememorybudgetnearlimit
+
+      - alert: QuorateConsumerLagGrowing
+        expr: |
+          kafka_consumergroup_lag_sum{job=~"quorate.*"} > 10000
+          and deriv(kafka_consumergroup_lag_sum{job=~"quorate.*"}[15m]) > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The group {{ $labels.consumergroup }} falls behind on {{ $labels.topic }}"
+          runbook: docs/runbooks.md#quorateconsumerlaggrowing

@@ -1,0 +1,131 @@
+//! The dashboard, the alert rules and the documentation match the metrics that a cluster exports.
+
+mod series;
+mod telemetry;
+
+use std::{collections::BTreeMap, fs, path::Path, time::Duration};
+
+use quorate_tests::{
+    cluster::{Backend, Cluster, quorate, wait_within},
+    etcd::EtcdServer,
+    generated::assert_current,
+};
+use serde_json::Value;
+
+use self::series::{Scrape, Selector, TARGET_LABELS, split_name};
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+fn read(path: &str) -> String {
+    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)).expect(path)
+}
+
+/// The text of each alert rule, by its name.
+fn alerts() -> BTreeMap<String, String> {
+    let file = read("packaging/monitoring/alerts.yml");
+    let rules = file.split("- alert: ").skip(1).map(split_name);
+    rules.map(|(name, rule)| (name.to_owned(), rule.to_owned())).collect()
+}
+
+/// The queries of panels and variables, each followed by its legend.
+fn dashboard_queries() -> Vec<String> {
+    let dashboard: Value = serde_json::from_str(&read("packaging/monitoring/dashboard.json")).expect("JSON");
+    let array = |pointer| dashboard.pointer(pointer).and_then(Value::as_array).expect(pointer);
+    let targets = array("/panels").iter().filter_map(|panel| panel.get("targets")?.as_array()).flatten();
+    let text = |query: &Value| {
+        let fields = ["expr", "query", "legendFormat"].map(|field| query.get(field).and_then(Value::as_str));
+        fields.map(Option::unwrap_or_default).join(" ")
+    };
+    targets.chain(array("/templating/list")).map(text).collect()
+}
+
+/// The labels that a query groups by, or shows in its legend or summary.
+fn used_labels(query: &str) -> impl Iterator<Item = &str> {
+    let between = |open, close| query.split(open).skip(1).filter_map(move |rest| rest.split(close).next());
+    let labels = between("by (", ")").flat_map(|list| list.split(',')).chain(between("{{", "}}"));
+    labels
+        .map(|label| label.trim().trim_start_matches("$labels."))
+        .filter(|label| !TARGET_LABELS.contains(label))
+}
+
+/// True if each selector of a query finds a series, which has the labels that the query uses.
+fn has_data(scrape: &Scrape, query: &str) -> bool {
+    let has_labels = |series: &Selector| used_labels(query).all(|label| series.labels.contains_key(label));
+    Selector::all_in(query).iter().all(|selector| scrape.find(selector).is_some_and(has_labels))
+}
+
+fn reference_page(scrape: &Scrape) -> String {
+    let stored = read("docs/metrics.md");
+    let (introduction, _) = stored.split_once("-->").expect("the mark before the generated part");
+    let mut page = format!(
+        "{introduction}-->\n\n| metric | type | labels | meaning | alerts |\n|---|---|---|---|---|\n"
+    );
+    let metrics: BTreeMap<_, _> = scrape.series.iter().map(|(series, _)| (&series.name, series)).collect();
+    let alerts = alerts();
+    for (name, series) in metrics {
+        let labels: Vec<_> = series.labels.keys().map(|label| format!("`{label}`")).collect();
+        let links: Vec<_> = alerts
+            .iter()
+            .filter(|(_, rule)| Selector::all_in(rule).iter().any(|selector| selector.name == *name))
+            .map(|(alert, _)| format!("[{alert}](runbooks.md#{})", alert.to_lowercase()))
+            .collect();
+        let [kind, help] = ["TYPE", "HELP"].map(|kind| scrape.descriptor(kind, name));
+        page += &format!("| `{name}` | {kind} | {} | {help} | {} |\n", labels.join(", "), links.join(", "));
+    }
+    page
+}
+
+#[test]
+fn each_alert_has_a_runbook_and_each_runbook_an_alert() {
+    let runbooks = read("docs/runbooks.md");
+    let sections: BTreeMap<_, _> = runbooks.split("\n## ").skip(1).map(split_name).collect();
+    assert_eq!(Vec::from_iter(alerts().keys()), Vec::from_iter(sections.keys()));
+    for (name, rule) in alerts() {
+        assert!(rule.contains(&format!("runbook: docs/runbooks.md#{}\n", name.to_lowercase())), "{name}");
+        assert!(sections[name.as_str()].contains("\n1. "), "the runbook of {name} has no steps");
+    }
+}
+
+#[test]
+fn a_cluster_exports_the_series_of_the_dashboard_the_alerts_and_the_reference() {
+    const POSITIVE: [&str; 8] = [
+        r#"kafka_network_requestmetrics_errors_total{request="Metadata",error="UNKNOWN_TOPIC_OR_PARTITION"}"#,
+        r#"kafka_network_requestmetrics_requests_total{request="FetchFollower"}"#,
+        r#"kafka_server_brokertopicmetrics_replicationbytesin_total{topic="orders"}"#,
+        r#"kafka_server_brokertopicmetrics_replicationbytesout_total{topic="orders"}"#,
+        r#"kafka_server_delayedoperationpurgatory_purgatorysize{delayedOperation="Fetch"}"#,
+        "kafka_server_socket_server_metrics_connection_count",
+        "process_cpu_seconds_total",
+        "quorate_log_directory_syncs_total",
+    ];
+    // A cluster with etcd has the metrics of all other backends, and those of the external store.
+    let etcd = EtcdServer::start();
+    let mut cluster =
+        Cluster::start_with(3, &Backend::etcd(&etcd.address()), "offsets.topic.num.partitions=1\n");
+    cluster.wait_ready();
+    cluster.create_topic("orders", 1, 3);
+    let (ports, bootstrap) = ([1, 2, 3].map(|id| cluster.node(id).http_port()), cluster.bootstrap());
+    let runbooks = read("docs/runbooks.md");
+    let queries: Vec<_> =
+        dashboard_queries().into_iter().chain(alerts().into_values()).chain([runbooks]).collect();
+    let mut missing = Vec::new();
+    let complete = wait_within(TIMEOUT, || {
+        // Repeated, because quantiles expire. A command that fails leaves series missing.
+        for command in ["produce orders", "consume orders --group billing", "topic describe none"] {
+            let _ = quorate(&Vec::from_iter(command.split(' ').chain(["-b", &bootstrap])), "record\n");
+        }
+        let scrape = Scrape::of(&ports, "/metrics");
+        missing = queries.iter().map(String::as_str).filter(|query| !has_data(&scrape, query)).collect();
+        missing.extend(POSITIVE.into_iter().filter(|selector| scrape.sum(selector) <= 0.0));
+        missing.is_empty().then_some(scrape)
+    });
+    let scrape = complete.unwrap_or_else(|| panic!("no data for {missing:#?}"));
+    for wrong in [
+        "quorate_none",
+        r#"quorate_memory_used_bytes{budget="none"}"#,
+        "sum by (none) (quorate_consensus_epoch)",
+    ] {
+        assert!(!has_data(&scrape, wrong), "{wrong}");
+    }
+    assert_current("docs/metrics.md", &reference_page(&scrape));
+}
