@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     broker::{ClientIdentity, ForwardError},
-    protocol::{bodies::RequestBody, primitives::Malformed},
+    protocol::{bodies::RequestBody, primitives::Malformed, response_errors::ResponseErrors},
     runtime::Moment,
 };
 
@@ -51,7 +51,7 @@ pub(super) fn begin<R: Forwarded + Send + Sync + 'static>(
     request: Request,
 ) -> Result<PendingResponse, CloseReason>
 where
-    R::Response: Send,
+    R::Response: Send + ResponseErrors,
 {
     let body = R::read(&request)?.upgrade();
     let (broker, client) = (handlers.broker.clone(), client_identity(context));

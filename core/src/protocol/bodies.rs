@@ -40,6 +40,8 @@ pub use kafka_protocol::messages::{
 };
 pub use kafka_protocol::messages::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, alter_replica_log_dirs_response,
+    GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, PushTelemetryRequest,
+    PushTelemetryResponse,
 };
 pub use kafka_protocol::messages::{
     add_raft_voter_request, allocate_producer_ids_request, allocate_producer_ids_response,

@@ -20,6 +20,7 @@ mod histories;
 mod kafka_configuration;
 mod limits;
 mod matrix;
+mod monitoring;
 mod outage;
 mod procedures;
 mod quickstart;

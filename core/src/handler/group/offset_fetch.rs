@@ -41,7 +41,7 @@ pub(in crate::handler) fn begin(
         for group in distinct(requested.groups, |one| one.group.clone()) {
             response.groups.push(fetch(&handlers, group, requested.require_stable, request.version).await);
         }
-        request.respond_raw(|buffer| response.encode(buffer, request.version))
+        request.respond_raw(&response, |buffer| response.encode(buffer, request.version))
     }))
 }
 

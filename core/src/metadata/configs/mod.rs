@@ -3,6 +3,7 @@
 
 mod address_limits;
 mod broker_keys;
+pub mod client_metrics_keys;
 mod coordinator_keys;
 mod flush;
 mod group_keys;
@@ -59,6 +60,8 @@ pub enum ConfigScope {
     Group { broker: &'static str },
     /// Groups, dynamically. No broker key is the default.
     GroupOnly,
+    /// Subscriptions to metrics of clients, dynamically.
+    ClientMetrics,
     /// Brokers at their start.
     ReadOnly,
     /// Single brokers, dynamically.
@@ -82,6 +85,8 @@ pub enum Source {
     /// Config file of the broker.
     StaticBroker = 4,
     Default = 5,
+    /// Dynamic config of the subscription to metrics of clients.
+    ClientMetrics = 7,
     /// Dynamic config of the group.
     Group = 8,
 }
