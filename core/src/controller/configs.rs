@@ -8,7 +8,7 @@ use crate::{
         command::{ConfigChange, ConfigOperation, ConfigTarget, NoOp, SetConfigs},
         configs::{
             AddressLimits, ConfigError, ConfigScope, Configs, Key, broker_key, broker_keys, broker_setting,
-            client_metrics_keys, conflict, flush_conflict, group_conflict, flush_conflict, group_key, items,
+            client_metrics_keys, conflict, flush_conflict, group_conflict, group_key, items,
             resource_type::{BROKER, CLIENT_METRICS, GROUP, TOPIC},
             topic_key, topic_setting,
         },

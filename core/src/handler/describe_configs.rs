@@ -12,8 +12,8 @@ use crate::{
     metadata::{
         Image,
         configs::{
-            ConfigScope, Key, Setting, Source, broker_key, broker_keys, broker_setting, client_metrics_keys,
-            broker_synonyms, group_keys, ignored_reason, is_internal_key,
+            ConfigScope, Key, Setting, Source, broker_key, broker_keys, broker_setting, broker_synonyms,
+            client_metrics_keys, group_keys, ignored_reason, is_internal_key,
             resource_type::{BROKER, CLIENT_METRICS, GROUP, TOPIC},
             topic_keys, topic_setting,
         },

@@ -86,7 +86,7 @@ pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response,
     if request.version <= GENERATED_MAX {
         return Ok(request.respond(&response));
     }
-    Ok(request.respond_raw(|buffer| newer_bodies::encode_describe_log_dirs_v5(buffer, &response)))
+    Ok(request.respond_raw(&response, |buffer| newer_bodies::encode_describe_log_dirs_v5(buffer, &response)))
 }
 
 fn saturated(bytes: u64) -> i64 {

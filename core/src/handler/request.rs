@@ -219,7 +219,12 @@ impl Request {
         self.encode_response(body, &InternalFields::default(), self.version.min(newest))
     }
 
-    fn encode_response<B: Body + ResponseErrors>(&self, body: &B, internal_fields: &InternalFields, version: i16) -> Response {
+    fn encode_response<B: Body + ResponseErrors>(
+        &self,
+        body: &B,
+        internal_fields: &InternalFields,
+        version: i16,
+    ) -> Response {
         self.timer.count_errors(body);
         let mut frame = self.begin_response(internal_fields);
         match bodies::encode(frame.buffer(), body, self.api.key, version) {

@@ -25,7 +25,7 @@ pub(super) fn begin(
                 Ok(()) => (ErrorCode::NONE, None),
                 Err((error, message)) => (error, Some(message)),
             };
-        request.respond_raw(|buffer| {
+        request.respond_raw(&error, |buffer| {
             newer_bodies::encode_unregister_controller(buffer, error, message.as_deref())
         })
     }))

@@ -39,9 +39,9 @@ pub use kafka_protocol::messages::{
     UpdateFeaturesResponse,
 };
 pub use kafka_protocol::messages::{
-    AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, alter_replica_log_dirs_response,
-    GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, PushTelemetryRequest,
-    PushTelemetryResponse,
+    AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, GetTelemetrySubscriptionsRequest,
+    GetTelemetrySubscriptionsResponse, PushTelemetryRequest, PushTelemetryResponse,
+    alter_replica_log_dirs_response,
 };
 pub use kafka_protocol::messages::{
     add_raft_voter_request, allocate_producer_ids_request, allocate_producer_ids_response,

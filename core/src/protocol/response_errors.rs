@@ -56,6 +56,7 @@ error_paths! {
     AlterConfigsResponse: responses/error_code;
     AlterPartitionReassignmentsResponse: error_code, responses/partitions/error_code;
     AlterPartitionResponse: error_code, topics/partitions/error_code;
+    AlterReplicaLogDirsResponse: results/partitions/error_code;
     ApiVersionsResponse: error_code;
     BrokerHeartbeatResponse: error_code;
     BrokerRegistrationResponse: error_code;

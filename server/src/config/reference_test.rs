@@ -29,7 +29,7 @@ fn values(kind: Kind) -> String {
 fn scope(scope: ConfigScope) -> String {
     match scope {
         ConfigScope::Topic { broker } | ConfigScope::Group { broker } => format!("`{broker}`"),
-        ConfigScope::TopicOnly | ConfigScope::GroupOnly => String::new(),
+        ConfigScope::TopicOnly | ConfigScope::GroupOnly | ConfigScope::ClientMetrics => String::new(),
         ConfigScope::ReadOnly => "read-only".to_owned(),
         ConfigScope::PerBroker => "per-broker".to_owned(),
         ConfigScope::ClusterWide => "cluster-wide".to_owned(),
@@ -75,6 +75,7 @@ fn the_configuration_page_lists_every_key() {
         section("Broker configs", "update mode", keys::all()),
         section("Topic configs", "broker default", configs::topic_keys()),
         section("Group configs", "broker default", configs::group_keys()),
+ section("Client metrics configs", "broker default", configs::client_metrics_keys::KEYS.iter()),
     ];
     quorate_tests::generated::assert_current(PAGE, &format!("{introduction}{MARKER}{}", sections.concat()));
 }

@@ -35,6 +35,6 @@ pub(in crate::handler) fn begin(
         if request.version <= GENERATED_MAX {
             return request.respond(&response);
         }
-        request.respond_raw(|buffer| newer_bodies::encode_delete_groups_v3(buffer, &response))
+        request.respond_raw(&response, |buffer| newer_bodies::encode_delete_groups_v3(buffer, &response))
     }))
 }
