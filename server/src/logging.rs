@@ -1,28 +1,80 @@
-//! Configures logging to standard error, as text or JSON.
+//! Configures logging to standard error, as text or JSON, with levels that can change at run time.
 
-use std::io::IsTerminal as _;
+use std::{collections::BTreeMap, io::IsTerminal as _};
 
-use tracing_subscriber::{EnvFilter, layer::SubscriberExt as _, util::SubscriberInitExt as _};
+use quorate_core::handler::{Loggers, ROOT_LOGGER};
+use tracing::level_filters::LevelFilter;
+use tracing_subscriber::{Registry, filter::Targets, layer::SubscriberExt as _, reload, util::SubscriberInitExt as _};
 
 use crate::{duplicate_filter::DuplicateFilter, exit::Failure};
 
 /// The default of `RUST_LOG`. openraft is off because it logs an error for each message to a node that is down; Quorate's
 /// backend logs such a node once.
-const DEFAULT_FILTER: &str = "warn,quorate=info,quorate_core=info,quorate_consensus_kit=info,quorate_consensus_raftrs=info,\
-                      quorate_consensus_openraft=info,quorate_consensus_etcd=info,openraft=off";
+const DEFAULT_FILTER: &str = "warn,quorate=info,openraft=off";
+
+/// The loggers besides those in `RUST_LOG`. Each covers the modules whose path begins with its name. Clients see `.` for `::`,
+/// which `kafka-configs` rejects in a key.
+const LOGGERS: &[&str] = &[
+    "openraft",
+    "quorate",
+    "quorate_consensus",
+    "quorate_core::broker::controller",
+    "quorate_core::broker::coordinator",
+    "quorate_core::broker::metadata_log",
+    "quorate_core::broker::replication",
+    "quorate_core::broker::storage",
+    "quorate_core::handler",
+    "quorate_core::log",
+    "quorate_core::partition",
+];
+
+/// The filter of the process's log.
+pub(crate) struct LogFilter(reload::Handle<Targets, Registry>);
 
 /// Starts logging with the value of `RUST_LOG`, if set.
 ///
 /// # Errors
 /// If the filter is invalid.
-pub(crate) fn start(json: bool, filter: Option<&str>) -> Result<(), Failure> {
-    let filter = EnvFilter::try_new(filter.unwrap_or(DEFAULT_FILTER))
-        .map_err(|error| Failure::config(format!("invalid RUST_LOG: {error}")))?;
-    let colour = std::io::stderr().is_terminal();
-    let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+pub(crate) fn start(json: bool, filter: Option<&str>) -> Result<LogFilter, Failure> {
+    let filter = filter.filter(|filter| !filter.is_empty()).unwrap_or(DEFAULT_FILTER);
+    let targets: Targets = filter.parse().map_err(|error| Failure::config(format!("invalid RUST_LOG: {error}")))?;
+    let (targets, handle) = reload::Layer::new(targets);
+    let filtered = tracing_subscriber::registry().with(targets).with(DuplicateFilter::default());
+    let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
     let started = match json {
-        true => lines.json().finish().with(DuplicateFilter::default()).try_init(),
-        false => lines.with_ansi(colour).finish().with(DuplicateFilter::default()).try_init(),
+        true => filtered.with(lines.json()).try_init(),
+        false => filtered.with(lines.with_ansi(std::io::stderr().is_terminal())).try_init(),
     };
-    started.map_err(Failure::new)
+    started.map(|()| LogFilter(handle)).map_err(Failure::new)
+}
+
+impl Loggers for LogFilter {
+    fn levels(&self) -> BTreeMap<String, LevelFilter> {
+        let targets = self.0.clone_current().unwrap_or_default();
+        let names = targets.iter().map(|(name, _)| name).chain(LOGGERS.iter().copied()).chain([ROOT_LOGGER]);
+        names.map(|name| (name.replace("::", "."), effective_level(&targets, name))).collect()
+    }
+
+    fn set_level(&self, logger: &str, level: Option<LevelFilter>) {
+        let target = logger.replace('.', "::");
+        let changed = self.0.modify(|targets| {
+            let others = targets.iter().filter(|(name, _)| *name != target).collect::<Targets>();
+            let others = others.with_default(effective_level(targets, ROOT_LOGGER));
+            *targets = match level {
+                Some(level) if logger == ROOT_LOGGER => others.with_default(level),
+                Some(level) => others.with_target(target, level),
+                None => others,
+            };
+        });
+        match (changed, level) {
+            (Ok(()), Some(level)) => tracing::info!("logger {logger} has the level {level} until the next start"),
+            (Ok(()), None) => tracing::info!("logger {logger} has the level of its parent"),
+            (Err(error), _) => tracing::error!("the level of logger {logger} was not changed: {error}"),
+        }
+    }
+}
+
+fn effective_level(targets: &Targets, logger: &str) -> LevelFilter {
+    let nearest = targets.iter().filter(|(name, _)| logger.starts_with(name)).max_by_key(|(name, _)| name.len());
+    nearest.map(|(_, level)| level).or(targets.default_level()).unwrap_or(LevelFilter::OFF)
 }

@@ -37,6 +37,7 @@ use crate::{
     http::{self, Page, StatusSource},
     leader_tracker::LeaderTracker,
     listener::{self, NetworkThreads, Serve},
+    logging::LogFilter,
     metrics::{ConnectionCounter, Exporter},
     peers,
     readiness::{Progress, Readiness, readiness},
@@ -65,7 +66,7 @@ pub(crate) fn check(config: &ServerConfig) -> Result<(), Failure> {
 ///
 /// # Errors
 /// If it cannot start, or has a fatal error.
-pub(crate) fn run(config: &ServerConfig) -> Result<(), Failure> {
+pub(crate) fn run(config: &ServerConfig, log_filter: LogFilter) -> Result<(), Failure> {
     let selected = backend::find(&config.consensus.name).map_err(Failure::Config)?;
     descriptors::raise_limit(config)?;
     let sockets = Sockets::bind(config).map_err(Failure::new)?;
@@ -87,7 +88,7 @@ pub(crate) fn run(config: &ServerConfig) -> Result<(), Failure> {
     let consensus = backend::select(context).map_err(Failure::Config)?;
     let broker_config = BrokerConfig { backend: selected.recorded_name, ..config.broker_config() };
     let node = Constructed::new(broker_config, runtime, consensus).bound(sockets.advertised(config));
-    let node_io = NodeIo::open(config, sockets, node.broker(), sender).map_err(Failure::new)?;
+    let node_io = NodeIo::open(config, sockets, node.broker(), sender, log_filter).map_err(Failure::new)?;
     drop(entered);
     let outcome = tokio_runtime.block_on(run_broker(node, dirs, node_io));
     // The lookup of a host name cannot be cancelled, and takes seconds while the DNS server is down.
@@ -214,11 +215,13 @@ impl NodeIo {
         sockets: Sockets,
         broker: &Arc<Broker>,
         peers: peers::Sender,
+ log_filter: LogFilter,
     ) -> io::Result<Self> {
         let threads = Arc::new(NetworkThreads::start("network", config.network_thread_count())?);
         let http_threads = Arc::new(NetworkThreads::start("http", 1)?);
         let connections = TaskScope::threaded();
         let handlers = Handlers::new(broker.clone());
+ handlers.expose_loggers(log_filter);
         let descriptor_limit = Descriptors::share(RealDisk.descriptors_max()).connections;
         let clients = ConnectionLimits::new(connections_max(config, descriptor_limit), &config.max_per_ip)?;
         clients.follow_configs(broker, descriptor_limit, &connections);

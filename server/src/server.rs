@@ -31,7 +31,7 @@ pub(crate) fn run(args: &ServerArgs) -> Result<(), Failure> {
         }
         return Ok(());
     }
-    logging::start(config.json_logs, filter.as_deref())?;
+    let log_filter = logging::start(config.json_logs, filter.as_deref())?;
     for note in &settings.notes {
         tracing::warn!("{note}");
     }
@@ -41,7 +41,7 @@ pub(crate) fn run(args: &ServerArgs) -> Result<(), Failure> {
         consensus = config.consensus.name,
         "starting"
     );
-    node::run(&config)
+    node::run(&config, log_filter)
 }
 
 /// Loads a node's configuration.

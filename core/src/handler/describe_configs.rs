@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
-    Handlers, metadata,
+    Handlers, broker_loggers, metadata,
     request::{CloseReason, Request, Response},
 };
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
         configs::{
             ConfigScope, Key, Setting, Source, broker_key, broker_keys, broker_setting, broker_synonyms,
             client_metrics_keys, group_keys, ignored_reason, is_internal_key,
-            resource_type::{BROKER, CLIENT_METRICS, GROUP, TOPIC},
+            resource_type::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC},
             topic_keys, topic_setting,
         },
         image::{Configs, Topic},
@@ -36,6 +36,7 @@ pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response,
     let requested: DescribeConfigsRequest = request.decode()?;
     let image = handlers.broker.image_arc();
     let describer = Describer {
+        handlers,
         image: &image,
         node: handlers.broker.node(),
         file: &handlers.broker.config.file,
@@ -54,6 +55,7 @@ pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response,
 }
 
 struct Describer<'a> {
+    handlers: &'a Handlers,
     image: &'a Image,
     node: NodeId,
     file: &'a Configs,
@@ -77,6 +79,7 @@ impl Describer<'_> {
             )),
             TOPIC => self.topic(&resource.resource_name),
             BROKER => self.broker(&resource.resource_name),
+            BROKER_LOGGER => self.loggers(&resource.resource_name),
             CLIENT_METRICS => self.client_metrics(&resource.resource_name),
             GROUP => self.group(&resource.resource_name),
             other => Err((ErrorCode::INVALID_REQUEST, format!("resource type {other} is not supported"))),
@@ -149,6 +152,17 @@ impl Describer<'_> {
                 self.describe(key, &setting, self.broker_synonyms(key), key.scope == ConfigScope::ReadOnly)
             })
             .collect())
+    }
+
+    fn loggers(&self, broker: &str) -> Result<Vec<DescribeConfigsResourceResult>, DescribeError> {
+        let levels = broker_loggers::find(self.handlers, broker)?.levels();
+        let described = levels.into_iter().map(|(name, level)| {
+            DescribeConfigsResourceResult::default()
+                .with_name(text(name))
+                .with_value(Some(text(level.to_string().to_uppercase())))
+                .with_config_source(Source::BrokerLogger as i8)
+        });
+        Ok(described.collect())
     }
 
     /// Describes a group, which need not exist.

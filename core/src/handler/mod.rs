@@ -11,6 +11,7 @@ mod alter_replica_log_dirs;
 mod api_versions;
 mod authorized_operations;
 mod auto_creation;
+mod broker_loggers;
 mod connection;
 mod controller;
 mod create_partitions;
@@ -50,10 +51,11 @@ mod unregister_broker;
 mod unregister_controller;
 mod update_features;
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::{Arc, OnceLock}, time::Duration};
 
 use parking_lot::Mutex;
 
+pub use broker_loggers::{Loggers, ROOT_LOGGER};
 pub use connection::serve;
 pub use metrics::HandlerMetrics;
 pub use request::ConnectionContext;
@@ -68,7 +70,7 @@ use crate::{
         bodies::{
             AddRaftVoterRequest, AlterConfigsRequest, AlterPartitionReassignmentsRequest,
             CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, ElectLeadersRequest,
-            IncrementalAlterConfigsRequest, ListPartitionReassignmentsRequest, RemoveRaftVoterRequest,
+            ListPartitionReassignmentsRequest, RemoveRaftVoterRequest,
             UnregisterBrokerRequest, UpdateFeaturesRequest,
         },
         frame::Frame,
@@ -94,6 +96,7 @@ pub struct Handlers {
     sessions: fetch::FetchSessions,
     request_metrics: RequestMetrics,
     telemetry: telemetry::Telemetry,
+    loggers: OnceLock<Box<dyn Loggers>>,
 }
 
 /// Limits on connections, fixed when the node starts.
@@ -142,8 +145,14 @@ impl Handlers {
             sessions: fetch::FetchSessions::new(clock.clone()),
             request_metrics: RequestMetrics::new(clock.clone()),
             telemetry: telemetry::Telemetry::new(&broker),
+            loggers: OnceLock::new(),
             broker,
         })
+    }
+
+    /// Lets clients describe and alter these loggers. Only the first call has an effect.
+    pub fn expose_loggers(&self, loggers: impl Loggers + 'static) {
+        self.loggers.get_or_init(|| Box::new(loggers));
     }
 
     /// The memory pool for requests of a listener.
@@ -255,7 +264,7 @@ impl Handlers {
             ApiKey::UPDATE_FEATURES => forwarding::begin::<UpdateFeaturesRequest>(self, context, request),
             ApiKey::ALTER_CONFIGS => forwarding::begin::<AlterConfigsRequest>(self, context, request),
             ApiKey::INCREMENTAL_ALTER_CONFIGS => {
-                forwarding::begin::<IncrementalAlterConfigsRequest>(self, context, request)
+                incremental_alter_configs::begin(self, context, request)
             }
             ApiKey::ALTER_PARTITION_REASSIGNMENTS => {
                 forwarding::begin::<AlterPartitionReassignmentsRequest>(self, context, request)

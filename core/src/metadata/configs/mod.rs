@@ -85,6 +85,8 @@ pub enum Source {
     /// Config file of the broker.
     StaticBroker = 4,
     Default = 5,
+    /// Log level of this broker.
+    BrokerLogger = 6,
     /// Dynamic config of the subscription to metrics of clients.
     ClientMetrics = 7,
     /// Dynamic config of the group.
