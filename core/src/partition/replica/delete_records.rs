@@ -43,7 +43,7 @@ impl Replica {
     /// # Errors
     /// [`DeleteRecordsError`].
     pub fn delete_records(self: &Arc<Self>, before: Option<Offset>) -> Result<Offset, DeleteRecordsError> {
-        let mut guard = self.state.lock();
+        let mut guard = self.lock_unless_truncating()?;
         guard.leading(LeaderEpoch::NONE)?;
         let config = self.settings.load().log;
         if config.compaction.is_some() && !config.deletes {

@@ -1,4 +1,4 @@
-//! The follower role: fetch position, append of fetched records, and truncation.
+//! The follower role: fetch position and append of fetched records.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use thiserror::Error;
 use crate::{
     ids::{LeaderEpoch, NodeId, Offset},
     log::{AppendError, ReadError, TruncateError},
-    partition::follower::{ReplicationError, check_replicated, high_watermark, truncation_point},
+    partition::follower::{ReplicationError, check_replicated, high_watermark},
     protocol::{
         batch::{BatchHeader, MemoryRecords},
         fetch_response::EpochEndOffset,
@@ -138,90 +138,11 @@ impl Replica {
         self.advance_and_notify(guard, self.clock.now());
         Ok(())
     }
-
-    /// Truncates the log where it diverges from the leader's. Only after an unclean election, acknowledged records are
-    /// among the truncated ones; that is logged.
-    ///
-    /// # Errors
-    /// [`FollowError`].
-    pub fn truncate(
-        self: &Arc<Self>,
-        position: &Position,
-        leader: EpochEndOffset,
-    ) -> Result<Offset, FollowError> {
-        let mut guard = self.state.lock();
-        let state = &mut *guard;
-        state.check_following(position)?;
-        let point = truncation_point(state.log.epochs(), state.log.end_offset(), leader);
-        // At the log end, only leader epochs without records are removed.
-        if point < state.log.end_offset() {
-            tracing::info!(
-                "{}-{}: truncated from offset {} to {point}, where the log diverges from the leader of epoch {}",
-                self.topic,
-                self.partition.index,
-                state.log.end_offset(),
-                position.leader_epoch
-            );
-        }
-        let end = state.log.truncate_to(point)?;
-        self.after_cut(state)?;
-        self.advance_and_notify(guard, self.clock.now());
-        Ok(end)
-    }
-
-    /// Deletes all records and restarts the log at the leader's log start, because the leader has deleted everything
-    /// that this log has. With `lacks_tombstones`, the log cleaner of the leader has removed tombstones that this log has
-    /// not received: the records are copied again, without those that the tombstones delete.
-    ///
-    /// # Errors
-    /// [`FollowError`].
-    pub fn truncate_fully_and_start_at(
-        self: &Arc<Self>,
-        position: &Position,
-        leader_start: Offset,
-        lacks_tombstones: bool,
-    ) -> Result<(), FollowError> {
-        let mut guard = self.state.lock();
-        let state = &mut *guard;
-        state.check_following(position)?;
-        tracing::info!(
-            "{}-{}: truncated fully, the log starts at the leader's log start offset {leader_start}{}",
-            self.topic,
-            self.partition.index,
-            if lacks_tombstones {
-                ", because the leader has removed tombstones that this log lacks"
-            } else {
-                ""
-            }
-        );
-        state.log.truncate_fully_and_start_at(leader_start)?;
-        state.high_watermark =
-            if lacks_tombstones { leader_start } else { state.high_watermark.max(leader_start) };
-        self.after_cut(state)?;
-        self.advance_and_notify(guard, self.clock.now());
-        Ok(())
-    }
-
-    fn after_cut(self: &Arc<Self>, state: &mut State) -> Result<(), FollowError> {
-        state.producers = state.log.load_producer_states()?;
-        let end = state.log.end_offset();
-        if end < state.high_watermark {
-            tracing::error!(
-                "{}-{}: truncated visible records from offset {end} to {}, because the leader was elected uncleanly",
-                self.topic,
-                self.partition.index,
-                state.high_watermark
-            );
-            state.high_watermark = end;
-        }
-        self.enqueue(&self.in_fetch_updates, &self.queues.fetch_updates);
-        Ok(())
-    }
 }
 
 impl State {
     /// Checks that the leader epoch and the log end are still those of the fetch.
-    fn check_following(&self, position: &Position) -> Result<(), FollowError> {
+    pub(super) fn check_following(&self, position: &Position) -> Result<(), FollowError> {
         match &self.role {
             Role::Follower(following)
                 if following.epoch == position.leader_epoch && self.log.end_offset() == position.offset =>

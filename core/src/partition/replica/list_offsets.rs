@@ -77,7 +77,7 @@ impl Replica {
         leader_epoch: LeaderEpoch,
         is_consumer: bool,
     ) -> Result<Option<FoundOffset>, ListError> {
-        let mut state = self.state.lock();
+        let mut state = self.lock_unless_truncating()?;
         let is_known = match state.leading_or_following(leader_epoch)? {
             Some(leader) => leader.is_high_watermark_known(state.high_watermark),
             None if is_consumer => return Err(NotServed::NotLeader.into()),

@@ -15,6 +15,7 @@ mod produce;
 mod read;
 mod retention;
 mod sync;
+mod truncate;
 
 use std::sync::{
     Arc,
@@ -65,6 +66,8 @@ pub struct Replica {
     progress: watch::Sender<Progress>,
     /// Set from the request of a sync to its end, so that one sync runs at a time.
     is_syncing: AtomicBool,
+    /// Set while a follower waits for the disk with its lock held, see [`Replica::lock_unless_truncating`].
+    is_truncating: AtomicBool,
     in_alter_partition: AtomicBool,
     in_fetch_updates: AtomicBool,
     in_checkpoint: AtomicBool,
@@ -192,6 +195,7 @@ impl Replica {
             state: Mutex::new(state),
             progress,
             is_syncing: AtomicBool::new(false),
+            is_truncating: AtomicBool::new(false),
             in_alter_partition: AtomicBool::new(false),
             in_fetch_updates: AtomicBool::new(false),
             in_checkpoint: AtomicBool::new(false),
@@ -282,7 +286,7 @@ impl Replica {
     /// Updates the brokers that may be in an ISR, and requests the positions of followers that may join now: they send
     /// no fetch for an idle partition.
     pub fn brokers_changed(self: &Arc<Self>, active: impl Fn(NodeId) -> Option<BrokerEpoch>) {
-        let mut guard = self.state.lock();
+        let Ok(mut guard) = self.lock_unless_truncating() else { return };
         let high_watermark = guard.high_watermark;
         if let Role::Leader(leader) = &mut guard.role {
             leader.brokers_changed(active);
@@ -329,7 +333,7 @@ impl Replica {
     pub fn tick(self: &Arc<Self>) {
         let now = self.clock.now();
         let settings = self.settings.load();
-        let mut guard = self.state.lock();
+        let Ok(mut guard) = self.lock_unless_truncating() else { return };
         let (ack_end, high_watermark) = (guard.ack_end(&settings), guard.high_watermark);
         // A leader with an unreadable log cannot judge the lag of others. No follower lags behind an empty log.
         let detects_lag = guard.log.unusable().is_none() && guard.log.end_offset() > Offset(0);

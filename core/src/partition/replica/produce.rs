@@ -157,7 +157,7 @@ impl Replica {
             return Err(ProduceError::LargerThanSegment(settings.log.segment_bytes));
         }
         let now = self.clock.now();
-        let mut guard = self.state.lock();
+        let mut guard = self.lock_unless_truncating().map_err(|_| ProduceError::NotLeader)?;
         if epoch.is_some_and(|epoch| epoch != guard.leader_epoch()) {
             return Err(ProduceError::NotLeader);
         }

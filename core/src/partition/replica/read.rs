@@ -169,7 +169,7 @@ impl Replica {
     /// [`FetchError`].
     pub fn read(self: &Arc<Self>, query: &FetchQuery) -> Result<LogReadResult, FetchError> {
         let now = self.clock.now();
-        let mut guard = self.state.lock();
+        let mut guard = self.lock_unless_truncating()?;
         let state = &mut *guard;
         state.check_reader(query)?;
         let log_start = state.log.start_offset();
@@ -252,14 +252,16 @@ impl Replica {
     /// Returns whether this replica leads, and its high watermark waits for the follower.
     #[must_use]
     pub fn waits_for(&self, follower: NodeId) -> bool {
-        let state = self.state.lock();
+        let Ok(state) = self.lock_unless_truncating() else { return false };
         let ack_end = state.ack_end(&self.settings.load());
         matches!(&state.role, Role::Leader(leader) if leader.waits_for(follower, ack_end, self.clock.now()))
     }
 
     /// Called when a follower has removed the partition from its fetch session.
     pub fn left_session(&self, session: &LastRequest) {
-        if let Role::Leader(leader) = &mut self.state.lock().role {
+        if let Ok(mut state) = self.lock_unless_truncating()
+            && let Role::Leader(leader) = &mut state.role
+        {
             leader.left_session(session);
         }
     }
@@ -269,7 +271,7 @@ impl Replica {
     /// # Errors
     /// [`NotServed`].
     pub fn last_isr_contact(&self, epoch: LeaderEpoch) -> Result<Option<Moment>, NotServed> {
-        self.state.lock().leading(epoch).map(LeaderState::last_isr_contact)
+        self.lock_unless_truncating()?.leading(epoch).map(LeaderState::last_isr_contact)
     }
 
     /// Returns the end offset of an epoch in the leader's log, for readers that search where their log diverges
@@ -282,7 +284,7 @@ impl Replica {
         leader_epoch: LeaderEpoch,
         requested: LeaderEpoch,
     ) -> Result<Option<EpochEndOffset>, NotServed> {
-        let state = self.state.lock();
+        let state = self.lock_unless_truncating()?;
         state.leading(leader_epoch)?;
         Ok(state.log.end_offset_for_epoch(requested))
     }

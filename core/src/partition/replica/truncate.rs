@@ -1,0 +1,125 @@
+//! Truncation of a follower's log. It syncs files with the lock held, so event loops do not wait for it.
+
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use parking_lot::MutexGuard;
+
+use super::{FollowError, NotServed, Position, Replica, State};
+use crate::{ids::Offset, partition::follower::truncation_point, protocol::fetch_response::EpochEndOffset};
+
+/// The time after which a waiting request notices that a truncation has taken the lock.
+const RECHECK_INTERVAL: Duration = Duration::from_millis(2);
+
+/// Marks a replica as truncating until it is dropped. Exists only while the lock is held.
+struct Truncating<'a>(&'a Replica);
+
+impl<'a> Truncating<'a> {
+    fn begin(replica: &'a Replica) -> Self {
+        replica.is_truncating.store(true, Ordering::Release);
+        Self(replica)
+    }
+}
+
+impl Drop for Truncating<'_> {
+    fn drop(&mut self) {
+        self.0.is_truncating.store(false, Ordering::Release);
+    }
+}
+
+impl Replica {
+    /// Takes the lock. A former leader truncates just when clients with old metadata still send to it.
+    pub(super) fn lock_unless_truncating(&self) -> Result<MutexGuard<'_, State>, NotServed> {
+        while !self.is_truncating.load(Ordering::Acquire) {
+            if let Some(guard) = self.state.try_lock_for(RECHECK_INTERVAL) {
+                return Ok(guard);
+            }
+        }
+        Err(NotServed::NotLeader)
+    }
+
+    /// Truncates the log where it diverges from the leader's. Only after an unclean election, acknowledged records are
+    /// among the truncated ones; that is logged.
+    ///
+    /// # Errors
+    /// [`FollowError`].
+    pub fn truncate(
+        self: &Arc<Self>,
+        position: &Position,
+        leader: EpochEndOffset,
+    ) -> Result<Offset, FollowError> {
+        let mut guard = self.state.lock();
+        let state = &mut *guard;
+        state.check_following(position)?;
+        let truncating = Truncating::begin(self);
+        let point = truncation_point(state.log.epochs(), state.log.end_offset(), leader);
+        // At the log end, only leader epochs without records are removed.
+        if point < state.log.end_offset() {
+            tracing::info!(
+                "{}-{}: truncated from offset {} to {point}, where the log diverges from the leader of epoch {}",
+                self.topic,
+                self.partition.index,
+                state.log.end_offset(),
+                position.leader_epoch
+            );
+        }
+        let end = state.log.truncate_to(point)?;
+        self.after_truncation(state)?;
+        drop(truncating);
+        self.advance_and_notify(guard, self.clock.now());
+        Ok(end)
+    }
+
+    /// Deletes all records and restarts the log at the leader's log start, because the leader has deleted everything
+    /// that this log has. With `lacks_tombstones`, the log cleaner of the leader has removed tombstones that this log has
+    /// not received: the records are copied again, without those that the tombstones delete.
+    ///
+    /// # Errors
+    /// [`FollowError`].
+    pub fn truncate_fully_and_start_at(
+        self: &Arc<Self>,
+        position: &Position,
+        leader_start: Offset,
+        lacks_tombstones: bool,
+    ) -> Result<(), FollowError> {
+        let mut guard = self.state.lock();
+        let state = &mut *guard;
+        state.check_following(position)?;
+        let truncating = Truncating::begin(self);
+        tracing::info!(
+            "{}-{}: truncated fully, the log starts at the leader's log start offset {leader_start}{}",
+            self.topic,
+            self.partition.index,
+            if lacks_tombstones {
+                ", because the leader has removed tombstones that this log lacks"
+            } else {
+                ""
+            }
+        );
+        state.log.truncate_fully_and_start_at(leader_start)?;
+        state.high_watermark =
+            if lacks_tombstones { leader_start } else { state.high_watermark.max(leader_start) };
+        self.after_truncation(state)?;
+        drop(truncating);
+        self.advance_and_notify(guard, self.clock.now());
+        Ok(())
+    }
+
+    fn after_truncation(self: &Arc<Self>, state: &mut State) -> Result<(), FollowError> {
+        state.producers = state.log.load_producer_states()?;
+        let end = state.log.end_offset();
+        if end < state.high_watermark {
+            tracing::error!(
+                "{}-{}: truncated visible records from offset {end} to {}, because the leader was elected uncleanly",
+                self.topic,
+                self.partition.index,
+                state.high_watermark
+            );
+            state.high_watermark = end;
+        }
+        self.enqueue(&self.in_fetch_updates, &self.queues.fetch_updates);
+        Ok(())
+    }
+}
