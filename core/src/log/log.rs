@@ -129,6 +129,9 @@ pub struct Log {
     pub(super) wal_epoch: i64,
     /// The last WAL file that may have an entry of this log.
     pub(super) wal_number: WalNumber,
+    pub(super) bypasses_wal: bool,
+    /// The log is a copy that is deleted after any failure.
+    pub(super) is_future: bool,
     /// The content of the leader epoch checkpoint, if this process has synced it.
     pub(super) synced_epochs: Option<String>,
     /// Counts replacements of segments by the log cleaner.
@@ -315,8 +318,18 @@ impl Log {
             return self.failure(source);
         }
         self.unusable.get_or_insert(Unusable::Failed(source.to_string()));
+        if self.is_future {
+            return self.failure(source);
+        }
         self.shared.health.record_partial_change(&self.files.dir, &source);
         DiskFailure { path: self.files.dir.clone(), source }
+    }
+
+    /// Marks the log as that of a future replica, whose half-changed files do not fail its log directory.
+    #[must_use]
+    pub fn into_future(mut self) -> Self {
+        self.is_future = true;
+        self
     }
 
     /// Converts a failed scan of segment `at`. An invalid batch takes the log out of service.

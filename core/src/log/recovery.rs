@@ -104,6 +104,8 @@ impl Log {
             flushed: Offset(0),
             wal_epoch: 0,
             wal_number: WalNumber::REPLAYED,
+            bypasses_wal: false,
+            is_future: false,
             synced_epochs: None,
             replacements: 0,
             cached: CachedTail::default(),

@@ -66,6 +66,30 @@ impl FutureDir {
         directory.path.join(renamed_dir_name(&partition_dir_name(&self.name.0, self.name.1), self.id, suffix))
     }
 
+    /// Fails if a log directory other than `source` has a directory with the partition's name, which
+    /// [`FutureDir::resolve`] would take for the replica's.
+    pub(crate) fn check_name_is_free(
+        &self,
+        disk: &dyn Disk,
+        directories: &[Arc<LogDirectory>],
+        source: &LogDirectory,
+    ) -> io::Result<()> {
+        for other in directories.iter().filter(|other| other.path != source.path) {
+            if self.is_partition_in(disk, other)? {
+                let message = format!(
+                    "{} exists, but is not the replica's directory",
+                    self.current_in(other).display()
+                );
+                return Err(io::Error::new(io::ErrorKind::AlreadyExists, message));
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn is_partition_in(&self, disk: &dyn Disk, directory: &LogDirectory) -> io::Result<bool> {
+        disk.exists(&self.current_in(directory))
+    }
+
     /// Steps 2 and 3. Whatever the result is, the replica stays closed until [`FutureDir::resolve`] has succeeded.
     pub(crate) fn commit(
         &self,

@@ -27,13 +27,21 @@ impl Log {
         self.unsynced_position().is_some()
     }
 
+    /// While set, all batches are synced in their segments, so that the WAL gets no further entry of this log.
+    pub fn bypass_wal(&mut self, bypasses: bool) {
+        self.bypasses_wal = bypasses;
+    }
+
     /// The position of the unsynced batches, if they are few and all in the active segment.
     fn unsynced_position(&self) -> Option<u32> {
         let bytes = u32::try_from(self.unsynced_bytes()).ok()?;
         let active = self.segments.last().filter(|active| active.base() <= self.synced)?;
         // A replay restores a lost directory only from its first batch on.
         let has_dir = self.is_dir_synced() || active.base() == Offset(0);
-        let fits = has_dir && self.unusable.is_none() && (1..=ENTRY_BYTES_MAX).contains(&bytes);
+        let fits = !self.bypasses_wal
+            && has_dir
+            && self.unusable.is_none()
+            && (1..=ENTRY_BYTES_MAX).contains(&bytes);
         active.size().checked_sub(bytes).filter(|_| fits)
     }
 

@@ -68,7 +68,12 @@ impl FutureLog {
     /// `log` is empty.
     #[must_use]
     pub fn new(source: Arc<Replica>, log: Log) -> Self {
-        Self { source, log, producers: ProducerStates::default(), truncations: Truncations::default() }
+        Self {
+            source,
+            log: log.into_future(),
+            producers: ProducerStates::default(),
+            truncations: Truncations::default(),
+        }
     }
 
     #[must_use]

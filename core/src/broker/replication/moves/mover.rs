@@ -53,7 +53,9 @@ pub(crate) async fn run(broker: Arc<Broker>, dirs: Arc<PartitionDirs>) {
         let name = partition_dir_name(&request.replica.topic, request.replica.partition.index);
         let (from, to) = (request.source.path.display(), request.destination.path.display());
         tracing::info!("{name}: moving from {from} to {to}");
-        match Mover::new(&broker, &dirs, &quota, &request).run().await {
+        let result = Mover::new(&broker, &dirs, &quota, &request).run().await;
+        request.replica.with_log(|log, _| log.bypass_wal(false));
+        match result {
             Ok(()) => tracing::info!("{name}: moved to {to}"),
             Err(MoveError::Stopped) => return,
             Err(error @ MoveError::Cancelled) => {
@@ -114,10 +116,12 @@ impl<'a> Mover<'a> {
     }
 
     async fn copy_and_close(&mut self) -> Result<(), MoveError> {
+        self.check_name_is_free()?;
         self.wait_while(|| self.broker.log_cleaner.is_cleaning(&self.request.replica)).await?;
         self.catch_up().await?;
         // Both are repeated while the replica is closed, and have little left to do then.
         self.sync().await?;
+        self.request.replica.with_log(|log, _| log.bypass_wal(true));
         self.release_wal_entries().await?;
         loop {
             self.catch_up().await?;
@@ -149,6 +153,10 @@ impl<'a> Mover<'a> {
         }
     }
 
+    fn check_name_is_free(&self) -> io::Result<()> {
+        self.dir.check_name_is_free(&*self.broker.runtime.disk, &self.dirs.directories, &self.request.source)
+    }
+
     /// A move must not fill a disk, because its other partitions would reject producers.
     fn check_space(&self) -> Result<(), MoveError> {
         let reserve: u64 = self.broker.numeric_setting("quorate.log.reserve.bytes").unwrap_or_default();
@@ -170,12 +178,16 @@ impl<'a> Mover<'a> {
             high_watermark: replica.progress().high_watermark,
             first_dirty: replica.with_log(|log, _| log.is_compacted().then(|| log.first_dirty_offset())),
         };
+        self.check_name_is_free()?;
         self.dir.commit(&*self.broker.runtime.disk, source, offsets).map_err(|error| self.sync_error(error))
     }
 
     async fn resolve(&self) -> Result<bool, MoveError> {
+        let disk = &*self.broker.runtime.disk;
         loop {
-            match self.dir.resolve(&*self.broker.runtime.disk, &self.dirs.directories) {
+            let is_in_destination = self.dir.resolve(disk, &self.dirs.directories);
+            let is_in_source = self.dir.is_partition_in(disk, &self.request.source);
+            match is_in_destination.and_then(|is_in_destination| Ok(is_in_destination && !is_in_source?)) {
                 Ok(is_moved) => return Ok(is_moved),
                 Err(error) if is_retriable(&error) => {
                     let path = self.dir.path();

@@ -328,3 +328,16 @@ async fn dormant_and_new_replicas_get_the_requested_directory() {
     cluster.write("first").await;
     assert_eq!(outcome(&cluster, 1).await, ["/b"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn another_directory_with_the_same_name_fails_the_move() {
+    let mut cluster = single_node().await;
+    write_large(&cluster, 3).await;
+    stall(&cluster, 1).await;
+    cluster.disks[&1].create_dir_all(Path::new("/b/orders-0")).unwrap();
+    throttle(&cluster, 1 << 30).await;
+    assert_eq!(outcome(&cluster, 1).await, DIRS, "it appears during the move");
+    request(&cluster, 1, "/b").unwrap();
+    assert_eq!(outcome(&cluster, 1).await, DIRS, "it exists before the move");
+    assert_eq!(values(&restart(&mut cluster, Crash::Process).await).len(), 3);
+}
