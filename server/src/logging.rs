@@ -4,7 +4,9 @@ use std::{collections::BTreeMap, io::IsTerminal as _};
 
 use quorate_core::handler::{Loggers, ROOT_LOGGER};
 use tracing::level_filters::LevelFilter;
-use tracing_subscriber::{Registry, filter::Targets, layer::SubscriberExt as _, reload, util::SubscriberInitExt as _};
+use tracing_subscriber::{
+    Registry, filter::Targets, layer::SubscriberExt as _, reload, util::SubscriberInitExt as _,
+};
 
 use crate::{duplicate_filter::DuplicateFilter, exit::Failure};
 
@@ -37,7 +39,8 @@ pub(crate) struct LogFilter(reload::Handle<Targets, Registry>);
 /// If the filter is invalid.
 pub(crate) fn start(json: bool, filter: Option<&str>) -> Result<LogFilter, Failure> {
     let filter = filter.filter(|filter| !filter.is_empty()).unwrap_or(DEFAULT_FILTER);
-    let targets: Targets = filter.parse().map_err(|error| Failure::config(format!("invalid RUST_LOG: {error}")))?;
+    let targets: Targets =
+        filter.parse().map_err(|error| Failure::config(format!("invalid RUST_LOG: {error}")))?;
     let (targets, handle) = reload::Layer::new(targets);
     let filtered = tracing_subscriber::registry().with(targets).with(DuplicateFilter::default());
     let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
@@ -67,7 +70,9 @@ impl Loggers for LogFilter {
             };
         });
         match (changed, level) {
-            (Ok(()), Some(level)) => tracing::info!("logger {logger} has the level {level} until the next start"),
+            (Ok(()), Some(level)) => {
+                tracing::info!("logger {logger} has the level {level} until the next start")
+            }
             (Ok(()), None) => tracing::info!("logger {logger} has the level of its parent"),
             (Err(error), _) => tracing::error!("the level of logger {logger} was not changed: {error}"),
         }
@@ -75,6 +80,7 @@ impl Loggers for LogFilter {
 }
 
 fn effective_level(targets: &Targets, logger: &str) -> LevelFilter {
-    let nearest = targets.iter().filter(|(name, _)| logger.starts_with(name)).max_by_key(|(name, _)| name.len());
+    let nearest =
+        targets.iter().filter(|(name, _)| logger.starts_with(name)).max_by_key(|(name, _)| name.len());
     nearest.map(|(_, level)| level).or(targets.default_level()).unwrap_or(LevelFilter::OFF)
 }

@@ -215,13 +215,13 @@ impl NodeIo {
         sockets: Sockets,
         broker: &Arc<Broker>,
         peers: peers::Sender,
- log_filter: LogFilter,
+        log_filter: LogFilter,
     ) -> io::Result<Self> {
         let threads = Arc::new(NetworkThreads::start("network", config.network_thread_count())?);
         let http_threads = Arc::new(NetworkThreads::start("http", 1)?);
         let connections = TaskScope::threaded();
         let handlers = Handlers::new(broker.clone());
- handlers.expose_loggers(log_filter);
+        handlers.expose_loggers(log_filter);
         let descriptor_limit = Descriptors::share(RealDisk.descriptors_max()).connections;
         let clients = ConnectionLimits::new(connections_max(config, descriptor_limit), &config.max_per_ip)?;
         clients.follow_configs(broker, descriptor_limit, &connections);

@@ -241,6 +241,7 @@ fn config(node: i32) -> BrokerConfig {
         roles: ProcessRoles { broker: true, controller: node <= 3 },
         listeners: if node <= 3 { vec![internal, controller] } else { vec![internal] },
         inter_broker_listener: "INTERNAL".to_owned(),
+        has_backend_listeners: false,
         // The file of a node that came later may name the first voter alone.
         voters: controllers(if node <= 4 { 3 } else { 1 }),
         rack: None,

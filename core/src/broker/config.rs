@@ -23,6 +23,8 @@ pub struct BrokerConfig {
     pub inter_broker_listener: String,
     /// The voters of `controller.quorum.voters` with their controller listeners. Observers read the log from them.
     pub voters: BTreeMap<NodeId, String>,
+    /// The backend has listeners of its own, so the addresses that it reports are not those of controller listeners.
+    pub has_backend_listeners: bool,
     /// `broker.rack`: replicas of a partition are distributed over racks.
     pub rack: Option<String>,
     /// `log.dirs`; at least one.
@@ -106,6 +108,19 @@ impl Default for Timings {
 }
 
 impl BrokerConfig {
+    /// Returns the controller listeners of the voters that the backend reports, as far as they are known.
+    pub(super) fn controller_listeners(
+        &self,
+        mut voters: BTreeMap<NodeId, String>,
+    ) -> BTreeMap<NodeId, String> {
+        for (node, address) in voters.iter_mut().filter(|_| self.has_backend_listeners) {
+            if let Some(configured) = self.voters.get(node) {
+                address.clone_from(configured);
+            }
+        }
+        voters
+    }
+
     /// Returns the listener with this name in `listeners`.
     #[must_use]
     pub fn listener(&self, name: &str) -> Option<&ListenerConfig> {

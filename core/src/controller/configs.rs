@@ -7,8 +7,8 @@ use crate::{
         Command, Image,
         command::{ConfigChange, ConfigOperation, ConfigTarget, NoOp, SetConfigs},
         configs::{
-            AddressLimits, ConfigError, ConfigScope, Configs, Key, broker_key, broker_keys, broker_setting,
-            client_metrics_keys, conflict, flush_conflict, group_conflict, group_key, items,
+            AddressLimits, ConfigError, ConfigScope, Configs, Key, affects_flushes, broker_key, broker_keys,
+            broker_setting, client_metrics_keys, conflict, flush_conflict, group_conflict, group_key, items,
             resource_type::{BROKER, CLIENT_METRICS, GROUP, TOPIC},
             topic_key, topic_setting,
         },
@@ -139,8 +139,11 @@ impl ConfigPlanner<'_> {
             broker_setting(self.image, self.node, self.file, key).value?.parse().ok()
         };
         let durability = cluster_durability(self.image);
+        // Earlier releases have stored intervals without this check.
+        let checks_flushes = changes.iter().any(|change| affects_flushes(&change.name));
         let problem = match target {
             ConfigTarget::Group(_) => group_conflict(&configs, &broker),
+            ConfigTarget::Topic(_) if !checks_flushes => conflict(&configs),
             ConfigTarget::Topic(_) => conflict(&configs).or_else(|| flush_conflict(&configs, durability)),
             // The default of 1 would apply, not the value of the config files.
             ConfigTarget::Cluster(_)
@@ -148,6 +151,7 @@ impl ConfigPlanner<'_> {
             {
                 Some(format!("Cluster-level {MIN_ISR} cannot be removed while ELR is enabled."))
             }
+            _ if !checks_flushes => None,
             ConfigTarget::Cluster(_) => self.cluster_flush_conflict(&configs),
             ConfigTarget::Broker(_) => flush_conflict(&configs, durability),
             ConfigTarget::ClientMetrics(_) => None,
@@ -158,10 +162,15 @@ impl ConfigPlanner<'_> {
         }
     }
 
-    /// Returns the reason if new cluster-wide configs void a flush interval, their own or that of a topic.
+    /// Returns the reason if new cluster-wide configs void a flush interval, their own or that of a topic or broker.
     fn cluster_flush_conflict(self, configs: &Configs) -> Option<String> {
         let durability = cluster_durability_with(self.image, configs);
         if durability != cluster_durability(self.image) {
+            for (node, configs) in &self.image.broker_configs {
+                if let Some(reason) = flush_conflict(configs, durability) {
+                    return Some(format!("Broker {node}: {reason}"));
+                }
+            }
             for topic in self.image.topics.values() {
                 if let Some(reason) = flush_conflict(&topic.configs, durability) {
                     return Some(format!("Topic '{}': {reason}", topic.name));

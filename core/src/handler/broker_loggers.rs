@@ -82,6 +82,9 @@ fn parse_level(name: &str) -> Result<LevelFilter, LoggerError> {
         "ERROR" => Ok(LevelFilter::ERROR),
         // A fatal error is printed at every level.
         "FATAL" | "OFF" => Ok(LevelFilter::OFF),
-        _ => Err((ErrorCode::INVALID_CONFIG, "the levels are TRACE, DEBUG, INFO, WARN, ERROR and OFF".to_owned())),
+        _ => Err((
+            ErrorCode::INVALID_CONFIG,
+            "the levels are TRACE, DEBUG, INFO, WARN, ERROR and OFF".to_owned(),
+        )),
     }
 }

@@ -30,7 +30,9 @@ use crate::{
 
 /// Limits the resources of a request besides one for each topic and each group with configs. Any group name
 /// has a description of many kilobytes.
-const OTHER_RESOURCES_MAX: usize = 10_000;
+const OTHER_RESOURCES_MAX: usize = 2000;
+/// Limits the requests for a broker's several hundred configs, which differ in their selection of keys.
+const BROKER_RESOURCES_MAX: usize = 100;
 
 pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, CloseReason> {
     let requested: DescribeConfigsRequest = request.decode()?;
@@ -49,7 +51,8 @@ pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response,
         (one.resource_type, one.resource_name.clone(), one.configuration_keys.clone())
     });
     let resources_max = image.topics.len() + image.group_configs.len() + OTHER_RESOURCES_MAX;
-    let is_too_large = resources.len() > resources_max;
+    let brokers = resources.iter().filter(|resource| resource.resource_type == BROKER).count();
+    let is_too_large = resources.len() > resources_max || brokers > BROKER_RESOURCES_MAX;
     let results = resources.iter().map(|resource| describer.resource(resource, is_too_large)).collect();
     Ok(request.respond(&DescribeConfigsResponse::default().with_results(results)))
 }
@@ -75,7 +78,9 @@ impl Describer<'_> {
         let described = match resource.resource_type {
             _ if is_too_large => Err((
                 ErrorCode::INVALID_REQUEST,
-                format!("request at most {OTHER_RESOURCES_MAX} resources at once"),
+                format!(
+                    "request at most {OTHER_RESOURCES_MAX} resources and {BROKER_RESOURCES_MAX} brokers at once"
+                ),
             )),
             TOPIC => self.topic(&resource.resource_name),
             BROKER => self.broker(&resource.resource_name),
@@ -137,8 +142,9 @@ impl Describer<'_> {
                 })
                 .collect());
         }
-        let node: i32 =
-            name.parse().map_err(|_| (ErrorCode::INVALID_REQUEST, format!("'{name}' is not a broker id")))?;
+        let node = name.parse().ok().filter(|node: &i32| node.to_string() == name);
+        let node =
+            node.ok_or_else(|| (ErrorCode::INVALID_REQUEST, format!("'{name}' is not a broker id")))?;
         if NodeId(node) != self.node {
             let message = format!(
                 "this is broker {}; request the configs of broker {node} from that broker",

@@ -46,7 +46,10 @@ pub(super) fn begin(
     }))
 }
 
-fn response(resource: &AlterConfigsResource, result: Result<(), (ErrorCode, String)>) -> AlterConfigsResourceResponse {
+fn response(
+    resource: &AlterConfigsResource,
+    result: Result<(), (ErrorCode, String)>,
+) -> AlterConfigsResourceResponse {
     let response = AlterConfigsResourceResponse::with_nulls()
         .with_resource_type(resource.resource_type)
         .with_resource_name(resource.resource_name.clone());

@@ -51,7 +51,11 @@ mod unregister_broker;
 mod unregister_controller;
 mod update_features;
 
-use std::{collections::BTreeSet, sync::{Arc, OnceLock}, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 
@@ -70,8 +74,8 @@ use crate::{
         bodies::{
             AddRaftVoterRequest, AlterConfigsRequest, AlterPartitionReassignmentsRequest,
             CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, ElectLeadersRequest,
-            ListPartitionReassignmentsRequest, RemoveRaftVoterRequest,
-            UnregisterBrokerRequest, UpdateFeaturesRequest,
+            ListPartitionReassignmentsRequest, RemoveRaftVoterRequest, UnregisterBrokerRequest,
+            UpdateFeaturesRequest,
         },
         frame::Frame,
         header,
@@ -263,9 +267,7 @@ impl Handlers {
             ApiKey::DELETE_TOPICS => forwarding::begin::<DeleteTopicsRequest>(self, context, request),
             ApiKey::UPDATE_FEATURES => forwarding::begin::<UpdateFeaturesRequest>(self, context, request),
             ApiKey::ALTER_CONFIGS => forwarding::begin::<AlterConfigsRequest>(self, context, request),
-            ApiKey::INCREMENTAL_ALTER_CONFIGS => {
-                incremental_alter_configs::begin(self, context, request)
-            }
+            ApiKey::INCREMENTAL_ALTER_CONFIGS => incremental_alter_configs::begin(self, context, request),
             ApiKey::ALTER_PARTITION_REASSIGNMENTS => {
                 forwarding::begin::<AlterPartitionReassignmentsRequest>(self, context, request)
             }

@@ -239,6 +239,6 @@ async fn a_producer_of_large_batches_waits_for_the_followers_after_a_few_megabyt
         }
     };
     let clock = &bench.handlers.broker.runtime.clock;
-    assert!(clock.timeout(std::time::Duration::from_millis(500), sending).await.is_err());
+    assert!(clock.timeout(Duration::from_millis(500), sending).await.is_err());
     assert_eq!(bench.replica.progress().log_end, Offset(16));
 }

@@ -60,6 +60,7 @@ pub(super) fn broker() -> Arc<Broker> {
             listener("CONTROLLER", ListenerPurpose::Controller),
         ],
         inter_broker_listener: "INTERNAL".to_owned(),
+        has_backend_listeners: false,
         voters: BTreeMap::new(),
         rack: None,
         log_dirs: Vec::new(),

@@ -46,9 +46,13 @@ pub(crate) async fn repeated_resources(node: &Node) {
 
 pub(crate) async fn resources_that_do_not_exist(node: &Node) {
     let group = DescribeConfigsResource::default().with_resource_type(GROUP);
-    let groups = (0..ELEMENTS).map(|name| group.clone().with_resource_name(text(name.to_string())));
-    let response = call(node, &DescribeConfigsRequest::default().with_resources(groups.collect())).await;
-    assert_eq!(response.results[0].error_code, ErrorCode::INVALID_REQUEST.0);
+    let request =
+        DescribeConfigsRequest::default().with_include_synonyms(true).with_include_documentation(true);
+    for (count, error) in [(2000, ErrorCode::NONE), (ELEMENTS, ErrorCode::INVALID_REQUEST)] {
+        let groups = (0..count).map(|name| group.clone().with_resource_name(text(name.to_string())));
+        let response = call(node, &request.clone().with_resources(groups.collect())).await;
+        assert_eq!(response.results[0].error_code, error.0);
+    }
 
     // The response of the controller has more elements than a request may have.
     let topic =

@@ -95,6 +95,7 @@ impl Target {
     /// Returns the bodies that are malformed.
     async fn fuzz(&self, version: i16) -> Vec<Vec<u8>> {
         let key = self.api.key;
+        #[expect(clippy::disallowed_methods, reason = "selects a longer run")]
         let mutations = std::env::var("FUZZ_MUTATIONS").map_or(MUTATIONS, |number| number.parse().unwrap());
         let rng = Rng::seeded(version.unsigned_abs().into());
         let (mut malformed, mut has_valid_seed) = (Vec::new(), false);

@@ -161,6 +161,7 @@ fn config() -> BrokerConfig {
             listener("CONTROLLER", ListenerPurpose::Controller),
         ],
         inter_broker_listener: "INTERNAL".to_owned(),
+        has_backend_listeners: false,
         voters: BTreeMap::from([(NodeId(1), "node1:9093".to_owned())]),
         rack: None,
         log_dirs: vec!["/data".into()],

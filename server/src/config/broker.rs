@@ -30,6 +30,7 @@ impl ServerConfig {
             listeners: listeners.collect(),
             inter_broker_listener: self.inter_broker_listener.clone(),
             voters: voters.collect(),
+            has_backend_listeners: self.consensus.options.contains_key("consensus.peers"),
             rack: self.rack.clone(),
             log_dirs: self.log_dirs.clone(),
             metadata_dir: self.metadata_dir.clone(),

@@ -75,7 +75,7 @@ fn the_configuration_page_lists_every_key() {
         section("Broker configs", "update mode", keys::all()),
         section("Topic configs", "broker default", configs::topic_keys()),
         section("Group configs", "broker default", configs::group_keys()),
- section("Client metrics configs", "broker default", configs::client_metrics_keys::KEYS.iter()),
+        section("Client metrics configs", "broker default", configs::client_metrics_keys::KEYS.iter()),
     ];
     quorate_tests::generated::assert_current(PAGE, &format!("{introduction}{MARKER}{}", sections.concat()));
 }

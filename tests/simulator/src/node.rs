@@ -302,6 +302,7 @@ fn config(node: NodeId, shared: &Shared) -> BrokerConfig {
         roles: ProcessRoles { broker: true, controller: true },
         listeners: PORTS.iter().map(listener).collect(),
         inter_broker_listener: "INTERNAL".to_owned(),
+        has_backend_listeners: false,
         voters: shared.voters.clone(),
         rack: None,
         log_dirs: vec![PathBuf::from("/data/records")],

@@ -1,8 +1,8 @@
-//! Kafka's tools with `--bootstrap-controller` (KIP-919), on controllers that are not brokers.
+//! Kafka's tools with `--bootstrap-controller` (KIP-919), on controllers that are not brokers, and log levels.
 
 use quorate_tests::{
     clients::kafka_tool,
-    cluster::{Backend, Cluster},
+    cluster::{Backend, Cluster, quorate},
 };
 
 const QUORUM: &str = "org.apache.kafka.tools.MetadataQuorumCommand";
@@ -35,4 +35,21 @@ fn kafkas_tools_work_with_a_controller_that_is_not_active() {
             "{arguments}: {output:?}"
         );
     }
+}
+
+#[test]
+fn a_log_level_changes_without_a_restart() {
+    let mut cluster = Cluster::start(1, &Backend::Raftrs);
+    let mut is_logged_after = |change: &str, topic: &str| {
+        let arguments =
+            format!("--bootstrap-server {} --broker-logger 1 --alter {change}", cluster.bootstrap());
+        let output = kafka_tool(CONFIGS, &arguments.split(' ').collect::<Vec<_>>(), "");
+        assert!(output.stdout.contains("Completed"), "{output:?}");
+        cluster.create_topic(topic, 1, 1);
+        let produced = quorate(&["produce", topic, "--bootstrap-server", &cluster.bootstrap()], "record\n");
+        assert!(produced.ok, "{produced:?}");
+        cluster.node(1).log_tail().contains(&format!("{topic}-0: leader in epoch"))
+    };
+    assert!(is_logged_after("--add-config quorate_core.partition=DEBUG", "first"));
+    assert!(!is_logged_after("--delete-config quorate_core.partition", "second"));
 }

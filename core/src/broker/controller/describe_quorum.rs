@@ -38,7 +38,8 @@ pub fn describe_quorum(broker: &Broker, request: &DescribeQuorumRequest) -> Desc
         return unknown_partitions(request);
     }
     let image = broker.image_arc();
-    let status = broker.consensus().map(|consensus| consensus.status()).unwrap_or_default();
+    let mut status = broker.consensus().map(|consensus| consensus.status()).unwrap_or_default();
+    status.voters = broker.config.controller_listeners(status.voters);
     let quorum = Quorum {
         leader: leader(broker),
         node: broker.node(),

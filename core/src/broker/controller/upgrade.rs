@@ -70,7 +70,7 @@ async fn controller_levels(
     consensus: &Arc<dyn ConsensusHandle>,
 ) -> BTreeMap<NodeId, u32> {
     let status = consensus.status();
-    let mut controllers = status.voters;
+    let mut controllers = broker.config.controller_listeners(status.voters);
     // An external store lists the running controllers alone. Its own members have no node id.
     if status.peers.iter().any(|peer| peer.node.is_none()) {
         controllers.extend(broker.config.voters.clone());

@@ -42,7 +42,11 @@ pub async fn observe(broker: &Broker, request: &ObserveRequest) -> Option<Observ
         leader,
         committed: status.committed,
         quorum_contact_age: status.quorum_contact_age,
-        voters: if status.bootstrap.is_none() { status.voters } else { BTreeMap::new() },
+        voters: if status.bootstrap.is_none() {
+            broker.config.controller_listeners(status.voters)
+        } else {
+            BTreeMap::new()
+        },
         content,
     })
 }

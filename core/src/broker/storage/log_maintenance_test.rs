@@ -43,6 +43,7 @@ impl TestDirectory {
             roles: ProcessRoles { broker: true, controller: true },
             listeners: Vec::new(),
             inter_broker_listener: String::new(),
+            has_backend_listeners: false,
             voters: BTreeMap::new(),
             rack: None,
             log_dirs: vec!["/data".into()],

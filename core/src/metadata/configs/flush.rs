@@ -5,6 +5,12 @@ use crate::metadata::{image::DurabilityLevel, settings};
 
 const INTERVALS: [&str; 3] = ["flush.ms", "log.flush.interval.messages", "log.flush.interval.ms"];
 
+/// Returns whether a change of this key can cause a [`flush_conflict`].
+#[must_use]
+pub fn affects_flushes(name: &str) -> bool {
+    INTERVALS.contains(&name) || ["flush.messages", "quorate.durability"].contains(&name)
+}
+
 /// Returns the reason if the configs of a topic or broker have a flush interval that would not be kept in a cluster
 /// with this durability.
 #[must_use]

@@ -18,7 +18,7 @@ mod topic_keys;
 use thiserror::Error;
 
 pub use address_limits::AddressLimits;
-pub use flush::flush_conflict;
+pub use flush::{affects_flushes, flush_conflict};
 pub use group_limits::group_conflict;
 pub use kind::{Kind, items};
 pub use synonyms::broker_synonyms;

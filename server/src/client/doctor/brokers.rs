@@ -89,18 +89,28 @@ pub(super) async fn api_versions(client: &Client) -> Checked {
         return Err(Problem::new(format!("{address} is a controller listener"), OTHER_PORT));
     }
     for api in USED_APIS.into_iter().filter_map(apis::find) {
-        if !served(api.key).is_some_and(|served| (served.min_version..=served.max_version).contains(&api.max))
+        let version = match api.key {
+            ApiKey::DESCRIBE_LOG_DIRS => codec_version::<bodies::DescribeLogDirsRequest>(),
+            ApiKey::DELETE_GROUPS => codec_version::<bodies::DeleteGroupsRequest>(),
+            _ => api.max,
+        };
+        if !served(api.key).is_some_and(|served| (served.min_version..=served.max_version).contains(&version))
         {
             return Err(Problem::new(
                 format!(
-                    "{address} does not support version {} of {}, which this command uses",
-                    api.max, api.key
+                    "{address} does not support version {version} of {}, which this command uses",
+                    api.key
                 ),
                 "use the command of the broker's release; Apache Kafka is supported in version 4.4",
             ));
         }
     }
     Ok(Passed::ok(plural(response.api_keys.len(), "API")))
+}
+
+/// The version that the client sends if the generated codec lacks the newest one.
+fn codec_version<R: bodies::RequestBody>() -> i16 {
+    R::VERSIONS.max
 }
 
 /// Sends version 0, which every broker supports.

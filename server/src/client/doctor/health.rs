@@ -21,6 +21,7 @@ use crate::{
     client::{
         cluster_client::{AttemptError, ClusterClient, PartitionDescription, REQUEST_TIMEOUT},
         describe_quorum::{describe_request, metadata_partition},
+        reassign::adding_replicas,
     },
     plural::plural,
 };
@@ -87,7 +88,14 @@ pub(super) async fn disks(brokers: &[Broker]) -> Checked {
 
 pub(super) async fn partitions(cluster: &mut ClusterClient) -> Checked {
     let topics = cluster.retry(async |cluster| cluster.topics(None, false).await);
-    let topics = topics.await.map_err(Problem::unexpected)?;
+    let mut topics = topics.await.map_err(Problem::unexpected)?;
+    let adding = cluster.retry(adding_replicas).await.map_err(Problem::unexpected)?;
+    for topic in &mut topics {
+        for partition in &mut topic.partitions {
+            let adding = adding.get(&(topic.name.clone(), partition.index));
+            partition.replicas.retain(|node| adding.is_none_or(|adding| !adding.contains(node)));
+        }
+    }
     let mut under_replicated = Vec::new();
     for topic in &topics {
         let is_degraded = |partition: &&PartitionDescription| {

@@ -6,6 +6,8 @@ mod planner;
 mod requests;
 mod throttle;
 
+pub(super) use requests::adding_replicas;
+
 use std::{collections::BTreeSet, time::Duration};
 
 use quorate_consensus::runtime::Runtime;

@@ -61,6 +61,15 @@ pub(super) async fn ongoing(cluster: &mut ClusterClient) -> Result<Vec<Move>, At
     Ok(moves)
 }
 
+/// Returns the replicas that reassignments are adding, by partition.
+pub(crate) async fn adding_replicas(cluster: &mut ClusterClient) -> Result<Assignments, AttemptError> {
+    let adding = |Move { topic, index, from, mut to }| {
+        to.retain(|node| !from.contains(node));
+        ((topic, index), to)
+    };
+    Ok(ongoing(cluster).await?.into_iter().map(adding).collect())
+}
+
 /// Returns the replicas of all partitions before the reassignments in progress, and after them.
 pub(super) async fn assignments(
     cluster: &mut ClusterClient,

@@ -65,6 +65,7 @@ async fn accept(listener: TcpListener, broker: String, recording: Arc<Mutex<Reco
     loop {
         let (connection, _) = listener.accept().await.expect("a connection");
         let client = Client::connect(&runtime, &broker, "recorder", TIMEOUT).await.expect("the broker");
+        #[expect(clippy::disallowed_methods, reason = "ends with its connection")]
         tokio::spawn(relay(connection, client, recording.clone()));
     }
 }

@@ -29,11 +29,12 @@ impl Coordinator {
                 let owned = partitions.iter().map(|partition| self.partition(partition)).collect();
                 self.poll(name, |heartbeat| heartbeat.owned = Some(owned));
             }
-            ["polls", "but", "gets", "no", "response"] => {
+            ["polls", "but", how @ ("gets" | "drops"), "no" | "the", "response"] => {
                 let before = self.clients[name].clone();
                 self.poll(name, |_| {});
                 self.lines.clear();
-                *self.clients.get_mut(name).unwrap() = Client { has_lost_response: true, ..before };
+                *self.clients.get_mut(name).unwrap() =
+                    Client { has_lost_response: how.starts_with("gets"), ..before };
             }
             ["polls", "in", "epoch", epoch] => {
                 let epoch = epoch.parse().unwrap();
