@@ -94,25 +94,26 @@ node_clients() {
     touch "$mark"
 }
 
+# jars POM FOLDER
+jars() {
+    again mvn -q -B -f "$1" org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies -DoutputDirectory="$2"
+}
+
 java_client() {
     pom="$root/tests/clients/java/pom.xml"
     step java "$pom" "$root"/tests/clients/java/*.java || return 0
     rm -rf "$deps/java"
-    again mvn -q -B -f "$pom" org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies \
-        -DoutputDirectory="$deps/java/jars"
+    jars "$pom" "$deps/java/jars"
     javac -cp "$deps/java/jars/*" -d "$deps/java/classes" "$root"/tests/clients/java/*.java
     touch "$mark"
 }
 
-# Jars that are already in the folder are used, such as those of a distribution of Kafka.
 mirror_maker() {
-    ls "$deps"/mirror-maker/*.jar >/dev/null 2>&1 && return 0
-    for artifact in connect-mirror connect-mirror-client; do
-        mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy \
-            -Dartifact="org.apache.kafka:$artifact:4.4.0" -DoutputDirectory="$deps/mirror-maker.partial" ||
-            fail "$artifact is not available: copy libs/connect-mirror*.jar of Kafka 4.4 to $deps/mirror-maker"
-    done
-    mv -T "$deps/mirror-maker.partial" "$deps/mirror-maker"
+    pom="$root/tests/clients/mirror-maker/pom.xml"
+    step mirror-maker "$pom" || return 0
+    rm -rf "$deps/mirror-maker"
+    jars "$pom" "$deps/mirror-maker"
+    touch "$mark"
 }
 
 # Sets `go` to this machine's Go if that is new enough for the modules (Debian's is not), else to a pinned one.

@@ -19,9 +19,9 @@ final class Tools {
 
     private static final long TIMEOUT_SECONDS = 180;
     private static final String PACKAGE = "org.apache.kafka.tools.";
-    /** As in Kafka's scripts, CLASSPATH has additional jars. */
+    /** As in Kafka's scripts, CLASSPATH has jars that take precedence. */
     private static final String CLASS_PATH =
-        System.getProperty("java.class.path") + ":" + System.getenv().getOrDefault("CLASSPATH", "");
+        System.getenv().getOrDefault("CLASSPATH", "") + ":" + System.getProperty("java.class.path");
 
     /** These tools run in this JVM, which saves a second for each call. */
     private static final Map<String, String> EMBEDDED = Map.ofEntries(

@@ -180,8 +180,8 @@ impl TestCluster {
     pub async fn compact(&self, node: i32, index: LogIndex) {
         let running = self.running(node);
         let log = running.status().log_id;
-        let committed = self.clock.timeout(SECOND, read(&**running, 0, index)).await;
-        let (Some(log), Ok(entries)) = (log, committed) else { return };
+        let committed = self.clock.timeout(SECOND, try_read(&**running, 0, index)).await;
+        let (Some(log), Ok(Some(entries))) = (log, committed) else { return };
         let (_, epoch, _) = entries.last().unwrap();
         let meta = SnapshotMeta { index, epoch: *epoch, chain: chain(log, &entries), bytes: 8 };
         let chunks =
@@ -372,11 +372,16 @@ impl TestCluster {
 }
 
 pub async fn read(running: &dyn ConsensusHandle, after: u64, to: LogIndex) -> Vec<(u64, Epoch, Bytes)> {
+    try_read(running, after, to).await.expect("the stream has not ended")
+}
+
+/// Returns `None` if the node fails meanwhile.
+async fn try_read(running: &dyn ConsensusHandle, after: u64, to: LogIndex) -> Option<Vec<(u64, Epoch, Bytes)>> {
     let mut stream = running.committed(LogIndex(after));
     let mut entries: Vec<(u64, Epoch, Bytes)> = Vec::new();
     let mut last = after;
     while last < to.0 {
-        match stream.next().await.expect("the stream has not ended") {
+        match stream.next().await? {
             Committed::Entry { index, epoch, data } => {
                 assert_eq!(index.0, last + 1, "a gap");
                 assert!(entries.last().is_none_or(|before| before.1 <= epoch), "a lower epoch than before");
@@ -389,7 +394,7 @@ pub async fn read(running: &dyn ConsensusHandle, after: u64, to: LogIndex) -> Ve
             }
         }
     }
-    entries
+    Some(entries)
 }
 
 /// Passes the connections that a listener at `address` accepts to the returned channel.
