@@ -16,7 +16,7 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-HERE = Path(__file__).absolute().parent
+HERE = Path(__file__).resolve().parent
 DEPS = HERE.parents[2] / ".deps"
 LIBRDKAFKA = DEPS / "librdkafka-shared"
 TESTS = LIBRDKAFKA / "tests"

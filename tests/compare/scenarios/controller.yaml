@@ -58,3 +58,23 @@
   listener: controller
   cases:
     controller $1: {_each: [1, 7], controllerId: $1}
+
+- api: AlterPartitionReassignments
+  listener: controller
+  cases:
+    unchanged: {topics: [{name: topic, partitions: [{replicas: [1]}]}]}
+
+- api: DescribeAcls
+  listener: controller
+  cases:
+    any: {resourceTypeFilter: 1, resourceNameFilter: null, patternTypeFilter: 1, operation: 1, permissionType: 1}
+
+- api: CreateAcls
+  listener: controller
+  cases:
+    one: {creations: [{resourceType: 2, resourceName: topic, principal: "User:a", operation: 3, permissionType: 3}]}
+
+- api: DeleteAcls
+  listener: controller
+  cases:
+    any: {filters: [{resourceTypeFilter: 1, patternTypeFilter: 1, operation: 1, permissionType: 1}]}

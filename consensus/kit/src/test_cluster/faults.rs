@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_consensus::{
     Leader, ProposeError,
     runtime::{
-        Rng,
+        Rng, USER_TIMEOUT,
         simulated::{Crash, Fault},
     },
 };
@@ -103,6 +103,8 @@ pub async fn a_node_finds_its_leader_soon_after_a_network_partition(backend: Bac
     cluster.commit("before").await;
     for cut_ms in [500, 1_500, 2_900, 4_300, 60_700] {
         for leader_is_isolated in [false, true] {
+            // Otherwise the retransmission backoff of the last partition continues in this one.
+            cluster.clock.sleep(USER_TIMEOUT).await;
             let (leader, _) = cluster.elected(5 * SECOND).await;
             cluster.isolate(if leader_is_isolated { leader } else { (leader + 1) % 3 });
             cluster.clock.sleep(Duration::from_millis(cut_ms)).await;
