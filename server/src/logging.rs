@@ -41,7 +41,9 @@ pub(crate) fn start(json: bool, filter: Option<&str>) -> Result<LogFilter, Failu
     let filter = filter.filter(|filter| !filter.is_empty()).unwrap_or(DEFAULT_FILTER);
     let targets: Targets =
         filter.parse().map_err(|error| Failure::config(format!("invalid RUST_LOG: {error}")))?;
-    let (targets, handle) = reload::Layer::new(targets);
+    // A misspelt level is parsed as the name of a logger, and must not turn off all others.
+    let root_level = targets.default_level().unwrap_or(LevelFilter::WARN);
+    let (targets, handle) = reload::Layer::new(targets.with_default(root_level));
     let filtered = tracing_subscriber::registry().with(targets).with(DuplicateFilter::default());
     let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
     let started = match json {

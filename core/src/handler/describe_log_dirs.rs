@@ -53,8 +53,11 @@ pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response,
         }
     }
     for replica in running.values().filter(|replica| is_requested(&replica.topic, replica.partition.index)) {
-        let (directory, size) = replica
-            .with_log(|log, _| (log.dir().parent().map(PathBuf::from).unwrap_or_default(), log.size_bytes()));
+        let described = replica.inspect_log(|log, _| {
+            (log.dir().parent().map(PathBuf::from).unwrap_or_default(), log.size_bytes())
+        });
+        // A log that is being truncated is left out, as one that is being loaded.
+        let Ok((directory, size)) = described else { continue };
         let progress = replica.progress();
         let partition = DescribeLogDirsPartition::default()
             .with_partition_index(replica.partition.index)

@@ -55,7 +55,7 @@ fn producers(
         return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
     }
     let replica = handlers.find(image, &TopicRef::Name(topic.0.clone()), index)?;
-    Ok(replica.with_log(|_, producers| {
+    let states = replica.inspect_log(|_, producers| {
         let described = producers.iter().map(|(id, state)| {
             ProducerState::default()
                 .with_producer_id(id.0.into())
@@ -66,5 +66,6 @@ fn producers(
                 .with_current_txn_start_offset(state.transaction_start.unwrap_or(NO_TRANSACTION).0)
         });
         described.collect()
-    }))
+    });
+    states.map_err(|_| ErrorCode::NOT_LEADER_OR_FOLLOWER)
 }

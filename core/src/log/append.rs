@@ -90,7 +90,8 @@ impl Log {
         let extent = self.check_batches(batches, pieces)?;
         self.create_dir().map_err(|error| self.failure(error))?;
         let rolled = self.roll_for(&extent)?;
-        let file = self.open_active().map_err(|error| self.failure(error))?;
+        let file = self.open_active();
+        let file = file.map_err(|error| self.handle_scan_error(self.segments.len() - 1, error.into()))?;
         let position = self.active().0.size();
         self.write_batches(&*file, position, pieces)?;
         self.bytes_past_recovery_point += u64::from(extent.size);

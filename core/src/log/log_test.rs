@@ -263,3 +263,12 @@ async fn a_log_without_timestamps_rolls_by_time_while_it_is_written() {
     }
     assert_eq!(log.segment_count(), 3);
 }
+
+#[tokio::test]
+async fn a_full_sync_detects_the_removal_of_the_open_segment() {
+    let (_dir, mut log) = real(small());
+    fill(&mut log, 1, 1);
+    log.files.disk.remove_file(&log.files.path(Offset(0), file_names::FileKind::Log)).unwrap();
+    assert!(log.begin_sync(SyncScope::Full).is_err());
+    assert!(matches!(log.unusable(), Some(Unusable::Inaccessible(_))));
+}

@@ -240,6 +240,15 @@ impl Log {
             if scope != SyncScope::Full || segment.unsynced_index_write == 0 || !segment.is_created() {
                 return Ok(());
             }
+            // An open file accepts writes after its removal.
+            let path = files.path(segment.base(), FileKind::Log);
+            if !files.disk.exists(&path)? {
+                return Err(io::Error::new(
+                    io::ErrorKind::NotFound,
+                    format!("{} was removed", path.display()),
+                )
+                .into());
+            }
             segment.write_indexes(files, config, false)?;
             for kind in [FileKind::Index, FileKind::TimeIndex] {
                 into.add(segment, files, kind)?;

@@ -95,16 +95,27 @@ async fn delete(name: &str, mut cluster: ClusterClient) -> Result<(), String> {
 }
 
 async fn describe(args: &TopicDescribeArgs, mut cluster: ClusterClient) -> Result<(), String> {
+    const REASSIGNMENTS_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(500);
     let names = (!args.topics.is_empty()).then_some(args.topics.as_slice());
     let mut topics = cluster.retry(async |cluster| cluster.topics(names, false).await).await?;
     topics.sort_by(|a, b| a.name.cmp(&b.name));
-    topics.iter().for_each(|topic| print!("{}", description(topic)));
+    // The reassignments need a controller, and the rest is useful without one.
+    let clock = cluster.runtime.clock.clone();
+    let adding = clock.timeout(REASSIGNMENTS_TIMEOUT, super::reassign::adding_replicas(&mut cluster)).await;
+    let adding = adding.ok().and_then(Result::ok).unwrap_or_default();
+    for topic in &topics {
+        let adding = |index| adding.get(&(topic.name.clone(), index)).cloned().unwrap_or_default();
+        print!("{}", description(topic, adding));
+    }
     Ok(())
 }
 
-fn description(topic: &TopicDescription) -> String {
+fn description(topic: &TopicDescription, adding: impl Fn(i32) -> Vec<i32>) -> String {
     let list = |nodes: &[i32]| nodes.iter().map(i32::to_string).collect::<Vec<String>>().join(",");
-    let replication = topic.partitions.first().map_or(0, |partition| partition.replicas.len());
+    let replication = topic
+        .partitions
+        .first()
+        .map_or(0, |first| first.replicas.iter().filter(|node| !adding(first.index).contains(node)).count());
     let mut text = format!(
         "{}  id {}  {}  replication factor {replication}\n",
         topic.name,
@@ -113,13 +124,12 @@ fn description(topic: &TopicDescription) -> String {
     );
     for partition in &topic.partitions {
         let leader = if partition.leader < 0 { "none".to_owned() } else { partition.leader.to_string() };
-        let offline = if partition.offline.is_empty() {
-            String::new()
-        } else {
-            format!("  offline {}", list(&partition.offline))
+        let optional = |name, nodes: &[i32]| {
+            if nodes.is_empty() { String::new() } else { format!("  {name} {}", list(nodes)) }
         };
+        let others = optional("offline", &partition.offline) + &optional("adding", &adding(partition.index));
         text += &format!(
-            "  partition {}  leader {leader} (epoch {})  replicas {}  isr {}{offline}\n",
+            "  partition {}  leader {leader} (epoch {})  replicas {}  isr {}{others}\n",
             partition.index,
             partition.epoch,
             list(&partition.replicas),
@@ -146,8 +156,10 @@ mod tests {
             offline: offline.to_vec(),
         };
         let partitions = vec![partition(0, 2, &[]), partition(1, -1, &[1])];
-        let text =
-            description(&TopicDescription { name: "t".to_owned(), id: TopicId::default(), partitions });
+        let text = description(
+            &TopicDescription { name: "t".to_owned(), id: TopicId::default(), partitions },
+            |_| Vec::new(),
+        );
         assert!(
             text.starts_with("t  id AAAAAAAAAAAAAAAAAAAAAA  2 partitions  replication factor 2\n"),
             "{text}"

@@ -142,7 +142,7 @@ fn missing_and_contradictory_values_are_errors_that_name_the_key() {
         ("node.id=1\nconsensus.prefix=/a", "unknown key 'consensus.prefix'"),
         ("node.id=1\nlog.retention=5", "unknown key 'log.retention'; did you mean 'log.retention."),
         ("node.id=1\nadvertised.listeners=X://h:1", "X is not among the listeners"),
-        ("node.id=1\nadvertised.listeners=PLAINTEXT://:9092", "needs a host"),
+        ("node.id=1\nadvertised.listeners=PLAINTEXT://0.0.0.0:9092", "needs a host"),
         ("node.id=1\ninter.broker.listener.name=CONTROLLER", "is a controller listener"),
         ("node.id=1\nlog.dirs=/a,/a", "contains a directory twice"),
         ("node.id=1\nmax.connections.per.ip=0", "f:2: max.connections.per.ip: 0 rejects every client"),
@@ -158,9 +158,15 @@ fn missing_and_contradictory_values_are_errors_that_name_the_key() {
 }
 
 #[test]
-fn a_long_heartbeat_interval_lengthens_the_default_session_timeout() {
+fn a_long_heartbeat_interval_is_ignored_with_the_default_session_timeout() {
     let config = config("node.id=1\nbroker.heartbeat.interval.ms=2000").unwrap();
-    assert_eq!(config.broker_config().timings.session, Duration::from_secs(9), "as in Kafka");
+    assert_eq!(config.broker_config().timings.heartbeat, Duration::from_millis(250));
+}
+
+#[test]
+fn an_advertised_listener_without_a_host_has_the_host_name() {
+    let config = config("node.id=1\nadvertised.listeners=PLAINTEXT://:9092").unwrap();
+    assert!(config.listeners.iter().all(|listener| !listener.advertised.is_wildcard()));
 }
 
 #[test]

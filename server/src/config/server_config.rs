@@ -185,7 +185,7 @@ impl Reader<'_> {
         // A broker connects to the controller listeners, though it has none itself.
         self.reject_protocols(endpoints_by_name.iter().map(|(name, _)| name).chain(&controllers).collect());
         for (name, endpoint) in &advertised {
-            if endpoint.is_wildcard() {
+            if endpoint.is_wildcard() && !endpoint.host.is_empty() {
                 self.fail("advertised.listeners", format!("{name} needs a host that clients can connect to"));
             }
             if !endpoints_by_name.iter().any(|(listener, _)| listener == name) {
@@ -202,8 +202,7 @@ impl Reader<'_> {
                     () => ListenerPurpose::Client,
                 };
                 let advertised = advertised.iter().find(|(listener, _)| *listener == name);
-                let advertised =
-                    advertised.map_or_else(|| default_advertised(&bind), |(_, endpoint)| endpoint.clone());
+                let advertised = default_advertised(advertised.map_or(&bind, |(_, endpoint)| endpoint));
                 ListenerConfig { name, bind, advertised, purpose }
             })
             .collect();
@@ -343,32 +342,18 @@ impl Reader<'_> {
 
     fn file(&mut self) -> Configs {
         let own = self.settings.all_set().filter(|(key, _)| !key.starts_with(keys::BACKEND_PREFIX));
-        let mut file = own.map(|(key, setting)| (key.to_owned(), setting.value.clone())).collect();
+        let file = own.map(|(key, setting)| (key.to_owned(), setting.value.clone())).collect();
         if let Some(problem) = configs::flush_conflict(&file, DurabilityLevel::Synced) {
             self.fail("quorate.durability", problem);
         }
-        self.match_session_timeout(&mut file);
+        self.check_heartbeat_interval();
         file
     }
 
-    /// Adapts the default of the session timeout to a heartbeat interval in the file. Kafka's own default for the interval is
-    /// longer than the session timeout here.
-    fn match_session_timeout(&mut self, file: &mut Configs) {
-        const HEARTBEAT: &str = "broker.heartbeat.interval.ms";
-        const SESSION: &str = "broker.session.timeout.ms";
-        let number = |name: &str| self.text(name).and_then(|text| text.parse::<u64>().ok());
-        let (Some(heartbeat), Some(session)) = (number(HEARTBEAT), number(SESSION)) else { return };
-        if heartbeat.saturating_mul(2) <= session {
-            return;
+    fn check_heartbeat_interval(&mut self) {
+        if let Some(problem) = self.settings.heartbeat_conflict() {
+            self.fail(super::settings::HEARTBEAT_INTERVAL, problem);
         }
-        if file.contains_key(SESSION) {
-            let problem = format!(
-                "must be at most half of {SESSION}, which is {session}: the broker would be fenced between two heartbeats"
-            );
-            return self.fail(HEARTBEAT, problem);
-        }
-        // The ratio of Kafka's defaults.
-        file.insert(SESSION.to_owned(), (heartbeat.saturating_mul(9) / 2).to_string());
     }
 
     fn http(&mut self) -> Option<Endpoint> {

@@ -12,6 +12,9 @@ use super::{
     variables,
 };
 
+pub(super) const HEARTBEAT_INTERVAL: &str = "broker.heartbeat.interval.ms";
+const SESSION_TIMEOUT: &str = "broker.session.timeout.ms";
+
 /// One effective value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Setting {
@@ -57,6 +60,7 @@ impl Settings {
             errors.extend(outcome.err().map(|problem| ConfigError { origin, problem }));
         }
         gathered.set_default_listeners();
+        gathered.ignore_long_heartbeat_interval();
         errors.sort_by(|one, other| one.origin.cmp(&other.origin));
         if errors.is_empty() { Ok(gathered) } else { Err(ConfigErrors(errors)) }
     }
@@ -77,6 +81,27 @@ impl Settings {
         }
         let assignment = |Property { key, value, line }| Assignment { key, value, origin: origin(line) };
         properties.into_iter().map(assignment).collect()
+    }
+
+    /// Kafka's default interval is longer than the default session timeout here. The timeout cannot be adapted instead,
+    /// because that of the active controller applies.
+    fn ignore_long_heartbeat_interval(&mut self) {
+        if self.explicit(SESSION_TIMEOUT).is_none()
+            && let Some(problem) = self.heartbeat_conflict()
+            && let Some(Setting { origin, .. }) = self.set.remove(HEARTBEAT_INTERVAL)
+        {
+            self.notes.push(format!(
+                "{origin}: {HEARTBEAT_INTERVAL} is ignored: it {problem}. Set both on all nodes"
+            ));
+        }
+    }
+
+    /// Returns the problem if a broker would be fenced between two heartbeats.
+    pub(super) fn heartbeat_conflict(&self) -> Option<String> {
+        let number = |key| self.get(key)?.value.parse::<u64>().ok();
+        let session = number(SESSION_TIMEOUT)?;
+        (number(HEARTBEAT_INTERVAL)? > session / 2)
+            .then(|| format!("must be at most half of {SESSION_TIMEOUT}, which is {session}"))
     }
 
     fn set_default_listeners(&mut self) {

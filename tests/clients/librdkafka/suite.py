@@ -81,8 +81,9 @@ class Suite:
 
     def outcome(self, case):
         """Returns the result of a case and its explanation."""
-        is_listed = case in SKIPPED and self.variant.issuperset(SKIPPED[case].get("only", "").split())
-        entry = SKIPPED[case] if is_listed else {}
+        entries = (entry for name, entry in SKIPPED.items() if name.split()[0] == case)
+        entry = next((entry for entry in entries if self.variant.issuperset(entry.get("only", "").split())), {})
+        is_listed = bool(entry)
         if is_listed and "stops_at" not in entry:
             return "skipped", entry["reason"]
         log = self.logs / f"{case.replace('/', '-')}.log"

@@ -33,8 +33,14 @@ driver.main({
 
   async subscribe(bootstrap, topic, groupId, groupProtocol) {
     const consumer = new Consumer({ ...config(bootstrap), groupId, groupProtocol, maxWaitTime: 500 });
-    const stream = await consumer.consume({ topics: [topic], mode: "committed", fallbackMode: "earliest" });
-    stream.on("data", (message) => console.log(driver.decode(message.value)));
+    // With automatic commits, close() waits for the commit in flight, but not for the offsets queued behind it.
+    const options = { topics: [topic], mode: "committed", fallbackMode: "earliest", autocommit: false };
+    const stream = await consumer.consume(options);
+    stream.on("data", async (message) => {
+      // A rebalance may reject a commit.
+      await message.commit().catch(console.error);
+      console.log(driver.decode(message.value));
+    });
     await driver.endOfInput();
     await stream.close();
     await consumer.close();

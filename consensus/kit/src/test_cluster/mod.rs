@@ -376,7 +376,11 @@ pub async fn read(running: &dyn ConsensusHandle, after: u64, to: LogIndex) -> Ve
 }
 
 /// Returns `None` if the node fails meanwhile.
-async fn try_read(running: &dyn ConsensusHandle, after: u64, to: LogIndex) -> Option<Vec<(u64, Epoch, Bytes)>> {
+async fn try_read(
+    running: &dyn ConsensusHandle,
+    after: u64,
+    to: LogIndex,
+) -> Option<Vec<(u64, Epoch, Bytes)>> {
     let mut stream = running.committed(LogIndex(after));
     let mut entries: Vec<(u64, Epoch, Bytes)> = Vec::new();
     let mut last = after;

@@ -75,9 +75,10 @@ async fn try_remove(
     let context = client.context;
     check_cluster(&context.image, request.cluster_id.as_deref())?;
     let node = voter_id(request.voter_id)?;
-    let known = context.image.brokers.get(&node).and_then(|broker| broker.directories.first());
+    let known =
+        context.image.brokers.get(&node).map(|broker| &broker.directories).filter(|known| !known.is_empty());
     let is_same_directory = request.voter_directory_id.is_nil()
-        || known.is_none_or(|directory| directory.0 == request.voter_directory_id);
+        || known.is_none_or(|known| known.iter().any(|directory| directory.0 == request.voter_directory_id));
     let is_member = voter_endpoint(context, node).is_some() || is_learner(context, node);
     if client.is_retry() && !is_member {
         return Ok(());

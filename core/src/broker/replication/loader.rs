@@ -186,8 +186,8 @@ impl Loader {
             self.broker.runtime.disk.is_same_file_system(&directory.path, &path(&directory, load))
         {
             let reason = format!(
-                "its directory is a link or mount on another file system than {}. Add a directory of that file system \
-                 to log.dirs instead, move the partition there, and start this node again",
+                "its directory is a link or mount on another file system than {}. Add an empty directory of that \
+                 file system to log.dirs and start this node once. Then stop it, remove the link, and move the partition there",
                 directory.path.display()
             );
             return Ok(Loaded::OutOfService { reason, is_denied: true });

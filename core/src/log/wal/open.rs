@@ -153,8 +153,15 @@ impl WalReader<'_> {
         let file = file.map_err(|error| io::Error::new(error.kind(), format!("{name}: {error}")))?;
         let mut header = vec![0; ALIGNMENT];
         file.read_at(&mut header, 0)?;
-        if Header::decode(&header).is_none_or(|header| header.salt != RELEASED_SALT) {
-            self.read(&path)?;
+        match Header::decode(&header).filter(|header| header.salt == RELEASED_SALT) {
+            None => self.read(&path)?,
+            // It may have replaced a file with entries.
+            Some(header) if is_expected && header.directory != directory => {
+                self.damage.get_or_insert_with(|| {
+                    format!("{}: the file belongs to another log directory", path.display())
+                });
+            }
+            Some(_) => {}
         }
         disk.sync_dir(dir)?;
         Ok(file)

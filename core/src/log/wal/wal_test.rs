@@ -279,6 +279,15 @@ async fn the_wal_of_another_log_directory_is_rejected() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_empty_wal_of_another_log_directory_counts_as_damaged() {
+    let disk = disk(1);
+    Wal::open(&options(&disk)).unwrap();
+    disk.create_dir_all("/data/orders-0".as_ref()).unwrap();
+    let other = WalOptions { directory: DirectoryId(Uuid::from_u128(9)), ..options(&disk) };
+    assert!(Wal::open(&other).unwrap().damage.is_some());
+}
+
+#[tokio::test(start_paused = true)]
 async fn entries_of_a_denied_partition_are_kept_for_the_next_start() {
     let disk = disk(1);
     Process::with_entries(&disk, 2, 3).await;

@@ -115,7 +115,7 @@ pub(super) const COORDINATOR_KEYS: &[Key] = &[
     },
     Key {
         name: "group.min.session.timeout.ms",
-        kind: Kind::Int(1, MAX),
+        kind: Kind::Int(0, MAX),
         default: Some("6000"),
         scope: ConfigScope::ReadOnly,
         doc: "Shortest session timeout that a member of a classic group can request, in milliseconds.",

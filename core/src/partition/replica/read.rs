@@ -244,7 +244,7 @@ impl Replica {
         contact_timeout: Duration,
         is_near: impl Fn(NodeId) -> bool,
     ) -> Option<NodeId> {
-        let (now, state) = (self.clock.now(), self.state.lock());
+        let (now, state) = (self.clock.now(), self.lock_unless_truncating().ok()?);
         let leader = state.leading(LeaderEpoch::NONE).ok().filter(|_| state.high_watermark > Offset(0))?;
         leader.read_replica(from, |node, contact| now.since(contact) <= contact_timeout && is_near(node))
     }

@@ -8,7 +8,12 @@ use std::{
 use parking_lot::MutexGuard;
 
 use super::{FollowError, NotServed, Position, Replica, State};
-use crate::{ids::Offset, partition::follower::truncation_point, protocol::fetch_response::EpochEndOffset};
+use crate::{
+    ids::Offset,
+    log::{Log, producer_states::ProducerStates},
+    partition::follower::truncation_point,
+    protocol::fetch_response::EpochEndOffset,
+};
 
 /// The time after which a waiting request notices that a truncation has taken the lock.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(2);
@@ -38,6 +43,14 @@ impl Replica {
             }
         }
         Err(NotServed::NotLeader)
+    }
+
+    /// As [`Replica::with_log`], for network threads.
+    ///
+    /// # Errors
+    /// The log is being truncated.
+    pub fn inspect_log<T>(&self, inspect: impl FnOnce(&Log, &ProducerStates) -> T) -> Result<T, NotServed> {
+        self.lock_unless_truncating().map(|state| inspect(&state.log, &state.producers))
     }
 
     /// Truncates the log where it diverges from the leader's. Only after an unclean election, acknowledged records are

@@ -147,7 +147,7 @@ pub(super) async fn addresses(runtime: &Runtime, metadata: &MetadataResponse) ->
         let broker = identify(runtime, metadata.cluster_id.as_deref(), id, &address).await.map_err(|error| {
             Problem::new(
                 format!("broker {id} advertises {address}: {error}"),
-                format!("if broker {id} is running, set its advertised.listeners to an address that clients can reach"),
+                format!("start broker {id}; if it is running, set its advertised.listeners to an address that clients can reach"),
             )
         })?;
         brokers.push(broker);

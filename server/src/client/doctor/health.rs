@@ -34,6 +34,9 @@ const FREE_PERCENT_MIN: i64 = 10;
 /// Far more than clocks with NTP differ.
 const SKEW_MS_MAX: u64 = 2000;
 
+const START_CONTROLLERS: &str =
+    "start a majority of the controllers, and etcd with consensus=etcd; check the network between them";
+
 /// The milliseconds by which the clock of each broker is ahead of this host's.
 pub(super) type ClockSkews = BTreeMap<i32, i64>;
 
@@ -42,9 +45,7 @@ pub(super) async fn controller(cluster: &mut ClusterClient) -> Checked {
         let quorum = cluster.send_to_controller(&describe_request()).await?;
         Ok(metadata_partition(&quorum).map_err(AttemptError::Retriable)?.leader_id.0)
     });
-    let remedy =
-        "start a majority of the controllers, and etcd with consensus=etcd; check the network between them";
-    let leader = leader.await.map_err(|error| Problem::new(error, remedy))?;
+    let leader = leader.await.map_err(|error| Problem::new(error, START_CONTROLLERS))?;
     Ok(Passed::ok(format!("node {leader} is active")))
 }
 
@@ -89,7 +90,8 @@ pub(super) async fn disks(brokers: &[Broker]) -> Checked {
 pub(super) async fn partitions(cluster: &mut ClusterClient) -> Checked {
     let topics = cluster.retry(async |cluster| cluster.topics(None, false).await);
     let mut topics = topics.await.map_err(Problem::unexpected)?;
-    let adding = cluster.retry(adding_replicas).await.map_err(Problem::unexpected)?;
+    let adding =
+        cluster.retry(adding_replicas).await.map_err(|error| Problem::new(error, START_CONTROLLERS))?;
     for topic in &mut topics {
         for partition in &mut topic.partitions {
             let adding = adding.get(&(topic.name.clone(), partition.index));

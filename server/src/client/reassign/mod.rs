@@ -48,6 +48,10 @@ pub(super) async fn run(goal: Goal<'_>, args: &ReassignArgs, runtime: Runtime) -
     let executed = async {
         if let Some(rate) = args.throttle {
             throttle::set(&mut cluster, &brokers, &moves, rate).await?;
+        } else if let Some(topic) = cluster.retry(throttle::throttled_topics).await?.first() {
+            println!(
+                "topic '{topic}' has an earlier throttle, which stays: --throttle replaces it, and removes it at the end"
+            );
         }
         requests::start(&mut cluster, &moves).await?;
         wait(&mut cluster).await?;
@@ -82,6 +86,20 @@ fn moves(original: &Assignments, targets: &Assignments, planned: Assignments) ->
 }
 
 impl Move {
+    /// Returns what the operator has to do if the move waits for a stopped broker.
+    fn obstacle(&self, is_running: impl Fn(&i32) -> bool) -> Option<String> {
+        let Self { topic, index, from, .. } = self;
+        if !from.iter().any(&is_running) {
+            return Some(format!(
+                "{topic}-{index} has no running replica to copy: start one, or delete the topic"
+            ));
+        }
+        let target = self.adding().find(|node| !is_running(node))?;
+        Some(format!(
+            "{topic}-{index} waits for broker {target}: start it, or include it in 'quorate broker drain'"
+        ))
+    }
+
     fn adding(&self) -> impl Iterator<Item = &i32> {
         self.to.iter().filter(|node| !self.from.contains(node))
     }
@@ -115,6 +133,9 @@ async fn wait(cluster: &mut ClusterClient) -> Result<(), String> {
         let mut progress = format!("{} in progress", plural(ongoing.len(), "reassignment"));
         if !stopped.is_empty() {
             progress += &format!("; not running: broker {}", list(stopped));
+        }
+        if let Some(obstacle) = ongoing.iter().find_map(|one| one.obstacle(|node| running.contains(node))) {
+            progress += &format!("; {obstacle}");
         }
         if progress != printed {
             println!("{progress}");

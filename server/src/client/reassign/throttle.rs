@@ -49,7 +49,7 @@ pub(super) async fn remove(cluster: &mut ClusterClient, brokers: &Brokers) -> Re
     alter(cluster, rates(brokers, None).chain(replicas).collect()).await
 }
 
-async fn throttled_topics(cluster: &mut ClusterClient) -> Result<Vec<String>, AttemptError> {
+pub(super) async fn throttled_topics(cluster: &mut ClusterClient) -> Result<Vec<String>, AttemptError> {
     let keys = SIDES.map(|side| text(config_name(side, "replicas")));
     let mut throttled = Vec::new();
     for topics in cluster.topics(None, false).await?.chunks(RESOURCES_PER_REQUEST) {
