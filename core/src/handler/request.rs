@@ -38,6 +38,7 @@ pub struct ConnectionContext {
     pub hello: OnceLock<HelloRequest>,
     /// Name and version of the client's software, set by its ApiVersions request (KIP-511).
     pub software: OnceLock<(String, String)>,
+    pub(super) redirects: parking_lot::Mutex<super::fetch::Redirects>,
 }
 
 impl ConnectionContext {
@@ -55,6 +56,7 @@ impl ConnectionContext {
             peer,
             hello: OnceLock::new(),
             software: OnceLock::new(),
+            redirects: parking_lot::Mutex::default(),
         }
     }
 }

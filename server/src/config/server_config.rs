@@ -342,9 +342,12 @@ impl Reader<'_> {
 
     fn file(&mut self) -> Configs {
         let own = self.settings.all_set().filter(|(key, _)| !key.starts_with(keys::BACKEND_PREFIX));
-        let file = own.map(|(key, setting)| (key.to_owned(), setting.value.clone())).collect();
+        let mut file: Configs = own.map(|(key, setting)| (key.to_owned(), setting.value.clone())).collect();
         if let Some(problem) = configs::flush_conflict(&file, DurabilityLevel::Synced) {
             self.fail("quorate.durability", problem);
+        }
+        if let Some(id) = self.text("node.id").or_else(|| self.text("broker.id")) {
+            file.extend(["node.id", "broker.id"].map(|key| (key.to_owned(), id.clone())));
         }
         self.check_heartbeat_interval();
         file

@@ -116,7 +116,11 @@ fn config_state<'a>(context: &'a RequestContext<'_>, image: &'a Image) -> Config
 }
 
 fn warn_without_effect(plan: &ConfigPlan) {
-    for (name, _, value) in &plan.changes {
+    for (name, _, value) in plan
+        .changes
+        .iter()
+        .filter(|(_, operation, _)| i32::from(*operation) != i32::from(ConfigOperation::Delete))
+    {
         if let (Some(reason), Some(value)) = (ignored_reason(name), value) {
             tracing::warn!("{name}={value} was set and has no effect: {reason}");
         }

@@ -168,3 +168,16 @@ async fn a_follower_outside_of_the_isr_serves_only_the_debugging_replica() {
         assert_eq!(client.call(&list, TIMEOUT).await.unwrap().topics[0].partitions[0].offset, offset);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_that_ignores_redirects_is_served_by_the_leader_for_a_while() {
+    let (cluster, leader, follower) = with_record(rack_aware).await;
+    let (client, request) = (connect(&cluster, leader).await, request(&cluster, follower, 0));
+    let is_served = async || !client.fetch(&request, TIMEOUT).await.unwrap().partitions[0].records.is_empty();
+    for _ in 0..10 {
+        assert!(!is_served().await);
+    }
+    assert!(is_served().await);
+    cluster.clock.sleep(Duration::from_secs(61)).await;
+    assert!(!is_served().await);
+}

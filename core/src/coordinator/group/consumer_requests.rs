@@ -253,6 +253,10 @@ impl ConsumerGroup {
     /// error for a missing offset, and start over.
     pub(super) fn validate_fetch(&self, request: &FetchOffsets, image: &Image) -> Result<(), ErrorCode> {
         let Some((member, epoch)) = &request.member else { return Ok(()) };
+        // Most classic members omit their id as well; @platformatic/kafka omits only the generation.
+        if *epoch < 0 && self.is_classic_member(member) {
+            return Ok(());
+        }
         let validate = self.commit_validator(member, *epoch)?;
         // All offsets include those of partitions that the member does not own.
         let unowned = validate(TopicId::default(), 0);

@@ -7,6 +7,7 @@
 
 mod announcements;
 mod progress_watchers;
+mod redirects;
 mod replica_selector;
 mod session;
 mod sessions;
@@ -22,7 +23,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::sync::oneshot;
 
-pub(super) use self::{replica_selector::DEBUGGING_REPLICA, sessions::FetchSessions};
+pub(super) use self::{redirects::Redirects, replica_selector::DEBUGGING_REPLICA, sessions::FetchSessions};
 use self::{
     replica_selector::ReplicaSelector,
     sessions::{CheckedOut, SessionError},
@@ -86,7 +87,7 @@ pub(super) fn begin(
         Err(SessionError(error)) => return Ok(PendingResponse::Ready(failed(&request, error))),
     };
     let now = handlers.broker.runtime.clock.now();
-    let selector = ReplicaSelector::of(&handlers.broker, &context.listener, &requested, request.version);
+    let selector = ReplicaSelector::of(&handlers.broker, context, &requested, request.version);
     session.get().set_selector(selector, now);
     let wait = Duration::from_millis(u64::try_from(requested.max_wait_ms).unwrap_or(0));
     let bytes_max = bytes_max(handlers, fetcher, &requested);

@@ -3,10 +3,11 @@
 //! A leader redirects a consumer to a follower in its rack. The follower serves it while it is in the ISR and in contact
 //! with the leader; otherwise its error makes the consumer return.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use crate::{
     broker::Broker,
+    handler::ConnectionContext,
     ids::{NodeId, Offset},
     metadata::Image,
     partition::replica::Replica,
@@ -37,7 +38,7 @@ pub(super) enum ReplicaSelector {
 
 pub(super) struct RackSelector {
     rack: String,
-    listener: String,
+    connection: Arc<ConnectionContext>,
     /// `replica.selector.class` is set, and this broker is in another rack.
     redirects: bool,
     /// A leader redirects to no follower whose last request is older. Followers serve for twice as long, so that a consumer
@@ -46,7 +47,12 @@ pub(super) struct RackSelector {
 }
 
 impl ReplicaSelector {
-    pub(super) fn of(broker: &Broker, listener: &str, request: &FetchRequest, version: i16) -> Self {
+    pub(super) fn of(
+        broker: &Broker,
+        connection: &Arc<ConnectionContext>,
+        request: &FetchRequest,
+        version: i16,
+    ) -> Self {
         if request.replica == DEBUGGING_REPLICA && version >= FOLLOWER_FETCH_VERSION {
             return Self::AnyReplica;
         }
@@ -58,7 +64,7 @@ impl ReplicaSelector {
             Duration::from_millis(broker.numeric_setting("replica.fetch.wait.max.ms").unwrap_or_default());
         Self::Rack(RackSelector {
             rack: request.rack.to_string(),
-            listener: listener.to_owned(),
+            connection: connection.clone(),
             redirects: broker.setting("replica.selector.class").is_some()
                 && broker.config.rack.as_deref() != Some(request.rack.as_str()),
             contact_timeout: wait + broker.config.timings.session,
@@ -72,7 +78,10 @@ impl ReplicaSelector {
     pub(super) fn route(&self, broker: &Broker, image: &Image, replica: &Replica, from: Offset) -> Route {
         match self {
             Self::Rack(rack) if replica.progress().leads => {
-                rack.select(image, replica, from).map_or(Route::LeaderOnly, Route::Redirect)
+                let admit = |_: &NodeId| {
+                    rack.connection.redirects.lock().admit(replica.partition, broker.runtime.clock.now())
+                };
+                rack.select(image, replica, from).filter(admit).map_or(Route::LeaderOnly, Route::Redirect)
             }
             Self::Rack(rack) if rack.is_in_sync(broker, image, replica) => Route::AnyReplica,
             Self::AnyReplica => Route::AnyReplica,
@@ -88,7 +97,8 @@ impl RackSelector {
         }
         leader.preferred_read_replica(from, self.contact_timeout, |node| {
             image.brokers.get(&node).is_some_and(|broker| {
-                broker.rack.as_ref() == Some(&self.rack) && broker.endpoint(&self.listener).is_some()
+                broker.rack.as_ref() == Some(&self.rack)
+                    && broker.endpoint(&self.connection.listener).is_some()
             })
         })
     }
