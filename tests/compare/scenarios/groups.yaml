@@ -220,6 +220,7 @@
     member '$1': {_each: ["", unknown], memberId: $1, memberEpoch: 1}
     join a classic group: {groupId: ListGroups0}
     no timeout: {rebalanceTimeoutMs: -1}
+    only a subscription: {rebalanceTimeoutMs: -1, topicPartitions: null}
     no subscription: {subscribedTopicNames: null}
     join with partitions: {topicPartitions: [{topicId: $topicId, partitions: [0]}]}
     empty instance: {instanceId: ""}

@@ -32,7 +32,12 @@ pub(in crate::handler) fn begin(
 ) -> Result<PendingResponse, CloseReason> {
     let requested: ConsumerGroupHeartbeatRequest = request.decode()?;
     if let Err(message) = validate(&requested, request.version) {
-        let response = failed(ErrorCode::INVALID_REQUEST, Some(message.to_owned()));
+        let error = if is_incremental_join(&requested) {
+            ErrorCode::FENCED_MEMBER_EPOCH
+        } else {
+            ErrorCode::INVALID_REQUEST
+        };
+        let response = failed(error, Some(message.to_owned()));
         return Ok(PendingResponse::Ready(request.respond(&response)));
     }
     let mut heartbeat = heartbeat(&requested, context, &request);
@@ -49,6 +54,17 @@ pub(in crate::handler) fn begin(
         };
         request.respond(&response)
     }))
+}
+
+/// librdkafka 2.12 joins with only its subscription if it has unsubscribed during a revocation. INVALID_REQUEST would be
+/// fatal for it; a fenced member sends all fields.
+fn is_incremental_join(requested: &ConsumerGroupHeartbeatRequest) -> bool {
+    let has_subscription =
+        requested.subscribed_topic_names.is_some() || requested.subscribed_topic_regex.is_some();
+    requested.member_epoch == 0
+        && requested.rebalance_timeout_ms == -1
+        && requested.topic_partitions.is_none()
+        && has_subscription
 }
 
 /// Checks what does not depend on the group.
