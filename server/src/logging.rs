@@ -42,8 +42,9 @@ pub(crate) fn start(json: bool, filter: Option<&str>) -> Result<LogFilter, Failu
     let targets: Targets =
         filter.parse().map_err(|error| Failure::config(format!("invalid RUST_LOG: {error}")))?;
     // A misspelt level is parsed as the name of a logger, and must not turn off all others.
-    let root_level = targets.default_level().unwrap_or(LevelFilter::WARN);
-    let (targets, handle) = reload::Layer::new(targets.with_default(root_level));
+    let defaults = Targets::new().with_default(LevelFilter::WARN).with_target("openraft", LevelFilter::OFF);
+    let targets = if targets.default_level().is_some() { targets } else { defaults.with_targets(targets) };
+    let (targets, handle) = reload::Layer::new(targets);
     let filtered = tracing_subscriber::registry().with(targets).with(DuplicateFilter::default());
     let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
     let started = match json {

@@ -57,7 +57,8 @@ impl ServerConfig {
         let rebalance = number("leader.imbalance.check.interval.seconds").map(Duration::from_secs);
         let is_controlled = self.file.get("controlled.shutdown.enable").is_none_or(|text| text != "false");
         Timings {
-            heartbeat: millis("broker.heartbeat.interval.ms", defaults.heartbeat),
+            // The session timeout of the active controller applies, which may be the default.
+            heartbeat: millis("broker.heartbeat.interval.ms", defaults.heartbeat).min(defaults.session / 3),
             session: millis("broker.session.timeout.ms", defaults.session),
             request: millis("request.timeout.ms", defaults.request),
             rebalance: rebalance.unwrap_or(defaults.rebalance),

@@ -158,9 +158,10 @@ fn missing_and_contradictory_values_are_errors_that_name_the_key() {
 }
 
 #[test]
-fn a_long_heartbeat_interval_is_ignored_with_the_default_session_timeout() {
+fn a_long_heartbeat_interval_fits_the_session_timeout_of_every_controller() {
     let config = config("node.id=1\nbroker.heartbeat.interval.ms=2000").unwrap();
-    assert_eq!(config.broker_config().timings.heartbeat, Duration::from_millis(250));
+    assert_eq!(config.broker_config().timings.heartbeat, Duration::from_millis(500));
+    assert_eq!(config.broker_config().timings.session, Duration::from_secs(9), "as in Kafka");
 }
 
 #[test]

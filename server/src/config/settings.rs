@@ -60,7 +60,7 @@ impl Settings {
             errors.extend(outcome.err().map(|problem| ConfigError { origin, problem }));
         }
         gathered.set_default_listeners();
-        gathered.ignore_long_heartbeat_interval();
+        gathered.set_default_session_timeout();
         errors.sort_by(|one, other| one.origin.cmp(&other.origin));
         if errors.is_empty() { Ok(gathered) } else { Err(ConfigErrors(errors)) }
     }
@@ -83,16 +83,15 @@ impl Settings {
         properties.into_iter().map(assignment).collect()
     }
 
-    /// Kafka's default interval is longer than the default session timeout here. The timeout cannot be adapted instead,
-    /// because that of the active controller applies.
-    fn ignore_long_heartbeat_interval(&mut self) {
-        if self.explicit(SESSION_TIMEOUT).is_none()
-            && let Some(problem) = self.heartbeat_conflict()
-            && let Some(Setting { origin, .. }) = self.set.remove(HEARTBEAT_INTERVAL)
+    /// Adapts the default session timeout to a long heartbeat interval, such as Kafka's default.
+    fn set_default_session_timeout(&mut self) {
+        if self.heartbeat_conflict().is_some()
+            && let Some(Setting { value, origin }) = self.explicit(HEARTBEAT_INTERVAL).cloned()
+            && let Ok(interval) = value.parse::<i32>()
         {
-            self.notes.push(format!(
-                "{origin}: {HEARTBEAT_INTERVAL} is ignored: it {problem}. Set both on all nodes"
-            ));
+            // The ratio of Kafka's defaults.
+            let value = (interval.saturating_mul(9) / 2).to_string();
+            self.set.entry(SESSION_TIMEOUT.to_owned()).or_insert(Setting { value, origin });
         }
     }
 

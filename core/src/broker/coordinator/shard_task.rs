@@ -123,7 +123,9 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
                 self.state.send_replace(ShardState::Follower);
                 continue;
             }
-            let pause = if self.apply_available().await.is_ok() { FOLLOW_INTERVAL } else { RETRY_INTERVAL };
+            // The other shards of this thread must not wait for a truncation.
+            let has_failed = !self.replica.is_truncating() && self.apply_available().await.is_err();
+            let pause = if has_failed { RETRY_INTERVAL } else { FOLLOW_INTERVAL };
             let applied = self.position.map(|position| position.next);
             let changed = async {
                 // Of several changes in an interval, only a new role is handled at once.

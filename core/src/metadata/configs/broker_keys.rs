@@ -32,7 +32,7 @@ pub(super) const BROKER_KEYS: &[Key] = &[
         kind: Kind::Int(10, i32::MAX as i64),
         default: Some("250"),
         scope: ConfigScope::ReadOnly,
-        doc: "Interval of the broker's heartbeats to the controller, in milliseconds.",
+        doc: "Interval of the broker's heartbeats to the controller, in milliseconds. Above 500 it counts as 500.",
     },
     Key {
         name: "broker.id",

@@ -9,7 +9,7 @@ impl Replica {
     /// Returns whether the log is in service and has never written anything.
     #[must_use]
     pub fn is_unwritten(&self) -> bool {
-        self.state.lock().is_unwritten()
+        self.lock_unless_truncating().is_ok_and(|state| state.is_unwritten())
     }
 
     /// Ends the service of an unwritten replica, unless it differs from a new one with the state `applied`. Returns

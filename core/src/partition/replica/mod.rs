@@ -325,7 +325,7 @@ impl Replica {
     /// Returns whether the partition was removed from this node.
     #[must_use]
     pub fn is_removed(&self) -> bool {
-        matches!(self.state.lock().role, Role::Removed)
+        self.lock_unless_truncating().is_ok_and(|state| matches!(state.role, Role::Removed))
     }
 
     /// Handles timeouts: removes members of the ISR that have fallen behind, advances the high watermark past replicas

@@ -35,9 +35,15 @@ impl Drop for Truncating<'_> {
 }
 
 impl Replica {
+    /// Returns whether the lock is held for a truncation.
+    #[must_use]
+    pub fn is_truncating(&self) -> bool {
+        self.is_truncating.load(Ordering::Acquire)
+    }
+
     /// Takes the lock. A former leader truncates just when clients with old metadata still send to it.
     pub(super) fn lock_unless_truncating(&self) -> Result<MutexGuard<'_, State>, NotServed> {
-        while !self.is_truncating.load(Ordering::Acquire) {
+        while !self.is_truncating() {
             if let Some(guard) = self.state.try_lock_for(RECHECK_INTERVAL) {
                 return Ok(guard);
             }

@@ -101,7 +101,7 @@ pub(super) async fn partitions(cluster: &mut ClusterClient) -> Checked {
     let mut under_replicated = Vec::new();
     for topic in &topics {
         let is_degraded = |partition: &&PartitionDescription| {
-            partition.leader < 0 || partition.isr.len() < partition.replicas.len()
+            partition.leader < 0 || partition.replicas.iter().any(|node| !partition.isr.contains(node))
         };
         let degraded: Vec<_> = topic.partitions.iter().filter(is_degraded).collect();
         if degraded.is_empty() {

@@ -106,11 +106,10 @@ fn cold_reads_at(level: &str) {
             fadvise(file, 0, None, Advice::DontNeed).expect("the eviction");
         }
     };
-    let beside = |before_each_pass: &(dyn Fn() + Sync), nice| {
+    let beside = |before_each_pass: &(dyn Fn() + Sync)| {
         let is_done = AtomicBool::new(false);
         thread::scope(|scope| {
             scope.spawn(|| {
-                rustix::process::nice(nice).expect("a lower priority");
                 while !is_done.load(Ordering::Relaxed) {
                     before_each_pass();
                     rdkafka(&bootstrap, &[], &["-C", "-t", TOPIC, "-p", "0", "-o", "beginning", "-c", COUNT]);
@@ -121,15 +120,11 @@ fn cold_reads_at(level: &str) {
             p99
         })
     };
-    let (alone, cold, cached) = (load(&cluster, "probe", 1)[0], beside(&evict, 0), beside(&|| {}, 0));
-    // A consumer on another machine takes no processor from the broker and the producer.
-    let remote = beside(&evict, 19);
+    let (alone, cold, cached) = (load(&cluster, "probe", 1)[0], beside(&evict), beside(&|| {}));
     row("alone", alone);
     row("beside a consumer that reads from the page cache", cached);
     row("beside a consumer that reads from the disk", cold);
-    row("the same, the consumer with the lowest CPU priority", remote);
     row("disk/alone", cold / alone);
-    row("disk with the lowest priority/alone", remote / alone);
 }
 
 fn ready(nodes: u32) -> Cluster {
