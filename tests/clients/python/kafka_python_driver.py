@@ -29,9 +29,11 @@ def consume(bootstrap, topic, partition, offset, count):
 
 def subscribe(bootstrap, topic, group, _protocol):
     consumer = KafkaConsumer(topic, bootstrap_servers=bootstrap, group_id=group, auto_offset_reset="earliest")
+    # If it joins without metadata, the client joins again, and never completes that if a poll times out meanwhile.
+    consumer.partitions_for_topic(topic)
     is_open = driver.watch_input()
     while is_open():
-        for record in itertools.chain(*consumer.poll(timeout_ms=100).values()):
+        for record in itertools.chain(*consumer.poll(timeout_ms=1000).values()):
             print(driver.decode(record.value))
     consumer.close()
 

@@ -89,7 +89,9 @@ fn a_loaded_topic_is_drained_and_rebalanced_while_the_controller_is_killed() {
     let acknowledged = check_history(&mut cluster, "reassignment", 12, |cluster| {
         std::thread::scope(|threads| {
             let drain = threads.spawn(|| command(&at, "broker drain 3 --throttle 500000"));
-            wait_for("a copy", TIMEOUT, || (directories(cluster, 1, "large") == 3).then_some(()));
+            wait_for("a copy", TIMEOUT, || {
+                command(&at, "topic describe large").contains("adding").then_some(())
+            });
             let controller = cluster.controller();
             cluster.node(controller).kill();
             cluster.node(controller).start();

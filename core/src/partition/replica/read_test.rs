@@ -59,3 +59,16 @@ async fn a_follower_reports_its_lag_behind_the_high_watermark_until_it_leads() {
     bench.apply_state();
     assert_eq!(follower.traffic.follower_lag(), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn requests_and_timers_do_not_wait_for_a_truncation() {
+    let bench = Bench::new(DurabilityLevel::Synced);
+    let replica = bench.leader();
+    let _held = replica.state.lock();
+    replica.is_truncating.store(true, Ordering::Release);
+    assert_eq!(consume(replica, 0).unwrap_err().error_code(), ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    assert!(matches!(replica.append_as_leader(&batch("a"), Acks::All), Err(ProduceError::NotLeader)));
+    assert!(replica.inspect_log(|_, _| ()).is_err());
+    replica.tick();
+    assert!(!replica.is_unwritten() && !replica.is_removed());
+}

@@ -591,16 +591,3 @@ async fn a_fetch_outside_of_the_log_returns_the_valid_range() {
     assert!(consume(bench.leader(), 1).unwrap().region.is_none(), "the log end is in range");
     assert_eq!(consume(bench.leader(), -1).unwrap_err().error_code(), ErrorCode::OFFSET_OUT_OF_RANGE);
 }
-
-#[tokio::test(start_paused = true)]
-async fn requests_and_timers_do_not_wait_for_a_truncation() {
-    let bench = Bench::new(DurabilityLevel::Synced);
-    let replica = bench.leader();
-    let _held = replica.state.lock();
-    replica.is_truncating.store(true, Ordering::Release);
-    assert_eq!(consume(replica, 0).unwrap_err().error_code(), ErrorCode::NOT_LEADER_OR_FOLLOWER);
-    assert!(matches!(replica.append_as_leader(&batch("a"), Acks::All), Err(ProduceError::NotLeader)));
-    assert!(replica.inspect_log(|_, _| ()).is_err());
-    replica.tick();
-    assert!(!replica.is_unwritten() && !replica.is_removed());
-}
