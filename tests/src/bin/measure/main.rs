@@ -21,7 +21,8 @@ use std::{
 
 use quorate_checker::{ProduceResult, longest_gap};
 use quorate_tests::{
-    cluster::{Backend, Cluster, binary, installed, run, wait_for},
+    cluster::{Backend, Cluster, binary, free_ports, installed, run, wait_for},
+    command::Background,
     etcd::EtcdServer,
     kafka::Kafka,
 };
@@ -29,8 +30,9 @@ use quorate_tests::{
 const REPEATS: usize = 5;
 
 /// The steps by name.
-const STEPS: [(&str, fn()); 16] = [
+const STEPS: [(&str, fn()); 17] = [
     ("start", start),
+    ("dev", dev),
     ("memory", memory),
     ("throughput", throughput),
     ("producer-tool", durability::producer_tool),
@@ -78,6 +80,25 @@ fn start() {
         begun.elapsed().as_secs_f64() * 1e3
     });
     row("start", &ours, &kafka);
+}
+
+fn dev() {
+    println!("`quorate dev` with an empty directory, from its start until it is ready, ms: median (max)");
+    for nodes in ["1", "3"] {
+        let times = samples(|| {
+            let directory = tempfile::tempdir().expect("a temporary directory");
+            let mut command = Command::new(binary());
+            command.args(["dev", "--nodes", nodes, "--port", &free_ports(30).to_string(), "--data-dir"]);
+            command.arg(directory.path().join("data")).stdin(Stdio::null()).stdout(Stdio::piped());
+            let begun = Instant::now();
+            let mut dev = Background(command.spawn().expect("the binary"));
+            let mut lines =
+                BufReader::new(dev.0.stdout.take().expect("a pipe")).lines().map_while(Result::ok);
+            assert!(lines.any(|line| line.starts_with("ready in")), "the cluster has not started");
+            begun.elapsed().as_secs_f64() * 1e3
+        });
+        println!("  {nodes} node(s) {:8.1} ({:.1})", median(&times), times[REPEATS - 1]);
+    }
 }
 
 fn our_failover() {

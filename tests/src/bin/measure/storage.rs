@@ -53,7 +53,7 @@ pub(super) fn restart() {
         println!("{partitions} partitions in use on three nodes");
         let mut cluster = ready(3);
         create_topic(&cluster.bootstrap(), TOPIC, partitions);
-        load(&cluster, "rounds", partitions);
+        load(&cluster.bootstrap(), "rounds", partitions);
         kill_and_stop(&mut cluster, TOPIC, partitions);
         cluster.node(2).start();
         wait_in_sync(&mut cluster);
@@ -115,12 +115,12 @@ fn cold_reads_at(level: &str) {
                     rdkafka(&bootstrap, &[], &["-C", "-t", TOPIC, "-p", "0", "-o", "beginning", "-c", COUNT]);
                 }
             });
-            let p99 = load(&cluster, "probe", 1)[0];
+            let p99 = load(&bootstrap, "probe", 1)[0];
             is_done.store(true, Ordering::Relaxed);
             p99
         })
     };
-    let (alone, cold, cached) = (load(&cluster, "probe", 1)[0], beside(&evict), beside(&|| {}));
+    let (alone, cold, cached) = (load(&bootstrap, "probe", 1)[0], beside(&evict), beside(&|| {}));
     row("alone", alone);
     row("beside a consumer that reads from the page cache", cached);
     row("beside a consumer that reads from the disk", cold);
