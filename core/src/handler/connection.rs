@@ -21,7 +21,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, future::BoxFuture};
 
 use super::{
     Handlers, controller,
@@ -58,7 +58,19 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(600);
 const CONTENDED_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Serves a connection until the peer closes it or violates the protocol, or until `tasks` stop.
-pub async fn serve(
+///
+/// The future is boxed so that its code is compiled with this crate's optimization level, not with the caller's.
+pub fn serve(
+    handlers: Arc<Handlers>,
+    tasks: TaskScope,
+    connection: Connection,
+    peer: SocketAddr,
+    listener: &ListenerConfig,
+) -> BoxFuture<'_, ()> {
+    Box::pin(serve_connection(handlers, tasks, connection, peer, listener))
+}
+
+async fn serve_connection(
     handlers: Arc<Handlers>,
     tasks: TaskScope,
     connection: Connection,
