@@ -23,7 +23,7 @@ use crate::{
     runtime::{Open, is_path_error, read_file},
 };
 
-/// The maximum size of a snapshot: about five million producers.
+/// The maximum size of a snapshot: more than a million producers.
 const SNAPSHOT_BYTES_MAX: u64 = 256 << 20;
 
 /// Recovery reads fewer bytes faster than a snapshot file is replaced.

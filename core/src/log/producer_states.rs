@@ -287,22 +287,26 @@ impl ProducerStates {
         self.entries.values().filter_map(|producer| producer.transaction_start).min()
     }
 
-    /// Encodes Kafka's `.snapshot` file, version 1, with the last batch of each producer. The file is named after the
-    /// log end offset at that time.
+    /// Encodes Kafka's `.snapshot` file, version 1. The file is named after the log end offset at that time.
+    ///
+    /// Kafka writes only the last batch of a producer, and rejects the retry of an earlier one after a restart. Here each
+    /// retained batch has an entry, oldest first. Kafka reads such a file too: it keeps the last entry of a producer.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut entries = Vec::with_capacity(4 + ENTRY_BYTES * self.entries.len());
-        entries.extend_from_slice(&i32::try_from(self.entries.len()).unwrap_or(i32::MAX).to_be_bytes());
+        let count: usize = self.entries.values().map(|producer| producer.batches.len().max(1)).sum();
+        let mut entries = Vec::with_capacity(4 + ENTRY_BYTES * count);
+        entries.extend_from_slice(&i32::try_from(count).unwrap_or(i32::MAX).to_be_bytes());
         for (id, producer) in &self.entries {
-            let last = producer.batches.back();
-            entries.extend_from_slice(&id.0.to_be_bytes());
-            entries.extend_from_slice(&producer.epoch.to_be_bytes());
-            entries.extend_from_slice(&producer.last_sequence().to_be_bytes());
-            entries.extend_from_slice(&last.map_or(-1, |batch| batch.last_offset.0).to_be_bytes());
-            entries.extend_from_slice(&last.map_or(0, |batch| batch.offset_delta).to_be_bytes());
-            entries.extend_from_slice(&producer.last_timestamp.to_be_bytes());
-            entries.extend_from_slice(&producer.coordinator_epoch.to_be_bytes());
-            entries.extend_from_slice(&producer.transaction_start.map_or(-1, |start| start.0).to_be_bytes());
+            for batch in producer.batches.iter().take(producer.batches.len().saturating_sub(1)) {
+                encode_entry(*id, producer, *batch, &mut entries);
+            }
+            let last = producer.batches.back().copied().unwrap_or(NO_BATCH);
+            encode_entry(
+                *id,
+                producer,
+                BatchMetadata { timestamp: producer.last_timestamp, ..last },
+                &mut entries,
+            );
         }
         let mut bytes = VERSION.to_be_bytes().to_vec();
         bytes.extend_from_slice(&crc_fast::crc32_iscsi(&entries).to_be_bytes());
@@ -330,12 +334,37 @@ impl ProducerStates {
         if !tail.is_empty() || usize::try_from(i32::from_be_bytes(*count)) != Ok(entries.len()) {
             return Err(length);
         }
-        Ok(Self { entries: entries.iter().map(|entry| decode_entry(entry)).collect() })
+        let mut producers = Self::default();
+        for (id, mut producer) in entries.iter().map(|entry| decode_entry(entry)) {
+            let earlier = producers.entries.remove(&id).into_iter().flat_map(|earlier| earlier.batches);
+            earlier.rev().take(RETAINED_BATCHES - 1).for_each(|batch| producer.batches.push_front(batch));
+            producers.entries.insert(id, producer);
+        }
+        Ok(producers)
     }
 }
 
 const VERSION: i16 = 1;
 const ENTRY_BYTES: usize = 46;
+
+/// The values of an entry whose producer has no batch in its epoch.
+const NO_BATCH: BatchMetadata = BatchMetadata {
+    last_sequence: NO_SEQUENCE,
+    last_offset: Offset(-1),
+    offset_delta: 0,
+    timestamp: NO_TIMESTAMP,
+};
+
+fn encode_entry(id: ProducerId, producer: &ProducerState, batch: BatchMetadata, bytes: &mut Vec<u8>) {
+    bytes.extend_from_slice(&id.0.to_be_bytes());
+    bytes.extend_from_slice(&producer.epoch.to_be_bytes());
+    bytes.extend_from_slice(&batch.last_sequence.to_be_bytes());
+    bytes.extend_from_slice(&batch.last_offset.0.to_be_bytes());
+    bytes.extend_from_slice(&batch.offset_delta.to_be_bytes());
+    bytes.extend_from_slice(&batch.timestamp.to_be_bytes());
+    bytes.extend_from_slice(&producer.coordinator_epoch.to_be_bytes());
+    bytes.extend_from_slice(&producer.transaction_start.map_or(-1, |start| start.0).to_be_bytes());
+}
 
 fn decode_entry(mut bytes: &[u8]) -> (ProducerId, ProducerState) {
     let id = ProducerId(i64::from_be_bytes(take(&mut bytes)));

@@ -189,7 +189,7 @@ fn a_damaged_snapshot_is_rejected() {
 
 proptest! {
     #[test]
-    fn a_snapshot_keeps_the_last_batch(
+    fn a_snapshot_keeps_every_batch_that_can_be_retried(
         counts in prop::collection::vec((1..100_i32, 0..3_i64), 1..20),
         first in prop_oneof![Just(0), Just(i32::MAX - 200)],
     ) {
@@ -207,7 +207,7 @@ proptest! {
         prop_assert_eq!(read.len(), producers.len());
         for (id, producer) in producers.iter() {
             let kept = read.get(id).unwrap();
-            prop_assert_eq!(kept.batches().last(), producer.batches().last());
+            prop_assert_eq!(kept, producer);
             let next = BatchHeader { producer_id: id, ..batch(0, sequences[usize::try_from(id.0).unwrap()], 1, 0) };
             prop_assert_eq!(read.check(&next), Ok(SequenceCheck::Append));
         }
