@@ -7,8 +7,9 @@ use crate::{
         Command, Image,
         command::{ConfigChange, ConfigOperation, ConfigTarget, NoOp, SetConfigs},
         configs::{
-            AddressLimits, ConfigError, ConfigScope, Configs, Key, affects_flushes, broker_key, broker_keys,
-            broker_setting, client_metrics_keys, conflict, flush_conflict, group_conflict, group_key, items,
+            AddressLimits, ConfigError, ConfigScope, Configs, Key, Kind, affects_flushes, broker_key,
+            broker_keys, broker_setting, client_metrics_keys, conflict, flush_conflict, group_conflict,
+            group_key, items,
             resource_type::{BROKER, CLIENT_METRICS, GROUP, TOPIC},
             topic_key, topic_setting,
         },
@@ -201,8 +202,15 @@ impl ConfigPlanner<'_> {
             ConfigOperation::Append => key.read(value)?,
             _ => items(value).join(","),
         };
+        let own = self.overrides(target).and_then(|configs| configs.get(key.name));
+        // `*` is valid only as the whole list.
+        if operation == ConfigOperation::Append
+            && let Some(own) = own.filter(|own| key.kind == Kind::Replicas && **own != value)
+        {
+            key.read(&items(&format!("{own},{value}")).join(","))?;
+        }
         let mut changes = Vec::with_capacity(2);
-        if !self.overrides(target).is_some_and(|configs| configs.contains_key(key.name)) {
+        if own.is_none() {
             let effective_value = self.effective_value(target, key).unwrap_or_default();
             changes.push(change(key.name, ConfigOperation::Append, effective_value));
         }

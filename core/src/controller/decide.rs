@@ -38,6 +38,15 @@ pub struct Decision {
     pub next: Option<Moment>,
 }
 
+impl Decision {
+    /// Returns whether more preferred leaders may be due than this decision elects.
+    #[must_use]
+    pub fn has_more_elections(&self) -> bool {
+        let is_full = |command: &Command| matches!(command, Command::ElectLeaders(elected) if elected.partitions.len() == ELECTIONS_MAX);
+        self.commands.iter().any(is_full)
+    }
+}
+
 /// Returns the command that opens an epoch.
 #[must_use]
 pub fn controller_up(leading: &Leading, node: NodeId, incarnation: Uuid, host: &str, port: u16) -> Command {

@@ -153,11 +153,11 @@ async fn decide_until_lost(
         applied.borrow_and_update();
         let now = clock.now();
         let rebalance = rebalances && now >= rebalance_at;
-        if now >= rebalance_at {
-            rebalance_at = now.plus(broker.config.timings.rebalance);
-        }
         let image = broker.image_arc();
         let decision = controller::decide(&image, &controller.liveness.lock(), now, rebalance);
+        if now >= rebalance_at && !decision.has_more_elections() {
+            rebalance_at = now.plus(broker.config.timings.rebalance);
+        }
         probe_all(broker, controller, &image, &decision.probe);
         if decision.step_down {
             tracing::warn!(

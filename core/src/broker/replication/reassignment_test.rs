@@ -8,11 +8,15 @@ use crate::{
         cluster_test::{SimulatedCluster, client_identity},
     },
     ids::NodeId,
-    metadata::configs::resource_type::{BROKER, TOPIC},
+    metadata::{
+        Image,
+        configs::resource_type::{BROKER, TOPIC},
+    },
     protocol::bodies::{
-        AlterPartitionReassignmentsRequest, BrokerId, IncrementalAlterConfigsRequest,
+        AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, IncrementalAlterConfigsRequest,
         ListPartitionReassignmentsRequest, RequestBody, UnregisterBrokerRequest,
         alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
+        create_topics_request::CreatableTopic,
         incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
         text, topic_name,
     },
@@ -139,4 +143,23 @@ async fn a_preferred_leader_returns_unless_automatic_rebalances_are_disabled() {
         config.file.insert("auto.leader.rebalance.enable".into(), "false".into());
     };
     assert!(!leads_again_after_a_restart(disabled).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_automatic_rebalance_restores_more_leaders_than_fit_into_a_command() {
+    const INTERVAL: Duration = Duration::from_secs(60);
+    let mut cluster = SimulatedCluster::configured(|config| config.timings.rebalance = INTERVAL).await;
+    let topic = CreatableTopic::default().with_name(topic_name("many")).with_replication_factor(3);
+    let request = CreateTopicsRequest::default().with_topics(vec![topic.with_num_partitions(3300)]);
+    call(&cluster, request.with_timeout_ms(5000)).await;
+    let displaced = |image: &Image| {
+        let partitions = image.topic("many").into_iter().flat_map(|topic| &topic.partitions);
+        partitions.filter(|partition| partition.leader != partition.replicas[0]).count()
+    };
+    let node = if cluster.controller() == 3 { 2 } else { 3 };
+    cluster.kill(node);
+    cluster.until("others lead", |image| displaced(image) == 1100).await;
+    cluster.start(node).await;
+    cluster.clock.sleep(INTERVAL).await;
+    assert_eq!(displaced(&cluster.broker(1).image()), 0);
 }

@@ -27,6 +27,9 @@ const POSTPONED_INTERVAL: Duration = Duration::from_mins(1);
 /// The minimum of `log.cleaner.dedupe.buffer.size` for each thread, as in Kafka.
 const MAP_BYTES_MIN: usize = 1 << 20;
 
+/// Limits `log.cleaner.threads`. Each thread takes file descriptors, which a mistyped value would exhaust on every broker.
+const THREADS_MAX: usize = 64;
+
 /// The state that the threads share.
 pub(crate) struct LogCleaner {
     throttler: Throttler,
@@ -124,7 +127,7 @@ fn start_threads(broker: &Arc<Broker>, count: usize) {
 /// Cleans one log after the other until the node stops, or `log.cleaner.threads` is reduced.
 async fn run(broker: Arc<Broker>, number: usize) {
     while !broker.runtime.tasks.is_stopping() && broker.fatal().borrow().is_none() {
-        let threads = broker.numeric_setting("log.cleaner.threads").unwrap_or(1_usize);
+        let threads = broker.numeric_setting("log.cleaner.threads").unwrap_or(1_usize).min(THREADS_MAX);
         if number >= threads {
             broker.log_cleaner.state.lock().threads.remove(&number);
             return;
@@ -188,13 +191,13 @@ async fn clean(broker: &Broker, replica: &Arc<Replica>, dirty: &DirtyLog, thread
     let bytes_max = broker.numeric_setting("log.cleaner.dedupe.buffer.size").unwrap_or(128 << 20) / threads;
     let load_factor = broker.numeric_setting("log.cleaner.io.buffer.load.factor").unwrap_or(0.9);
     let map = MapLimits { bytes_max: bytes_max.max(MAP_BYTES_MIN), load_factor };
-    cleaner
-        .throttler
-        .set_limit(broker.numeric_setting("log.cleaner.io.max.bytes.per.second").unwrap_or(f64::MAX));
     let begun = clock.now();
     let pass = replica.clean(map, &broker.runtime.rng, &cleaner.throttler);
     // A log whose cleaning panics must not keep this thread from cleaning the others.
-    let result = AssertUnwindSafe(pass).catch_unwind().await.unwrap_or(Err(CleanError::Panicked));
+    let result = tokio::select! { biased;
+        () = update_limit(broker) => Err(CleanError::Stopped),
+        result = AssertUnwindSafe(pass).catch_unwind() => result.unwrap_or(Err(CleanError::Panicked)),
+    };
     let duration = clock.now().since(begun);
     let name = name_of(replica);
     if replica.settings().log.deletes {
@@ -231,6 +234,18 @@ async fn clean(broker: &Broker, replica: &Arc<Replica>, dirty: &DirtyLog, thread
         }
     }
     false
+}
+
+/// Applies the current limit of reads and writes, and each change of it. Never returns.
+async fn update_limit(broker: &Broker) {
+    let mut applied = broker.applied();
+    loop {
+        let limit = broker.numeric_setting("log.cleaner.io.max.bytes.per.second");
+        broker.log_cleaner.throttler.set_limit(limit.unwrap_or(f64::MAX));
+        if applied.changed().await.is_err() {
+            std::future::pending().await
+        }
+    }
 }
 
 fn log_pass((topic, index): &PartitionName, bytes: &CleanedBytes, duration: Duration) {

@@ -10,6 +10,9 @@ use crate::runtime::{Clock, Moment, TaskScope};
 /// Reads and writes that need no pause: a pause for each batch would be too short for the timer.
 const BURST_DURATION: Duration = Duration::from_millis(50);
 
+/// The time after which a pause notices a new limit.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Limits the reads and writes of all cleaner threads together, and interrupts their passes when the node stops.
 pub struct Throttler {
     clock: Clock,
@@ -31,9 +34,12 @@ impl Throttler {
         Self { clock, tasks, state: Mutex::new(state) }
     }
 
-    /// Sets `log.cleaner.io.max.bytes.per.second`.
+    /// Sets `log.cleaner.io.max.bytes.per.second`. A change ends the current pauses.
     pub fn set_limit(&self, bytes_per_second: f64) {
-        self.state.lock().bytes_per_second = bytes_per_second.max(1.0);
+        let (mut state, bytes_per_second) = (self.state.lock(), bytes_per_second.max(1.0));
+        if state.bytes_per_second != bytes_per_second {
+            *state = State { bytes_per_second, busy_until: Moment::default() };
+        }
     }
 
     /// Waits until `bytes` more may have been read or written.
@@ -45,16 +51,19 @@ impl Throttler {
             return Err(CleanError::Stopped);
         }
         let now = self.clock.now();
-        let ahead = {
+        let end = {
             let mut state = self.state.lock();
             let time = Duration::try_from_secs_f64(bytes as f64 / state.bytes_per_second);
             state.busy_until = state.busy_until.max(now).plus(time.unwrap_or(Duration::MAX));
-            state.busy_until.since(now)
+            state.busy_until
         };
-        if ahead <= BURST_DURATION {
-            return Ok(());
+        loop {
+            let ahead = end.min(self.state.lock().busy_until).since(self.clock.now());
+            if ahead <= BURST_DURATION {
+                return Ok(());
+            }
+            self.unless_stopped(self.clock.sleep(ahead.min(RECHECK_INTERVAL))).await?;
         }
-        self.unless_stopped(self.clock.sleep(ahead)).await
     }
 
     /// Waits for `event`.
@@ -66,5 +75,21 @@ impl Throttler {
             () = self.tasks.stopping() => Err(CleanError::Stopped),
             () = event => Ok(()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_limit_ends_a_pause() {
+        let (clock, _) = Clock::simulated(0);
+        let throttler = Throttler::new(clock.clone(), TaskScope::threaded());
+        throttler.set_limit(1.0);
+        let mut pause = Box::pin(throttler.transferred(1 << 20));
+        assert!(clock.timeout(Duration::from_secs(10), &mut pause).await.is_err());
+        throttler.set_limit(f64::MAX);
+        assert!(clock.timeout(2 * RECHECK_INTERVAL, pause).await.is_ok());
     }
 }

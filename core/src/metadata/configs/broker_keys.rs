@@ -221,7 +221,7 @@ pub(super) const BROKER_KEYS: &[Key] = &[
         kind: Kind::Int(1, i32::MAX as i64),
         default: Some("1"),
         scope: ConfigScope::ClusterWide,
-        doc: "Number of threads of the log cleaner.",
+        doc: "Number of threads of the log cleaner; at most 64 are used.",
     },
     Key {
         name: "log.dir",
