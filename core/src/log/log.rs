@@ -18,14 +18,14 @@ use super::{
     partition_dir::DirState,
     prefetch::CachedTail,
     recent_batches::RecentBatches,
-    scan::ScanError,
+    scan::{BatchScanner, SCAN_BYTES, ScanError},
     segment::Segment,
     wal::{WalNumber, WalReleases},
 };
 use crate::{
     ids::{LeaderEpoch, Offset},
     protocol::fetch_response::EpochEndOffset,
-    runtime::{Clock, Disk},
+    runtime::{Clock, Disk, Moment},
 };
 
 /// Dependencies that the logs of a node share.
@@ -137,6 +137,8 @@ pub struct Log {
     /// Counts replacements of segments by the log cleaner.
     pub(super) replacements: u64,
     pub(super) cached: CachedTail,
+    /// The verified ranges of all segments are from after this time.
+    pub(super) verified_since: Moment,
     /// Bytes appended since the recovery point was raised.
     pub(super) bytes_past_recovery_point: u64,
     pub(super) recent: RecentBatches,
@@ -325,6 +327,17 @@ impl Log {
         DiskFailure { path: self.files.dir.clone(), source }
     }
 
+    /// Closes the files of a log that is about to be deleted, without a sync. An open file would keep its disk space for as
+    /// long as the log is referenced, for example by an abandoned fetch session.
+    pub fn close_files(&mut self) {
+        for segment in &mut self.segments {
+            segment.close(&self.files);
+            if let Some(unsynced) = &mut segment.unsynced {
+                unsynced.file = None;
+            }
+        }
+    }
+
     /// Marks the log as that of a future replica, whose half-changed files do not fail its log directory.
     #[must_use]
     pub fn into_future(mut self) -> Self {
@@ -335,6 +348,12 @@ impl Log {
     /// Converts a failed scan of segment `at`. An invalid batch takes the log out of service.
     pub(super) fn handle_scan_error(&mut self, at: usize, error: ScanError) -> SegmentError {
         let (position, reason) = match error {
+            ScanError::Io(source)
+                if source.kind() == io::ErrorKind::UnexpectedEof
+                    && let Some(position) = self.first_cut_batch(at) =>
+            {
+                (position, source.to_string())
+            }
             ScanError::Io(source) => {
                 if source.kind() == io::ErrorKind::NotFound {
                     self.mark_inaccessible(&source);
@@ -353,12 +372,28 @@ impl Log {
         SegmentError::Damaged(damage)
     }
 
+    /// The position of the first incomplete batch, if the file of a segment has become shorter.
+    fn first_cut_batch(&self, at: usize) -> Option<u32> {
+        let segment = self.segments.get(at)?;
+        let file = segment.file(&self.files).ok()?;
+        let length = u32::try_from(file.len().ok()?).ok().filter(|length| *length < segment.size())?;
+        let mut scan = BatchScanner::new(&*file, 0, length, SCAN_BYTES);
+        loop {
+            match scan.next() {
+                Ok(Some(_)) => {}
+                Ok(None) => return Some(length),
+                Err(ScanError::Corrupt { position, .. }) => return Some(position),
+                Err(ScanError::Io(_)) => return None,
+            }
+        }
+    }
+
     /// The offset that should follow at a position: the one after the previous batch.
     fn offset_at(&self, at: usize, position: u32) -> Offset {
         let Some(segment) = self.segments.get(at) else { return self.start };
         let mut offset = segment.base();
         let Ok(file) = segment.file(&self.files) else { return offset };
-        let mut scan = super::scan::BatchScanner::new(&*file, 0, segment.size(), super::scan::SCAN_BYTES);
+        let mut scan = BatchScanner::new(&*file, 0, segment.size(), SCAN_BYTES);
         while let Ok(Some((found, header))) = scan.next() {
             if found >= position {
                 break;
@@ -379,11 +414,8 @@ pub(super) enum SegmentError {
 }
 
 impl Drop for Log {
-    /// Closes the cached files, so that a deleted partition holds no descriptor.
     fn drop(&mut self) {
-        for segment in &self.segments {
-            segment.close(&self.files);
-        }
+        self.close_files();
     }
 }
 

@@ -1,19 +1,25 @@
 //! Reads old batches and their indexes into the page cache and verifies their checksums, without the replica's lock. The
 //! read that follows under the lock, and `sendfile` on a network thread, then wait for no disk.
 
+use std::{io, time::Duration};
+
 use super::{
     LeaderEpochCache, Log, LogConfig,
     files::Files,
     scan::ScanError,
     segment::{BatchPosition, Segment},
+    verified_ranges::VerifiedRanges,
 };
-use crate::ids::Offset;
+use crate::{ids::Offset, runtime::Moment};
 
 /// Up to twice as many bytes at the end of a log count as cached.
 const CACHED_BYTES: u64 = 16 << 20;
 
 /// One byte is read at this distance, to wait for the read-ahead without copying the batches.
 const PROBE_BYTES: u64 = 64 << 10;
+
+/// Checksums are verified again after this time, because the batches may have left the page cache and come from the disk.
+const VERIFICATION_LIFETIME: Duration = Duration::from_secs(60);
 
 /// Estimates the end of a log that is in the page cache, because it was written recently.
 #[derive(Clone, Copy, Debug, Default)]
@@ -36,7 +42,8 @@ pub enum PrefetchTarget {
     MaxTimestampOfLog,
 }
 
-/// Works on copies of the segments, with read-only files. Errors are left to the read that follows.
+/// Works on copies of the segments, with read-only files. The read that follows an error verifies the batches again, and
+/// handles it.
 pub struct Prefetch {
     target: PrefetchTarget,
     /// Each with the offset where it ends.
@@ -44,10 +51,14 @@ pub struct Prefetch {
     files: Files,
     config: LogConfig,
     epochs: LeaderEpochCache,
-    /// The numbers of truncations and of replacements by the log cleaner: both change the bytes of segments.
-    version: (u64, u64),
+    version: SegmentsVersion,
     log_start: Offset,
+    has_failed: bool,
 }
+
+/// The numbers of truncations and of replacements by the log cleaner, which change the bytes of segments, and the start of the
+/// verified ranges.
+type SegmentsVersion = (u64, u64, Moment);
 
 impl Log {
     /// Batches from this offset on are expected in the page cache. Reads below need a [`Prefetch`].
@@ -73,7 +84,10 @@ impl Log {
 
     /// Returns `None` if the log has no batch to read.
     #[must_use]
-    pub fn begin_prefetch(&self, target: PrefetchTarget) -> Option<Prefetch> {
+    pub fn begin_prefetch(&mut self, target: PrefetchTarget) -> Option<Prefetch> {
+        if self.clock.now().since(self.verified_since) >= VERIFICATION_LIFETIME {
+            self.clear_verified();
+        }
         let (first, count) = match target {
             _ if self.unusable.is_some() || self.start == self.end => return None,
             PrefetchTarget::Batches { from, .. } => (self.segment_of(from), 1),
@@ -89,14 +103,18 @@ impl Log {
             config: self.config,
             epochs: self.epochs.clone(),
             log_start: self.start,
-            version: (self.truncations, self.replacements),
+            version: self.segments_version(),
+            has_failed: false,
         })
     }
 
     /// Records the verified checksums, unless the segments have changed since.
     pub fn finish_prefetch(&mut self, prefetch: Prefetch) {
-        if prefetch.version != (self.truncations, self.replacements) {
+        if prefetch.version != self.segments_version() {
             return;
+        }
+        if prefetch.has_failed {
+            return self.clear_verified();
         }
         for (copy, _) in prefetch.segments {
             let at = self.segment_of(copy.base());
@@ -105,12 +123,23 @@ impl Log {
             }
         }
     }
+
+    fn segments_version(&self) -> SegmentsVersion {
+        (self.truncations, self.replacements, self.verified_since)
+    }
+
+    fn clear_verified(&mut self) {
+        self.verified_since = self.clock.now();
+        self.segments.iter_mut().for_each(|segment| segment.verified = VerifiedRanges::default());
+    }
 }
 
 impl Prefetch {
     /// Blocks until the batches are in the page cache. Returns their size.
     pub fn run(&mut self) -> u32 {
-        self.load().unwrap_or(0)
+        let loaded = self.load();
+        self.has_failed = loaded.is_err();
+        loaded.unwrap_or(0)
     }
 
     fn load(&mut self) -> Result<u32, ScanError> {
@@ -142,7 +171,9 @@ impl Prefetch {
             file.read_ahead(start, 2 * length);
             segment.verify(files, position..position + bytes, *limit, epochs)?;
             for probe in 1..=length.div_ceil(PROBE_BYTES) {
-                file.read_at(&mut [0], start + (probe * PROBE_BYTES).min(length) - 1)?;
+                if file.read_at(&mut [0], start + (probe * PROBE_BYTES).min(length) - 1)? == 0 {
+                    return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+                }
             }
             return Ok(bytes);
         }

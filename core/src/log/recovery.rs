@@ -109,6 +109,7 @@ impl Log {
             synced_epochs: None,
             replacements: 0,
             cached: CachedTail::default(),
+            verified_since: context.clock.now(),
             bytes_past_recovery_point: 0,
             recent: RecentBatches::default(),
             bytes_past_snapshot: 0,

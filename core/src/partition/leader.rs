@@ -357,11 +357,16 @@ impl LeaderState {
             .filter(|node| !self.in_sync.may_contain(*node) && self.could_join(*node, high_watermark));
         let candidates: Nodes = candidates.collect();
         if !candidates.is_empty() {
-            self.position_checks = self.position_checks.wrapping_add(1);
+            self.request_positions();
         }
     }
 
-    /// Returns a counter of the requests of [`Self::check_positions`].
+    /// Makes the live fetch sessions of all followers report their positions again.
+    pub fn request_positions(&mut self) {
+        self.position_checks = self.position_checks.wrapping_add(1);
+    }
+
+    /// Returns a counter of the calls of [`Self::request_positions`].
     #[must_use]
     pub fn position_checks(&self) -> u32 {
         self.position_checks

@@ -10,11 +10,11 @@ use crate::{
     partition::follower::{ReplicationError, check_replicated, high_watermark},
     protocol::{
         batch::{BatchHeader, MemoryRecords},
-        fetch_response::EpochEndOffset,
+        fetch_response::{EpochEndOffset, FetchedPartition},
     },
 };
 
-use super::{Replica, Role, State};
+use super::{Replica, Role, State, truncate::Truncating};
 
 /// Fetch position of a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +43,23 @@ pub struct FetchedData<'a> {
     pub removed_tombstones_end: Option<Offset>,
     /// The cleaned end of the log with these records.
     pub cleaned_end: Option<EpochEndOffset>,
+}
+
+impl<'a> FetchedData<'a> {
+    /// Returns the data of a response with these `records`.
+    #[must_use]
+    pub fn of(fetched: &FetchedPartition, records: &'a [u8]) -> Self {
+        let FetchedPartition { high_watermark, log_start, removed_tombstones_end, cleaned_end, .. } =
+            *fetched;
+        Self { records, high_watermark, log_start, removed_tombstones_end, cleaned_end }
+    }
+
+    /// Returns the first batch if `offset` is inside of it. Its append begins with a truncation.
+    #[must_use]
+    pub fn batch_around(&self, offset: Offset) -> Option<BatchHeader> {
+        let first = BatchHeader::parse(self.records).ok();
+        first.filter(|first| first.base_offset < offset && first.next_offset() > offset)
+    }
 }
 
 #[derive(Debug, Error)]
@@ -103,9 +120,7 @@ impl Replica {
         position: &Position,
         response: &FetchedData<'_>,
     ) -> Result<(), FollowError> {
-        let first = BatchHeader::parse(response.records).ok();
-        let first = first
-            .filter(|first| first.base_offset < position.offset && first.next_offset() > position.offset);
+        let first = response.batch_around(position.offset);
         let from = first.map_or(position.offset, |first| first.base_offset);
         // Checksums are computed without the lock, because nothing else appends to a follower.
         let records = check_replicated(response.records, from, position.last_epoch, position.leader_epoch)?;
@@ -121,6 +136,7 @@ impl Replica {
             return Err(FollowError::DiskFull);
         }
         if let Some(first) = first {
+            let _truncating = Truncating::begin(self);
             state.begin_inside_batch(&first)?;
         }
         if let Some(end) = response.removed_tombstones_end {

@@ -110,6 +110,8 @@ pub struct Progress {
     pub cached_start: Offset,
     /// Changes when a leader requests the positions of its followers, see [`LeaderState::check_positions`].
     pub position_checks: u32,
+    /// The number of truncations. While it is the same, every appended batch has its offsets.
+    pub truncations: u64,
 }
 
 impl Progress {
@@ -305,19 +307,24 @@ impl Replica {
         if settings.unclean_election && !self.settings.load().unclean_election {
             guard.damage_recovery.retry_withdrawal();
         }
-        self.settings.store(settings.clone());
+        let before = self.settings.swap(settings.clone());
         guard.log.reconfigure(settings.log);
         if let Role::Leader(leader) = &mut guard.role {
             leader.reconfigure(settings.leader);
+            // The ack end offsets of the followers have another meaning now.
+            if before.is_synced() != settings.is_synced() {
+                leader.request_positions();
+            }
         }
         self.advance_and_notify(guard, self.clock.now());
     }
 
-    /// Ends the replica's service after the partition was removed, and wakes its watchers. Log regions that were
-    /// returned before stay readable.
+    /// Ends the replica's service after the partition was removed, closes its files, and wakes its watchers. Log regions
+    /// that were returned before stay readable.
     pub fn mark_removed(self: &Arc<Self>) {
         let mut guard = self.state.lock();
         guard.role = Role::Removed;
+        guard.log.close_files();
         self.enqueue(&self.in_fetch_updates, &self.queues.fetch_updates);
         self.publish(&guard);
     }
@@ -459,6 +466,7 @@ impl State {
             synced_end: self.log.synced_end(),
             cached_start: self.log.cached_start(),
             position_checks: leader.map_or(0, |leader| leader.position_checks()),
+            truncations: self.log.truncations(),
         }
     }
 

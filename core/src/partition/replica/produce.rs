@@ -39,6 +39,8 @@ pub struct AppendedBatch {
     pub append_time_ms: Option<i64>,
     pub log_start: Offset,
     pub leader_epoch: LeaderEpoch,
+    /// See [`Progress::truncations`].
+    pub truncations: u64,
     /// The producer has retried a batch that was in the log (KIP-98).
     pub is_duplicate: bool,
     /// The disk lags behind the producers: the acknowledgement also waits for the leader's sync.
@@ -93,7 +95,7 @@ impl ProduceError {
 /// The batch was appended, but not acknowledged. It may still be replicated.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum AckError {
-    #[error("the leader epoch ended before the batch was replicated")]
+    #[error("the leadership ended before the batch was replicated")]
     NotLeader,
     #[error("the batch was appended, but then the ISR became smaller than min.insync.replicas")]
     NotEnoughReplicas,
@@ -181,16 +183,17 @@ impl Replica {
 
     /// Waits until a batch is acknowledged with `acks`. The caller sets the timeout. The future is cancel safe.
     ///
+    /// The wait continues in a new epoch of the same leader, which a reassignment begins. The batch is still in the log, so a
+    /// retry without idempotence would duplicate it.
+    ///
     /// # Errors
     /// [`AckError`]: the outcome of the batch is unknown.
     pub async fn acknowledged(&self, written: &AppendedBatch, acks: Acks) -> Result<(), AckError> {
-        let epoch = written.leader_epoch;
-        let leads = |progress: &Progress| progress.leads && progress.leader_epoch == epoch;
-        let is_synced = self.settings.load().is_synced();
+        let leads = |progress: &Progress| progress.leads && progress.truncations == written.truncations;
         let has_arrived = |progress: &Progress| match acks {
             _ if written.is_throttled && progress.synced_end < written.end => false,
             Acks::None => true,
-            Acks::Leader => !is_synced || progress.synced_end >= written.end,
+            Acks::Leader => progress.synced_end >= written.end || !self.settings.load().is_synced(),
             Acks::All => progress.high_watermark >= written.end,
         };
         let mut watch = self.watch();
@@ -231,6 +234,7 @@ impl State {
             append_time_ms: is_log_append_time.then_some(produced.header.max_timestamp),
             log_start: self.log.start_offset(),
             leader_epoch,
+            truncations: self.log.truncations(),
             is_duplicate: false,
             is_throttled: false,
         };

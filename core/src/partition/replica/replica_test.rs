@@ -1,5 +1,6 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
+use futures_util::FutureExt as _;
 use smallvec::smallvec;
 
 use crate::{
@@ -282,6 +283,55 @@ async fn acknowledgements_fail_when_the_leader_epoch_ends() {
     bench.elect(NODES[1], &NODES);
     bench.apply_state();
     assert_eq!(waiting.await, Err(AckError::NotLeader));
+}
+
+#[tokio::test(start_paused = true)]
+async fn acknowledgements_continue_in_the_next_epoch_of_the_same_leader() {
+    let mut bench = Bench::new(DurabilityLevel::Synced);
+    let written = bench.leader().append_as_leader(&batch("a"), Acks::All).unwrap();
+    bench.elect(NODES[0], &NODES);
+    bench.apply_state();
+    assert_eq!(bench.leader().acknowledged(&written, Acks::All).now_or_never(), None);
+    bench.catch_up().await;
+    assert_eq!(bench.leader().acknowledged(&written, Acks::All).await, Ok(()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_truncated_batch_is_not_acknowledged_when_its_replica_leads_again() {
+    let mut bench = Bench::new(DurabilityLevel::Synced);
+    let written = bench.leader().append_as_leader(&batch("a"), Acks::All).unwrap();
+    for (leader, value) in [(NODES[1], "b"), (NODES[0], "c")] {
+        bench.elect(leader, &NODES);
+        bench.apply_state();
+        bench.leader().append_as_leader(&batch(value), Acks::All).unwrap();
+        bench.catch_up().await;
+    }
+    assert_eq!(bench.leader().acknowledged(&written, Acks::All).await, Err(AckError::NotLeader));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_of_the_durability_requests_the_positions_of_the_followers() {
+    let mut bench = Bench::new(DurabilityLevel::Synced);
+    let leader = bench.leader().clone();
+    let written = leader.append_as_leader(&batch("a"), Acks::Leader).unwrap();
+    let mut waiting = Box::pin(leader.acknowledged(&written, Acks::Leader));
+    assert_eq!(waiting.as_mut().now_or_never(), None);
+    let checks = leader.progress().position_checks;
+    bench.settings.durability = DurabilityLevel::Replicated;
+    leader.reconfigure(bench.settings);
+    assert_ne!(leader.progress().position_checks, checks);
+    assert_eq!(waiting.now_or_never(), Some(Ok(())), "no sync will follow");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removed_replica_has_no_open_files_although_a_fetch_session_keeps_it() {
+    let bench = Bench::new(DurabilityLevel::Replicated);
+    bench.leader().append_as_leader(&batch("a"), Acks::All).unwrap();
+    let request =
+        crate::log::ReadRequest { from: Offset(0), below: Offset(1), max_bytes: 0, at_least_one: true };
+    let region = bench.leader().with_log(|log, _| log.read(request).unwrap().region.unwrap());
+    bench.leader().mark_removed();
+    assert_eq!(Arc::strong_count(&region.file), 1);
 }
 
 #[tokio::test(start_paused = true)]

@@ -19,10 +19,10 @@ use crate::{
 const RECHECK_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Marks a replica as truncating until it is dropped. Exists only while the lock is held.
-struct Truncating<'a>(&'a Replica);
+pub(super) struct Truncating<'a>(&'a Replica);
 
 impl<'a> Truncating<'a> {
-    fn begin(replica: &'a Replica) -> Self {
+    pub(super) fn begin(replica: &'a Replica) -> Self {
         replica.is_truncating.store(true, Ordering::Release);
         Self(replica)
     }

@@ -358,14 +358,7 @@ impl PartitionState {
     fn follow(&self, requested: &Position, fetched: &FetchedPartition) -> Result<(), FollowError> {
         // Records from a connection are in memory.
         let records = fetched.records.to_bytes().unwrap_or_default();
-        let response = FetchedData {
-            records: &records,
-            high_watermark: fetched.high_watermark,
-            log_start: fetched.log_start,
-            removed_tombstones_end: fetched.removed_tombstones_end,
-            cleaned_end: fetched.cleaned_end,
-        };
-        self.replica.append_as_follower(requested, &response)
+        self.replica.append_as_follower(requested, &FetchedData::of(fetched, &records))
     }
 }
 

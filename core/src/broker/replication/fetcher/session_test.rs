@@ -8,10 +8,10 @@ use crate::{
     metadata::image::Partition,
     partition::{replica::WorkQueues, settings::Settings},
     protocol::{builder::BatchBuilder, compression::Codec},
-    runtime::{Clock, Rng, simulated::SimulatedDisk},
+    runtime::{Clock, Rng, TaskScope, simulated::SimulatedDisk},
 };
 
-use super::*;
+use super::{super::truncation, *};
 
 const LEADER: NodeId = NodeId(2);
 const OWN: (NodeId, BrokerEpoch) = (NodeId(1), BrokerEpoch(100));
@@ -202,4 +202,22 @@ async fn a_session_that_the_leader_closed_is_reopened_with_a_full_request() {
     let lost = FetchResponse::failed(ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
     let lost = session.handle_response(third.positions, lost, NOW);
     assert_eq!(lost, Err(SessionLost(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_that_starts_inside_of_a_batch_is_truncated_on_another_thread() {
+    let replica = follower(0, LEADER);
+    replica.truncate_fully_and_start_at(&replica.position().unwrap(), Offset(1), false).unwrap();
+    let mut session = session(&[&replica]);
+    let sent = session.next_request(OWN, &LIMITS, NOW);
+    let batch = BatchBuilder::new(Codec::None.into()).position(Offset(0), LeaderEpoch(1));
+    let batch = batch.simple(0, None, None).simple(0, None, None).build().unwrap();
+    let mut fetched = failed(&replica, ErrorCode::NONE);
+    (fetched.high_watermark, fetched.log_start) = (Offset(2), Offset(1));
+    fetched.records = bytes::Bytes::from(batch).into();
+    session.handle_response(sent.positions, response(9, vec![fetched]), NOW).unwrap();
+    assert_eq!(replica.progress().log_end, Offset(1));
+    let results = truncation::run_all(&TaskScope::threaded(), session.take_truncations()).await;
+    assert!(matches!(results[..], [(_, Ok(()))]));
+    assert_eq!((replica.progress().log_start, replica.progress().log_end), (Offset(1), Offset(2)));
 }

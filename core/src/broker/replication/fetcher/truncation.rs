@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 
 use crate::{
     ids::{Offset, PartitionId},
-    partition::replica::{FollowError, Position, Replica},
+    partition::replica::{FetchedData, FollowError, Position, Replica},
     protocol::{
         errors::ErrorCode,
         fetch_response::{EpochEndOffset, FetchedPartition},
@@ -26,7 +27,12 @@ pub(super) struct Truncation {
 
 enum Target {
     Diverging(EpochEndOffset),
-    LeaderStart { offset: Offset, lacks_tombstones: bool },
+    LeaderStart {
+        offset: Offset,
+        lacks_tombstones: bool,
+    },
+    /// The leader's log starts inside of the first batch of this response, which is appended after the truncation.
+    FirstBatch(Box<FetchedPartition>),
 }
 
 impl Truncation {
@@ -37,6 +43,9 @@ impl Truncation {
         fetched: &FetchedPartition,
     ) -> Option<Self> {
         let target = match fetched.error {
+            ErrorCode::NONE if starts_inside_batch(&requested, fetched) => {
+                Target::FirstBatch(Box::new(fetched.clone()))
+            }
             ErrorCode::NONE => Target::Diverging(fetched.diverging?),
             ErrorCode::OFFSET_OUT_OF_RANGE if fetched.log_start >= Offset(0) => Target::LeaderStart {
                 offset: fetched.log_start,
@@ -53,9 +62,19 @@ impl Truncation {
             Target::LeaderStart { offset, lacks_tombstones } => {
                 self.replica.truncate_fully_and_start_at(&self.requested, offset, lacks_tombstones)
             }
+            Target::FirstBatch(fetched) => {
+                let records = fetched.records.to_bytes().unwrap_or_default();
+                self.replica.append_as_follower(&self.requested, &FetchedData::of(&fetched, &records))
+            }
         };
         (self.replica.partition, result)
     }
+}
+
+fn starts_inside_batch(requested: &Position, fetched: &FetchedPartition) -> bool {
+    let has_batch =
+        |records: Bytes| FetchedData::of(fetched, &records).batch_around(requested.offset).is_some();
+    requested.log_start == requested.offset && fetched.records.to_bytes().is_ok_and(has_batch)
 }
 
 /// Returns the results once all truncations have ended. The session must not append to their logs meanwhile.

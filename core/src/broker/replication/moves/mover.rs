@@ -111,6 +111,7 @@ impl<'a> Mover<'a> {
         if !is_moved {
             return committed;
         }
+        self.request.replica.with_log(|log, _| log.close_files());
         self.dir.delete_source(&self.request.source);
         Ok(())
     }
