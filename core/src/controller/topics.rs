@@ -14,7 +14,7 @@ use crate::{
         settings::cluster_durability,
         version::{self, MetadataVersion},
     },
-    protocol::errors::ErrorCode,
+    protocol::{errors::ErrorCode, topics::NAME_LENGTH_MAX},
     runtime::Rng,
 };
 
@@ -22,8 +22,6 @@ use crate::{
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Maximum number of partitions per request, as in Kafka.
 const PARTITIONS_MAX: usize = 10_000;
-/// Maximum length of a topic name. A partition's directory name appends the partition index.
-const NAME_LENGTH_MAX: usize = 249;
 /// Maximum number of replicas in a manual assignment.
 const REPLICAS_MAX: usize = 1000;
 

@@ -21,6 +21,7 @@ use crate::{
             metadata_response::*, text, topic_name,
         },
         errors::ErrorCode,
+        topics::NAME_LENGTH_MAX,
     },
 };
 
@@ -211,9 +212,12 @@ fn unknown(requested: &MetadataRequestTopic, error: ErrorCode) -> MetadataRespon
 
 /// True for a valid topic name.
 pub(super) fn is_topic_name(name: &str) -> bool {
-    const LENGTH_MAX: usize = 249;
     let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
-    !name.is_empty() && name.len() <= LENGTH_MAX && name != "." && name != ".." && name.chars().all(legal)
+    !name.is_empty()
+        && name.len() <= NAME_LENGTH_MAX
+        && name != "."
+        && name != ".."
+        && name.chars().all(legal)
 }
 
 /// Describes topics in a version of the response, with the endpoints of a listener.

@@ -315,3 +315,83 @@ async fn an_emptied_log_does_not_end_in_an_older_epoch() {
         "the leader would return 60 as the end of epoch 1, and the log would be truncated"
     );
 }
+
+fn prefetch_and_read(log: &mut Log, from: i64) -> Result<FetchDataInfo, ReadError> {
+    let target = PrefetchTarget::Batches { from: Offset(from), max_bytes: 1000 };
+    let mut prefetch = log.begin_prefetch(target).unwrap();
+    prefetch.run();
+    log.finish_prefetch(prefetch);
+    log.read(read_request(from))
+}
+
+#[tokio::test(start_paused = true)]
+async fn damage_of_batches_that_this_process_has_written_is_detected() {
+    for is_cut in [false, true] {
+        let bench = Bench::new(1);
+        let (mut log, _) = bench.open(RecoveryOptions::unknown());
+        fill(&mut log, 120);
+        sync(&mut log, SyncScope::Full).await;
+        prefetch_and_read(&mut log, 0).unwrap();
+        if is_cut {
+            bench.disk.open(&segment(0), Open::Write).unwrap().set_len(121 * 2 + 80).unwrap();
+        } else {
+            bench.disk.flip_bit(&segment(0), 121 * 2 + 80, 3).unwrap();
+            bench.context.clock.sleep(std::time::Duration::from_secs(60)).await;
+        }
+        let Err(ReadError::Unusable(Unusable::Damaged(damage))) = prefetch_and_read(&mut log, 0) else {
+            panic!("a damaged batch was served")
+        };
+        assert_eq!((damage.offset, damage.position), (Offset(6), 242));
+        assert_eq!(log.truncate_at_damage().unwrap(), Offset(6));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_disk_without_space_for_index_entries_leaves_the_log_in_service() {
+    let mut bench = Bench::new(1);
+    bench.config = LogConfig { index_interval_bytes: 0, ..LogConfig::default() };
+    let (mut log, _) = bench.open(RecoveryOptions::unknown());
+    fill(&mut log, 3);
+    for base in (3..300).step_by(3) {
+        bench.disk.set_capacity(Some(bench.disk.used_bytes() + 121));
+        append(&mut log, &[&batch(base, 3, 1, 1000 + base, 60)]).unwrap();
+    }
+    bench.disk.set_capacity(None);
+    assert_eq!(sync(&mut log, SyncScope::Full).await, Offset(300));
+    assert_eq!(read_all(&mut log, 150, 300).len(), 50 * 121);
+}
+
+#[tokio::test(start_paused = true)]
+async fn retention_deletes_the_sealed_segments_of_a_full_disk() {
+    let mut bench = Bench::new(1);
+    bench.config.retention_ms = Some(1);
+    let (mut log, _) = bench.open(RecoveryOptions::unknown());
+    fill(&mut log, 120);
+    bench.disk.set_capacity(Some(0));
+    log.prepare_deletion(i64::MAX, Offset(120)).unwrap();
+    log.delete_old_segments(i64::MAX, Offset(120)).unwrap();
+    assert_eq!(log.segment_count(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_empty_index_of_one_large_batch_is_not_rebuilt() {
+    let mut bench = Bench::new(1);
+    let (mut log, _) = bench.open(RecoveryOptions::unknown());
+    for base in 0..3 {
+        append(&mut log, &[&batch(base, 1, 1, 1000, 1500)]).unwrap();
+    }
+    sync(&mut log, SyncScope::Full).await;
+    bench.disk.inject("index", Fault::FailSync, u32::MAX);
+    let (mut log, _) = bench.crash(log, Crash::Process, known(3));
+    assert_eq!(read_all(&mut log, 0, 3).len(), 3 * 1561);
+    assert_eq!(bench.disk.failed_syncs(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_without_space_for_a_batch_does_not_access_the_disk() {
+    let bench = Bench::new(1);
+    let (mut log, _) = bench.open(RecoveryOptions::unknown());
+    fill(&mut log, 120);
+    bench.disk.inject("orders", Fault::FailRead, u32::MAX);
+    assert!(log.read(ReadRequest { max_bytes: 0, at_least_one: false, ..read_request(0) }).unwrap().has_more);
+}

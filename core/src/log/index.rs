@@ -118,14 +118,8 @@ impl Indexes {
     }
 
     /// Opens the indexes; `None` if a file is missing or fails Kafka's sanity check: its length is not a multiple of the
-    /// entry size, or the last entry lies outside of the segment. An offset index without entries for more than
-    /// `interval_bytes` is rejected as well, since every lookup would scan the segment.
-    pub(super) fn open(
-        base: Offset,
-        files: &Files,
-        log_bytes: u32,
-        interval_bytes: u32,
-    ) -> io::Result<Option<Self>> {
+    /// entry size, or the last entry lies outside of the segment.
+    pub(super) fn open(base: Offset, files: &Files, log_bytes: u32) -> io::Result<Option<Self>> {
         let Some(found) = Self::open_unchecked(base, files)? else { return Ok(None) };
         let is_whole = |kind, entry| {
             Ok::<_, io::Error>(entries(files, base, kind, entry)?.is_some_and(|(_, rest)| rest == 0))
@@ -136,10 +130,7 @@ impl Indexes {
             return Ok(None);
         }
         let last = found.offsets.last(files, base)?.map(OffsetEntry::decode);
-        let sane = match last {
-            Some(last) => last.position < log_bytes && last.offset <= i32::MAX as u32,
-            None => log_bytes <= interval_bytes,
-        };
+        let sane = last.is_none_or(|last| last.position < log_bytes && last.offset <= i32::MAX as u32);
         Ok(sane.then_some(found))
     }
 

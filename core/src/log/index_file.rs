@@ -5,7 +5,7 @@ use std::{io, io::IoSlice};
 use super::{file_names::FileKind, files::Files};
 use crate::{
     ids::Offset,
-    runtime::{DiskFile, is_out_of_descriptors},
+    runtime::{DiskFile, is_out_of_descriptors, is_out_of_space},
 };
 
 /// Entries that are buffered before they are written. Recovery rebuilds an index above the recovery point, so the file
@@ -56,7 +56,7 @@ impl<const N: usize> IndexFile<N> {
         }
         match self.write(files, base) {
             // The entries stay buffered; the next push retries.
-            Err(error) if is_out_of_descriptors(&error) => Ok(()),
+            Err(error) if is_out_of_descriptors(&error) || is_out_of_space(&error) => Ok(()),
             written => written,
         }
     }
@@ -67,7 +67,11 @@ impl<const N: usize> IndexFile<N> {
             return Ok(());
         }
         let file = files.open(base, self.kind)?;
-        file.write_at(&mut [IoSlice::new(self.pending.as_flattened())], self.position(self.written))?;
+        let end = self.position(self.written);
+        if let Err(error) = file.write_at(&mut [IoSlice::new(self.pending.as_flattened())], end) {
+            // A truncation of the buffered entries would leave the written part of them in the file.
+            return file.set_len(end).and(Err(error));
+        }
         self.written = self.len();
         self.pending = Vec::new();
         Ok(())

@@ -25,7 +25,7 @@ pub(super) fn resume_at(
 ) -> Result<Option<(u32, Offset)>, ScanError> {
     let (base, size) = (segment.base(), segment.size());
     let Some(mut indexes) = Indexes::open_unchecked(base, files)? else { return Ok(None) };
-    if indexes.entry_counts().0 == 0 && recovery_point > base && size > config.index_interval_bytes {
+    if recovery_point > base && segment.lacks_entries(files, config, &indexes)? {
         return Ok(None);
     }
     let file = segment.file(files)?;

@@ -70,7 +70,7 @@ impl From<SegmentError> for ReadError {
 impl Log {
     /// Finds the batches from an offset on. The result covers one segment; the next read continues in the next one.
     ///
-    /// The checksums of returned batches have been verified since the process started.
+    /// The checksums of returned batches have been verified.
     ///
     /// # Errors
     /// [`ReadError`]. An invalid batch takes the log out of service.
@@ -82,6 +82,10 @@ impl Log {
         }
         if from >= below.min(self.end) {
             return Ok(FetchDataInfo::default());
+        }
+        // No batch fits, and a lookup might wait for the disk.
+        if (request.max_bytes as usize) < HEADER_BYTES && !request.at_least_one {
+            return Ok(FetchDataInfo { region: None, has_more: true });
         }
         let mut at = self.segment_of(from);
         let (position, first_bytes) = loop {

@@ -9,7 +9,7 @@ use super::{
     read::ReadError,
     segment::Segment,
 };
-use crate::ids::Offset;
+use crate::{ids::Offset, runtime::is_out_of_space};
 
 /// A smaller segment is unlinked as fast as it is renamed.
 const BACKGROUND_DELETION_BYTES_MIN: u32 = 1 << 20;
@@ -56,10 +56,7 @@ impl Log {
             return Ok(None);
         }
         let (by_age, _) = self.count_past_retention_ms(now_ms, high_watermark)?;
-        let count = by_age.max(self.count_past_retention_bytes(high_watermark));
-        if count >= self.segments.len() {
-            self.roll(self.end)?;
-        }
+        let count = self.roll_to_delete(by_age.max(self.count_past_retention_bytes(high_watermark)))?;
         let write = self.unsynced_dir_write;
         Ok((count > 0 && write != 0).then(|| DirSync { files: self.files.clone(), write }))
     }
@@ -184,12 +181,22 @@ impl Log {
         self.segments.get(at + 1).map_or(self.end, Segment::base)
     }
 
+    /// Rolls the log if the oldest `count` segments include the active one. Returns the number that can be deleted: without
+    /// space for a roll, the sealed ones.
+    fn roll_to_delete(&mut self, count: usize) -> Result<usize, DiskFailure> {
+        if count < self.segments.len() {
+            return Ok(count);
+        }
+        match self.roll(self.end) {
+            Err(failure) if is_out_of_space(&failure.source) && count > 1 => Ok(count - 1),
+            rolled => rolled.map(|_| count),
+        }
+    }
+
     fn delete_oldest_segments(&mut self, count: usize) -> Result<DeletedSegments, ReadError> {
+        let count = self.roll_to_delete(count)?;
         if count == 0 {
             return Ok(DeletedSegments::default());
-        }
-        if count >= self.segments.len() {
-            self.roll(self.end)?;
         }
         let start = self.segments.get(count).map_or(self.end, Segment::base);
         // After the last record is deleted, only the file names define the log end offset.

@@ -148,15 +148,39 @@ impl Segment {
     /// Returns the indexes. Rebuilds them from the batches if their files are missing or invalid.
     pub(super) fn indexes(&mut self, files: &Files, config: &LogConfig) -> Result<&mut Indexes, ScanError> {
         if self.indexes.is_none() {
-            let opened = Indexes::open(self.base, files, self.size, config.index_interval_bytes)?;
-            match opened {
-                Some(indexes) => self.indexes = Some(indexes),
-                None => self.rebuild_indexes(files, config)?,
+            match Indexes::open(self.base, files, self.size)? {
+                Some(indexes) if !self.lacks_entries(files, config, &indexes)? => {
+                    self.indexes = Some(indexes)
+                }
+                _ => self.rebuild_indexes(files, config)?,
             }
         }
         self.indexes
             .as_mut()
             .ok_or_else(|| io::Error::other("the indexes of a segment were not created").into())
+    }
+
+    /// Returns whether the offset index is empty although a batch starts after `index.interval.bytes`. Every lookup would scan
+    /// the segment.
+    pub(super) fn lacks_entries(
+        &self,
+        files: &Files,
+        config: &LogConfig,
+        indexes: &Indexes,
+    ) -> io::Result<bool> {
+        if indexes.entry_counts().0 > 0 || self.size <= config.index_interval_bytes {
+            return Ok(false);
+        }
+        let file = self.file(files)?;
+        let mut scan = BatchScanner::new(&*file, 0, self.size, LOOKUP_BYTES);
+        loop {
+            match scan.next() {
+                Ok(Some((position, _))) if position <= config.index_interval_bytes => {}
+                Ok(next) => return Ok(next.is_some()),
+                Err(ScanError::Corrupt { .. }) => return Ok(true),
+                Err(ScanError::Io(error)) => return Err(error),
+            }
+        }
     }
 
     pub(super) fn set_indexes(&mut self, indexes: Indexes) {
@@ -317,10 +341,13 @@ impl Segment {
         self.begin_rebuild(files)?;
         let mut scan = BatchScanner::new(&*file, 0, size, SCAN_BYTES);
         let rebuilt = loop {
-            match scan.next() {
-                Ok(Some((_, header))) => self.add_batch(files, config, &header)?,
+            let added = match scan.next() {
+                Ok(Some((_, header))) => self.add_batch(files, config, &header),
                 Ok(None) => break self.finish_rebuild(files),
-                Err(error) => break Err(error),
+                Err(error) => Err(error),
+            };
+            if added.is_err() {
+                break added;
             }
         };
         self.size = size;
@@ -379,7 +406,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Verifies the batches in `range` once per process: their checksums, and also their offsets and leader epochs,
+    /// Verifies the batches in `range` that are not verified yet: their checksums, and also their offsets and leader epochs,
     /// which the checksum does not cover. `range` starts at a batch and may end inside of one. No batch may end after
     /// `limit`.
     pub(super) fn verify(

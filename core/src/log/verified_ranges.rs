@@ -1,4 +1,4 @@
-//! The bytes of a segment whose checksums were verified since the process started.
+//! The bytes of a segment whose checksums were verified.
 
 use std::ops::Range;
 

@@ -9,10 +9,24 @@ use super::{
 };
 use crate::ids::TopicId;
 
+/// Maximum length of a topic name in bytes. A partition's directory name appends the partition index.
+pub const NAME_LENGTH_MAX: usize = 249;
+
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TopicRef {
     Name(StrBytes),
     Id(TopicId),
+}
+
+impl TopicRef {
+    /// Returns how many names of the maximum length this one exceeds: 0 for every topic that can exist.
+    #[must_use]
+    pub fn excess_lengths(&self) -> usize {
+        match self {
+            Self::Name(name) => name.len().saturating_sub(1) / NAME_LENGTH_MAX,
+            Self::Id(_) => 0,
+        }
+    }
 }
 
 /// The encoding of topics in one version.
@@ -117,7 +131,10 @@ impl<'a> TopicArrays<'a> {
         let flexible = self.format.flexible;
         for _ in 0..reader.count(flexible, self.format.element_min())? {
             let topic = self.format.read(reader, self.body)?;
-            for _ in 0..self.partition_count(reader, partition_min)? {
+            let count = self.partition_count(reader, partition_min)?;
+            // The name is compared for each partition.
+            self.reserve(count * topic.excess_lengths())?;
+            for _ in 0..count {
                 partition(&topic, reader)?;
             }
             reader.skip_tags(flexible)?;

@@ -10,14 +10,13 @@ use crate::{broker::Broker, log::PrefetchTarget, partition::replica::Replica};
 pub(crate) type ColdRead = (Arc<Replica>, PrefetchTarget);
 
 impl Broker {
-    /// Waits until the batches of a client's `reads` are in the page cache, or the first `bytes_max` of them. Cancel safe.
-    pub(crate) async fn prefetch(&self, reads: Vec<ColdRead>, bytes_max: usize) {
-        let mut bytes_left = bytes_max;
+    /// Waits until the batches of a client's `reads` are in the page cache, or the first `bytes_max` of them and at least one.
+    /// Returns the number of reads at the end that the limit has excluded. Cancel safe.
+    pub(crate) async fn prefetch(&self, reads: Vec<ColdRead>, bytes_max: usize) -> usize {
+        let mut bytes_left = bytes_max.max(1);
         let mut reads = reads.into_iter().peekable();
         // One disk at a time, so that a slow one does not hold the permits of another.
-        while bytes_left > 0
-            && let Some(directory) = reads.peek().and_then(|(replica, _)| self.log_directory_of(replica))
-        {
+        while let Some(directory) = reads.peek().and_then(|(replica, _)| self.log_directory_of(replica)) {
             let next = || reads.next_if(|(replica, _)| replica.is_synced_by(&directory.sync_queue));
             let on_this_disk = std::iter::from_fn(next).collect();
             // The semaphore is never closed.
@@ -26,8 +25,13 @@ impl Broker {
                 let _permit = permit;
                 load(on_this_disk, bytes_left)
             };
-            bytes_left = self.runtime.tasks.run_blocking(load).await.unwrap_or(0);
+            let excluded;
+            (bytes_left, excluded) = self.runtime.tasks.run_blocking(load).await.unwrap_or_default();
+            if bytes_left == 0 {
+                return excluded + reads.len();
+            }
         }
+        0
     }
 
     /// As [`Broker::prefetch`], without waiting for clients. A follower has one at a time.
@@ -35,15 +39,16 @@ impl Broker {
         &self,
         reads: Vec<ColdRead>,
         bytes_max: usize,
-    ) -> BoxFuture<'static, ()> {
+    ) -> BoxFuture<'static, usize> {
         let tasks = self.runtime.tasks.clone();
-        Box::pin(async move { _ = tasks.run_blocking(move || load(reads, bytes_max)).await })
+        Box::pin(async move { tasks.run_blocking(move || load(reads, bytes_max).1).await.unwrap_or(0) })
     }
 }
 
-/// Returns the unused part of `bytes_left`.
-fn load(reads: Vec<ColdRead>, mut bytes_left: usize) -> usize {
-    for (replica, mut target) in reads {
+/// Returns the unused part of `bytes_left`, and the number of reads for which none was left.
+fn load(reads: Vec<ColdRead>, mut bytes_left: usize) -> (usize, usize) {
+    let mut reads = reads.into_iter();
+    for (replica, mut target) in reads.by_ref() {
         if let PrefetchTarget::Batches { max_bytes, .. } = &mut target {
             *max_bytes = u32::try_from(bytes_left).unwrap_or(u32::MAX).min(*max_bytes);
         }
@@ -52,5 +57,5 @@ fn load(reads: Vec<ColdRead>, mut bytes_left: usize) -> usize {
             break;
         }
     }
-    bytes_left
+    (bytes_left, reads.len())
 }

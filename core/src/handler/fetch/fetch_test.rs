@@ -12,11 +12,13 @@ use crate::{
     partition::replica::Acks,
     protocol::{
         apis::{self, ApiKey},
+        bodies::text,
         errors::ErrorCode,
         fetch::{FetchPartition, FetchRequest},
         fetch_response::FetchResponse,
         header,
         internal::{ConnectionPurpose, HelloRequest, HelloResponse},
+        topics::TopicRef,
     },
 };
 
@@ -508,4 +510,24 @@ async fn aborted_transactions_are_null_where_kafka_has_null() {
         let response = peer.fetch(&requested, VERSION).await;
         assert_eq!(response.partitions[0].aborted.as_ref().map(Vec::len), expected);
     }
+}
+
+#[tokio::test]
+async fn a_name_that_no_topic_can_have_is_not_cached_and_counts_for_the_limit_of_a_request() {
+    let bench = alone();
+    let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
+    let opening = |name_length, count| {
+        let topic = TopicRef::Name(text("x".repeat(name_length)));
+        let partitions = (0..count).map(|index| FetchPartition::new(topic.clone(), index, Offset(0), 1));
+        FetchRequest { session_epoch: 0, ..request(partitions.collect()) }
+    };
+    let session_id = peer.fetch(&opening(249, 1), 11).await.session_id;
+    assert_ne!(session_id, 0);
+    let added = peer.fetch(&FetchRequest { session_id, session_epoch: 1, ..opening(250, 1) }, 11).await;
+    assert_eq!(added.error, ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
+    let response = peer.fetch(&opening(250, 1), 11).await;
+    assert_eq!(response.partitions[0].error, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    assert_eq!(bench.handlers.sessions.size(), (0, 0));
+    peer.send_fetch(&opening(30_000, 1000), 11).await;
+    assert!(peer.receive().await.is_none());
 }

@@ -102,10 +102,10 @@ pub(super) fn begin(
         context: context.clone(),
         version: request.version,
     };
-    let cold = match fetcher {
-        Fetcher::Consumer => fetching.session.get().cold_reads(handlers).1,
+    let (places, cold) = match fetcher {
+        Fetcher::Consumer => fetching.session.get().cold_reads(handlers),
         // Producers wait for a follower's other partitions: its session loads old batches in the background.
-        Fetcher::Replica { .. } => Vec::new(),
+        Fetcher::Replica { .. } => Default::default(),
     };
     if cold.is_empty() && (fetching.read_enough() || wait.is_zero()) {
         return Ok(PendingResponse::Ready(respond(&request, fetching.finish())));
@@ -114,7 +114,7 @@ pub(super) fn begin(
     // The partitions are in the session, so the body can be freed.
     let request = request.without_body();
     let waiting = async move {
-        if cold.is_empty() || !fetching.prefetch_and_read(cold).await {
+        if cold.is_empty() || !fetching.prefetch_and_read(&places, cold).await {
             fetching.wait(completed_early).await;
         }
         respond(&request, fetching.finish())
@@ -169,8 +169,9 @@ struct Fetching {
 
 impl Fetching {
     /// As [`Fetching::read_enough`], after the batches of `cold` were loaded.
-    async fn prefetch_and_read(&mut self, cold: Vec<ColdRead>) -> bool {
-        self.handlers.broker.prefetch(cold, self.bytes_max).await;
+    async fn prefetch_and_read(&mut self, places: &[usize], cold: Vec<ColdRead>) -> bool {
+        let excluded = self.handlers.broker.prefetch(cold, self.bytes_max).await;
+        self.session.get().set_unloaded(places, excluded);
         self.read_enough()
     }
 

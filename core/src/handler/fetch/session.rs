@@ -69,7 +69,9 @@ pub(super) struct FetchSession {
     announcements: Announcements,
     is_replica: bool,
     /// The places whose old batches are being loaded for a follower.
-    prefetch: Option<(BTreeSet<usize>, Shared<BoxFuture<'static, ()>>)>,
+    prefetch: Option<(Vec<usize>, Shared<BoxFuture<'static, usize>>)>,
+    /// The places that the limit of the response has excluded from a prefetch. Their next read returns no records.
+    unloaded: BTreeSet<usize>,
     /// Shared with the leaders of a follower's partitions.
     last_request: LastRequest,
     /// Replicas that a follower's session no longer contains, for [`Replica::left_session`] at the next read.
@@ -96,6 +98,7 @@ impl FetchSession {
             is_replica,
             announcements: Announcements::default(),
             prefetch: None,
+            unloaded: BTreeSet::new(),
             last_request: LastRequest::default(),
             left: Vec::new(),
             request: 0,
@@ -167,7 +170,7 @@ impl FetchSession {
 
     /// Returns the places and reads of the due partitions whose batches may not be in the page cache, in the order of the
     /// response.
-    pub(super) fn cold_reads(&mut self, handlers: &Handlers) -> (BTreeSet<usize>, Vec<ColdRead>) {
+    pub(super) fn cold_reads(&mut self, handlers: &Handlers) -> (Vec<usize>, Vec<ColdRead>) {
         self.poll_watchers();
         let cold_read = |place: usize| {
             let slot = self.slots.get(place).filter(|slot| !slot.is_in_flight(self.acknowledged))?;
@@ -185,6 +188,11 @@ impl FetchSession {
         due.filter_map(|(_, place)| Some((*place, cold_read(*place)?))).unzip()
     }
 
+    /// Records that the prefetch of `places` has excluded the last `count` of them.
+    pub(super) fn set_unloaded(&mut self, places: &[usize], count: usize) {
+        self.unloaded = places.iter().rev().take(count).copied().collect();
+    }
+
     /// Loads the old batches of a follower in the background. Returns the places that cannot be read yet.
     fn loading_places(&mut self, handlers: &Handlers, bytes_max: usize) -> BTreeSet<usize> {
         let (cold, reads) = self.cold_reads(handlers);
@@ -192,10 +200,15 @@ impl FetchSession {
             self.prefetch =
                 Some((cold.clone(), handlers.broker.prefetch_for_follower(reads, bytes_max).shared()));
         }
-        match self.prefetch.take_if(|(_, prefetch)| prefetch.clone().now_or_never().is_some()) {
-            Some((loaded, _)) => &cold - &loaded,
-            None => cold,
+        let mut loading = BTreeSet::from_iter(cold);
+        if let Some(excluded) =
+            self.prefetch.as_ref().and_then(|(_, prefetch)| prefetch.clone().now_or_never())
+            && let Some((places, _)) = self.prefetch.take()
+        {
+            self.set_unloaded(&places, excluded);
+            places.iter().for_each(|place| _ = loading.remove(place));
         }
+        loading
     }
 
     /// Reads the partitions that are due, within `bytes_max` and their own limits.
@@ -210,7 +223,7 @@ impl FetchSession {
         self.withheld.release(&handlers.broker, fetcher, &self.slots, &mut self.due);
         let loading =
             if self.is_replica { self.loading_places(handlers, bytes_max) } else { BTreeSet::new() };
-        let image = handlers.broker.image_arc();
+        let (image, unloaded) = (handlers.broker.image_arc(), std::mem::take(&mut self.unloaded));
         if let Fetcher::Replica { node, .. } = fetcher {
             self.announcements.collect(&handlers.broker.partitions.first_records, |id| {
                 !self.places.contains_key(&(TopicRef::Id(id.topic), id.index))
@@ -250,8 +263,9 @@ impl FetchSession {
                 slot.watch = Some(self.watchers.add(place, replica.watch()));
             }
             slot.route = self.selector.route(&handlers.broker, &image, &replica, slot.wanted.offset);
+            let is_excluded = is_in_flight || unloaded.contains(&place);
             let limit =
-                if is_in_flight { ByteLimit::None } else { ByteLimit::left(bytes_max, progress.bytes) };
+                if is_excluded { ByteLimit::None } else { ByteLimit::left(bytes_max, progress.bytes) };
             self.withheld.read(&handlers.broker, fetcher, (place, slot), counted, |slot, is_withheld| {
                 let limit = if is_withheld { ByteLimit::None } else { limit };
                 slot.read(&replica, fetcher, &self.last_request, limit);
@@ -287,7 +301,7 @@ impl FetchSession {
         let loaded = OptionFuture::from(self.prefetch.as_ref().map(|(_, prefetch)| prefetch.clone()));
         tokio::select! { biased;
             place = self.watchers.next() => self.progressed(place),
-            Some(()) = loaded => {}
+            Some(_) = loaded => {}
             Some(()) = self.announcements.changed() => {}
         }
     }

@@ -79,7 +79,9 @@ impl FetchSessions {
         handlers: &Handlers,
     ) -> Result<CheckedOut, SessionError> {
         let by_id = version >= TOPIC_IDS_VERSION_MIN;
-        if requested.session_epoch > INITIAL_EPOCH {
+        // A session has a copy of the name for each partition.
+        let is_cacheable = requested.partitions.iter().all(|partition| partition.topic.excess_lengths() == 0);
+        if requested.session_epoch > INITIAL_EPOCH && is_cacheable {
             return self.resume(requested, fetcher, by_id);
         }
         if let Entry::Occupied(found) = self.kept.lock().entry(requested.session_id)
@@ -87,9 +89,13 @@ impl FetchSessions {
         {
             found.remove();
         }
+        if requested.session_epoch > INITIAL_EPOCH {
+            return Err(SessionError(ErrorCode::FETCH_SESSION_ID_NOT_FOUND));
+        }
         let mut session = FetchSession::new(fetcher != Fetcher::Consumer);
         session.begin(0, self.clock.now());
         let is_kept = requested.session_epoch == INITIAL_EPOCH
+            && is_cacheable
             && (fetcher != Fetcher::Consumer || !requested.partitions.is_empty());
         requested.partitions.drain(..).for_each(|partition| session.update(partition, is_kept));
         let id = if is_kept { self.allocate(fetcher, by_id, &session, handlers) } else { 0 };
