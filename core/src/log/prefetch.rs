@@ -90,7 +90,8 @@ impl Log {
         }
         let (first, count) = match target {
             _ if self.unusable.is_some() || self.start == self.end => return None,
-            PrefetchTarget::Batches { from, .. } => (self.segment_of(from), 1),
+            // A segment may end with emptied batches, and the next one have no others.
+            PrefetchTarget::Batches { from, .. } => (self.segment_of(from), 3),
             PrefetchTarget::Timestamp(_)
             | PrefetchTarget::MaxTimestamps(_)
             | PrefetchTarget::MaxTimestampOfLog => (0, usize::MAX),
@@ -175,7 +176,9 @@ impl Prefetch {
                     return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
                 }
             }
-            return Ok(bytes);
+            if header.count > 0 || position + bytes < segment.size() {
+                return Ok(bytes);
+            }
         }
         Ok(0)
     }

@@ -7,13 +7,13 @@ use thiserror::Error;
 use super::{
     log::{DiskFailure, Log, SegmentError, Unusable},
     recovery::is_far,
-    scan::ScanError,
+    scan::{LOOKUP_BYTES, ScanError},
     segment::{BatchPosition, MaxTimestamp},
 };
 use crate::{
     ids::Offset,
     protocol::{
-        batch::{BatchError, BatchHeader, HEADER_BYTES},
+        batch::{BatchError, BatchHeader, Batches, HEADER_BYTES},
         outgoing::FileRegion,
     },
 };
@@ -109,6 +109,33 @@ impl Log {
         let next_segment = self.segments.get(at + 1).map(super::segment::Segment::base);
         let has_more = len < available || next_segment.is_some_and(|base| base < below.min(self.end));
         Ok(FetchDataInfo { region: Some(self.region(at, position, len)?), has_more })
+    }
+
+    /// As [`Log::read`], but begins after the batches that the log cleaner has emptied, if records follow. kafkajs and other
+    /// consumers advance only by records, and would repeat a fetch that returns none.
+    ///
+    /// # Errors
+    /// As [`Log::read`].
+    pub fn read_records(&mut self, request: ReadRequest) -> Result<FetchDataInfo, ReadError> {
+        let first = self.read(request)?;
+        // A read at the end of the log saves the look at its first batch.
+        if self.recent.position(request.from).is_some() {
+            return Ok(first);
+        }
+        let mut read = first.clone();
+        while let Some(from) = self.end_of_empty_batches(&read)? {
+            read = self.read(ReadRequest { from, ..request })?;
+        }
+        Ok(if read.region.is_some() || read.has_more { read } else { first })
+    }
+
+    /// Returns the offset after the first batches of a read that have no records; `None` if it begins with another batch.
+    fn end_of_empty_batches(&mut self, read: &FetchDataInfo) -> Result<Option<Offset>, DiskFailure> {
+        let Some(region) = &read.region else { return Ok(None) };
+        let start = FileRegion { length: region.length.min(LOOKUP_BYTES), ..region.clone() };
+        let bytes = start.read().map_err(|source| self.failure(source))?;
+        let headers = Batches::of(&bytes).map_while(|batch| Some(*batch.ok()?.header()));
+        Ok(headers.take_while(|header| header.count == 0).last().map(|header| header.next_offset()))
     }
 
     /// Returns the first batch whose largest timestamp is at least `timestamp`; the caller searches its records. `None`

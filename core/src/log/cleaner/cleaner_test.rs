@@ -8,7 +8,8 @@ use super::{CleanError, CleaningRequest, MapLimits, Throttler};
 use crate::{
     ids::{LeaderEpoch, Offset, ProducerId},
     log::{
-        CompactionConfig, Log, LogConfig, ReadError, ReadRequest, RecoveryOptions, SyncScope, Unusable,
+        CompactionConfig, FetchDataInfo, Log, LogConfig, ReadError, ReadRequest, RecoveryOptions, SyncScope,
+        Unusable,
         file_names::FileKind,
         producer_states::{ProducerStates, SequenceCheck},
         testing::{Bench, append, block_on, read_all, small, sync},
@@ -470,4 +471,25 @@ async fn an_emptied_segment_does_not_delay_the_retention_of_later_ones() {
     clean(&mut log).await;
     log.delete_old_segments(bench.context.clock.wall_ms(), log.end_offset()).unwrap();
     assert_eq!(log.start_offset(), Offset(3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_gets_records_instead_of_the_emptied_end_of_a_segment() {
+    let bench = bench(1);
+    let (mut log, _) = bench.open(RecoveryOptions::unknown());
+    for key in ["a", "b"] {
+        put(&mut log, key, Some(&"x".repeat(1500)));
+        put(&mut log, "updated", Some(key));
+        seal(&mut log);
+    }
+    clean(&mut log).await;
+    let mut first_batch = |below, read: fn(&mut Log, ReadRequest) -> Result<FetchDataInfo, ReadError>| {
+        let request = ReadRequest { from: Offset(1), below: Offset(below), max_bytes: 1, at_least_one: true };
+        let bytes = read(&mut log, request).unwrap().region.unwrap().read().unwrap();
+        let header = *Batch::split_first(&bytes).unwrap().0.header();
+        (header.base_offset.0, header.count)
+    };
+    assert_eq!(first_batch(4, Log::read), (1, 0), "a follower needs it");
+    assert_eq!(first_batch(4, Log::read_records), (2, 1));
+    assert_eq!(first_batch(2, Log::read_records), (1, 0), "no record follows");
 }

@@ -229,7 +229,11 @@ impl Replica {
             below = end;
         }
         let FetchQuery { from, max_bytes, at_least_one, .. } = *query;
-        let slice = state.log.read(ReadRequest { from, below, max_bytes, at_least_one });
+        let request = ReadRequest { from, below, max_bytes, at_least_one };
+        let slice = match query.reader {
+            Reader::Replica { .. } => state.log.read(request),
+            Reader::Consumer | Reader::ConsumerOfAnyReplica => state.log.read_records(request),
+        };
         self.advance_and_notify(guard, now);
         let slice = slice?;
         (result.region, result.has_more) = (slice.region, slice.has_more);

@@ -27,6 +27,7 @@ enum Feature {
     Headers,
     Tombstones,
     Timestamps,
+    Compaction,
     Assignment,
     Group(&'static str),
     MixedGroup,
@@ -35,7 +36,7 @@ enum Feature {
 }
 
 /// The columns of the table. `Failover` is last, because it kills a node.
-const FEATURES: [Feature; 15] = [
+const FEATURES: [Feature; 16] = [
     Feature::Produce,
     Feature::Codec("gzip"),
     Feature::Codec("snappy"),
@@ -45,6 +46,7 @@ const FEATURES: [Feature; 15] = [
     Feature::Headers,
     Feature::Tombstones,
     Feature::Timestamps,
+    Feature::Compaction,
     Feature::Assignment,
     Feature::Group("classic"),
     Feature::Group("consumer"),
@@ -54,8 +56,8 @@ const FEATURES: [Feature; 15] = [
 ];
 
 /// The timestamps of the records are older than the default retention.
-const CONFIGS: &str =
-    "log.retention.ms=-1\ngroup.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=5\n";
+const CONFIGS: &str = "log.retention.ms=-1\nlog.cleaner.backoff.ms=200\n\
+                       group.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=5\n";
 const CLIENTS_PER_THREAD: usize = 3;
 const FAILED: &str = "**fails**";
 
@@ -97,6 +99,7 @@ impl Case<'_> {
             Feature::Headers => records::headers(self),
             Feature::Tombstones => records::tombstones(self),
             Feature::Timestamps => records::timestamps(self),
+            Feature::Compaction => records::compaction(self),
             Feature::Assignment => records::assignment(self),
             Feature::Group(protocol) => groups::share_and_resume(self, [protocol; 3]),
             Feature::MixedGroup => groups::share_and_resume(self, ["classic", "consumer", "classic"]),

@@ -6,9 +6,12 @@ use quorate_core::protocol::{
     batch::{BatchHeader, Batches},
     compression::Codec,
 };
-use quorate_tests::clients::{Client, Record};
+use quorate_tests::{
+    clients::{Client, Record},
+    cluster::{quorate, wait_for},
+};
 
-use super::{Case, Feature};
+use super::{Case, Feature, process::TIMEOUT};
 
 const TIMESTAMP: i64 = 1_700_000_000_000;
 
@@ -110,6 +113,23 @@ pub(super) fn timestamps(case: &Case) {
         record.timestamp += shift;
     }
     round_trip(case, "none", &records);
+}
+
+/// The last batch of the first segment loses its record.
+pub(super) fn compaction(case: &mut Case) {
+    let (bootstrap, topic) = (case.cluster.bootstrap(), case.topic.clone());
+    let configs = ["--config", "cleanup.policy=compact", "--config", "segment.bytes=1048576"];
+    assert!(quorate(&[&["topic", "create", &topic, "-b", &bootstrap][..], &configs].concat(), "").ok);
+    let mut records = numbered(0..7);
+    records[2].key = records[5].key.clone();
+    for record in &mut records {
+        record.value = Some("x".repeat(300_000));
+        Client::Go.produce(&bootstrap, &topic, 0, "none", std::slice::from_ref(record));
+    }
+    wait_for("the log cleaner", TIMEOUT, || (stored_batches(case).last()?.count == 0).then_some(()));
+    let consumed = parse(&case.start("consume", &[&topic, "0", "0", "6"]).finish());
+    let offsets: Vec<_> = consumed.iter().filter_map(|record| record.offset).collect();
+    assert_eq!(offsets, [0, 1, 3, 4, 5, 6]);
 }
 
 pub(super) fn assignment(case: &Case) {
