@@ -22,8 +22,11 @@ const CREATIONS_MAX: usize = 1000;
 impl Handlers {
     /// Requests the creation of missing topics from the active controller, without waiting for it.
     pub(super) fn create_missing(self: &Arc<Self>, context: &ConnectionContext, names: &BTreeSet<String>) {
+        // Internal topics have their own configs.
+        if names.contains(CONSUMER_OFFSETS) {
+            self.create_offsets_topic(context);
+        }
         let mut in_progress = self.creations.lock();
-        // Internal topics are created by their coordinators, with their own configs.
         let wanted = names.iter().filter(|name| !is_internal(name) && !in_progress.contains(*name));
         let free = CREATIONS_MAX.saturating_sub(in_progress.len());
         let names: Vec<String> = wanted.take(free).cloned().collect();

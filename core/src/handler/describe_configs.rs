@@ -243,7 +243,10 @@ impl Describer<'_> {
         if settings.is_empty() {
             // The cluster's durability is the default of `flush.messages`.
             let effective = topic_setting(self.image, topic, self.node, self.file, key);
-            settings.extend(Some(effective).filter(|setting| setting.source != Source::Default));
+            settings.extend(
+                Some(effective)
+                    .filter(|setting| setting.source != Source::Default || setting.name != key.name),
+            );
         }
         settings
     }

@@ -149,10 +149,10 @@ async fn configs_are_described_with_their_synonyms() {
         );
         assert_eq!(response.results[1].configs.len(), broker_keys().count());
         assert!(response.results[3].configs.is_empty());
-        // The effective durability, and that the cluster chose it.
+        // The effective durability, which the topic has not chosen.
         let [durability] = &response.results[2].configs[..] else { panic!("one key") };
         assert_eq!(durability.value.as_deref(), Some("1"));
-        assert_eq!(durability.config_source, Source::DynamicCluster as i8);
+        assert_eq!(durability.config_source, Source::Default as i8);
         let retention = response.results[0]
             .configs
             .iter()

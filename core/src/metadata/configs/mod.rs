@@ -199,10 +199,11 @@ pub fn topic_setting(
     key: &'static Key,
 ) -> Setting {
     if key.name == "flush.messages" && !topic.configs.contains_key(key.name) {
-        // The default is the cluster's durability; `log.flush.interval.messages` in a config file has no effect.
+        // The default is the cluster's durability; `log.flush.interval.messages` in a config file has no effect. With
+        // another source, MirrorMaker would copy the value to Kafka, which would then sync every append.
         let unlimited = settings::durability(image, topic) == DurabilityLevel::Replicated;
         let value = Some(if unlimited { i64::MAX.to_string() } else { "1".to_owned() });
-        return Setting { value, source: Source::DynamicCluster, name: "quorate.durability" };
+        return Setting { value, source: Source::Default, name: "quorate.durability" };
     }
     if let Some(value) = topic.configs.get(key.name) {
         return Setting { value: Some(value.clone()), source: Source::Topic, name: key.name };
