@@ -86,8 +86,8 @@ fn report(config: &ServerConfig, runtime: &Runtime, lacks_votes: bool) -> Result
         let printed =
             lost.iter().take(PARTITIONS_PRINTED_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
         println!(
-            "{} partitions have no other complete replica. Their records, if they had any, are lost unless the missing log \
-             directory is restored before the node is started: {printed}{}",
+            "{} partitions have no other complete replica. Their records, if they had any, are lost unless their \
+             directories are restored before the node is started: {printed}{}",
             lost.len(),
             if lost.len() > PARTITIONS_PRINTED_MAX { ", …" } else { "" }
         );

@@ -38,7 +38,7 @@ pub(crate) struct LogFilter(reload::Handle<Targets, Registry>);
 /// # Errors
 /// If the filter is invalid.
 pub(crate) fn start(json: bool, filter: Option<&str>) -> Result<LogFilter, Failure> {
-    let filter = filter.filter(|filter| !filter.is_empty()).unwrap_or(DEFAULT_FILTER);
+    let filter = filter.filter(|filter| !filter.is_empty()).unwrap_or(DEFAULT_FILTER).replace('.', "::");
     let targets: Targets =
         filter.parse().map_err(|error| Failure::config(format!("invalid RUST_LOG: {error}")))?;
     // A misspelt level is parsed as the name of a logger, and must not turn off all others.

@@ -174,6 +174,37 @@ fn records_that_a_power_cut_takes_from_a_segment_are_replayed_from_the_wal() {
     assert_eq!(quorate(&["consume", "orders", "-b", &bootstrap], "").stdout, expected, "{}", node.log_tail());
 }
 
+#[test]
+fn a_node_stops_when_a_log_directory_is_emptied() {
+    let mut cluster = Cluster::prepare(1, &Backend::Raftrs);
+    let node = cluster.node(1);
+    let second = node.data().with_extension("2");
+    node.set("log.dirs", &format!("{},{}", node.data().display(), second.display()));
+    node.start();
+    node.wait_ready();
+    fs::remove_dir_all(&second).expect("the removal");
+    assert_eq!(node.wait_exit(Duration::from_secs(60)), Some(1));
+    assert!(node.log_tail().contains("emptied or unmounted"), "{}", node.log_tail());
+}
+
+#[test]
+fn the_metadata_moves_to_another_directory() {
+    let mut cluster = Cluster::start(1, &Backend::Raftrs);
+    cluster.wait_ready();
+    let (address, node) = (cluster.bootstrap(), cluster.node(1));
+    assert!(quorate(&["produce", "kept", "-b", &address], "record").ok);
+    node.terminate();
+    let script = "mkdir ../meta && for name in consensus image-* quorate.life quorate.observer voter-directory-id; do \
+                  [ ! -e $name ] || mv $name ../meta; done";
+    assert!(
+        run(Command::new("sh").args(["-c", script]).current_dir(node.data()), "", Duration::from_secs(20)).ok
+    );
+    node.set("metadata.log.dir", &node.data().with_file_name("meta").display().to_string());
+    node.start();
+    node.wait_ready();
+    assert_eq!(quorate(&["consume", "kept", "-b", &address], "").stdout, "record\n");
+}
+
 /// Makes a stopped node assume that its machine has rebooted.
 fn pretend_reboot(node: &Node) {
     let path = node.data().join("quorate.life");

@@ -63,6 +63,21 @@ fn a_cluster_passes_until_a_partition_has_too_few_in_sync_replicas() {
     assert!(quorate(&["topic", "delete", "strict", "-b", &address], "").ok);
     let out = doctor_until(&address, "2 brokers within");
     assert!(out.ok && out.stdout.contains("warning  partitions"), "{out:#?}");
+    doctor_until(&address, "has no contact with voter 3");
+}
+
+#[test]
+fn a_sole_replica_that_is_out_of_service_is_found() {
+    let mut cluster = started(1, "");
+    let address = cluster.bootstrap();
+    for value in ["first", "second"] {
+        assert!(quorate(&["produce", "sole", "-b", &address], value).ok);
+    }
+    cluster.node(1).terminate();
+    let segment = cluster.node(1).data().join("sole-0/00000000000000000000.log");
+    std::fs::write(segment, [0; 200]).expect("the segment");
+    cluster.node(1).start();
+    assert_failure(&doctor_until(&address, "topic 'sole'"), "partitions", "damaged");
 }
 
 #[test]

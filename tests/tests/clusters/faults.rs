@@ -126,7 +126,7 @@ fn a_log_directory_of_another_node_cluster_or_backend_is_rejected_with_the_reaso
     let status = change(&["status"]);
     assert!(status.ok && status.stdout.starts_with("leader: node"), "{status:?}");
     let early = change(&["add-voter", "2", &endpoint]);
-    assert!(!early.ok && early.stderr.contains("remove it first"), "{early:?}");
+    assert!(!early.ok && early.stderr.contains("quorate consensus remove-voter"), "{early:?}");
     assert!(change(&["remove-voter", "2"]).ok);
     let added = change(&["add-voter", "2", &endpoint]);
     assert!(added.ok, "{added:?}");

@@ -72,6 +72,12 @@ fn the_tools_of_kafka_move_a_topic_and_unregister_its_broker() {
     assert_eq!(cluster.node(3).terminate(), Some(0));
     assert_contains(&tool(&at, "ClusterTool", "unregister --id 3"), "no longer registered");
     assert_contains(&quorate(&["broker", "unregister", "3", "-b", &at], "").stderr, "not registered");
+    assert_contains(&quorate(&["broker", "drain", "3", "-b", &at], "").stderr, "check its node.id");
+
+    let throttle = "--topic moved --alter --add-config leader.replication.throttled.replicas=*";
+    tool(&at, "ConfigCommand", throttle);
+    command(&at, "broker drain 3 --throttle 1000");
+    assert!(!tool(&at, "ConfigCommand", "--topic moved --describe").contains("throttled"));
 }
 
 #[test]

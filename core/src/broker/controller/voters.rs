@@ -60,8 +60,9 @@ async fn try_add(client: &ClientRequest<'_>, request: &AddRaftVoterRequest) -> R
         return Ok(());
     }
     if voter_endpoint(context, node).is_some() {
-        let message =
-            format!("Node {node} is already a voter. If its directory was emptied, remove it first.");
+        let message = format!(
+            "Node {node} is already a voter. If its directory was emptied, run 'quorate consensus remove-voter {node}' first."
+        );
         return Err(RequestError::new(ErrorCode::DUPLICATE_VOTER, message));
     }
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));

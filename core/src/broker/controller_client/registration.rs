@@ -74,11 +74,14 @@ pub(super) async fn register(
             broker.fail(&reason);
             Err(reason)
         }
-        ErrorCode::DUPLICATE_BROKER_REGISTRATION => Err(format!(
-            "another process is registered as node {}, or with one of this node's log directories; if that process has \
-             exited, its session times out soon",
-            broker.node()
-        )),
+        ErrorCode::DUPLICATE_BROKER_REGISTRATION => {
+            tracing::warn!(
+                "another process is registered as node {}, or with one of this node's log directories; if that process has \
+                 exited, its session expires soon; otherwise correct node.id or log.dirs",
+                broker.node()
+            );
+            Err("another process is registered".to_owned())
+        }
         code => Err(format!("the controller rejects the registration of this broker: {code}")),
     }
 }

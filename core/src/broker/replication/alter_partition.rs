@@ -121,7 +121,7 @@ async fn send_request(broker: &Arc<Broker>, pending: &[Arc<Replica>]) -> Vec<Arc
     for (number, (partition, (replica, change))) in changes.into_iter().enumerate() {
         let result = results.remove(&partition).unwrap_or(AlterPartitionResult::Unknown);
         if number < LOGGED_PARTITIONS_MAX || change.withdraws {
-            log_result(&replica, &change, &result);
+            log_result(broker.node(), &replica, &change, &result);
         }
         if replica.complete_alter_partition(&change, &result) == FollowUp::Retry {
             failed.push(replica);
@@ -152,10 +152,13 @@ async fn catch_up(
     true
 }
 
-fn log_result(replica: &Replica, change: &AlterPartition, result: &AlterPartitionResult) {
+fn log_result(node: NodeId, replica: &Replica, change: &AlterPartition, result: &AlterPartitionResult) {
     let name = format!("{}-{}", replica.topic, replica.partition.index);
     let list = |nodes: &[NodeId]| nodes.iter().map(NodeId::to_string).collect::<Vec<_>>().join(",");
     match result {
+        AlterPartitionResult::Accepted { isr, .. } if change.withdraws && isr.contains(&node) => {
+            tracing::warn!("{name}: this damaged replica is the only one: it is truncated and leads again");
+        }
         AlterPartitionResult::Accepted { isr, .. } if change.withdraws => {
             tracing::warn!("{name}: this damaged replica has left the ISR: ISR {}", list(isr));
         }

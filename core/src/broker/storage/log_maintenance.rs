@@ -13,6 +13,7 @@ use super::{
     checkpoints::{Checkpoint, PartitionName},
     full_sync::sync_replicas,
     log_directory::LogDirectory,
+    meta_properties,
 };
 use crate::{
     broker::Broker,
@@ -300,6 +301,8 @@ pub(crate) async fn monitor_disk(broker: Arc<Broker>, directory: Arc<LogDirector
     let path = directory.path.display();
     let begin_operation = || broker.fsyncs.begin(&directory.path, 0, broker.runtime.clock.now());
     let mut blocked_append = None;
+    let has_properties = || broker.runtime.disk.exists(&directory.path.join(meta_properties::NAME)).ok();
+    let had_properties = has_properties();
     loop {
         // A disk may hang before any fsync begins: appends and the probe count like one.
         let progress = directory.shared.health.append_progress();
@@ -309,7 +312,15 @@ pub(crate) async fn monitor_disk(broker: Arc<Broker>, directory: Arc<LogDirector
         let probe = begin_operation();
         let _ = broker.runtime.disk.remove_file(&directory.path.join(PROBE));
         let free = broker.runtime.disk.free_bytes(&directory.path);
+        let is_emptied = had_properties == Some(true) && has_properties() == Some(false);
         drop(probe);
+        // New partitions would be created without the identity of the log directory, and be rejected at the next start.
+        if is_emptied {
+            return broker.fail(&format!(
+                "the log directory {path} was emptied or unmounted. The process exits; other replicas take over. Mount \
+                 the disk and start again; if its content is lost, run 'quorate log-dirs accept-loss FILE'"
+            ));
+        }
         match free {
             Ok(free) if directory.shared.health.set_full(free < reserve) => {
                 if free < reserve {

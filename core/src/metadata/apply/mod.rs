@@ -67,8 +67,8 @@ pub enum Rejection {
     AlreadyBootstrapped,
     /// Another process with this node id is registered and not fenced.
     #[error(
-        "node {0} is registered by another process with other log directories; if that process has exited, retry after its \
-         session ends soon: try again"
+        "node {0} is registered by another process with other log directories; if that process has exited, its session \
+         expires soon; otherwise correct node.id"
     )]
     DuplicateBroker(NodeId),
     /// The broker repeats its registration.

@@ -1,5 +1,5 @@
-//! Interrupts the service of a replica while its log changes the log directory. The role outlasts that: a leader keeps the
-//! start of its epoch, its ISR and its high watermark.
+//! Closes a replica while its log moves to another log directory. It keeps its role, and a leader the start of its epoch, its
+//! ISR and its high watermark.
 
 use std::sync::Arc;
 

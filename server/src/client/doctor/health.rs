@@ -7,7 +7,7 @@ use quorate_core::{
     protocol::{
         bodies::{
             DescribeConfigsRequest, DescribeLogDirsRequest,
-            describe_configs_request::DescribeConfigsResource, text,
+            describe_configs_request::DescribeConfigsResource, describe_quorum_response::PartitionData, text,
         },
         errors::ErrorCode,
     },
@@ -21,6 +21,7 @@ use crate::{
     client::{
         cluster_client::{AttemptError, ClusterClient, PartitionDescription, REQUEST_TIMEOUT},
         describe_quorum::{describe_request, metadata_partition},
+        list_offsets::{EARLIEST, list_offsets},
         reassign::adding_replicas,
     },
     plural::plural,
@@ -33,6 +34,10 @@ const FREE_BYTES_MIN: i64 = 16 * MIB;
 const FREE_PERCENT_MIN: i64 = 10;
 /// Far more than clocks with NTP differ.
 const SKEW_MS_MAX: u64 = 2000;
+/// Far more than the interval of heartbeats between voters.
+const SILENCE_MS_MAX: i64 = 10_000;
+/// Far below the limit of elements in a request.
+const PARTITIONS_PER_REQUEST: usize = 10_000;
 
 const START_CONTROLLERS: &str =
     "start a majority of the controllers, and etcd with consensus=etcd; check the network between them";
@@ -41,12 +46,26 @@ const START_CONTROLLERS: &str =
 pub(super) type ClockSkews = BTreeMap<i32, i64>;
 
 pub(super) async fn controller(cluster: &mut ClusterClient) -> Checked {
-    let leader = cluster.retry(async |cluster| {
+    let quorum = cluster.retry(async |cluster| {
         let quorum = cluster.send_to_controller(&describe_request()).await?;
-        Ok(metadata_partition(&quorum).map_err(AttemptError::Retriable)?.leader_id.0)
+        metadata_partition(&quorum).cloned().map_err(AttemptError::Retriable)
     });
-    let leader = leader.await.map_err(|error| Problem::new(error, START_CONTROLLERS))?;
-    Ok(Passed::ok(format!("node {leader} is active")))
+    let quorum = quorum.await.map_err(|error| Problem::new(error, START_CONTROLLERS))?;
+    let summary = format!("node {} is active", quorum.leader_id.0);
+    Ok(match silent_voter(&quorum) {
+        Some(voter) => Passed::warning(format!(
+            "{summary}, and has no contact with voter {voter}: start it; if it is running, check its log"
+        )),
+        None => Passed::ok(summary),
+    })
+}
+
+/// Returns a follower whose last contact is far older than that of another voter. A plugin may report no times at all.
+fn silent_voter(quorum: &PartitionData) -> Option<i32> {
+    let followers = || quorum.current_voters.iter().filter(|voter| voter.replica_id != quorum.leader_id);
+    let newest = followers().map(|voter| voter.last_fetch_timestamp).max()?;
+    let silent = followers().find(|voter| newest.saturating_sub(voter.last_fetch_timestamp) > SILENCE_MS_MAX);
+    silent.map(|voter| voter.replica_id.0)
 }
 
 pub(super) async fn disks(brokers: &[Broker]) -> Checked {
@@ -122,6 +141,9 @@ pub(super) async fn partitions(cluster: &mut ClusterClient) -> Checked {
             under_replicated.push((name, partition));
         }
     }
+    let remedy =
+        "the log of the leader names the cause and the remedy: its files may be damaged, denied or removed";
+    cluster.retry(read_sole_leaders).await.map_err(|error| Problem::new(error, remedy))?;
     let total: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
     let summary = format!("{} of {total} are under-replicated", under_replicated.len());
     Ok(match under_replicated.first() {
@@ -130,6 +152,20 @@ pub(super) async fn partitions(cluster: &mut ClusterClient) -> Checked {
         }
         None => Passed::ok(summary),
     })
+}
+
+/// Requests an offset of each partition whose ISR is only its leader: the metadata names that one even if its log is unreadable.
+async fn read_sole_leaders(cluster: &mut ClusterClient) -> Result<(), AttemptError> {
+    let topics = cluster.topics(None, false).await?;
+    let mut sole = Vec::new();
+    for topic in &topics {
+        let partitions = topic.partitions.iter().filter(|partition| partition.isr == [partition.leader]);
+        sole.extend(partitions.map(|partition| (topic.name.clone(), partition.index)));
+    }
+    for partitions in sole.chunks(PARTITIONS_PER_REQUEST) {
+        list_offsets(cluster, &topics, &partitions.iter().cloned().collect(), EARLIEST).await?;
+    }
+    Ok(())
 }
 
 fn restore_replicas(partition: &PartitionDescription) -> String {

@@ -12,7 +12,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use quorate_consensus::runtime::Runtime;
 
-use self::planner::Assignments;
+use self::planner::{Assignments, Brokers};
 use super::{cluster_client::ClusterClient, table::table};
 use crate::{cli::ReassignArgs, plural::plural};
 
@@ -37,7 +37,10 @@ pub(super) async fn run(goal: Goal<'_>, args: &ReassignArgs, runtime: Runtime) -
     let (original, targets) = cluster.retry(requests::assignments).await?;
     let brokers = cluster.retry(requests::brokers).await?;
     let planned = match goal {
-        Goal::Drain(nodes) => planner::drain(&brokers, &targets, nodes)?,
+        Goal::Drain(nodes) => {
+            check_known(&mut cluster, nodes, &brokers, [&original, &targets]).await?;
+            planner::drain(&brokers, &targets, nodes)?
+        }
         Goal::Rebalance => planner::rebalance(&brokers, &targets),
     };
     let moves = moves(&original, &targets, planned);
@@ -58,13 +61,19 @@ pub(super) async fn run(goal: Goal<'_>, args: &ReassignArgs, runtime: Runtime) -
         if args.throttle.is_some() {
             throttle::remove(&mut cluster, &brokers).await?;
         }
-        requests::elect_preferred_leaders(&mut cluster, &moves).await?;
+        // The moves of an interrupted rebalance may have completed, and be in no plan.
+        let mut displaced = cluster.retry(requests::displaced_leaders).await?;
+        if let Goal::Drain(_) = goal {
+            let moved: BTreeSet<_> = moves.iter().map(|one| (one.topic.as_str(), one.index)).collect();
+            displaced.retain(|(topic, index)| moved.contains(&(topic.as_str(), *index)));
+        }
+        requests::elect_preferred_leaders(&mut cluster, &displaced).await?;
         verify(goal, &moves, &cluster.retry(requests::assignments).await?.0)
     };
     executed.await.map_err(|problem| format!("{problem}; repeat the command to continue"))?;
     match goal {
         Goal::Drain(nodes) => {
-            for node in nodes {
+            for node in nodes.iter().filter(|node| brokers.contains_key(node)) {
                 println!(
                     "broker {node} has no replicas: stop it, and run 'quorate broker unregister {node}'"
                 );
@@ -72,6 +81,26 @@ pub(super) async fn run(goal: Goal<'_>, args: &ReassignArgs, runtime: Runtime) -
         }
         Goal::Rebalance => println!("the running brokers are balanced"),
     }
+    Ok(())
+}
+
+/// Rejects a mistyped node id. A broker that was unregistered during an interrupted drain may have left replicas or a throttle.
+async fn check_known(
+    cluster: &mut ClusterClient,
+    nodes: &[i32],
+    brokers: &Brokers,
+    assignments: [&Assignments; 2],
+) -> Result<(), String> {
+    let has_replica =
+        |node| assignments.iter().flat_map(|one| one.values()).any(|replicas| replicas.contains(node));
+    let Some(node) = nodes.iter().find(|node| !brokers.contains_key(node) && !has_replica(*node)) else {
+        return Ok(());
+    };
+    let unknown = format!("broker {node} is not registered and has no replicas");
+    if cluster.retry(throttle::throttled_topics).await?.is_empty() {
+        return Err(format!("{unknown}: check its node.id"));
+    }
+    println!("{unknown}");
     Ok(())
 }
 

@@ -20,13 +20,8 @@ pub(super) struct Broker {
 /// Replaces each replica of `nodes`, and moves no other.
 ///
 /// # Errors
-/// The message for the user if the broker is unknown, or too few others are running.
+/// The message for the user if too few other brokers are running.
 pub(super) fn drain(brokers: &Brokers, current: &Assignments, nodes: &[i32]) -> Result<Assignments, String> {
-    let is_known =
-        |node| brokers.contains_key(node) || current.values().any(|replicas| replicas.contains(node));
-    if let Some(node) = nodes.iter().find(|node| !is_known(*node)) {
-        return Err(format!("broker {node} is not registered and has no replicas: check its node.id"));
-    }
     let mut planner = Planner::new(brokers, current);
     planner.loads.retain(|node, _| !nodes.contains(node));
     let replicas =

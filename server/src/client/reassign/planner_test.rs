@@ -88,7 +88,6 @@ fn a_drain_keeps_the_racks_and_moves_nothing_else() {
 fn a_drain_never_lowers_the_replication_factor() {
     let (brokers, before) = (brokers("aaa"), striped(&["a"], 1, 3, 3));
     assert!(drain(&brokers, &before, &[1]).unwrap_err().contains("a-0: add a broker"));
-    assert!(drain(&brokers, &before, &[9]).unwrap_err().contains("not registered"));
 }
 
 #[test]

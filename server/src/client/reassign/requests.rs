@@ -15,7 +15,10 @@ use super::{
     Move,
     planner::{Assignments, Broker, Brokers},
 };
-use crate::client::cluster_client::{AttemptError, CONTROLLER_TIMEOUT_MS, ClusterClient};
+use crate::client::{
+    cluster_client::{AttemptError, CONTROLLER_TIMEOUT_MS, ClusterClient},
+    list_offsets::TopicPartition,
+};
 
 /// Limits the time that the controller needs for a request.
 const PARTITIONS_PER_REQUEST: usize = 1000;
@@ -125,15 +128,26 @@ async fn send_reassignments(
     check(response.error_code, "the reassignments", response.error_message.as_deref())
 }
 
+/// Returns the partitions that their first replica does not lead, grouped by topic.
+pub(super) async fn displaced_leaders(
+    cluster: &mut ClusterClient,
+) -> Result<Vec<TopicPartition>, AttemptError> {
+    let mut displaced = Vec::new();
+    for topic in cluster.topics(None, false).await? {
+        let partitions = topic.partitions.iter().filter(|one| one.replicas.first() != Some(&one.leader));
+        displaced.extend(partitions.map(|one| (topic.name.clone(), one.index)));
+    }
+    Ok(displaced)
+}
+
 pub(super) async fn elect_preferred_leaders(
     cluster: &mut ClusterClient,
-    moves: &[Move],
+    partitions: &[TopicPartition],
 ) -> Result<(), String> {
-    for moves in moves.chunks(PARTITIONS_PER_REQUEST) {
-        let topics = by_topic(moves).map(|(topic, moves)| {
-            TopicPartitions::default()
-                .with_topic(topic_name(topic))
-                .with_partitions(moves.iter().map(|one| one.index).collect())
+    for partitions in partitions.chunks(PARTITIONS_PER_REQUEST) {
+        let topics = partitions.chunk_by(|a, b| a.0 == b.0).filter_map(|partitions| {
+            let topic = TopicPartitions::default().with_topic(topic_name(&partitions.first()?.0));
+            Some(topic.with_partitions(partitions.iter().map(|(_, index)| *index).collect()))
         });
         let request = ElectLeadersRequest::default()
             .with_topic_partitions(Some(topics.collect()))
