@@ -16,7 +16,10 @@ use std::{collections::BTreeMap, fmt, path::PathBuf, sync::Arc};
 
 use parking_lot::Mutex;
 use prometheus_client::{collector::Collector, encoding::DescriptorEncoder};
-use quorate_consensus::{Status, ids::NodeId};
+use quorate_consensus::{
+    Status,
+    ids::{LogIndex, NodeId},
+};
 use quorate_core::{
     broker::{CleanerStatus, GroupMetrics, ReplicaMetrics},
     handler::HandlerMetrics,
@@ -55,9 +58,9 @@ struct Sample {
     listeners: BTreeMap<String, Arc<ConnectionCounter>>,
 }
 
-/// Caches the partition counts of an image, as counting a large one takes a while.
+/// Caches the partition counts by the index of their image, as counting a large one takes a while.
 #[derive(Debug, Default)]
-pub(crate) struct PartitionCounter(Mutex<Option<(Arc<Image>, PartitionCounts)>>);
+pub(crate) struct PartitionCounter(Mutex<Option<(LogIndex, PartitionCounts)>>);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PartitionCounts {
@@ -73,11 +76,11 @@ pub(crate) struct PartitionCounts {
 }
 
 impl PartitionCounter {
-    fn counts(&self, image: &Arc<Image>, node: NodeId) -> PartitionCounts {
+    fn counts(&self, image: &Image, node: NodeId) -> PartitionCounts {
         let mut kept = self.0.lock();
         match kept.as_ref() {
-            Some((counted, counts)) if Arc::ptr_eq(counted, image) => *counts,
-            _ => kept.insert((image.clone(), count(image, node))).1,
+            Some((counted, counts)) if *counted == image.index => *counts,
+            _ => kept.insert((image.index, count(image, node))).1,
         }
     }
 }

@@ -94,6 +94,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
             }
         }
         self.resign();
+        self.image = Arc::default();
     }
 
     /// Handles timeouts that have passed.

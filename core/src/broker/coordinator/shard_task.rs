@@ -62,7 +62,7 @@ pub(super) struct ShardTask<S: Shard, F> {
     pub(super) shard: S,
     /// The end of the applied records; `None` if nothing was applied.
     pub(super) position: Option<Position>,
-    /// The image that the shard's last decision has used.
+    /// The image of the leader's last decision. A follower has an empty one, so that it keeps no outdated image in memory.
     pub(super) image: Arc<Image>,
     pub(super) messages: mpsc::Receiver<Message<S>>,
     state: watch::Sender<ShardState>,
@@ -98,7 +98,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
             shard: new_shard(),
             new_shard,
             position: None,
-            image: broker.image_arc(),
+            image: Arc::default(),
             messages,
             state,
             waiting: BTreeMap::new(),

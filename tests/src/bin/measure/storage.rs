@@ -16,7 +16,7 @@ use rustix::fs::{Advice, fadvise};
 use super::{
     cpu_seconds, create_topic,
     durability::{TOPIC, load},
-    output, rdkafka, resident,
+    median, output, rdkafka, resident,
 };
 
 const TIMEOUT: Duration = Duration::from_mins(5);
@@ -120,7 +120,13 @@ fn cold_reads_at(level: &str) {
             p99
         })
     };
-    let (alone, cold, cached) = (load(&bootstrap, "probe", 1)[0], beside(&evict), beside(&|| {}));
+    // The medians of alternating runs, because a shared disk also stalls by itself.
+    let runs = [(); 3].map(|()| (load(&bootstrap, "probe", 1)[0], beside(&evict), beside(&|| {})));
+    let [alone, cold, cached] =
+        [runs.map(|run| run.0), runs.map(|run| run.1), runs.map(|run| run.2)].map(|mut values| {
+            values.sort_by(f64::total_cmp);
+            median(&values)
+        });
     row("alone", alone);
     row("beside a consumer that reads from the page cache", cached);
     row("beside a consumer that reads from the disk", cold);

@@ -118,7 +118,8 @@ pub(super) fn timestamps(case: &Case) {
 /// The last batch of the first segment loses its record.
 pub(super) fn compaction(case: &mut Case) {
     let (bootstrap, topic) = (case.cluster.bootstrap(), case.topic.clone());
-    let configs = ["--config", "cleanup.policy=compact", "--config", "segment.bytes=1048576"];
+    let configs = ["cleanup.policy=compact", "segment.bytes=1048576", "min.cleanable.dirty.ratio=0.01"];
+    let configs = configs.map(|config| ["--config", config]).concat();
     assert!(quorate(&[&["topic", "create", &topic, "-b", &bootstrap][..], &configs].concat(), "").ok);
     let mut records = numbered(0..7);
     records[2].key = records[5].key.clone();
