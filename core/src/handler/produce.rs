@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures_util::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
+use futures_util::{FutureExt as _, StreamExt as _, future::join_all, stream::FuturesUnordered};
 use smallvec::SmallVec;
 
 use super::{
@@ -206,15 +206,18 @@ impl Appended {
 
     async fn acknowledged(mut self, handlers: &Handlers) -> SmallVec<[ProducedPartition; 4]> {
         let clock = &handlers.broker.runtime.clock;
-        for Unacknowledged { at, replica, written } in self.waiting {
-            let left: Duration = self.deadline.since(clock.now());
-            let acknowledged = clock.timeout(left, replica.acknowledged(&written, self.acks)).await;
+        let left: Duration = self.deadline.since(clock.now());
+        // Together, because a partition may change its leader after its acknowledgement, while another one still waits.
+        let acknowledgements = self.waiting.iter().map(|Unacknowledged { replica, written, .. }| {
+            clock.timeout(left, replica.acknowledged(written, self.acks))
+        });
+        for (acknowledged, waiting) in join_all(acknowledgements).await.into_iter().zip(&self.waiting) {
             let error = match acknowledged {
                 Ok(Ok(())) => continue,
                 Ok(Err(error)) => AckError::error_code(error),
                 Err(_) => ErrorCode::REQUEST_TIMED_OUT,
             };
-            if let Some(result) = self.partitions.get_mut(at) {
+            if let Some(result) = self.partitions.get_mut(waiting.at) {
                 set_unacknowledged(result, error);
             }
         }

@@ -242,3 +242,24 @@ async fn a_producer_of_large_batches_waits_for_the_followers_after_a_few_megabyt
     assert!(clock.timeout(Duration::from_millis(500), sending).await.is_err());
     assert_eq!(bench.replica.progress().log_end, Offset(16));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_stays_acknowledged_while_another_one_of_the_request_waits() {
+    let bench = Bench::with_partitions(DurabilityLevel::Synced, &[1], 2);
+    let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
+    let mut both = request(&bench, VERSION, 0, batch(1));
+    both.partitions.extend(request(&bench, VERSION, 1, batch(1)).partitions);
+    peer.send_produce(&both, VERSION).await;
+    // With paused time, a sleep ends when all tasks wait.
+    let settle = || bench.handlers.broker.runtime.clock.sleep(Duration::from_millis(1));
+    settle().await;
+    let second = &bench.replicas[1];
+    let job = second.begin_sync(crate::log::SyncScope::Batches).unwrap().unwrap();
+    job.run().await.unwrap();
+    second.finish_sync(job);
+    settle().await;
+    second.mark_removed();
+    let response = peer.produced(VERSION).await;
+    let errors: Vec<_> = response.partitions.iter().map(|partition| partition.error).collect();
+    assert_eq!(errors, [ErrorCode::REQUEST_TIMED_OUT, ErrorCode::NONE]);
+}

@@ -395,3 +395,24 @@ async fn a_read_without_space_for_a_batch_does_not_access_the_disk() {
     bench.disk.inject("orders", Fault::FailRead, u32::MAX);
     assert!(log.read(ReadRequest { max_bytes: 0, at_least_one: false, ..read_request(0) }).unwrap().has_more);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_missing_index_is_rebuilt_when_the_log_is_loaded() {
+    let mut bench = Bench::new(1);
+    let (mut log, _) = bench.open(RecoveryOptions::unknown());
+    fill(&mut log, 120);
+    sync(&mut log, SyncScope::Full).await;
+    let index = segment(0).with_extension("index");
+    bench.disk.remove_file(&index).unwrap();
+    bench.crash(log, Crash::Process, known(120));
+    assert!(!bench.disk.open(&index, Open::Read).unwrap().is_empty().unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_prefetch_loads_the_batch_with_the_largest_timestamp() {
+    let bench = Bench::new(1);
+    let (mut log, _) = bench.open(RecoveryOptions::unknown());
+    append(&mut log, &[&batch(0, 3, 1, 9000, 100)]).unwrap();
+    fill(&mut log, 120);
+    assert_eq!(log.begin_prefetch(PrefetchTarget::MaxTimestampOfLog).unwrap().run(), 161);
+}

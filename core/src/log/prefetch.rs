@@ -18,6 +18,9 @@ const CACHED_BYTES: u64 = 16 << 20;
 /// One byte is read at this distance, to wait for the read-ahead without copying the batches.
 const PROBE_BYTES: u64 = 64 << 10;
 
+/// Limits the copies of segments for one prefetch.
+const SMALL_SEGMENTS_MAX: usize = 256;
+
 /// Checksums are verified again after this time, because the batches may have left the page cache and come from the disk.
 const VERIFICATION_LIFETIME: Duration = Duration::from_secs(60);
 
@@ -90,8 +93,12 @@ impl Log {
         }
         let (first, count) = match target {
             _ if self.unusable.is_some() || self.start == self.end => return None,
-            // A segment may end with emptied batches, and the next one have no others.
-            PrefetchTarget::Batches { from, .. } => (self.segment_of(from), 3),
+            PrefetchTarget::Batches { from, .. } => {
+                // A segment may end with emptied batches, and small ones after it have no others.
+                let first = self.segment_of(from);
+                let later = self.segments.iter().skip(first + 1).take(SMALL_SEGMENTS_MAX);
+                (first, 2 + later.take_while(|segment| u64::from(segment.size()) <= PROBE_BYTES).count())
+            }
             PrefetchTarget::Timestamp(_)
             | PrefetchTarget::MaxTimestamps(_)
             | PrefetchTarget::MaxTimestampOfLog => (0, usize::MAX),
@@ -145,6 +152,14 @@ impl Prefetch {
 
     fn load(&mut self) -> Result<u32, ScanError> {
         let Self { target, segments, files, config, epochs, log_start, .. } = self;
+        if let PrefetchTarget::MaxTimestampOfLog = target {
+            let mut largest = 0;
+            for (segment, _) in segments.iter_mut().rev() {
+                let found = segment.max_timestamp_since(files, config, *log_start, largest)?;
+                largest = found.map_or(largest, |found| found.timestamp);
+            }
+            *target = PrefetchTarget::Timestamp(largest);
+        }
         for (segment, limit) in segments {
             let (found, max_bytes) = match *target {
                 PrefetchTarget::Batches { from, max_bytes } => {
@@ -156,10 +171,7 @@ impl Prefetch {
                     }
                     _ => continue,
                 },
-                PrefetchTarget::MaxTimestampOfLog => {
-                    segment.max_timestamp_since(files, config, *log_start, 0)?;
-                    continue;
-                }
+                PrefetchTarget::MaxTimestampOfLog => break,
                 PrefetchTarget::MaxTimestamps(time) => match segment.max_timestamp(files, config)? {
                     Some(max) if max.timestamp >= time => break,
                     _ => continue,

@@ -7,7 +7,7 @@ use thiserror::Error;
 use super::{
     log::{DiskFailure, Log, SegmentError, Unusable},
     recovery::is_far,
-    scan::{LOOKUP_BYTES, ScanError},
+    scan::{SCAN_BYTES, ScanError},
     segment::{BatchPosition, MaxTimestamp},
 };
 use crate::{
@@ -17,6 +17,9 @@ use crate::{
         outgoing::FileRegion,
     },
 };
+
+/// Limits the time for which one read skips emptied batches: about 17,000 of them, as many as a response of Kafka has.
+const SKIPPED_BYTES_MAX: usize = 1 << 20;
 
 /// A read from one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,17 +125,27 @@ impl Log {
         if self.recent.position(request.from).is_some() {
             return Ok(first);
         }
-        let mut read = first.clone();
-        while let Some(from) = self.end_of_empty_batches(&read)? {
-            read = self.read(ReadRequest { from, ..request })?;
+        let Some(mut from) = self.end_of_empty_batches(&first, HEADER_BYTES)? else { return Ok(first) };
+        let mut bytes_left = SKIPPED_BYTES_MAX;
+        while bytes_left > 0 {
+            let scan = ReadRequest { from, max_bytes: SCAN_BYTES as u32, at_least_one: false, ..request };
+            let read = self.read(scan)?;
+            let Some(end) = self.end_of_empty_batches(&read, SCAN_BYTES)? else { break };
+            (from, bytes_left) =
+                (end, bytes_left.saturating_sub(read.region.map_or(0, |region| region.length)));
         }
+        let read = self.read(ReadRequest { from, ..request })?;
         Ok(if read.region.is_some() || read.has_more { read } else { first })
     }
 
-    /// Returns the offset after the first batches of a read that have no records; `None` if it begins with another batch.
-    fn end_of_empty_batches(&mut self, read: &FetchDataInfo) -> Result<Option<Offset>, DiskFailure> {
+    /// Returns the offset after the batches without records in the first `bytes` of a read; `None` if it begins with another.
+    fn end_of_empty_batches(
+        &mut self,
+        read: &FetchDataInfo,
+        bytes: usize,
+    ) -> Result<Option<Offset>, DiskFailure> {
         let Some(region) = &read.region else { return Ok(None) };
-        let start = FileRegion { length: region.length.min(LOOKUP_BYTES), ..region.clone() };
+        let start = FileRegion { length: region.length.min(bytes), ..region.clone() };
         let bytes = start.read().map_err(|source| self.failure(source))?;
         let headers = Batches::of(&bytes).map_while(|batch| Some(*batch.ok()?.header()));
         Ok(headers.take_while(|header| header.count == 0).last().map(|header| header.next_offset()))

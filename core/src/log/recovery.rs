@@ -131,6 +131,9 @@ impl From<io::Error> for LoadError {
     }
 }
 
+/// The base offset and the size of each segment.
+type SegmentSizes = Vec<(Offset, u32)>;
+
 pub(super) struct LogLoader {
     pub(super) log: Log,
     options: RecoveryOptions,
@@ -152,7 +155,7 @@ impl LogLoader {
         {
             write_topic_id(&**disk, dir, topic)?;
         }
-        let mut found = self.segments()?;
+        let (mut found, unindexed) = self.segments()?;
         self.remove_deleted_segments(&mut found)?;
         let first = found.first().map_or(self.options.log_start.unwrap_or_default(), |(base, _)| *base);
         let mut recovery_point = self.options.recovery_point.unwrap_or_default();
@@ -179,14 +182,28 @@ impl LogLoader {
         let known = recovery_point < first || self.read_epochs(&found, resume, trusted)?;
         let whole = known && self.check_all(&found, resume, trusted)?;
         self.finish(resume, trusted, whole)?;
+        self.rebuild_missing_indexes(&unindexed);
         if self.log.unusable.is_none() {
             self.log.files.unmark_damaged();
         }
         Ok(())
     }
 
-    /// Returns base offset and size of all segments, in order. Removes leftovers of interrupted changes.
-    fn segments(&self) -> Result<Vec<(Offset, u32)>, LoadError> {
+    /// A read would rebuild them under the replica's lock, on a network thread. After an error it tries that again.
+    fn rebuild_missing_indexes(&mut self, unindexed: &[Offset]) {
+        for base in unindexed {
+            let at = self.log.segment_of(*base);
+            if self.log.unusable.is_none() && at + 1 < self.log.segments.len() {
+                let _ = self
+                    .log
+                    .with_segment(at, |segment, files, config| segment.indexes(files, config).map(drop));
+            }
+        }
+    }
+
+    /// Returns all segments in order, and the base offsets of those that lack an index file. Removes leftovers of interrupted
+    /// changes.
+    fn segments(&self) -> Result<(SegmentSizes, Vec<Offset>), LoadError> {
         let files = &self.log.files;
         let mut names = files.disk.list(&files.dir)?;
         if complete_replacement(files, &names)? {
@@ -202,11 +219,17 @@ impl LogLoader {
                 _ => {}
             }
         }
+        let mut index_files = vec![0; bases.len()];
         for (base, kind) in names.iter().filter_map(|name| parse_file_name(name)) {
-            if matches!(kind, FileKind::Index | FileKind::TimeIndex) && bases.binary_search(&base).is_err() {
-                files.remove(base, kind)?;
+            if matches!(kind, FileKind::Index | FileKind::TimeIndex) {
+                match bases.binary_search(&base).ok().and_then(|at| index_files.get_mut(at)) {
+                    Some(count) => *count += 1,
+                    None => files.remove(base, kind)?,
+                }
             }
         }
+        let unindexed =
+            bases.iter().zip(index_files).filter(|(_, count)| *count < 2).map(|(base, _)| *base).collect();
         let mut found = Vec::new();
         for base in bases {
             let bytes = files.open(base, FileKind::Log)?.len()?;
@@ -214,7 +237,7 @@ impl LogLoader {
             let too_large = || OpenError::TooLarge { file: files.path(base, FileKind::Log), bytes };
             found.push((base, size.ok_or_else(too_large).map_err(LoadError::Error)?));
         }
-        Ok(found)
+        Ok((found, unindexed))
     }
 
     /// Removes segments below the log start offset: their deletion was not synced, and their content may not be either.

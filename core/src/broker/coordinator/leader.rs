@@ -1,6 +1,6 @@
 //! The leader role of a coordinator's partition: handles requests and timeouts.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use super::{
     replay::{Position, Replay},

@@ -105,14 +105,28 @@ impl LogCleaner {
     }
 }
 
-/// Starts the first thread, unless `log.cleaner.enable` is false.
+/// Starts the threads, unless `log.cleaner.enable` is false.
 pub(crate) fn start(broker: &Arc<Broker>) {
     if broker.setting("log.cleaner.enable").as_deref() == Some("false") {
         return tracing::warn!(
             "log.cleaner.enable=false: topics with cleanup.policy=compact keep every record and grow without bound"
         );
     }
-    start_threads(broker, 1);
+    broker.runtime.tasks.spawn(apply_configs(broker.clone()));
+}
+
+/// Applies the number of threads and the limit of reads and writes, also during a pass, until the node stops.
+async fn apply_configs(broker: Arc<Broker>) {
+    let mut applied = broker.applied();
+    loop {
+        let limit = broker.numeric_setting("log.cleaner.io.max.bytes.per.second");
+        broker.log_cleaner.throttler.set_limit(limit.unwrap_or(f64::MAX));
+        start_threads(&broker, thread_count(&broker));
+        tokio::select! { biased;
+            () = broker.runtime.tasks.stopping() => return,
+            changed = applied.changed() => if changed.is_err() { return },
+        }
+    }
 }
 
 /// Starts threads until there are `count`.
@@ -127,24 +141,34 @@ fn start_threads(broker: &Arc<Broker>, count: usize) {
 /// Cleans one log after the other until the node stops, or `log.cleaner.threads` is reduced.
 async fn run(broker: Arc<Broker>, number: usize) {
     while !broker.runtime.tasks.is_stopping() && broker.fatal().borrow().is_none() {
-        let threads = broker.numeric_setting("log.cleaner.threads").unwrap_or(1_usize).min(THREADS_MAX);
+        let threads = thread_count(&broker);
         if number >= threads {
             broker.log_cleaner.state.lock().threads.remove(&number);
             return;
-        }
-        if number == 0 {
-            start_threads(&broker, threads);
         }
         if let Some((replica, dirty)) = next_log(&broker)
             && clean(&broker, &replica, &dirty, threads).await
         {
             continue;
         }
-        let backoff =
-            Duration::from_millis(broker.numeric_setting("log.cleaner.backoff.ms").unwrap_or(15_000));
+        back_off(&broker).await;
+    }
+}
+
+fn thread_count(broker: &Broker) -> usize {
+    broker.numeric_setting("log.cleaner.threads").unwrap_or(1_usize).min(THREADS_MAX)
+}
+
+/// Waits for `log.cleaner.backoff.ms`, which may change meanwhile, or until the node stops.
+async fn back_off(broker: &Broker) {
+    let (begun, mut applied) = (broker.runtime.clock.now(), broker.applied());
+    loop {
+        let backoff = broker.numeric_setting("log.cleaner.backoff.ms").unwrap_or(15_000);
+        let left = Duration::from_millis(backoff).saturating_sub(broker.runtime.clock.now().since(begun));
         tokio::select! { biased;
             () = broker.runtime.tasks.stopping() => return,
-            () = broker.runtime.clock.sleep(backoff) => {}
+            () = broker.runtime.clock.sleep(left) => return,
+            Ok(()) = applied.changed() => {}
         }
     }
 }
@@ -194,10 +218,7 @@ async fn clean(broker: &Broker, replica: &Arc<Replica>, dirty: &DirtyLog, thread
     let begun = clock.now();
     let pass = replica.clean(map, &broker.runtime.rng, &cleaner.throttler);
     // A log whose cleaning panics must not keep this thread from cleaning the others.
-    let result = tokio::select! { biased;
-        () = update_limit(broker) => Err(CleanError::Stopped),
-        result = AssertUnwindSafe(pass).catch_unwind() => result.unwrap_or(Err(CleanError::Panicked)),
-    };
+    let result = AssertUnwindSafe(pass).catch_unwind().await.unwrap_or(Err(CleanError::Panicked));
     let duration = clock.now().since(begun);
     let name = name_of(replica);
     if replica.settings().log.deletes {
@@ -213,6 +234,7 @@ async fn clean(broker: &Broker, replica: &Arc<Replica>, dirty: &DirtyLog, thread
             log_pass(&name, &bytes, duration);
             return true;
         }
+        Err(CleanError::Outdated) if replica.is_removed() => {}
         Err(CleanError::Outdated) => {
             tracing::info!(
                 "{}-{}: the log changed while it was cleaned: the next pass is in a minute",
@@ -234,18 +256,6 @@ async fn clean(broker: &Broker, replica: &Arc<Replica>, dirty: &DirtyLog, thread
         }
     }
     false
-}
-
-/// Applies the current limit of reads and writes, and each change of it. Never returns.
-async fn update_limit(broker: &Broker) {
-    let mut applied = broker.applied();
-    loop {
-        let limit = broker.numeric_setting("log.cleaner.io.max.bytes.per.second");
-        broker.log_cleaner.throttler.set_limit(limit.unwrap_or(f64::MAX));
-        if applied.changed().await.is_err() {
-            std::future::pending().await
-        }
-    }
 }
 
 fn log_pass((topic, index): &PartitionName, bytes: &CleanedBytes, duration: Duration) {

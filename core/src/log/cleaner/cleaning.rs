@@ -82,6 +82,8 @@ pub struct Cleaning {
     files: Files,
     /// The files of the segments that the pass writes.
     cleaned_files: Files,
+    /// The base offset of the last of them.
+    cleaned_base: Offset,
     config: LogConfig,
     health: Arc<DiskHealth>,
     wal_entries: WalEntries,
@@ -124,6 +126,7 @@ impl Log {
         Ok(Some(Cleaning {
             files: self.files.clone(),
             cleaned_files: self.files.cleaned(),
+            cleaned_base: Offset(0),
             config: self.config,
             health: self.shared.health.clone(),
             wal_entries: self.wal_entries_below(map_end),
@@ -211,6 +214,7 @@ impl Cleaning {
         // A replay would write the old batches into the cleaned segment.
         throttler.unless_stopped(self.wal_entries.release()).await?;
         while let Some(first) = self.segments.front().copied() {
+            self.cleaned_base = first.base;
             let count = group_len(self.segments.make_contiguous(), &self.config);
             let group: Vec<SourceSegment> = self.segments.drain(..count).collect();
             match self.clean_group(group, throttler).await {
@@ -347,6 +351,15 @@ impl Cleaning {
         }
         // Only the pass fails: a broken sector among old records must not end the process.
         DiskFailure { path: self.files.dir.clone(), source }.into()
+    }
+}
+
+impl Drop for Cleaning {
+    /// A cancelled pass leaves its files to the deletion of the partition.
+    fn drop(&mut self) {
+        for kind in [FileKind::Log, FileKind::Index, FileKind::TimeIndex] {
+            self.cleaned_files.close(self.cleaned_base, kind);
+        }
     }
 }
 

@@ -41,7 +41,10 @@ impl Replica {
         throttler: &Throttler,
     ) -> Result<Option<CleanedBytes>, CleanError> {
         let Some(mut cleaning) = self.begin_cleaning(map, rng)? else { return Ok(None) };
-        let result = self.run_cleaning(&mut cleaning, throttler).await;
+        let result = tokio::select! { biased;
+            result = self.run_cleaning(&mut cleaning, throttler) => result,
+            () = self.removed() => Err(CleanError::Outdated),
+        };
         if let Err(CleanError::Corrupt { base, position, reason }) = &result {
             let mut guard = self.state.lock();
             // The directory may belong to a new topic with the same name.
@@ -52,6 +55,12 @@ impl Replica {
             self.advance_and_notify(guard, self.clock.now());
         }
         result.map(|()| Some(cleaning.bytes()))
+    }
+
+    /// Waits for the removal of the replica. A throttled pass would keep its files open, and the thread from other logs.
+    async fn removed(&self) {
+        let mut progress = self.watch();
+        while !self.is_removed() && progress.changed().await.is_ok() {}
     }
 
     fn begin_cleaning(&self, map: MapLimits, rng: &Rng) -> Result<Option<Cleaning>, ReadError> {

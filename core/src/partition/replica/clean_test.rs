@@ -166,3 +166,17 @@ async fn a_prepared_deletion_of_the_whole_log_needs_no_sync_and_keeps_its_end_af
     disk.crash(Crash::PowerLoss);
     assert_eq!(bench.open(NODES[0], PageCache::Lost).progress().log_end, Offset(1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_throttled_pass_ends_with_the_removal_of_its_replica() {
+    let bench = compacted();
+    ["a", "b", "c"].into_iter().for_each(|value| put(bench.leader(), "key", Some(value)));
+    bench.catch_up().await;
+    let throttler = Throttler::new(bench.clock.clone(), TaskScope::single_threaded());
+    throttler.set_limit(1.0);
+    let (map, rng) = (MapLimits { bytes_max: 1 << 20, load_factor: 0.9 }, Rng::seeded(1));
+    let mut pass = Box::pin(bench.leader().clean(map, &rng, &throttler));
+    assert!(pass.as_mut().now_or_never().is_none());
+    bench.leader().mark_removed();
+    assert!(pass.now_or_never().is_some());
+}
