@@ -120,7 +120,7 @@ impl Log {
     /// # Errors
     /// As [`Log::read`].
     pub fn read_records(&mut self, request: ReadRequest) -> Result<FetchDataInfo, ReadError> {
-        let first = self.read(request)?;
+        let first = self.read_in_one_epoch(request)?;
         // A read at the end of the log saves the look at its first batch.
         if self.recent.position(request.from).is_some() {
             return Ok(first);
@@ -134,8 +134,28 @@ impl Log {
             (from, bytes_left) =
                 (end, bytes_left.saturating_sub(read.region.map_or(0, |region| region.length)));
         }
-        let read = self.read(ReadRequest { from, ..request })?;
+        let read = self.read_in_one_epoch(ReadRequest { from, ..request })?;
         Ok(if read.region.is_some() || read.has_more { read } else { first })
+    }
+
+    /// Ends a read of a compacted log where the next leader epoch begins. The log cleaner keeps the first batch of each epoch,
+    /// and kafka-go panics at two emptied batches between records.
+    fn read_in_one_epoch(&mut self, mut request: ReadRequest) -> Result<FetchDataInfo, ReadError> {
+        loop {
+            let epochs = self.epochs.entries();
+            let next = epochs
+                .get(epochs.partition_point(|epoch| epoch.start <= request.from))
+                .map(|epoch| epoch.start);
+            let Some(below) = next.filter(|next| self.is_compacted() && *next < request.below.min(self.end))
+            else {
+                return self.read(request);
+            };
+            let read = self.read(ReadRequest { below, ..request })?;
+            if read.region.is_some() || read.has_more {
+                return Ok(FetchDataInfo { has_more: true, ..read });
+            }
+            request.from = below;
+        }
     }
 
     /// Returns the offset after the batches without records in the first `bytes` of a read; `None` if it begins with another.

@@ -493,3 +493,23 @@ async fn a_consumer_gets_records_instead_of_the_emptied_end_of_a_segment() {
     assert_eq!(first_batch(4, Log::read_records), (2, 1));
     assert_eq!(first_batch(2, Log::read_records), (1, 0), "no record follows");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_gets_no_emptied_batches_of_leader_epochs() {
+    let bench = bench(1);
+    let (mut log, _) = bench.open(RecoveryOptions::unknown());
+    for (key, epoch) in [("cold", 1), ("hot", 1), ("hot", 2), ("hot", 2), ("hot", 3), ("hot", 3)] {
+        let batch = BatchBuilder::new(Codec::None.into()).position(log.end_offset(), LeaderEpoch(epoch));
+        append(&mut log, &[&batch.record(&record(key, Some("value"))).build().unwrap()]).unwrap();
+    }
+    seal(&mut log);
+    clean(&mut log).await;
+    let mut batches = |from| {
+        let request =
+            ReadRequest { from: Offset(from), below: Offset(6), max_bytes: 1000, at_least_one: true };
+        let read = log.read_records(request).unwrap();
+        let bytes = read.region.unwrap().read().unwrap();
+        (Batches::of(&bytes).map(|batch| batch.unwrap().header().base_offset.0).collect(), read.has_more)
+    };
+    assert_eq!([batches(0), batches(1)], [(vec![0], true), (vec![5], false)]);
+}
