@@ -12,13 +12,10 @@ use quorate_core::{
 
 use super::{
     cluster_client::{AttemptError, ClusterClient},
-    describe_quorum::{describe_request, metadata_partition},
+    describe_quorum::{describe_request, is_missing, metadata_partition},
     table::table,
 };
 use crate::cli::ClusterArgs;
-
-/// A voter without contact for longer counts as missing.
-const LAST_CONTACT_MS_MAX: i64 = 10_000;
 
 /// Prints the leader, voters, learners and observers, a membership change in progress, and recommended actions.
 ///
@@ -45,6 +42,7 @@ struct Row {
     lag: Option<i64>,
     last_contact_ms: Option<i64>,
     problem: Option<String>,
+    is_missing: bool,
 }
 
 fn describe(
@@ -72,6 +70,7 @@ fn describe(
         last_contact_ms: (replica.last_fetch_timestamp >= 0)
             .then(|| (now_ms - replica.last_fetch_timestamp).max(0)),
         problem: text(replica.unknown_tagged_fields.get(&TAG_PROBLEM)),
+        is_missing: is_missing(replica, now_ms),
     };
     let voters = partition.current_voters.iter().map(|replica| {
         row(if replica.replica_id == partition.leader_id { "leader" } else { "voter" }, replica)
@@ -117,10 +116,8 @@ fn cells(row: &Row) -> [String; 6] {
 /// Recommends actions, the most urgent first.
 fn advice(rows: &[Row], is_changing: bool) -> Vec<String> {
     let is_voter = |row: &&Row| matches!(row.role, "leader" | "voter");
-    let is_missing =
-        |row: &&Row| row.role != "leader" && row.last_contact_ms.is_none_or(|ms| ms > LAST_CONTACT_MS_MAX);
     let voters = rows.iter().filter(is_voter).count();
-    let missing: Vec<&Row> = rows.iter().filter(is_voter).filter(is_missing).collect();
+    let missing: Vec<&Row> = rows.iter().filter(|row| row.role == "voter" && row.is_missing).collect();
     let mut advice: Vec<String> = missing
         .iter()
         .map(|row| {

@@ -2,17 +2,33 @@
 
 use std::time::Duration;
 
-use quorate_core::protocol::{
-    bodies::{
-        DescribeQuorumRequest, DescribeQuorumResponse, describe_quorum_request,
-        describe_quorum_response::PartitionData, topic_name,
+use quorate_core::{
+    broker::TAG_PROBLEM,
+    protocol::{
+        bodies::{
+            DescribeQuorumRequest, DescribeQuorumResponse, describe_quorum_request,
+            describe_quorum_response::{PartitionData, ReplicaState},
+            topic_name,
+        },
+        client::Client,
+        errors::ErrorCode,
     },
-    client::Client,
-    errors::ErrorCode,
 };
 
 /// Shorter than the timeout of other requests, as there may be more brokers to try.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A voter without contact for longer counts as missing.
+const LAST_CONTACT_MS_MAX: i64 = 10_000;
+
+/// Returns whether the active controller has lost its contact with a voter. Without a time and a problem, the backend does
+/// not report the voter: a standby controller on etcd has no connection to the active one.
+pub(super) fn is_missing(voter: &ReplicaState, now_ms: i64) -> bool {
+    match voter.last_fetch_timestamp {
+        ..0 => voter.unknown_tagged_fields.contains_key(&TAG_PROBLEM),
+        contact_ms => now_ms.saturating_sub(contact_ms) > LAST_CONTACT_MS_MAX,
+    }
+}
 
 /// Checks that a broker knows the active controller.
 ///

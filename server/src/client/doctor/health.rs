@@ -20,7 +20,7 @@ use super::{
 use crate::{
     client::{
         cluster_client::{AttemptError, ClusterClient, PartitionDescription, REQUEST_TIMEOUT},
-        describe_quorum::{describe_request, metadata_partition},
+        describe_quorum::{describe_request, is_missing, metadata_partition},
         list_offsets::{EARLIEST, list_offsets},
         reassign::adding_replicas,
     },
@@ -34,8 +34,6 @@ const FREE_BYTES_MIN: i64 = 16 * MIB;
 const FREE_PERCENT_MIN: i64 = 10;
 /// Far more than clocks with NTP differ.
 const SKEW_MS_MAX: u64 = 2000;
-/// Far more than the interval of heartbeats between voters.
-const SILENCE_MS_MAX: i64 = 10_000;
 /// Far below the limit of elements in a request.
 const PARTITIONS_PER_REQUEST: usize = 10_000;
 
@@ -52,7 +50,7 @@ pub(super) async fn controller(cluster: &mut ClusterClient) -> Checked {
     });
     let quorum = quorum.await.map_err(|error| Problem::new(error, START_CONTROLLERS))?;
     let summary = format!("node {} is active", quorum.leader_id.0);
-    Ok(match silent_voter(&quorum) {
+    Ok(match missing_voter(&quorum) {
         Some(voter) => Passed::warning(format!(
             "{summary}, and has no contact with voter {voter}: start it; if it is running, check its log"
         )),
@@ -60,12 +58,10 @@ pub(super) async fn controller(cluster: &mut ClusterClient) -> Checked {
     })
 }
 
-/// Returns a follower whose last contact is far older than that of another voter. A plugin may report no times at all.
-fn silent_voter(quorum: &PartitionData) -> Option<i32> {
-    let followers = || quorum.current_voters.iter().filter(|voter| voter.replica_id != quorum.leader_id);
-    let newest = followers().map(|voter| voter.last_fetch_timestamp).max()?;
-    let silent = followers().find(|voter| newest.saturating_sub(voter.last_fetch_timestamp) > SILENCE_MS_MAX);
-    silent.map(|voter| voter.replica_id.0)
+fn missing_voter(quorum: &PartitionData) -> Option<i32> {
+    // The time of the leader, because the clock of this host may differ.
+    let now_ms = quorum.current_voters.iter().map(|voter| voter.last_fetch_timestamp).max()?;
+    quorum.current_voters.iter().find(|voter| is_missing(voter, now_ms)).map(|voter| voter.replica_id.0)
 }
 
 pub(super) async fn disks(brokers: &[Broker]) -> Checked {
