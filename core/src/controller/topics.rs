@@ -254,7 +254,7 @@ impl TopicPlanner<'_> {
         additional: usize,
         assignments: Option<&[Vec<NodeId>]>,
     ) -> Result<Vec<Nodes>, RequestError> {
-        let replicas = topic.partitions.front().map_or(1, |partition| partition.replication_factor());
+        let replicas = topic.partition(0).map_or(1, |partition| partition.replication_factor());
         let Some(assignments) = assignments else {
             return self.place_replicas(additional, replicas);
         };

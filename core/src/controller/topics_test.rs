@@ -160,7 +160,7 @@ fn partitions_are_added_to_a_topic_and_errors_are_kafkas() {
     metadata.accept(plan(&metadata, "orders", 5, None).unwrap());
     let topic = metadata.image.topic("orders").unwrap();
     assert_eq!(topic.partitions.len(), 5);
-    assert_eq!(topic.partitions[2].leader, NodeId(3));
+    assert_eq!(topic.partition(2).unwrap().leader, NodeId(3));
     assert!(topic.partitions.iter().all(|partition| partition.isr.len() == 2 && partition.has_leader()));
 }
 

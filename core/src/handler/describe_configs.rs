@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
     Handlers, broker_loggers, metadata,
-    request::{CloseReason, Request, Response},
+    request::{CloseReason, PendingResponse, Request, Response},
 };
 use crate::{
     controller::distinct,
@@ -34,8 +34,31 @@ const OTHER_RESOURCES_MAX: usize = 2000;
 /// Limits the requests for a broker's several hundred configs, which differ in their selection of keys.
 const BROKER_RESOURCES_MAX: usize = 100;
 
-pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, CloseReason> {
+/// A request with more resources is served by another thread. Tools describe all topics at once.
+const INLINE_RESOURCES_MAX: usize = 100;
+
+pub(super) fn begin(handlers: &Arc<Handlers>, request: Request) -> Result<PendingResponse, CloseReason> {
     let requested: DescribeConfigsRequest = request.decode()?;
+    if requested.resources.len() <= INLINE_RESOURCES_MAX {
+        return Ok(PendingResponse::Ready(respond(handlers, &request, requested)));
+    }
+    let handlers = handlers.clone();
+    Ok(PendingResponse::later(async move {
+        // The semaphore is never closed.
+        let permit = handlers.large_descriptions.clone().acquire_owned().await;
+        let tasks = handlers.broker.runtime.tasks.clone();
+        let describe = move || {
+            let _permit = permit;
+            respond(&handlers, &request, requested)
+        };
+        tasks
+            .run_blocking(describe)
+            .await
+            .unwrap_or_else(|| Response::Close(CloseReason("the node stops".into())))
+    }))
+}
+
+fn respond(handlers: &Handlers, request: &Request, requested: DescribeConfigsRequest) -> Response {
     let image = handlers.broker.image_arc();
     let describer = Describer {
         handlers,
@@ -54,7 +77,7 @@ pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response,
     let brokers = resources.iter().filter(|resource| resource.resource_type == BROKER).count();
     let is_too_large = resources.len() > resources_max || brokers > BROKER_RESOURCES_MAX;
     let results = resources.iter().map(|resource| describer.resource(resource, is_too_large)).collect();
-    Ok(request.respond(&DescribeConfigsResponse::default().with_results(results)))
+    request.respond(&DescribeConfigsResponse::default().with_results(results))
 }
 
 struct Describer<'a> {

@@ -1,6 +1,10 @@
 //! DescribeLogDirs (KIP-113, KIP-827): the log directories of this node with the sizes of their replicas.
 
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    sync::Arc,
+};
 
 use super::{
     Handlers,
@@ -22,11 +26,12 @@ const GENERATED_MAX: i16 = 4;
 
 pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, CloseReason> {
     let requested: DescribeLogDirsRequest = request.decode_up_to(GENERATED_MAX)?;
+    let mut named: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
+    for topic in requested.topics.iter().flatten() {
+        named.entry(&topic.topic).or_default().extend(&topic.partitions);
+    }
     let is_requested = |name: &str, index: i32| {
-        requested.topics.as_ref().is_none_or(|topics| {
-            let mut topics = topics.iter().filter(|topic| **topic.topic == *name);
-            topics.any(|topic| topic.partitions.contains(&index))
-        })
+        requested.topics.is_none() || named.get(name).is_some_and(|indexes| indexes.contains(&index))
     };
     let mut directories: BTreeMap<PathBuf, BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>>> =
         handlers.broker.log_dirs().into_iter().map(|path| (path, BTreeMap::new())).collect();

@@ -58,6 +58,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
 pub use broker_loggers::{Loggers, ROOT_LOGGER};
 pub use connection::serve;
@@ -97,6 +98,8 @@ pub struct Handlers {
     limits: Limits,
     /// Topics whose automatic creation is in progress.
     creations: Mutex<BTreeSet<String>>,
+    /// One large DescribeConfigs request at a time: each takes 10 kB for each topic.
+    large_descriptions: Arc<Semaphore>,
     sessions: fetch::FetchSessions,
     request_metrics: RequestMetrics,
     telemetry: telemetry::Telemetry,
@@ -146,6 +149,7 @@ impl Handlers {
             node_memory: MemoryPool::new(NODE_QUEUED_BYTES_MAX, clock.clone()),
             limits,
             creations: Mutex::default(),
+            large_descriptions: Arc::new(Semaphore::new(1)),
             sessions: fetch::FetchSessions::new(clock.clone()),
             request_metrics: RequestMetrics::new(clock.clone()),
             telemetry: telemetry::Telemetry::new(&broker),
@@ -249,7 +253,7 @@ impl Handlers {
             }
             ApiKey::CONSUMER_GROUP_DESCRIBE => group::consumer_group_describe::begin(self, request),
             ApiKey::DESCRIBE_CLUSTER => describe_cluster::begin(self, context, request),
-            ApiKey::DESCRIBE_CONFIGS => ready(describe_configs::handle(self, &request)?),
+            ApiKey::DESCRIBE_CONFIGS => describe_configs::begin(self, request),
             ApiKey::LIST_CONFIG_RESOURCES => ready(list_config_resources::handle(self, &request)?),
             ApiKey::ALTER_REPLICA_LOG_DIRS => ready(alter_replica_log_dirs::handle(self, &request)?),
             ApiKey::DESCRIBE_LOG_DIRS => ready(describe_log_dirs::handle(self, &request)?),

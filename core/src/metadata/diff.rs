@@ -30,11 +30,9 @@ pub fn partitions<'a>(
     before: &'a Topic,
     after: &'a Topic,
 ) -> impl Iterator<Item = (usize, Option<&'a Partition>, &'a Partition)> {
-    let same = before.partitions.ptr_eq(&after.partitions);
-    let earlier = before.partitions.iter().map(Some).chain(std::iter::repeat(None));
-    let both = after.partitions.iter().take(if same { 0 } else { usize::MAX }).zip(earlier).enumerate();
-    both.filter(|(_, (after, before))| *before != Some(*after))
-        .map(|(number, (after, before))| (number, before, after))
+    let unshared = after.partitions.unshared(&before.partitions);
+    let both = unshared.map(|(index, after)| (index, before.partitions.get(index), after));
+    both.filter(|(_, before, after)| *before != Some(*after))
 }
 
 /// Returns the brokers that differ, in order of their ids: before and after, `None` if the broker is not registered.

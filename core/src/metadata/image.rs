@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use imbl::{OrdMap, Vector};
+use imbl::OrdMap;
 use quorate_consensus::{Chain, LogId, activation};
 use smallvec::SmallVec;
 use uuid::Uuid;
@@ -13,7 +13,10 @@ use crate::ids::{
     BrokerEpoch, DirectoryId, Epoch, LeaderEpoch, LogIndex, NodeId, PartitionEpoch, PartitionId, TopicId,
 };
 
-pub use super::command::{DurabilityLevel, SecurityProtocol};
+pub use super::{
+    command::{DurabilityLevel, SecurityProtocol},
+    partitions::Partitions,
+};
 
 /// State of the cluster after the entry at [`Image::index`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -130,7 +133,7 @@ pub struct Topic {
     pub id: TopicId,
     pub name: Arc<str>,
     /// Partitions in order of their index.
-    pub partitions: Vector<Partition>,
+    pub partitions: Partitions,
     /// Configs that are set for the topic.
     pub configs: Arc<Configs>,
 }
@@ -271,12 +274,20 @@ impl Image {
         if !name.contains(['.', '_']) {
             return None;
         }
-        let is_separator = |byte: u8| matches!(byte, b'.' | b'_');
-        let is_equal = |(a, b): (u8, u8)| a == b || (is_separator(a) && is_separator(b));
-        let collides = |other: &str| {
-            other.len() == name.len() && other != name && other.bytes().zip(name.bytes()).all(is_equal)
-        };
-        self.names.keys().find(|other| collides(other))
+        let first_from = |start: &str| self.names.get_next(start).map(|(name, _)| name);
+        let mut parts = name.split(['.', '_']);
+        // The spellings of the name so far with which a topic begins, in order.
+        let mut spellings = vec![parts.next()?.to_owned()];
+        for part in parts {
+            let longer = spellings
+                .iter()
+                .flat_map(|start| ['.', '_'].map(|separator| format!("{start}{separator}{part}")));
+            spellings = longer
+                .filter(|start| first_from(start).is_some_and(|name| name.starts_with(start)))
+                .collect();
+        }
+        let mut others = spellings.iter().filter(|spelling| *spelling != name);
+        others.find_map(|spelling| first_from(spelling).filter(|other| ***other == **spelling))
     }
 
     #[must_use]

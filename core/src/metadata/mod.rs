@@ -13,6 +13,7 @@ mod election;
 pub mod image;
 pub mod internal_topics;
 pub mod offline;
+mod partitions;
 pub mod reassignment;
 mod replica_bitmap;
 pub mod restore;

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use imbl::{OrdMap, Vector};
+use imbl::OrdMap;
 use quorate_consensus::{Chain, LogId};
 use thiserror::Error;
 
@@ -71,7 +71,7 @@ pub fn restored_image(
 
 fn topics(image: &Image) -> Result<OrdMap<TopicId, Arc<Topic>>, RestoreError> {
     let skip = |topic: &Arc<Topic>| {
-        let partitions = topic.partitions.iter().map(skip_epochs).collect::<Result<Vector<_>, _>>()?;
+        let partitions = topic.partitions.iter().map(skip_epochs).collect::<Result<_, _>>()?;
         Ok(Arc::new(Topic { partitions, ..Topic::clone(topic) }))
     };
     image.topics.iter().map(|(id, topic)| Ok((*id, skip(topic)?))).collect()

@@ -134,7 +134,7 @@ impl TestMetadata {
     }
 
     pub(crate) fn partition(&self, name: &str) -> &Partition {
-        &self.topic(name).partitions[0]
+        self.topic(name).partition(0).unwrap()
     }
 
     /// Returns leader, ISR and ELR of partition 0.

@@ -150,3 +150,14 @@ fn a_snapshot_has_a_record_that_releases_without_a_metadata_version_reject() {
     assert!(has_later_type(TestMetadata::with_brokers(1, &[])));
     assert!(!has_later_type(TestMetadata::of_initial_version(1, &[])));
 }
+
+#[test]
+fn names_collide_if_they_differ_only_in_their_separators() {
+    let mut metadata = TestMetadata::with_brokers(1, &[]);
+    for name in ["a.b_c", "a_b.cd", "a.b-c", "_"] {
+        metadata.create(name, &[&[1]], &[]);
+    }
+    let colliding = |name| metadata.image.colliding_topic(name).map(|other| &**other);
+    assert_eq!(["a_b.c", "a.b.c", "a.b.cd", "."].map(colliding), ["a.b_c", "a.b_c", "a_b.cd", "_"].map(Some));
+    assert_eq!(["a.b_c", "a.b", "a.b.c.", "abc"].map(colliding), [None; 4]);
+}

@@ -193,7 +193,7 @@ mod tests {
         Topic {
             id: crate::ids::TopicId::default(),
             name: "orders".into(),
-            partitions: imbl::Vector::new(),
+            partitions: crate::metadata::image::Partitions::default(),
             configs: std::sync::Arc::new(configs.collect()),
         }
     }

@@ -22,8 +22,8 @@ use super::primitives::{Malformed, Reader};
 /// after decoding, so that this limits a request to about 7 MB.
 pub const ELEMENTS_MAX: usize = 100_000;
 
-/// The same for the response of a broker. That to CreateTopics has some 40 configs for each of up to 10,000 topics.
-const RESPONSE_ELEMENTS_MAX: usize = 10 * ELEMENTS_MAX;
+/// The same for the response of a broker. That to Metadata has 7 for each partition with three replicas.
+const RESPONSE_ELEMENTS_MAX: usize = 100 * ELEMENTS_MAX;
 
 /// The maximum nesting; Kafka's deepest schema has 5 levels.
 const DEPTH_MAX: usize = 8;

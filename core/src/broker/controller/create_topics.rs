@@ -14,7 +14,7 @@ use crate::{
     metadata::{
         Image,
         configs::{is_internal_key, topic_keys, topic_setting},
-        image::Topic,
+        image::{Partitions, Topic},
     },
     protocol::bodies::{
         CreateTopicsRequest, CreateTopicsResponse, WithNulls as _,
@@ -93,7 +93,7 @@ fn created(
     let topic = Topic {
         id: plan.id,
         name: Arc::from(response.name.to_string()),
-        partitions: imbl::Vector::new(),
+        partitions: Partitions::default(),
         configs: Arc::new(plan.configs.clone()),
     };
     let (node, file) = (context.broker.node(), &context.broker.config.file);

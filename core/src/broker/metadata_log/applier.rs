@@ -29,6 +29,8 @@ const TOPIC_CHANGES_DIVISOR: u32 = 10;
 const DELAY_PER_TOPIC: Duration = Duration::from_millis(1);
 /// Partitions with an unclean election that one log line lists.
 const LISTED_PARTITIONS_MAX: usize = 10;
+/// Entries after which the other tasks of the thread run: the backend's engine must not miss its heartbeats.
+const TURN_ENTRIES: u64 = 64;
 /// Pause before an incomplete snapshot is requested again.
 const SNAPSHOT_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -72,6 +74,9 @@ pub(crate) async fn run(
                 }
             };
             match applied {
+                Ok(()) if applier.image.index.0.is_multiple_of(TURN_ENTRIES) => {
+                    tokio::task::yield_now().await
+                }
                 Ok(()) => {}
                 Err(ApplyError::Fatal(reason)) => return broker.fail(&reason),
                 Err(ApplyError::Retriable(reason)) => {

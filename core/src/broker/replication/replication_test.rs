@@ -46,7 +46,7 @@ impl SimulatedCluster {
     }
 
     pub(crate) fn state(&self, image: &Image) -> Partition {
-        image.topic("orders").map(|topic| topic.partitions[0].clone()).unwrap_or_default()
+        image.topic("orders").map(|topic| topic.partition(0).unwrap().clone()).unwrap_or_default()
     }
 
     /// Waits until a running replica is the leader; returns it and its node.
@@ -197,7 +197,7 @@ async fn no_acknowledged_record_is_lost_when_leaders_fail_in_turn() {
         cluster.start(victim).await;
         cluster
             .until("the ISR is full again", |image| {
-                live(image) == 3 && image.topic("orders").unwrap().partitions[0].isr.len() == 3
+                live(image) == 3 && image.topic("orders").unwrap().partition(0).unwrap().isr.len() == 3
             })
             .await;
     }
@@ -241,7 +241,9 @@ async fn a_follower_that_is_cut_off_leaves_the_isr_and_rejoins() {
     assert!(!cluster.state(&cluster.broker(leader).image()).isr.contains(&NodeId(victim)));
     cluster.network.heal_all();
     cluster
-        .until("the replica is in sync", |image| image.topic("orders").unwrap().partitions[0].isr.len() == 3)
+        .until("the replica is in sync", |image| {
+            image.topic("orders").unwrap().partition(0).unwrap().isr.len() == 3
+        })
         .await;
     cluster.write("c").await;
     assert_eq!(cluster.replica(victim).unwrap().progress().log_end, Offset(3));

@@ -531,3 +531,15 @@ async fn a_name_that_no_topic_can_have_is_not_cached_and_counts_for_the_limit_of
     peer.send_fetch(&opening(30_000, 1000), 11).await;
     assert!(peer.receive().await.is_none());
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_abandoned_session_is_closed() {
+    let bench = alone();
+    let fetch = FetchRequest { max_wait_ms: 0, ..request(vec![from(&bench, 0)]) };
+    let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
+    peer.fetch(&FetchRequest { session_epoch: 0, ..fetch.clone() }, VERSION).await;
+    assert_eq!(bench.handlers.sessions.size(), (1, 1));
+    bench.handlers.broker.runtime.clock.sleep(Duration::from_mins(5)).await;
+    Peer::connect(&bench.handlers, "PLAINTEXT").fetch(&fetch, VERSION).await;
+    assert_eq!(bench.handlers.sessions.size(), (0, 0));
+}

@@ -22,6 +22,8 @@ const SESSIONS_MAX: usize = 1000;
 const PARTITIONS_MAX: usize = 500_000;
 /// A session that is unused for this time may be evicted, as in Kafka.
 const EVICTION_AGE_MIN: Duration = Duration::from_secs(120);
+/// A session that is unused for this time is closed. It keeps its replicas in memory, also deleted and empty ones.
+const IDLE_TIMEOUT: Duration = Duration::from_mins(5);
 /// The first version with topic ids.
 const TOPIC_IDS_VERSION_MIN: i16 = 13;
 
@@ -35,6 +37,7 @@ pub(super) struct SessionError(pub(super) ErrorCode);
 /// The cache of fetch sessions of all connections.
 pub(in crate::handler) struct FetchSessions {
     kept: Arc<Mutex<BTreeMap<i32, Kept>>>,
+    next_expiry: Mutex<Moment>,
     clock: Clock,
 }
 
@@ -61,7 +64,7 @@ pub(super) struct CheckedOut {
 
 impl FetchSessions {
     pub(in crate::handler) fn new(clock: Clock) -> Self {
-        Self { kept: Arc::default(), clock }
+        Self { kept: Arc::default(), next_expiry: Mutex::default(), clock }
     }
 
     /// The number of cached sessions, and of their partitions.
@@ -78,6 +81,7 @@ impl FetchSessions {
         version: i16,
         handlers: &Handlers,
     ) -> Result<CheckedOut, SessionError> {
+        self.expire();
         let by_id = version >= TOPIC_IDS_VERSION_MIN;
         // A session has a copy of the name for each partition.
         let is_cacheable = requested.partitions.iter().all(|partition| partition.topic.excess_lengths() == 0);
@@ -100,6 +104,17 @@ impl FetchSessions {
         requested.partitions.drain(..).for_each(|partition| session.update(partition, is_kept));
         let id = if is_kept { self.allocate(fetcher, by_id, &session, handlers) } else { 0 };
         Ok(self.checked_out(id, session))
+    }
+
+    /// Closes the idle sessions, a few times in each [`IDLE_TIMEOUT`].
+    fn expire(&self) {
+        let now = self.clock.now();
+        let Some(mut next) = self.next_expiry.try_lock().filter(|next| now >= **next) else { return };
+        *next = now.plus(IDLE_TIMEOUT / 5);
+        let is_idle =
+            |_: &i32, kept: &mut Kept| kept.session.is_some() && now.since(kept.used_at) >= IDLE_TIMEOUT;
+        let idle: Vec<_> = self.kept.lock().extract_if(.., is_idle).collect();
+        drop(idle); // Outside of the lock.
     }
 
     fn resume(

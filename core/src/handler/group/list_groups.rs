@@ -45,13 +45,14 @@ async fn list(
     let topic = image.topic(CONSUMER_OFFSETS);
     let partitions = topic.into_iter().flat_map(|topic| (0_i32..).zip(&topic.partitions));
     let own = partitions.filter(|(_, partition)| partition.leader == broker.node());
+    let own: Vec<i32> = own.map(|(index, _)| index).collect();
     let leads = |index| {
         let image = broker.image();
         let partition = image.topic(CONSUMER_OFFSETS).and_then(|topic| topic.partition(index));
         partition.is_some_and(|partition| partition.leader == broker.node())
     };
     let mut groups = Vec::new();
-    for (index, _) in own {
+    for index in own {
         match broker.call_group_partition(index, ListGroups).await {
             Ok(found) => groups.extend(found),
             // The coordinator waits for a confirmation of its leadership.

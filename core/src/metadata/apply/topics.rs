@@ -7,7 +7,7 @@ use crate::{
     ids::{NodeId, PartitionId, TopicId},
     metadata::{
         command::{Assignment, CreatePartitions, CreateTopic, DeleteTopic, uuid},
-        image::{Image, Nodes, Partition, Topic},
+        image::{Image, Nodes, Partition, Partitions, Topic},
         version::{self, MetadataVersion},
     },
 };
@@ -29,9 +29,9 @@ pub(super) fn create(draft: &mut Image, command: CreateTopic) -> Result<CommandO
     if draft.topics.contains_key(&id) {
         return Err(Rejection::Malformed("the topic id is in use"));
     }
-    let mut partitions = imbl::Vector::new();
+    let mut partitions = Partitions::default();
     for (index, assignment) in (0..).zip(&command.partitions) {
-        partitions.push_back(partition(draft, index, assignment)?);
+        partitions.push(partition(draft, index, assignment)?);
     }
     let name: Arc<str> = command.name.into();
     let configs = command.configs.into_iter().map(|config| (config.name, config.value)).collect();
@@ -62,7 +62,7 @@ pub(super) fn create_partitions(
     }
     let mut topic = Topic::clone(topic);
     for (index, assignment) in (command.first..).zip(&command.partitions) {
-        topic.partitions.push_back(partition(draft, index, assignment)?);
+        topic.partitions.push(partition(draft, index, assignment)?);
     }
     draft.topics.insert(id, Arc::new(topic));
     Ok(CommandOutput::Done)

@@ -15,6 +15,8 @@ mod synonyms;
 mod topic_default_keys;
 mod topic_keys;
 
+use std::{collections::BTreeMap, sync::LazyLock};
+
 use thiserror::Error;
 
 pub use address_limits::AddressLimits;
@@ -172,7 +174,10 @@ pub fn topic_key(name: &str) -> Result<&'static Key, ConfigError> {
 /// # Errors
 /// [`ConfigError::Unknown`].
 pub fn broker_key(name: &str) -> Result<&'static Key, ConfigError> {
-    find(broker_keys, name)
+    // Each config of each topic looks up its default among several hundred keys.
+    static BY_NAME: LazyLock<BTreeMap<&str, &Key>> =
+        LazyLock::new(|| broker_keys().map(|key| (key.name, key)).collect());
+    BY_NAME.get(name).copied().map_or_else(|| find(broker_keys, name), Ok)
 }
 
 /// Returns the group key with this name.

@@ -17,7 +17,7 @@ use crate::{
     metadata::{
         check,
         command::uuid,
-        image::{BootstrapMetadata, Configs, Controller, Image, IsolatedController, Topic},
+        image::{BootstrapMetadata, Configs, Controller, Image, IsolatedController, Partitions, Topic},
         reassignment::Reassignment,
         version,
     },
@@ -126,7 +126,7 @@ impl Reader {
                 end_topic(image, self.topic.take());
                 let (id, name) = (TopicId(uuid(record.id)), Arc::from(record.name));
                 self.topic =
-                    Some(Topic { id, name, partitions: imbl::Vector::new(), configs: Arc::default() });
+                    Some(Topic { id, name, partitions: Partitions::default(), configs: Arc::default() });
             }
             Body::Reassignment(record) => {
                 let id = PartitionId { topic: TopicId(uuid(record.topic)), index: record.partition };

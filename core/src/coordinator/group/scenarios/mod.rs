@@ -19,7 +19,10 @@ use super::{GroupConfig, GroupShard, offsets::OffsetAndMetadata, request::*};
 use crate::{
     coordinator::{Context, Output, Record, RequestId, Shard as _},
     ids::{Offset, PartitionId, TopicId},
-    metadata::{Image, image::Topic},
+    metadata::{
+        Image,
+        image::{Partitions, Topic},
+    },
     protocol::errors::ErrorCode,
     runtime::{Moment, Rng},
 };
@@ -73,7 +76,7 @@ impl Coordinator {
         for (number, name) in [(1, "orders"), (2, "parcels")] {
             let (id, name): (_, Arc<str>) = (TopicId(Uuid::from_bytes([number; 16])), name.into());
             image.names.insert(name.clone(), id);
-            let topic = Topic { id, name, partitions: imbl::Vector::new(), configs: Arc::default() };
+            let topic = Topic { id, name, partitions: Partitions::default(), configs: Arc::default() };
             image.topics.insert(id, Arc::new(topic));
         }
         let mut coordinator = Self {
