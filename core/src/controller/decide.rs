@@ -42,8 +42,10 @@ impl Decision {
     /// Returns whether more preferred leaders may be due than this decision elects.
     #[must_use]
     pub fn has_more_elections(&self) -> bool {
-        let is_full = |command: &Command| matches!(command, Command::ElectLeaders(elected) if elected.partitions.len() == ELECTIONS_MAX);
-        self.commands.iter().any(is_full)
+        self.commands.iter().any(|command| match command {
+            Command::ElectLeaders(elected) => elected.partitions.len() == ELECTIONS_MAX,
+            _ => false,
+        })
     }
 }
 

@@ -24,6 +24,9 @@ use crate::{
     },
 };
 
+/// Results after which the other tasks of the thread run. Each has all configs, and 10,000 take as long as an election timeout.
+const TURN_TOPICS: usize = 64;
+
 pub(super) async fn serve(
     client: &ClientRequest<'_>,
     request: &CreateTopicsRequest,
@@ -59,7 +62,14 @@ pub(super) async fn serve(
     });
     // A topic that the request names twice has one result.
     let mut names = BTreeSet::new();
-    let topics: Vec<_> = topics.filter(|topic| names.insert(topic.name.clone())).collect();
+    let unique = topics.filter(|topic| names.insert(topic.name.clone()));
+    let mut topics = Vec::new();
+    for topic in unique {
+        topics.push(topic);
+        if topics.len().is_multiple_of(TURN_TOPICS) {
+            tokio::task::yield_now().await;
+        }
+    }
     let errors = topics.iter().map(|topic| topic.error_code).collect();
     ClientResponse { body: CreateTopicsResponse::default().with_topics(topics), errors, index }
 }

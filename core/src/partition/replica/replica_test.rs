@@ -17,6 +17,8 @@ use crate::{
 
 use super::*;
 
+#[path = "acknowledgement_test.rs"]
+mod acknowledgement;
 #[path = "clean_test.rs"]
 mod clean;
 #[path = "delete_records_test.rs"]
@@ -256,71 +258,6 @@ async fn replicated_topics_are_acknowledged_from_page_caches() {
     }
     assert_eq!(visible(bench.leader(), 0), 1);
     assert_eq!(bench.leader().progress().synced_end, Offset(0));
-}
-
-#[tokio::test(start_paused = true)]
-async fn acknowledgements_wait_for_the_replicas_of_acks() {
-    let bench = Bench::new(DurabilityLevel::Synced);
-    let leader = bench.leader().clone();
-    let written = leader.append_as_leader(&batch("a"), Acks::All).unwrap();
-    assert_eq!((written.base_offset, written.end), (Offset(0), Offset(1)));
-    leader.acknowledged(&written, Acks::None).await.unwrap();
-    let soon = Duration::from_secs(1);
-    assert!(bench.clock.timeout(soon, leader.acknowledged(&written, Acks::Leader)).await.is_err());
-    bench.sync(NODES[0]).await;
-    leader.acknowledged(&written, Acks::Leader).await.unwrap();
-    assert!(bench.clock.timeout(soon, leader.acknowledged(&written, Acks::All)).await.is_err());
-    bench.catch_up().await;
-    leader.acknowledged(&written, Acks::All).await.unwrap();
-}
-
-#[tokio::test(start_paused = true)]
-async fn acknowledgements_fail_when_the_leader_epoch_ends() {
-    let mut bench = Bench::new(DurabilityLevel::Synced);
-    let leader = bench.leader().clone();
-    let written = leader.append_as_leader(&batch("a"), Acks::All).unwrap();
-    let waiting = leader.acknowledged(&written, Acks::All);
-    bench.elect(NODES[1], &NODES);
-    bench.apply_state();
-    assert_eq!(waiting.await, Err(AckError::NotLeader));
-}
-
-#[tokio::test(start_paused = true)]
-async fn acknowledgements_continue_in_the_next_epoch_of_the_same_leader() {
-    let mut bench = Bench::new(DurabilityLevel::Synced);
-    let written = bench.leader().append_as_leader(&batch("a"), Acks::All).unwrap();
-    bench.elect(NODES[0], &NODES);
-    bench.apply_state();
-    assert_eq!(bench.leader().acknowledged(&written, Acks::All).now_or_never(), None);
-    bench.catch_up().await;
-    assert_eq!(bench.leader().acknowledged(&written, Acks::All).await, Ok(()));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_truncated_batch_is_not_acknowledged_when_its_replica_leads_again() {
-    let mut bench = Bench::new(DurabilityLevel::Synced);
-    let written = bench.leader().append_as_leader(&batch("a"), Acks::All).unwrap();
-    for (leader, value) in [(NODES[1], "b"), (NODES[0], "c")] {
-        bench.elect(leader, &NODES);
-        bench.apply_state();
-        bench.leader().append_as_leader(&batch(value), Acks::All).unwrap();
-        bench.catch_up().await;
-    }
-    assert_eq!(bench.leader().acknowledged(&written, Acks::All).await, Err(AckError::NotLeader));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_change_of_the_durability_requests_the_positions_of_the_followers() {
-    let mut bench = Bench::new(DurabilityLevel::Synced);
-    let leader = bench.leader().clone();
-    let written = leader.append_as_leader(&batch("a"), Acks::Leader).unwrap();
-    let mut waiting = Box::pin(leader.acknowledged(&written, Acks::Leader));
-    assert_eq!(waiting.as_mut().now_or_never(), None);
-    let checks = leader.progress().position_checks;
-    bench.settings.durability = DurabilityLevel::Replicated;
-    leader.reconfigure(bench.settings);
-    assert_ne!(leader.progress().position_checks, checks);
-    assert_eq!(waiting.now_or_never(), Some(Ok(())), "no sync will follow");
 }
 
 #[tokio::test(start_paused = true)]

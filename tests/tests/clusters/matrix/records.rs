@@ -1,6 +1,6 @@
 //! Records that a client produces and consumes.
 
-use std::{fs, ops::Range};
+use std::{fs, ops::Range, path::PathBuf};
 
 use quorate_core::protocol::{
     batch::{BatchHeader, Batches},
@@ -60,10 +60,14 @@ fn round_trip(case: &Case, codec: &str, sent: &[Record]) {
     assert_same(case, &parse(&consumer.finish()), sent, 0);
 }
 
+fn first_segment(case: &mut Case) -> PathBuf {
+    let segment = format!("{}-0/{:020}.log", case.topic, 0);
+    case.leader().data().join(segment)
+}
+
 /// The headers in the leader's log: a client may disable a feature silently, depending on the broker's API versions.
 fn stored_batches(case: &mut Case) -> Vec<BatchHeader> {
-    let segment = format!("{}-0/{:020}.log", case.topic, 0);
-    let bytes = fs::read(case.leader().data().join(segment)).unwrap();
+    let bytes = fs::read(first_segment(case)).unwrap();
     Batches::of(&bytes).map_while(Result::ok).map(|batch| *batch.header()).collect()
 }
 
@@ -127,7 +131,9 @@ pub(super) fn compaction(case: &mut Case) {
         record.value = Some("x".repeat(300_000));
         Client::Go.produce(&bootstrap, &topic, 0, "none", std::slice::from_ref(record));
     }
-    wait_for("the log cleaner", TIMEOUT, || (stored_batches(case).last()?.count == 0).then_some(()));
+    // The file is missing while the log cleaner replaces it.
+    let segment = first_segment(case);
+    wait_for("the log cleaner", TIMEOUT, || fs::metadata(&segment).ok().filter(|file| file.len() < 700_000));
     let consumed = parse(&case.start("consume", &[&topic, "0", "0", "6"]).finish());
     let offsets: Vec<_> = consumed.iter().filter_map(|record| record.offset).collect();
     assert_eq!(offsets, [0, 1, 3, 4, 5, 6]);
