@@ -53,8 +53,10 @@ pub(super) const LATEST: Topic = Topic {
 /// `delete.retention.ms` of [`LATEST`].
 pub(super) const DELETE_RETENTION: Duration = Duration::from_millis(1500);
 
-/// Number of keys in [`LATEST`].
+/// Number of keys in [`LATEST`] that are written again and again.
 const KEYS: u64 = 7;
+/// Each other key is written once, and deleted so many records later: no newer record hides its return.
+const KEY_LIFETIME: u64 = 15;
 
 /// Returns key and value of the record that a producer identifies by `value`. Some records of [`LATEST`] are tombstones.
 pub(super) fn record<'a>(topic: &Topic, value: &'a str) -> (Option<String>, Option<&'a str>) {
@@ -62,7 +64,12 @@ pub(super) fn record<'a>(topic: &Topic, value: &'a str) -> (Option<String>, Opti
         return (None, Some(value));
     }
     let number = value.split(['-', '@']).nth(1).and_then(|number| number.parse::<u64>().ok()).unwrap_or(0);
-    (Some(format!("key{}", number % KEYS)), (!number.is_multiple_of(4)).then_some(value))
+    let key = match number % 8 {
+        0 => format!("once{number}"),
+        1 => format!("once{}", number + KEY_LIFETIME),
+        _ => format!("key{}", number % KEYS),
+    };
+    (Some(key), (!number.is_multiple_of(4)).then_some(value))
 }
 
 /// Returns the topics of a seed.
