@@ -88,6 +88,12 @@ impl LeaderEpochCache {
         Some(self.0.get(above.checked_sub(1)?)?.epoch)
     }
 
+    /// The first offset of the epoch after the one at `offset`; `None` in the latest epoch.
+    #[must_use]
+    pub fn next_start_after(&self, offset: Offset) -> Option<Offset> {
+        self.0.get(self.0.partition_point(|entry| entry.start <= offset)).map(|entry| entry.start)
+    }
+
     /// Removes the epochs that start at or after `end`, after the log was truncated there. Returns true if any was
     /// removed.
     pub fn truncate_to(&mut self, end: Offset) -> bool {

@@ -1,13 +1,10 @@
 //! Reads old batches and their indexes into the page cache and verifies their checksums, without the replica's lock. The
 //! read that follows under the lock, and `sendfile` on a network thread, then wait for no disk.
 
-use std::{io, time::Duration};
+use std::{io, ops::Range, time::Duration};
 
 use super::{
-    LeaderEpochCache, Log, LogConfig,
-    files::Files,
-    scan::ScanError,
-    segment::{BatchPosition, Segment},
+    LeaderEpochCache, Log, LogConfig, files::Files, scan::ScanError, segment::Segment,
     verified_ranges::VerifiedRanges,
 };
 use crate::{ids::Offset, runtime::Moment};
@@ -151,47 +148,80 @@ impl Prefetch {
     }
 
     fn load(&mut self) -> Result<u32, ScanError> {
-        let Self { target, segments, files, config, epochs, log_start, .. } = self;
-        if let PrefetchTarget::MaxTimestampOfLog = target {
-            let mut largest = 0;
-            for (segment, _) in segments.iter_mut().rev() {
-                let found = segment.max_timestamp_since(files, config, *log_start, largest)?;
-                largest = found.map_or(largest, |found| found.timestamp);
-            }
-            *target = PrefetchTarget::Timestamp(largest);
-        }
-        for (segment, limit) in segments {
-            let (found, max_bytes) = match *target {
-                PrefetchTarget::Batches { from, max_bytes } => {
-                    (segment.locate(files, config, from)?, max_bytes)
-                }
-                PrefetchTarget::Timestamp(time) => match segment.max_timestamp(files, config)? {
-                    Some(max) if max.timestamp >= time => {
-                        (segment.locate_time(files, config, time, *log_start)?, 0)
+        match self.target {
+            PrefetchTarget::Batches { from, max_bytes } => self.load_batches(from, max_bytes),
+            PrefetchTarget::Timestamp(timestamp) => self.load_first_batch_since(timestamp),
+            PrefetchTarget::MaxTimestamps(timestamp) => {
+                for (segment, _) in &mut self.segments {
+                    let largest = segment.max_timestamp(&self.files, &self.config)?;
+                    if largest.is_some_and(|largest| largest.timestamp >= timestamp) {
+                        break;
                     }
-                    _ => continue,
-                },
-                PrefetchTarget::MaxTimestampOfLog => break,
-                PrefetchTarget::MaxTimestamps(time) => match segment.max_timestamp(files, config)? {
-                    Some(max) if max.timestamp >= time => break,
-                    _ => continue,
-                },
-            };
-            let Some(BatchPosition { position, header }) = found else { continue };
-            let bytes = max_bytes.max(header.size_bytes as u32).min(segment.size() - position);
-            let (file, start, length) = (segment.file(files)?, u64::from(position), u64::from(bytes));
-            // The second half is for the reader's next request.
-            file.read_ahead(start, 2 * length);
-            segment.verify(files, position..position + bytes, *limit, epochs)?;
-            for probe in 1..=length.div_ceil(PROBE_BYTES) {
-                if file.read_at(&mut [0], start + (probe * PROBE_BYTES).min(length) - 1)? == 0 {
-                    return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
                 }
+                Ok(0)
             }
-            if header.count > 0 || position + bytes < segment.size() {
+            PrefetchTarget::MaxTimestampOfLog => {
+                let mut largest = 0;
+                for (segment, _) in self.segments.iter_mut().rev() {
+                    let found =
+                        segment.max_timestamp_since(&self.files, &self.config, self.log_start, largest)?;
+                    largest = found.map_or(largest, |found| found.timestamp);
+                }
+                self.load_first_batch_since(largest)
+            }
+        }
+    }
+
+    fn load_batches(&mut self, from: Offset, max_bytes: u32) -> Result<u32, ScanError> {
+        let Self { segments, files, config, epochs, .. } = self;
+        for (segment, limit) in segments {
+            let Some(first) = segment.locate(files, config, from)? else { continue };
+            // A consumer's read ends at the next leader epoch, whose position it looks up in the index.
+            if let Some(next) = epochs.next_start_after(from).filter(|next| next < limit) {
+                segment.boundary_before(files, config, next)?;
+            }
+            let bytes = max_bytes.max(first.header.size_bytes as u32).min(segment.size() - first.position);
+            load_range(segment, files, first.position..first.position + bytes, *limit, epochs)?;
+            if first.header.count > 0 || first.position + bytes < segment.size() {
                 return Ok(bytes);
             }
         }
         Ok(0)
     }
+
+    fn load_first_batch_since(&mut self, timestamp: i64) -> Result<u32, ScanError> {
+        let Self { segments, files, config, epochs, log_start, .. } = self;
+        for (segment, limit) in segments {
+            if segment.max_timestamp(files, config)?.is_none_or(|largest| largest.timestamp < timestamp) {
+                continue;
+            }
+            let Some(found) = segment.locate_time(files, config, timestamp, *log_start)? else { continue };
+            let bytes = (found.header.size_bytes as u32).min(segment.size() - found.position);
+            load_range(segment, files, found.position..found.position + bytes, *limit, epochs)?;
+            if found.header.count > 0 || found.position + bytes < segment.size() {
+                return Ok(bytes);
+            }
+        }
+        Ok(0)
+    }
+}
+
+/// Waits until the batches in `range` of a segment that ends at `limit` are verified and in the page cache.
+fn load_range(
+    segment: &mut Segment,
+    files: &Files,
+    range: Range<u32>,
+    limit: Offset,
+    epochs: &LeaderEpochCache,
+) -> Result<(), ScanError> {
+    let (file, start, length) = (segment.file(files)?, u64::from(range.start), range.len() as u64);
+    // The second half is for the reader's next request.
+    file.read_ahead(start, 2 * length);
+    segment.verify(files, range, limit, epochs)?;
+    for probe in 1..=length.div_ceil(PROBE_BYTES) {
+        if file.read_at(&mut [0], start + (probe * PROBE_BYTES).min(length) - 1)? == 0 {
+            return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+        }
+    }
+    Ok(())
 }

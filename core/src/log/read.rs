@@ -138,16 +138,12 @@ impl Log {
         Ok(if read.region.is_some() || read.has_more { read } else { first })
     }
 
-    /// Ends a read of a compacted log where the next leader epoch begins. The log cleaner keeps the first batch of each epoch,
-    /// and kafka-go panics at two emptied batches between records.
+    /// Ends a read where the next leader epoch begins. The log cleaner keeps the first batch of each epoch, and kafka-go panics
+    /// at two emptied batches between records. Any log may have them, because `cleanup.policy` can change.
     fn read_in_one_epoch(&mut self, mut request: ReadRequest) -> Result<FetchDataInfo, ReadError> {
         loop {
-            let epochs = self.epochs.entries();
-            let next = epochs
-                .get(epochs.partition_point(|epoch| epoch.start <= request.from))
-                .map(|epoch| epoch.start);
-            let Some(below) = next.filter(|next| self.is_compacted() && *next < request.below.min(self.end))
-            else {
+            let next = self.epochs.next_start_after(request.from);
+            let Some(below) = next.filter(|next| *next < request.below.min(self.end)) else {
                 return self.read(request);
             };
             let read = self.read(ReadRequest { below, ..request })?;

@@ -19,9 +19,10 @@ pub enum TopicRef {
 }
 
 impl TopicRef {
-    /// Returns how many names of the maximum length this one exceeds: 0 for every topic that can exist.
+    /// Returns the elements that an overlong name adds to a request's count, one for each further [`NAME_LENGTH_MAX`] bytes:
+    /// 0 for every topic that can exist.
     #[must_use]
-    pub fn excess_lengths(&self) -> usize {
+    pub fn extra_elements(&self) -> usize {
         match self {
             Self::Name(name) => name.len().saturating_sub(1) / NAME_LENGTH_MAX,
             Self::Id(_) => 0,
@@ -133,7 +134,7 @@ impl<'a> TopicArrays<'a> {
             let topic = self.format.read(reader, self.body)?;
             let count = self.partition_count(reader, partition_min)?;
             // The name is compared for each partition.
-            self.reserve(count * topic.excess_lengths())?;
+            self.reserve(count * topic.extra_elements())?;
             for _ in 0..count {
                 partition(&topic, reader)?;
             }

@@ -21,6 +21,8 @@ impl Broker {
             let on_this_disk = std::iter::from_fn(next).collect();
             // The semaphore is never closed.
             let permit = directory.cold_reads.clone().acquire_owned().await;
+            // A commit of the WAL is several operations of the disk, and each would wait behind the reads.
+            drop(directory.wal_writer.lock().await);
             let load = move || {
                 let _permit = permit;
                 load(on_this_disk, bytes_left)

@@ -84,7 +84,7 @@ impl FetchSessions {
         self.expire();
         let by_id = version >= TOPIC_IDS_VERSION_MIN;
         // A session has a copy of the name for each partition.
-        let is_cacheable = requested.partitions.iter().all(|partition| partition.topic.excess_lengths() == 0);
+        let is_cacheable = requested.partitions.iter().all(|partition| partition.topic.extra_elements() == 0);
         if requested.session_epoch > INITIAL_EPOCH && is_cacheable {
             return self.resume(requested, fetcher, by_id);
         }

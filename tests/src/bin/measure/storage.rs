@@ -1,7 +1,10 @@
 //! Measures what partitions cost besides their records, and what a lagging consumer costs others.
 
 use std::{
+    collections::BTreeSet,
     fs,
+    num::NonZeroU64,
+    path::Path,
     sync::atomic::{AtomicBool, Ordering},
     thread,
     time::{Duration, Instant},
@@ -23,6 +26,10 @@ const TIMEOUT: Duration = Duration::from_mins(5);
 /// The limit of one topic.
 const TOPIC_PARTITIONS: usize = 10_000;
 const IDLE_TIME: Duration = Duration::from_secs(20);
+/// A virtual machine may return freed memory to its host, and its disk stalls meanwhile: for 300 ms after 2 GB were evicted.
+const FREED_MEMORY_TIME: Duration = Duration::from_secs(8);
+/// Exceeds what a node has read from the disk and not sent yet.
+const READ_AHEAD_BYTES: u64 = 16 << 20;
 
 /// Creates 100,000 partitions with three replicas, and restarts a node.
 pub(super) fn idle_partitions() {
@@ -97,31 +104,32 @@ fn cold_reads_at(level: &str) {
     cluster.node(1).start();
     cluster.wait_ready();
     rustix::fs::sync();
-    let evict = || {
-        for file in fs::read_dir(&dir)
-            .expect("the partition")
-            .flatten()
-            .flat_map(|entry| fs::File::open(entry.path()))
-        {
-            fadvise(file, 0, None, Advice::DontNeed).expect("the eviction");
-        }
+    let pid = cluster.node(1).pid();
+    let consume = || {
+        rdkafka(&bootstrap, &[], &["-C", "-t", TOPIC, "-p", "0", "-o", "beginning", "-c", COUNT]);
     };
-    let beside = |before_each_pass: &(dyn Fn() + Sync)| {
+    let probe = || load(&bootstrap, "probe", 1)[0];
+    let beside = |pass: &(dyn Fn() + Sync)| {
         let is_done = AtomicBool::new(false);
         thread::scope(|scope| {
             scope.spawn(|| {
                 while !is_done.load(Ordering::Relaxed) {
-                    before_each_pass();
-                    rdkafka(&bootstrap, &[], &["-C", "-t", TOPIC, "-p", "0", "-o", "beginning", "-c", COUNT]);
+                    pass();
                 }
             });
-            let p99 = load(&bootstrap, "probe", 1)[0];
+            let p99 = probe();
             is_done.store(true, Ordering::Relaxed);
             p99
         })
     };
     // The medians of alternating runs, because a shared disk also stalls by itself.
-    let runs = [(); 3].map(|()| (load(&bootstrap, "probe", 1)[0], beside(&evict), beside(&|| {})));
+    let runs = [(); 3].map(|()| {
+        evict(&dir, u64::MAX);
+        thread::sleep(FREED_MEMORY_TIME);
+        let (alone, cold) = (probe(), beside(&|| evict_behind(&dir, pid, consume)));
+        consume();
+        (alone, cold, beside(&consume))
+    });
     let [alone, cold, cached] =
         [runs.map(|run| run.0), runs.map(|run| run.1), runs.map(|run| run.2)].map(|mut values| {
             values.sort_by(f64::total_cmp);
@@ -131,6 +139,37 @@ fn cold_reads_at(level: &str) {
     row("beside a consumer that reads from the page cache", cached);
     row("beside a consumer that reads from the disk", cold);
     row("disk/alone", cold / alone);
+}
+
+/// Runs `consume`, and evicts what the node `pid` has read for it, as a full page cache does.
+fn evict_behind(dir: &Path, pid: u32, consume: impl FnOnce() + Send) {
+    let read_bytes = || -> u64 {
+        let counters = fs::read_to_string(format!("/proc/{pid}/io")).expect("the counters of the node");
+        let count = counters.lines().find_map(|line| line.strip_prefix("read_bytes: ")?.parse().ok());
+        count.expect("read_bytes")
+    };
+    let before = read_bytes();
+    thread::scope(|scope| {
+        let consumer = scope.spawn(consume);
+        while !consumer.is_finished() {
+            thread::sleep(Duration::from_millis(20));
+            evict(dir, (read_bytes() - before).saturating_sub(READ_AHEAD_BYTES));
+        }
+    });
+    evict(dir, u64::MAX);
+}
+
+/// Removes the first `bytes` of a partition's segments from the page cache.
+fn evict(dir: &Path, mut bytes: u64) {
+    let paths = fs::read_dir(dir).expect("the partition").flatten().map(|entry| entry.path());
+    let segments: BTreeSet<_> = paths.filter(|path| path.extension() == Some("log".as_ref())).collect();
+    for file in segments.iter().flat_map(fs::File::open) {
+        let length = file.metadata().expect("the size of a segment").len().min(bytes);
+        if let Some(length) = NonZeroU64::new(length) {
+            fadvise(file, 0, Some(length), Advice::DontNeed).expect("the eviction");
+        }
+        bytes -= length;
+    }
 }
 
 fn ready(nodes: u32) -> Cluster {
