@@ -76,7 +76,7 @@ sanitize: ## the plugin interface in Rust, and libraries in C, correct and hosti
 	SANITIZE=address,undefined $(CHECK) -p quorate-consensus-plugin --test blocked_entries --test hostile
 	SANITIZE=address,undefined $(CHECK) -p quorate-tests --test in_process shared_folder_in_c
 
-clients: ## every feature with twelve clients (CLIENTS="kcat sarama" selects some); writes docs/clients.md
+clients: ## every feature with thirteen clients (CLIENTS="kcat sarama" selects some); writes docs/clients.md
 	tests/install.sh clients
 	CLIENTS="$(or $(CLIENTS),all)" UPDATE_DOCS=1 $(TEST) --test cli --test clusters matrix:: -- --nocapture
 

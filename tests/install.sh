@@ -78,6 +78,7 @@ more_clients() {
     fi
     node_clients
     go_program sarama "$root/tests/clients/sarama" quorate-sarama-client
+    go_program kafka-go "$root/tests/clients/kafka-go" quorate-kafka-go-client
     PKG_CONFIG_PATH="$shared/usr/lib/pkgconfig" \
         cargo build -q --locked --manifest-path "$rust_clients" --target-dir "$deps/rust"
 }

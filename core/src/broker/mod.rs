@@ -14,7 +14,7 @@ pub mod start;
 pub mod storage;
 
 #[cfg(test)]
-mod cluster_test;
+pub(crate) mod cluster_test;
 
 use std::{
     path::PathBuf,

@@ -106,3 +106,7 @@ fn log_failure(topic: &str, reason: &str) {
         tracing::info!(%topic, "topic is not created automatically: {reason}");
     }
 }
+
+#[cfg(test)]
+#[path = "auto_creation_test.rs"]
+mod tests;

@@ -43,20 +43,23 @@ async fn completion(cluster: &SimulatedCluster) -> Duration {
     cluster.until("the reassignment is complete", |image| image.reassignments.is_empty()).await
 }
 
+impl SimulatedCluster {
+    /// Sets a dynamic config of a resource, which is its type and name.
+    pub(crate) async fn set_config(&self, (kind, name): (i8, &str), key: &str, value: &str) {
+        let config = AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)));
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(kind)
+            .with_resource_name(text(name))
+            .with_configs(vec![config]);
+        let response =
+            call(self, IncrementalAlterConfigsRequest::default().with_resources(vec![resource])).await;
+        assert_eq!(response.responses[0].error_code, 0, "{response:?}");
+    }
+}
+
 async fn throttle(cluster: &SimulatedCluster, side: &str, replicas: &str, rate: &str) {
-    let resources = [(TOPIC, "orders", "replicas", replicas), (BROKER, "", "rate", rate)].map(
-        |(kind, name, key, value)| {
-            let key = text(format!("{side}.replication.throttled.{key}"));
-            let config = AlterableConfig::default().with_name(key).with_value(Some(text(value)));
-            AlterConfigsResource::default()
-                .with_resource_type(kind)
-                .with_resource_name(text(name))
-                .with_configs(vec![config])
-        },
-    );
-    let response =
-        call(cluster, IncrementalAlterConfigsRequest::default().with_resources(resources.to_vec())).await;
-    assert!(response.responses.iter().all(|resource| resource.error_code == 0), "{response:?}");
+    cluster.set_config((TOPIC, "orders"), &format!("{side}.replication.throttled.replicas"), replicas).await;
+    cluster.set_config((BROKER, ""), &format!("{side}.replication.throttled.rate"), rate).await;
 }
 
 /// Returns a cluster in which node 1 has the only replica of 8 MB.

@@ -61,3 +61,7 @@ fn load(reads: Vec<ColdRead>, mut bytes_left: usize) -> (usize, usize) {
     }
     (bytes_left, reads.len())
 }
+
+#[cfg(test)]
+#[path = "cold_reads_test.rs"]
+mod tests;

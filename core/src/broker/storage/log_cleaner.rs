@@ -273,3 +273,7 @@ impl CleanerStatus {
         self.buffer_utilization_percent = bytes.map_percent;
     }
 }
+
+#[cfg(test)]
+#[path = "log_cleaner_test.rs"]
+mod tests;

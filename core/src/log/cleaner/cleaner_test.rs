@@ -504,6 +504,8 @@ async fn a_consumer_gets_no_emptied_batches_of_leader_epochs() {
     }
     seal(&mut log);
     clean(&mut log).await;
+    // The batches stay as they are when `cleanup.policy` changes.
+    log.config.compaction = None;
     let mut batches = |from| {
         let request =
             ReadRequest { from: Offset(from), below: Offset(6), max_bytes: 1000, at_least_one: true };

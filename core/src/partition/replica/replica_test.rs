@@ -224,7 +224,9 @@ fn consume(replica: &Arc<Replica>, from: i64) -> Result<LogReadResult, FetchErro
 fn visible(replica: &Arc<Replica>, from: i64) -> usize {
     let region = consume(replica, from).unwrap().region;
     let bytes = region.map_or_else(Vec::new, |region| region.read().unwrap().into());
-    Batches::of(&bytes).map(|batch| batch.unwrap().header().count).sum::<i32>().try_into().unwrap()
+    let Some(last) = Batches::of(&bytes).last() else { return 0 };
+    let records: i32 = Batches::of(&bytes).map(|batch| batch.unwrap().header().count).sum();
+    usize::try_from(records).unwrap() + visible(replica, last.unwrap().header().next_offset().0)
 }
 
 #[tokio::test(start_paused = true)]

@@ -29,7 +29,7 @@ enum Version {
     OfKcat,
 }
 
-pub(super) const DRIVERS: [Driver; 12] = [
+pub(super) const DRIVERS: [Driver; 13] = [
     Driver {
         name: "kcat",
         command: || python("kcat_driver.py"),
@@ -113,6 +113,13 @@ pub(super) const DRIVERS: [Driver; 12] = [
         is_always_installed: false,
         version: Version::Pinned("sarama/go.mod", "sarama v"),
         lacks: &[Group("consumer")],
+    },
+    Driver {
+        name: "kafka-go",
+        command: || Command::new(installed("bin/quorate-kafka-go-client")),
+        is_always_installed: false,
+        version: Version::Pinned("kafka-go/go.mod", "kafka-go v"),
+        lacks: &[Idempotence, Group("consumer")],
     },
 ];
 
