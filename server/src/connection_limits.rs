@@ -132,6 +132,11 @@ impl ConnectionLimits {
                     state.permits += 1;
                     return Permit(self.clone());
                 }
+                let limit = state.limits.total;
+                warn!(
+                    limit,
+                    "too many connections, new ones wait: close idle clients, or raise max.connections and the limit of open files"
+                );
             }
             changed.await;
         }

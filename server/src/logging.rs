@@ -31,7 +31,11 @@ const LOGGERS: &[&str] = &[
 ];
 
 /// The filter of the process's log.
-pub(crate) struct LogFilter(reload::Handle<Targets, Registry>);
+pub(crate) struct LogFilter {
+    current: reload::Handle<Targets, Registry>,
+    /// The levels at the start, to which a deletion returns.
+    initial: Targets,
+}
 
 /// Starts logging with the value of `RUST_LOG`, if set.
 ///
@@ -44,26 +48,29 @@ pub(crate) fn start(json: bool, filter: Option<&str>) -> Result<LogFilter, Failu
     // A misspelt level is parsed as the name of a logger, and must not turn off all others.
     let defaults = Targets::new().with_default(LevelFilter::WARN).with_target("openraft", LevelFilter::OFF);
     let targets = if targets.default_level().is_some() { targets } else { defaults.with_targets(targets) };
-    let (targets, handle) = reload::Layer::new(targets);
+    let initial = targets.clone();
+    let (targets, current) = reload::Layer::new(targets);
     let filtered = tracing_subscriber::registry().with(targets).with(DuplicateFilter::default());
     let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
     let started = match json {
         true => filtered.with(lines.json()).try_init(),
         false => filtered.with(lines.with_ansi(std::io::stderr().is_terminal())).try_init(),
     };
-    started.map(|()| LogFilter(handle)).map_err(Failure::new)
+    started.map(|()| LogFilter { current, initial }).map_err(Failure::new)
 }
 
 impl Loggers for LogFilter {
     fn levels(&self) -> BTreeMap<String, LevelFilter> {
-        let targets = self.0.clone_current().unwrap_or_default();
+        let targets = self.current.clone_current().unwrap_or_default();
         let names = targets.iter().map(|(name, _)| name).chain(LOGGERS.iter().copied()).chain([ROOT_LOGGER]);
         names.map(|name| (name.replace("::", "."), effective_level(&targets, name))).collect()
     }
 
     fn set_level(&self, logger: &str, level: Option<LevelFilter>) {
         let target = logger.replace('.', "::");
-        let changed = self.0.modify(|targets| {
+        let level =
+            level.or_else(|| self.initial.iter().find(|(name, _)| *name == target).map(|(_, level)| level));
+        let changed = self.current.modify(|targets| {
             let others = targets.iter().filter(|(name, _)| *name != target).collect::<Targets>();
             let others = others.with_default(effective_level(targets, ROOT_LOGGER));
             *targets = match level {

@@ -35,11 +35,13 @@ impl Handlers {
         }
         in_progress.extend(names.iter().cloned());
         drop(in_progress);
+        // As in Kafka, this broker's file has precedence over that of the controller.
+        let own = |key: &str| self.broker.config.file.get(key).map_or("-1", |value| value.trim());
         let topic = |name: &String| {
             CreatableTopic::default()
                 .with_name(topic_name(name.clone()))
-                .with_num_partitions(-1)
-                .with_replication_factor(-1)
+                .with_num_partitions(own("num.partitions").parse().unwrap_or(-1))
+                .with_replication_factor(own("default.replication.factor").parse().unwrap_or(-1))
         };
         self.create(context, names.iter().map(topic).collect());
     }

@@ -319,7 +319,7 @@ async fn an_emptied_log_does_not_end_in_an_older_epoch() {
 fn prefetch_and_read(log: &mut Log, from: i64) -> Result<FetchDataInfo, ReadError> {
     let target = PrefetchTarget::Batches { from: Offset(from), max_bytes: 1000 };
     let mut prefetch = log.begin_prefetch(target).unwrap();
-    prefetch.run();
+    prefetch.run(ReadPace::Stepwise);
     log.finish_prefetch(prefetch);
     log.read(read_request(from))
 }
@@ -414,5 +414,5 @@ async fn a_prefetch_loads_the_batch_with_the_largest_timestamp() {
     let (mut log, _) = bench.open(RecoveryOptions::unknown());
     append(&mut log, &[&batch(0, 3, 1, 9000, 100)]).unwrap();
     fill(&mut log, 120);
-    assert_eq!(log.begin_prefetch(PrefetchTarget::MaxTimestampOfLog).unwrap().run(), 161);
+    assert_eq!(log.begin_prefetch(PrefetchTarget::MaxTimestampOfLog).unwrap().run(ReadPace::Full), 161);
 }

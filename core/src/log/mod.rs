@@ -72,7 +72,7 @@ pub use health::DiskHealth;
 pub use leader_epoch_cache::{EpochCheckpointError, EpochEntry, LeaderEpochCache};
 pub use log::{Damage, DiskFailure, Log, LogContext, LogDirState, Unusable};
 pub use partition_dir::{PARTITION_METADATA, read_topic_id};
-pub use prefetch::{Prefetch, PrefetchTarget};
+pub use prefetch::{Prefetch, PrefetchTarget, ReadPace};
 pub use read::{FetchDataInfo, ReadError, ReadRequest, StoredBatch};
 pub use recovery_report::{OpenError, PageCache, RecoveryOptions, RecoveryReport, TornTail};
 pub use retention::{DeletedSegments, DirSync};

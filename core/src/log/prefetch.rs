@@ -4,7 +4,10 @@
 use std::{io, ops::Range, time::Duration};
 
 use super::{
-    LeaderEpochCache, Log, LogConfig, files::Files, scan::ScanError, segment::Segment,
+    LeaderEpochCache, Log, LogConfig,
+    files::Files,
+    scan::{SCAN_BYTES, ScanError},
+    segment::Segment,
     verified_ranges::VerifiedRanges,
 };
 use crate::{ids::Offset, runtime::Moment};
@@ -14,6 +17,9 @@ const CACHED_BYTES: u64 = 16 << 20;
 
 /// One byte is read at this distance, to wait for the read-ahead without copying the batches.
 const PROBE_BYTES: u64 = 64 << 10;
+
+/// The size of a read with [`ReadPace::Stepwise`]: Linux's default read-ahead.
+const STEP_BYTES: u64 = 128 << 10;
 
 /// Limits the copies of segments for one prefetch.
 const SMALL_SEGMENTS_MAX: usize = 256;
@@ -40,6 +46,15 @@ pub enum PrefetchTarget {
     MaxTimestamps(i64),
     /// [`Log::batch_with_max_timestamp`].
     MaxTimestampOfLog,
+}
+
+/// The way in which a prefetch shares the disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadPace {
+    /// Requests all batches at once, and as many for the reader's next request.
+    Full,
+    /// Has one small read in flight. An fsync is several operations of the disk, and each may wait behind that read.
+    Stepwise,
 }
 
 /// Works on copies of the segments, with read-only files. The read that follows an error verifies the batches again, and
@@ -141,16 +156,16 @@ impl Log {
 
 impl Prefetch {
     /// Blocks until the batches are in the page cache. Returns their size.
-    pub fn run(&mut self) -> u32 {
-        let loaded = self.load();
+    pub fn run(&mut self, pace: ReadPace) -> u32 {
+        let loaded = self.load(pace);
         self.has_failed = loaded.is_err();
         loaded.unwrap_or(0)
     }
 
-    fn load(&mut self) -> Result<u32, ScanError> {
+    fn load(&mut self, pace: ReadPace) -> Result<u32, ScanError> {
         match self.target {
-            PrefetchTarget::Batches { from, max_bytes } => self.load_batches(from, max_bytes),
-            PrefetchTarget::Timestamp(timestamp) => self.load_first_batch_since(timestamp),
+            PrefetchTarget::Batches { from, max_bytes } => self.load_batches(from, max_bytes, pace),
+            PrefetchTarget::Timestamp(timestamp) => self.load_first_batch_since(timestamp, pace),
             PrefetchTarget::MaxTimestamps(timestamp) => {
                 for (segment, _) in &mut self.segments {
                     let largest = segment.max_timestamp(&self.files, &self.config)?;
@@ -167,21 +182,23 @@ impl Prefetch {
                         segment.max_timestamp_since(&self.files, &self.config, self.log_start, largest)?;
                     largest = found.map_or(largest, |found| found.timestamp);
                 }
-                self.load_first_batch_since(largest)
+                self.load_first_batch_since(largest, pace)
             }
         }
     }
 
-    fn load_batches(&mut self, from: Offset, max_bytes: u32) -> Result<u32, ScanError> {
+    fn load_batches(&mut self, from: Offset, max_bytes: u32, pace: ReadPace) -> Result<u32, ScanError> {
         let Self { segments, files, config, epochs, .. } = self;
         for (segment, limit) in segments {
             let Some(first) = segment.locate(files, config, from)? else { continue };
-            // A consumer's read ends at the next leader epoch, whose position it looks up in the index.
+            // A consumer's read looks up the first batch of the next leader epoch.
             if let Some(next) = epochs.next_start_after(from).filter(|next| next < limit) {
-                segment.boundary_before(files, config, next)?;
+                segment.locate(files, config, next)?;
             }
             let bytes = max_bytes.max(first.header.size_bytes as u32).min(segment.size() - first.position);
-            load_range(segment, files, first.position..first.position + bytes, *limit, epochs)?;
+            let range = first.position..first.position + bytes;
+            load_range(segment, files, &range, pace)?;
+            segment.verify(files, range, *limit, epochs)?;
             if first.header.count > 0 || first.position + bytes < segment.size() {
                 return Ok(bytes);
             }
@@ -189,7 +206,7 @@ impl Prefetch {
         Ok(0)
     }
 
-    fn load_first_batch_since(&mut self, timestamp: i64) -> Result<u32, ScanError> {
+    fn load_first_batch_since(&mut self, timestamp: i64, pace: ReadPace) -> Result<u32, ScanError> {
         let Self { segments, files, config, epochs, log_start, .. } = self;
         for (segment, limit) in segments {
             if segment.max_timestamp(files, config)?.is_none_or(|largest| largest.timestamp < timestamp) {
@@ -197,7 +214,9 @@ impl Prefetch {
             }
             let Some(found) = segment.locate_time(files, config, timestamp, *log_start)? else { continue };
             let bytes = (found.header.size_bytes as u32).min(segment.size() - found.position);
-            load_range(segment, files, found.position..found.position + bytes, *limit, epochs)?;
+            let range = found.position..found.position + bytes;
+            load_range(segment, files, &range, pace)?;
+            segment.verify(files, range, *limit, epochs)?;
             if found.header.count > 0 || found.position + bytes < segment.size() {
                 return Ok(bytes);
             }
@@ -206,21 +225,26 @@ impl Prefetch {
     }
 }
 
-/// Waits until the batches in `range` of a segment that ends at `limit` are verified and in the page cache.
-fn load_range(
-    segment: &mut Segment,
-    files: &Files,
-    range: Range<u32>,
-    limit: Offset,
-    epochs: &LeaderEpochCache,
-) -> Result<(), ScanError> {
+/// Waits until `range` of a segment is in the page cache.
+fn load_range(segment: &mut Segment, files: &Files, range: &Range<u32>, pace: ReadPace) -> io::Result<()> {
     let (file, start, length) = (segment.file(files)?, u64::from(range.start), range.len() as u64);
-    // The second half is for the reader's next request.
-    file.read_ahead(start, 2 * length);
-    segment.verify(files, range, limit, epochs)?;
-    for probe in 1..=length.div_ceil(PROBE_BYTES) {
-        if file.read_at(&mut [0], start + (probe * PROBE_BYTES).min(length) - 1)? == 0 {
-            return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+    let (step, end) = match pace {
+        ReadPace::Full => {
+            file.read_ahead(start, 2 * length);
+            (PROBE_BYTES, start + length)
+        }
+        // A later read of a missing page, the verification's or the next lookup's, would start the kernel's own read-ahead.
+        ReadPace::Stepwise => {
+            (STEP_BYTES, (start + length + length.min(SCAN_BYTES as u64)).min(segment.size().into()))
+        }
+    };
+    for from in (start..end).step_by(step as usize) {
+        let bytes = step.min(end - from);
+        if pace == ReadPace::Stepwise {
+            file.read_ahead(from, bytes);
+        }
+        if file.read_at(&mut [0], from + bytes - 1)? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
         }
     }
     Ok(())

@@ -35,6 +35,13 @@ pub struct ReadRequest {
     pub at_least_one: bool,
 }
 
+impl ReadRequest {
+    /// False if the size limit excludes even a batch without records.
+    fn fits_batch(&self) -> bool {
+        self.at_least_one || self.max_bytes as usize >= HEADER_BYTES
+    }
+}
+
 /// The result of a [`ReadRequest`].
 #[derive(Clone, Debug, Default)]
 pub struct FetchDataInfo {
@@ -87,7 +94,7 @@ impl Log {
             return Ok(FetchDataInfo::default());
         }
         // No batch fits, and a lookup might wait for the disk.
-        if (request.max_bytes as usize) < HEADER_BYTES && !request.at_least_one {
+        if !request.fits_batch() {
             return Ok(FetchDataInfo { region: None, has_more: true });
         }
         let mut at = self.segment_of(from);
@@ -120,7 +127,7 @@ impl Log {
     /// # Errors
     /// As [`Log::read`].
     pub fn read_records(&mut self, request: ReadRequest) -> Result<FetchDataInfo, ReadError> {
-        let first = self.read_in_one_epoch(request)?;
+        let first = self.read_to_next_epoch(request)?;
         // A read at the end of the log saves the look at its first batch.
         if self.recent.position(request.from).is_some() {
             return Ok(first);
@@ -134,23 +141,28 @@ impl Log {
             (from, bytes_left) =
                 (end, bytes_left.saturating_sub(read.region.map_or(0, |region| region.length)));
         }
-        let read = self.read_in_one_epoch(ReadRequest { from, ..request })?;
+        let read = self.read_to_next_epoch(ReadRequest { from, ..request })?;
         Ok(if read.region.is_some() || read.has_more { read } else { first })
     }
 
-    /// Ends a read where the next leader epoch begins. The log cleaner keeps the first batch of each epoch, and kafka-go panics
-    /// at two emptied batches between records. Any log may have them, because `cleanup.policy` can change.
-    fn read_in_one_epoch(&mut self, mut request: ReadRequest) -> Result<FetchDataInfo, ReadError> {
-        loop {
-            let next = self.epochs.next_start_after(request.from);
-            let Some(below) = next.filter(|next| *next < request.below.min(self.end)) else {
-                return self.read(request);
-            };
-            let read = self.read(ReadRequest { below, ..request })?;
-            if read.region.is_some() || read.has_more {
-                return Ok(FetchDataInfo { has_more: true, ..read });
+    /// Ends a read after the first batch of the next leader epoch. The log cleaner keeps that batch, if necessary without
+    /// records, and kafka-go panics at two such batches between records. The read cannot end before it: kafka-go would repeat
+    /// the fetch of a compressed batch that has lost its last record. This holds for every log, as `cleanup.policy` can change.
+    fn read_to_next_epoch(&mut self, request: ReadRequest) -> Result<FetchDataInfo, ReadError> {
+        self.check_usable()?;
+        let (at, below) = (self.segment_of(request.from), request.below.min(self.end));
+        let next = self.epochs.next_start_after(request.from);
+        let first = match next.filter(|next| *next < below && self.segment_of(*next) == at) {
+            Some(next) if request.fits_batch() => {
+                self.with_segment(at, |segment, files, config| segment.locate(files, config, next))?
             }
-            request.from = below;
+            _ => None,
+        };
+        match first.map(|first| first.header.next_offset()).filter(|end| *end < below) {
+            Some(below) => {
+                Ok(FetchDataInfo { has_more: true, ..self.read(ReadRequest { below, ..request })? })
+            }
+            None => self.read(request),
         }
     }
 

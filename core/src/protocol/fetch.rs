@@ -109,9 +109,10 @@ pub struct FetchPartition {
     pub synced_end: Option<Offset>,
     /// The cleaned end of a follower that copies a compacted log.
     pub cleaned_end: Option<EpochEndOffset>,
-    /// The follower has dropped the records of the last response, because its disk is full.
+    /// The follower has dropped records, because its disk is full.
     pub is_disk_full: bool,
-    /// The follower has exceeded its replication quota: it gets records only if the high watermark waits for it.
+    /// The follower has exceeded its replication quota, or its disk is full: it gets records only if the high watermark
+    /// waits for it.
     pub is_throttled: bool,
 }
 

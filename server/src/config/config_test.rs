@@ -67,6 +67,16 @@ fn the_configuration_that_kafka_ships_is_valid() {
 }
 
 #[test]
+fn log_directories_are_absolute_and_have_no_trailing_slash() {
+    let config = config("node.id=0\nlog.dirs=/a/b/,./c").unwrap();
+    let expected = [Path::new("/a/b"), &std::env::current_dir().unwrap().join("c")];
+    assert_eq!(
+        config.log_dirs.iter().map(|dir| dir.as_os_str()).collect::<Vec<_>>(),
+        expected.map(Path::as_os_str)
+    );
+}
+
+#[test]
 fn a_node_id_alone_configures_a_single_node_on_loopback() {
     let config = config("node.id=0").unwrap();
     assert!(config.listeners.iter().all(|listener| listener.bind.host == "127.0.0.1"));

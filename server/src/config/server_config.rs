@@ -311,16 +311,15 @@ impl Reader<'_> {
     fn log_dirs(&mut self) -> Vec<PathBuf> {
         let key = if self.settings.explicit("log.dirs").is_some() { "log.dirs" } else { "log.dir" };
         let text = self.text(key).unwrap_or_default();
-        let mut dirs: Vec<PathBuf> = items(&text).map(PathBuf::from).collect();
-        let given = dirs.len();
-        dirs.sort();
-        dirs.dedup();
-        if dirs.len() < given {
+        // Kafka's tools compare these paths as text with the absolute ones of a reassignment.
+        let absolute = |dir| std::path::absolute(dir).unwrap_or_else(|_| PathBuf::from(dir));
+        let dirs: Vec<PathBuf> = items(&text).map(|dir| absolute(dir).components().collect()).collect();
+        if dirs.iter().collect::<BTreeSet<_>>().len() < dirs.len() {
             self.fail(key, "contains a directory twice");
         } else if dirs.is_empty() {
             self.fail(key, "is empty: set at least one directory");
         }
-        items(&text).map(PathBuf::from).collect()
+        dirs
     }
 
     fn max_per_ip(&mut self) -> AddressLimits {

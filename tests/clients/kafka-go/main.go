@@ -86,8 +86,9 @@ func consume(brokers []string, topic string, partition int, offset int64, count 
 	for range count {
 		m := must(reader.ReadMessage(background))
 		r := record{m.Offset, toText(m.Key), toText(m.Value), [][2]*string{}, m.Time.UnixMilli()}
+		// The reader does not distinguish an empty value from null.
 		for _, h := range m.Headers {
-			r.Headers = append(r.Headers, [2]*string{&h.Key, toText(h.Value)})
+			r.Headers = append(r.Headers, [2]*string{&h.Key, new(string(h.Value))})
 		}
 		check(json.NewEncoder(os.Stdout).Encode(r))
 	}

@@ -52,4 +52,7 @@ fn a_log_level_changes_without_a_restart() {
     };
     assert!(is_logged_after("--add-config quorate_core.partition=DEBUG", "first"));
     assert!(!is_logged_after("--delete-config quorate_core.partition", "second"));
+    assert!(is_logged_after("--add-config quorate=DEBUG", "third"));
+    assert!(!is_logged_after("--delete-config quorate", "fourth"));
+    assert!(cluster.node(1).log_tail().contains("logger quorate has the level info"));
 }

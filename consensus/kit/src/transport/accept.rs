@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
-    sync::{Arc, Weak},
+    sync::{Arc, Weak, atomic::Ordering},
 };
 
 use bytes::Bytes;
@@ -213,6 +213,7 @@ fn serve(inner: &Arc<Inner>, connection: Connection, request: HandshakeRequest) 
     };
     let peer = Arc::new(peer);
     let own = Arc::downgrade(&peer);
+    inner.has_had_inbound.store(true, Ordering::Relaxed);
     if let Some(older) = inner.inbound.lock().insert(from, peer) {
         older.scope.kill();
     }

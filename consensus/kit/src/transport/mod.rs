@@ -17,7 +17,15 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -102,6 +110,8 @@ struct Inner {
     links: Mutex<BTreeMap<NodeId, Link>>,
     /// The newest connection that each peer has opened for messages. It replaces an older one.
     inbound: Mutex<BTreeMap<NodeId, Arc<Inbound>>>,
+    /// A peer has opened such a connection since the start.
+    has_had_inbound: AtomicBool,
     /// The newest connection on which each peer sends a snapshot. It replaces an older one.
     snapshots_received: Mutex<BTreeMap<NodeId, TaskScope>>,
     snapshots: Mutex<Option<Arc<Snapshots>>>,
@@ -133,6 +143,7 @@ impl Transport {
             members: Mutex::default(),
             links: Mutex::default(),
             inbound: Mutex::default(),
+            has_had_inbound: AtomicBool::new(false),
             snapshots_received: Mutex::default(),
             snapshots: Mutex::default(),
         });
@@ -219,10 +230,10 @@ impl Transport {
         links.iter().filter_map(problem).filter(|(node, _)| !has_inbound(node)).collect()
     }
 
-    /// Returns whether no other node has connected to this one.
+    /// Returns whether no other node has connected to this one since the start.
     #[must_use]
     pub fn has_no_inbound(&self) -> bool {
-        self.0.inbound.lock().is_empty()
+        !self.0.has_had_inbound.load(Ordering::Relaxed)
     }
 
     /// Returns a voter whose endpoint differs from the one in the membership. The new endpoint is the one in the voter's own

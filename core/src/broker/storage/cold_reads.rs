@@ -1,10 +1,19 @@
 //! Loads old batches for the network threads, which must not wait for a disk.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 
-use crate::{broker::Broker, log::PrefetchTarget, partition::replica::Replica};
+use super::log_directory::LogDirectory;
+use crate::{
+    broker::Broker,
+    log::{PrefetchTarget, ReadPace},
+    partition::replica::Replica,
+    runtime::Moment,
+};
+
+/// After this time without a commit of its WAL, a disk is read at full speed.
+const WAL_IDLE_TIME: Duration = Duration::from_millis(500);
 
 /// A read whose batches may not be in the page cache.
 pub(crate) type ColdRead = (Arc<Replica>, PrefetchTarget);
@@ -21,11 +30,10 @@ impl Broker {
             let on_this_disk = std::iter::from_fn(next).collect();
             // The semaphore is never closed.
             let permit = directory.cold_reads.clone().acquire_owned().await;
-            // A commit of the WAL is several operations of the disk, and each would wait behind the reads.
-            drop(directory.wal_writer.lock().await);
+            let pace = read_pace(directory, self.runtime.clock.now());
             let load = move || {
                 let _permit = permit;
-                load(on_this_disk, bytes_left)
+                load(on_this_disk, bytes_left, pace)
             };
             let excluded;
             (bytes_left, excluded) = self.runtime.tasks.run_blocking(load).await.unwrap_or_default();
@@ -36,25 +44,35 @@ impl Broker {
         0
     }
 
-    /// As [`Broker::prefetch`], without waiting for clients. A follower has one at a time.
+    /// As [`Broker::prefetch`], without waiting for clients. A follower has one at a time, at full speed: it must be able
+    /// to catch up, and replication quotas limit it.
     pub(crate) fn prefetch_for_follower(
         &self,
         reads: Vec<ColdRead>,
         bytes_max: usize,
     ) -> BoxFuture<'static, usize> {
         let tasks = self.runtime.tasks.clone();
-        Box::pin(async move { tasks.run_blocking(move || load(reads, bytes_max).1).await.unwrap_or(0) })
+        Box::pin(async move {
+            tasks.run_blocking(move || load(reads, bytes_max, ReadPace::Full).1).await.unwrap_or(0)
+        })
     }
 }
 
+/// Clients read in small steps while producers of small appends wait for the fsyncs of the same disk.
+fn read_pace(directory: &LogDirectory, now: Moment) -> ReadPace {
+    let last_commit = *directory.last_wal_commit.lock();
+    let is_in_use = last_commit.is_some_and(|commit| now.since(commit) < WAL_IDLE_TIME);
+    if is_in_use { ReadPace::Stepwise } else { ReadPace::Full }
+}
+
 /// Returns the unused part of `bytes_left`, and the number of reads for which none was left.
-fn load(reads: Vec<ColdRead>, mut bytes_left: usize) -> (usize, usize) {
+fn load(reads: Vec<ColdRead>, mut bytes_left: usize, pace: ReadPace) -> (usize, usize) {
     let mut reads = reads.into_iter();
     for (replica, mut target) in reads.by_ref() {
         if let PrefetchTarget::Batches { max_bytes, .. } = &mut target {
             *max_bytes = u32::try_from(bytes_left).unwrap_or(u32::MAX).min(*max_bytes);
         }
-        bytes_left = bytes_left.saturating_sub(replica.prefetch(target) as usize);
+        bytes_left = bytes_left.saturating_sub(replica.prefetch(target, pace) as usize);
         if bytes_left == 0 {
             break;
         }

@@ -1,6 +1,5 @@
-use std::{pin::pin, time::Duration};
-
-use crate::{broker::cluster_test::SimulatedCluster, ids::Offset, log::PrefetchTarget};
+use super::*;
+use crate::{broker::cluster_test::SimulatedCluster, ids::Offset};
 
 const FROM_THE_START: PrefetchTarget = PrefetchTarget::Batches { from: Offset(0), max_bytes: 1 << 20 };
 
@@ -16,14 +15,12 @@ async fn a_prefetch_loads_no_more_than_the_response_can_hold() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_prefetch_waits_for_the_commit_in_flight() {
+async fn clients_read_in_steps_only_while_the_wal_is_in_use() {
     let cluster = SimulatedCluster::with_orders().await;
     cluster.write("value").await;
     let (node, leader) = cluster.leader().await;
-    let broker = cluster.broker(node);
-    let commit = broker.log_directory_of(&leader).unwrap().wal_writer.lock().await;
-    let mut prefetch = pin!(broker.prefetch(vec![(leader, FROM_THE_START)], 1000));
-    assert!(cluster.clock.timeout(Duration::from_millis(10), &mut prefetch).await.is_err());
-    drop(commit);
-    assert_eq!(prefetch.await, 0);
+    let pace = || read_pace(cluster.broker(node).log_directory_of(&leader).unwrap(), cluster.clock.now());
+    assert_eq!(pace(), ReadPace::Stepwise);
+    cluster.clock.sleep(WAL_IDLE_TIME).await;
+    assert_eq!(pace(), ReadPace::Full);
 }

@@ -22,7 +22,7 @@ use crate::{
     },
     metrics::Histogram,
     partition::{replica::Replica, work_queue::WorkQueue},
-    runtime::{Disk, Runtime, create_dir_durably},
+    runtime::{Disk, Moment, Runtime, create_dir_durably},
 };
 
 /// Kafka's suffix of a directory that is being deleted.
@@ -43,6 +43,8 @@ pub(crate) struct LogDirectory {
     pub(super) checkpoint_requests: WorkQueue<oneshot::Sender<()>>,
     /// The durations of the commits of the WAL, and of the syncs of single logs.
     pub(crate) sync_latency: Histogram,
+    /// The start of the newest commit of the WAL.
+    pub(super) last_wal_commit: Mutex<Option<Moment>>,
     pub(super) cold_reads: Arc<Semaphore>,
     pub(crate) wal_writer: Arc<tokio::sync::Mutex<WalWriter>>,
     pub(crate) checkpoints: Checkpoints,
@@ -124,6 +126,7 @@ impl LogDirectory {
             checkpoint_queue: Arc::default(),
             checkpoint_requests: WorkQueue::default(),
             sync_latency: Histogram::default(),
+            last_wal_commit: Mutex::default(),
             cold_reads: Arc::new(Semaphore::new(COLD_READS_MAX)),
             wal_writer: wal.writer,
             checkpoints,

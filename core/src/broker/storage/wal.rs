@@ -61,6 +61,7 @@ async fn commit_block(
         return Ok(());
     }
     let begun = broker.runtime.clock.now();
+    *directory.last_wal_commit.lock() = Some(begun);
     let in_flight = broker.fsyncs.begin(&directory.path, writer.block_bytes() as u64, begun);
     let committed = writer.commit().await;
     drop((in_flight, writer));

@@ -206,6 +206,11 @@ async fn a_partition_accepts_records_after_the_disk_of_its_leader_has_filled() {
     cluster.disks[&full].set_capacity(Some(100 << 20));
     cluster.until("another replica leads", |image| cluster.state(image).leader != NodeId(full)).await;
     assert_eq!(cluster.write("b").await, Offset(1));
+    let (_, leader) = cluster.leader().await;
+    cluster.clock.sleep(Duration::from_secs(5)).await;
+    let sent = leader.traffic.counts().replication_bytes_out;
+    cluster.clock.sleep(Duration::from_secs(60)).await;
+    assert_eq!(leader.traffic.counts().replication_bytes_out, sent, "records that the follower would drop");
     cluster.disks[&full].set_capacity(None);
     cluster
         .eventually("it catches up", || cluster.replica(full).unwrap().progress().log_end == Offset(2))

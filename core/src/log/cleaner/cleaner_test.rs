@@ -495,7 +495,7 @@ async fn a_consumer_gets_records_instead_of_the_emptied_end_of_a_segment() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_consumer_gets_no_emptied_batches_of_leader_epochs() {
+async fn a_read_of_a_consumer_ends_after_the_first_batch_of_the_next_leader_epoch() {
     let bench = bench(1);
     let (mut log, _) = bench.open(RecoveryOptions::unknown());
     for (key, epoch) in [("cold", 1), ("hot", 1), ("hot", 2), ("hot", 2), ("hot", 3), ("hot", 3)] {
@@ -513,5 +513,5 @@ async fn a_consumer_gets_no_emptied_batches_of_leader_epochs() {
         let bytes = read.region.unwrap().read().unwrap();
         (Batches::of(&bytes).map(|batch| batch.unwrap().header().base_offset.0).collect(), read.has_more)
     };
-    assert_eq!([batches(0), batches(1)], [(vec![0], true), (vec![5], false)]);
+    assert_eq!([batches(0), batches(1)], [(vec![0, 2], true), (vec![5], false)]);
 }

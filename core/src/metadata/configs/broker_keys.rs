@@ -119,14 +119,15 @@ pub(super) const BROKER_KEYS: &[Key] = &[
         kind: Kind::Int(1, 32767),
         default: Some("1"),
         scope: ConfigScope::ReadOnly,
-        doc: "Replication factor of topics that are created without one.",
+        doc: "Replication factor of topics that are created without one. The active controller's value applies, except that a \
+              broker that sets this key uses it for automatic creation.",
     },
     Key {
         name: "delete.topic.enable",
         kind: Kind::Boolean,
         default: Some("true"),
         scope: ConfigScope::ReadOnly,
-        doc: "Allows the deletion of topics.",
+        doc: "Allows the deletion of topics. The active controller's value applies.",
     },
     Key {
         name: "fetch.max.bytes",
@@ -277,7 +278,7 @@ pub(super) const BROKER_KEYS: &[Key] = &[
         kind: Kind::Int(1, i32::MAX as i64),
         default: Some("2147483647"),
         scope: ConfigScope::ClusterWide,
-        doc: "Maximum number of client connections. Connections between nodes are not limited.",
+        doc: "Maximum number of client connections. Connections between nodes count only on a listener that also serves clients.",
     },
     Key {
         name: "max.connections.per.ip",
@@ -312,7 +313,8 @@ pub(super) const BROKER_KEYS: &[Key] = &[
         kind: Kind::Int(1, i32::MAX as i64),
         default: Some("1"),
         scope: ConfigScope::ReadOnly,
-        doc: "Number of partitions of topics that are created without one.",
+        doc: "Number of partitions of topics that are created without one. The active controller's value applies, except that a \
+              broker that sets this key uses it for automatic creation.",
     },
     Key {
         name: "num.recovery.threads.per.data.dir",

@@ -9,8 +9,8 @@ use super::Replica;
 use crate::{
     ids::{LeaderEpoch, Offset},
     log::{
-        AppendError, DiskFailure, Log, PrefetchTarget, ReadError, ReadRequest, SyncScope, TruncateError,
-        producer_states::ProducerStates,
+        AppendError, DiskFailure, Log, PrefetchTarget, ReadError, ReadPace, ReadRequest, SyncScope,
+        TruncateError, producer_states::ProducerStates,
     },
     partition::follower::{ReplicationError, check_replicated},
     protocol::batch::MemoryRecords,
@@ -120,7 +120,7 @@ impl FutureLog {
 
     /// Returns batches of the source, and whether more follow.
     fn read(&self, from: Offset) -> Result<(bytes::Bytes, bool), CopyError> {
-        self.source.prefetch(PrefetchTarget::Batches { from, max_bytes: CHUNK_BYTES });
+        self.source.prefetch(PrefetchTarget::Batches { from, max_bytes: CHUNK_BYTES }, ReadPace::Full);
         let read = self.source.with_log(|log, _| {
             log.read(ReadRequest {
                 from,

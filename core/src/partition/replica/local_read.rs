@@ -2,7 +2,7 @@
 
 use crate::{
     ids::{LeaderEpoch, Offset},
-    log::{PrefetchTarget, ReadError, ReadRequest},
+    log::{PrefetchTarget, ReadError, ReadPace, ReadRequest},
     protocol::outgoing::FileRegion,
 };
 
@@ -40,7 +40,7 @@ impl Replica {
         max_bytes: u32,
     ) -> Result<LocalRead, ReadError> {
         if from < self.progress().cached_start {
-            self.prefetch(PrefetchTarget::Batches { from, max_bytes });
+            self.prefetch(PrefetchTarget::Batches { from, max_bytes }, ReadPace::Full);
         }
         let mut guard = self.state.lock();
         let state = &mut *guard;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use parking_lot::MutexGuard;
 
 use super::{Replica, Role, State};
-use crate::log::{DeletedSegments, PrefetchTarget, ReadError};
+use crate::log::{DeletedSegments, PrefetchTarget, ReadError, ReadPace};
 
 /// The lock is released after the deletion of as many segments.
 const SEGMENTS_PER_STEP: usize = 32;
@@ -18,7 +18,7 @@ impl Replica {
     pub fn expire(self: &Arc<Self>) -> Result<DeletedSegments, ReadError> {
         let (config, now_ms) = (self.settings.load().log, self.clock.wall_ms());
         if let Some(retention_ms) = config.retention_ms.filter(|_| config.deletes) {
-            self.prefetch(PrefetchTarget::MaxTimestamps(now_ms.saturating_sub(retention_ms)));
+            self.prefetch(PrefetchTarget::MaxTimestamps(now_ms.saturating_sub(retention_ms)), ReadPace::Full);
         }
         let mut guard = self.state.lock();
         let expired = delete_expired(&mut guard, now_ms);

@@ -147,7 +147,8 @@ pub(super) async fn addresses(runtime: &Runtime, metadata: &MetadataResponse) ->
         let broker = identify(runtime, metadata.cluster_id.as_deref(), id, &address).await.map_err(|error| {
             Problem::new(
                 format!("broker {id} advertises {address}: {error}"),
-                format!("start broker {id}; if it is running, set its advertised.listeners to an address that clients can reach"),
+                format!("start broker {id}; if it is running, set its advertised.listeners to an address that clients can reach, and check \
+                     that its connections are below max.connections"),
             )
         })?;
         brokers.push(broker);

@@ -60,10 +60,10 @@ struct PartitionState {
     sent: Option<Position>,
     /// The position that the leader had when it sent the response that is being applied.
     response_position: Option<Position>,
-    /// The position is sent again without delay, even if it is the same: records were dropped, or `is_throttled` has
-    /// changed.
+    /// The position is sent again without delay, even if it is the same: records were dropped, or `is_throttled` or
+    /// `is_disk_full` has changed.
     must_resend: bool,
-    /// The last records were dropped because of a full disk.
+    /// Records were dropped because of a full disk, which is still full. The leader withholds further ones.
     is_disk_full: bool,
     /// See [`FetchPartition::is_throttled`].
     is_throttled: bool,
@@ -202,6 +202,10 @@ impl FetchSessionHandler {
                 continue;
             }
             slot.not_before = None;
+            if slot.check_disk_full() {
+                // The leader sends nothing that would update this partition.
+                self.updated.insert(partition);
+            }
             let Some(position) = slot.position(self.leader).filter(|position| !slot.is_sent(position)) else {
                 continue;
             };
@@ -210,7 +214,7 @@ impl FetchSessionHandler {
             requested.positions.push((partition, position));
             requested.request.partitions.push(FetchPartition {
                 is_disk_full: slot.is_disk_full,
-                is_throttled: slot.is_throttled,
+                is_throttled: slot.is_throttled || slot.is_disk_full,
                 ..fetch_partition(partition, &position, limits)
             });
         }
@@ -333,6 +337,14 @@ impl PartitionState {
         !self.must_resend && self.sent.is_some_and(same)
     }
 
+    /// Updates and returns `is_disk_full`.
+    fn check_disk_full(&mut self) -> bool {
+        if self.is_disk_full && !self.replica.with_log(|log, _| log.health().is_full()) {
+            (self.is_disk_full, self.must_resend) = (false, true);
+        }
+        self.is_disk_full
+    }
+
     fn delay(&mut self, backoff: &Backoff, now: Moment) {
         self.not_before = Some(now.plus(backoff.after(self.failures)));
         self.failures = self.failures.saturating_add(1);
@@ -343,7 +355,7 @@ impl PartitionState {
             return Err(fetched.error.to_string());
         }
         let done = self.follow(requested, fetched);
-        self.is_disk_full = matches!(done, Err(FollowError::DiskFull));
+        self.is_disk_full |= matches!(done, Err(FollowError::DiskFull));
         match done {
             Ok(()) => Ok(()),
             // A newer position has been sent, or will be.

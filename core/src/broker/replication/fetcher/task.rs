@@ -27,6 +27,9 @@ use crate::{
 /// One request that waits at the leader, and a newer one that makes it return.
 const IN_FLIGHT_MAX: usize = 2;
 
+/// With the default backoff about 15 s: the controller has fenced a failed leader by then.
+const FAILURES_UNTIL_WARNING: u32 = 30;
+
 /// Fetches the replicas in `updates` from `leader` until the node stops.
 pub(super) async fn run(broker: Arc<Broker>, leader: NodeId, updates: Updates) {
     let pause_max = broker.numeric_setting("replica.fetch.backoff.ms").unwrap_or(640);
@@ -82,8 +85,17 @@ impl Fetcher {
                 continue;
             }
             // One failure is normal when a node starts or stops.
-            if self.failures > 1 {
-                tracing::info!(leader = %self.leader, reason = %error, "replication interrupted");
+            match self.failures {
+                0 | 1 => {}
+                2..FAILURES_UNTIL_WARNING => {
+                    tracing::info!(leader = %self.leader, reason = %error, "replication interrupted");
+                }
+                _ => tracing::warn!(
+                    leader = %self.leader,
+                    reason = %error,
+                    "cannot replicate from this leader: check that it runs, and that its address of \
+                     inter.broker.listener.name is reachable from here"
+                ),
             }
             let pause = self.backoff.after(self.failures);
             self.failures = self.failures.saturating_add(1);
