@@ -17,6 +17,9 @@ use crate::runtime::{DiskFile, WriteHalf};
 /// which saves the copy.
 const SEND_FILE_MIN_BYTES: usize = 64 << 10;
 
+/// After so many bytes of files, the other connections of the thread have a turn. A fast consumer never fills its socket.
+const TURN_BYTES: usize = 256 << 10;
+
 /// Buffers per vectored write.
 const SLICES_MAX: usize = 16;
 
@@ -180,7 +183,7 @@ pub async fn write_frames(
     frames: impl IntoIterator<Item = OutgoingFrame>,
     output: &mut WriteHalf,
 ) -> io::Result<()> {
-    let mut ready = SmallVec::new();
+    let (mut ready, mut turn_left) = (SmallVec::new(), TURN_BYTES);
     for mut frame in frames {
         let length = i32::try_from(frame.len()).map_err(|_| io::ErrorKind::InvalidData)?;
         frame.seal();
@@ -191,12 +194,27 @@ pub async fn write_frames(
                 FramePart::File(region) if region.length < SEND_FILE_MIN_BYTES => ready.push(region.read()?),
                 FramePart::File(region) => {
                     write_all(output, &mut ready).await?;
-                    output.send_file(region.file.as_ref(), region.position, region.length).await?;
+                    send_region(output, &region, &mut turn_left).await?;
                 }
             }
         }
     }
     write_all(output, &mut ready).await
+}
+
+/// Sends a region, and yields whenever the `turn_left` bytes of this turn are used up.
+async fn send_region(output: &mut WriteHalf, region: &FileRegion, turn_left: &mut usize) -> io::Result<()> {
+    let mut sent = 0;
+    while sent < region.length {
+        if *turn_left == 0 {
+            tokio::task::yield_now().await;
+            *turn_left = TURN_BYTES;
+        }
+        let length = (region.length - sent).min(*turn_left);
+        output.send_file(region.file.as_ref(), region.position + sent as u64, length).await?;
+        (sent, *turn_left) = (sent + length, *turn_left - length);
+    }
+    Ok(())
 }
 
 /// Writes all of `ready` in as few system calls as possible, and clears it.
@@ -237,7 +255,7 @@ mod tests {
     async fn sent_over(near: Connection, mut far: Connection) -> (Vec<u8>, Vec<u8>) {
         let dir = tempfile::tempdir().unwrap();
         let file = RealDisk.open(&dir.path().join("file"), Open::Write).unwrap();
-        let content: Vec<u8> = (0..300_000u32).map(|i| u8::try_from(i % 251).unwrap()).collect();
+        let content: Vec<u8> = (0..700_000u32).map(|i| u8::try_from(i % 251).unwrap()).collect();
         file.write_at(&mut [IoSlice::new(&content)], 0).unwrap();
         let region = |position: usize, length| {
             let region = FileRegion { file: file.clone(), position: position as u64, length };
@@ -246,10 +264,10 @@ mod tests {
         let mut frame = OutgoingFrame::new();
         frame.buffer().extend_from_slice(b"head");
         frame.push(region(5, 100));
-        frame.push(region(1000, 200_000));
+        frame.push(region(1000, 600_000));
         frame.push(Bytes::from_static(b"middle").into());
         frame.buffer().extend_from_slice(b"tail");
-        let body = [b"head", &content[5..105], &content[1000..201_000], b"middle", b"tail"].concat();
+        let body = [b"head", &content[5..105], &content[1000..601_000], b"middle", b"tail"].concat();
         assert_eq!(frame.len(), body.len());
         let (_read, mut write) = near.into_split();
         let mut received = vec![0; 4 + body.len()];
