@@ -18,6 +18,7 @@ use crate::runtime::{DiskFile, WriteHalf};
 const SEND_FILE_MIN_BYTES: usize = 64 << 10;
 
 /// After so many bytes of files, the other connections of the thread have a turn. A fast consumer never fills its socket.
+/// This also limits the copies of small regions for a consumer that does not read.
 const TURN_BYTES: usize = 256 << 10;
 
 /// Buffers per vectored write.
@@ -191,7 +192,14 @@ pub async fn write_frames(
         for part in frame.parts {
             match part {
                 FramePart::Bytes(bytes) => ready.push(bytes),
-                FramePart::File(region) if region.length < SEND_FILE_MIN_BYTES => ready.push(region.read()?),
+                FramePart::File(region) if region.length < SEND_FILE_MIN_BYTES => {
+                    if turn_left < region.length {
+                        write_all(output, &mut ready).await?;
+                        turn_left = next_turn().await;
+                    }
+                    turn_left -= region.length;
+                    ready.push(region.read()?);
+                }
                 FramePart::File(region) => {
                     write_all(output, &mut ready).await?;
                     send_region(output, &region, &mut turn_left).await?;
@@ -207,14 +215,19 @@ async fn send_region(output: &mut WriteHalf, region: &FileRegion, turn_left: &mu
     let mut sent = 0;
     while sent < region.length {
         if *turn_left == 0 {
-            tokio::task::yield_now().await;
-            *turn_left = TURN_BYTES;
+            *turn_left = next_turn().await;
         }
         let length = (region.length - sent).min(*turn_left);
         output.send_file(region.file.as_ref(), region.position + sent as u64, length).await?;
         (sent, *turn_left) = (sent + length, *turn_left - length);
     }
     Ok(())
+}
+
+/// Yields, and returns the bytes of the next turn.
+async fn next_turn() -> usize {
+    tokio::task::yield_now().await;
+    TURN_BYTES
 }
 
 /// Writes all of `ready` in as few system calls as possible, and clears it.
@@ -283,6 +296,29 @@ mod tests {
         let (near, far) = tokio::io::duplex(1000);
         let (received, expected) = sent_over(Connection::Memory(near), Connection::Memory(far)).await;
         assert!(received == expected);
+    }
+
+    #[tokio::test]
+    async fn small_regions_are_copied_only_as_the_peer_reads() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = RealDisk.open(&dir.path().join("file"), Open::Write).unwrap();
+        file.write_at(&mut [IoSlice::new(&[0; 50_000])], 0).unwrap();
+        let region = FramePart::File(FileRegion { file: file.clone(), position: 0, length: 50_000 });
+        let mut frame = OutgoingFrame::new();
+        frame.push(TransferableRecords(SmallVec::from_elem(region, 100)));
+        let (near, mut far) = tokio::io::duplex(1000);
+        let (_read, mut write) = Connection::Memory(near).into_split();
+        let receive = async {
+            far.read_i32().await.unwrap();
+            // Marks the bytes that are copied from now on.
+            file.write_at(&mut [IoSlice::new(&[1; 50_000])], 0).unwrap();
+            let mut received = vec![0; 5_000_000];
+            far.read_exact(&mut received).await.unwrap();
+            received.iter().filter(|byte| **byte == 0).count()
+        };
+        let (sent, copied_early) = tokio::join!(frame.write(&mut write), receive);
+        sent.unwrap();
+        assert!(copied_early <= TURN_BYTES, "{copied_early}");
     }
 
     #[tokio::test]

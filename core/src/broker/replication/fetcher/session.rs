@@ -288,6 +288,9 @@ impl FetchSessionHandler {
         result: Result<(), FollowError>,
         now: Moment,
     ) {
+        if let Some(slot) = self.slots.get_mut(&partition) {
+            slot.is_disk_full |= matches!(result, Err(FollowError::DiskFull));
+        }
         let result = match result {
             Ok(()) | Err(FollowError::StalePosition) => Ok(()),
             Err(error) => Err(error.to_string()),
