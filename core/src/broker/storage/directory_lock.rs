@@ -19,7 +19,8 @@ pub struct DirectoryLocks {
 #[expect(missing_docs, reason = "the messages describe variants and fields")]
 pub enum LockError {
     #[error(
-        "{} is in use by another process: stop that one first, or configure another log directory for this node",
+        "{} is in use by another process: stop that one first, or configure another log directory for this node. \
+         The same happens if log.dirs has this directory twice, under two names",
         .0.display()
     )]
     InUse(PathBuf),
