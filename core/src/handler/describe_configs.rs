@@ -42,20 +42,8 @@ pub(super) fn begin(handlers: &Arc<Handlers>, request: Request) -> Result<Pendin
     if requested.resources.len() <= INLINE_RESOURCES_MAX {
         return Ok(PendingResponse::Ready(respond(handlers, &request, requested)));
     }
-    let handlers = handlers.clone();
-    Ok(PendingResponse::later(async move {
-        // The semaphore is never closed.
-        let permit = handlers.large_descriptions.clone().acquire_owned().await;
-        let tasks = handlers.broker.runtime.tasks.clone();
-        let describe = move || {
-            let _permit = permit;
-            respond(&handlers, &request, requested)
-        };
-        tasks
-            .run_blocking(describe)
-            .await
-            .unwrap_or_else(|| Response::Close(CloseReason("the node stops".into())))
-    }))
+    let describe = move |handlers: &Arc<Handlers>| respond(handlers, &request, requested);
+    Ok(PendingResponse::later(handlers.clone().on_other_thread(describe)))
 }
 
 fn respond(handlers: &Handlers, request: &Request, requested: DescribeConfigsRequest) -> Response {

@@ -8,7 +8,7 @@ use std::{
 
 use super::{
     Handlers,
-    request::{CloseReason, Request, Response},
+    request::{CloseReason, PendingResponse, Request, Response},
 };
 use crate::protocol::{
     bodies::{
@@ -24,8 +24,14 @@ const UNKNOWN_BYTES: i64 = -1;
 /// The newest version of the generated codec. Version 5 changed the response only.
 const GENERATED_MAX: i16 = 4;
 
-pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, CloseReason> {
+/// Every request visits all replicas of the node.
+pub(super) fn begin(handlers: &Arc<Handlers>, request: Request) -> Result<PendingResponse, CloseReason> {
     let requested: DescribeLogDirsRequest = request.decode_up_to(GENERATED_MAX)?;
+    let describe = move |handlers: &Arc<Handlers>| respond(handlers, &request, &requested);
+    Ok(PendingResponse::later(handlers.clone().on_other_thread(describe)))
+}
+
+fn respond(handlers: &Handlers, request: &Request, requested: &DescribeLogDirsRequest) -> Response {
     let mut named: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
     for topic in requested.topics.iter().flatten() {
         named.entry(&topic.topic).or_default().extend(&topic.partitions);
@@ -92,9 +98,9 @@ pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response,
     });
     let response = DescribeLogDirsResponse::default().with_results(results.collect());
     if request.version <= GENERATED_MAX {
-        return Ok(request.respond(&response));
+        return request.respond(&response);
     }
-    Ok(request.respond_raw(&response, |buffer| newer_bodies::encode_describe_log_dirs_v5(buffer, &response)))
+    request.respond_raw(&response, |buffer| newer_bodies::encode_describe_log_dirs_v5(buffer, &response))
 }
 
 fn saturated(bytes: u64) -> i64 {

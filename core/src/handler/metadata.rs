@@ -29,6 +29,9 @@ use crate::{
 /// make a consumer with a pattern drop its subscription.
 const IMAGE_WAIT_MAX: Duration = Duration::from_secs(5);
 
+/// With more partitions in the cluster, a request for all topics is served by another thread.
+const INLINE_PARTITIONS_MAX: usize = 2000;
+
 /// The first version with the field `allow_auto_topic_creation`. Earlier versions permit it.
 const AUTO_CREATION_VERSION_MIN: i16 = 4;
 
@@ -45,21 +48,30 @@ pub(super) fn begin(
     if request.version < TOPIC_ID_VERSION_MIN && requested.topics.iter().flatten().any(is_by_id) {
         return Ok(PendingResponse::Ready(request.respond(&invalid(&requested))));
     }
-    if handlers.broker.is_image_loaded() {
+    let is_for_all = wants_all(&requested, request.version);
+    if handlers.broker.is_image_loaded() && (!is_for_all || is_small(&handlers.broker.image())) {
         return Ok(PendingResponse::Ready(respond(handlers, context, &request, requested)));
     }
-    if !wants_all(&requested, request.version) {
+    if !is_for_all {
         return Ok(PendingResponse::Ready(not_loaded(handlers, context, &request, requested)));
     }
     let (handlers, context) = (handlers.clone(), context.clone());
     Ok(PendingResponse::later(async move {
         let mut applied = handlers.broker.applied();
         let loaded = applied.wait_for(|_| handlers.broker.is_image_loaded());
-        match handlers.broker.runtime.clock.timeout(IMAGE_WAIT_MAX, loaded).await {
-            Ok(Ok(_)) => respond(&handlers, &context, &request, requested),
-            _ => Response::Close(CloseReason("the metadata image is not loaded".to_owned())),
+        if !matches!(handlers.broker.runtime.clock.timeout(IMAGE_WAIT_MAX, loaded).await, Ok(Ok(_))) {
+            return Response::Close(CloseReason("the metadata image is not loaded".to_owned()));
         }
+        handlers.on_other_thread(move |handlers| respond(handlers, &context, &request, requested)).await
     }))
+}
+
+fn is_small(image: &Image) -> bool {
+    let mut partitions = 0;
+    image.topics.values().all(|topic| {
+        partitions += topic.partitions.len();
+        partitions <= INLINE_PARTITIONS_MAX
+    })
 }
 
 fn invalid(requested: &MetadataRequest) -> MetadataResponse {

@@ -40,6 +40,7 @@ mod metadata;
 mod metrics;
 mod observe;
 mod offset_for_leader_epoch;
+mod other_thread;
 mod partitions;
 mod produce;
 mod remove_raft_voter;
@@ -98,8 +99,8 @@ pub struct Handlers {
     limits: Limits,
     /// Topics whose automatic creation is in progress.
     creations: Mutex<BTreeSet<String>>,
-    /// One large DescribeConfigs request at a time: each takes 10 kB for each topic.
-    large_descriptions: Arc<Semaphore>,
+    /// Limits the responses that other threads build at the same time: DescribeConfigs takes 10 kB for each topic.
+    large_responses: Arc<Semaphore>,
     sessions: fetch::FetchSessions,
     request_metrics: RequestMetrics,
     telemetry: telemetry::Telemetry,
@@ -149,7 +150,7 @@ impl Handlers {
             node_memory: MemoryPool::new(NODE_QUEUED_BYTES_MAX, clock.clone()),
             limits,
             creations: Mutex::default(),
-            large_descriptions: Arc::new(Semaphore::new(1)),
+            large_responses: Arc::new(Semaphore::new(2)),
             sessions: fetch::FetchSessions::new(clock.clone()),
             request_metrics: RequestMetrics::new(clock.clone()),
             telemetry: telemetry::Telemetry::new(&broker),
@@ -256,7 +257,7 @@ impl Handlers {
             ApiKey::DESCRIBE_CONFIGS => describe_configs::begin(self, request),
             ApiKey::LIST_CONFIG_RESOURCES => ready(list_config_resources::handle(self, &request)?),
             ApiKey::ALTER_REPLICA_LOG_DIRS => ready(alter_replica_log_dirs::handle(self, &request)?),
-            ApiKey::DESCRIBE_LOG_DIRS => ready(describe_log_dirs::handle(self, &request)?),
+            ApiKey::DESCRIBE_LOG_DIRS => describe_log_dirs::begin(self, request),
             ApiKey::DESCRIBE_PRODUCERS => ready(describe_producers::handle(self, &request)?),
             ApiKey::DESCRIBE_ACLS => ready(acls::describe(&request)?),
             ApiKey::CREATE_ACLS => ready(acls::create(&request)?),

@@ -4,7 +4,7 @@
 use std::{
     io,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -27,8 +27,8 @@ pub(super) struct FileKey {
 
 /// The open files of all logs of a node.
 ///
-/// A file stays open while a reader or writer holds it, even if the cache has evicted it. The limit covers the cached
-/// files and must leave descriptors for those in use.
+/// A file stays open while a reader or writer holds it, even if the cache has evicted it, and further readers share
+/// it. The limit covers the cached files and must leave descriptors for those in use.
 pub struct FileCache {
     budget: usize,
     next_log: AtomicU64,
@@ -45,11 +45,14 @@ pub(super) struct PinnedFile {
 }
 
 /// The CLOCK algorithm: the hand skips files that were used since its last round and evicts the first that was not.
+#[derive(Default)]
 struct Ring {
     slots: Vec<Option<Slot>>,
     places: HashMap<FileKey, usize>,
     free: Vec<usize>,
     hand: usize,
+    /// Evicted files that were in use, for example by a response that its client has not read yet.
+    in_use: HashMap<FileKey, Weak<dyn DiskFile>>,
 }
 
 struct Slot {
@@ -62,11 +65,10 @@ impl FileCache {
     /// Creates a cache of at most `budget` open files; at least one.
     #[must_use]
     pub fn new(budget: usize) -> Arc<Self> {
-        let ring = Ring { slots: Vec::new(), places: HashMap::new(), free: Vec::new(), hand: 0 };
         Arc::new(Self {
             budget: budget.max(1),
             next_log: AtomicU64::new(1),
-            ring: Mutex::new(ring),
+            ring: Mutex::default(),
             pins: Arc::default(),
         })
     }
@@ -131,7 +133,7 @@ impl std::fmt::Debug for FileCache {
 
 impl Ring {
     fn get(&mut self, key: FileKey) -> Option<Arc<dyn DiskFile>> {
-        let place = *self.places.get(&key)?;
+        let Some(&place) = self.places.get(&key) else { return self.in_use.get(&key)?.upgrade() };
         let slot = self.slots.get_mut(place)?.as_mut()?;
         slot.used = true;
         Some(slot.file.clone())
@@ -141,7 +143,21 @@ impl Ring {
         self.places.clear();
         self.free.clear();
         self.hand = 0;
-        std::mem::take(&mut self.slots)
+        let slots = std::mem::take(&mut self.slots);
+        slots.iter().flatten().for_each(|slot| self.remember_if_in_use(slot));
+        slots
+    }
+
+    fn remember_if_in_use(&mut self, evicted: &Slot) {
+        if Arc::strong_count(&evicted.file) == 1 {
+            return;
+        }
+        // Closed files are removed before the table grows, and it then has space for as many again as it keeps.
+        if self.in_use.len() == self.in_use.capacity() {
+            self.in_use.retain(|_, file| file.strong_count() > 0);
+            self.in_use.reserve(self.in_use.len());
+        }
+        self.in_use.insert(evicted.key, Arc::downgrade(&evicted.file));
     }
 
     fn insert(&mut self, key: FileKey, file: Arc<dyn DiskFile>, budget: usize) -> Option<Slot> {
@@ -172,7 +188,7 @@ impl Ring {
                 Some(Some(slot)) if slot.used => slot.used = false,
                 Some(Some(slot)) => {
                     let key = slot.key;
-                    return self.remove(key);
+                    return self.remove(key).inspect(|slot| self.remember_if_in_use(slot));
                 }
                 _ => {}
             }
@@ -181,6 +197,7 @@ impl Ring {
     }
 
     fn remove(&mut self, key: FileKey) -> Option<Slot> {
+        self.in_use.remove(&key);
         let place = self.places.remove(&key)?;
         self.free.push(place);
         self.slots.get_mut(place)?.take()
@@ -215,6 +232,18 @@ mod tests {
             // The newest file is cached and not opened again.
             file_cache.get(key(base), || panic!("opened twice")).unwrap();
         }
+    }
+
+    #[test]
+    fn an_evicted_file_is_shared_while_it_is_in_use_and_not_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let file_cache = FileCache::new(1);
+        let get = |base| file_cache.get(key(base), || open(dir.path(), base)).unwrap();
+        let in_use: Vec<_> = (0..100).map(get).collect();
+        file_cache.clear();
+        assert!((0..).zip(&in_use).all(|(base, file)| Arc::ptr_eq(file, &get(base))));
+        file_cache.remove(key(0));
+        assert!(!Arc::ptr_eq(&in_use[0], &get(0)));
     }
 
     #[test]

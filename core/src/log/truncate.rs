@@ -79,6 +79,7 @@ impl Log {
         self.create_dir().map_err(|source| self.failure(source))?;
         self.void_wal_entries()?;
         self.lower_checkpointed(self.start.min(start)).map_err(|source| self.failure(source))?;
+        self.remove_snapshots(|_| true).map_err(|source| self.failure(source))?;
         self.recreate_files(start).map_err(|source| self.fail_log(source))?;
         Ok(())
     }
@@ -107,13 +108,14 @@ impl Log {
     pub(super) fn cut(&mut self, at: usize, position: u32, end: Offset) -> Result<(), DiskFailure> {
         self.void_wal_entries()?;
         self.lower_checkpointed(end).map_err(|source| self.failure(source))?;
+        // Before the first change of the segments: a lack of file descriptors is then no reason to fail the log.
+        self.remove_snapshots(|at| at > end).map_err(|source| self.failure(source))?;
         self.truncate_files(at, position, end).map_err(|source| self.fail_log(source))
     }
 
     fn truncate_files(&mut self, at: usize, position: u32, end: Offset) -> io::Result<()> {
         // Removes the newest segment first: after a crash in between the log is longer, but without a gap.
         self.remove_segments_from(at + 1)?;
-        self.remove_snapshots(|at| at > end)?;
         if let Some(segment) = self.segments.get_mut(at).filter(|segment| segment.is_created()) {
             let file = segment.file(&self.files)?;
             file.set_len(u64::from(position))?;
@@ -132,7 +134,6 @@ impl Log {
 
     fn recreate_files(&mut self, start: Offset) -> io::Result<()> {
         self.remove_segments_from(0)?;
-        self.remove_snapshots(|_| true)?;
         self.reset_removed_tombstones_end()?;
         let mut first = Segment::empty(start, self.clock.wall_ms());
         // The file name defines the log start offset.

@@ -515,3 +515,27 @@ async fn a_read_of_a_consumer_ends_after_the_first_batch_of_the_next_leader_epoc
     };
     assert_eq!([batches(0), batches(1)], [(vec![0, 2], true), (vec![5], false)]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lack_of_descriptors_during_a_replacement_or_truncation_does_not_fail_the_disk() {
+    let bench = bench(1);
+    let (mut log, _) = bench.open(RecoveryOptions::unknown());
+    ["a", "a", "b"].into_iter().for_each(|key| put(&mut log, key, Some("value")));
+    seal(&mut log);
+    sync(&mut log, SyncScope::Full).await;
+    let (producers, rng) = (log.load_producer_states().unwrap(), &Rng::seeded(3));
+    let throttler = Throttler::new(log.clock.clone(), TaskScope::single_threaded());
+    let map = MapLimits { bytes_max: 1 << 20, load_factor: 0.9 };
+    let request =
+        CleaningRequest { limit: log.end_offset(), unfetched_tombstones: Offset(i64::MAX), map, rng };
+    let mut cleaning = log.begin_cleaning(&request, &producers).unwrap().unwrap();
+    cleaning.build_offset_map(&throttler).await.unwrap();
+    let cleaned = cleaning.next_segment(&throttler).await.unwrap().unwrap();
+    bench.disk.inject(&log.dir().to_string_lossy(), crate::runtime::simulated::Fault::NoDescriptor, u32::MAX);
+    assert!(log.replace_segments(cleaned).is_err() && log.truncate_to(Offset(1)).is_err());
+    assert_eq!(log.health().failure(), None);
+    bench.disk.heal();
+    drop(cleaning);
+    clean(&mut log).await;
+    assert_eq!(keys(&mut log), [(1, "a".to_owned()), (2, "b".to_owned())]);
+}

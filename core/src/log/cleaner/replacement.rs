@@ -59,6 +59,11 @@ impl Log {
         };
         self.commit_removed_tombstones_end(cleaned.removed_tombstones_end)
             .map_err(|source| self.failure(source))?;
+        // Producer snapshots inside of the cleaned segment serve only a truncation to there. Listing them needs a file
+        // descriptor, so it precedes the swap, which must not fail half-way.
+        let base = cleaned.segment.base();
+        let end = cleaned.sources.last().map_or(base, |source| source.end);
+        self.remove_snapshots(|at| base < at && at < end).map_err(|source| self.failure(source))?;
         self.swap_files(&cleaned).map_err(|source| self.fail_log(source))?;
         let end = at + cleaned.sources.len();
         self.segments.splice(at..end, [cleaned.segment]);
@@ -93,9 +98,7 @@ impl Log {
         for kind in [FileKind::Index, FileKind::TimeIndex] {
             disk.rename(&cleaned.files.path(base, kind), &self.files.path(base, kind))?;
         }
-        // Producer snapshots inside of the cleaned segment serve only a truncation to there.
-        let end = cleaned.sources.last().map_or(base, |source| source.end);
-        self.remove_snapshots(|at| base < at && at < end)
+        Ok(())
     }
 }
 

@@ -327,7 +327,11 @@ impl Disk for SimulatedDisk {
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {
-        self.0.state.lock().names.list(path)
+        let mut state = self.0.state.lock();
+        if state.take_fault(path, Fault::NoDescriptor) {
+            return Err(rustix::io::Errno::MFILE.into());
+        }
+        state.names.list(path)
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
