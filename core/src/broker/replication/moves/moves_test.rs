@@ -15,12 +15,7 @@ use crate::{
     metadata::configs::resource_type::{BROKER, TOPIC},
     partition::replica::{Acks, Replica},
     protocol::{
-        bodies::{
-            CreateTopicsRequest, IncrementalAlterConfigsRequest,
-            create_topics_request::CreatableTopic,
-            incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
-            text, topic_name,
-        },
+        bodies::{CreateTopicsRequest, create_topics_request::CreatableTopic, topic_name},
         builder::BatchBuilder,
         compression::Codec,
         errors::ErrorCode,
@@ -60,19 +55,9 @@ async fn create(cluster: &SimulatedCluster) {
     cluster.leader().await;
 }
 
-async fn set_config(cluster: &SimulatedCluster, (kind, name): (i8, &str), key: &str, value: &str) {
-    let config = AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)));
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(kind)
-        .with_resource_name(text(name))
-        .with_configs(vec![config]);
-    let response =
-        call(cluster, IncrementalAlterConfigsRequest::default().with_resources(vec![resource])).await;
-    assert_eq!(response.responses[0].error_code, 0, "{response:?}");
-}
-
 async fn throttle(cluster: &SimulatedCluster, rate: usize) {
-    set_config(cluster, (BROKER, ""), "replica.alter.log.dirs.io.max.bytes.per.second", &rate.to_string())
+    cluster
+        .set_config((BROKER, ""), "replica.alter.log.dirs.io.max.bytes.per.second", &rate.to_string())
         .await;
 }
 
@@ -256,7 +241,7 @@ async fn the_copy_follows_a_truncation() {
 #[tokio::test(start_paused = true)]
 async fn the_log_cleaner_waits_for_a_move_and_a_cleaned_log_moves() {
     let cluster = single_node().await;
-    set_config(&cluster, (TOPIC, "orders"), "cleanup.policy", "compact").await;
+    cluster.set_config((TOPIC, "orders"), "cleanup.policy", "compact").await;
     let large = batch(&"x".repeat(LARGE_BYTES)).build().unwrap();
     for _ in 0..4 {
         cluster.leader().await.1.append_as_leader(&large, Acks::All).unwrap();
