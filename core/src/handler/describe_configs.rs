@@ -20,6 +20,7 @@ use crate::{
         image::{Configs, Topic},
     },
     protocol::{
+        apis::ApiKey,
         bodies::{
             DescribeConfigsRequest, DescribeConfigsResponse, WithNulls as _,
             describe_configs_request::DescribeConfigsResource, describe_configs_response::*, text,
@@ -43,7 +44,7 @@ pub(super) fn begin(handlers: &Arc<Handlers>, request: Request) -> Result<Pendin
         return Ok(PendingResponse::Ready(respond(handlers, &request, requested)));
     }
     let describe = move |handlers: &Arc<Handlers>| respond(handlers, &request, requested);
-    Ok(PendingResponse::later(handlers.clone().on_other_thread(describe)))
+    Ok(PendingResponse::later(handlers.clone().on_other_thread(ApiKey::DESCRIBE_CONFIGS, describe)))
 }
 
 fn respond(handlers: &Handlers, request: &Request, requested: DescribeConfigsRequest) -> Response {

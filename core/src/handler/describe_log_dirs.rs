@@ -11,6 +11,7 @@ use super::{
     request::{CloseReason, PendingResponse, Request, Response},
 };
 use crate::protocol::{
+    apis::ApiKey,
     bodies::{
         DescribeLogDirsRequest, DescribeLogDirsResponse, describe_log_dirs_response::*, text, topic_name,
     },
@@ -28,7 +29,7 @@ const GENERATED_MAX: i16 = 4;
 pub(super) fn begin(handlers: &Arc<Handlers>, request: Request) -> Result<PendingResponse, CloseReason> {
     let requested: DescribeLogDirsRequest = request.decode_up_to(GENERATED_MAX)?;
     let describe = move |handlers: &Arc<Handlers>| respond(handlers, &request, &requested);
-    Ok(PendingResponse::later(handlers.clone().on_other_thread(describe)))
+    Ok(PendingResponse::later(handlers.clone().on_other_thread(ApiKey::DESCRIBE_LOG_DIRS, describe)))
 }
 
 fn respond(handlers: &Handlers, request: &Request, requested: &DescribeLogDirsRequest) -> Response {

@@ -15,6 +15,7 @@ use crate::{
     metadata::Image,
     partition::replica::{FoundOffset, OffsetSpec},
     protocol::{
+        apis::ApiKey,
         bodies::{
             ListOffsetsRequest, ListOffsetsResponse,
             list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
@@ -54,7 +55,7 @@ pub(super) fn begin(handlers: &Arc<Handlers>, request: Request) -> Result<Pendin
     Ok(PendingResponse::later(async move {
         handlers.broker.prefetch(cold, usize::MAX).await;
         let list = move |handlers: &Arc<Handlers>| respond(handlers, &request, &requested);
-        if is_inline { list(&handlers) } else { handlers.on_other_thread(list).await }
+        if is_inline { list(&handlers) } else { handlers.on_other_thread(ApiKey::LIST_OFFSETS, list).await }
     }))
 }
 

@@ -16,6 +16,7 @@ use crate::{
         internal_topics::is_internal,
     },
     protocol::{
+        apis::ApiKey,
         bodies::{
             BrokerId, MetadataRequest, MetadataResponse, WithNulls as _, metadata_request::*,
             metadata_response::*, text, topic_name,
@@ -62,7 +63,8 @@ pub(super) fn begin(
         if !matches!(handlers.broker.runtime.clock.timeout(IMAGE_WAIT_MAX, loaded).await, Ok(Ok(_))) {
             return Response::Close(CloseReason("the metadata image is not loaded".to_owned()));
         }
-        handlers.on_other_thread(move |handlers| respond(handlers, &context, &request, requested)).await
+        let describe = move |handlers: &Arc<Handlers>| respond(handlers, &context, &request, requested);
+        handlers.on_other_thread(ApiKey::METADATA, describe).await
     }))
 }
 

@@ -59,7 +59,6 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 
 pub use broker_loggers::{Loggers, ROOT_LOGGER};
 pub use connection::serve;
@@ -99,8 +98,7 @@ pub struct Handlers {
     limits: Limits,
     /// Topics whose automatic creation is in progress.
     creations: Mutex<BTreeSet<String>>,
-    /// Limits the responses that other threads build at the same time: DescribeConfigs takes 10 kB for each topic.
-    large_responses: Arc<Semaphore>,
+    large_responses: other_thread::LargeResponses,
     sessions: fetch::FetchSessions,
     request_metrics: RequestMetrics,
     telemetry: telemetry::Telemetry,
@@ -150,7 +148,7 @@ impl Handlers {
             node_memory: MemoryPool::new(NODE_QUEUED_BYTES_MAX, clock.clone()),
             limits,
             creations: Mutex::default(),
-            large_responses: Arc::new(Semaphore::new(2)),
+            large_responses: other_thread::LargeResponses::default(),
             sessions: fetch::FetchSessions::new(clock.clone()),
             request_metrics: RequestMetrics::new(clock.clone()),
             telemetry: telemetry::Telemetry::new(&broker),

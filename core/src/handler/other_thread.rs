@@ -1,20 +1,38 @@
 //! Builds large responses on pooled threads, so that the other connections of a network thread do not wait for them.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
+
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
 use super::{
     Handlers,
     request::{CloseReason, Response},
 };
+use crate::protocol::apis::ApiKey;
+
+/// Limits the threads and the memory of one API: DescribeConfigs takes 10 kB for each topic.
+const RESPONSES_MAX: usize = 2;
+
+/// The permits for responses that are being built. Each API has its own, so that Metadata does not wait for a slow admin request.
+#[derive(Default)]
+pub(super) struct LargeResponses(Mutex<BTreeMap<ApiKey, Arc<Semaphore>>>);
+
+impl LargeResponses {
+    fn permits(&self, api: ApiKey) -> Arc<Semaphore> {
+        self.0.lock().entry(api).or_insert_with(|| Arc::new(Semaphore::new(RESPONSES_MAX))).clone()
+    }
+}
 
 impl Handlers {
-    /// Runs `respond` on another thread, when one of the permits for such responses is free.
+    /// Runs `respond` on another thread, when a permit of `api` is free.
     pub(super) async fn on_other_thread(
         self: Arc<Self>,
+        api: ApiKey,
         respond: impl FnOnce(&Arc<Self>) -> Response + Send + 'static,
     ) -> Response {
         // The semaphore is never closed.
-        let permit = self.large_responses.clone().acquire_owned().await;
+        let permit = self.large_responses.permits(api).acquire_owned().await;
         let tasks = self.broker.runtime.tasks.clone();
         let work = move || {
             let _permit = permit;
@@ -24,5 +42,39 @@ impl Handlers {
             .run_blocking(work)
             .await
             .unwrap_or_else(|| Response::Close(CloseReason("the node stops".into())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::{
+        handler::testing::{Bench, Peer},
+        metadata::image::DurabilityLevel,
+        protocol::bodies::{DescribeLogDirsRequest, MetadataRequest},
+    };
+
+    #[tokio::test(start_paused = true)]
+    async fn large_responses_wait_only_for_those_of_their_own_api() {
+        let bench = Bench::with_partitions(DurabilityLevel::Synced, &[1], 2000);
+        let occupy = |api| {
+            bench.handlers.large_responses.permits(api).try_acquire_many_owned(RESPONSES_MAX as u32).unwrap()
+        };
+        let clock = &bench.handlers.broker.runtime.clock;
+        let (all_topics, log_dirs) =
+            (MetadataRequest::default().with_topics(None), DescribeLogDirsRequest::default());
+        let responses = async || {
+            let [mut first, mut second] = [(); 2].map(|()| Peer::connect(&bench.handlers, "PLAINTEXT"));
+            let metadata = clock.timeout(Duration::from_secs(1), first.call(&all_topics, 12)).await;
+            let described = clock.timeout(Duration::from_secs(1), second.call(&log_dirs, 4)).await;
+            (metadata.ok().map(|response| response.topics[0].partitions.len()), described.is_ok())
+        };
+        let occupied = occupy(ApiKey::DESCRIBE_LOG_DIRS);
+        assert_eq!(responses().await, (Some(2001), false));
+        drop(occupied);
+        let _occupied = occupy(ApiKey::METADATA);
+        assert_eq!(responses().await, (None, true));
     }
 }
