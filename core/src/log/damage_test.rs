@@ -416,3 +416,24 @@ async fn a_prefetch_loads_the_batch_with_the_largest_timestamp() {
     fill(&mut log, 120);
     assert_eq!(log.begin_prefetch(PrefetchTarget::MaxTimestampOfLog).unwrap().run(ReadPace::Full), 161);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_log_that_survives_a_crash_in_its_full_truncation_keeps_its_producer_snapshot() {
+    for step in 0.. {
+        let bench = Bench::new(1);
+        let (mut log, _) = bench.open(RecoveryOptions::unknown());
+        fill(&mut log, 75);
+        sync(&mut log, SyncScope::Full).await;
+        log.write_producer_snapshot(&producer_states::ProducerStates::default(), Offset(75)).unwrap();
+        bench.disk.cut_power_after(bench.disk.operations() + step);
+        let is_complete = log.truncate_fully_and_start_at(Offset(500)).is_ok();
+        drop(log);
+        bench.disk.crash(Crash::Process);
+        let (log, _) = bench.open(RecoveryOptions::unknown());
+        let snapshots = log.list_snapshots().unwrap();
+        if is_complete {
+            return assert_eq!(snapshots, []);
+        }
+        assert!(log.end_offset() != Offset(75) || snapshots.contains(&Offset(75)), "step {step}");
+    }
+}

@@ -90,12 +90,22 @@ impl Log {
         self.segments.binary_search_by_key(&offset, Segment::base).is_ok()
     }
 
+    /// Returns the offsets of the snapshots. Needs a file descriptor.
+    pub(super) fn list_snapshots(&self) -> io::Result<Vec<Offset>> {
+        let names = self.files.disk.list(&self.files.dir)?;
+        let files = names.iter().filter_map(|name| parse_file_name(name));
+        Ok(files.filter(|(_, kind)| *kind == FileKind::Snapshot).map(|(offset, _)| offset).collect())
+    }
+
+    /// Removes the snapshots for which `stale` returns true.
+    pub(super) fn remove_snapshots(&self, stale: impl Fn(Offset) -> bool) -> io::Result<()> {
+        let mut stale = self.list_snapshots()?.into_iter().filter(|at| stale(*at));
+        stale.try_for_each(|at| self.files.remove(at, FileKind::Snapshot))
+    }
+
     /// Returns the newest readable snapshot and its offset, or no producers and the log start offset.
     fn newest_snapshot(&self) -> io::Result<(ProducerStates, Offset)> {
-        let names = self.files.disk.list(&self.files.dir)?;
-        let snapshots = names.iter().filter_map(|name| parse_file_name(name));
-        let mut offsets: Vec<Offset> =
-            snapshots.filter(|(_, kind)| *kind == FileKind::Snapshot).map(|(offset, _)| offset).collect();
+        let mut offsets = self.list_snapshots()?;
         offsets.sort_unstable();
         while let Some(offset) = offsets.pop() {
             let path = file_path(&self.files.dir, offset, FileKind::Snapshot);

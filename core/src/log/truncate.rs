@@ -79,8 +79,8 @@ impl Log {
         self.create_dir().map_err(|source| self.failure(source))?;
         self.void_wal_entries()?;
         self.lower_checkpointed(self.start.min(start)).map_err(|source| self.failure(source))?;
-        self.remove_snapshots(|_| true).map_err(|source| self.failure(source))?;
-        self.recreate_files(start).map_err(|source| self.fail_log(source))?;
+        let snapshots = self.list_snapshots().map_err(|source| self.failure(source))?;
+        self.recreate_files(start, &snapshots).map_err(|source| self.fail_log(source))?;
         Ok(())
     }
 
@@ -132,8 +132,10 @@ impl Log {
         Ok(())
     }
 
-    fn recreate_files(&mut self, start: Offset) -> io::Result<()> {
+    fn recreate_files(&mut self, start: Offset, snapshots: &[Offset]) -> io::Result<()> {
         self.remove_segments_from(0)?;
+        // After the segments, so that a log that survives a crash in between still knows its producers.
+        snapshots.iter().try_for_each(|at| self.files.remove(*at, FileKind::Snapshot))?;
         self.reset_removed_tombstones_end()?;
         let mut first = Segment::empty(start, self.clock.wall_ms());
         // The file name defines the log start offset.
@@ -160,14 +162,6 @@ impl Log {
             }
         }
         Ok(())
-    }
-
-    /// Removes the producer snapshots for which `stale` returns true.
-    pub(super) fn remove_snapshots(&self, stale: impl Fn(Offset) -> bool) -> io::Result<()> {
-        let names = self.files.disk.list(&self.files.dir)?;
-        let snapshots = names.iter().filter_map(|name| parse_file_name(name));
-        let mut stale = snapshots.filter(|(at, kind)| *kind == FileKind::Snapshot && stale(*at));
-        stale.try_for_each(|(at, kind)| self.files.remove(at, kind))
     }
 
     fn remove_segments_from(&mut self, at: usize) -> io::Result<()> {
