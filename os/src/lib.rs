@@ -15,6 +15,21 @@ pub fn set_time_slice(_: std::time::Duration) -> std::io::Result<()> {
     Ok(())
 }
 
+/// Starts to write the dirty pages among the first `len` bytes of a file (`sync_file_range`), as the kernel does later by
+/// itself. It waits only while the disk's queue is full, and leaves errors to the next fsync. Does nothing on other systems.
+pub fn start_write_back(file: std::os::fd::BorrowedFd<'_>, len: std::num::NonZeroU32) {
+    #[cfg(target_os = "linux")]
+    // SAFETY: the call takes no pointer, and the descriptor is borrowed.
+    #[expect(unsafe_code, reason = "libc has no safe wrapper")]
+    unsafe {
+        use std::os::fd::AsRawFd as _;
+        // A flag that waits would report a write error here, and the next fsync on this descriptor would succeed.
+        libc::sync_file_range(file.as_raw_fd(), 0, len.get().into(), libc::SYNC_FILE_RANGE_WRITE);
+    }
+    #[cfg(not(target_os = "linux"))]
+    let _ = (file, len);
+}
+
 /// Returns the free pages of the heap to the kernel. glibc keeps those that lie between allocations; with another C
 /// library this does nothing. Allocations of other threads wait for it, about a millisecond for 10 MB.
 pub fn trim_heap() {

@@ -3,7 +3,10 @@
 use std::{
     fs, io,
     io::IoSlice,
-    os::{fd::BorrowedFd, unix::fs::FileExt},
+    os::{
+        fd::{AsFd as _, BorrowedFd},
+        unix::fs::FileExt,
+    },
     path::Path,
     sync::Arc,
 };
@@ -225,7 +228,10 @@ pub trait DiskFile: Send + Sync + 'static {
     async fn sync_file_system(&self) -> io::Result<()>;
     /// Starts to read `len` bytes into the page cache, and does not wait for them.
     fn read_ahead(&self, offset: u64, len: u64);
-    /// The file descriptor, for `sendfile` and `sync_file_range`; `None` on a simulated disk.
+    /// Starts to write the first `len` bytes to the disk, so that a later sync has less to do. It makes nothing durable, and
+    /// leaves errors to that sync. Blocks while the disk's queue is full.
+    fn start_write_back(&self, len: u32);
+    /// The file descriptor, for `sendfile`; `None` on a simulated disk.
     fn descriptor(&self) -> Option<BorrowedFd<'_>>;
 }
 
@@ -398,8 +404,13 @@ impl DiskFile for RealFile {
         }
     }
 
+    fn start_write_back(&self, len: u32) {
+        if let Some(len) = std::num::NonZeroU32::new(len) {
+            quorate_os::start_write_back(self.0.as_fd(), len);
+        }
+    }
+
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {
-        use std::os::fd::AsFd as _;
         Some(self.0.as_fd())
     }
 }

@@ -8,7 +8,8 @@ use super::{format::ALIGNMENT, open::FILE_NAMES, *};
 use crate::{
     ids::{DirectoryId, Offset, PartitionId, TopicId},
     log::{
-        FileCache, Log, LogContext, LogDirState, PageCache, RecoveryOptions, SyncScope, read_topic_id,
+        FileCache, Log, LogConfig, LogContext, LogDirState, PageCache, RecoveryOptions, SyncScope,
+        read_topic_id,
         testing::{append, batch, read_all, small},
     },
     runtime::{
@@ -325,4 +326,21 @@ async fn entries_are_not_released_after_another_sync_has_got_the_error_of_their_
     assert!(process.wal.write_back.run().await.is_err());
     disk.crash(Crash::PowerLoss);
     assert_eq!(Process::open(&disk, 1).unwrap().logs[0].end_offset(), Offset(3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_write_back_of_a_segment_starts_as_it_grows_and_excludes_its_last_page() {
+    let disk = disk(1);
+    let mut process = Process::open(&disk, 1).unwrap();
+    process.wal = Wal::open(&WalOptions { bytes_max: 4 << 20, ..options(&disk) }).unwrap();
+    process.wal.write_back.run().await.unwrap();
+    process.logs[0].reconfigure(LogConfig::default());
+    let segment = Path::new("/data/orders-0/00000000000000000000.log");
+    let mut started = Vec::new();
+    for offset in 0..10 {
+        append(&mut process.logs[0], &[&batch(offset, 1, 0, 0, 60_000)]).unwrap();
+        process.commit().await.unwrap();
+        started.push(disk.write_back_len(segment).unwrap());
+    }
+    assert_eq!(started, [0, 0, 0, 0, 1, 1, 1, 1, 2, 2].map(|steps| steps * writer::EARLY_WRITE_BACK_BYTES));
 }

@@ -22,6 +22,13 @@ const BLOCK_BYTES_MAX: usize = 4 << 20;
 /// A file grows by zeros ahead of its blocks: the sync of a file that has grown also commits the file system's journal.
 const GROWTH_BYTES: u64 = 256 << 10;
 
+/// The write-back of a segment starts whenever it has grown by this size. The fsyncs of the WAL would otherwise wait behind
+/// the content of a whole WAL file at once.
+pub(super) const EARLY_WRITE_BACK_BYTES: u32 = 256 << 10;
+
+/// Limits the descriptors and the time that one block takes for them. The next write-back of a segment covers a skipped one.
+const EARLY_WRITE_BACKS_MAX: usize = 16;
+
 /// The writer of the active WAL file. One block is in flight at a time.
 pub struct WalWriter {
     /// `None` until the replayed entries are written back, and after a write without space.
@@ -30,6 +37,8 @@ pub struct WalWriter {
     /// The logs with entries in the active file.
     dirty: BTreeMap<PartitionId, DirtyLogFiles>,
     block: Vec<u8>,
+    /// Segments with an entry in the block, and the length up to which their write-back starts.
+    early_write_backs: Vec<(Arc<dyn DiskFile>, u32)>,
     file_bytes_max: u64,
     releases: Arc<WalReleases>,
 }
@@ -58,10 +67,26 @@ pub enum CommitError {
     Failed(io::Error),
 }
 
+impl ActiveFile {
+    fn write(&self, bytes: &[u8], position: u64) -> Result<(), CommitError> {
+        self.file.write_at(&mut [IoSlice::new(bytes)], position).map_err(|error| match error.kind() {
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => CommitError::NoSpace,
+            _ => CommitError::Failed(error),
+        })
+    }
+}
+
 impl WalWriter {
     pub(super) fn new(file_bytes_max: u64, releases: Arc<WalReleases>) -> Self {
-        let (number, block) = (WalNumber::REPLAYED.next(), vec![0; BLOCK_HEADER_BYTES]);
-        Self { active: None, number, dirty: BTreeMap::new(), block, file_bytes_max, releases }
+        Self {
+            active: None,
+            number: WalNumber::REPLAYED.next(),
+            dirty: BTreeMap::new(),
+            block: vec![0; BLOCK_HEADER_BYTES],
+            early_write_backs: Vec::new(),
+            file_bytes_max,
+            releases,
+        }
     }
 
     /// The number of the active file; `None` if the WAL takes no entries at present.
@@ -101,6 +126,12 @@ impl WalWriter {
             is_new_dir,
         });
         dirty.first_segment = dirty.first_segment.min(location.base);
+        // Whole steps only: appends never change a page that is being written.
+        let len =
+            (location.position + region.length as u32) / EARLY_WRITE_BACK_BYTES * EARLY_WRITE_BACK_BYTES;
+        if len > location.position && self.early_write_backs.len() < EARLY_WRITE_BACKS_MAX {
+            self.early_write_backs.push((region.file.clone(), len));
+        }
         Some(point)
     }
 
@@ -111,6 +142,7 @@ impl WalWriter {
     pub async fn commit(&mut self) -> Result<(), CommitError> {
         let committed = self.write_block().await;
         self.block.truncate(BLOCK_HEADER_BYTES);
+        self.early_write_backs.drain(..).for_each(|(segment, len)| segment.start_write_back(len));
         if committed.is_err() {
             // The block may be valid or torn: none may follow it.
             self.active = None;
@@ -122,17 +154,13 @@ impl WalWriter {
         let active = self.active.as_mut().ok_or(CommitError::NoSpace)?;
         active.header.seal_block(&mut self.block);
         let (start, end) = (active.position, active.position + self.block.len() as u64);
+        active.write(&self.block, start)?;
         let mut file_bytes = active.header.file_bytes;
         if (end + GROWTH_BYTES / 2).min(self.file_bytes_max).max(end) > file_bytes {
+            let written = file_bytes.max(end);
             file_bytes = (end + GROWTH_BYTES).min(self.file_bytes_max).max(end);
-            self.block.resize((file_bytes - start) as usize, 0);
+            active.write(&vec![0; (file_bytes - written) as usize], written)?;
         }
-        active.file.write_at(&mut [IoSlice::new(&self.block)], start).map_err(|error| {
-            match error.kind() {
-                io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => CommitError::NoSpace,
-                _ => CommitError::Failed(error),
-            }
-        })?;
         active.file.sync().await.map_err(CommitError::Failed)?;
         (active.position, active.header.file_bytes) = (end, file_bytes);
         // The rest of the file takes the blocks until the write-back has switched to the other one.

@@ -22,6 +22,8 @@ pub(super) struct Content {
     writes: u64,
     /// The last change that a completed sync covers.
     flushed: u64,
+    /// The length in the last request for a write-back, which changes nothing else.
+    pub(super) write_back_len: u32,
 }
 
 /// The changes that a running sync will make durable.

@@ -214,8 +214,20 @@ impl SimulatedDisk {
     /// # Errors
     /// The file does not exist.
     pub fn is_clean(&self, path: &Path) -> io::Result<bool> {
+        self.with_content(path, Content::is_clean)
+    }
+
+    /// Returns the length in the last [`DiskFile::start_write_back`] of a file; 0 without one.
+    ///
+    /// # Errors
+    /// The file does not exist.
+    pub fn write_back_len(&self, path: &Path) -> io::Result<u32> {
+        self.with_content(path, |content| content.write_back_len)
+    }
+
+    fn with_content<T>(&self, path: &Path, read: impl FnOnce(&Content) -> T) -> io::Result<T> {
         match self.0.state.lock().names.find(path)? {
-            Node::File(content) => Ok(content.lock().is_clean()),
+            Node::File(content) => Ok(read(&content.lock())),
             Node::Directory(_) => Err(io::ErrorKind::IsADirectory.into()),
         }
     }
@@ -540,6 +552,10 @@ impl DiskFile for SimulatedFile {
     }
 
     fn read_ahead(&self, _offset: u64, _len: u64) {}
+
+    fn start_write_back(&self, len: u32) {
+        self.content.lock().write_back_len = len;
+    }
 
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {
         None
