@@ -168,10 +168,11 @@ fn restore_replicas(partition: &PartitionDescription) -> String {
     let missing =
         partition.replicas.iter().filter(|node| partition.leader < 0 || !partition.isr.contains(node));
     let missing: Vec<String> = missing.map(i32::to_string).collect();
-    format!(
-        "start broker {}; if it is running, check its log and its inter-broker listener",
-        missing.join(" or ")
-    )
+    let start = format!("start broker {}; if it is running, check its log", missing.join(" or "));
+    match partition.leader {
+        ..0 => start,
+        leader => format!("{start}, and that it reaches the inter-broker listener of broker {leader}"),
+    }
 }
 
 async fn min_isr(cluster: &mut ClusterClient, topic: &str) -> Result<usize, AttemptError> {

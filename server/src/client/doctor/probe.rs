@@ -91,7 +91,7 @@ impl Probe {
 
     pub(super) async fn produce(&mut self, topic: &TopicDescription) -> Checked<ClockSkews> {
         const REMEDY: &str = "check that the brokers reach each other at the advertised address of \
-            inter.broker.listener.name, and read the leader's log";
+            inter.broker.listener.name, and read the logs of the leader and its followers";
         let timestamp = self.cluster.runtime.clock.wall_ms();
         let record = NewRecord { timestamp, value: Some(VALUE.to_vec()), ..NewRecord::default() };
         let batch = BatchBuilder::new(Compression::default()).record(&record).build();
