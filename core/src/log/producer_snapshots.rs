@@ -38,7 +38,7 @@ impl Log {
     }
 
     /// Rebuilds the state of all producers from the newest snapshot and the batches after it. Removes snapshots beyond
-    /// the log end offset, which cover truncated batches. Must be called after opening a log and after a truncation.
+    /// the log end offset, which cover truncated batches. Must be called after opening a log.
     ///
     /// # Errors
     /// As [`Log::read`].
@@ -55,6 +55,18 @@ impl Log {
             self.replay_producers(at, from, &mut producers)?;
         }
         Ok(producers)
+    }
+
+    /// As [`Log::load_producer_states`], after a truncation. Any error takes the log out of service: with the state from
+    /// before, a leader would acknowledge the retry of a truncated batch as a duplicate, and not append it.
+    ///
+    /// # Errors
+    /// As [`Log::read`].
+    pub fn reload_producer_states(&mut self) -> Result<ProducerStates, ReadError> {
+        self.load_producer_states().map_err(|error| match error {
+            ReadError::Disk(failure) if self.unusable.is_none() => self.fail_log(failure.source).into(),
+            error => error,
+        })
     }
 
     /// Writes a snapshot of the producers before offset `at`: the base offset of a new segment, or the log end offset.

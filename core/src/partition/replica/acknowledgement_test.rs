@@ -66,3 +66,24 @@ async fn a_change_of_the_durability_requests_the_positions_of_the_followers() {
     assert_ne!(leader.progress().position_checks, checks);
     assert_eq!(waiting.now_or_never(), Some(Ok(())), "no sync will follow");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_cannot_reload_its_producers_after_a_truncation_acknowledges_no_retry() {
+    let mut bench = Bench::new(DurabilityLevel::Synced);
+    let first = bench.leader().clone();
+    first.append_as_leader(&idempotent("a", 0, 0), Acks::All).unwrap();
+    bench.catch_up().await;
+    {
+        let state = &mut *first.state.lock();
+        state.log.write_producer_snapshot(&state.producers, Offset(1)).unwrap();
+    }
+    first.append_as_leader(&idempotent("b", 0, 1), Acks::All).unwrap();
+    bench.elect(NODES[1], &[NODES[1], NODES[2]]);
+    bench.apply_state();
+    bench.disks[0].inject(".snapshot", crate::runtime::simulated::Fault::NoDescriptor, 1);
+    let diverging = EpochEndOffset { epoch: LeaderEpoch(1), end: Offset(1) };
+    assert!(first.truncate(&first.position().unwrap(), diverging).is_err());
+    bench.elect(NODES[0], &NODES);
+    bench.apply_state();
+    assert!(first.append_as_leader(&idempotent("b", 0, 1), Acks::All).is_err());
+}

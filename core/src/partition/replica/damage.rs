@@ -106,7 +106,7 @@ impl Replica {
             return;
         }
         let truncated = state.log.truncate_at_damage();
-        match truncated.map(|_| state.log.load_producer_states()) {
+        match truncated.map(|_| state.log.reload_producer_states()) {
             Ok(Ok(producers)) => {
                 state.damage_recovery.predates_epoch = false;
                 state.producers = producers;

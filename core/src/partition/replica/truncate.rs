@@ -127,7 +127,7 @@ impl Replica {
     }
 
     fn after_truncation(self: &Arc<Self>, state: &mut State) -> Result<(), FollowError> {
-        state.producers = state.log.load_producer_states()?;
+        state.producers = state.log.reload_producer_states()?;
         let end = state.log.end_offset();
         if end < state.high_watermark {
             tracing::error!(
