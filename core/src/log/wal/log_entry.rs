@@ -17,6 +17,8 @@ pub struct WalAppend {
     pub(super) region: FileRegion,
     /// The partition's directory is not durable yet.
     pub(super) is_new_dir: bool,
+    /// The segment stays open until it is synced, so that the kernel keeps an error of its write-back.
+    pub(super) is_pinned: bool,
     pub(super) point: SyncPoint,
 }
 
@@ -54,22 +56,17 @@ impl Log {
         // The sync of the segment reports the error.
         let file = active.file(files).ok()?;
         active.wal_number = number;
+        let is_pinned = active.unsynced.as_ref().is_none_or(|unsynced| unsynced.file.is_some());
         let region =
             FileRegion { file, position: u64::from(position), length: (active.size() - position) as usize };
         let location = Location { epoch, base: active.base(), position, end };
         self.wal_number = number;
-        Some(WalAppend { location, region, is_new_dir, point })
+        Some(WalAppend { location, region, is_new_dir, is_pinned, point })
     }
 
     /// Records a committed WAL entry and returns the synced end. An entry from before a truncation is ignored.
     pub fn finish_wal_append(&mut self, point: SyncPoint) -> Offset {
-        if self.raise_synced_end(point) {
-            // The write-back opens the file by its name, so that a partition in use needs no descriptor.
-            let unsynced = self.segments.last_mut().and_then(|segment| segment.unsynced.as_mut());
-            if let Some(unsynced) = unsynced.filter(|unsynced| unsynced.write <= point.write) {
-                unsynced.file = None;
-            }
-        }
+        self.raise_synced_end(point);
         self.synced
     }
 

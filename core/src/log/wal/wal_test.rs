@@ -344,3 +344,16 @@ async fn the_write_back_of_a_segment_starts_as_it_grows_and_excludes_its_last_pa
     }
     assert_eq!(started, [0, 0, 0, 0, 1, 1, 1, 1, 2, 2].map(|steps| steps * writer::EARLY_WRITE_BACK_BYTES));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_write_back_also_syncs_the_file_system_if_a_segment_could_not_stay_open() {
+    // Half of the file cache can be pinned. Only a sync of the file system covers the other file.
+    for (logs, syncs_file_system) in [(32, false), (33, true)] {
+        let disk = disk(1);
+        let mut process = Process::with_entries(&disk, logs, 2).await;
+        let other = Path::new("/data/other");
+        disk.open(other, Open::Write).unwrap().set_len(1).unwrap();
+        process.wal.write_back.run().await.unwrap();
+        assert_eq!(disk.is_clean(other).unwrap(), syncs_file_system, "{logs} logs");
+    }
+}

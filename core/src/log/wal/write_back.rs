@@ -110,8 +110,13 @@ impl WriteBack {
                 synced => synced?,
             }
         }
-        // Covers files that were denied or moved, so that one partition does not stop the WAL of all.
-        if has_unopened { self.file_system.sync().await } else { Ok(()) }
+        // Covers files that were denied or moved, so that one partition does not stop the WAL of all. It also reports a write
+        // error that the kernel has dropped together with the inode of a closed file.
+        if has_unopened || logs.iter().any(|log| !log.is_pinned) {
+            self.file_system.sync().await
+        } else {
+            Ok(())
+        }
     }
 
     async fn sync_log(&self, log: &DirtyLogFiles) -> io::Result<()> {

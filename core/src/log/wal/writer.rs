@@ -56,6 +56,8 @@ pub(super) struct DirtyLogFiles {
     /// The base offset of the first segment with an entry.
     pub(super) first_segment: Offset,
     pub(super) is_new_dir: bool,
+    /// All segments with an entry stay open until they are synced.
+    pub(super) is_pinned: bool,
 }
 
 /// The entries of a block are not durable.
@@ -110,7 +112,7 @@ impl WalWriter {
     /// Copies the batches of `append` from their segment into the block. Returns the point for
     /// [`Log::finish_wal_append`](crate::log::Log); `None` if they cannot be read, for example after a truncation.
     pub fn add(&mut self, partition: PartitionId, topic: &str, append: &WalAppend) -> Option<SyncPoint> {
-        let WalAppend { location, ref region, is_new_dir, point } = *append;
+        let WalAppend { location, ref region, is_new_dir, is_pinned, point } = *append;
         let entry_start = self.block.len();
         EntryHeader { partition, topic, location }.encode(region.length, &mut self.block);
         let batches_start = self.block.len();
@@ -124,7 +126,9 @@ impl WalWriter {
             dir_name: partition_dir_name(topic, partition.index),
             first_segment: location.base,
             is_new_dir,
+            is_pinned,
         });
+        dirty.is_pinned &= is_pinned;
         dirty.first_segment = dirty.first_segment.min(location.base);
         // Whole steps only: appends never change a page that is being written.
         let len =
@@ -159,7 +163,9 @@ impl WalWriter {
         if (end + GROWTH_BYTES / 2).min(self.file_bytes_max).max(end) > file_bytes {
             let written = file_bytes.max(end);
             file_bytes = (end + GROWTH_BYTES).min(self.file_bytes_max).max(end);
-            active.write(&vec![0; (file_bytes - written) as usize], written)?;
+            if file_bytes > written {
+                active.write(&vec![0; (file_bytes - written) as usize], written)?;
+            }
         }
         active.file.sync().await.map_err(CommitError::Failed)?;
         (active.position, active.header.file_bytes) = (end, file_bytes);
