@@ -437,3 +437,24 @@ async fn a_log_that_survives_a_crash_in_its_full_truncation_keeps_its_producer_s
         assert!(log.end_offset() != Offset(75) || snapshots.contains(&Offset(75)), "step {step}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_invalid_header_before_a_truncation_or_other_damage_does_not_fail_the_disk() {
+    for (first, has_second) in (1..10).flat_map(|batch| [(batch, true), (batch, false)]) {
+        let mut bench = Bench::new(1);
+        let (mut log, _) = bench.open(RecoveryOptions::unknown());
+        fill(&mut log, 120);
+        sync(&mut log, SyncScope::Full).await;
+        // The magic byte of one batch, and a record of the next.
+        bench.disk.flip_bit(&segment(0), 121 * first + 16, 3).unwrap();
+        bench.disk.flip_bit(&segment(0), 121 * (first + 1) + 80, 3).unwrap();
+        let (mut log, _) = bench.crash(log, Crash::Process, known(120));
+        let second = 3 * (first as i64 + 1);
+        match has_second {
+            true => assert!(log.read(read_request(second)).is_err()),
+            false => assert!(log.truncate_to(Offset(second)).is_err()),
+        }
+        assert_eq!(log.health().failure(), None, "batch {first}");
+        assert_eq!(log.truncate_at_damage().unwrap(), Offset(second - 3), "batch {first}");
+    }
+}

@@ -364,7 +364,7 @@ impl Log {
         };
         let base = self.segments.get(at).map_or(self.start, Segment::base);
         let file = self.files.path(base, super::file_names::FileKind::Log);
-        let offset = self.offset_at(at, position);
+        let (position, offset) = self.valid_end(at, position);
         let damage = Damage { file, position, offset, reason };
         tracing::error!("the log is damaged, and this replica is out of service: {damage}");
         self.files.mark_damaged();
@@ -388,19 +388,17 @@ impl Log {
         }
     }
 
-    /// The offset that should follow at a position: the one after the previous batch.
-    fn offset_at(&self, at: usize, position: u32) -> Offset {
-        let Some(segment) = self.segments.get(at) else { return self.start };
-        let mut offset = segment.base();
-        let Ok(file) = segment.file(&self.files) else { return offset };
-        let mut scan = BatchScanner::new(&*file, 0, segment.size(), SCAN_BYTES);
+    /// The end of the batches with valid headers before `position`, as a position and an offset. A lookup starts at an index
+    /// entry, and so may have passed over earlier damage.
+    fn valid_end(&self, at: usize, position: u32) -> (u32, Offset) {
+        let Some(segment) = self.segments.get(at) else { return (0, self.start) };
+        let mut end = (0, segment.base());
+        let Ok(file) = segment.file(&self.files) else { return end };
+        let mut scan = BatchScanner::new(&*file, 0, position, SCAN_BYTES);
         while let Ok(Some((found, header))) = scan.next() {
-            if found >= position {
-                break;
-            }
-            offset = header.next_offset();
+            end = (found + header.size_bytes as u32, header.next_offset());
         }
-        offset
+        end
     }
 }
 
