@@ -4,7 +4,7 @@ use std::{
     hash::{DefaultHasher, Hash as _, Hasher as _},
     io,
     io::IoSlice,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
 };
 
 use smallvec::SmallVec;
@@ -161,13 +161,19 @@ impl Log {
         let (write, now) = (self.write_count, self.clock.wall_ms());
         let (active, files, config) = self.active();
         let pinned = active.unsynced.take().and_then(|unsynced| unsynced.file);
-        active.unsynced = Some(Unsynced { write, file: pinned.or_else(|| files.file_cache.pin(file)) });
+        let pinned = pinned.or_else(|| files.file_cache.pin(file));
+        let is_pinned = pinned.is_some();
+        active.unsynced = Some(Unsynced { write, file: pinned });
         if active.size() == 0 {
             active.first_modified_ms = now;
         }
         active.unsynced_index_write = write;
         active.last_modified_ms = now;
-        let Err(error) = active.extend(files, config, batches) else { return Ok(()) };
+        let extended = active.extend(files, config, batches);
+        if !is_pinned {
+            self.shared.has_unpinned_writes.store(true, Ordering::Relaxed);
+        }
+        let Err(error) = extended else { return Ok(()) };
         let failure = self.handle_scan_error(self.segments.len() - 1, error);
         if let SegmentError::Disk(failure) = &failure {
             // The batches are appended, but the indexes lack entries: the log has to be opened again.

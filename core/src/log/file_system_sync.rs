@@ -16,10 +16,11 @@ impl FileSystemSync {
         Self(any_file)
     }
 
-    /// Returns whether this number of logs should be synced by [`FileSystemSync::sync`].
+    /// Returns whether this number of logs should be synced by [`FileSystemSync::sync`]. If a written segment could not
+    /// stay open, nothing else reports an error that the kernel has dropped together with its inode.
     #[must_use]
-    pub fn is_preferred_for(&self, logs: usize) -> bool {
-        logs >= LOGS_MIN && self.0.can_sync_file_system()
+    pub fn is_preferred_for(&self, logs: usize, has_unpinned_writes: bool) -> bool {
+        (logs >= LOGS_MIN || has_unpinned_writes) && self.0.can_sync_file_system()
     }
 
     /// Makes all files and names durable. No acknowledgement waits for it, because it may take long.

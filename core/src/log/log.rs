@@ -3,7 +3,7 @@
 use std::{
     io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, atomic::AtomicBool},
 };
 
 use thiserror::Error;
@@ -44,6 +44,8 @@ pub struct LogDirState {
     pub health: Arc<DiskHealth>,
     pub wal: Arc<WalReleases>,
     pub deleted_files: DeletedFiles,
+    /// A segment was written and could not stay open: only a sync of the file system reports all errors of its write-back.
+    pub has_unpinned_writes: AtomicBool,
 }
 
 #[derive(Debug, Error)]

@@ -1,6 +1,9 @@
 //! Syncs logs with their indexes and leader epochs, which raises their recovery points.
 
-use std::{io, sync::Arc};
+use std::{
+    io,
+    sync::{Arc, atomic::Ordering},
+};
 
 use futures_util::future::join_all;
 
@@ -19,7 +22,9 @@ pub(super) async fn sync_replicas(
     replicas: &[Arc<Replica>],
     concurrency: usize,
 ) -> Vec<io::Error> {
-    if directory.file_system.is_preferred_for(replicas.len()) {
+    let has_unpinned_writes =
+        !replicas.is_empty() && directory.shared.has_unpinned_writes.swap(false, Ordering::Relaxed);
+    if directory.file_system.is_preferred_for(replicas.len(), has_unpinned_writes) {
         return sync_together(broker, directory, replicas).await.unwrap_or_else(|error| {
             broker.fail_disk(&format!("the sync of {}", directory.path.display()), &error);
             vec![error]

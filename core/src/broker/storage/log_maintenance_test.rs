@@ -160,3 +160,22 @@ async fn a_full_disk_rejects_records_until_space_is_free() {
     assert_eq!(*test.broker.fatal().borrow(), None);
     tasks.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_checkpoint_syncs_the_file_system_if_a_segment_could_not_stay_open() {
+    use crate::runtime::{Disk as _, Open};
+    for has_unpinned_writes in [false, true] {
+        let test = TestDirectory::new();
+        test.directory
+            .shared
+            .has_unpinned_writes
+            .store(has_unpinned_writes, std::sync::atomic::Ordering::Relaxed);
+        let other = Path::new("/data/other");
+        test.disk.open(other, Open::Write).unwrap().set_len(1).unwrap();
+        test.maintain();
+        test.after(120).await;
+        assert_eq!(test.recovery_point(), Some(Offset(3)));
+        assert_eq!(test.disk.is_clean(other).unwrap(), has_unpinned_writes);
+        test.broker.runtime.tasks.stop().await;
+    }
+}

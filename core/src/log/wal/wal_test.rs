@@ -1,6 +1,10 @@
 //! Logs that share a WAL, with a crash at every write and sync.
 
-use std::{error::Error, path::Path, sync::Arc};
+use std::{
+    error::Error,
+    path::Path,
+    sync::{Arc, atomic::Ordering},
+};
 
 use uuid::Uuid;
 
@@ -346,7 +350,7 @@ async fn the_write_back_of_a_segment_starts_as_it_grows_and_excludes_its_last_pa
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_write_back_also_syncs_the_file_system_if_a_segment_could_not_stay_open() {
+async fn a_write_back_syncs_the_file_system_if_a_segment_could_not_stay_open() {
     // Half of the file cache can be pinned. Only a sync of the file system covers the other file.
     for (logs, syncs_file_system) in [(32, false), (33, true)] {
         let disk = disk(1);
@@ -355,5 +359,6 @@ async fn a_write_back_also_syncs_the_file_system_if_a_segment_could_not_stay_ope
         disk.open(other, Open::Write).unwrap().set_len(1).unwrap();
         process.wal.write_back.run().await.unwrap();
         assert_eq!(disk.is_clean(other).unwrap(), syncs_file_system, "{logs} logs");
+        assert_eq!(process.logs[0].shared.has_unpinned_writes.load(Ordering::Relaxed), syncs_file_system);
     }
 }

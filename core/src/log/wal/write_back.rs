@@ -100,7 +100,7 @@ impl WriteBack {
     }
 
     async fn sync_logs(&self, logs: &[DirtyLogFiles]) -> io::Result<()> {
-        if self.file_system.is_preferred_for(logs.len()) {
+        if self.file_system.is_preferred_for(logs.len(), logs.iter().any(|log| !log.is_pinned)) {
             return self.file_system.sync().await;
         }
         let mut has_unopened = false;
@@ -110,13 +110,8 @@ impl WriteBack {
                 synced => synced?,
             }
         }
-        // Covers files that were denied or moved, so that one partition does not stop the WAL of all. It also reports a write
-        // error that the kernel has dropped together with the inode of a closed file.
-        if has_unopened || logs.iter().any(|log| !log.is_pinned) {
-            self.file_system.sync().await
-        } else {
-            Ok(())
-        }
+        // Covers files that were denied or moved, so that one partition does not stop the WAL of all.
+        if has_unopened { self.file_system.sync().await } else { Ok(()) }
     }
 
     async fn sync_log(&self, log: &DirtyLogFiles) -> io::Result<()> {
