@@ -40,6 +40,19 @@ fn a_new_broker_gets_its_share_of_each_topic_and_of_the_leaders() {
 }
 
 #[test]
+fn the_leaders_of_a_small_topic_are_even_beside_a_large_one() {
+    let mut before = striped(&["__consumer_offsets"], 50, 3, 3);
+    before.extend(striped(&["clicks", "payments"], 12, 3, 3));
+    before.extend(striped(&["orders"], 24, 3, 3));
+    let after = rebalance(&brokers("aaaa"), &before);
+    for (topic, share) in [("clicks", 3), ("payments", 3), ("orders", 6)] {
+        let led =
+            |node| after.iter().filter(|(name, replicas)| name.0 == topic && replicas[0] == node).count();
+        assert_eq!([1, 2, 3, 4].map(led), [share; 4], "{topic}");
+    }
+}
+
+#[test]
 fn without_racks_the_copies_are_the_fewest_and_a_second_plan_is_empty() {
     for (old, new, factor) in [(1, 4, 1), (2, 3, 2), (3, 3, 2), (3, 7, 3), (5, 6, 3)] {
         for partitions in 1..30 {
