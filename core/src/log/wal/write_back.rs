@@ -100,7 +100,8 @@ impl WriteBack {
     }
 
     async fn sync_logs(&self, logs: &[DirtyLogFiles]) -> io::Result<()> {
-        if self.file_system.is_preferred_for(logs.len(), logs.iter().any(|log| !log.is_pinned)) {
+        let has_unpinned = logs.iter().any(|log| !log.is_pinned);
+        if self.file_system.is_preferred_for(logs.len(), has_unpinned) {
             return self.file_system.sync().await;
         }
         let mut has_unopened = false;
@@ -111,7 +112,7 @@ impl WriteBack {
             }
         }
         // Covers files that were denied or moved, so that one partition does not stop the WAL of all.
-        if has_unopened { self.file_system.sync().await } else { Ok(()) }
+        if has_unopened || has_unpinned { self.file_system.sync().await } else { Ok(()) }
     }
 
     async fn sync_log(&self, log: &DirtyLogFiles) -> io::Result<()> {
