@@ -458,3 +458,23 @@ async fn an_invalid_header_before_a_truncation_or_other_damage_does_not_fail_the
         assert_eq!(log.truncate_at_damage().unwrap(), Offset(second - 3), "batch {first}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_segment_whose_indexes_are_not_open_is_truncated_at_its_damage() {
+    // The first segment has one large batch, and so an empty index, or many small ones.
+    for (payload, position) in [(1800, 0), (60, 484)] {
+        let mut bench = Bench::new(1);
+        let (mut log, _) = bench.open(RecoveryOptions::unknown());
+        append(&mut log, &[&batch(0, 3, 1, 1000, payload)]).unwrap();
+        fill(&mut log, 120);
+        sync(&mut log, SyncScope::Full).await;
+        let (mut log, _) = bench.crash(log, Crash::Process, known(120));
+        let reason = crate::protocol::batch::BatchError::Offsets { base: 0, delta: 0 };
+        // As the log cleaner does, which reads no index.
+        log.handle_scan_error(0, scan::ScanError::Corrupt { position, reason });
+        let end = i64::from(position) / 121 * 3;
+        assert_eq!(log.truncate_at_damage().unwrap(), Offset(end));
+        fill(&mut log, 60);
+        assert_eq!(read_all(&mut log, 0, 60).len(), 20 * 121);
+    }
+}

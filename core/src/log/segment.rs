@@ -395,8 +395,9 @@ impl Segment {
         end: Offset,
     ) -> Result<(), ScanError> {
         let relative = self.relative_clamped(end);
-        self.indexes(files, config)?.truncate(files, position, relative)?;
+        // First, because indexes that are not open yet are checked against the batches in the file.
         self.size = position;
+        self.indexes(files, config)?.truncate(files, position, relative)?;
         self.verified.truncate(position);
         self.max_timestamp = None;
         if position == 0 {
