@@ -103,7 +103,7 @@ pub(super) fn step(cluster: &mut SimulatedCluster, before: &Image, after: &Image
             cluster.checker.restarts.incomplete.remove(&(node, id));
             continue;
         };
-        if counts(new, node) && check_rejoin(cluster, node, id, old, new)? {
+        if counts(new, node) && check_rejoin(cluster, after, (node, id), old, new)? {
             cluster.checker.restarts.incomplete.remove(&(node, id));
         }
     }
@@ -117,8 +117,8 @@ fn counts(partition: &Partition, node: NodeId) -> bool {
 /// Returns whether a replica that had lost records may be in ISR or ELR again.
 fn check_rejoin(
     cluster: &SimulatedCluster,
-    node: NodeId,
-    id: PartitionId,
+    image: &Image,
+    (node, id): (NodeId, PartitionId),
     old: &Partition,
     new: &Partition,
 ) -> Result<bool, Violation> {
@@ -129,7 +129,9 @@ fn check_rejoin(
         new.isr.contains(&node) && (new.leader != node || is_leader_reassigned(old, new)) && old.has_leader();
     let max_high_watermark = cluster.checker.records.max_high_watermark(id);
     let end = running(cluster).iter().find(|one| one.is(node, id)).map(|one| one.progress.log_end);
-    // A replica that has stopped since had what its leader saw.
+    // A replica that has stopped since had what its leader saw. A later process is checked when it registers.
+    let registered = image.brokers.get(&node).map(|broker| broker.incarnation);
+    let end = end.filter(|_| registered == cluster.machines.get(&node).map(|machine| machine.incarnation));
     let complete = end.is_none_or(|end| end >= max_high_watermark) || cluster.expected.is_unclean(id);
     ensure!(
         12,
