@@ -130,7 +130,7 @@ fn all_logs(options: &WalOptions<'_>) -> io::Result<Vec<DirtyLogFiles>> {
     let all_files = |dir_name: String| {
         let (topic, index) = parse_partition_dir_name(&dir_name)?;
         let is_new_dir = !(options.is_checkpointed)(topic, index);
-        // The write-back follows the replay at once, before the kernel writes or drops anything.
+        // These files are not open, but the write-back follows the replay at once: their inodes are still cached.
         Some(DirtyLogFiles { dir_name, first_segment: Offset(0), is_new_dir, is_pinned: true })
     };
     Ok(options.disk.list(options.dir)?.into_iter().filter_map(all_files).collect())
