@@ -11,7 +11,7 @@ use thiserror::Error;
 use super::{
     batch::{Batch, BatchHeader, HEADER_BYTES, NO_TIMESTAMP, rewrite},
     builder::{write_nullable, write_varlong},
-    compression::{Codec, Compression, CompressionError, Decompressor, compress, decompressed_bytes_max},
+    compression::{Codec, Compression, CompressionError, Decompressor, STORED_BYTES_MAX, compress},
     records::{MalformedRecord, Record, Records, split_at_timestamp},
 };
 
@@ -34,7 +34,7 @@ pub struct DecompressedBatch<'a> {
 }
 
 impl<'a> DecompressedBatch<'a> {
-    /// Decompresses the records of a batch, with the size limit of produced batches.
+    /// Decompresses the records of a stored batch.
     ///
     /// # Errors
     /// [`FilterError`].
@@ -44,9 +44,8 @@ impl<'a> DecompressedBatch<'a> {
         if codec == Codec::None || header.count == 0 {
             return Ok(Self { header, codec, records: Cow::Borrowed(batch.payload()) });
         }
-        let bytes_max = decompressed_bytes_max(batch.bytes().len());
         let mut records = Vec::new();
-        Decompressor::new(codec, batch.payload(), bytes_max)?.read_to_end(&mut records)?;
+        Decompressor::new(codec, batch.payload(), STORED_BYTES_MAX)?.read_to_end(&mut records)?;
         Ok(Self { header, codec, records: Cow::Owned(records) })
     }
 

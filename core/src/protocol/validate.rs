@@ -63,9 +63,15 @@ pub enum InvalidBatch {
     NotOneBatch,
     #[error(transparent)]
     Malformed(#[from] BatchError),
-    /// Exceeds `max.message.bytes` as sent or after recompression, or the limit of the decompressed size.
+    /// Exceeds `max.message.bytes` as sent or after recompression.
     #[error("the batch exceeds {0} bytes; see the topic config max.message.bytes")]
     TooLarge(u64),
+    /// Exceeds [`decompressed_bytes_max`].
+    #[error(
+        "the records decompress to more than {0} bytes, which is 64 MiB plus 100 times the size of the batch: send smaller \
+         batches, or compress them less"
+    )]
+    DecompressedTooLarge(u64),
     /// The header is inconsistent or has fields that only the broker may set.
     #[error("{0}")]
     Header(&'static str),
@@ -123,7 +129,9 @@ impl fmt::Display for FirstInvalidRecord<'_> {
 impl From<MalformedRecord> for InvalidBatch {
     fn from(error: MalformedRecord) -> Self {
         match error {
-            MalformedRecord::Compression(CompressionError::TooLarge(bytes)) => Self::TooLarge(bytes),
+            MalformedRecord::Compression(CompressionError::TooLarge(bytes)) => {
+                Self::DecompressedTooLarge(bytes)
+            }
             other => Self::Records(other),
         }
     }
@@ -141,7 +149,7 @@ impl InvalidBatch {
             | Self::Records(_)
             | Self::OffsetDelta { .. } => ErrorCode::INVALID_RECORD,
             Self::Malformed(_) => ErrorCode::CORRUPT_MESSAGE,
-            Self::TooLarge(_) => ErrorCode::MESSAGE_TOO_LARGE,
+            Self::TooLarge(_) | Self::DecompressedTooLarge(_) => ErrorCode::MESSAGE_TOO_LARGE,
             Self::Transactional => ErrorCode::INVALID_TXN_STATE,
             Self::InvalidRecords(records)
                 if records.iter().all(|record| record.rule == BrokenRule::NoKey) =>
@@ -182,7 +190,10 @@ pub fn validate_batch<'a>(records: &'a [u8], rules: &BatchRules) -> Result<Valid
             let mut bytes = vec![0; HEADER_BYTES];
             let source = Decompressor::new(codec, batch.payload(), decompressed_bytes_max(records.len()))
                 .map_err(MalformedRecord::from)?;
-            recompress(source, wanted, &mut bytes, rules.batch_bytes_max).map_err(MalformedRecord::from)?;
+            recompress(source, wanted, &mut bytes, rules.batch_bytes_max).map_err(|error| match error {
+                CompressionError::TooLarge(bytes) => InvalidBatch::TooLarge(bytes),
+                other => InvalidBatch::Records(other.into()),
+            })?;
             let attributes = header.attributes.with_codec(wanted.codec).with_log_append_time(log_append_time);
             rewrite(&mut bytes, &BatchHeader { attributes, max_timestamp, ..header });
             Cow::Owned(bytes)

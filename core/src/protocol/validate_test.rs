@@ -3,6 +3,7 @@ use crate::{
     protocol::{
         batch::{Attributes, patch_producer},
         builder::{BatchBuilder, NewRecord},
+        record_filter::DecompressedBatch,
     },
 };
 
@@ -188,6 +189,16 @@ fn a_decompression_bomb_is_rejected_with_every_codec() {
         assert!(bytes.len() < 1 << 20);
         assert_eq!(code(&bytes, &rules()), ErrorCode::MESSAGE_TOO_LARGE, "{codec:?}");
     }
+}
+
+#[test]
+fn a_batch_that_is_stored_with_a_higher_ratio_can_be_decompressed() {
+    let record = NewRecord { timestamp: NOW, value: Some(vec![0; 80 << 20]), ..NewRecord::default() };
+    let sent = BatchBuilder::new(Codec::Lz4.into()).record(&record).build().unwrap();
+    let stored =
+        validate_batch(&sent, &BatchRules { compression: Some(Codec::Zstd.into()), ..rules() }).unwrap();
+    let (batch, _) = Batch::split_first(&stored.bytes).unwrap();
+    assert_eq!(DecompressedBatch::new(&batch).unwrap().records().count(), 1);
 }
 
 #[test]

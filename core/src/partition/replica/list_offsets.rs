@@ -7,7 +7,7 @@ use crate::{
     log::{ReadError, StoredBatch},
     protocol::{
         batch::{Batch, NO_TIMESTAMP},
-        compression::{Codec, Decompressor, decompressed_bytes_max},
+        compression::{Codec, Decompressor, STORED_BYTES_MAX},
         errors::ErrorCode,
         records::{MalformedRecord, for_each_compressed_record, for_each_record},
     },
@@ -194,8 +194,8 @@ fn visit_records(
             visit(summary.offset_delta, summary.timestamp_delta)
         }),
         Some(codec) => {
-            let cap = decompressed_bytes_max(batch.bytes().len());
-            let source = Decompressor::new(codec, batch.payload(), cap).map_err(MalformedRecord::from)?;
+            let source =
+                Decompressor::new(codec, batch.payload(), STORED_BYTES_MAX).map_err(MalformedRecord::from)?;
             for_each_compressed_record(source, header.count, |summary| {
                 visit(summary.offset_delta, summary.timestamp_delta)
             })

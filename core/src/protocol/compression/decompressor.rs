@@ -4,12 +4,16 @@ use std::io::{self, Read};
 
 use super::{Codec, CompressionError, XERIAL_MAGIC};
 
-/// The maximum decompressed size of `compressed` bytes. Log data may compress well, but beyond 64 MiB a ratio above 100
-/// is a decompression bomb.
+/// The maximum decompressed size of a stored batch: that of an uncompressed one. Its ratio may be higher than as it was
+/// produced, after a recompression or a compaction.
+pub const STORED_BYTES_MAX: u64 = i32::MAX as u64;
+
+/// The maximum decompressed size of `compressed` produced bytes. Log data may compress well, but beyond 64 MiB a ratio
+/// above 100 is a decompression bomb.
 #[must_use]
 pub fn decompressed_bytes_max(compressed: usize) -> u64 {
     const ALLOWANCE: u64 = 64 << 20;
-    ALLOWANCE.saturating_add((compressed as u64).saturating_mul(100))
+    ALLOWANCE.saturating_add((compressed as u64).saturating_mul(100)).min(STORED_BYTES_MAX)
 }
 
 /// 2²⁷ bytes, the largest zstd window that Kafka reads. The memory is touched only as output fills it.

@@ -10,7 +10,7 @@ use thiserror::Error;
 
 pub use compressor::{compress, recompress};
 pub(super) use decompressor::CHUNK_BYTES;
-pub use decompressor::{Decompressor, decompressed_bytes_max};
+pub use decompressor::{Decompressor, STORED_BYTES_MAX, decompressed_bytes_max};
 
 /// The codecs of record batches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
