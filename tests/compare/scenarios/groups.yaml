@@ -137,6 +137,7 @@
         - [unknown partitions, [{partitionIndex: 2}, {partitionIndex: -1}]]
         - [a partition twice, [{committedOffset: 7}, {committedOffset: 6}]]
         - [long metadata, [{committedMetadata: more than the configured maximum}]]
+        - [metadata with more bytes than characters, [{committedMetadata: €€€€€€€€€€€€€€€€€€€€}]]
         - [no partitions, []]
       topics: [{name: topic, topicId: $topicId, partitions: $2}]
       _then:

@@ -53,7 +53,8 @@ impl GroupShard {
                     results.push(error);
                     continue;
                 }
-                if commit.value.metadata.len() > metadata_max {
+                // Despite the name of the config, Kafka counts the characters of a Java string.
+                if commit.value.metadata.encode_utf16().count() > metadata_max {
                     results.push(ErrorCode::OFFSET_METADATA_TOO_LARGE);
                     continue;
                 }

@@ -125,7 +125,7 @@ pub(super) const COORDINATOR_KEYS: &[Key] = &[
         kind: Kind::Int(0, MAX),
         default: Some("4096"),
         scope: ConfigScope::ReadOnly,
-        doc: "Maximum size of the metadata that a client stores with an offset.",
+        doc: "Maximum length of the metadata that a client stores with an offset, in characters.",
     },
     Key {
         name: "offsets.commit.timeout.ms",
