@@ -61,7 +61,8 @@ async fn try_add(client: &ClientRequest<'_>, request: &AddRaftVoterRequest) -> R
     }
     if voter_endpoint(context, node).is_some() {
         let message = format!(
-            "Node {node} is already a voter. If its directory was emptied, run 'quorate consensus remove-voter {node}' first."
+            "Node {node} is already a voter. With a Raft backend, run 'quorate consensus remove-voter {node}' first if its \
+             directory was emptied."
         );
         return Err(RequestError::new(ErrorCode::DUPLICATE_VOTER, message));
     }

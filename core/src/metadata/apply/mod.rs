@@ -97,7 +97,7 @@ pub enum Rejection {
     BrokerRunning(NodeId),
     #[error(
         "only broker {node} may have all records of {partition}: start the broker and run 'quorate broker drain {node}'; if it \
-         is lost, request an unclean leader election or delete the topic"
+         is lost, drain it too, and accept the loss of records by an unclean leader election while the drain waits"
     )]
     BrokerNeeded { node: NodeId, partition: String },
     /// The broker has registered again.

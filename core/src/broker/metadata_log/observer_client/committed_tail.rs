@@ -121,7 +121,7 @@ impl CommittedTail {
         Ok((node, client))
     }
 
-    /// Stops this observer if the voter's log belongs to another cluster.
+    /// Stops this observer if the voter's log belongs to another cluster or generation.
     fn check_log_id(&self, log_id: LogId) -> Result<(), String> {
         let mut state = self.shared.state.lock();
         if log_id == LogId::default() {
@@ -132,7 +132,8 @@ impl CommittedTail {
             return Ok(());
         }
         let fatal = format!(
-            "the controllers belong to cluster {log_id}, this node's metadata belongs to cluster {own}"
+            "the controllers have the metadata log {log_id}, this node has {own}: correct controller.quorum.voters, or, after a \
+             restore of etcd, run 'quorate consensus accept-restore FILE' (FILE is this node's configuration) on this node too"
         );
         state.status.fatal = Some(fatal.clone());
         drop(state);
