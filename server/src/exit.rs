@@ -43,15 +43,15 @@ pub(crate) fn report(outcome: Result<(), Failure>) -> u8 {
     match outcome {
         Ok(()) => 0,
         Err(Failure::Failed(problem)) => {
-            eprintln!("quorate: {problem}");
+            errorln!("quorate: {problem}");
             FAILED_CODE
         }
         Err(Failure::Usage(problem)) => {
-            eprintln!("quorate: {problem}");
+            errorln!("quorate: {problem}");
             USAGE_CODE
         }
         Err(Failure::Config(problem)) => {
-            eprintln!("quorate: {problem}");
+            errorln!("quorate: {problem}");
             CONFIG_CODE
         }
     }

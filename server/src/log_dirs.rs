@@ -30,7 +30,7 @@ pub(crate) fn run(command: &LogDirsCommand) -> Result<(), Failure> {
 fn accept_loss(args: &AcceptLossArgs) -> Result<(), Failure> {
     let (settings, config) = server::load(Some(&args.file), &args.overrides, config::environment())?;
     for note in &settings.notes {
-        eprintln!("quorate: {note}");
+        errorln!("quorate: {note}");
     }
     let executor =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
@@ -50,10 +50,10 @@ fn accept_loss(args: &AcceptLossArgs) -> Result<(), Failure> {
     let directories = (config.log_dirs.as_slice(), config.metadata_dir.as_path());
     let accepted = log_dirs::accept_loss(&runtime, directories, config.node, &selected.recorded_name);
     for meta in accepted.map_err(node::log_dir_failure)? {
-        println!("Log directory {}: {}", meta.directory, meta.dir.display());
+        outputln!("Log directory {}: {}", meta.directory, meta.dir.display());
     }
     report(&config, &runtime, lacks_votes)?;
-    println!("Start the node now. It will register with these log directories only.");
+    outputln!("Start the node now. It will register with these log directories only.");
     Ok(())
 }
 
@@ -61,14 +61,14 @@ fn accept_loss(args: &AcceptLossArgs) -> Result<(), Failure> {
 fn report(config: &ServerConfig, runtime: &Runtime, lacks_votes: bool) -> Result<(), Failure> {
     let image = stopped_node::newest_image(runtime, &config.metadata_dir).map_err(Failure::new)?;
     if lacks_votes {
-        println!(
+        outputln!(
             "The Raft votes of this node are lost too. If it is a voter, start it and replace the voter: 'quorate \
              consensus remove-voter {0}', then 'quorate consensus add-voter {0} HOST:PORT'.",
             config.node
         );
     }
     if image.bootstrap.is_none() {
-        println!(
+        outputln!(
             "The metadata of this node is lost too, so the lost partitions are not known here. Those without another complete \
              replica start empty. 'kafka-topics.sh --describe' on another node lists the replicas of node {}.",
             config.node
@@ -85,7 +85,7 @@ fn report(config: &ServerConfig, runtime: &Runtime, lacks_votes: bool) -> Result
     if !lost.is_empty() {
         let printed =
             lost.iter().take(PARTITIONS_PRINTED_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
-        println!(
+        outputln!(
             "{} partitions have no other complete replica. Their records, if they had any, are lost unless their \
              directories are restored before the node is started: {printed}{}",
             lost.len(),

@@ -1,5 +1,9 @@
 //! The binary `quorate`: configuration, listeners, HTTP and command line around the broker. See `ARCHITECTURE.md`.
 #![forbid(unsafe_code)]
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
+#[macro_use]
+mod output;
 
 mod backend;
 mod cli;
@@ -61,7 +65,7 @@ fn main() -> ExitCode {
         Command::Consensus(command) => consensus::run(&command),
         Command::LogDirs(command) => log_dirs::run(&command),
         Command::Version(args) => {
-            println!("{}", version::text(args.json));
+            outputln!("{}", version::text(args.json));
             Ok(())
         }
         #[cfg(feature = "conformance")]
@@ -70,7 +74,7 @@ fn main() -> ExitCode {
         Command::ConformanceNode(args) => conformance::run_node(&args),
         Command::ExecChild(args) => Err(exec_child::run(&args)),
     };
-    let code = exit::report(outcome);
+    let code = exit::report(outcome.and_then(|()| output::check().map_err(exit::Failure::Failed)));
     #[cfg(feature = "plugin")]
     quorate_consensus_plugin::exit_if_loaded(code);
     ExitCode::from(code)

@@ -25,9 +25,9 @@ pub(crate) fn run(args: &ServerArgs) -> Result<(), Failure> {
     let (settings, config) = load(args.file.as_deref(), &args.all_overrides(), environment)?;
     if args.check {
         node::check(&config)?;
-        print!("{}", check::report(&settings));
+        output!("{}", check::report(&settings));
         for note in &settings.notes {
-            eprintln!("quorate: {note}");
+            errorln!("quorate: {note}");
         }
         return Ok(());
     }

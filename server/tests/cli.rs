@@ -116,6 +116,18 @@ fn the_version_can_be_printed_as_json() {
 }
 
 #[test]
+fn a_closed_pipe_is_no_error_but_a_full_disk_is() {
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let closed = run(quorate().arg("version").stdout(writer));
+    assert_eq!((closed.status.code(), stderr(&closed).as_str()), (Some(0), ""));
+
+    let full = run(quorate().arg("version").stdout(fs::File::create("/dev/full").unwrap()));
+    assert_eq!(full.status.code(), Some(1));
+    assert!(stderr(&full).contains("cannot write to standard output"), "{}", stderr(&full));
+}
+
+#[test]
 fn dev_reports_a_port_in_use_before_it_starts_a_node() {
     let dir = tempfile::tempdir().unwrap();
     let busy = TcpListener::bind("127.0.0.1:0").unwrap();

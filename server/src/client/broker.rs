@@ -30,6 +30,6 @@ async fn unregister(node: i32, mut cluster: ClusterClient) -> Result<(), String>
         change.check(response.map(|response| (response.error_code, response.error_message)))
     });
     unregistered.await?;
-    println!("unregistered broker {node}");
+    outputln!("unregistered broker {node}");
     Ok(())
 }

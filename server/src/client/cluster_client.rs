@@ -79,10 +79,23 @@ pub(crate) struct PartitionDescription {
     pub(crate) index: i32,
     /// -1 without a leader.
     pub(crate) leader: i32,
+    /// The leader is running, and lacks the listener of this connection.
+    pub(crate) lacks_listener: bool,
     pub(crate) epoch: i32,
     pub(crate) replicas: Vec<i32>,
     pub(crate) isr: Vec<i32>,
     pub(crate) offline: Vec<i32>,
+}
+
+impl PartitionDescription {
+    /// Returns the leader, or the reason why none can be reached.
+    pub(crate) fn reachable_leader(&self) -> Result<i32, ErrorCode> {
+        match self.leader {
+            0.. => Ok(self.leader),
+            _ if self.lacks_listener => Err(ErrorCode::LISTENER_NOT_FOUND),
+            _ => Err(ErrorCode::LEADER_NOT_AVAILABLE),
+        }
+    }
 }
 
 impl ClusterClient {
@@ -359,6 +372,7 @@ fn describe(topic: MetadataResponseTopic) -> (String, Result<TopicDescription, E
     let partitions = topic.partitions.iter().map(|partition| PartitionDescription {
         index: partition.partition_index,
         leader: partition.leader_id.0,
+        lacks_listener: partition.error_code == ErrorCode::LISTENER_NOT_FOUND.0,
         epoch: partition.leader_epoch,
         replicas: ids(&partition.replica_nodes),
         isr: ids(&partition.isr_nodes),

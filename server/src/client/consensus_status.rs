@@ -30,7 +30,7 @@ pub(crate) async fn run(cluster: &ClusterArgs, runtime: Runtime) -> Result<(), S
         let error = if cluster.has_controller() { AttemptError::Retriable } else { AttemptError::Fatal };
         describe(&quorum, &brokers, cluster.runtime.clock.wall_ms()).map_err(error)
     });
-    print!("{}", described.await?);
+    output!("{}", described.await?);
     Ok(())
 }
 

@@ -2,6 +2,9 @@
 
 use quorate_core::protocol::errors::ErrorCode;
 
+pub(super) const LACKS_LISTENER: &str = "has no listener with the name of the one that this command uses";
+pub(super) const ADD_LISTENER: &str = "add that name to listeners and advertised.listeners of every broker";
+
 /// Describes an error about `subject`, such as a topic or a group, with the remedy if there is one. `message` is the one in the
 /// broker's response.
 pub(crate) fn error_text(error: ErrorCode, subject: &str, message: Option<&str>) -> String {
@@ -16,6 +19,7 @@ pub(crate) fn error_text(error: ErrorCode, subject: &str, message: Option<&str>)
         ErrorCode::LEADER_NOT_AVAILABLE | ErrorCode::NOT_LEADER_OR_FOLLOWER => {
             format!("{subject} has no leader: check that enough brokers are running")
         }
+        ErrorCode::LISTENER_NOT_FOUND => format!("the leader of {subject} {LACKS_LISTENER}: {ADD_LISTENER}"),
         ErrorCode::NOT_ENOUGH_REPLICAS | ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND => format!(
             "{subject}: fewer in-sync replicas than min.insync.replicas: check that all brokers are running"
         ),

@@ -30,8 +30,8 @@ pub(super) async fn list_offsets(
     let leaders = leaders(topics);
     let mut led: BTreeMap<i32, BTreeMap<&str, Vec<i32>>> = BTreeMap::new();
     for partition in partitions {
-        let leader = leaders.get(partition).copied().filter(|leader| *leader >= 0);
-        let leader = leader.ok_or_else(|| failed(partition, ErrorCode::LEADER_NOT_AVAILABLE))?;
+        let leader = leaders.get(partition).copied().unwrap_or(Err(ErrorCode::LEADER_NOT_AVAILABLE));
+        let leader = leader.map_err(|error| failed(partition, error))?;
         led.entry(leader).or_default().entry(&partition.0).or_default().push(partition.1);
     }
     let mut offsets = BTreeMap::new();
@@ -56,10 +56,13 @@ pub(super) async fn list_offsets(
     }
 }
 
-/// The leader of each partition; -1 without a leader.
-pub(super) fn leaders(topics: &[TopicDescription]) -> BTreeMap<TopicPartition, i32> {
+/// The leader of each partition, or the reason why none can be reached.
+pub(super) fn leaders(topics: &[TopicDescription]) -> BTreeMap<TopicPartition, Result<i32, ErrorCode>> {
     let partitions = topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|partition| ((topic.name.clone(), partition.index), partition.leader))
+        topic
+            .partitions
+            .iter()
+            .map(|partition| ((topic.name.clone(), partition.index), partition.reachable_leader()))
     });
     partitions.collect()
 }

@@ -180,7 +180,7 @@ impl Producer {
 
     fn report(&self) {
         if self.written.is_empty() {
-            println!("no records written: standard input is empty");
+            outputln!("no records written: standard input is empty");
         }
         for (partition, (first, last, count)) in &self.written {
             let records = plural(*count, "record");
@@ -189,7 +189,7 @@ impl Producer {
             } else {
                 format!(", offsets {first} to {last}")
             };
-            println!("written to {}, partition {partition}: {records}{place}", self.topic);
+            outputln!("written to {}, partition {partition}: {records}{place}", self.topic);
         }
     }
 }
@@ -206,10 +206,8 @@ async fn append(
     let subject = format!("partition {partition} of topic '{name}'");
     let found = topic.partitions.iter().find(|found| found.index == partition);
     let found = found.ok_or_else(|| AttemptError::Fatal(format!("{subject} was deleted")))?;
-    if found.leader < 0 {
-        return Err(AttemptError::new(ErrorCode::LEADER_NOT_AVAILABLE, &subject, None));
-    }
-    let leader = cluster.broker(found.leader).await?;
+    let leader = found.reachable_leader().map_err(|error| AttemptError::new(error, &subject, None))?;
+    let leader = cluster.broker(leader).await?;
     let timeout_ms = i32::try_from(REQUEST_TIMEOUT.as_millis()).unwrap_or(i32::MAX);
     let records = Some(batch.clone());
     let partitions = [ProducePartition { topic: TopicRef::Id(topic.id), index: partition, records }];

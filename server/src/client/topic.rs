@@ -27,7 +27,7 @@ pub(crate) async fn run(command: &TopicCommand, runtime: Runtime) -> Result<(), 
             let topics = cluster.retry(async |cluster| cluster.topics(None, false).await).await?;
             let mut names: Vec<String> = topics.into_iter().map(|topic| topic.name).collect();
             names.sort();
-            names.iter().for_each(|name| println!("{name}"));
+            names.iter().for_each(|name| outputln!("{name}"));
             Ok(())
         }
         TopicCommand::Delete(args) => delete(&args.topic, ClusterClient::new(&args.cluster, runtime)).await,
@@ -68,9 +68,9 @@ async fn create(args: &TopicCreateArgs, mut cluster: ClusterClient) -> Result<()
     match created.await? {
         Some((partitions, replication)) => {
             let partitions = plural(partitions, "partition");
-            println!("created {subject}: {partitions}, replication factor {replication}");
+            outputln!("created {subject}: {partitions}, replication factor {replication}");
         }
-        None => println!("created {subject}"),
+        None => outputln!("created {subject}"),
     }
     Ok(())
 }
@@ -90,7 +90,7 @@ async fn delete(name: &str, mut cluster: ClusterClient) -> Result<(), String> {
         })
     });
     deleted.await?;
-    println!("deleted {subject}");
+    outputln!("deleted {subject}");
     Ok(())
 }
 
@@ -105,7 +105,7 @@ async fn describe(args: &TopicDescribeArgs, mut cluster: ClusterClient) -> Resul
     let adding = adding.ok().and_then(Result::ok).unwrap_or_default();
     for topic in &topics {
         let adding = |index| adding.get(&(topic.name.clone(), index)).cloned().unwrap_or_default();
-        print!("{}", description(topic, adding));
+        output!("{}", description(topic, adding));
     }
     Ok(())
 }
@@ -123,7 +123,11 @@ fn description(topic: &TopicDescription, adding: impl Fn(i32) -> Vec<i32>) -> St
         plural(topic.partitions.len(), "partition")
     );
     for partition in &topic.partitions {
-        let leader = if partition.leader < 0 { "none".to_owned() } else { partition.leader.to_string() };
+        let leader = match partition.reachable_leader() {
+            Ok(leader) => leader.to_string(),
+            Err(ErrorCode::LISTENER_NOT_FOUND) => "lacks this listener".to_owned(),
+            Err(_) => "none".to_owned(),
+        };
         let optional = |name, nodes: &[i32]| {
             if nodes.is_empty() { String::new() } else { format!("  {name} {}", list(nodes)) }
         };
@@ -150,6 +154,7 @@ mod tests {
         let partition = |index, leader, offline: &[i32]| PartitionDescription {
             index,
             leader,
+            lacks_listener: false,
             epoch: 4,
             replicas: vec![1, 2],
             isr: vec![2],

@@ -34,7 +34,7 @@ pub(crate) async fn add(args: &AddVoterArgs, runtime: Runtime) -> Result<(), Str
         change.check(response.map(|response| (response.error_code, response.error_message)))
     });
     added.await?;
-    println!("node {} is a voter", args.node);
+    outputln!("node {} is a voter", args.node);
     Ok(())
 }
 
@@ -51,6 +51,6 @@ pub(crate) async fn remove(args: &RemoveVoterArgs, runtime: Runtime) -> Result<(
         change.check(response.map(|response| (response.error_code, response.error_message)))
     });
     removed.await?;
-    println!("node {} is no longer a voter", args.node);
+    outputln!("node {} is no longer a voter", args.node);
     Ok(())
 }

@@ -82,7 +82,7 @@ fn parallel(args: &ConformanceArgs) -> usize {
 }
 
 fn finish(args: &ConformanceArgs, report: &SuiteReport, work_dir: WorkDir) -> Result<(), Failure> {
-    print!("{}", report.text(std::io::stdout().is_terminal()));
+    output!("{}", report.text(std::io::stdout().is_terminal()));
     if let Some(path) = &args.json {
         let text = format!("{:#}\n", report.json());
         fs::write(path, text).map_err(|error| Failure::Failed(format!("{}: {error}", path.display())))?;
@@ -104,8 +104,8 @@ fn list() {
     for case in CASES {
         let sizes: Vec<String> = case.nodes.iter().map(ToString::to_string).collect();
         let full = if case.short.is_empty() { " (--full)" } else { "" };
-        println!("{:<12} {:<62} {}{full}", case.group, case.name, sizes.join(","));
-        println!("{:<12} {}", "", case.rule);
+        outputln!("{:<12} {:<62} {}{full}", case.group, case.name, sizes.join(","));
+        outputln!("{:<12} {}", "", case.rule);
     }
 }
 
@@ -239,7 +239,7 @@ impl Progress {
 
     fn clear(&self) {
         if self.terminal {
-            eprint!("\r\x1b[K");
+            crate::output::write_error(format_args!("\r\x1b[K"));
         }
     }
 }

@@ -42,7 +42,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(300);
 pub(crate) fn run(args: &AcceptRestoreArgs) -> Result<(), Failure> {
     let (settings, config) = server::load(Some(&args.file), &args.overrides, config::environment())?;
     for note in &settings.notes {
-        eprintln!("quorate: {note}");
+        errorln!("quorate: {note}");
     }
     let executor =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
@@ -109,7 +109,7 @@ impl<'a> Acceptance<'a> {
     fn nothing_to_accept(&self) -> Result<(), Failure> {
         let StoredState { generation, index, .. } = self.stored;
         if generation > 1 {
-            println!(
+            outputln!(
                 "Nothing to do: this node is of generation {generation}, and etcd contains all its metadata."
             );
             return Ok(());
@@ -136,7 +136,7 @@ impl<'a> Acceptance<'a> {
             )));
         }
         if !std::mem::replace(is_reported, true) {
-            println!("Waiting for the leases of {alive} to expire. If one of them is running, stop it.");
+            outputln!("Waiting for the leases of {alive} to expire. If one of them is running, stop it.");
         }
         Ok(())
     }
@@ -148,14 +148,14 @@ impl<'a> Acceptance<'a> {
         let adopted = Arc::new(adopted);
         let chunks = stream::iter(Chunks::of(adopted.clone()).map(Ok)).boxed();
         let state = Snapshot { meta: snapshot::meta(&adopted), chunks };
-        println!("Found: {}.", loss.reason);
+        outputln!("Found: {}.", loss.reason);
         let begun = self
             .restore
             .create_generation(&self.stored, loss, adopted.log_id, state)
             .await
             .map_err(failed)?;
         if begun && let Some(node) = loss.replaces.filter(|node| *node != self.config.node) {
-            println!(
+            outputln!(
                 "The metadata of this node is more recent than that of node {node}, and replaces it: run this command on node {node} again."
             );
         }
@@ -178,7 +178,7 @@ impl<'a> Acceptance<'a> {
         let moved =
             stopped_node::rename_strays(self.runtime, &self.config.log_dirs, self.config.node, &image);
         for path in moved.map_err(Failure::new)? {
-            println!(
+            outputln!(
                 "Moved {} out of use: the metadata does not assign its partition to this node.",
                 path.display()
             );
@@ -187,10 +187,10 @@ impl<'a> Acceptance<'a> {
             let joined = meta.join(self.runtime.disk.as_ref(), bootstrap.cluster, generation);
             joined.map_err(|error| Failure::new(format!("{}: {error}", meta.dir.display())))?;
         }
-        println!("This node has adopted generation {generation}.");
+        outputln!("This node has adopted generation {generation}.");
         let others = other_nodes(&image, self.config);
         if !others.is_empty() {
-            println!(
+            outputln!(
                 "Run this command on {others} too before starting any node, unless it has run there: more recent \
                  metadata on another node would replace this one's. Then start all nodes."
             );
@@ -203,18 +203,18 @@ impl<'a> Acceptance<'a> {
 fn report(started: &Generation, image: &Image) {
     let Generation { generation, node, index, discarded, is_used } = started;
     let partitions: usize = image.topics.values().map(|topic| topic.partitions.len()).sum();
-    println!(
+    outputln!(
         "Generation {generation} continues with the metadata of node {node} up to index {index} of the previous \
          generation: {} topics, {partitions} partitions, {} brokers.",
         image.topics.len(),
         image.brokers.len()
     );
     match discarded {
-        Some(known) if *is_used => println!(
+        Some(known) if *is_used => outputln!(
             "This node had metadata up to index {known}, but the new generation is in use already: changes after index \
              {index} are lost."
         ),
-        Some(known) => println!(
+        Some(known) => outputln!(
             "This node was started after the restore and has metadata up to index {known}. It is replaced by the metadata \
              of node {node}: changes made since the restore are lost."
         ),

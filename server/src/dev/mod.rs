@@ -70,7 +70,7 @@ fn prepare(args: &DevArgs) -> Result<(DataDir, Plan), Failure> {
     let sources = Sources { file: None, environment, overrides: &args.overrides };
     let settings = Settings::gather(&sources).map_err(Failure::config)?;
     for note in &settings.notes {
-        eprintln!("quorate: {note}");
+        errorln!("quorate: {note}");
     }
     let configured = settings.explicit("consensus").map(|setting| setting.value.clone());
     let consensus = args.consensus.clone().or(configured);
@@ -159,14 +159,14 @@ impl Cluster {
             self.children.kill_all().await;
             return Err(Failure::new(error));
         }
-        print!("{}", banner::started(&self.plan, &self.program, |role| self.children.pid(role)));
+        output!("{}", banner::started(&self.plan, &self.program, |role| self.children.pid(role)));
         let ready = self.wait_ready(&mut signals).await;
         if !matches!(ready, Ok(true)) {
             self.stop_all(&mut signals).await;
             return ready.map(drop);
         }
         let took = self.clock.now().since(self.started);
-        print!("{}", banner::ready(&self.plan, &self.program, took));
+        output!("{}", banner::ready(&self.plan, &self.program, took));
         self.watch(&mut signals).await;
         self.stop_all(&mut signals).await;
         Ok(())
@@ -201,7 +201,7 @@ impl Cluster {
             let reason = responses.values().find_map(|response| response.reason.clone());
             let reason = reason.unwrap_or_else(|| "no node responds yet".to_owned());
             if waited >= NOT_READY_REPORT_DELAY && reason != reported {
-                println!("not ready after {} ms: {reason}", waited.as_millis());
+                outputln!("not ready after {} ms: {reason}", waited.as_millis());
                 reported = reason;
             }
         }
@@ -228,7 +228,7 @@ impl Cluster {
                 Event::Poll => {
                     let responses = self.poll_nodes().await;
                     for line in self.monitor.update(&responses, self.clock.now()) {
-                        println!("{line}");
+                        outputln!("{line}");
                     }
                 }
             }
@@ -241,15 +241,15 @@ impl Cluster {
             matches!(exited.child.role, ProcessRole::Node(node) if self.monitor.controller() == Some(node));
         let role = if was_controller { ", the active controller," } else { "" };
         let status = if exited.exit_status == STOPPED { "exited with code 0" } else { &exited.exit_status };
-        println!("{name} (pid {}){role} has stopped: {status}; log: {}", exited.child.pid, log.display());
+        outputln!("{name} (pid {}){role} has stopped: {status}; log: {}", exited.child.pid, log.display());
         match exited.child.role {
             ProcessRole::Node(number) => {
                 self.monitor.node_stopped(number, self.clock.now());
                 if let Some(node) = self.plan.nodes.iter().find(|node| i32::from(node.node) == number) {
-                    println!("  restart it: {}", banner::restart(&self.program, node));
+                    outputln!("  restart it: {}", banner::restart(&self.program, node));
                 }
             }
-            ProcessRole::Etcd => println!(
+            ProcessRole::Etcd => outputln!(
                 "  etcd is not restarted. Records can still be produced and consumed; topics, leaders and ISRs cannot change \
                    until 'quorate dev' is restarted"
             ),
@@ -300,14 +300,14 @@ impl Cluster {
                 stopped = self.children.stop(role) => Some(stopped),
             };
             match stopped {
-                Some(status) => println!("{name}: {}", status.unwrap_or_else(|| STOPPED.to_owned())),
+                Some(status) => outputln!("{name}: {}", status.unwrap_or_else(|| STOPPED.to_owned())),
                 None => {
-                    println!("second signal: killing the remaining processes");
+                    outputln!("second signal: killing the remaining processes");
                     return self.children.kill_all().await;
                 }
             }
         }
-        println!("all stopped; the data is in {}", self.plan.dir.display());
+        outputln!("all stopped; the data is in {}", self.plan.dir.display());
     }
 }
 

@@ -124,6 +124,22 @@ fn a_wrong_advertised_address_is_found_even_if_a_broker_responds_there() {
 }
 
 #[test]
+fn a_leader_without_the_listener_is_not_taken_for_a_stopped_one() {
+    let mut cluster = started(2, "");
+    let create = ["topic", "create", "both", "--partitions", "2", "--replication-factor", "1", "-b"];
+    assert!(quorate(&[&create[..], &[&cluster.bootstrap()]].concat(), "").ok);
+    let external = format!("127.0.0.1:{}", free_ports(1));
+    let node = cluster.node(1);
+    node.terminate();
+    node.configure(|text| {
+        text.replace("\nlisteners=", &format!("\nlisteners=EXTERNAL://{external},"))
+            .replace("protocol.map=", "protocol.map=EXTERNAL:PLAINTEXT,")
+    });
+    node.start();
+    assert_failure(&doctor_until(&external, "has no listener with the name"), "partitions", "every broker");
+}
+
+#[test]
 fn a_full_disk_is_named() {
     let cluster =
         Cluster::start_with(1, &Backend::Raftrs, &format!("quorate.log.reserve.bytes={}", 1_u64 << 60));

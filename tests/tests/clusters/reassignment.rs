@@ -105,11 +105,15 @@ fn a_loaded_topic_is_drained_and_rebalanced_while_the_controller_is_killed() {
         });
         wait_for("the deletion", TIMEOUT, || (directories(cluster, 3, "history") == 0).then_some(()));
         cluster.wait_ready();
-        assert_contains(&command(&at, "rebalance --dry-run"), " 4 replicas to copy");
+        let plan = command(&at, "rebalance --dry-run");
+        assert_contains(&plan, " 4 replicas to copy");
+        assert_contains(&plan, "\n3       -     0 -> 4 ");
         assert_contains(&command(&at, "rebalance"), " 4 replicas to copy");
     });
     assert!(acknowledged > 0);
-    assert_eq!(command(&at, "rebalance --dry-run"), "0 partitions to reassign, 0 replicas to copy\n");
+    assert!(
+        command(&at, "rebalance --dry-run").ends_with("\n0 partitions to reassign, 0 replicas to copy\n")
+    );
     assert_eq!(command(&at, "consume large").len(), 3 * records.len());
     command(&at, "topic delete large");
     assert_eq!(command(&at, "topic list"), "history\n");

@@ -106,7 +106,7 @@ impl GroupConsumer {
             let in_log = |offset: &i64| (log_start..=*end).contains(offset);
             let committed = self.committed.get(index).copied();
             if let Some(offset) = committed.filter(|offset| !in_log(offset)) {
-                eprintln!(
+                errorln!(
                     "partition {index}: the committed offset {offset} is not in the log any more; reading from --offset"
                 );
             }
@@ -140,7 +140,7 @@ impl GroupConsumer {
             ErrorCode::UNKNOWN_MEMBER_ID
             | ErrorCode::ILLEGAL_GENERATION
             | ErrorCode::REBALANCE_IN_PROGRESS => {
-                eprintln!(
+                errorln!(
                     "group '{group}' has rebalanced before the last offsets were committed: some records will be read again"
                 );
             }

@@ -2,14 +2,14 @@
 
 use std::{
     collections::BTreeMap,
-    io::{self, Write as _, stdout},
+    io::{Write as _, stdout},
 };
 
 use bytes::Bytes;
 use quorate_consensus::ids::Offset;
 use quorate_core::protocol::{
     batch::{Batch, BatchError},
-    compression::{Codec, Decompressor, decompressed_bytes_max},
+    compression::{Codec, Decompressor, STORED_BYTES_MAX},
     errors::ErrorCode,
     fetch::{FetchPartition, FetchRequest},
     fetch_response::FetchedPartition,
@@ -21,6 +21,7 @@ use super::output::{line, plain_line};
 use crate::{
     cli::ConsumeArgs,
     client::cluster_client::{AttemptError, ClusterClient, REQUEST_TIMEOUT, TopicDescription},
+    output::record_error,
 };
 
 /// The longest time that leaders wait for new records (`fetch.max.wait.ms`).
@@ -83,7 +84,7 @@ impl Reader {
     /// The message for the user, which is empty if the standard output is closed.
     pub(super) async fn read(&mut self, cluster: &mut ClusterClient) -> Result<(), String> {
         cluster.retry(async |cluster| self.fetch_from_next_leader(cluster).await).await?;
-        stdout().flush().map_err(|_| String::new())
+        stdout().flush().map_err(record_error).map_err(|()| String::new())
     }
 
     /// Fetches from the next leader all selected partitions that it leads.
@@ -114,7 +115,9 @@ impl Reader {
         let round = self.fetches.checked_div(led.len()).unwrap_or(0);
         let Some((leader, mut partitions)) = led.into_iter().nth(next) else {
             let subject = format!("topic '{}'", self.topic.name);
-            return Err(AttemptError::new(ErrorCode::LEADER_NOT_AVAILABLE, &subject, None));
+            let error =
+                description.partitions.iter().find_map(|partition| partition.reachable_leader().err());
+            return Err(AttemptError::new(error.unwrap_or(ErrorCode::LEADER_NOT_AVAILABLE), &subject, None));
         };
         // The first partition may fill the response, so each round starts with another one.
         let first = round.checked_rem(partitions.len()).unwrap_or(0);
@@ -193,8 +196,8 @@ impl Reader {
         let payload = if codec == Codec::None {
             batch.payload()
         } else {
-            let cap = decompressed_bytes_max(batch.payload().len());
-            let mut stream = Decompressor::new(codec, batch.payload(), cap).map_err(PrintError::records)?;
+            let mut stream =
+                Decompressor::new(codec, batch.payload(), STORED_BYTES_MAX).map_err(PrintError::records)?;
             stream.read_to_end(&mut plain).map_err(PrintError::records)?;
             &plain
         };
@@ -214,7 +217,7 @@ impl Reader {
             };
             let line =
                 if self.details { line(partition, offset, timestamp, &record) } else { plain_line(&record) };
-            stdout().write_all(&line).map_err(|_: io::Error| PrintError::Output)?;
+            stdout().write_all(&line).map_err(record_error).map_err(|()| PrintError::Output)?;
             self.positions.insert(partition, offset.saturating_add(1));
         }
         Ok(())

@@ -21,6 +21,7 @@ use crate::{
     client::{
         cluster_client::{AttemptError, ClusterClient, PartitionDescription, REQUEST_TIMEOUT},
         describe_quorum::{describe_request, is_missing, metadata_partition},
+        error_text::{ADD_LISTENER, LACKS_LISTENER},
         list_offsets::{EARLIEST, list_offsets},
         reassign::adding_replicas,
     },
@@ -126,6 +127,9 @@ pub(super) async fn partitions(cluster: &mut ClusterClient) -> Checked {
         let min_isr = min_isr.await.map_err(Problem::unexpected)?;
         for partition in degraded {
             let name = format!("{}-{}", topic.name, partition.index);
+            if partition.lacks_listener {
+                return Err(Problem::new(format!("the leader of {name} {LACKS_LISTENER}"), ADD_LISTENER));
+            }
             if partition.leader < 0 {
                 return Err(Problem::new(format!("{name} has no leader"), restore_replicas(partition)));
             }

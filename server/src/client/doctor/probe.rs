@@ -209,10 +209,11 @@ async fn leader(
     index: i32,
 ) -> Result<(i32, Client), AttemptError> {
     let partitions = describe(cluster, &topic.name).await?.partitions;
-    match partitions.iter().find(|partition| partition.index == index && partition.leader >= 0) {
-        Some(partition) => Ok((partition.leader, cluster.broker(partition.leader).await?)),
-        None => Err(AttemptError::new(ErrorCode::LEADER_NOT_AVAILABLE, "the test topic", None)),
-    }
+    let partition = partitions.iter().find(|partition| partition.index == index);
+    let leader =
+        partition.map_or(Err(ErrorCode::LEADER_NOT_AVAILABLE), |partition| partition.reachable_leader());
+    let leader = leader.map_err(|error| AttemptError::new(error, "the test topic", None))?;
+    Ok((leader, cluster.broker(leader).await?))
 }
 
 /// Returns the leader, and the skew of its clock that the duration of the request does not explain.

@@ -1,9 +1,6 @@
 //! The results of checks, and their lines in the output.
 
-use std::{
-    fmt::Display,
-    io::{Write as _, stdout},
-};
+use std::fmt::Display;
 
 use crate::client::table::printable;
 
@@ -49,8 +46,7 @@ impl Problem {
 
 /// Prints the result of a check, and returns its value.
 pub(super) fn report<T>(check: &str, checked: Checked<T>) -> Result<T, String> {
-    // A closed output must not prevent the cleanup.
-    let print = |status, text: &str| drop(writeln!(stdout(), "{status:<8} {check:<11} {}", printable(text)));
+    let print = |status, text: &str| outputln!("{status:<8} {check:<11} {}", printable(text));
     match checked {
         Ok(Passed { status, summary, value }) => {
             print(status, &summary);

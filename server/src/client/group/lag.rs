@@ -51,7 +51,7 @@ pub(super) async fn partitions(
         committed.keys().map(|(topic, _)| topic).chain(assigned.flat_map(BTreeMap::keys)).collect();
     let topics = cluster.existing_topics(names).await?;
     let leaders = leaders(&topics);
-    let led = leaders.iter().filter(|(_, leader)| **leader >= 0).map(|(partition, _)| partition.clone());
+    let led = leaders.iter().filter(|(_, leader)| leader.is_ok()).map(|(partition, _)| partition.clone());
     let ends = list_offsets(cluster, &topics, &led.collect(), LATEST).await?;
     let all: BTreeSet<&TopicPartition> = committed.keys().chain(leaders.keys()).collect();
     let partitions = all.into_iter().map(|partition| PartitionLag {

@@ -47,9 +47,9 @@ async fn list(args: &GroupListArgs, mut cluster: ClusterClient) -> Result<(), St
             [name.clone(), group.group_state.to_string(), group.group_type.to_string()]
         };
         let rows: Vec<[String; 3]> = groups.iter().map(row).collect();
-        print!("{}", table(["GROUP", "STATE", "TYPE"], &rows));
+        output!("{}", table(["GROUP", "STATE", "TYPE"], &rows));
     } else {
-        groups.keys().for_each(|name| println!("{}", printable(name)));
+        groups.keys().for_each(|name| outputln!("{}", printable(name)));
     }
     Ok(())
 }
@@ -84,7 +84,7 @@ async fn describe(args: &GroupDescribeArgs, mut cluster: ClusterClient) -> Resul
             let partitions = lag::partitions(cluster, &group).await?;
             Ok(describe::description(&group, &partitions))
         });
-        print!("{}", text.await?);
+        output!("{}", text.await?);
     }
     Ok(())
 }
@@ -111,7 +111,7 @@ async fn delete(args: &GroupDeleteArgs, mut cluster: ClusterClient) -> Result<()
             }
         });
         match deleted.await {
-            Ok(()) => println!("deleted {subject}"),
+            Ok(()) => outputln!("deleted {subject}"),
             Err(problem) => problems.push(problem),
         }
     }

@@ -52,9 +52,9 @@ pub(super) async fn run(args: &ResetOffsetsArgs, mut cluster: ClusterClient) -> 
         [topic.clone(), index.to_string(), from, reset.to.to_string(), reset.note.clone()]
     };
     let rows: Vec<[String; 5]> = resets.iter().map(row).collect();
-    print!("{}", table(["TOPIC", "PARTITION", "COMMITTED OFFSET", "NEW OFFSET", "NOTE"], &rows));
+    output!("{}", table(["TOPIC", "PARTITION", "COMMITTED OFFSET", "NEW OFFSET", "NOTE"], &rows));
     if !args.execute {
-        println!("dry run: no offset was changed; commit the new offsets with --execute");
+        outputln!("dry run: no offset was changed; commit the new offsets with --execute");
         return Ok(());
     }
     let offsets: BTreeMap<TopicPartition, i64> =
@@ -64,7 +64,7 @@ pub(super) async fn run(args: &ResetOffsetsArgs, mut cluster: ClusterClient) -> 
     });
     match committed.await? {
         ErrorCode::NONE => {
-            println!("committed {} of group '{group}'", plural(offsets.len(), "offset"));
+            outputln!("committed {} of group '{group}'", plural(offsets.len(), "offset"));
             Ok(())
         }
         // A consumer has joined in the meantime.

@@ -2,6 +2,7 @@
 //!
 //! A plan is based on the targets of the reassignments in progress, so that an interrupted command can be repeated.
 
+mod leaders;
 mod planner;
 mod requests;
 mod throttle;
@@ -43,8 +44,15 @@ pub(super) async fn run(goal: Goal<'_>, args: &ReassignArgs, runtime: Runtime) -
         }
         Goal::Rebalance => planner::rebalance(&brokers, &targets),
     };
-    let moves = moves(&original, &targets, planned);
-    print_plan(&moves);
+    let moves = moves(&original, &targets, &planned);
+    print_plan(&moves, &loads_table(&brokers, &original, &planned));
+    if let Goal::Rebalance = goal {
+        for (node, _) in brokers.iter().filter(|(_, broker)| !broker.is_running) {
+            outputln!(
+                "broker {node} is not running, and is left out: start it and repeat the command, or drain and unregister it"
+            );
+        }
+    }
     if args.dry_run {
         return Ok(());
     }
@@ -52,7 +60,7 @@ pub(super) async fn run(goal: Goal<'_>, args: &ReassignArgs, runtime: Runtime) -
         if let Some(rate) = args.throttle {
             throttle::set(&mut cluster, &brokers, &moves, rate).await?;
         } else if let Some(topic) = cluster.retry(throttle::throttled_topics).await?.first() {
-            println!(
+            outputln!(
                 "topic '{topic}' has an earlier throttle, which stays: --throttle replaces it, and removes it at the end"
             );
         }
@@ -73,13 +81,18 @@ pub(super) async fn run(goal: Goal<'_>, args: &ReassignArgs, runtime: Runtime) -
     executed.await.map_err(|problem| format!("{problem}; repeat the command to continue"))?;
     match goal {
         Goal::Drain(nodes) => {
-            for node in nodes.iter().filter(|node| brokers.contains_key(node)) {
-                println!(
-                    "broker {node} has no replicas: stop it, and run 'quorate broker unregister {node}'"
-                );
+            for node in nodes {
+                let next = match brokers.get(node) {
+                    Some(broker) if broker.is_running => {
+                        format!(": stop it, and run 'quorate broker unregister {node}'")
+                    }
+                    Some(_) => format!(": run 'quorate broker unregister {node}'"),
+                    None => ", and is not registered".to_owned(),
+                };
+                outputln!("broker {node} has no replicas{next}");
             }
         }
-        Goal::Rebalance => println!("the running brokers are balanced"),
+        Goal::Rebalance => outputln!("the rebalance is complete"),
     }
     Ok(())
 }
@@ -100,16 +113,21 @@ async fn check_known(
     if cluster.retry(throttle::throttled_topics).await?.is_empty() {
         return Err(format!("{unknown}: check its node.id"));
     }
-    println!("{unknown}");
+    outputln!("{unknown}");
     Ok(())
 }
 
 /// Returns the new reassignments, and those in progress.
-fn moves(original: &Assignments, targets: &Assignments, planned: Assignments) -> Vec<Move> {
-    let moves = planned.into_iter().filter_map(|(partition, to)| {
-        let from = original.get(&partition)?;
-        let is_moving = *from != to || targets.get(&partition) != Some(&to);
-        is_moving.then(|| Move { topic: partition.0, index: partition.1, from: from.clone(), to })
+fn moves(original: &Assignments, targets: &Assignments, planned: &Assignments) -> Vec<Move> {
+    let moves = planned.iter().filter_map(|(partition, to)| {
+        let from = original.get(partition)?;
+        let is_moving = from != to || targets.get(partition) != Some(to);
+        is_moving.then(|| Move {
+            topic: partition.0.clone(),
+            index: partition.1,
+            from: from.clone(),
+            to: to.clone(),
+        })
     });
     moves.collect()
 }
@@ -120,7 +138,8 @@ impl Move {
         let Self { topic, index, from, .. } = self;
         if !from.iter().any(&is_running) {
             return Some(format!(
-                "{topic}-{index} has no running replica to copy: start one, or delete the topic"
+                "{topic}-{index} has no running replica to copy: start one; if all are lost, 'kafka-leader-election.sh \
+                 --election-type unclean' now restarts the partition without its records"
             ));
         }
         let target = self.adding().find(|node| !is_running(node))?;
@@ -138,14 +157,33 @@ fn list<'a>(nodes: impl IntoIterator<Item = &'a i32>) -> String {
     nodes.into_iter().map(i32::to_string).collect::<Vec<_>>().join(",")
 }
 
-fn print_plan(moves: &[Move]) {
+/// Formats the replicas and preferred leaders of each broker before and after the plan.
+fn loads_table(brokers: &Brokers, original: &Assignments, planned: &Assignments) -> String {
+    let change = |counts: &dyn Fn(&Vec<i32>) -> bool| {
+        let [before, after] =
+            [original, planned].map(|one| one.values().filter(|replicas| counts(replicas)).count());
+        if before == after { before.to_string() } else { format!("{before} -> {after}") }
+    };
+    let rows = brokers.iter().map(|(node, broker)| {
+        [
+            node.to_string(),
+            broker.rack.clone().unwrap_or_else(|| "-".to_owned()),
+            change(&|replicas| replicas.contains(node)),
+            change(&|replicas| replicas.first() == Some(node)),
+        ]
+    });
+    table(["BROKER", "RACK", "REPLICAS", "PREFERRED LEADERS"], &rows.collect::<Vec<_>>())
+}
+
+fn print_plan(moves: &[Move], loads: &str) {
     let row = |one: &Move| [one.topic.clone(), one.index.to_string(), list(&one.from), list(&one.to)];
     if !moves.is_empty() {
         let rows: Vec<_> = moves.iter().map(row).collect();
-        print!("{}", table(["TOPIC", "PARTITION", "REPLICAS", "TARGET"], &rows));
+        outputln!("{}", table(["TOPIC", "PARTITION", "REPLICAS", "TARGET"], &rows));
     }
+    outputln!("{loads}");
     let copies = moves.iter().flat_map(Move::adding).count();
-    println!("{} to reassign, {} to copy", plural(moves.len(), "partition"), plural(copies, "replica"));
+    outputln!("{} to reassign, {} to copy", plural(moves.len(), "partition"), plural(copies, "replica"));
 }
 
 /// Waits until no reassignment is in progress, and prints changes of the progress.
@@ -167,7 +205,7 @@ async fn wait(cluster: &mut ClusterClient) -> Result<(), String> {
             progress += &format!("; {obstacle}");
         }
         if progress != printed {
-            println!("{progress}");
+            outputln!("{progress}");
             printed = progress;
         }
         cluster.runtime.clock.sleep(POLL_INTERVAL).await;

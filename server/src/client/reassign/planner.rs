@@ -5,6 +5,8 @@ use std::{
     collections::{BTreeMap, BTreeSet, BinaryHeap},
 };
 
+use super::leaders;
+
 /// The replicas of each partition by topic and index, the preferred leader first.
 pub(super) type Assignments = BTreeMap<(String, i32), Vec<i32>>;
 
@@ -48,7 +50,7 @@ pub(super) fn rebalance(brokers: &Brokers, current: &Assignments) -> Assignments
         }
     }
     while planner.balance_replicas() {}
-    while planner.balance_leaders() {}
+    leaders::balance(&mut planner.planned, planner.loads.into_keys());
     planner.planned
 }
 
@@ -208,49 +210,6 @@ impl<'a> Planner<'a> {
         }
         None
     }
-
-    /// Evens out the preferred leaders of each topic, and then their total, by reordering replicas, which copies no records.
-    /// Returns whether one has changed.
-    fn balance_leaders(&mut self) -> bool {
-        let mut total: BTreeMap<i32, usize> = self.loads.keys().map(|node| (*node, 0)).collect();
-        for leader in self.planned.values().filter_map(|replicas| replicas.first()) {
-            total.entry(*leader).and_modify(|count| *count += 1);
-        }
-        let mut partitions: Vec<_> =
-            self.planned.iter_mut().map(|((topic, _), replicas)| (topic, replicas)).collect();
-        let mut has_changed = false;
-        for topic in partitions.chunk_by_mut(|first, second| first.0 == second.0) {
-            has_changed |= balance_leaders_of_topic(topic, &mut total);
-        }
-        has_changed
-    }
-}
-
-/// `total` has the preferred leaders of all topics on each running broker.
-fn balance_leaders_of_topic(
-    partitions: &mut [(&String, &mut Vec<i32>)],
-    total: &mut BTreeMap<i32, usize>,
-) -> bool {
-    let mut of_topic: BTreeMap<i32, usize> = BTreeMap::new();
-    for leader in partitions.iter().filter_map(|(_, replicas)| replicas.first()) {
-        *of_topic.entry(*leader).or_default() += 1;
-    }
-    let mut has_changed = false;
-    for (_, replicas) in partitions {
-        let counts = |node: &i32| Some((of_topic.get(node).copied().unwrap_or(0), *total.get(node)?));
-        let mut running =
-            replicas.iter().enumerate().filter_map(|(at, node)| Some((counts(node)?, at, *node)));
-        if let Some((more, 0, leader)) = running.next()
-            && let Some((fewer, at, successor)) = running.min()
-            && more > (fewer.0 + 1, fewer.1 + 1)
-        {
-            replicas.swap(0, at);
-            of_topic.extend([(leader, more.0 - 1), (successor, fewer.0 + 1)]);
-            total.extend([(leader, more.1 - 1), (successor, fewer.1 + 1)]);
-            has_changed = true;
-        }
-    }
-    has_changed
 }
 
 #[cfg(test)]

@@ -116,3 +116,19 @@ fn a_plan_scales_to_100_000_partitions() {
     before.extend(striped(&["large"], 50_000, 3, 3));
     assert_eq!(loads(&rebalance(&brokers("aaaa"), &before), 4), [75_000; 4]);
 }
+
+#[test]
+fn a_broker_alone_in_its_rack_leads_its_share_with_mixed_replication_factors() {
+    let mut before = striped(&["__consumer_offsets"], 50, 3, 3);
+    before.extend(striped(&["three-1", "three-2"], 24, 3, 3));
+    before.extend(striped(&["two-1", "two-2", "two-3", "two-4"], 24, 2, 3));
+    let brokers = brokers("abcab");
+    let after = rebalance(&brokers, &before);
+    let led = |node, prefix| {
+        after.iter().filter(|(name, replicas)| name.0.starts_with(prefix) && replicas[0] == node).count()
+    };
+    let totals = [1, 2, 3, 4, 5].map(|node| led(node, ""));
+    assert!(totals.iter().all(|total| (35..=42).contains(total)), "{totals:?}");
+    assert!(led(3, "three-1").abs_diff(led(3, "three-2")) <= 2);
+    assert_eq!(rebalance(&brokers, &after), after);
+}
