@@ -165,8 +165,9 @@ impl Describer<'_> {
             return Err((ErrorCode::INVALID_REQUEST, message));
         }
         Ok(broker_keys()
-            .map(|key| {
-                let setting = broker_setting(self.image, self.node, self.file, key);
+            .map(|key| (key, broker_setting(self.image, self.node, self.file, key)))
+            .filter(|(key, setting)| setting.source != Source::Default || !is_internal_key(key))
+            .map(|(key, setting)| {
                 self.describe(key, &setting, self.broker_synonyms(key), key.scope == ConfigScope::ReadOnly)
             })
             .collect())

@@ -7,7 +7,7 @@ use super::{
 use crate::{
     metadata::{
         Image,
-        configs::{Configs, Source, broker_keys, topic_keys},
+        configs::{Configs, Source, topic_keys},
         image::DurabilityLevel,
     },
     protocol::{
@@ -147,7 +147,8 @@ async fn configs_are_described_with_their_synonyms() {
             topic_keys().count() - 1,
             "without internal.segment.bytes"
         );
-        assert_eq!(response.results[1].configs.len(), broker_keys().count());
+        let has = |name| response.results[1].configs.iter().any(|config| config.name.as_str() == name);
+        assert!(has("num.partitions") && !has("leader.replication.throttled.rate"));
         assert!(response.results[3].configs.is_empty());
         // The effective durability, which the topic has not chosen.
         let [durability] = &response.results[2].configs[..] else { panic!("one key") };

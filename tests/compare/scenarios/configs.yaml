@@ -14,6 +14,7 @@
       resources: [{resourceType: $1, resourceName: $2, configurationKeys: null}]
       includeSynonyms: true
       includeDocumentation: true
+    all keys of a broker: {resources: [{resourceType: 4, resourceName: 1, configurationKeys: null}]}
     type $1, name '$2':
       _each: [[2, topic], [2, unknown], [2, ""], [2, a/b], [4, 1], [4, 2], [4, x], [8, 1], [32, ""], [0, x], [77, x]]
       resources: [{resourceType: $1, resourceName: $2, configurationKeys: [segment.bytes, node.id, node.id, unknown]}]

@@ -139,8 +139,8 @@ impl Key {
     /// [`ConfigError::Invalid`] if the value has another type or range; [`ConfigError::Unsupported`] if this build
     /// does not implement it.
     pub fn read(&'static self, value: &str) -> Result<String, ConfigError> {
-        /// Enough for every config, and small compared with the largest entry of the metadata log.
-        const VALUE_BYTES_MAX: usize = 32 * 1024;
+        /// The longest string of the protocol.
+        const VALUE_BYTES_MAX: usize = i16::MAX as usize;
         let shown = || value.chars().take(100).collect();
         let invalid = |expected| ConfigError::Invalid { name: self.name, value: shown(), expected };
         if value.len() > VALUE_BYTES_MAX {

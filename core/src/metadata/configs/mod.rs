@@ -9,6 +9,7 @@ mod flush;
 mod group_keys;
 mod group_limits;
 mod ignored;
+mod internal_keys;
 mod kind;
 pub mod resource_type;
 mod synonyms;
@@ -22,6 +23,7 @@ use thiserror::Error;
 pub use address_limits::AddressLimits;
 pub use flush::{affects_flushes, flush_conflict};
 pub use group_limits::group_conflict;
+pub use internal_keys::is_internal_key;
 pub use kind::{Kind, items};
 pub use synonyms::broker_synonyms;
 
@@ -186,12 +188,6 @@ pub fn broker_key(name: &str) -> Result<&'static Key, ConfigError> {
 /// [`ConfigError::Unknown`].
 pub fn group_key(name: &str) -> Result<&'static Key, ConfigError> {
     find(group_keys, name)
-}
-
-/// Returns whether DescribeConfigs contains a key only if a value is set, as in Kafka.
-#[must_use]
-pub fn is_internal_key(key: &Key) -> bool {
-    key.name.starts_with("internal.") || ignored::INTERNAL_GROUP_KEYS.contains(&key.name)
 }
 
 /// Returns the effective value for a topic on a broker with the config file `file`.
@@ -372,6 +368,8 @@ mod tests {
         let throttled = "leader.replication.throttled.replicas";
         assert!(ok(throttled, "0:1, 1:2") && ok(throttled, "*") && ok(throttled, ""));
         assert!(!ok(throttled, "none") && !ok(throttled, "*,0:1"));
+        let long = "0:1,".repeat(8191);
+        assert!(ok(throttled, &format!("{long}0:1")) && !ok(throttled, &format!("{long}0:10")));
     }
 
     #[test]

@@ -33,16 +33,6 @@ pub(super) const BROKER_KEYS: [&[Key]; 4] = [broker::KEYS, groups::KEYS, securit
 /// Group keys, sorted by name.
 pub(super) const GROUP_KEYS: &[Key] = groups::GROUP_KEYS;
 
-/// Group keys that Kafka defines as internal. It does not describe their defaults.
-pub(super) const INTERNAL_GROUP_KEYS: &[&str] = &[
-    "consumer.assignor.offload.enable",
-    "share.assignor.offload.enable",
-    "streams.acceptable.recovery.lag",
-    "streams.assignor.offload.enable",
-    "streams.num.warmup.replicas",
-    "streams.task.offset.interval.ms",
-];
-
 /// Topic keys, sorted by name.
 pub(super) const TOPIC_KEYS: &[Key] = &[
     topic("compression.lz4.level", Int(1, 17), Some("9"), "compression.lz4.level", LZ4),
