@@ -7,7 +7,7 @@ const ON_DISK_FORMAT: u32 = 1;
 /// The version of the requests between nodes that Kafka does not have: API keys from 32000, tagged fields from 10000.
 const PEER_PROTOCOL: u32 = 1;
 /// The Kafka release whose protocol is supported.
-const KAFKA_PROTOCOL: &str = "4.1";
+const KAFKA_PROTOCOL: &str = "4.4";
 
 /// One line, or JSON.
 pub(crate) fn text(as_json: bool) -> String {

@@ -12,7 +12,10 @@ use quorate_core::protocol::{
     errors::ErrorCode,
 };
 
-use super::{describe_quorum, error_text::error_text};
+use super::{
+    describe_quorum,
+    error_text::{ADD_LISTENER, LACKS_LISTENER, error_text},
+};
 use crate::{cli::ClusterArgs, config::endpoints::items};
 
 pub(super) const CLIENT_ID: &str = "quorate-cli";
@@ -309,6 +312,25 @@ impl ClusterClient {
     pub(crate) async fn brokers(&mut self) -> Result<Vec<i32>, AttemptError> {
         self.metadata(&topics_request(Some(Vec::new()))).await?;
         Ok(self.endpoints.keys().copied().collect())
+    }
+
+    /// Returns a running broker that the last response, with `topics`, omits because it lacks the listener of this connection.
+    /// The ISR of a partition with a leader has only running brokers.
+    pub(crate) fn broker_without_listener(&self, topics: &[TopicDescription]) -> Option<i32> {
+        let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+        let led = partitions.filter(|partition| partition.leader >= 0 || partition.lacks_listener);
+        led.flat_map(|partition| &partition.isr).copied().find(|node| !self.endpoints.contains_key(node))
+    }
+
+    /// Fails if there is a [`ClusterClient::broker_without_listener`], for commands that need to know all brokers.
+    ///
+    /// # Errors
+    /// [`AttemptError::Fatal`].
+    pub(crate) fn check_listeners(&self, topics: &[TopicDescription]) -> Result<(), AttemptError> {
+        match self.broker_without_listener(topics) {
+            Some(node) => Err(AttemptError::Fatal(format!("broker {node} {LACKS_LISTENER}: {ADD_LISTENER}"))),
+            None => Ok(()),
+        }
     }
 
     /// Requests metadata. Returns the description or the error of each topic, with its name.

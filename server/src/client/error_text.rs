@@ -3,7 +3,8 @@
 use quorate_core::protocol::errors::ErrorCode;
 
 pub(super) const LACKS_LISTENER: &str = "has no listener with the name of the one that this command uses";
-pub(super) const ADD_LISTENER: &str = "add that name to listeners and advertised.listeners of every broker";
+pub(super) const ADD_LISTENER: &str =
+    "add that name to listeners and advertised.listeners of every broker, or use another listener";
 
 /// Describes an error about `subject`, such as a topic or a group, with the remedy if there is one. `message` is the one in the
 /// broker's response.
@@ -34,7 +35,7 @@ pub(crate) fn error_text(error: ErrorCode, subject: &str, message: Option<&str>)
         }
         ErrorCode::COORDINATOR_NOT_AVAILABLE | ErrorCode::NOT_COORDINATOR => format!(
             "{subject} has no coordinator: check that enough brokers are running for the partitions of \
-             __consumer_offsets"
+             __consumer_offsets, and that they have the listener in use"
         ),
         ErrorCode::COORDINATOR_LOAD_IN_PROGRESS => format!("{subject}: its coordinator is loading"),
         ErrorCode::INVALID_GROUP_ID => format!("{subject}: the group id is empty"),

@@ -136,7 +136,9 @@ fn a_leader_without_the_listener_is_not_taken_for_a_stopped_one() {
             .replace("protocol.map=", "protocol.map=EXTERNAL:PLAINTEXT,")
     });
     node.start();
-    assert_failure(&doctor_until(&external, "has no listener with the name"), "partitions", "every broker");
+    assert_failure(&doctor_until(&external, "broker 2 has no listener"), "partitions", "every broker");
+    let drain = quorate(&["broker", "drain", "2", "-b", &external], "");
+    assert!(!drain.ok && drain.stderr.contains("broker 2 has no listener"), "{drain:#?}");
 }
 
 #[test]

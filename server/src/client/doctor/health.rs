@@ -106,6 +106,9 @@ pub(super) async fn disks(brokers: &[Broker]) -> Checked {
 pub(super) async fn partitions(cluster: &mut ClusterClient) -> Checked {
     let topics = cluster.retry(async |cluster| cluster.topics(None, false).await);
     let mut topics = topics.await.map_err(Problem::unexpected)?;
+    if let Some(node) = cluster.broker_without_listener(&topics) {
+        return Err(Problem::new(format!("broker {node} {LACKS_LISTENER}"), ADD_LISTENER));
+    }
     let adding =
         cluster.retry(adding_replicas).await.map_err(|error| Problem::new(error, START_CONTROLLERS))?;
     for topic in &mut topics {
@@ -127,11 +130,8 @@ pub(super) async fn partitions(cluster: &mut ClusterClient) -> Checked {
         let min_isr = min_isr.await.map_err(Problem::unexpected)?;
         for partition in degraded {
             let name = format!("{}-{}", topic.name, partition.index);
-            if partition.lacks_listener {
-                return Err(Problem::new(format!("the leader of {name} {LACKS_LISTENER}"), ADD_LISTENER));
-            }
             if partition.leader < 0 {
-                return Err(Problem::new(format!("{name} has no leader"), restore_replicas(partition)));
+                return Err(Problem::new(format!("{name} has no leader"), restore_leader(partition)));
             }
             if partition.isr.len() < min_isr {
                 let isr = plural(partition.isr.len(), "in-sync replica");
@@ -168,15 +168,22 @@ async fn read_sole_leaders(cluster: &mut ClusterClient) -> Result<(), AttemptErr
     Ok(())
 }
 
-fn restore_replicas(partition: &PartitionDescription) -> String {
-    let missing =
-        partition.replicas.iter().filter(|node| partition.leader < 0 || !partition.isr.contains(node));
-    let missing: Vec<String> = missing.map(i32::to_string).collect();
-    let start = format!("start broker {}; if it is running, check its log", missing.join(" or "));
-    match partition.leader {
-        ..0 => start,
-        leader => format!("{start}, and that it reaches the inter-broker listener of broker {leader}"),
+fn restore_leader(partition: &PartitionDescription) -> String {
+    const SEE: &str = "see 'Partitions without a leader' in docs/operations.md";
+    if partition.offline.is_empty() {
+        return format!("its brokers are running, but each may lack records: {SEE}");
     }
+    format!("{}; if it is lost, {SEE}", start_one(partition.offline.iter()))
+}
+
+fn restore_replicas(partition: &PartitionDescription) -> String {
+    let start = start_one(partition.replicas.iter().filter(|node| !partition.isr.contains(node)));
+    format!("{start}, and that it reaches the inter-broker listener of broker {}", partition.leader)
+}
+
+fn start_one<'a>(nodes: impl Iterator<Item = &'a i32>) -> String {
+    let nodes: Vec<String> = nodes.map(i32::to_string).collect();
+    format!("start broker {}; if it is running, check its log", nodes.join(" or "))
 }
 
 async fn min_isr(cluster: &mut ClusterClient, topic: &str) -> Result<usize, AttemptError> {

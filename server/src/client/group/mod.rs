@@ -9,9 +9,12 @@ mod reset_offsets;
 use std::collections::BTreeMap;
 
 use quorate_consensus::runtime::Runtime;
-use quorate_core::protocol::{
-    bodies::{DeleteGroupsRequest, GroupId, ListGroupsRequest, list_groups_response::ListedGroup, text},
-    errors::ErrorCode,
+use quorate_core::{
+    metadata::internal_topics::CONSUMER_OFFSETS,
+    protocol::{
+        bodies::{DeleteGroupsRequest, GroupId, ListGroupsRequest, list_groups_response::ListedGroup, text},
+        errors::ErrorCode,
+    },
 };
 
 use super::{
@@ -56,6 +59,8 @@ async fn list(args: &GroupListArgs, mut cluster: ClusterClient) -> Result<(), St
 
 /// Lists the groups of all brokers by name, as each broker lists those that it coordinates.
 async fn list_groups(cluster: &mut ClusterClient) -> Result<BTreeMap<String, ListedGroup>, AttemptError> {
+    let offsets = cluster.existing_topics([&CONSUMER_OFFSETS.to_owned()]).await?;
+    cluster.check_listeners(&offsets)?;
     let mut groups = BTreeMap::new();
     for node in cluster.brokers().await? {
         let client = cluster.broker(node).await?;

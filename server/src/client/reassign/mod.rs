@@ -4,20 +4,20 @@
 
 mod leaders;
 mod planner;
+mod progress;
+mod report;
 mod requests;
 mod throttle;
 
 pub(super) use requests::adding_replicas;
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 use quorate_consensus::runtime::Runtime;
 
 use self::planner::{Assignments, Brokers};
-use super::{cluster_client::ClusterClient, table::table};
-use crate::{cli::ReassignArgs, plural::plural};
-
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+use super::cluster_client::ClusterClient;
+use crate::cli::ReassignArgs;
 
 #[derive(Clone, Copy)]
 pub(super) enum Goal<'a> {
@@ -45,13 +45,9 @@ pub(super) async fn run(goal: Goal<'_>, args: &ReassignArgs, runtime: Runtime) -
         Goal::Rebalance => planner::rebalance(&brokers, &targets),
     };
     let moves = moves(&original, &targets, &planned);
-    print_plan(&moves, &loads_table(&brokers, &original, &planned));
+    report::print_plan(&moves, &report::loads_table(&brokers, &original, &planned));
     if let Goal::Rebalance = goal {
-        for (node, _) in brokers.iter().filter(|(_, broker)| !broker.is_running) {
-            outputln!(
-                "broker {node} is not running, and is left out: start it and repeat the command, or drain and unregister it"
-            );
-        }
+        report::print_imbalances(&brokers, &planned);
     }
     if args.dry_run {
         return Ok(());
@@ -65,7 +61,7 @@ pub(super) async fn run(goal: Goal<'_>, args: &ReassignArgs, runtime: Runtime) -
             );
         }
         requests::start(&mut cluster, &moves).await?;
-        wait(&mut cluster).await?;
+        progress::wait(&mut cluster).await?;
         if args.throttle.is_some() {
             throttle::remove(&mut cluster, &brokers).await?;
         }
@@ -133,82 +129,8 @@ fn moves(original: &Assignments, targets: &Assignments, planned: &Assignments) -
 }
 
 impl Move {
-    /// Returns what the operator has to do if the move waits for a stopped broker.
-    fn obstacle(&self, is_running: impl Fn(&i32) -> bool) -> Option<String> {
-        let Self { topic, index, from, .. } = self;
-        if !from.iter().any(&is_running) {
-            return Some(format!(
-                "{topic}-{index} has no running replica to copy: start one; if all are lost, 'kafka-leader-election.sh \
-                 --election-type unclean' now restarts the partition without its records"
-            ));
-        }
-        let target = self.adding().find(|node| !is_running(node))?;
-        Some(format!(
-            "{topic}-{index} waits for broker {target}: start it, or include it in 'quorate broker drain'"
-        ))
-    }
-
     fn adding(&self) -> impl Iterator<Item = &i32> {
         self.to.iter().filter(|node| !self.from.contains(node))
-    }
-}
-
-fn list<'a>(nodes: impl IntoIterator<Item = &'a i32>) -> String {
-    nodes.into_iter().map(i32::to_string).collect::<Vec<_>>().join(",")
-}
-
-/// Formats the replicas and preferred leaders of each broker before and after the plan.
-fn loads_table(brokers: &Brokers, original: &Assignments, planned: &Assignments) -> String {
-    let change = |counts: &dyn Fn(&Vec<i32>) -> bool| {
-        let [before, after] =
-            [original, planned].map(|one| one.values().filter(|replicas| counts(replicas)).count());
-        if before == after { before.to_string() } else { format!("{before} -> {after}") }
-    };
-    let rows = brokers.iter().map(|(node, broker)| {
-        [
-            node.to_string(),
-            broker.rack.clone().unwrap_or_else(|| "-".to_owned()),
-            change(&|replicas| replicas.contains(node)),
-            change(&|replicas| replicas.first() == Some(node)),
-        ]
-    });
-    table(["BROKER", "RACK", "REPLICAS", "PREFERRED LEADERS"], &rows.collect::<Vec<_>>())
-}
-
-fn print_plan(moves: &[Move], loads: &str) {
-    let row = |one: &Move| [one.topic.clone(), one.index.to_string(), list(&one.from), list(&one.to)];
-    if !moves.is_empty() {
-        let rows: Vec<_> = moves.iter().map(row).collect();
-        outputln!("{}", table(["TOPIC", "PARTITION", "REPLICAS", "TARGET"], &rows));
-    }
-    outputln!("{loads}");
-    let copies = moves.iter().flat_map(Move::adding).count();
-    outputln!("{} to reassign, {} to copy", plural(moves.len(), "partition"), plural(copies, "replica"));
-}
-
-/// Waits until no reassignment is in progress, and prints changes of the progress.
-async fn wait(cluster: &mut ClusterClient) -> Result<(), String> {
-    let mut printed = String::new();
-    loop {
-        let ongoing = cluster.retry(requests::ongoing).await?;
-        if ongoing.is_empty() {
-            return Ok(());
-        }
-        let running = cluster.retry(ClusterClient::brokers).await?;
-        let involved = ongoing.iter().flat_map(|one| one.from.iter().chain(&one.to));
-        let stopped: BTreeSet<_> = involved.filter(|node| !running.contains(node)).collect();
-        let mut progress = format!("{} in progress", plural(ongoing.len(), "reassignment"));
-        if !stopped.is_empty() {
-            progress += &format!("; not running: broker {}", list(stopped));
-        }
-        if let Some(obstacle) = ongoing.iter().find_map(|one| one.obstacle(|node| running.contains(node))) {
-            progress += &format!("; {obstacle}");
-        }
-        if progress != printed {
-            outputln!("{progress}");
-            printed = progress;
-        }
-        cluster.runtime.clock.sleep(POLL_INTERVAL).await;
     }
 }
 

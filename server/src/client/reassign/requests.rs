@@ -81,7 +81,9 @@ pub(super) async fn assignments(
     // replicas in the metadata are more than the replication factor.
     let mut moves = ongoing(cluster).await?;
     let mut original = Assignments::new();
-    for topic in cluster.topics(None, false).await? {
+    let topics = cluster.topics(None, false).await?;
+    cluster.check_listeners(&topics)?;
+    for topic in topics {
         original
             .extend(topic.partitions.into_iter().map(|one| ((topic.name.clone(), one.index), one.replicas)));
     }

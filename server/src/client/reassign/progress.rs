@@ -1,0 +1,106 @@
+//! Waits for reassignments, and names what holds them up.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use super::{Move, report::list, requests};
+use crate::{
+    client::cluster_client::{AttemptError, ClusterClient, PartitionDescription},
+    plural::plural,
+};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Waits until no reassignment is in progress, and prints changes of the progress.
+pub(super) async fn wait(cluster: &mut ClusterClient) -> Result<(), String> {
+    let mut printed = String::new();
+    while let Some(progress) = cluster.retry(progress).await? {
+        if progress != printed {
+            outputln!("{progress}");
+            printed = progress;
+        }
+        cluster.runtime.clock.sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// Describes the reassignments in progress; `None` if there are none.
+async fn progress(cluster: &mut ClusterClient) -> Result<Option<String>, AttemptError> {
+    let ongoing = requests::ongoing(cluster).await?;
+    if ongoing.is_empty() {
+        return Ok(None);
+    }
+    let running = cluster.brokers().await?;
+    let involved = ongoing.iter().flat_map(|one| one.from.iter().chain(&one.to));
+    let stopped: BTreeSet<i32> = involved.copied().filter(|node| !running.contains(node)).collect();
+    let mut progress = format!("{} in progress", plural(ongoing.len(), "reassignment"));
+    if stopped.is_empty() {
+        return Ok(Some(progress));
+    }
+    progress += &format!("; not running: broker {}", list(&stopped));
+    let topics = cluster.topics(None, false).await?;
+    let topics: BTreeMap<_, _> = topics.iter().map(|topic| (&topic.name, &topic.partitions)).collect();
+    let described = ongoing
+        .iter()
+        .filter_map(|one| Some((one, topics.get(&one.topic)?.get(usize::try_from(one.index).ok()?)?)));
+    // A partition that is offline is the more urgent one.
+    let obstacle = described.clone().find_map(|(one, partition)| missing_leader(one, partition, &stopped));
+    if let Some(obstacle) = obstacle
+        .or_else(|| described.clone().find_map(|(one, partition)| missing_target(one, partition, &stopped)))
+    {
+        progress += &format!("; {obstacle}");
+    }
+    Ok(Some(progress))
+}
+
+fn missing_leader(one: &Move, partition: &PartitionDescription, stopped: &BTreeSet<i32>) -> Option<String> {
+    let Move { topic, index, from, .. } = one;
+    let sources: Vec<_> = from.iter().filter(|node| stopped.contains(node)).collect();
+    (partition.leader < 0 && !partition.lacks_listener && !sources.is_empty()).then(|| {
+        format!(
+            "{topic}-{index} has no leader to copy from: start broker {}, or accept the loss of records with \
+             'kafka-leader-election.sh --bootstrap-server HOST:PORT --election-type unclean --topic {topic} --partition {index}'",
+            list(sources)
+        )
+    })
+}
+
+/// Once the new replicas are in the ISR, a move waits for the others only if `min.insync.replicas` needs them.
+fn missing_target(one: &Move, partition: &PartitionDescription, stopped: &BTreeSet<i32>) -> Option<String> {
+    let Move { topic, index, from, to } = one;
+    let is_copied = one.adding().all(|node| partition.isr.contains(node));
+    let target = to.iter().find(|node| stopped.contains(node) && (is_copied || !from.contains(node)))?;
+    Some(format!(
+        "{topic}-{index} waits for broker {target}: start it, or include it in 'quorate broker drain'"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_remedy_follows_the_state_of_the_partition() {
+        let one = Move { topic: "t".to_owned(), index: 0, from: vec![4, 5], to: vec![1, 5] };
+        let remedy = |leader, isr: &[i32], stopped: &[i32]| {
+            let (replicas, offline) = (vec![1, 5, 4], stopped.to_vec());
+            let partition = PartitionDescription {
+                index: 0,
+                leader,
+                lacks_listener: false,
+                epoch: 0,
+                replicas,
+                isr: isr.to_vec(),
+                offline,
+            };
+            let stopped = stopped.iter().copied().collect();
+            missing_leader(&one, &partition, &stopped).or_else(|| missing_target(&one, &partition, &stopped))
+        };
+        assert!(remedy(-1, &[], &[4]).unwrap().contains("start broker 4, or accept the loss"));
+        assert!(remedy(1, &[1], &[4, 5]).unwrap().contains("waits for broker 5"));
+        assert!(remedy(4, &[4], &[1]).unwrap().contains("waits for broker 1"));
+        assert_eq!(remedy(4, &[4], &[5]), None);
+    }
+}

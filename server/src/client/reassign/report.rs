@@ -1,0 +1,79 @@
+//! Prints a plan.
+
+use std::collections::BTreeMap;
+
+use super::{
+    Move,
+    planner::{Assignments, Brokers},
+};
+use crate::{client::table::table, plural::plural};
+
+/// A difference between two brokers' preferred leaders of a topic that rounding explains.
+const LEADER_DIFFERENCE_MAX: usize = 2;
+
+pub(super) fn list<'a>(nodes: impl IntoIterator<Item = &'a i32>) -> String {
+    nodes.into_iter().map(i32::to_string).collect::<Vec<_>>().join(",")
+}
+
+/// Formats the replicas and preferred leaders of each broker before and after the plan.
+pub(super) fn loads_table(brokers: &Brokers, original: &Assignments, planned: &Assignments) -> String {
+    let change = |counts: &dyn Fn(&Vec<i32>) -> bool| {
+        let [before, after] =
+            [original, planned].map(|one| one.values().filter(|replicas| counts(replicas)).count());
+        if before == after { before.to_string() } else { format!("{before} -> {after}") }
+    };
+    let rows = brokers.iter().map(|(node, broker)| {
+        [
+            node.to_string(),
+            broker.rack.clone().unwrap_or_else(|| "-".to_owned()),
+            change(&|replicas| replicas.contains(node)),
+            change(&|replicas| replicas.first() == Some(node)),
+        ]
+    });
+    table(["BROKER", "RACK", "REPLICAS", "PREFERRED LEADERS"], &rows.collect::<Vec<_>>())
+}
+
+pub(super) fn print_plan(moves: &[Move], loads: &str) {
+    let row = |one: &Move| [one.topic.clone(), one.index.to_string(), list(&one.from), list(&one.to)];
+    if !moves.is_empty() {
+        let rows: Vec<_> = moves.iter().map(row).collect();
+        outputln!("{}", table(["TOPIC", "PARTITION", "REPLICAS", "TARGET"], &rows));
+    }
+    outputln!("{loads}");
+    let copies = moves.iter().flat_map(Move::adding).count();
+    outputln!("{} to reassign, {} to copy", plural(moves.len(), "partition"), plural(copies, "replica"));
+}
+
+/// Prints what a rebalance leaves uneven, beyond the totals of [`loads_table`].
+pub(super) fn print_imbalances(brokers: &Brokers, planned: &Assignments) {
+    for (node, _) in brokers.iter().filter(|(_, broker)| !broker.is_running) {
+        outputln!(
+            "broker {node} is not running, and is left out: start it and repeat the command, or drain and unregister it"
+        );
+    }
+    if let Some((topic, fewest, most)) = most_uneven_topic(brokers, planned) {
+        outputln!(
+            "topic '{topic}' is the most uneven, with {fewest} to {most} preferred leaders on a broker: racks and the brokers' \
+             totals come first"
+        );
+    }
+}
+
+/// Returns a topic with the fewest and the most preferred leaders on a running broker.
+fn most_uneven_topic<'a>(brokers: &Brokers, planned: &'a Assignments) -> Option<(&'a str, usize, usize)> {
+    let running = || brokers.iter().filter(|(_, broker)| broker.is_running).map(|(node, _)| (*node, 0));
+    let mut topics: BTreeMap<&str, BTreeMap<i32, usize>> = BTreeMap::new();
+    for ((topic, _), leader) in planned.iter().filter_map(|(name, replicas)| Some((name, replicas.first()?)))
+    {
+        topics
+            .entry(topic)
+            .or_insert_with(|| running().collect())
+            .entry(*leader)
+            .and_modify(|count| *count += 1);
+    }
+    let ranges =
+        topics.iter().filter_map(|(topic, led)| Some((*topic, *led.values().min()?, *led.values().max()?)));
+    ranges
+        .filter(|(_, fewest, most)| most - fewest > LEADER_DIFFERENCE_MAX)
+        .max_by_key(|(_, fewest, most)| most - fewest)
+}
