@@ -37,6 +37,23 @@ fn kafkas_tools_work_with_a_controller_that_is_not_active() {
     }
 }
 
+/// Operators such as Strimzi's restart a controller only if the others have caught up recently.
+#[test]
+fn a_killed_voter_of_an_idle_log_is_not_described_as_caught_up() {
+    let mut cluster = Cluster::prepare_apart(3, 1, &Backend::Raftrs, "");
+    for id in cluster.ids() {
+        cluster.node(id).start();
+    }
+    cluster.wait_ready();
+    let standby = cluster.controller() % 3 + 1;
+    cluster.node(standby).kill();
+    let at = cluster.node(4).address();
+    let output = kafka_tool(QUORUM, &["--bootstrap-server", &at, "describe", "--replication"], "");
+    let row = output.stdout.lines().find(|line| line.split_whitespace().next() == Some(&standby.to_string()));
+    let times: Vec<&str> = row.expect("the voter").split_whitespace().skip(4).take(2).collect();
+    assert_eq!(times[0], times[1], "the last fetch and the last catch-up in {output:?}");
+}
+
 #[test]
 fn a_log_level_changes_without_a_restart() {
     let mut cluster = Cluster::start(1, &Backend::Raftrs);

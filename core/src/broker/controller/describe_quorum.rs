@@ -25,6 +25,8 @@ use crate::{
 
 /// Kafka's usual name of the controller listener; tools display it.
 const LISTENER: &str = "CONTROLLER";
+/// A replica that lacks more entries is not caught up. Fewer may be in flight.
+const LAG_MAX: u64 = 100;
 
 /// Tagged field of the response: the change of the voters that is in progress, as text. Kafka's tools ignore it.
 pub const TAG_CHANGE: i32 = 10_000;
@@ -150,11 +152,14 @@ impl Quorum<'_> {
         let since = age.and_then(|age| i64::try_from(age.as_millis()).ok()).map(|age| self.now_ms - age);
         let at = if here { self.now_ms } else { since.unwrap_or(-1) };
         let problem = peer.and_then(|peer| peer.problem.as_ref());
+        // An idle log has no new entries, so a replica that has stopped may have no lag: only its last contact shows it.
+        let is_catching_up = problem.is_none()
+            && end.is_some_and(|end| self.status.committed.0.saturating_sub(end.0) > LAG_MAX);
         let problem = problem.map(|problem| (TAG_PROBLEM, Bytes::copy_from_slice(problem.as_bytes())));
         let directory = self.image.brokers.get(&node).and_then(|broker| broker.directories.first());
         state
             .with_last_fetch_timestamp(at)
-            .with_last_caught_up_timestamp(if end == Some(self.status.committed) { self.now_ms } else { at })
+            .with_last_caught_up_timestamp(if is_catching_up { -1 } else { at })
             .with_replica_directory_id(directory.map_or(Uuid::nil(), |directory| directory.0))
             .with_unknown_tagged_fields(problem.into_iter().collect())
     }

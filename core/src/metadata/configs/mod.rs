@@ -233,10 +233,13 @@ pub fn broker_setting(image: &Image, node: NodeId, file: &Configs, key: &'static
     if let Some((value, source)) = found {
         return Setting { value: Some(value), source, name: key.name };
     }
-    if key.name == "quorate.durability" {
-        let replicated = settings::cluster_durability(image) == DurabilityLevel::Replicated;
-        let value = Some(if replicated { "replicated" } else { "synced" }.to_owned());
-        return Setting { value, source: Source::DynamicCluster, name: key.name };
+    if key.name == "quorate.durability" && settings::cluster_durability(image) == DurabilityLevel::Replicated
+    {
+        return Setting {
+            value: Some("replicated".to_owned()),
+            source: Source::DynamicCluster,
+            name: key.name,
+        };
     }
     default(key)
 }
