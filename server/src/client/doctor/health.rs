@@ -114,7 +114,9 @@ pub(super) async fn partitions(cluster: &mut ClusterClient) -> Checked {
     for topic in &mut topics {
         for partition in &mut topic.partitions {
             let adding = adding.get(&(topic.name.clone(), partition.index));
-            partition.replicas.retain(|node| adding.is_none_or(|adding| !adding.contains(node)));
+            for nodes in [&mut partition.replicas, &mut partition.offline] {
+                nodes.retain(|node| adding.is_none_or(|adding| !adding.contains(node)));
+            }
         }
     }
     let mut under_replicated = Vec::new();
@@ -170,20 +172,24 @@ async fn read_sole_leaders(cluster: &mut ClusterClient) -> Result<(), AttemptErr
 
 fn restore_leader(partition: &PartitionDescription) -> String {
     const SEE: &str = "see 'Partitions without a leader' in docs/operations.md";
-    if partition.offline.is_empty() {
-        return format!("its brokers are running, but each may lack records: {SEE}");
+    let stopped: Vec<String> = partition.offline.iter().map(i32::to_string).collect();
+    match stopped.as_slice() {
+        [] => format!("its brokers are running, but each may lack records: {SEE}"),
+        [node] => format!("start broker {node}; if it is running, check its log; if it is lost, {SEE}"),
+        _ => format!(
+            "start brokers {}; /readyz names those that can lead; if they are lost, {SEE}",
+            stopped.join(" and ")
+        ),
     }
-    format!("{}; if it is lost, {SEE}", start_one(partition.offline.iter()))
 }
 
 fn restore_replicas(partition: &PartitionDescription) -> String {
-    let start = start_one(partition.replicas.iter().filter(|node| !partition.isr.contains(node)));
-    format!("{start}, and that it reaches the inter-broker listener of broker {}", partition.leader)
-}
-
-fn start_one<'a>(nodes: impl Iterator<Item = &'a i32>) -> String {
-    let nodes: Vec<String> = nodes.map(i32::to_string).collect();
-    format!("start broker {}; if it is running, check its log", nodes.join(" or "))
+    let missing = partition.replicas.iter().filter(|node| !partition.isr.contains(node));
+    format!(
+        "start broker {}; if it is running, check its log, and that it reaches the inter-broker listener of broker {}",
+        missing.map(i32::to_string).collect::<Vec<_>>().join(" or "),
+        partition.leader
+    )
 }
 
 async fn min_isr(cluster: &mut ClusterClient, topic: &str) -> Result<usize, AttemptError> {

@@ -72,6 +72,11 @@ async fn list_groups(cluster: &mut ClusterClient) -> Result<BTreeMap<String, Lis
         }
         groups.extend(response.groups.into_iter().map(|group| (group.group_id.to_string(), group)));
     }
+    if offsets.iter().flat_map(|topic| &topic.partitions).any(|partition| partition.leader < 0) {
+        errorln!(
+            "quorate: groups may be missing: a partition of {CONSUMER_OFFSETS} has no leader; run 'quorate doctor'"
+        );
+    }
     Ok(groups)
 }
 

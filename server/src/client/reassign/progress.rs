@@ -12,6 +12,8 @@ use crate::{
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Limits the work of each poll.
+const EXAMINED_TOPICS_MAX: usize = 10_000;
 
 /// Waits until no reassignment is in progress, and prints changes of the progress.
 pub(super) async fn wait(cluster: &mut ClusterClient) -> Result<(), String> {
@@ -36,11 +38,11 @@ async fn progress(cluster: &mut ClusterClient) -> Result<Option<String>, Attempt
     let involved = ongoing.iter().flat_map(|one| one.from.iter().chain(&one.to));
     let stopped: BTreeSet<i32> = involved.copied().filter(|node| !running.contains(node)).collect();
     let mut progress = format!("{} in progress", plural(ongoing.len(), "reassignment"));
-    if stopped.is_empty() {
-        return Ok(Some(progress));
+    if !stopped.is_empty() {
+        progress += &format!("; not running: broker {}", list(&stopped));
     }
-    progress += &format!("; not running: broker {}", list(&stopped));
-    let topics = cluster.topics(None, false).await?;
+    let names: BTreeSet<_> = ongoing.iter().map(|one| &one.topic).collect();
+    let topics = cluster.existing_topics(names.into_iter().take(EXAMINED_TOPICS_MAX)).await?;
     let topics: BTreeMap<_, _> = topics.iter().map(|topic| (&topic.name, &topic.partitions)).collect();
     let described = ongoing
         .iter()
@@ -58,11 +60,15 @@ async fn progress(cluster: &mut ClusterClient) -> Result<Option<String>, Attempt
 fn missing_leader(one: &Move, partition: &PartitionDescription, stopped: &BTreeSet<i32>) -> Option<String> {
     let Move { topic, index, from, .. } = one;
     let sources: Vec<_> = from.iter().filter(|node| stopped.contains(node)).collect();
-    (partition.leader < 0 && !partition.lacks_listener && !sources.is_empty()).then(|| {
+    (partition.leader < 0 && !partition.lacks_listener).then(|| {
+        let start = if sources.is_empty() {
+            String::new()
+        } else {
+            format!("start a broker that /readyz names for it (stopped: {}), or ", list(sources))
+        };
         format!(
-            "{topic}-{index} has no leader to copy from: start broker {}, or accept the loss of records with \
-             'kafka-leader-election.sh --bootstrap-server HOST:PORT --election-type unclean --topic {topic} --partition {index}'",
-            list(sources)
+            "{topic}-{index} has no leader to copy from: {start}accept the loss of records with \
+             'kafka-leader-election.sh --bootstrap-server HOST:PORT --election-type unclean --topic {topic} --partition {index}'"
         )
     })
 }
@@ -98,7 +104,8 @@ mod tests {
             let stopped = stopped.iter().copied().collect();
             missing_leader(&one, &partition, &stopped).or_else(|| missing_target(&one, &partition, &stopped))
         };
-        assert!(remedy(-1, &[], &[4]).unwrap().contains("start broker 4, or accept the loss"));
+        assert!(remedy(-1, &[], &[4]).unwrap().contains("(stopped: 4), or accept the loss"));
+        assert!(remedy(-1, &[], &[]).unwrap().contains("to copy from: accept the loss"));
         assert!(remedy(1, &[1], &[4, 5]).unwrap().contains("waits for broker 5"));
         assert!(remedy(4, &[4], &[1]).unwrap().contains("waits for broker 1"));
         assert_eq!(remedy(4, &[4], &[5]), None);
