@@ -114,9 +114,7 @@ pub(super) async fn partitions(cluster: &mut ClusterClient) -> Checked {
     for topic in &mut topics {
         for partition in &mut topic.partitions {
             let adding = adding.get(&(topic.name.clone(), partition.index));
-            for nodes in [&mut partition.replicas, &mut partition.offline] {
-                nodes.retain(|node| adding.is_none_or(|adding| !adding.contains(node)));
-            }
+            partition.replicas.retain(|node| adding.is_none_or(|adding| !adding.contains(node)));
         }
     }
     let mut under_replicated = Vec::new();
@@ -176,10 +174,7 @@ fn restore_leader(partition: &PartitionDescription) -> String {
     match stopped.as_slice() {
         [] => format!("its brokers are running, but each may lack records: {SEE}"),
         [node] => format!("start broker {node}; if it is running, check its log; if it is lost, {SEE}"),
-        _ => format!(
-            "start brokers {}; /readyz names those that can lead; if they are lost, {SEE}",
-            stopped.join(" and ")
-        ),
+        _ => format!("start brokers {}; if they are lost, {SEE}", stopped.join(" and ")),
     }
 }
 

@@ -58,13 +58,14 @@ async fn progress(cluster: &mut ClusterClient) -> Result<Option<String>, Attempt
 }
 
 fn missing_leader(one: &Move, partition: &PartitionDescription, stopped: &BTreeSet<i32>) -> Option<String> {
-    let Move { topic, index, from, .. } = one;
-    let sources: Vec<_> = from.iter().filter(|node| stopped.contains(node)).collect();
+    let Move { topic, index, .. } = one;
+    // A replica that is being added may have led already.
+    let sources: Vec<_> = partition.replicas.iter().filter(|node| stopped.contains(node)).collect();
     (partition.leader < 0 && !partition.lacks_listener).then(|| {
         let start = if sources.is_empty() {
             String::new()
         } else {
-            format!("start a broker that /readyz names for it (stopped: {}), or ", list(sources))
+            format!("start its stopped brokers ({}), or, if they are lost, ", list(sources))
         };
         format!(
             "{topic}-{index} has no leader to copy from: {start}accept the loss of records with \
@@ -104,7 +105,8 @@ mod tests {
             let stopped = stopped.iter().copied().collect();
             missing_leader(&one, &partition, &stopped).or_else(|| missing_target(&one, &partition, &stopped))
         };
-        assert!(remedy(-1, &[], &[4]).unwrap().contains("(stopped: 4), or accept the loss"));
+        assert!(remedy(-1, &[], &[4]).unwrap().contains("start its stopped brokers (4), or"));
+        assert!(remedy(-1, &[], &[1]).unwrap().contains("start its stopped brokers (1), or"));
         assert!(remedy(-1, &[], &[]).unwrap().contains("to copy from: accept the loss"));
         assert!(remedy(1, &[1], &[4, 5]).unwrap().contains("waits for broker 5"));
         assert!(remedy(4, &[4], &[1]).unwrap().contains("waits for broker 1"));
