@@ -21,7 +21,7 @@ use std::{
     str::FromStr,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
@@ -85,6 +85,7 @@ pub struct Broker {
     log_cleaner: LogCleaner,
     image: ArcSwap<Image>,
     applied: watch::Sender<ApplyProgress>,
+    has_joined: AtomicBool,
     consensus: OnceLock<Arc<dyn ConsensusHandle>>,
     bound: OnceLock<BoundListeners>,
     storage_state: OnceLock<StorageState>,
@@ -185,6 +186,7 @@ impl Broker {
             log_cleaner,
             image: ArcSwap::default(),
             applied: watch::Sender::new(ApplyProgress::default()),
+            has_joined: AtomicBool::default(),
             consensus: OnceLock::new(),
             bound: OnceLock::new(),
             storage_state: OnceLock::new(),
@@ -229,6 +231,12 @@ impl Broker {
     #[must_use]
     pub fn is_image_loaded(&self) -> bool {
         self.image().bootstrap.is_some()
+    }
+
+    /// True from the first image in which this process is an unfenced broker. Earlier images may be as old as the last stop.
+    #[must_use]
+    pub fn has_joined(&self) -> bool {
+        self.has_joined.load(Ordering::Acquire)
     }
 
     /// The last applied entry. [`Broker::image`] is at least as new.
@@ -398,7 +406,10 @@ impl Broker {
     /// Publishes a newer image. Waiting tasks are woken once it is visible.
     pub(crate) fn publish(&self, image: Arc<Image>) {
         let applied = image.applied();
+        let registered = image.brokers.get(&self.node());
+        let is_unfenced = registered.is_some_and(|own| own.incarnation == self.incarnation && !own.fenced);
         self.image.store(image);
+        self.has_joined.fetch_or(is_unfenced, Ordering::Release);
         self.applied.send_replace(applied);
     }
 }

@@ -5,10 +5,11 @@ use tokio::io::AsyncWriteExt as _;
 
 use super::super::{
     Handlers,
-    testing::{LIMITS, Peer, broker, framed},
+    testing::{Bench, LIMITS, Peer, broker, framed},
 };
 use crate::{
     broker::{Broker, BrokerConfig},
+    metadata::image::DurabilityLevel,
     protocol::{
         apis::{ApiKey, PRODUCE_ADVERTISED_MIN},
         bodies::{
@@ -147,21 +148,11 @@ async fn an_unsupported_request_closes_the_connection() {
     }
 }
 
-#[tokio::test]
-async fn before_the_image_is_loaded_named_topics_will_have_a_leader() {
-    let handlers = Handlers::with_limits(broker(), LIMITS);
-    let mut peer = Peer::connect(&handlers, "PLAINTEXT");
-    for version in 0..=13 {
-        let topic = MetadataRequestTopic::default().with_name(Some(topic_name("t")));
-        let response = peer.call(&MetadataRequest::default().with_topics(Some(vec![topic])), version).await;
-        assert_eq!(response.topics[0].error_code, ErrorCode::LEADER_NOT_AVAILABLE.0, "v{version}");
-    }
-}
-
 #[tokio::test(start_paused = true)]
-async fn before_the_image_is_loaded_a_request_for_all_topics_is_delayed_and_then_closed() {
+async fn before_the_image_is_loaded_metadata_is_delayed_and_then_closed() {
     let handlers = Handlers::with_limits(broker(), LIMITS);
-    for (version, topics) in [(0, Some(vec![])), (1, None), (13, None)] {
+    let named = vec![MetadataRequestTopic::default().with_name(Some(topic_name("t")))];
+    for (version, topics) in [(0, Some(vec![])), (1, None), (13, None), (13, Some(named))] {
         let mut peer = Peer::connect(&handlers, "PLAINTEXT");
         let mut body = bytes::BytesMut::new();
         let request = MetadataRequest::default().with_topics(topics);
@@ -225,8 +216,8 @@ async fn an_idle_connection_stays_open_without_an_idle_timeout() {
 
 #[tokio::test]
 async fn describe_cluster_requires_the_broker_endpoint_type() {
-    let handlers = Handlers::with_limits(broker(), LIMITS);
-    let mut peer = Peer::connect(&handlers, "PLAINTEXT");
+    let bench = Bench::new(DurabilityLevel::Synced, &[1]);
+    let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
     for (kind, error) in [
         (1, ErrorCode::NONE),
         (2, ErrorCode::MISMATCHED_ENDPOINT_TYPE),

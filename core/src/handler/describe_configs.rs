@@ -54,7 +54,6 @@ fn respond(handlers: &Handlers, request: &Request, requested: DescribeConfigsReq
         image: &image,
         node: handlers.broker.node(),
         file: &handlers.broker.config.file,
-        loaded: handlers.broker.is_image_loaded(),
         synonyms: requested.include_synonyms,
         documentation: requested.include_documentation && request.version >= 3,
         types: request.version >= 3,
@@ -74,7 +73,6 @@ struct Describer<'a> {
     image: &'a Image,
     node: NodeId,
     file: &'a Configs,
-    loaded: bool,
     synonyms: bool,
     documentation: bool,
     types: bool,
@@ -119,12 +117,7 @@ impl Describer<'_> {
             return Err((ErrorCode::INVALID_TOPIC_EXCEPTION, format!("'{name}' is not a valid topic name")));
         }
         let Some(topic) = self.image.topic(name) else {
-            let error = if self.loaded {
-                ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
-            } else {
-                ErrorCode::LEADER_NOT_AVAILABLE
-            };
-            return Err((error, format!("there is no topic '{name}'")));
+            return Err((ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, format!("there is no topic '{name}'")));
         };
         Ok(topic_keys()
             .filter(|key| !is_internal_key(key) || topic.configs.contains_key(key.name))

@@ -1,16 +1,22 @@
 //! Tests of requests that describe the cluster, in every version.
 
+use std::time::Duration;
+
+use uuid::Uuid;
+
 use super::{
     Handlers,
     testing::{Bench, LIMITS, Peer, broker},
 };
 use crate::{
+    ids::NodeId,
     metadata::{
         Image,
         configs::{Configs, Source, topic_keys},
-        image::DurabilityLevel,
+        image::{BrokerRegistration, DurabilityLevel},
     },
     protocol::{
+        apis::ApiKey,
         bodies::{
             DescribeClusterRequest, DescribeConfigsRequest, DescribeQuorumRequest,
             DescribeTopicPartitionsRequest, InitProducerIdRequest, ListOffsetsRequest, MetadataRequest,
@@ -48,7 +54,7 @@ async fn metadata_names_brokers_by_the_listener_of_the_request() {
             assert_eq!(leaders, [1, 2]);
             let [first, _] = &topic.partitions[..] else { panic!("two partitions") };
             assert_eq!(first.leader_epoch, if version >= 7 { 3 } else { -1 });
-            assert_eq!(topic.topic_id, if version >= 10 { bench.topic.0 } else { uuid::Uuid::nil() });
+            assert_eq!(topic.topic_id, if version >= 10 { bench.topic.0 } else { Uuid::nil() });
             assert_eq!(response.controller_id.0, if version >= 1 { 1 } else { -1 });
             assert_eq!(response.cluster_id.is_some(), version >= 2);
         }
@@ -62,7 +68,7 @@ async fn metadata_finds_topics_by_id_and_reports_unknown_ones() {
     let by_id = |id| MetadataRequestTopic::default().with_name(None).with_topic_id(id);
     let by_name = |name: &str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
     let topics =
-        vec![by_id(bench.topic.0), by_id(uuid::Uuid::from_bytes([9; 16])), by_name("none"), by_name("a/b")];
+        vec![by_id(bench.topic.0), by_id(Uuid::from_bytes([9; 16])), by_name("none"), by_name("a/b")];
     let requested =
         MetadataRequest::default().with_topics(Some(topics)).with_allow_auto_topic_creation(false);
     let response = peer.call(&requested, 13).await;
@@ -263,6 +269,30 @@ async fn before_the_image_is_loaded_requests_get_the_startup_responses() {
     let requested = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
     let response = peer.call(&requested, 10).await;
     assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER.0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_image_of_an_earlier_process_is_not_described() {
+    let stale = bench().handlers.broker.image_arc();
+    let restarted = Handlers::with_limits(broker(), LIMITS);
+    let with_own = |incarnation, topics: &Image| {
+        let mut image = Image { names: topics.names.clone(), ..Image::clone(&stale) };
+        let own = BrokerRegistration { incarnation, ..BrokerRegistration::clone(&stale.brokers[&NodeId(1)]) };
+        image.brokers.insert(NodeId(1), own.into());
+        image.into()
+    };
+    restarted.broker.publish(with_own(Uuid::nil(), &Image::default()));
+    let mut peer = Peer::connect(&restarted, "PLAINTEXT");
+    peer.send(ApiKey::METADATA, 0, 1, &[0; 4]).await;
+    assert_eq!(peer.receive().await, None);
+
+    let (mut peer, all) =
+        (Peer::connect(&restarted, "PLAINTEXT"), MetadataRequest::default().with_topics(None));
+    let joins = async {
+        restarted.broker.runtime.clock.sleep(Duration::from_secs(1)).await;
+        restarted.broker.publish(with_own(restarted.broker.incarnation, &stale));
+    };
+    assert_eq!(tokio::join!(peer.call(&all, 12), joins).0.topics.len(), 1);
 }
 
 #[tokio::test]

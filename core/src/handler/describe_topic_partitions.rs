@@ -51,7 +51,7 @@ pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response,
             Some(topic) => page.add(&image, topic, skip),
             // A topic that was deleted between two pages is not an error.
             None if name == first_name && every => {}
-            None => page.add_unknown(name, handlers.broker.is_image_loaded()),
+            None => page.add_unknown(name),
         }
         if page.next.is_some() {
             break;
@@ -102,11 +102,11 @@ impl Page {
         );
     }
 
-    fn add_unknown(&mut self, name: &str, loaded: bool) {
-        let error = match (metadata::is_topic_name(name), loaded) {
-            (false, _) => ErrorCode::INVALID_TOPIC_EXCEPTION,
-            (true, true) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-            (true, false) => ErrorCode::LEADER_NOT_AVAILABLE,
+    fn add_unknown(&mut self, name: &str) {
+        let error = if metadata::is_topic_name(name) {
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+        } else {
+            ErrorCode::INVALID_TOPIC_EXCEPTION
         };
         self.topics
             .push(failed(name, error).with_topic_authorized_operations(authorized_operations::topic(true)));
@@ -123,11 +123,9 @@ fn failed(name: &str, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic 
 fn described(image: &Image, partition: &Partition, index: i32) -> DescribeTopicPartitionsResponsePartition {
     let alive = |node: &NodeId| image.brokers.get(node).is_some_and(|broker| !broker.fenced);
     let ids = |nodes: &[NodeId]| -> Vec<BrokerId> { nodes.iter().map(|node| node.0.into()).collect() };
-    let led = alive(&partition.leader);
-    let error = if led { ErrorCode::NONE } else { ErrorCode::LEADER_NOT_AVAILABLE };
-    let leader = if led { partition.leader } else { NodeId::NONE };
+    // Unlike in Metadata, a partition without a leader has no error.
+    let leader = if alive(&partition.leader) { partition.leader } else { NodeId::NONE };
     DescribeTopicPartitionsResponsePartition::default()
-        .with_error_code(error.0)
         .with_partition_index(index)
         .with_leader_id(leader.0.into())
         .with_leader_epoch(partition.leader_epoch.0)

@@ -1,7 +1,7 @@
 //! Metadata: the brokers, and the topics with their partitions' leaders (KIP-516 for topic ids, KIP-951 for leader
 //! epochs).
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
     Handlers, authorized_operations,
@@ -26,10 +26,6 @@ use crate::{
     },
 };
 
-/// Limits the wait for the metadata image after a start, if a client requests all topics. An empty response would
-/// make a consumer with a pattern drop its subscription.
-const IMAGE_WAIT_MAX: Duration = Duration::from_secs(5);
-
 /// With more partitions in the cluster, a request for all topics is served by another thread.
 const INLINE_PARTITIONS_MAX: usize = 2000;
 
@@ -49,23 +45,12 @@ pub(super) fn begin(
     if request.version < TOPIC_ID_VERSION_MIN && requested.topics.iter().flatten().any(is_by_id) {
         return Ok(PendingResponse::Ready(request.respond(&invalid(&requested))));
     }
-    let is_for_all = wants_all(&requested, request.version);
-    if handlers.broker.is_image_loaded() && (!is_for_all || is_small(&handlers.broker.image())) {
+    if !wants_all(&requested, request.version) || is_small(&handlers.broker.image()) {
         return Ok(PendingResponse::Ready(respond(handlers, context, &request, requested)));
     }
-    if !is_for_all {
-        return Ok(PendingResponse::Ready(not_loaded(handlers, context, &request, requested)));
-    }
-    let (handlers, context) = (handlers.clone(), context.clone());
-    Ok(PendingResponse::later(async move {
-        let mut applied = handlers.broker.applied();
-        let loaded = applied.wait_for(|_| handlers.broker.is_image_loaded());
-        if !matches!(handlers.broker.runtime.clock.timeout(IMAGE_WAIT_MAX, loaded).await, Ok(Ok(_))) {
-            return Response::Close(CloseReason("the metadata image is not loaded".to_owned()));
-        }
-        let describe = move |handlers: &Arc<Handlers>| respond(handlers, &context, &request, requested);
-        handlers.on_other_thread(ApiKey::METADATA, describe).await
-    }))
+    let context = context.clone();
+    let describe = move |handlers: &Arc<Handlers>| respond(handlers, &context, &request, requested);
+    Ok(PendingResponse::later(handlers.clone().on_other_thread(ApiKey::METADATA, describe)))
 }
 
 fn is_small(image: &Image) -> bool {
@@ -86,23 +71,6 @@ fn invalid(requested: &MetadataRequest) -> MetadataResponse {
 /// Null requests all topics; in version 0, an empty list does.
 fn wants_all(requested: &MetadataRequest, version: i16) -> bool {
     requested.topics.as_ref().is_none_or(|topics| version == 0 && topics.is_empty())
-}
-
-/// The response before the image is loaded: this broker, and topics with a retriable error.
-fn not_loaded(
-    handlers: &Handlers,
-    context: &ConnectionContext,
-    request: &Request,
-    requested: MetadataRequest,
-) -> Response {
-    let image = handlers.broker.image_arc();
-    let topics = requested.topics.unwrap_or_default().into_iter().map(|topic| {
-        let mut described = unknown(&topic, ErrorCode::LEADER_NOT_AVAILABLE);
-        described.topic_id = if request.version >= 10 { topic.topic_id } else { described.topic_id };
-        described
-    });
-    let response = frame(handlers, context, &image).with_topics(topics.collect());
-    request.respond(&response)
 }
 
 fn respond(

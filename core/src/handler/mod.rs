@@ -45,6 +45,7 @@ mod partitions;
 mod produce;
 mod remove_raft_voter;
 mod request;
+mod startup;
 mod telemetry;
 #[cfg(test)]
 mod testing;
@@ -219,6 +220,9 @@ impl Handlers {
             memory,
             timer: timer.ok_or_else(unserved)?,
         };
+        if startup::must_wait(self, context, api.key) {
+            return Ok(startup::wait(self.clone(), context.clone(), request));
+        }
         self.handle(context, request)
     }
 

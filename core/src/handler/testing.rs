@@ -183,7 +183,7 @@ impl Bench {
             isr: nodes,
             ..Partition::default()
         };
-        broker.publish(Arc::new(image(topic, &state, count)));
+        broker.publish(Arc::new(image(broker.incarnation, topic, &state, count)));
         let parts = LogContext {
             disk: broker.runtime.disk.clone(),
             file_cache: FileCache::new(16),
@@ -229,7 +229,7 @@ pub(super) fn apply_state(replica: &Arc<Replica>, state: &Partition) {
 }
 
 /// Two brokers, both alive, and the topic with `count` partitions of one state and one that node 2 leads.
-fn image(topic: TopicId, state: &Partition, count: i32) -> Image {
+fn image(incarnation: Uuid, topic: TopicId, state: &Partition, count: i32) -> Image {
     let mut image = Image {
         index: LogIndex(9),
         bootstrap: Some(BootstrapMetadata {
@@ -249,7 +249,7 @@ fn image(topic: TopicId, state: &Partition, count: i32) -> Image {
         let registered = image::BrokerRegistration {
             node: NodeId(node),
             epoch: BrokerEpoch(i64::from(node) * 100),
-            incarnation: Uuid::from_bytes([u8::try_from(node).unwrap(); 16]),
+            incarnation: if node == 1 { incarnation } else { Uuid::from_bytes([2; 16]) },
             directories: Vec::new(),
             endpoints: vec![endpoint("PLAINTEXT", 9092), endpoint("INTERNAL", 9095)],
             rack: None,

@@ -338,11 +338,13 @@ impl ClusterClient {
         &mut self,
         request: &MetadataRequest,
     ) -> Result<Vec<(String, Result<TopicDescription, ErrorCode>)>, AttemptError> {
-        let response = self.send(request).await?;
-        if response.cluster_id.is_none() {
-            let problem = "the broker has no metadata yet: the cluster is not bootstrapped";
-            return Err(AttemptError::Retriable(problem.to_owned()));
-        }
+        let problem = self.select_broker().await?.problem;
+        let response = self.send(request).await.map_err(|error| match (error, problem) {
+            (AttemptError::Retriable(error), Some(problem)) => AttemptError::Retriable(format!(
+                "{error}; the broker has no metadata without an active controller: {problem}"
+            )),
+            (error, _) => error,
+        })?;
         self.update_endpoints(&response);
         Ok(response.topics.into_iter().map(describe).collect())
     }

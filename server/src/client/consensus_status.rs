@@ -25,10 +25,13 @@ pub(crate) async fn run(cluster: &ClusterArgs, runtime: Runtime) -> Result<(), S
     let mut cluster = ClusterClient::new(cluster, runtime);
     let described = cluster.retry(async |cluster| {
         let quorum = cluster.send(&describe_request()).await?;
-        let brokers = cluster.send(&MetadataRequest::default().with_topics(Some(Vec::new()))).await?;
         // Without an active controller, the reason for that is the status.
         let error = if cluster.has_controller() { AttemptError::Retriable } else { AttemptError::Fatal };
-        describe(&quorum, &brokers, cluster.runtime.clock.wall_ms()).map_err(error)
+        metadata_partition(&quorum).map_err(error)?;
+        let now_ms = cluster.runtime.clock.wall_ms();
+        // It adds only the addresses of observers, and a broker that has not joined sends no response.
+        let brokers = cluster.send(&MetadataRequest::default().with_topics(Some(Vec::new()))).await;
+        describe(&quorum, &brokers.unwrap_or_default(), now_ms).map_err(error)
     });
     output!("{}", described.await?);
     Ok(())

@@ -9,10 +9,7 @@ use quorate_consensus::{
     runtime::Runtime,
 };
 use quorate_core::protocol::{
-    bodies::{
-        InitProducerIdRequest, ListOffsetsRequest, MetadataRequest, list_offsets_request, metadata_request,
-        topic_name,
-    },
+    bodies::{InitProducerIdRequest, ListOffsetsRequest, MetadataRequest, list_offsets_request, topic_name},
     client::{Client, ClientError},
     errors::ErrorCode,
     fetch::{FetchPartition, FetchRequest},
@@ -115,16 +112,6 @@ async fn check_responses_without_controller(address: &str) {
     let runtime = Runtime::real();
     let client = Client::connect(&runtime, address, "test", RESPONSE_TIMEOUT).await.expect("a connection");
     let name = topic_name("some");
-    let one = metadata_request::MetadataRequestTopic::default().with_name(Some(name.clone()));
-    let response =
-        client.call(&MetadataRequest::default().with_topics(Some(vec![one])), RESPONSE_TIMEOUT).await;
-    let response = response.expect("a response to Metadata");
-    let brokers: Vec<String> =
-        response.brokers.iter().map(|broker| format!("{}:{}", broker.host, broker.port)).collect();
-    assert_eq!(brokers, [address], "only this broker");
-    // UNKNOWN_TOPIC_OR_PARTITION would be wrong, as the topic may exist.
-    let errors: Vec<i16> = response.topics.iter().map(|topic| topic.error_code).collect();
-    assert_eq!(errors, [ErrorCode::LEADER_NOT_AVAILABLE.0]);
 
     let topic = TopicRef::Id(TopicId::default());
     let partitions = vec![ProducePartition { topic: topic.clone(), index: 0, records: Some(Bytes::new()) }];
@@ -154,9 +141,9 @@ async fn check_responses_without_controller(address: &str) {
     let response = response.expect("a response to InitProducerId");
     assert_eq!(response.error_code, ErrorCode::COORDINATOR_LOAD_IN_PROGRESS.0);
 
-    // A request for all topics times out: an empty list would be wrong.
-    let all = client.call(&MetadataRequest::default().with_topics(None), RESPONSE_TIMEOUT).await;
-    assert!(matches!(all, Err(ClientError::Closed(_))), "{all:?}");
+    // A response without a cluster id crashes librdkafka.
+    let metadata = client.call(&MetadataRequest::default(), RESPONSE_TIMEOUT).await;
+    assert!(matches!(metadata, Err(ClientError::Closed(_))), "{metadata:?}");
 }
 
 /// Checks the first of three nodes before there is an active controller.

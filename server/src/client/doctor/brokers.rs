@@ -20,7 +20,10 @@ use quorate_core::{
 
 use super::report::{Checked, Passed, Problem};
 use crate::{
-    client::cluster_client::{CLIENT_ID, REQUEST_TIMEOUT, endpoint, topics_request},
+    client::{
+        cluster_client::{CLIENT_ID, REQUEST_TIMEOUT, endpoint, topics_request},
+        describe_quorum::describe_request,
+    },
     plural::plural,
 };
 
@@ -120,20 +123,41 @@ async fn request_api_versions(client: &Client) -> Result<ApiVersionsResponse, Cl
     Ok(bodies::decode_response::<ApiVersionsRequest>(body, 0)?)
 }
 
-pub(super) async fn metadata(client: &Client) -> Checked<MetadataResponse> {
-    let response = request_metadata(client).await.map_err(|error| {
-        Problem::new(error, "use a listener without SASL; if this is one, read the broker's log")
-    })?;
+pub(super) async fn metadata(runtime: &Runtime, client: &Client) -> Checked<MetadataResponse> {
+    let response = match request_metadata(client).await {
+        Ok(response) => response,
+        Err(ClientError::Closed(_)) if responds_to_others(runtime, client.endpoint()).await => {
+            return Err(not_joined("the broker"));
+        }
+        Err(error) => {
+            return Err(Problem::new(
+                error,
+                "use a listener without SASL; if this is one, read the broker's log",
+            ));
+        }
+    };
     match response.cluster_id.as_deref() {
         Some(id) if !response.brokers.is_empty() => {
             Ok(Passed::ok(format!("cluster {id}, {}", plural(response.brokers.len(), "broker")))
                 .with(response))
         }
-        _ => Err(Problem::new(
-            "the broker has not joined a cluster",
-            "start all nodes of controller.quorum.voters; the broker's log names those that it waits for",
-        )),
+        _ => Err(not_joined("the broker")),
     }
+}
+
+/// A broker that has not joined closes the connection after Metadata, as a listener with SASL does after every request.
+async fn responds_to_others(runtime: &Runtime, address: &str) -> bool {
+    let Ok(client) = Client::connect(runtime, address, CLIENT_ID, REQUEST_TIMEOUT).await else {
+        return false;
+    };
+    client.call(&describe_request(), REQUEST_TIMEOUT).await.is_ok()
+}
+
+fn not_joined(broker: &str) -> Problem {
+    Problem::new(
+        format!("{broker} has not joined a cluster since its start"),
+        "start the nodes of controller.quorum.voters, and etcd with consensus=etcd; the broker's log names what it waits for",
+    )
 }
 
 async fn request_metadata(client: &Client) -> Result<MetadataResponse, ClientError> {
@@ -144,14 +168,25 @@ pub(super) async fn addresses(runtime: &Runtime, metadata: &MetadataResponse) ->
     let mut brokers = Vec::new();
     for advertised in &metadata.brokers {
         let (id, address) = (advertised.node_id.0, endpoint(&advertised.host, advertised.port));
-        let broker = identify(runtime, metadata.cluster_id.as_deref(), id, &address).await.map_err(|error| {
-            Problem::new(
-                format!("broker {id} advertises {address}: {error}"),
-                format!("start broker {id}; if it is running, set its advertised.listeners to an address that clients can reach, and check \
-                     that its connections are below max.connections"),
-            )
-        })?;
-        brokers.push(broker);
+        let error = match identify(runtime, metadata.cluster_id.as_deref(), id, &address).await {
+            Ok(broker) => {
+                brokers.push(broker);
+                continue;
+            }
+            Err(error) => error,
+        };
+        if matches!(error.downcast_ref(), Some(ClientError::Closed(_)))
+            && responds_to_others(runtime, &address).await
+        {
+            return Err(not_joined(&format!("broker {id} at {address}")));
+        }
+        return Err(Problem::new(
+            format!("broker {id} advertises {address}: {error}"),
+            format!(
+                "start broker {id}; if it is running, set its advertised.listeners to an address that clients can reach, and check \
+                 that its connections are below max.connections"
+            ),
+        ));
     }
     brokers.sort_by_key(|broker| broker.id);
     let list: Vec<_> =

@@ -27,7 +27,7 @@ pub(super) async fn run(args: &DoctorArgs, runtime: Runtime) -> Result<(), Strin
     let bootstrap_server = args.broker.to_string();
     let client = report("connection", brokers::connect(&runtime, &bootstrap_server).await)?;
     report("protocol", brokers::api_versions(&client).await)?;
-    let metadata = report("metadata", brokers::metadata(&client).await)?;
+    let metadata = report("metadata", brokers::metadata(&runtime, &client).await)?;
     let brokers = report("addresses", brokers::addresses(&runtime, &metadata).await)?;
 
     let mut cluster = ClusterClient::new(&ClusterArgs { bootstrap_server, timeout: args.timeout }, runtime);
