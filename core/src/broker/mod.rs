@@ -85,6 +85,7 @@ pub struct Broker {
     log_cleaner: LogCleaner,
     image: ArcSwap<Image>,
     applied: watch::Sender<ApplyProgress>,
+    image_loaded_at: OnceLock<Moment>,
     has_joined: AtomicBool,
     consensus: OnceLock<Arc<dyn ConsensusHandle>>,
     bound: OnceLock<BoundListeners>,
@@ -186,6 +187,7 @@ impl Broker {
             log_cleaner,
             image: ArcSwap::default(),
             applied: watch::Sender::new(ApplyProgress::default()),
+            image_loaded_at: OnceLock::new(),
             has_joined: AtomicBool::default(),
             consensus: OnceLock::new(),
             bound: OnceLock::new(),
@@ -233,9 +235,13 @@ impl Broker {
         self.image().bootstrap.is_some()
     }
 
+    /// The time since which [`Broker::is_image_loaded`] is true.
+    pub(crate) fn image_loaded_at(&self) -> Option<Moment> {
+        self.image_loaded_at.get().copied()
+    }
+
     /// True from the first image in which this process is an unfenced broker. Earlier images may be as old as the last stop.
-    #[must_use]
-    pub fn has_joined(&self) -> bool {
+    pub(crate) fn has_joined(&self) -> bool {
         self.has_joined.load(Ordering::Acquire)
     }
 
@@ -410,6 +416,9 @@ impl Broker {
         let is_unfenced = registered.is_some_and(|own| own.incarnation == self.incarnation && !own.fenced);
         self.image.store(image);
         self.has_joined.fetch_or(is_unfenced, Ordering::Release);
+        if self.is_image_loaded() {
+            self.image_loaded_at.get_or_init(|| self.runtime.clock.now());
+        }
         self.applied.send_replace(applied);
     }
 }

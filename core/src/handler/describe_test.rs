@@ -16,7 +16,6 @@ use crate::{
         image::{BrokerRegistration, DurabilityLevel},
     },
     protocol::{
-        apis::ApiKey,
         bodies::{
             DescribeClusterRequest, DescribeConfigsRequest, DescribeQuorumRequest,
             DescribeTopicPartitionsRequest, InitProducerIdRequest, ListOffsetsRequest, MetadataRequest,
@@ -272,27 +271,26 @@ async fn before_the_image_is_loaded_requests_get_the_startup_responses() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_image_of_an_earlier_process_is_not_described() {
-    let stale = bench().handlers.broker.image_arc();
-    let restarted = Handlers::with_limits(broker(), LIMITS);
-    let with_own = |incarnation, topics: &Image| {
-        let mut image = Image { names: topics.names.clone(), ..Image::clone(&stale) };
-        let own = BrokerRegistration { incarnation, ..BrokerRegistration::clone(&stale.brokers[&NodeId(1)]) };
+async fn the_image_of_an_earlier_process_is_described_only_if_the_broker_cannot_join() {
+    let current = bench().handlers.broker.image_arc();
+    let image = |incarnation, topics: &Image| {
+        let mut image = Image { names: topics.names.clone(), ..Image::clone(&current) };
+        let own =
+            BrokerRegistration { incarnation, ..BrokerRegistration::clone(&current.brokers[&NodeId(1)]) };
         image.brokers.insert(NodeId(1), own.into());
         image.into()
     };
-    restarted.broker.publish(with_own(Uuid::nil(), &Image::default()));
-    let mut peer = Peer::connect(&restarted, "PLAINTEXT");
-    peer.send(ApiKey::METADATA, 0, 1, &[0; 4]).await;
-    assert_eq!(peer.receive().await, None);
-
-    let (mut peer, all) =
-        (Peer::connect(&restarted, "PLAINTEXT"), MetadataRequest::default().with_topics(None));
-    let joins = async {
-        restarted.broker.runtime.clock.sleep(Duration::from_secs(1)).await;
-        restarted.broker.publish(with_own(restarted.broker.incarnation, &stale));
-    };
-    assert_eq!(tokio::join!(peer.call(&all, 12), joins).0.topics.len(), 1);
+    for (join_s, topics) in [(1, 1), (10, 0)] {
+        let restarted = Handlers::with_limits(broker(), LIMITS);
+        restarted.broker.publish(image(Uuid::nil(), &Image::default()));
+        let (mut peer, all) =
+            (Peer::connect(&restarted, "PLAINTEXT"), MetadataRequest::default().with_topics(None));
+        let joins = async {
+            restarted.broker.runtime.clock.sleep(Duration::from_secs(join_s)).await;
+            restarted.broker.publish(image(restarted.broker.incarnation, &current));
+        };
+        assert_eq!(tokio::join!(peer.call(&all, 12), joins).0.topics.len(), topics);
+    }
 }
 
 #[tokio::test]

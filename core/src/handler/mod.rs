@@ -220,7 +220,7 @@ impl Handlers {
             memory,
             timer: timer.ok_or_else(unserved)?,
         };
-        if startup::must_wait(self, context, api.key) {
+        if startup::must_wait(&self.broker, context, api.key) {
             return Ok(startup::wait(self.clone(), context.clone(), request));
         }
         self.handle(context, request)

@@ -1,7 +1,8 @@
-//! Holds back descriptions of the cluster until the broker has joined it, as Kafka does.
+//! Holds back descriptions of the cluster while the broker joins it.
 //!
 //! Until then the image is empty or as old as the last stop, and these responses cannot say so: a producer would hash its keys
-//! over too few partitions, and a consumer with a pattern would drop its subscription.
+//! over too few partitions, and a consumer with a pattern would drop its subscription. If the broker cannot join, it describes
+//! its last image, so that its clients reach the other brokers during an outage of the consensus.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,12 +10,17 @@ use super::{
     Handlers,
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
-use crate::protocol::apis::{ApiKey, ListenerPurposes};
+use crate::{
+    broker::Broker,
+    protocol::apis::{ApiKey, ListenerPurposes},
+};
 
-/// After this time the connection is closed, so that the client tries another broker.
-const WAIT_MAX: Duration = Duration::from_secs(5);
+/// Without any image, the connection is closed after this time. It is below the request timeouts of most clients.
+const IMAGE_WAIT_MAX: Duration = Duration::from_secs(20);
+/// Counts from the first image. Enough for an election and the end of an earlier session; below the 5 s of kcat.
+const JOIN_WAIT_MAX: Duration = Duration::from_secs(4);
 
-pub(super) fn must_wait(handlers: &Handlers, context: &ConnectionContext, key: ApiKey) -> bool {
+pub(super) fn must_wait(broker: &Broker, context: &ConnectionContext, key: ApiKey) -> bool {
     let describes_image = matches!(
         key,
         ApiKey::METADATA
@@ -23,30 +29,34 @@ pub(super) fn must_wait(handlers: &Handlers, context: &ConnectionContext, key: A
             | ApiKey::DESCRIBE_TOPIC_PARTITIONS
             | ApiKey::LIST_CONFIG_RESOURCES
     );
-    describes_image && !is_ready(handlers, context)
+    describes_image && join_wait(broker, context) != Some(Duration::ZERO)
 }
 
-/// A node that is only a controller never registers as a broker.
-fn is_ready(handlers: &Handlers, context: &ConnectionContext) -> bool {
-    if context.purposes.intersects(ListenerPurposes::CONTROLLER) {
-        handlers.broker.is_image_loaded()
-    } else {
-        handlers.broker.has_joined()
+/// Returns the rest of the wait for the broker to join; `None` without an image.
+fn join_wait(broker: &Broker, context: &ConnectionContext) -> Option<Duration> {
+    let loaded_at = broker.image_loaded_at()?;
+    // A node that is only a controller never registers as a broker.
+    if broker.has_joined() || context.purposes.intersects(ListenerPurposes::CONTROLLER) {
+        return Some(Duration::ZERO);
     }
+    Some(JOIN_WAIT_MAX.saturating_sub(broker.runtime.clock.now().since(loaded_at)))
 }
 
-/// Handles the request when the broker has joined.
+/// Handles the request after the wait.
 pub(super) fn wait(
     handlers: Arc<Handlers>,
     context: Arc<ConnectionContext>,
     request: Request,
 ) -> PendingResponse {
-    PendingResponse::later(async move {
-        let mut applied = handlers.broker.applied();
-        let ready = applied.wait_for(|_| is_ready(&handlers, &context));
-        if !matches!(handlers.broker.runtime.clock.timeout(WAIT_MAX, ready).await, Ok(Ok(_))) {
-            return Response::Close(CloseReason("this node has not joined the cluster yet".to_owned()));
-        }
+    PendingResponse::cancellable(async move {
+        let (broker, mut applied) = (&handlers.broker, handlers.broker.applied());
+        let clock = &broker.runtime.clock;
+        // The state after each wait decides, not its result.
+        drop(clock.timeout(IMAGE_WAIT_MAX, applied.wait_for(|_| broker.image_loaded_at().is_some())).await);
+        let Some(left) = join_wait(broker, &context) else {
+            return Response::Close(CloseReason("the metadata image is not loaded".to_owned()));
+        };
+        drop(clock.timeout(left, applied.wait_for(|_| broker.has_joined())).await);
         match handlers.handle(&context, request) {
             Ok(PendingResponse::Ready(response)) => response,
             Ok(PendingResponse::Waiting { response, .. }) => response.await,

@@ -142,8 +142,8 @@ async fn check_responses_without_controller(address: &str) {
     assert_eq!(response.error_code, ErrorCode::COORDINATOR_LOAD_IN_PROGRESS.0);
 
     // A response without a cluster id crashes librdkafka.
-    let metadata = client.call(&MetadataRequest::default(), RESPONSE_TIMEOUT).await;
-    assert!(matches!(metadata, Err(ClientError::Closed(_))), "{metadata:?}");
+    let metadata = client.call(&MetadataRequest::default(), Duration::from_secs(1)).await;
+    assert!(matches!(metadata, Err(ClientError::Timeout(_))), "{metadata:?}");
 }
 
 /// Checks the first of three nodes before there is an active controller.

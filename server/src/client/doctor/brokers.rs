@@ -126,7 +126,7 @@ async fn request_api_versions(client: &Client) -> Result<ApiVersionsResponse, Cl
 pub(super) async fn metadata(runtime: &Runtime, client: &Client) -> Checked<MetadataResponse> {
     let response = match request_metadata(client).await {
         Ok(response) => response,
-        Err(ClientError::Closed(_)) if responds_to_others(runtime, client.endpoint()).await => {
+        Err(ClientError::Timeout(_)) if responds_to_others(runtime, client.endpoint()).await => {
             return Err(not_joined("the broker"));
         }
         Err(error) => {
@@ -145,7 +145,7 @@ pub(super) async fn metadata(runtime: &Runtime, client: &Client) -> Checked<Meta
     }
 }
 
-/// A broker that has not joined closes the connection after Metadata, as a listener with SASL does after every request.
+/// Tells a broker that holds back Metadata, because it has none, from one that hangs.
 async fn responds_to_others(runtime: &Runtime, address: &str) -> bool {
     let Ok(client) = Client::connect(runtime, address, CLIENT_ID, REQUEST_TIMEOUT).await else {
         return false;
@@ -155,7 +155,7 @@ async fn responds_to_others(runtime: &Runtime, address: &str) -> bool {
 
 fn not_joined(broker: &str) -> Problem {
     Problem::new(
-        format!("{broker} has not joined a cluster since its start"),
+        format!("{broker} has not joined a cluster"),
         "start the nodes of controller.quorum.voters, and etcd with consensus=etcd; the broker's log names what it waits for",
     )
 }
@@ -175,7 +175,7 @@ pub(super) async fn addresses(runtime: &Runtime, metadata: &MetadataResponse) ->
             }
             Err(error) => error,
         };
-        if matches!(error.downcast_ref(), Some(ClientError::Closed(_)))
+        if matches!(error.downcast_ref(), Some(ClientError::Timeout(_)))
             && responds_to_others(runtime, &address).await
         {
             return Err(not_joined(&format!("broker {id} at {address}")));
