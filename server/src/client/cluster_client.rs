@@ -340,9 +340,10 @@ impl ClusterClient {
     ) -> Result<Vec<(String, Result<TopicDescription, ErrorCode>)>, AttemptError> {
         let problem = self.select_broker().await?.problem;
         let response = self.send(request).await.map_err(|error| match (error, problem) {
-            (AttemptError::Retriable(error), Some(problem)) => AttemptError::Retriable(format!(
-                "{error}; the broker has no metadata without an active controller: {problem}"
-            )),
+            // A new broker holds back Metadata, and its response to DescribeQuorum has the reason.
+            (AttemptError::Retriable(error), Some(problem)) if problem != error => {
+                AttemptError::Retriable(format!("{error}; {problem}"))
+            }
             (error, _) => error,
         })?;
         self.update_endpoints(&response);
