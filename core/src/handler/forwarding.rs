@@ -6,10 +6,16 @@ use std::{sync::Arc, time::Duration};
 use super::{
     Handlers,
     request::{CloseReason, ConnectionContext, PendingResponse, Request},
+    startup,
 };
 use crate::{
     broker::{ClientIdentity, ForwardError},
-    protocol::{bodies::RequestBody, primitives::Malformed, response_errors::ResponseErrors},
+    protocol::{
+        apis::{ApiKey, ListenerPurposes},
+        bodies::RequestBody,
+        primitives::Malformed,
+        response_errors::ResponseErrors,
+    },
     runtime::Moment,
 };
 
@@ -59,7 +65,13 @@ where
         Some(timeout_ms) => handlers.deadline(timeout_ms),
         None => broker.runtime.clock.now().plus(broker.config.timings.request),
     };
+    // Forwarded at once, these reach a new controller before it has unfenced any broker, and that error is not retriable.
+    let places_replicas = matches!(request.api.key, ApiKey::CREATE_TOPICS | ApiKey::CREATE_PARTITIONS);
+    let needs_broker = places_replicas && !context.purposes.intersects(ListenerPurposes::CONTROLLER);
     Ok(PendingResponse::later(async move {
+        if needs_broker {
+            startup::wait_until_joined(&broker, deadline.since(broker.runtime.clock.now())).await;
+        }
         let forwarded = broker.forward(&body, &client, deadline).await;
         let response = forwarded.unwrap_or_else(|error| body.error_response(&error));
         request.respond_up_to(&body.downgrade(response, request.version), R::VERSIONS.max)

@@ -51,16 +51,22 @@ pub(super) fn wait(
     PendingResponse::cancellable(async move {
         let (broker, mut applied) = (&handlers.broker, handlers.broker.applied());
         let clock = &broker.runtime.clock;
-        // The state after each wait decides, not its result.
+        // The state after the wait decides, not its result.
         drop(clock.timeout(IMAGE_WAIT_MAX, applied.wait_for(|_| broker.image_loaded_at().is_some())).await);
         let Some(left) = join_wait(broker, &context) else {
             return Response::Close(CloseReason("the metadata image is not loaded".to_owned()));
         };
-        drop(clock.timeout(left, applied.wait_for(|_| broker.has_joined())).await);
+        wait_until_joined(broker, left).await;
         match handlers.handle(&context, request) {
             Ok(PendingResponse::Ready(response)) => response,
             Ok(PendingResponse::Waiting { response, .. }) => response.await,
             Err(reason) => Response::Close(reason),
         }
     })
+}
+
+/// Returns when the broker has joined, or after `timeout`.
+pub(super) async fn wait_until_joined(broker: &Broker, timeout: Duration) {
+    let mut applied = broker.applied();
+    drop(broker.runtime.clock.timeout(timeout, applied.wait_for(|_| broker.has_joined())).await);
 }
