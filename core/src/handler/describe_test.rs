@@ -17,9 +17,10 @@ use crate::{
     },
     protocol::{
         bodies::{
-            DescribeClusterRequest, DescribeConfigsRequest, DescribeQuorumRequest,
+            CreateTopicsRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeQuorumRequest,
             DescribeTopicPartitionsRequest, InitProducerIdRequest, ListOffsetsRequest, MetadataRequest,
             OffsetForLeaderEpochRequest, TransactionalId,
+            create_topics_request::CreatableTopic,
             describe_configs_request::DescribeConfigsResource,
             describe_quorum_request,
             describe_topic_partitions_request::{Cursor, TopicRequest},
@@ -291,6 +292,15 @@ async fn the_image_of_an_earlier_process_is_described_only_if_the_broker_cannot_
         };
         assert_eq!(tokio::join!(peer.call(&all, 12), joins).0.topics.len(), topics);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_has_not_joined_does_not_forward_a_creation() {
+    let mut peer = Peer::connect(&Handlers::with_limits(broker(), LIMITS), "PLAINTEXT");
+    let topic = CreatableTopic::default().with_name(topic_name("t"));
+    let response = peer.call(&CreateTopicsRequest::default().with_topics(vec![topic]), 7).await;
+    assert_eq!(response.topics[0].error_code, ErrorCode::REQUEST_TIMED_OUT.0);
+    assert!(response.topics[0].error_message.as_ref().unwrap().contains("has not joined"));
 }
 
 #[tokio::test]

@@ -72,7 +72,11 @@ where
         if needs_broker {
             startup::wait_until_joined(&broker, deadline.since(broker.runtime.clock.now())).await;
         }
-        let forwarded = broker.forward(&body, &client, deadline).await;
+        let forwarded = if needs_broker && !broker.has_joined() {
+            Err(ForwardError::NotJoined)
+        } else {
+            broker.forward(&body, &client, deadline).await
+        };
         let response = forwarded.unwrap_or_else(|error| body.error_response(&error));
         request.respond_up_to(&body.downgrade(response, request.version), R::VERSIONS.max)
     }))

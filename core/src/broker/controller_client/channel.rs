@@ -36,6 +36,11 @@ pub enum ForwardError {
     /// The request was not sent.
     #[error("no active controller was found in time; an election may be in progress")]
     NoController,
+    /// The request was not sent, because it needs an unfenced broker.
+    #[error(
+        "this broker has not joined the cluster since its start; its /readyz and its log name what it waits for"
+    )]
+    NotJoined,
     /// The request was sent: it may or may not have been applied.
     #[error("no response from the active controller: {0}")]
     Unknown(String),
@@ -50,7 +55,7 @@ impl ForwardError {
     pub fn code(&self) -> ErrorCode {
         match self {
             Self::NoController => ErrorCode::NOT_CONTROLLER,
-            Self::Unknown(_) => ErrorCode::REQUEST_TIMED_OUT,
+            Self::NotJoined | Self::Unknown(_) => ErrorCode::REQUEST_TIMED_OUT,
             Self::Codec(_) => ErrorCode::UNKNOWN_SERVER_ERROR,
         }
     }
