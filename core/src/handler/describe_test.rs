@@ -299,7 +299,7 @@ async fn a_broker_that_has_not_joined_does_not_forward_a_creation() {
     let mut peer = Peer::connect(&Handlers::with_limits(broker(), LIMITS), "PLAINTEXT");
     let topic = CreatableTopic::default().with_name(topic_name("t"));
     let response = peer.call(&CreateTopicsRequest::default().with_topics(vec![topic]), 7).await;
-    assert_eq!(response.topics[0].error_code, ErrorCode::REQUEST_TIMED_OUT.0);
+    assert_eq!(response.topics[0].error_code, ErrorCode::NOT_CONTROLLER.0);
     assert!(response.topics[0].error_message.as_ref().unwrap().contains("has not joined"));
 }
 

@@ -54,8 +54,8 @@ impl ForwardError {
     #[must_use]
     pub fn code(&self) -> ErrorCode {
         match self {
-            Self::NoController => ErrorCode::NOT_CONTROLLER,
-            Self::NotJoined | Self::Unknown(_) => ErrorCode::REQUEST_TIMED_OUT,
+            Self::NoController | Self::NotJoined => ErrorCode::NOT_CONTROLLER,
+            Self::Unknown(_) => ErrorCode::REQUEST_TIMED_OUT,
             Self::Codec(_) => ErrorCode::UNKNOWN_SERVER_ERROR,
         }
     }
