@@ -80,9 +80,10 @@ fn the_failure_of_one_etcd_member_of_three_loses_no_record() {
     members[0].kill();
     let mut cluster = Cluster::start_with(3, &backend, SHORT_LEASE);
     cluster.wait_ready();
-    let failed = members[0].address();
-    let (_, page) = http_get(cluster.node(1).http_port(), "/readyz").unwrap();
-    assert!(page.contains(&failed), "the endpoint of the failed member is reported: {page}");
+    let port = cluster.node(1).http_port();
+    wait_for("the endpoint of the failed member to be reported", TIMEOUT, || {
+        http_get(port, "/readyz").ok()?.1.contains(&members[0].address()).then_some(())
+    });
     cluster.create_topic("always", 3, 3);
     members[0].restart();
     let (rounds, stop) = (AtomicUsize::new(0), AtomicBool::new(false));
@@ -106,7 +107,6 @@ fn the_failure_of_one_etcd_member_of_three_loses_no_record() {
     for round in 0..rounds {
         assert_eq!(consume(&cluster, &format!("round-{round}")), values("during", 20));
     }
-    let port = cluster.node(1).http_port();
     wait_for("all members to be healthy", TIMEOUT, || {
         let (status, page) = http_get(port, "/readyz").ok()?;
         (status == 200 && page.contains("\"missing\":[]")).then_some(())

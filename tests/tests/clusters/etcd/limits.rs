@@ -128,7 +128,9 @@ fn test_quota_warning(release: Release, extra: &str) {
     engine.block_on(async {
         let gone =
             direct.delete("/other/", Some(etcd_client::DeleteOptions::new().with_prefix())).await.unwrap();
-        direct.compact(gone.header().unwrap().revision(), None).await.unwrap();
+        // Without this option the compaction continues after the response, and the defragmentation may precede it.
+        let physical = etcd_client::CompactionOptions::new().with_physical();
+        direct.compact(gone.header().unwrap().revision(), Some(physical)).await.unwrap();
         direct.defragment().await.unwrap();
     });
     wait_for_metrics(&mut cluster, &["warning_percent 0"]);
