@@ -27,7 +27,10 @@ impl Panics {
     }
 
     fn panic_in(&self, entry: &str) {
-        assert_ne!(self.0, entry, "the option `in`");
+        if self.0 == entry {
+            // Skips the panic hook. A test does not capture a library's output, which would hide that of failed tests.
+            std::panic::resume_unwind(Box::new("the option `in`"));
+        }
     }
 }
 

@@ -76,7 +76,7 @@ async fn snapshot(node: &dyn ConsensusHandle) -> Snapshot {
     }
 }
 
-/// Waits for the fatal failure in the status, which is not updated while the library prints the panic.
+/// Waits for the fatal failure in the status, which is updated asynchronously.
 async fn fatal(node: &dyn ConsensusHandle) -> String {
     loop {
         if let Some(fatal) = node.status().fatal {
