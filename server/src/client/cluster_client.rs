@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use futures_util::future::join_all;
 use quorate_consensus::{ids::TopicId, runtime::Runtime};
 use quorate_core::protocol::{
     bodies::{
@@ -25,6 +26,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for the active controller, below that of the request, so that its response arrives in time.
 pub(super) const CONTROLLER_TIMEOUT_MS: i32 = 8000;
+/// How long a broker may lack a topic that another one has, before the next broker is asked.
+const METADATA_LAG_MAX: Duration = Duration::from_secs(3);
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The error of one attempt, with the message for the user.
@@ -271,18 +274,37 @@ impl ClusterClient {
     ) -> Result<Vec<TopicDescription>, AttemptError> {
         let request =
             topics_request(names.map(<[String]>::to_vec)).with_allow_auto_topic_creation(auto_create);
-        let mut descriptions = Vec::new();
-        for (name, described) in self.metadata(&request).await? {
+        let unknown = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+        let deadline = self.runtime.clock.now().plus(METADATA_LAG_MAX);
+        loop {
+            let topics = self.metadata(&request).await?.into_iter();
+            let (name, error) =
+                match topics.map(|(name, topic)| topic.map_err(|error| (name, error))).collect() {
+                    Ok(topics) => return Ok(topics),
+                    Err(failed) => failed,
+                };
             let subject = format!("topic '{name}'");
-            descriptions.push(described.map_err(|error| match error {
-                // Kafka's clients retry this error, as metadata may be stale; a command reports it at once.
-                ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if !auto_create => {
-                    AttemptError::Fatal(error_text(error, &subject, None))
-                }
-                _ => AttemptError::new(error, &subject, None),
-            })?);
+            if error != unknown || auto_create || self.runtime.clock.now() >= deadline {
+                return Err(AttemptError::new(error, &subject, None));
+            }
+            if !self.any_broker_has_topic(&name).await {
+                return Err(AttemptError::Fatal(error_text(error, &subject, None)));
+            }
+            // Either this broker lacks the creation or the other one lacks the deletion, so ask this one again.
+            self.runtime.clock.sleep(RETRY_BACKOFF).await;
         }
-        Ok(descriptions)
+    }
+
+    /// Asks all brokers of the last response to Metadata, and ignores those that do not respond in time.
+    async fn any_broker_has_topic(&self, name: &str) -> bool {
+        const TIMEOUT: Duration = Duration::from_secs(1);
+        let request = topics_request(Some(vec![name.to_owned()]));
+        let responses = self.endpoints.values().map(async |endpoint| {
+            let client = Client::connect(&self.runtime, endpoint, CLIENT_ID, TIMEOUT).await?;
+            client.call(&request, TIMEOUT).await
+        });
+        let mut topics = join_all(responses).await.into_iter().flatten().flat_map(|response| response.topics);
+        topics.any(|topic| topic.error_code == ErrorCode::NONE.0)
     }
 
     /// As [`ClusterClient::topics`], without the topics that do not exist.

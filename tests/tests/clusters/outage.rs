@@ -10,7 +10,8 @@ use quorate_tests::{
     backend::example_plugin_cluster,
     clients::Client,
     cluster::{
-        Backend, Cluster, Output, api_versions, binary, http_get, installed, run, wait_for, wait_within,
+        Backend, Cluster, Output, api_versions, binary, http_get, installed, quorate, run, wait_for,
+        wait_within,
     },
     etcd::EtcdServer,
 };
@@ -275,4 +276,20 @@ mod etcd {
         let etcd = EtcdServer::start();
         super::without_enough_replicas_only_reads_succeed(&Backend::etcd(&etcd.address()));
     }
+}
+
+#[test]
+fn a_command_finds_a_topic_that_its_bootstrap_server_lacks() {
+    let mut cluster = Cluster::prepare_apart(1, 2, &Backend::Raftrs, "");
+    cluster.ids().into_iter().for_each(|id| cluster.node(id).start());
+    cluster.wait_ready();
+    assert_eq!(cluster.node(3).terminate(), Some(0));
+    cluster.create_topic("new", 1, 1);
+    cluster.node(1).kill();
+    cluster.node(3).start();
+    let stale = cluster.node(3).address();
+    let describe = |topic| quorate(&["topic", "describe", topic, "--bootstrap-server", &stale], "");
+    let (new, missing) = (describe("new"), describe("missing"));
+    assert!(new.stdout.contains("leader 2"), "{new:?}");
+    assert!(missing.stderr.contains("unknown topic 'missing'"), "{missing:?}");
 }
