@@ -303,6 +303,18 @@ async fn a_broker_that_has_not_joined_does_not_forward_a_creation() {
     assert!(response.topics[0].error_message.as_ref().unwrap().contains("has not joined"));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_has_not_joined_rejects_init_producer_id_without_waiting() {
+    let handlers = Handlers::with_limits(broker(), LIMITS);
+    let mut image = Image::clone(&bench().handlers.broker.image_arc());
+    image.brokers.remove(&NodeId(1));
+    handlers.broker.publish(image.into());
+    let (clock, mut peer) = (&handlers.broker.runtime.clock, Peer::connect(&handlers, "PLAINTEXT"));
+    let request = InitProducerIdRequest::default().with_transactional_id(None);
+    let response = clock.timeout(Duration::from_secs(1), peer.call(&request, 5)).await.unwrap();
+    assert_eq!(response.error_code, ErrorCode::COORDINATOR_LOAD_IN_PROGRESS.0);
+}
+
 #[tokio::test]
 async fn transactions_have_no_coordinator_yet() {
     let bench = bench();

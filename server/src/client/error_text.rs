@@ -9,6 +9,7 @@ pub(super) const ADD_LISTENER: &str =
 /// Describes an error about `subject`, such as a topic or a group, with the remedy if there is one. `message` is the one in the
 /// broker's response.
 pub(crate) fn error_text(error: ErrorCode, subject: &str, message: Option<&str>) -> String {
+    let message = message.filter(|message| !message.is_empty());
     let known = match error {
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC_ID => {
             format!("unknown {subject}; 'quorate topic list' lists all topics")
@@ -25,7 +26,7 @@ pub(crate) fn error_text(error: ErrorCode, subject: &str, message: Option<&str>)
             "{subject}: fewer in-sync replicas than min.insync.replicas: check that all brokers are running"
         ),
         ErrorCode::REQUEST_TIMED_OUT => format!("{subject}: the request timed out"),
-        ErrorCode::NOT_CONTROLLER => {
+        ErrorCode::NOT_CONTROLLER if message.is_none() => {
             format!("{subject}: no active controller: check that a majority of the controllers is running")
         }
         ErrorCode::OFFSET_OUT_OF_RANGE => format!("{subject}: offset out of range"),
@@ -42,7 +43,7 @@ pub(crate) fn error_text(error: ErrorCode, subject: &str, message: Option<&str>)
         ErrorCode::MESSAGE_TOO_LARGE => format!("{subject}: a record exceeds max.message.bytes"),
         _ => String::new(),
     };
-    match (known.is_empty(), message.filter(|message| !message.is_empty())) {
+    match (known.is_empty(), message) {
         (true, Some(message)) => format!("{subject}: {message}"),
         (true, None) => format!("{subject}: {error}"),
         (false, Some(message)) => format!("{known} ({message})"),
@@ -60,6 +61,7 @@ mod tests {
         assert!(error_text(unknown, "topic 'x'", None).starts_with("unknown topic 'x';"));
         let invalid = ErrorCode::INVALID_REPLICATION_FACTOR;
         assert_eq!(error_text(invalid, "topic 'x'", Some("3 of 1")), "topic 'x': 3 of 1");
+        assert_eq!(error_text(ErrorCode::NOT_CONTROLLER, "topic 'x'", Some("cause")), "topic 'x': cause");
         assert!(error_text(ErrorCode(-77), "topic 'x'", None).contains("-77"));
     }
 }

@@ -31,6 +31,11 @@ pub(super) fn printable(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { char::REPLACEMENT_CHARACTER } else { c }).collect()
 }
 
+/// Formats node ids for a cell: `1,2,3`.
+pub(super) fn list<'a>(nodes: impl IntoIterator<Item = &'a i32>) -> String {
+    nodes.into_iter().map(i32::to_string).collect::<Vec<_>>().join(",")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -9,7 +9,10 @@ use quorate_core::protocol::{
     errors::ErrorCode,
 };
 
-use super::cluster_client::{AttemptError, CONTROLLER_TIMEOUT_MS, ClusterClient, TopicDescription};
+use super::{
+    cluster_client::{AttemptError, CONTROLLER_TIMEOUT_MS, ClusterClient, TopicDescription},
+    table::list,
+};
 use crate::{
     cli::{TopicCommand, TopicCreateArgs, TopicDescribeArgs},
     plural::plural,
@@ -49,17 +52,22 @@ async fn create(args: &TopicCreateArgs, mut cluster: ClusterClient) -> Result<()
         .with_replication_factor(args.replication_factor.unwrap_or(-1))
         .with_configs(configs);
     let timeout_ms = i32::try_from(args.cluster.timeout.saturating_mul(1000)).unwrap_or(i32::MAX);
-    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(timeout_ms);
+    let request = CreateTopicsRequest::default()
+        .with_topics(vec![topic])
+        .with_timeout_ms(timeout_ms.min(CONTROLLER_TIMEOUT_MS));
+    let mut has_timed_out = false;
     let subject = format!("topic '{}'", args.topic);
     let created = cluster.retry(async |cluster| {
-        let may_have_created = cluster.lost_responses > 0;
+        let may_have_created = has_timed_out || cluster.lost_responses > 0;
         let response = cluster.send_to_controller(&request).await?;
         let result = response
             .topics
             .into_iter()
             .next()
             .ok_or_else(|| AttemptError::Fatal(format!("{subject}: missing in the response")))?;
-        match ErrorCode(result.error_code) {
+        let code = ErrorCode(result.error_code);
+        has_timed_out |= code == ErrorCode::REQUEST_TIMED_OUT;
+        match code {
             ErrorCode::NONE => Ok(Some((result.num_partitions, result.replication_factor))),
             ErrorCode::TOPIC_ALREADY_EXISTS if may_have_created => Ok(None),
             error => Err(AttemptError::new(error, &subject, result.error_message.as_deref())),
@@ -111,7 +119,6 @@ async fn describe(args: &TopicDescribeArgs, mut cluster: ClusterClient) -> Resul
 }
 
 fn description(topic: &TopicDescription, adding: impl Fn(i32) -> Vec<i32>) -> String {
-    let list = |nodes: &[i32]| nodes.iter().map(i32::to_string).collect::<Vec<String>>().join(",");
     let replication = topic
         .partitions
         .first()

@@ -181,3 +181,30 @@ impl Quorum<'_> {
 fn offset(last: LogIndex) -> i64 {
     i64::try_from(last.0).unwrap_or(i64::MAX)
 }
+
+#[cfg(test)]
+mod tests {
+    use quorate_consensus::Peer;
+
+    use super::*;
+
+    #[test]
+    fn a_voter_was_last_caught_up_at_its_last_contact_unless_it_runs_and_lags() {
+        let last_caught_up = |lag: u64, problem: Option<&str>| {
+            let peer = Peer {
+                node: Some(NodeId(2)),
+                endpoint: "b:9093".to_owned(),
+                contact_age: Some(Duration::from_secs(3)),
+                matched: Some(LogIndex(1000 - lag)),
+                problem: problem.map(str::to_owned),
+            };
+            let status = &Status { committed: LogIndex(1000), peers: vec![peer], ..Status::default() };
+            let (node, image, sessions) = (NodeId(1), &Image::default(), BTreeMap::new());
+            let quorum = Quorum { leader: None, node, now_ms: 10_000, image, status, sessions };
+            quorum.replica(NodeId(2), node).last_caught_up_timestamp
+        };
+        assert_eq!(last_caught_up(LAG_MAX, None), 7000);
+        assert_eq!(last_caught_up(LAG_MAX + 1, None), -1);
+        assert_eq!(last_caught_up(LAG_MAX + 1, Some("unreachable")), 7000);
+    }
+}

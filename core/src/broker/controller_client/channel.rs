@@ -34,7 +34,7 @@ pub enum ControllerLocation {
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum ForwardError {
     /// The request was not sent.
-    #[error("no active controller was found in time; an election may be in progress")]
+    #[error("no active controller was found in time; check that a majority of the controllers is running")]
     NoController,
     /// The request was not sent, because it needs an unfenced broker.
     #[error(

@@ -5,9 +5,12 @@ use std::{
     time::Duration,
 };
 
-use super::{Move, report::list, requests};
+use super::{Move, requests};
 use crate::{
-    client::cluster_client::{AttemptError, ClusterClient, PartitionDescription},
+    client::{
+        cluster_client::{AttemptError, ClusterClient, PartitionDescription},
+        table::list,
+    },
     plural::plural,
 };
 

@@ -6,14 +6,13 @@ use super::{
     Move,
     planner::{Assignments, Brokers},
 };
-use crate::{client::table::table, plural::plural};
+use crate::{
+    client::table::{list, table},
+    plural::plural,
+};
 
 /// A difference between two brokers' preferred leaders of a topic that rounding explains.
 const LEADER_DIFFERENCE_MAX: usize = 2;
-
-pub(super) fn list<'a>(nodes: impl IntoIterator<Item = &'a i32>) -> String {
-    nodes.into_iter().map(i32::to_string).collect::<Vec<_>>().join(",")
-}
 
 /// Formats the replicas and preferred leaders of each broker before and after the plan.
 pub(super) fn loads_table(brokers: &Brokers, original: &Assignments, planned: &Assignments) -> String {
