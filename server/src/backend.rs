@@ -95,6 +95,7 @@ pub(crate) struct BackendContext<'a> {
     /// The id of the directory with the backend's files.
     pub(crate) directory_id: DirectoryId,
     /// The generation of the metadata log in the log directories.
+    #[cfg_attr(not(feature = "etcd"), expect(dead_code, reason = "only etcd has generations"))]
     pub(crate) generation: u64,
     pub(crate) peers: PeerConnections,
 }

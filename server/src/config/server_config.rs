@@ -92,6 +92,7 @@ impl ServerConfig {
     }
 
     /// The `host:port` at which other nodes connect to this controller; `None` if the node is no controller.
+    #[cfg(feature = "etcd")]
     pub(crate) fn controller_endpoint(&self) -> Option<String> {
         let own = self.voters.get(&self.node);
         let listener =
