@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{RequestError, place};
 use crate::{
-    ids::{NodeId, TopicId},
+    ids::{NodeId, PartitionId, TopicId},
     metadata::{
         Command, Image,
         command::{Assignment, ConfigEntry, CreatePartitions, CreateTopic, DeleteTopic},
@@ -246,7 +246,7 @@ impl TopicPlanner<'_> {
         })
     }
 
-    /// Returns the replicas of `additional` partitions of a topic, as many for each as the existing ones have.
+    /// Returns the replicas of `additional` partitions of a topic, as many for each as partition 0 has after its reassignment.
     fn additional_partitions(
         &self,
         topic: &Topic,
@@ -254,7 +254,10 @@ impl TopicPlanner<'_> {
         additional: usize,
         assignments: Option<&[Vec<NodeId>]>,
     ) -> Result<Vec<Nodes>, RequestError> {
-        let replicas = topic.partition(0).map_or(1, |partition| partition.replication_factor());
+        let replicas = match self.image.reassignments.get(&PartitionId { topic: topic.id, index: 0 }) {
+            Some(reassignment) => reassignment.target.len(),
+            None => topic.partition(0).map_or(1, |partition| partition.replicas.len()),
+        };
         let Some(assignments) = assignments else {
             return self.place_replicas(additional, replicas);
         };

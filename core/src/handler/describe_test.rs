@@ -281,7 +281,7 @@ async fn the_image_of_an_earlier_process_is_described_only_if_the_broker_cannot_
         image.brokers.insert(NodeId(1), own.into());
         image.into()
     };
-    for (join_s, topics) in [(1, 1), (10, 0)] {
+    for (join_s, topics, controller) in [(1, 1, 1), (10, 0, 2)] {
         let restarted = Handlers::with_limits(broker(), LIMITS);
         restarted.broker.publish(image(Uuid::nil(), &Image::default()));
         let (mut peer, all) =
@@ -290,7 +290,8 @@ async fn the_image_of_an_earlier_process_is_described_only_if_the_broker_cannot_
             restarted.broker.runtime.clock.sleep(Duration::from_secs(join_s)).await;
             restarted.broker.publish(image(restarted.broker.incarnation, &current));
         };
-        assert_eq!(tokio::join!(peer.call(&all, 12), joins).0.topics.len(), topics);
+        let response = tokio::join!(peer.call(&all, 12), joins).0;
+        assert_eq!((response.topics.len(), response.controller_id.0), (topics, controller));
     }
 }
 

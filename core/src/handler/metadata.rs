@@ -176,11 +176,18 @@ pub(super) fn reachable(handlers: &Handlers, image: &Image, listener: &str, fenc
     brokers
 }
 
-/// The node to which clients send admin requests: any broker, since each forwards them. This one is preferred.
+/// The node to which clients send admin requests: any broker, since each forwards them. This one is preferred once it has
+/// joined. Until then it has no producer ids, which kafkajs requests here, and its image may list stopped brokers as running.
 pub(super) fn admin_target(handlers: &Handlers, brokers: &[Reachable]) -> NodeId {
     let own = handlers.broker.node();
-    let mut live = brokers.iter().filter(|broker| !broker.fenced).map(|broker| broker.node);
-    if live.clone().any(|node| node == own) { own } else { live.next().unwrap_or(NodeId::NONE) }
+    let mut live: Vec<NodeId> =
+        brokers.iter().filter(|broker| !broker.fenced).map(|broker| broker.node).collect();
+    if live.contains(&own) && (handlers.broker.has_joined() || live.len() == 1) {
+        return own;
+    }
+    live.retain(|node| *node != own);
+    let index = handlers.broker.runtime.rng.below(live.len() as u64);
+    usize::try_from(index).ok().and_then(|index| live.get(index).copied()).unwrap_or(NodeId::NONE)
 }
 
 /// The response for a topic with an error.
