@@ -1,6 +1,9 @@
 //! The connections of a command to a cluster: selects a broker, finds partition leaders, and retries until a timeout.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use quorate_consensus::{ids::TopicId, runtime::Runtime};
@@ -26,8 +29,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for the active controller, below that of the request, so that its response arrives in time.
 pub(super) const CONTROLLER_TIMEOUT_MS: i32 = 8000;
-/// How long a broker may lack a topic that another one has, before the next broker is asked.
-const METADATA_LAG_MAX: Duration = Duration::from_secs(3);
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The error of one attempt, with the message for the user.
@@ -62,6 +63,8 @@ pub(crate) struct ClusterClient {
     connections: BTreeMap<String, Client>,
     /// The brokers in the last response to Metadata.
     endpoints: BTreeMap<i32, String>,
+    /// The topics that this command has requested by name and found.
+    described_topics: BTreeSet<String>,
     /// The broker for all requests that any broker can answer, until an attempt fails.
     selected: Option<SelectedBroker>,
 }
@@ -115,6 +118,7 @@ impl ClusterClient {
             timeout: Duration::from_secs(cluster.timeout),
             connections: BTreeMap::new(),
             endpoints: BTreeMap::new(),
+            described_topics: BTreeSet::new(),
             selected: None,
         }
     }
@@ -263,7 +267,7 @@ impl ClusterClient {
     }
 
     /// Describes the named topics, or all topics. With `auto_create`, the broker creates a missing one if
-    /// `auto.create.topics.enable` is set.
+    /// `auto.create.topics.enable` is set. Waits while the brokers disagree on whether a topic exists.
     ///
     /// # Errors
     /// [`AttemptError`], also for the error of a single topic.
@@ -274,23 +278,36 @@ impl ClusterClient {
     ) -> Result<Vec<TopicDescription>, AttemptError> {
         let request =
             topics_request(names.map(<[String]>::to_vec)).with_allow_auto_topic_creation(auto_create);
-        let unknown = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
-        let deadline = self.runtime.clock.now().plus(METADATA_LAG_MAX);
+        let deadline = self.runtime.clock.now().plus(self.timeout);
         loop {
             let topics = self.metadata(&request).await?.into_iter();
             let (name, error) =
                 match topics.map(|(name, topic)| topic.map_err(|error| (name, error))).collect() {
-                    Ok(topics) => return Ok(topics),
+                    Ok(topics) => {
+                        self.described_topics.extend(names.into_iter().flatten().cloned());
+                        return Ok(topics);
+                    }
                     Err(failed) => failed,
                 };
             let subject = format!("topic '{name}'");
-            if error != unknown || auto_create || self.runtime.clock.now() >= deadline {
+            if error != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION || auto_create {
                 return Err(AttemptError::new(error, &subject, None));
             }
             if !self.any_broker_has_topic(&name).await {
                 return Err(AttemptError::Fatal(error_text(error, &subject, None)));
             }
-            // Either this broker lacks the creation or the other one lacks the deletion, so ask this one again.
+            let problem = format!(
+                "only some brokers have {subject}: check that a majority of the controllers is running, and that all \
+                 brokers reach them"
+            );
+            if self.described_topics.contains(&name) {
+                return Err(AttemptError::Retriable(problem));
+            }
+            if self.runtime.clock.now() >= deadline {
+                return Err(AttemptError::Fatal(problem));
+            }
+            // Another broker may only lack the deletion, so this is no failed attempt that moves on to the next one.
+            self.selected = None;
             self.runtime.clock.sleep(RETRY_BACKOFF).await;
         }
     }

@@ -116,11 +116,12 @@ struct Producer {
 
 impl Producer {
     async fn write(&mut self, records: Vec<NewRecord>) -> Result<(), String> {
+        let name = self.topic.clone();
+        let topic = self.cluster.retry(async |cluster| cluster.topic(&name, true).await).await?;
+        // After Metadata, so that a retry can ask brokers that are no bootstrap servers.
         if self.producer.is_none() {
             self.producer = Some(self.allocate_producer_id().await?);
         }
-        let name = self.topic.clone();
-        let topic = self.cluster.retry(async |cluster| cluster.topic(&name, true).await).await?;
         let count = topic.partitions.len();
         if let Some(partition) =
             self.partition.filter(|partition| usize::try_from(*partition).is_ok_and(|p| p >= count))
@@ -150,11 +151,13 @@ impl Producer {
         let request = request.with_producer_id((-1).into()).with_producer_epoch(-1);
         let allocated = self.cluster.retry(async |cluster| {
             let response = cluster.send(&request).await?;
-            let error = ErrorCode(response.error_code);
-            if error.is_none() {
-                Ok((ProducerId(response.producer_id.0), response.producer_epoch))
-            } else {
-                Err(AttemptError::new(error, "a producer id", None))
+            match ErrorCode(response.error_code) {
+                ErrorCode::NONE => Ok((ProducerId(response.producer_id.0), response.producer_epoch)),
+                ErrorCode::COORDINATOR_LOAD_IN_PROGRESS => Err(AttemptError::Retriable(
+                    "the broker has no producer ids: check that a majority of the controllers is running"
+                        .to_owned(),
+                )),
+                error => Err(AttemptError::new(error, "a producer id", None)),
             }
         });
         allocated.await

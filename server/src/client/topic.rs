@@ -55,25 +55,10 @@ async fn create(args: &TopicCreateArgs, mut cluster: ClusterClient) -> Result<()
     let request = CreateTopicsRequest::default()
         .with_topics(vec![topic])
         .with_timeout_ms(timeout_ms.min(CONTROLLER_TIMEOUT_MS));
-    let mut has_timed_out = false;
     let subject = format!("topic '{}'", args.topic);
-    let created = cluster.retry(async |cluster| {
-        let may_have_created = has_timed_out || cluster.lost_responses > 0;
-        let response = cluster.send_to_controller(&request).await?;
-        let result = response
-            .topics
-            .into_iter()
-            .next()
-            .ok_or_else(|| AttemptError::Fatal(format!("{subject}: missing in the response")))?;
-        let code = ErrorCode(result.error_code);
-        has_timed_out |= code == ErrorCode::REQUEST_TIMED_OUT;
-        match code {
-            ErrorCode::NONE => Ok(Some((result.num_partitions, result.replication_factor))),
-            ErrorCode::TOPIC_ALREADY_EXISTS if may_have_created => Ok(None),
-            error => Err(AttemptError::new(error, &subject, result.error_message.as_deref())),
-        }
-    });
-    match created.await? {
+    // Without this, a topic that exists after a timeout might be an older one.
+    send_creation(&mut cluster, &request.clone().with_validate_only(true), &subject).await?;
+    match send_creation(&mut cluster, &request, &subject).await? {
         Some((partitions, replication)) => {
             let partitions = plural(partitions, "partition");
             outputln!("created {subject}: {partitions}, replication factor {replication}");
@@ -81,6 +66,30 @@ async fn create(args: &TopicCreateArgs, mut cluster: ClusterClient) -> Result<()
         None => outputln!("created {subject}"),
     }
     Ok(())
+}
+
+/// Returns the number of partitions and the replication factor; `None` if an attempt without a result has created the topic.
+async fn send_creation(
+    cluster: &mut ClusterClient,
+    request: &CreateTopicsRequest,
+    subject: &str,
+) -> Result<Option<(i32, i16)>, String> {
+    let (lost_before, mut has_timed_out) = (cluster.lost_responses, false);
+    let created = cluster.retry(async |cluster| {
+        let may_have_created =
+            !request.validate_only && (has_timed_out || cluster.lost_responses > lost_before);
+        let result = cluster.send_to_controller(request).await?.topics.pop();
+        let result =
+            result.ok_or_else(|| AttemptError::Fatal(format!("{subject}: missing in the response")))?;
+        let code = ErrorCode(result.error_code);
+        has_timed_out |= code == ErrorCode::REQUEST_TIMED_OUT;
+        match code {
+            ErrorCode::NONE => Ok(Some((result.num_partitions, result.replication_factor))),
+            ErrorCode::TOPIC_ALREADY_EXISTS if may_have_created => Ok(None),
+            error => Err(AttemptError::new(error, subject, result.error_message.as_deref())),
+        }
+    });
+    created.await
 }
 
 /// Deletes by id, so that a retry cannot delete a topic that was created again.

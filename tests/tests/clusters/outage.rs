@@ -279,7 +279,7 @@ mod etcd {
 }
 
 #[test]
-fn a_command_finds_a_topic_that_its_bootstrap_server_lacks() {
+fn a_command_waits_for_a_topic_that_only_its_bootstrap_server_lacks() {
     let mut cluster = Cluster::prepare_apart(1, 2, &Backend::Raftrs, "");
     cluster.ids().into_iter().for_each(|id| cluster.node(id).start());
     cluster.wait_ready();
@@ -288,8 +288,15 @@ fn a_command_finds_a_topic_that_its_bootstrap_server_lacks() {
     cluster.node(1).kill();
     cluster.node(3).start();
     let stale = cluster.node(3).address();
-    let describe = |topic| quorate(&["topic", "describe", topic, "--bootstrap-server", &stale], "");
-    let (new, missing) = (describe("new"), describe("missing"));
-    assert!(new.stdout.contains("leader 2"), "{new:?}");
-    assert!(missing.stderr.contains("unknown topic 'missing'"), "{missing:?}");
+    let describe = |topic, seconds| {
+        quorate(&["topic", "describe", topic, "--bootstrap-server", &stale, "--timeout", seconds], "")
+    };
+    wait_for("the restarted broker", TIMEOUT, || {
+        describe("missing", "30").stderr.contains("unknown topic 'missing'").then_some(())
+    });
+    let disputed = describe("new", "1");
+    assert!(disputed.stderr.contains("only some brokers have topic 'new'"), "{disputed:?}");
+    cluster.node(1).start();
+    let found = describe("new", "30");
+    assert!(found.stdout.contains("replicas 2"), "{found:?}");
 }
