@@ -36,13 +36,13 @@ pub(crate) async fn run(broker: Arc<Broker>) {
     let mut applied = broker.applied();
     loop {
         let before = start_progress(&broker);
+        let mut location = broker.controller_location.subscribe();
         let pause = tokio::select! { biased;
             () = broker.runtime.tasks.stopping() => return,
             pause = session.step() => pause,
         };
         let Some(pause) = pause else { return };
         let mut wants_shutdown = broker.wants_shutdown.subscribe();
-        let mut location = broker.controller_location.subscribe();
         tokio::select! { biased;
             () = broker.runtime.tasks.stopping() => return,
             () = broker.runtime.clock.sleep(pause) => {}

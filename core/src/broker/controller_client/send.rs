@@ -64,7 +64,11 @@ impl Broker {
                 ControllerLocation::Unknown => continue,
                 ControllerLocation::Local { epoch } => self.serve_locally(epoch, &request, deadline).await?,
                 ControllerLocation::Remote { epoch, node, endpoint } => {
-                    match self.connect(channel, runtime, epoch, node, &endpoint).await {
+                    let connected = tokio::select! { biased;
+                        connected = self.connect(channel, runtime, epoch, node, &endpoint) => connected,
+                        () = self.controller_changed(epoch, true) => continue,
+                    };
+                    match connected {
                         Ok(client) => {
                             let sent = self.exchange(&client, epoch, &request, is_idempotent, deadline).await;
                             sent.inspect_err(|_| channel.remove(&client))

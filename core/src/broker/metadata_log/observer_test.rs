@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use crate::{
-    broker::cluster_test::{SimulatedCluster, live},
+    broker::{
+        ControllerLocation,
+        cluster_test::{SimulatedCluster, live},
+    },
     ids::NodeId,
 };
 
@@ -43,4 +46,34 @@ async fn an_observer_learns_and_remembers_voters_that_its_file_does_not_name() {
     cluster.until("the observer is fenced", |image| live(image) == 2).await;
     cluster.start(5).await;
     cluster.until("it finds the others", |image| live(image) == 3).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_observer_soon_finds_the_successor_of_a_controller_that_hangs() {
+    // The observer reads from node 1. The failovers vary the controller, the delay the phase of the long poll.
+    for (failovers, delay_ms) in (0..2).flat_map(|count| [0, 200, 400].map(|delay_ms| (count, delay_ms))) {
+        let mut cluster = SimulatedCluster::of_three().await;
+        for _ in 0..failovers {
+            let controller = cluster.controller();
+            cluster.kill(controller);
+            cluster.until("it is fenced", |image| live(image) == 2).await;
+            cluster.start(controller).await;
+            cluster.until("it is unfenced", |image| live(image) == 3).await;
+        }
+        cluster.start(4).await;
+        cluster.until("the observer is in", |image| live(image) == 4).await;
+        cluster.clock.sleep(Duration::from_millis(delay_ms)).await;
+        let (hung, epoch) = cluster.consensus.leader().unwrap();
+        cluster.consensus.cut(hung);
+        cluster.cut(hung.0);
+        cluster.network.cut(&format!("node{hung}"), "node4");
+        (1..=3).map(NodeId).for_each(|node| cluster.consensus.suspect(node));
+        let mut location = cluster.broker(4).controller_location.subscribe();
+        let is_next = |at: &_| matches!(at, ControllerLocation::Remote { epoch: now, .. } if *now > epoch);
+        let voter = cluster.broker(hung.0 % 3 + 1);
+        voter.applied().wait_for(|_| voter.image().epoch > epoch).await.unwrap();
+        let found =
+            cluster.clock.timeout(Duration::from_millis(600), location.wait_for(is_next)).await.is_ok();
+        assert!(found, "node {hung} hangs after {delay_ms} ms");
+    }
 }

@@ -17,12 +17,17 @@ use crate::{
 
 /// Time that a voter waits for the next entry before it responds.
 const LONG_POLL_WAIT: Duration = Duration::from_millis(500);
-/// Time after that in which the response must arrive.
+/// As [`LONG_POLL_WAIT`], for the first request to a voter: its response may name a new leader without any new entry.
+const FIRST_POLL_WAIT: Duration = Duration::from_millis(100);
+/// Time after the long poll in which the response must arrive.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1000);
 /// Timeout of a request for a chunk of a snapshot.
 const CHUNK_TIMEOUT: Duration = Duration::from_millis(5000);
 /// Pause before the next voter is tried.
 const NEXT_VOTER_DELAY: Duration = Duration::from_millis(100);
+/// Time after which a connection attempt is raced by one to the next voter (as in RFC 8305). Waiting for a former leader that
+/// hangs would use up the broker's session at the new one.
+const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(200);
 /// Bytes of entries per response.
 const RESPONSE_BYTES: u32 = 1 << 20;
 
@@ -70,11 +75,12 @@ impl CommittedTail {
 
     /// Fetches the next entries from a voter. An error is the reason to try another voter.
     async fn fetch(&mut self) -> Result<(), String> {
+        let wait = if self.client.is_some() { LONG_POLL_WAIT } else { FIRST_POLL_WAIT };
         let (node, client) = self.connect().await?;
         let request = ObserveRequest {
             after: self.after,
             max_bytes: RESPONSE_BYTES,
-            wait_ms: u32::try_from(LONG_POLL_WAIT.as_millis()).unwrap_or_default(),
+            wait_ms: u32::try_from(wait.as_millis()).unwrap_or_default(),
             chunk: None,
         };
         let response = self.shared.observe(&client, &request, LONG_POLL_WAIT + RESPONSE_TIMEOUT).await;
@@ -107,18 +113,25 @@ impl CommittedTail {
         if let Some((node, client)) = self.client.clone().filter(|(_, client)| !client.is_closed()) {
             return Ok((node, client));
         }
-        let Some((node, endpoint)) = self.shared.next_voter() else {
+        let Some((first, second)) = self.shared.next_voters() else {
             return Err("no other controller is known".to_owned());
         };
-        let connected = async {
-            let client =
-                Client::connect(&self.shared.runtime, &endpoint, "quorate", RESPONSE_TIMEOUT).await?;
-            client.hello(&self.shared.hello, RESPONSE_TIMEOUT).await?;
-            Ok::<_, ClientError>(client)
+        let shared = &self.shared;
+        let later = async {
+            let (node, endpoint) = second?;
+            shared.runtime.clock.sleep(CONNECTION_ATTEMPT_DELAY).await;
+            Some((node, connect(shared, &endpoint).await.ok()?))
         };
-        let client = connected.await.map_err(|error| self.shared.failed(node, &error.to_string()))?;
-        self.client = Some((node, client.clone()));
-        Ok((node, client))
+        let connected = tokio::select! { biased;
+            client = connect(shared, &first.1) => {
+                (first.0, client.map_err(|error| shared.failed(first.0, &error.to_string()))?)
+            }
+            Some(connected) = later => {
+                shared.failed(first.0, &format!("no response within {} ms", CONNECTION_ATTEMPT_DELAY.as_millis()));
+                connected
+            }
+        };
+        Ok(self.client.insert(connected).clone())
     }
 
     /// Stops this observer if the voter's log belongs to another cluster or generation.
@@ -167,6 +180,12 @@ impl CommittedTail {
         // During an election, another voter may already know the next leader.
         response.leader.map(|_| ()).ok_or_else(|| format!("node {node} knows no leader"))
     }
+}
+
+async fn connect(shared: &Shared, endpoint: &str) -> Result<Client, ClientError> {
+    let client = Client::connect(&shared.runtime, endpoint, "quorate", RESPONSE_TIMEOUT).await?;
+    client.hello(&shared.hello, RESPONSE_TIMEOUT).await?;
+    Ok(client)
 }
 
 /// Fetches the chunks of a snapshot from the voter that offered it.

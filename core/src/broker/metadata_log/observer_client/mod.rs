@@ -155,6 +155,9 @@ impl Consensus for Observer {
     }
 }
 
+/// A voter and its controller listener.
+type Voter = (NodeId, String);
+
 struct Shared {
     runtime: Runtime,
     hello: HelloRequest,
@@ -308,9 +311,9 @@ impl Shared {
         Ok(ObserveResponse::decode(&body)?)
     }
 
-    /// The next voter to try, round robin over the current voters and the configured ones. The same node may have
-    /// different endpoints in the two lists.
-    fn next_voter(&self) -> Option<(NodeId, String)> {
+    /// The next voter to try and the one after it, round robin over the current voters and the configured ones. The same node
+    /// may have different endpoints in the two lists.
+    fn next_voters(&self) -> Option<(Voter, Option<Voter>)> {
         let mut state = self.state.lock();
         let configured =
             self.configured.iter().filter(|(node, endpoint)| state.voters.get(node) != Some(endpoint));
@@ -318,7 +321,8 @@ impl Shared {
         let others: Vec<_> = others.map(|(node, endpoint)| (*node, endpoint.clone())).collect();
         let next = state.next_voter.checked_rem(others.len())?;
         state.next_voter = state.next_voter.wrapping_add(1);
-        others.into_iter().nth(next)
+        let mut voters = others.iter().cycle().skip(next).take(others.len()).cloned();
+        Some((voters.next()?, voters.next()))
     }
 
     /// Records the error because of which another voter is tried.
