@@ -270,7 +270,7 @@ pub(crate) struct ProduceArgs {
     /// The partition [default: by the hash of the key, as Kafka's clients do, or round robin without a key]
     #[arg(long, value_name = "P", value_parser = clap::value_parser!(i32).range(0..))]
     pub(crate) partition: Option<i32>,
-    /// The acknowledgements to wait for: all in-sync replicas, or 1, the leader only
+    /// The acknowledgements to wait for: all in-sync replicas, or 1, the leader only; a retry may then duplicate records
     #[arg(long, default_value = "all", value_parser = ["all", "1"])]
     pub(crate) acks: String,
     /// The compression codec

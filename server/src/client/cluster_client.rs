@@ -202,8 +202,7 @@ impl ClusterClient {
     ) -> Result<T, AttemptError> {
         result.map_err(|error| {
             self.lost_responses += 1;
-            self.connections.remove(client.endpoint());
-            self.selected = None;
+            self.detach(client);
             match error {
                 ClientError::Encode(_) | ClientError::Malformed(_) | ClientError::Refused { .. } => {
                     AttemptError::Fatal(error.to_string())
@@ -211,6 +210,12 @@ impl ClusterClient {
                 _ => AttemptError::Retriable(error.to_string()),
             }
         })
+    }
+
+    /// Stops using the connection of `client` for further requests.
+    pub(super) fn detach(&mut self, client: &Client) {
+        self.connections.remove(client.endpoint());
+        self.selected = None;
     }
 
     /// Connects to `host:port`, or returns the open connection.

@@ -41,6 +41,10 @@ pub(crate) fn error_text(error: ErrorCode, subject: &str, message: Option<&str>)
         ErrorCode::COORDINATOR_LOAD_IN_PROGRESS => format!("{subject}: its coordinator is loading"),
         ErrorCode::INVALID_GROUP_ID => format!("{subject}: the group id is empty"),
         ErrorCode::MESSAGE_TOO_LARGE => format!("{subject}: a record exceeds max.message.bytes"),
+        ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER => format!(
+            "{subject} has lost acknowledged records, as in an unclean election: check with 'quorate consume' which \
+             remain"
+        ),
         _ => String::new(),
     };
     match (known.is_empty(), message) {

@@ -1,4 +1,4 @@
-//! `quorate produce`: writes records with an idempotent producer.
+//! `quorate produce`: writes records. As in Kafka, the producer is idempotent only with `acks=all`.
 
 use std::{
     collections::BTreeMap,
@@ -20,6 +20,7 @@ use tokio::sync::mpsc;
 
 use super::{
     cluster_client::{AttemptError, ClusterClient, REQUEST_TIMEOUT},
+    error_text::error_text,
     partitioner::partition_of,
 };
 use crate::{cli::ProduceArgs, plural::plural};
@@ -28,8 +29,19 @@ use crate::{cli::ProduceArgs, plural::plural};
 const LINES_MAX: usize = 1024;
 /// Keeps a batch of ordinary lines well below the default `max.message.bytes`.
 const BATCH_RECORDS_MAX: usize = 512;
-/// Half of the default `max.message.bytes`. A longer line has its own batch.
+/// A batch is full from this size on: half of the default `max.message.bytes`. One that the broker finds too large is split.
 const BATCH_BYTES_MAX: usize = 512 << 10;
+
+/// The name and the value of a record header.
+type Header = (Vec<u8>, Option<Vec<u8>>);
+
+/// The result of sending a batch.
+enum Appended {
+    /// With the offset of the first record.
+    At(i64),
+    /// With the message for the user.
+    TooLarge(String),
+}
 
 /// Writes the records and prints their offsets.
 ///
@@ -49,12 +61,25 @@ pub(crate) async fn run(args: &ProduceArgs, runtime: Runtime) -> Result<(), Stri
         writes: 0,
         written: BTreeMap::new(),
     };
-    let headers = headers?;
+    let outcome = write_input(&mut producer, args, &headers?).await;
+    producer.report();
+    let written: u64 = producer.written.values().map(|(.., count)| count).sum();
+    match outcome {
+        Ok(()) if written == 0 => outputln!("no records written: standard input is empty"),
+        Ok(()) => {}
+        Err(problem) if written == 0 => return Err(problem),
+        Err(problem) => return Err(format!("{problem}; the input is acknowledged up to line {written}")),
+    }
+    Ok(())
+}
+
+/// Writes `--value`, or the lines of standard input in their order.
+async fn write_input(producer: &mut Producer, args: &ProduceArgs, headers: &[Header]) -> Result<(), String> {
     let record = |value: Vec<u8>, timestamp| NewRecord {
         timestamp,
         key: args.key.as_ref().map(|key| key.clone().into_bytes()),
         value: Some(value),
-        headers: headers.clone(),
+        headers: headers.to_vec(),
     };
     if let Some(value) = &args.value {
         let now = producer.cluster.runtime.clock.wall_ms();
@@ -76,11 +101,10 @@ pub(crate) async fn run(args: &ProduceArgs, runtime: Runtime) -> Result<(), Stri
             producer.write(records).await?;
         }
     }
-    producer.report();
     Ok(())
 }
 
-fn parse_header(text: &str) -> Result<(Vec<u8>, Option<Vec<u8>>), String> {
+fn parse_header(text: &str) -> Result<Header, String> {
     let (name, value) = text.split_once('=').ok_or_else(|| format!("--header '{text}' is not name=value"))?;
     Ok((name.as_bytes().to_vec(), Some(value.as_bytes().to_vec())))
 }
@@ -115,11 +139,12 @@ struct Producer {
 }
 
 impl Producer {
+    /// Writes records, which all have the same key, to one partition.
     async fn write(&mut self, records: Vec<NewRecord>) -> Result<(), String> {
         let name = self.topic.clone();
         let topic = self.cluster.retry(async |cluster| cluster.topic(&name, true).await).await?;
         // After Metadata, so that a retry can ask brokers that are no bootstrap servers.
-        if self.producer.is_none() {
+        if self.producer.is_none() && self.acks == -1 {
             self.producer = Some(self.allocate_producer_id().await?);
         }
         let count = topic.partitions.len();
@@ -128,18 +153,23 @@ impl Producer {
         {
             return Err(format!("topic '{name}' has no partition {partition}; it has {count}, from 0"));
         }
-        let mut batches: BTreeMap<i32, Vec<NewRecord>> = BTreeMap::new();
-        for record in records {
-            let chosen = match (&record.key, self.partition) {
-                (_, Some(partition)) => partition,
-                (Some(key), None) => i32::try_from(partition_of(key, count)).unwrap_or(0),
-                (None, None) => i32::try_from(self.writes.checked_rem(count).unwrap_or(0)).unwrap_or(0),
-            };
-            batches.entry(chosen).or_default().push(record);
-        }
+        let partition = match (self.partition, records.first().and_then(|record| record.key.as_ref())) {
+            (Some(partition), _) => partition,
+            (None, Some(key)) => i32::try_from(partition_of(key, count)).unwrap_or(0),
+            (None, None) => i32::try_from(self.writes.checked_rem(count).unwrap_or(0)).unwrap_or(0),
+        };
         self.writes = self.writes.wrapping_add(1);
-        for (partition, records) in batches {
-            self.write_batch(partition, &records).await?;
+        // The next batch is the last element.
+        let mut batches = vec![records.as_slice()];
+        while let Some(batch) = batches.pop() {
+            match self.write_batch(partition, batch).await? {
+                Appended::At(_) => {}
+                Appended::TooLarge(problem) if batch.len() == 1 => return Err(problem),
+                Appended::TooLarge(_) => {
+                    let (first, second) = batch.split_at(batch.len() / 2);
+                    batches.extend([second, first]);
+                }
+            }
         }
         Ok(())
     }
@@ -163,28 +193,28 @@ impl Producer {
         allocated.await
     }
 
-    async fn write_batch(&mut self, partition: i32, records: &[NewRecord]) -> Result<(), String> {
+    async fn write_batch(&mut self, partition: i32, records: &[NewRecord]) -> Result<Appended, String> {
         let sequence = self.sequences.get(&partition).copied().unwrap_or(0);
-        let (id, epoch) = self.producer.unwrap_or((ProducerId(-1), -1));
-        let builder = BatchBuilder::new(self.compression).producer(id, epoch, sequence);
+        let mut builder = BatchBuilder::new(self.compression);
+        if let Some((id, epoch)) = self.producer {
+            builder = builder.producer(id, epoch, sequence);
+        }
         let batch = records.iter().fold(builder, |batch, record| batch.record(record));
         let batch = Bytes::from(batch.build().map_err(|error| error.to_string())?);
         let (name, acks) = (self.topic.clone(), self.acks);
-        let base =
+        let appended =
             self.cluster.retry(async |cluster| append(cluster, &name, partition, acks, &batch).await).await?;
+        let Appended::At(base) = appended else { return Ok(appended) };
         let count = i32::try_from(records.len()).unwrap_or(i32::MAX);
         self.sequences.insert(partition, sequence_plus(sequence, count));
         let last = base.saturating_add(i64::from(count) - 1);
         let written = self.written.entry(partition).or_insert((base, last, 0));
         written.1 = last;
         written.2 += u64::from(count.unsigned_abs());
-        Ok(())
+        Ok(appended)
     }
 
     fn report(&self) {
-        if self.written.is_empty() {
-            outputln!("no records written: standard input is empty");
-        }
         for (partition, (first, last, count)) in &self.written {
             let records = plural(*count, "record");
             let place = if *count == 1 {
@@ -197,14 +227,14 @@ impl Producer {
     }
 }
 
-/// Sends one batch to the partition's leader. Returns the offset of its first record.
+/// Sends one batch to the partition's leader.
 async fn append(
     cluster: &mut ClusterClient,
     name: &str,
     partition: i32,
     acks: i16,
     batch: &Bytes,
-) -> Result<i64, AttemptError> {
+) -> Result<Appended, AttemptError> {
     let topic = cluster.topic(name, false).await?;
     let subject = format!("partition {partition} of topic '{name}'");
     let found = topic.partitions.iter().find(|found| found.index == partition);
@@ -226,9 +256,13 @@ async fn append(
         .partitions
         .first()
         .ok_or_else(|| AttemptError::Fatal(format!("{subject}: missing in the response")))?;
-    if produced.error.is_none() {
-        return Ok(produced.base_offset.0);
-    }
     let invalid = produced.record_errors.first().and_then(|record| record.message.as_deref());
-    Err(AttemptError::new(produced.error, &subject, invalid.or(produced.message.as_deref())))
+    let message = invalid.or(produced.message.as_deref());
+    match produced.error {
+        ErrorCode::NONE => Ok(Appended::At(produced.base_offset.0)),
+        error @ (ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE) => {
+            Ok(Appended::TooLarge(error_text(error, &subject, message)))
+        }
+        error => Err(AttemptError::new(error, &subject, message)),
+    }
 }

@@ -1,4 +1,4 @@
-//! `quorate group` and `quorate consume --group` on a cluster of three nodes.
+//! `quorate group`, `quorate consume` and `quorate produce` on a cluster of three nodes.
 
 use std::{
     io::Read as _,
@@ -6,7 +6,10 @@ use std::{
     time::Duration,
 };
 
-use quorate_tests::cluster::{Backend, Cluster, Output, binary, quorate, wait_for};
+use quorate_tests::{
+    clients::kafka_tool,
+    cluster::{Backend, Cluster, Output, binary, quorate, wait_for},
+};
 use rustix::process::{Pid, Signal, kill_process};
 
 const EXTRA: &str = "group.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=5\n";
@@ -106,9 +109,20 @@ impl Consumer {
     }
 
     /// Stops the consumer as Ctrl-C does, and returns what it has printed.
-    fn interrupt(mut self) -> String {
+    fn interrupt(self) -> String {
         let pid = Pid::from_raw(i32::try_from(self.0.id()).expect("a pid")).expect("a pid");
         kill_process(pid, Signal::INT).expect("a signal that arrives");
+        self.finish()
+    }
+
+    /// Waits until the consumer has printed its first byte.
+    fn wait_for_output(&mut self) {
+        self.0.stdout.as_mut().expect("the output").read_exact(&mut [0]).expect("a byte");
+    }
+
+    /// Waits for the exit, and returns the rest of what the consumer has printed.
+    fn finish(mut self) -> String {
+        wait_for("the consumer to exit", Duration::from_secs(30), || self.0.try_wait().expect("a child"));
         let mut printed = String::new();
         self.0.stdout.take().expect("the output").read_to_string(&mut printed).expect("text");
         assert!(self.0.wait().expect("a child").success());
@@ -150,4 +164,47 @@ fn members_share_the_partitions_and_protect_the_offsets() {
     second.interrupt();
     let described = succeed(&cluster, "group describe g", "");
     assert!(described.contains("state Empty") && described.contains("lag 0"), "{described}");
+}
+
+#[test]
+fn consumers_read_the_partitions_that_are_added_while_they_follow() {
+    let cluster = cluster();
+    let mut consumers = ["", " --group g"]
+        .map(|group| Consumer::start(&cluster, &format!("consume orders --follow --max 6{group}")));
+    consumers.iter_mut().for_each(Consumer::wait_for_output);
+    let alter =
+        ["--bootstrap-server", &cluster.bootstrap(), "--alter", "--topic", "orders", "--partitions", "3"];
+    let altered = kafka_tool("org.apache.kafka.tools.TopicCommand", &alter, "");
+    assert!(altered.ok, "{altered:?}");
+    succeed(&cluster, "produce orders --partition 2", "c1\n");
+    for consumer in consumers {
+        assert!(consumer.finish().contains("c1"));
+    }
+}
+
+#[test]
+fn a_member_that_joins_leaves_a_coordinator_that_hangs() {
+    let mut cluster = cluster();
+    succeed(&cluster, "consume orders --group g --max 1", "");
+    let described = succeed(&cluster, "group describe g", "");
+    let coordinator = described.split("coordinator ").nth(1).and_then(|rest| rest.get(..1)?.parse().ok());
+    let coordinator: u32 = coordinator.expect(&described);
+    cluster.node(coordinator).signal(Signal::STOP);
+    let other = cluster.node(coordinator % 3 + 1).address();
+    let consumed = quorate(&["consume", "orders", "--group", "g", "--bootstrap-server", &other], "");
+    assert_eq!(consumed.stdout.lines().count(), 4, "{consumed:?}");
+}
+
+#[test]
+fn produce_splits_large_batches_and_names_the_last_acknowledged_line_on_failure() {
+    let cluster = cluster();
+    succeed(&cluster, "topic create small --partitions 1 --config max.message.bytes=1000", "");
+    let fitting = (0..50).map(|number| format!("{number:0100}\n")).collect::<Vec<_>>().concat();
+    let produced = run_on(&cluster, "produce small", &format!("{fitting}{:02000}\nlast\n", 0));
+    assert!(produced.stdout.contains("50 records, offsets 0 to 49"), "{produced:?}");
+    assert!(
+        produced.stderr.contains("max.message.bytes") && produced.stderr.contains("line 50"),
+        "{produced:?}"
+    );
+    assert_eq!(succeed(&cluster, "consume small", ""), fitting);
 }

@@ -62,12 +62,16 @@ struct GroupConsumer {
 impl GroupConsumer {
     async fn read(&mut self) -> Result<(), String> {
         loop {
+            let partitions = self.partition_count().await?;
             self.join().await?;
             while !self.reader.is_complete() {
                 if self.cluster.runtime.clock.now() >= self.next_heartbeat {
                     self.commit().await?;
                     self.next_heartbeat = self.cluster.runtime.clock.now().plus(HEARTBEAT_INTERVAL);
-                    if !self.member.heartbeat(&mut self.cluster).await? {
+                    // Added partitions are assigned when the group's leader joins again.
+                    if !self.member.heartbeat(&mut self.cluster).await?
+                        || self.partition_count().await? > partitions
+                    {
                         break;
                     }
                 }
@@ -81,6 +85,11 @@ impl GroupConsumer {
                 return Ok(());
             }
         }
+    }
+
+    async fn partition_count(&mut self) -> Result<usize, String> {
+        let topic = self.cluster.retry(async |cluster| cluster.topic(&self.member.topic, false).await);
+        Ok(topic.await?.partitions.len())
     }
 
     /// Joins the group, and continues at the committed offsets of the assigned partitions.
@@ -110,7 +119,9 @@ impl GroupConsumer {
                     "partition {index}: the committed offset {offset} is not in the log any more; reading from --offset"
                 );
             }
+            let is_added = self.reader.topic.partitions.iter().all(|partition| partition.index != *index);
             let start = match self.start {
+                _ if is_added => log_start,
                 EARLIEST => log_start,
                 LATEST => *end,
                 offset => offset.clamp(log_start, *end),

@@ -56,8 +56,15 @@ impl Member {
         cluster: &mut ClusterClient,
     ) -> Result<BTreeSet<i32>, String> {
         loop {
-            // Each rebalance has its own timeout.
-            if let Some(assigned) = cluster.retry(async |cluster| self.try_join(cluster).await).await? {
+            // Each rebalance has its own timeout. It begins with the first failure, as the wait for other members may be longer.
+            let joined = match self.try_join(cluster).await {
+                Ok(joined) => joined,
+                Err(AttemptError::Fatal(problem)) => return Err(problem),
+                Err(AttemptError::Retriable(_)) => {
+                    cluster.retry(async |cluster| self.try_join(cluster).await).await?
+                }
+            };
+            if let Some(assigned) = joined {
                 return Ok(assigned);
             }
         }

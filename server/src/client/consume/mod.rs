@@ -77,6 +77,22 @@ async fn read_selected(
     reader.assign(positions, ends);
     while !reader.is_complete() {
         reader.read(&mut cluster).await?;
+        if args.follow && args.partition.is_none() {
+            assign_added_partitions(&mut cluster, &mut reader).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Reads added partitions from their beginning, as all their records are new.
+async fn assign_added_partitions(cluster: &mut ClusterClient, reader: &mut Reader) -> Result<(), String> {
+    let added: BTreeSet<i32> = (0..).take(reader.partition_count).skip(reader.positions().len()).collect();
+    if !added.is_empty() {
+        let name = &reader.topic.name;
+        let mut positions =
+            cluster.retry(async |cluster| offsets(cluster, name, &added, EARLIEST).await).await?;
+        positions.extend(reader.positions());
+        reader.assign(positions, BTreeMap::new());
     }
     Ok(())
 }

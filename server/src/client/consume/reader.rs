@@ -31,7 +31,10 @@ const MAX_BYTES: i32 = 4 << 20;
 
 /// The partitions of a topic that a command reads.
 pub(super) struct Reader {
+    /// The topic at the start of the command.
     pub(super) topic: TopicDescription,
+    /// The number of partitions at the last fetch.
+    pub(super) partition_count: usize,
     /// The offset of the next record of each partition.
     positions: BTreeMap<i32, i64>,
     /// The offsets at which the partitions are complete; empty with `--follow`.
@@ -46,6 +49,7 @@ pub(super) struct Reader {
 impl Reader {
     pub(super) fn new(topic: TopicDescription, args: &ConsumeArgs) -> Self {
         Self {
+            partition_count: topic.partitions.len(),
             topic,
             positions: BTreeMap::new(),
             ends: BTreeMap::new(),
@@ -96,6 +100,7 @@ impl Reader {
                 description.name
             )));
         }
+        self.partition_count = self.partition_count.max(description.partitions.len());
         let mut led: BTreeMap<i32, Vec<FetchPartition>> = BTreeMap::new();
         for partition in description.partitions.iter().filter(|partition| partition.leader >= 0) {
             let at = self.positions.get(&partition.index).filter(|_| !self.is_read(partition.index));

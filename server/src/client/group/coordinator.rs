@@ -10,6 +10,9 @@ use quorate_core::protocol::{
 
 use crate::client::cluster_client::{AttemptError, ClusterClient, REQUEST_TIMEOUT, endpoint};
 
+/// The interval at which a waiting request checks that the coordinator is still the same.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The broker that coordinates a group.
 pub(in crate::client) struct Coordinator {
     pub(in crate::client) node: i32,
@@ -47,10 +50,13 @@ pub(in crate::client) async fn call_coordinator<R: RequestBody>(
     group: &str,
     request: &R,
 ) -> Result<R::Response, AttemptError> {
-    call_coordinator_within(cluster, group, request, REQUEST_TIMEOUT).await
+    let client = coordinator(cluster, group).await?.client;
+    let response = client.call(request, REQUEST_TIMEOUT).await;
+    cluster.check_result(&client, response)
 }
 
-/// As [`call_coordinator`], with another timeout for the response.
+/// As [`call_coordinator`], for a request that waits for other members. Gives up if the group gets another coordinator,
+/// as one that hangs sends no error.
 ///
 /// # Errors
 /// As [`call_coordinator`].
@@ -60,7 +66,19 @@ pub(in crate::client) async fn call_coordinator_within<R: RequestBody>(
     request: &R,
     timeout: Duration,
 ) -> Result<R::Response, AttemptError> {
-    let client = coordinator(cluster, group).await?.client;
-    let response = client.call(request, timeout).await;
-    cluster.check_result(&client, response)
+    let Coordinator { node, client } = coordinator(cluster, group).await?;
+    // Responses are in order, so the lookups need another connection.
+    cluster.detach(&client);
+    let moved = async {
+        loop {
+            cluster.runtime.clock.sleep(LOOKUP_INTERVAL).await;
+            if coordinator(cluster, group).await.is_ok_and(|current| current.node != node) {
+                return;
+            }
+        }
+    };
+    tokio::select! { biased;
+        response = client.call(request, timeout) => cluster.check_result(&client, response),
+        () = moved => Err(AttemptError::Retriable(format!("group '{group}': the coordinator has changed"))),
+    }
 }
