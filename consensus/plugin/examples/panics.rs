@@ -1,4 +1,4 @@
-//! A library that panics in the entry point given by its option `in`.
+//! A library that panics in the entry point given by its option `in`. With the option `quiet` it does not print the panic.
 
 use std::sync::Arc;
 
@@ -21,16 +21,16 @@ struct Panics(String);
 
 impl Panics {
     fn new(config: PluginConfig) -> Result<Self, StartError> {
+        if config.option("quiet").is_some() {
+            std::panic::set_hook(Box::new(|_| {}));
+        }
         let panics = Self(config.option("in").unwrap_or_default().to_owned());
         panics.panic_in("create");
         Ok(panics)
     }
 
     fn panic_in(&self, entry: &str) {
-        if self.0 == entry {
-            // Skips the panic hook. A test does not capture a library's output, which would hide that of failed tests.
-            std::panic::resume_unwind(Box::new("the option `in`"));
-        }
+        assert_ne!(self.0, entry, "the option `in`");
     }
 }
 

@@ -22,9 +22,10 @@ fn library() -> (tempfile::TempDir, Arc<Library>) {
     (folder, library)
 }
 
+/// Quiet, because the output of a library is not captured, and would hide that of failed tests.
 fn config(entry: &str) -> String {
     format!(
-        r#"{{"node":1,"directory_id":"67e55044-10b1-426f-9247-bb680e5fe0c8","folder":"/f","options":{{"in":"{entry}"}}}}"#
+        r#"{{"node":1,"directory_id":"67e55044-10b1-426f-9247-bb680e5fe0c8","folder":"/f","options":{{"in":"{entry}","quiet":"true"}}}}"#
     )
 }
 
