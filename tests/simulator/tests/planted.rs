@@ -9,8 +9,9 @@ use std::{
 
 use quorate_simulator::{BUGS, Bug, Options, run};
 
-/// Seeds that are tried for each bug. Most bugs need a few; the rarest need failures of all replicas at once.
-const SEEDS: u64 = 200;
+/// The most seeds that are tried for a bug. Most bugs need a few. The rarest need hundreds, and any change of timing in the
+/// broker changes which seeds find them.
+const SEEDS: u64 = 1000;
 
 fn first(bug: Bug, only: Option<u32>) -> Option<(u64, u32)> {
     (0..SEEDS).find_map(|seed| {

@@ -3,7 +3,10 @@
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures_util::{StreamExt as _, stream, stream::BoxStream};
+use futures_util::{
+    StreamExt as _, stream,
+    stream::{BoxStream, FuturesUnordered},
+};
 use quorate_consensus::{Committed, Leader, LeaderAnnouncer, LogId, Snapshot, SnapshotError, SnapshotMeta};
 
 use super::{QUORUM_CONTACT_AGE_MAX, Shared};
@@ -25,7 +28,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1000);
 const CHUNK_TIMEOUT: Duration = Duration::from_millis(5000);
 /// Pause before the next voter is tried.
 const NEXT_VOTER_DELAY: Duration = Duration::from_millis(100);
-/// Time after which a connection attempt is raced by one to the next voter (as in RFC 8305). Waiting for a former leader that
+/// Time after which a connection attempt is raced by attempts to the other voters (as in RFC 8305). Waiting for a former leader that
 /// hangs would use up the broker's session at the new one.
 const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(200);
 /// Bytes of entries per response.
@@ -113,14 +116,17 @@ impl CommittedTail {
         if let Some((node, client)) = self.client.clone().filter(|(_, client)| !client.is_closed()) {
             return Ok((node, client));
         }
-        let Some((first, second)) = self.shared.next_voters() else {
+        let Some((first, others)) = self.shared.next_voters() else {
             return Err("no other controller is known".to_owned());
         };
         let shared = &self.shared;
         let later = async {
-            let (node, endpoint) = second?;
             shared.runtime.clock.sleep(CONNECTION_ATTEMPT_DELAY).await;
-            Some((node, connect(shared, &endpoint).await.ok()?))
+            let attempts: FuturesUnordered<_> = others
+                .into_iter()
+                .map(|(node, endpoint)| async move { Some((node, connect(shared, &endpoint).await.ok()?)) })
+                .collect();
+            attempts.filter_map(std::future::ready).next().await
         };
         let connected = tokio::select! { biased;
             client = connect(shared, &first.1) => {

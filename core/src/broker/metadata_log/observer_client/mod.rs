@@ -311,18 +311,19 @@ impl Shared {
         Ok(ObserveResponse::decode(&body)?)
     }
 
-    /// The next voter to try and the one after it, round robin over the current voters and the configured ones. The same node
-    /// may have different endpoints in the two lists.
-    fn next_voters(&self) -> Option<(Voter, Option<Voter>)> {
+    /// The next voter to try and the other ones, round robin over the current voters and the configured ones. The same node
+    /// may have different endpoints in the two lists, and a bootstrap server has no real id.
+    fn next_voters(&self) -> Option<(Voter, Vec<Voter>)> {
         let mut state = self.state.lock();
-        let configured =
-            self.configured.iter().filter(|(node, endpoint)| state.voters.get(node) != Some(endpoint));
+        let configured = self
+            .configured
+            .iter()
+            .filter(|(_, endpoint)| state.voters.values().all(|known| known != *endpoint));
         let others = state.voters.iter().chain(configured).filter(|(node, _)| **node != self.hello.node);
-        let others: Vec<_> = others.map(|(node, endpoint)| (*node, endpoint.clone())).collect();
+        let mut others: Vec<_> = others.map(|(node, endpoint)| (*node, endpoint.clone())).collect();
         let next = state.next_voter.checked_rem(others.len())?;
         state.next_voter = state.next_voter.wrapping_add(1);
-        let mut voters = others.iter().cycle().skip(next).take(others.len()).cloned();
-        Some((voters.next()?, voters.next()))
+        Some((others.remove(next), others))
     }
 
     /// Records the error because of which another voter is tried.
