@@ -246,7 +246,8 @@ impl TopicPlanner<'_> {
         })
     }
 
-    /// Returns the replicas of `additional` partitions of a topic, as many for each as partition 0 has after its reassignment.
+    /// Returns the replicas of `additional` partitions of a topic, as many for each as partition 0 has. During its
+    /// reassignment, that suffices for both the completion and a cancellation.
     fn additional_partitions(
         &self,
         topic: &Topic,
@@ -255,7 +256,7 @@ impl TopicPlanner<'_> {
         assignments: Option<&[Vec<NodeId>]>,
     ) -> Result<Vec<Nodes>, RequestError> {
         let replicas = match self.image.reassignments.get(&PartitionId { topic: topic.id, index: 0 }) {
-            Some(reassignment) => reassignment.target.len(),
+            Some(reassignment) => reassignment.target.len().max(reassignment.original.len()),
             None => topic.partition(0).map_or(1, |partition| partition.replicas.len()),
         };
         let Some(assignments) = assignments else {

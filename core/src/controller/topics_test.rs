@@ -165,15 +165,18 @@ fn partitions_are_added_to_a_topic_and_errors_are_kafkas() {
 }
 
 #[test]
-fn partitions_that_are_added_during_a_reassignment_have_the_replication_factor_of_its_target() {
-    let mut metadata = TestMetadata::with_brokers(3, &[]);
-    metadata.create("t", &[&[1]], &[]);
-    metadata.accept(Command::ReassignPartitions(reassignment("t", Some(&[2, 3]))));
-    let (file, rng) = (Configs::new(), Rng::seeded(5));
-    let topics = TopicPlanner { image: &metadata.image, node: NodeId(1), file: &file, rng: &rng };
-    let request = PartitionsRequest { topic: "t".to_owned(), count: 2, assignments: None };
-    metadata.accept(plan_partitions(&topics, &request).unwrap());
-    assert_eq!(metadata.image.topic("t").unwrap().partition(1).unwrap().replicas.len(), 2);
+fn partitions_that_are_added_during_a_reassignment_have_the_higher_replication_factor() {
+    let (one, two): (&[i32], &[i32]) = (&[1], &[2, 3]);
+    for (original, target) in [(one, two), (two, one)] {
+        let mut metadata = TestMetadata::with_brokers(3, &[]);
+        metadata.create("t", &[original], &[]);
+        metadata.accept(Command::ReassignPartitions(reassignment("t", Some(target))));
+        let (file, rng) = (Configs::new(), Rng::seeded(5));
+        let topics = TopicPlanner { image: &metadata.image, node: NodeId(1), file: &file, rng: &rng };
+        let request = PartitionsRequest { topic: "t".to_owned(), count: 2, assignments: None };
+        metadata.accept(plan_partitions(&topics, &request).unwrap());
+        assert_eq!(metadata.image.topic("t").unwrap().partition(1).unwrap().replicas.len(), 2);
+    }
 }
 
 #[test]
