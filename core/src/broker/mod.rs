@@ -302,12 +302,17 @@ impl Broker {
         self.log_directories.get()?.iter().find(|directory| replica.is_synced_by(&directory.sync_queue))
     }
 
-    /// The log directories with the free and total bytes of their file systems; `None` if they cannot be read.
+    /// The log directories and `metadata.log.dir`, with the free and total bytes of their file systems; `None` if they cannot
+    /// be read.
     #[must_use]
     pub fn disk_space(&self) -> Vec<(PathBuf, Option<(u64, u64)>)> {
         let disk = &self.runtime.disk;
         let space = |path: &PathBuf| disk.free_bytes(path).ok().zip(disk.total_bytes(path).ok());
-        self.log_dirs().into_iter().map(|path| (path.clone(), space(&path))).collect()
+        let mut paths = self.log_dirs();
+        if !paths.contains(&self.config.metadata_dir) {
+            paths.push(self.config.metadata_dir.clone());
+        }
+        paths.into_iter().map(|path| (path.clone(), space(&path))).collect()
     }
 
     /// The log directories that reject producers' records because their disks are full.

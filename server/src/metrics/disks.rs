@@ -13,14 +13,14 @@ use super::{
 pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, sample: &Sample) -> fmt::Result {
     let label = |path: &Path| [("directory", path.display().to_string())];
     let space = || sample.disks.iter().filter_map(|(path, space)| Some((label(path), (*space)?)));
-    let help = "Free space in the file system of a log directory";
+    let help = "Free space in the file system of a log directory or of the metadata";
     gauges(
         encoder,
         "quorate_log_directory_free_bytes",
         help,
         space().map(|(label, (free, _))| (label, free)),
     )?;
-    let help = "Size of the file system of a log directory";
+    let help = "Size of the file system of a log directory or of the metadata";
     gauges(
         encoder,
         "quorate_log_directory_total_bytes",

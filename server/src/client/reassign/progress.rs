@@ -72,7 +72,8 @@ fn missing_leader(one: &Move, partition: &PartitionDescription, stopped: &BTreeS
         };
         format!(
             "{topic}-{index} has no leader to copy from: {start}accept the loss of records with \
-             'kafka-leader-election.sh --bootstrap-server HOST:PORT --election-type unclean --topic {topic} --partition {index}'"
+             'kafka-leader-election.sh --bootstrap-server HOST:PORT --election-type unclean --topic {topic} --partition {index}'; a \
+             removed replica is deleted when its broker returns"
         )
     })
 }

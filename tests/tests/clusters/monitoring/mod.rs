@@ -6,7 +6,7 @@ mod telemetry;
 use std::{collections::BTreeMap, fs, path::Path, time::Duration};
 
 use quorate_tests::{
-    cluster::{Backend, Cluster, quorate, wait_within},
+    cluster::{Backend, Cluster, http_get, quorate, wait_within},
     etcd::EtcdServer,
     generated::assert_current,
 };
@@ -128,4 +128,13 @@ fn a_cluster_exports_the_series_of_the_dashboard_the_alerts_and_the_reference() 
         assert!(!has_data(&scrape, wrong), "{wrong}");
     }
     assert_current("docs/metrics.md", &reference_page(&scrape));
+}
+
+#[test]
+fn a_dedicated_controller_exports_the_free_space_of_its_metadata() {
+    let mut cluster = Cluster::prepare_apart(1, 1, &Backend::Raftrs, "");
+    cluster.node(1).start();
+    cluster.wait_ready();
+    let (_, page) = http_get(cluster.node(1).http_port(), "/metrics").expect("the metrics");
+    assert!(page.contains("quorate_log_directory_free_bytes{directory="), "{page}");
 }
