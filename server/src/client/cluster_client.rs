@@ -60,6 +60,8 @@ pub(crate) struct ClusterClient {
     timeout: Duration,
     /// The number of requests that were sent and may have taken effect without a response.
     pub(super) lost_responses: usize,
+    /// The total time spent waiting for other members of a group, which does not count against `timeout`.
+    pub(super) rebalance_wait: Duration,
     connections: BTreeMap<String, Client>,
     /// The brokers in the last response to Metadata.
     endpoints: BTreeMap<i32, String>,
@@ -115,6 +117,7 @@ impl ClusterClient {
             bootstrap_servers: items(&cluster.bootstrap_server).map(str::to_owned).collect(),
             failed_attempts: 0,
             lost_responses: 0,
+            rebalance_wait: Duration::ZERO,
             timeout: Duration::from_secs(cluster.timeout),
             connections: BTreeMap::new(),
             endpoints: BTreeMap::new(),
@@ -132,9 +135,11 @@ impl ClusterClient {
         &mut self,
         mut attempt: impl AsyncFnMut(&mut Self) -> Result<T, AttemptError>,
     ) -> Result<T, String> {
-        let deadline = self.runtime.clock.now().plus(self.timeout);
+        let (begun, waited_before) = (self.runtime.clock.now(), self.rebalance_wait);
         loop {
-            match attempt(self).await {
+            let result = attempt(self).await;
+            let deadline = begun.plus(self.timeout).plus(self.rebalance_wait.saturating_sub(waited_before));
+            match result {
                 Ok(value) => return Ok(value),
                 Err(AttemptError::Fatal(problem)) => return Err(problem),
                 Err(AttemptError::Retriable(problem)) if self.runtime.clock.now() >= deadline => {
@@ -382,16 +387,31 @@ impl ClusterClient {
         &mut self,
         request: &MetadataRequest,
     ) -> Result<Vec<(String, Result<TopicDescription, ErrorCode>)>, AttemptError> {
+        let response = self.request_metadata(request).await?;
+        let is_first = self.endpoints.is_empty();
+        self.update_endpoints(&response);
+        if !is_first || self.has_controller() {
+            return Ok(response.topics.into_iter().map(describe).collect());
+        }
+        // The bootstrap servers may be cut off, and a broker that they name up to date.
+        self.selected = None;
+        let response = self.request_metadata(request).await?;
+        self.update_endpoints(&response);
+        Ok(response.topics.into_iter().map(describe).collect())
+    }
+
+    async fn request_metadata(
+        &mut self,
+        request: &MetadataRequest,
+    ) -> Result<MetadataResponse, AttemptError> {
         let problem = self.select_broker().await?.problem;
-        let response = self.send(request).await.map_err(|error| match (error, problem) {
+        self.send(request).await.map_err(|error| match (error, problem) {
             // A new broker holds back Metadata, and its response to DescribeQuorum has the reason.
             (AttemptError::Retriable(error), Some(problem)) if problem != error => {
                 AttemptError::Retriable(format!("{error}; {problem}"))
             }
             (error, _) => error,
-        })?;
-        self.update_endpoints(&response);
-        Ok(response.topics.into_iter().map(describe).collect())
+        })
     }
 
     /// As [`ClusterClient::topics`], for one topic.

@@ -42,8 +42,8 @@ pub(crate) fn error_text(error: ErrorCode, subject: &str, message: Option<&str>)
         ErrorCode::INVALID_GROUP_ID => format!("{subject}: the group id is empty"),
         ErrorCode::MESSAGE_TOO_LARGE => format!("{subject}: a record exceeds max.message.bytes"),
         ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER => format!(
-            "{subject} has lost acknowledged records, as in an unclean election: check with 'quorate consume' which \
-             remain"
+            "{subject} does not end with the last acknowledged record, for example after an unclean election: check with \
+             'quorate consume' which records it has"
         ),
         _ => String::new(),
     };

@@ -99,10 +99,17 @@ async fn delete(name: &str, mut cluster: ClusterClient) -> Result<(), String> {
     let request =
         DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(CONTROLLER_TIMEOUT_MS);
     let subject = format!("topic '{name}'");
+    let (lost_before, mut has_timed_out) = (cluster.lost_responses, false);
     let deleted = cluster.retry(async |cluster| {
+        let may_have_deleted = has_timed_out || cluster.lost_responses > lost_before;
         let response = cluster.send_to_controller(&request).await?;
+        has_timed_out |= response.responses.iter().any(|result| result.error_code == ErrorCode::REQUEST_TIMED_OUT.0);
         response.responses.iter().try_for_each(|result| match ErrorCode(result.error_code) {
-            ErrorCode::NONE | ErrorCode::UNKNOWN_TOPIC_ID => Ok(()),
+            ErrorCode::NONE => Ok(()),
+            ErrorCode::UNKNOWN_TOPIC_ID if may_have_deleted => Ok(()),
+            ErrorCode::UNKNOWN_TOPIC_ID => Err(AttemptError::Fatal(format!(
+                "{subject} with the id {id} was already deleted; 'quorate topic describe' shows whether there is a newer one"
+            ))),
             error => Err(AttemptError::new(error, &subject, result.error_message.as_deref())),
         })
     });

@@ -62,15 +62,13 @@ struct GroupConsumer {
 impl GroupConsumer {
     async fn read(&mut self) -> Result<(), String> {
         loop {
-            let partitions = self.partition_count().await?;
             self.join().await?;
             while !self.reader.is_complete() {
                 if self.cluster.runtime.clock.now() >= self.next_heartbeat {
                     self.commit().await?;
                     self.next_heartbeat = self.cluster.runtime.clock.now().plus(HEARTBEAT_INTERVAL);
-                    // Added partitions are assigned when the group's leader joins again.
                     if !self.member.heartbeat(&mut self.cluster).await?
-                        || self.partition_count().await? > partitions
+                        || self.member.has_unassigned_partitions(&mut self.cluster).await?
                     {
                         break;
                     }
@@ -85,11 +83,6 @@ impl GroupConsumer {
                 return Ok(());
             }
         }
-    }
-
-    async fn partition_count(&mut self) -> Result<usize, String> {
-        let topic = self.cluster.retry(async |cluster| cluster.topic(&self.member.topic, false).await);
-        Ok(topic.await?.partitions.len())
     }
 
     /// Joins the group, and continues at the committed offsets of the assigned partitions.

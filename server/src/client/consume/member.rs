@@ -40,11 +40,18 @@ pub(in crate::client) struct Member {
     pub(super) group: String,
     pub(super) topic: String,
     pub(in crate::client) membership: Membership,
+    /// The number of partitions that this member, as the leader, has assigned of each subscribed topic.
+    assigned_counts: BTreeMap<String, usize>,
 }
 
 impl Member {
     pub(in crate::client) fn new(group: &str, topic: &str) -> Self {
-        Self { group: group.to_owned(), topic: topic.to_owned(), membership: Membership::none() }
+        Self {
+            group: group.to_owned(),
+            topic: topic.to_owned(),
+            membership: Membership::none(),
+            assigned_counts: BTreeMap::new(),
+        }
     }
 
     /// Joins the group, or its next generation, and returns the assigned partitions.
@@ -56,15 +63,8 @@ impl Member {
         cluster: &mut ClusterClient,
     ) -> Result<BTreeSet<i32>, String> {
         loop {
-            // Each rebalance has its own timeout. It begins with the first failure, as the wait for other members may be longer.
-            let joined = match self.try_join(cluster).await {
-                Ok(joined) => joined,
-                Err(AttemptError::Fatal(problem)) => return Err(problem),
-                Err(AttemptError::Retriable(_)) => {
-                    cluster.retry(async |cluster| self.try_join(cluster).await).await?
-                }
-            };
-            if let Some(assigned) = joined {
+            // Each rebalance has its own timeout.
+            if let Some(assigned) = cluster.retry(async |cluster| self.try_join(cluster).await).await? {
                 return Ok(assigned);
             }
         }
@@ -74,8 +74,12 @@ impl Member {
     async fn try_join(&mut self, cluster: &mut ClusterClient) -> Result<Option<BTreeSet<i32>>, AttemptError> {
         let Some(joined) = self.join_group(cluster).await? else { return Ok(None) };
         self.membership.generation = joined.generation_id;
-        let assignments =
-            if joined.leader == joined.member_id { assign(cluster, &joined).await? } else { Vec::new() };
+        self.assigned_counts.clear();
+        let assignments = if joined.leader == joined.member_id {
+            assign(cluster, &joined, &mut self.assigned_counts).await?
+        } else {
+            Vec::new()
+        };
         let request = SyncGroupRequest::default()
             .with_group_id(self.group_id())
             .with_generation_id(joined.generation_id)
@@ -147,6 +151,22 @@ impl Member {
         Ok(error.is_none())
     }
 
+    /// Returns true if this member is the leader and must join again, because the group's topics have new partitions.
+    ///
+    /// # Errors
+    /// The message for the user.
+    pub(super) async fn has_unassigned_partitions(
+        &self,
+        cluster: &mut ClusterClient,
+    ) -> Result<bool, String> {
+        if self.assigned_counts.is_empty() {
+            return Ok(false);
+        }
+        let topics =
+            cluster.retry(async |cluster| cluster.existing_topics(self.assigned_counts.keys()).await).await?;
+        Ok(topics.iter().any(|topic| self.assigned_counts.get(&topic.name) < Some(&topic.partitions.len())))
+    }
+
     /// Leaves the group, so that the other members need not wait for the end of the session.
     ///
     /// # Errors
@@ -185,10 +205,11 @@ impl Member {
     }
 }
 
-/// Computes the assignments of all members. They may subscribe to further topics.
+/// Computes the assignments of all members. They may subscribe to further topics, whose sizes are added to `assigned_counts`.
 async fn assign(
     cluster: &mut ClusterClient,
     joined: &JoinGroupResponse,
+    assigned_counts: &mut BTreeMap<String, usize>,
 ) -> Result<Vec<SyncGroupRequestAssignment>, AttemptError> {
     let mut subscriptions = BTreeMap::new();
     for member in &joined.members {
@@ -199,6 +220,8 @@ async fn assign(
     }
     let names: BTreeSet<String> = subscriptions.values().flatten().map(ToString::to_string).collect();
     let topics = cluster.existing_topics(&names).await?;
+    assigned_counts.extend(names.into_iter().map(|name| (name, 0)));
+    assigned_counts.extend(topics.iter().map(|topic| (topic.name.clone(), topic.partitions.len())));
     let counts: Topics = topics
         .iter()
         .map(|topic| (topic.id, i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX)))

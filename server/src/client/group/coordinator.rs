@@ -69,6 +69,7 @@ pub(in crate::client) async fn call_coordinator_within<R: RequestBody>(
     let Coordinator { node, client } = coordinator(cluster, group).await?;
     // Responses are in order, so the lookups need another connection.
     cluster.detach(&client);
+    let begun = cluster.runtime.clock.now();
     let moved = async {
         loop {
             cluster.runtime.clock.sleep(LOOKUP_INTERVAL).await;
@@ -77,8 +78,13 @@ pub(in crate::client) async fn call_coordinator_within<R: RequestBody>(
             }
         }
     };
-    tokio::select! { biased;
+    let result = tokio::select! { biased;
         response = client.call(request, timeout) => cluster.check_result(&client, response),
         () = moved => Err(AttemptError::Retriable(format!("group '{group}': the coordinator has changed"))),
+    };
+    let waited = cluster.runtime.clock.now().since(begun);
+    if waited < timeout {
+        cluster.rebalance_wait += waited;
     }
+    result
 }
