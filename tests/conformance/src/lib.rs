@@ -73,6 +73,8 @@ pub enum Capability {
     Delay,
     /// A node's process can be paused and continued.
     Pause,
+    /// A node can start while another one is paused.
+    StartDuringPause,
     /// A node's disk can lose synced data.
     LyingDisk,
     /// A node's wall clock can jump.
@@ -102,6 +104,7 @@ impl Capability {
         Self::Links,
         Self::Delay,
         Self::Pause,
+        Self::StartDuringPause,
         Self::LyingDisk,
         Self::WallClock,
         Self::ClockRate,
@@ -129,6 +132,7 @@ impl fmt::Display for Capability {
             Self::Links => "links",
             Self::Delay => "delay",
             Self::Pause => "pause",
+            Self::StartDuringPause => "start-during-pause",
             Self::LyingDisk => "lying-disk",
             Self::WallClock => "wall-clock",
             Self::ClockRate => "clock-rate",

@@ -209,7 +209,9 @@ impl<'a> FaultRun<'a> {
                 self.paused.remove(&node);
                 self.cluster.kill(node).await;
             }
-            0..=2 if !is_running => {
+            0..=2
+                if !is_running && (self.paused.is_empty() || self.supports(Capability::StartDuringPause)) =>
+            {
                 self.fault_log.push(format!("start {node}"));
                 self.cluster.start(node).await?;
             }

@@ -50,7 +50,11 @@ impl Backend for EtcdBackend {
             Capability::Folder | Capability::Disk | Capability::LyingDisk => {
                 Err("it keeps nothing on the node's disk".to_owned())
             }
-            Capability::Pause | Capability::WallClock | Capability::ClockRate | Capability::Memory => {
+            Capability::Pause
+            | Capability::StartDuringPause
+            | Capability::WallClock
+            | Capability::ClockRate
+            | Capability::Memory => {
                 Err("its nodes share a process; the clusters of real processes have it".to_owned())
             }
             Capability::Links | Capability::Delay => Err("nodes do not connect to each other".to_owned()),

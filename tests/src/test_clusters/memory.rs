@@ -72,6 +72,7 @@ impl Backend for MemoryBackend {
             Capability::Links
             | Capability::Delay
             | Capability::Pause
+            | Capability::StartDuringPause
             | Capability::LyingDisk
             | Capability::WallClock
             | Capability::ClockRate

@@ -75,6 +75,7 @@ impl Backend for RaftBackend {
             Capability::Links
             | Capability::Delay
             | Capability::Pause
+            | Capability::StartDuringPause
             | Capability::LyingDisk
             | Capability::WallClock
             | Capability::ClockRate
