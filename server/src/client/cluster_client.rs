@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::join_all;
+use futures_util::{StreamExt as _, future::join_all, stream::FuturesOrdered};
 use quorate_consensus::{ids::TopicId, runtime::Runtime};
 use quorate_core::protocol::{
     bodies::{
@@ -65,6 +65,8 @@ pub(crate) struct ClusterClient {
     connections: BTreeMap<String, Client>,
     /// The brokers in the last response to Metadata.
     endpoints: BTreeMap<i32, String>,
+    /// The cluster id in that response.
+    cluster_id: Option<String>,
     /// The topics that this command has requested by name and found.
     described_topics: BTreeSet<String>,
     /// The broker for all requests that any broker can answer, until an attempt fails.
@@ -121,6 +123,7 @@ impl ClusterClient {
             timeout: Duration::from_secs(cluster.timeout),
             connections: BTreeMap::new(),
             endpoints: BTreeMap::new(),
+            cluster_id: None,
             described_topics: BTreeSet::new(),
             selected: None,
         }
@@ -228,52 +231,70 @@ impl ClusterClient {
     /// # Errors
     /// [`AttemptError::Retriable`].
     pub(super) async fn connect(&mut self, endpoint: &str) -> Result<Client, AttemptError> {
-        if let Some(client) = self.connections.get(endpoint).filter(|client| !client.is_closed()) {
-            return Ok(client.clone());
-        }
-        let connected = Client::connect(&self.runtime, endpoint, CLIENT_ID, CONNECT_TIMEOUT).await;
-        let client = connected.map_err(|error| AttemptError::Retriable(error.to_string()))?;
+        let client = self.open(endpoint).await.map_err(AttemptError::Retriable)?;
         self.connections.insert(endpoint.to_owned(), client.clone());
         Ok(client)
     }
 
-    /// Selects the first broker that knows the active controller, or else the first that accepts a connection.
+    async fn open(&self, endpoint: &str) -> Result<Client, String> {
+        if let Some(client) = self.connections.get(endpoint).filter(|client| !client.is_closed()) {
+            return Ok(client.clone());
+        }
+        Client::connect(&self.runtime, endpoint, CLIENT_ID, CONNECT_TIMEOUT)
+            .await
+            .map_err(|error| error.to_string())
+    }
+
+    /// Returns the selected broker, or selects one.
     async fn select_broker(&mut self) -> Result<SelectedBroker, AttemptError> {
         if let Some(selected) = self.selected.as_ref().filter(|selected| !selected.client.is_closed()) {
             return Ok(selected.clone());
         }
-        let brokers: Vec<String> =
-            self.bootstrap_servers.iter().chain(self.endpoints.values()).cloned().collect();
+        let selected = self.find_broker().await?;
+        self.connections.insert(selected.client.endpoint().to_owned(), selected.client.clone());
+        Ok(self.selected.insert(selected).clone())
+    }
+
+    /// Returns the first broker that knows the active controller, or else the first that accepts a connection.
+    async fn find_broker(&self) -> Result<SelectedBroker, AttemptError> {
+        let advertised =
+            self.endpoints.values().filter(|endpoint| !self.bootstrap_servers.contains(endpoint));
+        let mut brokers: Vec<&String> = self.bootstrap_servers.iter().chain(advertised).collect();
         let first = self.failed_attempts % brokers.len().max(1);
-        let mut problems = Vec::new();
-        let mut without_controller = None;
-        for endpoint in brokers.iter().cycle().skip(first).take(brokers.len()) {
-            let client = match self.connect(endpoint).await {
-                Ok(client) => client,
-                Err(AttemptError::Retriable(problem) | AttemptError::Fatal(problem)) => {
-                    if !problems.contains(&problem) {
-                        problems.push(problem);
-                    }
-                    continue;
-                }
-            };
-            let problem = describe_quorum::check_controller(&client).await.err();
-            let has_controller = problem.is_none();
-            let selected = SelectedBroker { client, problem };
-            if has_controller {
-                self.selected = Some(selected.clone());
-                return Ok(selected);
+        brokers.rotate_left(first);
+        // The first one usually suffices. The others are probed concurrently, as each one that hangs takes seconds.
+        let mut probes = brokers.into_iter().map(|endpoint| self.probe(endpoint));
+        let first: FuturesOrdered<_> = probes.next().into_iter().collect();
+        let mut results = first.chain(probes.collect::<FuturesOrdered<_>>());
+        let (mut problems, mut without_controller) = (Vec::new(), None);
+        while let Some(result) = results.next().await {
+            match result {
+                Ok(broker) if broker.problem.is_none() => return Ok(broker),
+                Ok(broker) => without_controller = without_controller.or(Some(broker)),
+                Err(problem) => problems.push(problem),
             }
-            without_controller.get_or_insert(selected);
         }
-        if let Some(selected) = without_controller {
-            self.selected = Some(selected.clone());
-            return Ok(selected);
+        without_controller.ok_or_else(|| {
+            AttemptError::Retriable(format!(
+                "cannot connect to any broker: {}; start the cluster, or set its addresses with --bootstrap-server",
+                problems.join("; ")
+            ))
+        })
+    }
+
+    async fn probe(&self, endpoint: &String) -> Result<SelectedBroker, String> {
+        let client = self.open(endpoint).await?;
+        // From this host, an advertised address such as `localhost` may lead to another cluster.
+        if !self.bootstrap_servers.contains(endpoint) {
+            let response = client.call(&topics_request(Some(Vec::new())), CONNECT_TIMEOUT).await;
+            if response.map_err(|error| error.to_string())?.cluster_id.as_deref()
+                != self.cluster_id.as_deref()
+            {
+                return Err(format!("a broker of another cluster responds at {endpoint}"));
+            }
         }
-        Err(AttemptError::Retriable(format!(
-            "cannot connect to any broker: {}; start the cluster, or set its addresses with --bootstrap-server",
-            problems.join("; ")
-        )))
+        let problem = describe_quorum::check_controller(&client).await.err();
+        Ok(SelectedBroker { client, problem })
     }
 
     /// Describes the named topics, or all topics. With `auto_create`, the broker creates a missing one if
@@ -330,8 +351,9 @@ impl ClusterClient {
             let client = Client::connect(&self.runtime, endpoint, CLIENT_ID, TIMEOUT).await?;
             client.call(&request, TIMEOUT).await
         });
-        let mut topics = join_all(responses).await.into_iter().flatten().flat_map(|response| response.topics);
-        topics.any(|topic| topic.error_code == ErrorCode::NONE.0)
+        let responses = join_all(responses).await.into_iter().flatten();
+        let own = responses.filter(|response| response.cluster_id.as_deref() == self.cluster_id.as_deref());
+        own.flat_map(|response| response.topics).any(|topic| topic.error_code == ErrorCode::NONE.0)
     }
 
     /// As [`ClusterClient::topics`], without the topics that do not exist.
@@ -430,6 +452,7 @@ impl ClusterClient {
     }
 
     fn update_endpoints(&mut self, response: &MetadataResponse) {
+        self.cluster_id = response.cluster_id.as_deref().map(str::to_owned);
         self.endpoints = response
             .brokers
             .iter()

@@ -300,3 +300,19 @@ fn a_command_waits_for_a_topic_that_only_its_bootstrap_server_lacks() {
     let found = describe("new", "30");
     assert!(found.stdout.contains("replicas 2"), "{found:?}");
 }
+
+#[test]
+fn a_command_does_not_follow_an_advertised_address_into_another_cluster() {
+    let mut other = Cluster::start(1, &Backend::Raftrs);
+    other.wait_ready();
+    other.create_topic("of-other", 1, 1);
+    let mut cluster = Cluster::prepare_apart(1, 1, &Backend::Raftrs, "");
+    cluster.node(2).set("advertised.listeners", &format!("PLAINTEXT://{}", other.bootstrap()));
+    cluster.ids().into_iter().for_each(|id| cluster.node(id).start());
+    cluster.wait_ready();
+    cluster.create_topic("own", 1, 1);
+    cluster.node(1).kill();
+    wait_for_creation_error(&cluster, "during");
+    let listed = quorate(&["topic", "list", "--bootstrap-server", &cluster.bootstrap()], "");
+    assert_eq!(listed.stdout, "own\n", "{listed:?}");
+}

@@ -64,7 +64,18 @@ impl Member {
     ) -> Result<BTreeSet<i32>, String> {
         loop {
             // Each rebalance has its own timeout.
-            if let Some(assigned) = cluster.retry(async |cluster| self.try_join(cluster).await).await? {
+            let mut last_problem = None;
+            let joined = cluster.retry(async |cluster| match self.try_join(cluster).await {
+                Err(AttemptError::Retriable(problem)) => {
+                    Err(AttemptError::Retriable(last_problem.insert(problem).clone()))
+                }
+                // The failure itself may have ended the rebalance, and must not renew the timeout.
+                Ok(None) => {
+                    last_problem.clone().map_or(Ok(None), |problem| Err(AttemptError::Retriable(problem)))
+                }
+                result => result,
+            });
+            if let Some(assigned) = joined.await? {
                 return Ok(assigned);
             }
         }
@@ -72,6 +83,7 @@ impl Member {
 
     /// Takes part in a rebalance. Returns `None` if the group has begun another one meanwhile.
     async fn try_join(&mut self, cluster: &mut ClusterClient) -> Result<Option<BTreeSet<i32>>, AttemptError> {
+        let waited_before = cluster.rebalance_wait;
         let Some(joined) = self.join_group(cluster).await? else { return Ok(None) };
         self.membership.generation = joined.generation_id;
         self.assigned_counts.clear();
@@ -88,6 +100,10 @@ impl Member {
             .with_protocol_name(joined.protocol_name)
             .with_assignments(assignments);
         let synced = call_coordinator_within(cluster, &self.group, &request, JOIN_TIMEOUT).await?;
+        if ErrorCode(synced.error_code) == ErrorCode::COORDINATOR_NOT_AVAILABLE {
+            // The coordinator cannot store the assignment, and the next rebalance will fare no better.
+            cluster.rebalance_wait = waited_before;
+        }
         if !self.check(synced.error_code)? {
             return Ok(None);
         }
