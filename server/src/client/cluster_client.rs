@@ -57,7 +57,7 @@ pub(crate) struct ClusterClient {
     bootstrap_servers: Vec<String>,
     /// The number of failed attempts. Each attempt starts with the next broker.
     failed_attempts: usize,
-    timeout: Duration,
+    pub(super) timeout: Duration,
     /// The number of requests that were sent and may have taken effect without a response.
     pub(super) lost_responses: usize,
     /// The total time spent waiting for other members of a group, which does not count against `timeout`.
@@ -78,6 +78,8 @@ struct SelectedBroker {
     client: Client,
     /// The reason why this broker does not know the active controller. Set only if no other broker knows it either.
     problem: Option<String>,
+    /// False if it has accepted the connection and sent no response.
+    responds: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -211,6 +213,7 @@ impl ClusterClient {
         result.map_err(|error| {
             self.lost_responses += 1;
             self.detach(client);
+            self.selected = None;
             match error {
                 ClientError::Encode(_) | ClientError::Malformed(_) | ClientError::Refused { .. } => {
                     AttemptError::Fatal(error.to_string())
@@ -223,14 +226,17 @@ impl ClusterClient {
     /// Stops using the connection of `client` for further requests.
     pub(super) fn detach(&mut self, client: &Client) {
         self.connections.remove(client.endpoint());
-        self.selected = None;
+        self.selected.take_if(|selected| selected.client.endpoint() == client.endpoint());
     }
 
-    /// Connects to `host:port`, or returns the open connection.
+    /// Connects to a broker of this cluster at `host:port`, or returns the open connection.
     ///
     /// # Errors
     /// [`AttemptError::Retriable`].
     pub(super) async fn connect(&mut self, endpoint: &str) -> Result<Client, AttemptError> {
+        if self.cluster_id.is_none() {
+            self.brokers().await?;
+        }
         let client = self.open(endpoint).await.map_err(AttemptError::Retriable)?;
         self.connections.insert(endpoint.to_owned(), client.clone());
         Ok(client)
@@ -240,9 +246,20 @@ impl ClusterClient {
         if let Some(client) = self.connections.get(endpoint).filter(|client| !client.is_closed()) {
             return Ok(client.clone());
         }
-        Client::connect(&self.runtime, endpoint, CLIENT_ID, CONNECT_TIMEOUT)
-            .await
-            .map_err(|error| error.to_string())
+        let connected = Client::connect(&self.runtime, endpoint, CLIENT_ID, CONNECT_TIMEOUT).await;
+        let client = connected.map_err(|error| error.to_string())?;
+        // From this host, an advertised address such as `localhost` may lead to another cluster.
+        if !self.bootstrap_servers.iter().any(|server| server == endpoint) {
+            let response = client.call(&topics_request(Some(Vec::new())), CONNECT_TIMEOUT).await;
+            if response.map_err(|error| error.to_string())?.cluster_id.as_deref()
+                != self.cluster_id.as_deref()
+            {
+                return Err(format!(
+                    "a broker of another cluster responds at {endpoint}: correct advertised.listeners"
+                ));
+            }
+        }
+        Ok(client)
     }
 
     /// Returns the selected broker, or selects one.
@@ -255,7 +272,7 @@ impl ClusterClient {
         Ok(self.selected.insert(selected).clone())
     }
 
-    /// Returns the first broker that knows the active controller, or else the first that accepts a connection.
+    /// Returns the first broker that knows the active controller, or else the first that responds or accepts a connection.
     async fn find_broker(&self) -> Result<SelectedBroker, AttemptError> {
         let advertised =
             self.endpoints.values().filter(|endpoint| !self.bootstrap_servers.contains(endpoint));
@@ -266,15 +283,15 @@ impl ClusterClient {
         let mut probes = brokers.into_iter().map(|endpoint| self.probe(endpoint));
         let first: FuturesOrdered<_> = probes.next().into_iter().collect();
         let mut results = first.chain(probes.collect::<FuturesOrdered<_>>());
-        let (mut problems, mut without_controller) = (Vec::new(), None);
+        let (mut problems, mut without_controller) = (Vec::new(), Vec::new());
         while let Some(result) = results.next().await {
             match result {
                 Ok(broker) if broker.problem.is_none() => return Ok(broker),
-                Ok(broker) => without_controller = without_controller.or(Some(broker)),
+                Ok(broker) => without_controller.push(broker),
                 Err(problem) => problems.push(problem),
             }
         }
-        without_controller.ok_or_else(|| {
+        without_controller.into_iter().min_by_key(|broker| !broker.responds).ok_or_else(|| {
             AttemptError::Retriable(format!(
                 "cannot connect to any broker: {}; start the cluster, or set its addresses with --bootstrap-server",
                 problems.join("; ")
@@ -282,19 +299,13 @@ impl ClusterClient {
         })
     }
 
-    async fn probe(&self, endpoint: &String) -> Result<SelectedBroker, String> {
+    async fn probe(&self, endpoint: &str) -> Result<SelectedBroker, String> {
         let client = self.open(endpoint).await?;
-        // From this host, an advertised address such as `localhost` may lead to another cluster.
-        if !self.bootstrap_servers.contains(endpoint) {
-            let response = client.call(&topics_request(Some(Vec::new())), CONNECT_TIMEOUT).await;
-            if response.map_err(|error| error.to_string())?.cluster_id.as_deref()
-                != self.cluster_id.as_deref()
-            {
-                return Err(format!("a broker of another cluster responds at {endpoint}"));
-            }
-        }
-        let problem = describe_quorum::check_controller(&client).await.err();
-        Ok(SelectedBroker { client, problem })
+        let (problem, responds) = match describe_quorum::missing_controller(&client).await {
+            Ok(problem) => (problem, true),
+            Err(error) => (Some(error.to_string()), false),
+        };
+        Ok(SelectedBroker { client, problem, responds })
     }
 
     /// Describes the named topics, or all topics. With `auto_create`, the broker creates a missing one if

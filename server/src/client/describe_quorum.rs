@@ -10,7 +10,7 @@ use quorate_core::{
             describe_quorum_response::{PartitionData, ReplicaState},
             topic_name,
         },
-        client::Client,
+        client::{Client, ClientError},
         errors::ErrorCode,
     },
 };
@@ -30,13 +30,13 @@ pub(super) fn is_missing(voter: &ReplicaState, now_ms: i64) -> bool {
     }
 }
 
-/// Checks that a broker knows the active controller.
+/// Returns the reason why a broker does not know the active controller; `None` if it does.
 ///
 /// # Errors
-/// The reason that the broker reports.
-pub(super) async fn check_controller(client: &Client) -> Result<(), String> {
-    let quorum = client.call(&describe_request(), DESCRIBE_TIMEOUT).await;
-    metadata_partition(&quorum.map_err(|error| error.to_string())?).map(|_| ())
+/// The broker does not respond.
+pub(super) async fn missing_controller(client: &Client) -> Result<Option<String>, ClientError> {
+    let quorum = client.call(&describe_request(), DESCRIBE_TIMEOUT).await?;
+    Ok(metadata_partition(&quorum).err())
 }
 
 pub(super) fn describe_request() -> DescribeQuorumRequest {

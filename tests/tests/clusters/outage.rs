@@ -311,6 +311,8 @@ fn a_command_does_not_follow_an_advertised_address_into_another_cluster() {
     cluster.ids().into_iter().for_each(|id| cluster.node(id).start());
     cluster.wait_ready();
     cluster.create_topic("own", 1, 1);
+    let groups = quorate(&["group", "list", "--timeout", "1", "-b", &cluster.bootstrap()], "");
+    assert!(groups.stderr.contains("a broker of another cluster"), "{groups:?}");
     cluster.node(1).kill();
     wait_for_creation_error(&cluster, "during");
     let listed = quorate(&["topic", "list", "--bootstrap-server", &cluster.bootstrap()], "");

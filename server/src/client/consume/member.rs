@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use quorate_consensus::runtime::Moment;
 use quorate_core::{
     coordinator::group::{Assignor, Subscriber, Topics},
     protocol::{
@@ -42,6 +43,8 @@ pub(in crate::client) struct Member {
     pub(in crate::client) membership: Membership,
     /// The number of partitions that this member, as the leader, has assigned of each subscribed topic.
     assigned_counts: BTreeMap<String, usize>,
+    /// The first time since the last assignment that the coordinator did not store one.
+    sync_failing_since: Option<Moment>,
 }
 
 impl Member {
@@ -51,6 +54,7 @@ impl Member {
             topic: topic.to_owned(),
             membership: Membership::none(),
             assigned_counts: BTreeMap::new(),
+            sync_failing_since: None,
         }
     }
 
@@ -64,18 +68,7 @@ impl Member {
     ) -> Result<BTreeSet<i32>, String> {
         loop {
             // Each rebalance has its own timeout.
-            let mut last_problem = None;
-            let joined = cluster.retry(async |cluster| match self.try_join(cluster).await {
-                Err(AttemptError::Retriable(problem)) => {
-                    Err(AttemptError::Retriable(last_problem.insert(problem).clone()))
-                }
-                // The failure itself may have ended the rebalance, and must not renew the timeout.
-                Ok(None) => {
-                    last_problem.clone().map_or(Ok(None), |problem| Err(AttemptError::Retriable(problem)))
-                }
-                result => result,
-            });
-            if let Some(assigned) = joined.await? {
+            if let Some(assigned) = cluster.retry(async |cluster| self.try_join(cluster).await).await? {
                 return Ok(assigned);
             }
         }
@@ -83,7 +76,6 @@ impl Member {
 
     /// Takes part in a rebalance. Returns `None` if the group has begun another one meanwhile.
     async fn try_join(&mut self, cluster: &mut ClusterClient) -> Result<Option<BTreeSet<i32>>, AttemptError> {
-        let waited_before = cluster.rebalance_wait;
         let Some(joined) = self.join_group(cluster).await? else { return Ok(None) };
         self.membership.generation = joined.generation_id;
         self.assigned_counts.clear();
@@ -100,10 +92,7 @@ impl Member {
             .with_protocol_name(joined.protocol_name)
             .with_assignments(assignments);
         let synced = call_coordinator_within(cluster, &self.group, &request, JOIN_TIMEOUT).await?;
-        if ErrorCode(synced.error_code) == ErrorCode::COORDINATOR_NOT_AVAILABLE {
-            // The coordinator cannot store the assignment, and the next rebalance will fare no better.
-            cluster.rebalance_wait = waited_before;
-        }
+        self.check_sync_timeout(cluster, ErrorCode(synced.error_code))?;
         if !self.check(synced.error_code)? {
             return Ok(None);
         }
@@ -111,6 +100,26 @@ impl Member {
             AttemptError::Fatal(format!("group '{}': invalid assignment: {error}", self.group))
         })?;
         Ok(Some(assignment.partitions.get(&self.topic).into_iter().flatten().copied().collect()))
+    }
+
+    /// Fails if SyncGroup has failed for `--timeout`. Without enough replicas, every rebalance succeeds up to that request.
+    fn check_sync_timeout(&mut self, cluster: &ClusterClient, error: ErrorCode) -> Result<(), AttemptError> {
+        let now = cluster.runtime.clock.now();
+        match error {
+            ErrorCode::NONE => self.sync_failing_since = None,
+            // The coordinator removes the members of an assignment that it cannot store.
+            ErrorCode::COORDINATOR_NOT_AVAILABLE | ErrorCode::UNKNOWN_MEMBER_ID
+                if now.since(*self.sync_failing_since.get_or_insert(now)) > cluster.timeout =>
+            {
+                return Err(AttemptError::Fatal(format!(
+                    "group '{}': the coordinator cannot store the assignment: check that enough brokers are running for \
+                     min.insync.replicas of __consumer_offsets",
+                    self.group
+                )));
+            }
+            _ => {}
+        }
+        Ok(())
     }
 
     async fn join_group(
