@@ -24,7 +24,7 @@ use crate::{cli::ClusterArgs, config::endpoints::items};
 
 pub(super) const CLIENT_ID: &str = "quorate-cli";
 /// Shorter than [`REQUEST_TIMEOUT`], as there may be more brokers to try.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Includes the time that a broker waits for records.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for the active controller, below that of the request, so that its response arrives in time.
@@ -212,7 +212,7 @@ impl ClusterClient {
     ) -> Result<T, AttemptError> {
         result.map_err(|error| {
             self.lost_responses += 1;
-            self.detach(client);
+            self.connections.remove(client.endpoint());
             self.selected = None;
             match error {
                 ClientError::Encode(_) | ClientError::Malformed(_) | ClientError::Refused { .. } => {
@@ -221,12 +221,6 @@ impl ClusterClient {
                 _ => AttemptError::Retriable(error.to_string()),
             }
         })
-    }
-
-    /// Stops using the connection of `client` for further requests.
-    pub(super) fn detach(&mut self, client: &Client) {
-        self.connections.remove(client.endpoint());
-        self.selected.take_if(|selected| selected.client.endpoint() == client.endpoint());
     }
 
     /// Connects to a broker of this cluster at `host:port`, or returns the open connection.
@@ -249,7 +243,7 @@ impl ClusterClient {
         let connected = Client::connect(&self.runtime, endpoint, CLIENT_ID, CONNECT_TIMEOUT).await;
         let client = connected.map_err(|error| error.to_string())?;
         // From this host, an advertised address such as `localhost` may lead to another cluster.
-        if !self.bootstrap_servers.iter().any(|server| server == endpoint) {
+        if self.cluster_id.is_some() {
             let response = client.call(&topics_request(Some(Vec::new())), CONNECT_TIMEOUT).await;
             if response.map_err(|error| error.to_string())?.cluster_id.as_deref()
                 != self.cluster_id.as_deref()

@@ -135,12 +135,18 @@ impl Member {
             .with_rebalance_timeout_ms(milliseconds(REBALANCE_TIMEOUT))
             .with_protocol_type(text(CONSUMER))
             .with_protocols(vec![protocol]);
+        let mut has_new_id = false;
         loop {
             let request = request.clone().with_member_id(text(self.membership.member.clone()));
             let joined = call_coordinator_within(cluster, &self.group, &request, JOIN_TIMEOUT).await?;
             if ErrorCode(joined.error_code) == ErrorCode::MEMBER_ID_REQUIRED {
                 self.membership.member = joined.member_id.to_string();
+                has_new_id = true;
                 continue;
+            }
+            // A new id is also lost if the coordinator cannot store the assignment of other members.
+            if has_new_id && ErrorCode(joined.error_code) == ErrorCode::UNKNOWN_MEMBER_ID {
+                self.check_sync_timeout(cluster, ErrorCode::UNKNOWN_MEMBER_ID)?;
             }
             if !self.check(joined.error_code)? {
                 return Ok(None);

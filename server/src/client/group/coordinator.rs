@@ -8,7 +8,9 @@ use quorate_core::protocol::{
     errors::ErrorCode,
 };
 
-use crate::client::cluster_client::{AttemptError, ClusterClient, REQUEST_TIMEOUT, endpoint};
+use crate::client::cluster_client::{
+    AttemptError, CLIENT_ID, CONNECT_TIMEOUT, ClusterClient, REQUEST_TIMEOUT, endpoint,
+};
 
 /// The interval at which a waiting request checks that the coordinator is still the same.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
@@ -68,7 +70,8 @@ pub(in crate::client) async fn call_coordinator_within<R: RequestBody>(
 ) -> Result<R::Response, AttemptError> {
     let Coordinator { node, client } = coordinator(cluster, group).await?;
     // Responses are in order, so the lookups need another connection.
-    cluster.detach(&client);
+    let connected = Client::connect(&cluster.runtime, client.endpoint(), CLIENT_ID, CONNECT_TIMEOUT).await;
+    let client = cluster.check_result(&client, connected)?;
     let begun = cluster.runtime.clock.now();
     let moved = async {
         loop {
