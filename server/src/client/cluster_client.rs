@@ -223,37 +223,47 @@ impl ClusterClient {
         })
     }
 
+    /// Learns the cluster id, with which all later connections are checked.
+    ///
+    /// # Errors
+    /// [`AttemptError`].
+    pub(super) async fn identify_cluster(&mut self) -> Result<(), AttemptError> {
+        if self.cluster_id.is_none() {
+            self.brokers().await?;
+        }
+        Ok(())
+    }
+
     /// Connects to a broker of this cluster at `host:port`, or returns the open connection.
     ///
     /// # Errors
     /// [`AttemptError::Retriable`].
     pub(super) async fn connect(&mut self, endpoint: &str) -> Result<Client, AttemptError> {
-        if self.cluster_id.is_none() {
-            self.brokers().await?;
-        }
         let client = self.open(endpoint).await.map_err(AttemptError::Retriable)?;
         self.connections.insert(endpoint.to_owned(), client.clone());
         Ok(client)
     }
 
+    /// Checks the cluster id of a new connection, as an advertised address such as `localhost` may lead to another cluster.
     async fn open(&self, endpoint: &str) -> Result<Client, String> {
         if let Some(client) = self.connections.get(endpoint).filter(|client| !client.is_closed()) {
             return Ok(client.clone());
         }
         let connected = Client::connect(&self.runtime, endpoint, CLIENT_ID, CONNECT_TIMEOUT).await;
         let client = connected.map_err(|error| error.to_string())?;
-        // From this host, an advertised address such as `localhost` may lead to another cluster.
-        if self.cluster_id.is_some() {
-            let response = client.call(&topics_request(Some(Vec::new())), CONNECT_TIMEOUT).await;
-            if response.map_err(|error| error.to_string())?.cluster_id.as_deref()
-                != self.cluster_id.as_deref()
-            {
-                return Err(format!(
-                    "a broker of another cluster responds at {endpoint}: correct advertised.listeners"
-                ));
-            }
+        if self.cluster_id.is_none() {
+            return Ok(client);
         }
-        Ok(client)
+        match client.call(&topics_request(Some(Vec::new())), CONNECT_TIMEOUT).await {
+            Ok(response) if response.cluster_id.as_deref() == self.cluster_id.as_deref() => Ok(client),
+            Ok(_) => Err(format!(
+                "a broker of another cluster responds at {endpoint}: the cluster was created again, or advertised.listeners \
+                 or --bootstrap-server is wrong"
+            )),
+            // A new broker holds back Metadata, and the next request tells the user why.
+            Err(_) if self.bootstrap_servers.iter().any(|server| server == endpoint) => Ok(client),
+            Err(error) => Err(error.to_string()),
+        }
     }
 
     /// Returns the selected broker, or selects one.

@@ -29,6 +29,7 @@ pub(in crate::client) async fn coordinator(
     cluster: &mut ClusterClient,
     group: &str,
 ) -> Result<Coordinator, AttemptError> {
+    cluster.identify_cluster().await?;
     let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![text(group)]);
     let response = cluster.send(&request).await?;
     let subject = format!("group '{group}'");
