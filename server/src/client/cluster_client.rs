@@ -29,6 +29,8 @@ pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for the active controller, below that of the request, so that its response arrives in time.
 pub(super) const CONTROLLER_TIMEOUT_MS: i32 = 8000;
+/// For asking a broker why it has not responded.
+const REASON_TIMEOUT: Duration = Duration::from_millis(500);
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The error of one attempt, with the message for the user.
@@ -50,6 +52,15 @@ impl AttemptError {
         let text = error_text(error, subject, message);
         if error.is_retriable() { Self::Retriable(text) } else { Self::Fatal(text) }
     }
+}
+
+#[derive(Debug, thiserror::Error)]
+enum OpenError {
+    #[error(transparent)]
+    Connect(#[from] ClientError),
+    /// The broker has accepted the connection, but has not confirmed the cluster id.
+    #[error("{0}")]
+    Unverified(String),
 }
 
 pub(crate) struct ClusterClient {
@@ -239,31 +250,40 @@ impl ClusterClient {
     /// # Errors
     /// [`AttemptError::Retriable`].
     pub(super) async fn connect(&mut self, endpoint: &str) -> Result<Client, AttemptError> {
-        let client = self.open(endpoint).await.map_err(AttemptError::Retriable)?;
+        let client = self.open(endpoint).await.map_err(|error| AttemptError::Retriable(error.to_string()))?;
         self.connections.insert(endpoint.to_owned(), client.clone());
         Ok(client)
     }
 
     /// Checks the cluster id of a new connection, as an advertised address such as `localhost` may lead to another cluster.
-    async fn open(&self, endpoint: &str) -> Result<Client, String> {
+    async fn open(&self, endpoint: &str) -> Result<Client, OpenError> {
         if let Some(client) = self.connections.get(endpoint).filter(|client| !client.is_closed()) {
             return Ok(client.clone());
         }
-        let connected = Client::connect(&self.runtime, endpoint, CLIENT_ID, CONNECT_TIMEOUT).await;
-        let client = connected.map_err(|error| error.to_string())?;
+        let connect = || Client::connect(&self.runtime, endpoint, CLIENT_ID, CONNECT_TIMEOUT);
+        let client = connect().await?;
         if self.cluster_id.is_none() {
             return Ok(client);
         }
-        match client.call(&topics_request(Some(Vec::new())), CONNECT_TIMEOUT).await {
-            Ok(response) if response.cluster_id.as_deref() == self.cluster_id.as_deref() => Ok(client),
-            Ok(_) => Err(format!(
+        let problem = match client.call(&topics_request(Some(Vec::new())), CONNECT_TIMEOUT).await {
+            Ok(response) if response.cluster_id.as_deref() == self.cluster_id.as_deref() => {
+                return Ok(client);
+            }
+            Ok(_) => format!(
                 "a broker of another cluster responds at {endpoint}: the cluster was created again, or advertised.listeners \
                  or --bootstrap-server is wrong"
-            )),
-            // A new broker holds back Metadata, and the next request tells the user why.
-            Err(_) if self.bootstrap_servers.iter().any(|server| server == endpoint) => Ok(client),
-            Err(error) => Err(error.to_string()),
-        }
+            ),
+            // A new broker holds back Metadata, and with it all later responses on that connection.
+            Err(error) => {
+                let reason =
+                    async { describe_quorum::missing_controller(&connect().await.ok()?).await.ok()? };
+                match self.runtime.clock.timeout(REASON_TIMEOUT, reason).await {
+                    Ok(Some(reason)) => format!("{error}; {reason}"),
+                    _ => error.to_string(),
+                }
+            }
+        };
+        Err(OpenError::Unverified(problem))
     }
 
     /// Returns the selected broker, or selects one.
@@ -296,14 +316,17 @@ impl ClusterClient {
             }
         }
         without_controller.into_iter().min_by_key(|broker| !broker.responds).ok_or_else(|| {
+            let text = problems.iter().map(OpenError::to_string).collect::<Vec<_>>().join("; ");
+            if problems.iter().any(|problem| matches!(problem, OpenError::Unverified(_))) {
+                return AttemptError::Retriable(text);
+            }
             AttemptError::Retriable(format!(
-                "cannot connect to any broker: {}; start the cluster, or set its addresses with --bootstrap-server",
-                problems.join("; ")
+                "cannot connect to any broker: {text}; start the cluster, or set its addresses with --bootstrap-server"
             ))
         })
     }
 
-    async fn probe(&self, endpoint: &str) -> Result<SelectedBroker, String> {
+    async fn probe(&self, endpoint: &str) -> Result<SelectedBroker, OpenError> {
         let client = self.open(endpoint).await?;
         let (problem, responds) = match describe_quorum::missing_controller(&client).await {
             Ok(problem) => (problem, true),
