@@ -447,15 +447,13 @@ impl ClusterClient {
         &mut self,
         request: &MetadataRequest,
     ) -> Result<Vec<(String, Result<TopicDescription, ErrorCode>)>, AttemptError> {
-        let response = self.request_metadata(request).await?;
-        let is_first = self.endpoints.is_empty();
-        self.update_endpoints(&response);
-        if !is_first || self.has_controller() {
-            return Ok(response.topics.into_iter().map(describe).collect());
+        let mut response = self.request_metadata(request).await?;
+        if self.endpoints.is_empty() && !self.has_controller() {
+            // The bootstrap servers may be cut off, and a broker that they name up to date.
+            self.update_endpoints(&response);
+            self.selected = None;
+            response = self.request_metadata(request).await?;
         }
-        // The bootstrap servers may be cut off, and a broker that they name up to date.
-        self.selected = None;
-        let response = self.request_metadata(request).await?;
         self.update_endpoints(&response);
         Ok(response.topics.into_iter().map(describe).collect())
     }

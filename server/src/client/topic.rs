@@ -103,7 +103,8 @@ async fn delete(name: &str, mut cluster: ClusterClient) -> Result<(), String> {
     let deleted = cluster.retry(async |cluster| {
         let may_have_deleted = has_timed_out || cluster.lost_responses > lost_before;
         let response = cluster.send_to_controller(&request).await?;
-        has_timed_out |= response.responses.iter().any(|result| result.error_code == ErrorCode::REQUEST_TIMED_OUT.0);
+        has_timed_out |=
+            response.responses.iter().any(|result| result.error_code == ErrorCode::REQUEST_TIMED_OUT.0);
         response.responses.iter().try_for_each(|result| match ErrorCode(result.error_code) {
             ErrorCode::NONE => Ok(()),
             ErrorCode::UNKNOWN_TOPIC_ID if may_have_deleted => Ok(()),
