@@ -478,3 +478,28 @@ async fn a_segment_whose_indexes_are_not_open_is_truncated_at_its_damage() {
         assert_eq!(read_all(&mut log, 0, 60).len(), 20 * 121);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_log_that_recovery_finds_damaged_ends_at_the_damage_with_its_leader_epochs() {
+    // Without the checkpoint, the damage is found while the leader epochs are rebuilt.
+    for has_checkpoint in [false, true] {
+        let mut bench = Bench::new(1);
+        let (mut log, _) = bench.open(RecoveryOptions::unknown());
+        fill(&mut log, 15);
+        append(&mut log, &[&batch(15, 3, 2, 2000, 60)]).unwrap();
+        sync(&mut log, SyncScope::Full).await;
+        // The magic bytes of the last two batches.
+        bench.disk.flip_bit(&segment(0), 121 * 4 + 16, 3).unwrap();
+        bench.disk.flip_bit(&segment(0), 121 * 5 + 16, 3).unwrap();
+        if !has_checkpoint {
+            bench.disk.remove_file(&segment(0).with_file_name(leader_epoch_cache::EPOCH_FILE)).unwrap();
+        }
+        let (mut log, recovery) = bench.crash(log, Crash::Process, known(18));
+        let damage = recovery.damage.unwrap();
+        assert_eq!((damage.offset, damage.position), (Offset(12), 484), "checkpoint: {has_checkpoint}");
+        assert_eq!(log.epochs().latest().map(|latest| latest.start), Some(Offset(0)));
+        assert_eq!(log.truncate_at_damage().unwrap(), Offset(12));
+        fill(&mut log, 60);
+        assert_eq!(read_all(&mut log, 0, 60).len(), 20 * 121);
+    }
+}

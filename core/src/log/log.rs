@@ -392,7 +392,7 @@ impl Log {
 
     /// The end of the batches with valid headers before `position`, as a position and an offset. A lookup starts at an index
     /// entry, and so may have passed over earlier damage.
-    fn valid_end(&self, at: usize, position: u32) -> (u32, Offset) {
+    pub(super) fn valid_end(&self, at: usize, position: u32) -> (u32, Offset) {
         let Some(segment) = self.segments.get(at) else { return (0, self.start) };
         let mut end = (0, segment.base());
         let Ok(file) = segment.file(&self.files) else { return end };

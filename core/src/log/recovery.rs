@@ -448,6 +448,7 @@ impl LogLoader {
         Ok(())
     }
 
+    /// Ends the log at an invalid batch of segment `at`, which was found before the log end offset is known.
     pub(super) fn damage(
         &mut self,
         at: usize,
@@ -463,7 +464,8 @@ impl LogLoader {
         let mut segment = Segment::existing(base, size, self.log.clock.wall_ms());
         segment.restart_indexes(&self.log.files)?;
         self.log.segments.push(segment);
-        self.log.end = self.log.end.max(base);
+        let (position, end) = self.log.valid_end(at, position);
+        self.log.end = end;
         self.report_damage(base, position, reason);
         Ok(())
     }
@@ -473,6 +475,8 @@ impl LogLoader {
         let damage = Damage { file, position, offset: self.log.end, reason };
         tracing::error!("the log is damaged, and this replica is out of service: {damage}");
         self.log.files.mark_damaged();
+        // Only in memory: a damaged log is not synced, so the checkpoint still fits a segment that is restored.
+        self.log.epochs.truncate_to(self.log.end);
         self.log.unusable = Some(Unusable::Damaged(damage.clone()));
         self.report.damage = Some(damage);
     }
