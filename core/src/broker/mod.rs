@@ -86,7 +86,7 @@ pub struct Broker {
     image: ArcSwap<Image>,
     applied: watch::Sender<ApplyProgress>,
     image_loaded_at: OnceLock<Moment>,
-    has_joined: AtomicBool,
+    was_unfenced: AtomicBool,
     consensus: OnceLock<Arc<dyn ConsensusHandle>>,
     bound: OnceLock<BoundListeners>,
     storage_state: OnceLock<StorageState>,
@@ -188,7 +188,7 @@ impl Broker {
             image: ArcSwap::default(),
             applied: watch::Sender::new(ApplyProgress::default()),
             image_loaded_at: OnceLock::new(),
-            has_joined: AtomicBool::default(),
+            was_unfenced: AtomicBool::default(),
             consensus: OnceLock::new(),
             bound: OnceLock::new(),
             storage_state: OnceLock::new(),
@@ -241,8 +241,8 @@ impl Broker {
     }
 
     /// True from the first image in which this process is an unfenced broker. Earlier images may be as old as the last stop.
-    pub(crate) fn has_joined(&self) -> bool {
-        self.has_joined.load(Ordering::Acquire)
+    pub(crate) fn was_unfenced(&self) -> bool {
+        self.was_unfenced.load(Ordering::Acquire)
     }
 
     /// The last applied entry. [`Broker::image`] is at least as new.
@@ -420,7 +420,7 @@ impl Broker {
         let registered = image.brokers.get(&self.node());
         let is_unfenced = registered.is_some_and(|own| own.incarnation == self.incarnation && !own.fenced);
         self.image.store(image);
-        self.has_joined.fetch_or(is_unfenced, Ordering::Release);
+        self.was_unfenced.fetch_or(is_unfenced, Ordering::Release);
         if self.is_image_loaded() {
             self.image_loaded_at.get_or_init(|| self.runtime.clock.now());
         }

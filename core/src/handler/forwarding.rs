@@ -70,10 +70,10 @@ where
     let needs_broker = places_replicas && !context.purposes.intersects(ListenerPurposes::CONTROLLER);
     Ok(PendingResponse::later(async move {
         if needs_broker {
-            startup::wait_until_joined(&broker, deadline.since(broker.runtime.clock.now())).await;
+            startup::wait_until_unfenced(&broker, deadline.since(broker.runtime.clock.now())).await;
         }
-        let forwarded = if needs_broker && !broker.has_joined() {
-            Err(ForwardError::NotJoined)
+        let forwarded = if needs_broker && !broker.was_unfenced() {
+            Err(ForwardError::StillFenced)
         } else {
             broker.forward(&body, &client, deadline).await
         };

@@ -42,7 +42,7 @@ pub(super) fn begin(handlers: &Arc<Handlers>, request: Request) -> Result<Pendin
 impl Handlers {
     async fn next_producer_id(&self) -> Result<ProducerId, ErrorCode> {
         // The broker has no block yet and may never get one, so the client should ask another.
-        if !self.broker.has_joined() {
+        if !self.broker.was_unfenced() {
             return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
         }
         self.broker.next_producer_id().await

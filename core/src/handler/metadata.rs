@@ -182,7 +182,7 @@ pub(super) fn admin_target(handlers: &Handlers, brokers: &[Reachable]) -> NodeId
     let own = handlers.broker.node();
     let mut live: Vec<NodeId> =
         brokers.iter().filter(|broker| !broker.fenced).map(|broker| broker.node).collect();
-    if live.contains(&own) && (handlers.broker.has_joined() || live.len() == 1) {
+    if live.contains(&own) && (handlers.broker.was_unfenced() || live.len() == 1) {
         return own;
     }
     live.retain(|node| *node != own);

@@ -36,7 +36,7 @@ pub(super) fn must_wait(broker: &Broker, context: &ConnectionContext, key: ApiKe
 fn join_wait(broker: &Broker, context: &ConnectionContext) -> Option<Duration> {
     let loaded_at = broker.image_loaded_at()?;
     // A node that is only a controller never registers as a broker.
-    if broker.has_joined() || context.purposes.intersects(ListenerPurposes::CONTROLLER) {
+    if broker.was_unfenced() || context.purposes.intersects(ListenerPurposes::CONTROLLER) {
         return Some(Duration::ZERO);
     }
     Some(JOIN_WAIT_MAX.saturating_sub(broker.runtime.clock.now().since(loaded_at)))
@@ -56,7 +56,7 @@ pub(super) fn wait(
         let Some(left) = join_wait(broker, &context) else {
             return Response::Close(CloseReason("the metadata image is not loaded".to_owned()));
         };
-        wait_until_joined(broker, left).await;
+        wait_until_unfenced(broker, left).await;
         match handlers.handle(&context, request) {
             Ok(PendingResponse::Ready(response)) => response,
             Ok(PendingResponse::Waiting { response, .. }) => response.await,
@@ -65,8 +65,8 @@ pub(super) fn wait(
     })
 }
 
-/// Returns when the broker has joined, or after `timeout`.
-pub(super) async fn wait_until_joined(broker: &Broker, timeout: Duration) {
+/// Returns when the broker is unfenced, or after `timeout`.
+pub(super) async fn wait_until_unfenced(broker: &Broker, timeout: Duration) {
     let mut applied = broker.applied();
-    drop(broker.runtime.clock.timeout(timeout, applied.wait_for(|_| broker.has_joined())).await);
+    drop(broker.runtime.clock.timeout(timeout, applied.wait_for(|_| broker.was_unfenced())).await);
 }

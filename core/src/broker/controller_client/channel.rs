@@ -40,7 +40,7 @@ pub enum ForwardError {
     #[error(
         "this broker has not joined the cluster since its start; its /readyz and its log name what it waits for"
     )]
-    NotJoined,
+    StillFenced,
     /// The request was sent: it may or may not have been applied.
     #[error("no response from the active controller: {0}")]
     Unknown(String),
@@ -54,7 +54,7 @@ impl ForwardError {
     #[must_use]
     pub fn code(&self) -> ErrorCode {
         match self {
-            Self::NoController | Self::NotJoined => ErrorCode::NOT_CONTROLLER,
+            Self::NoController | Self::StillFenced => ErrorCode::NOT_CONTROLLER,
             Self::Unknown(_) => ErrorCode::REQUEST_TIMED_OUT,
             Self::Codec(_) => ErrorCode::UNKNOWN_SERVER_ERROR,
         }
