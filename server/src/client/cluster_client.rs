@@ -69,8 +69,8 @@ pub(crate) struct ClusterClient {
     /// The number of failed attempts. Each attempt starts with the next broker.
     failed_attempts: usize,
     pub(super) timeout: Duration,
-    /// The number of requests that were sent and may have taken effect without a response.
-    pub(super) lost_responses: usize,
+    /// The number of requests that may have taken effect: without a response, or with REQUEST_TIMED_OUT.
+    pub(super) unknown_outcomes: usize,
     /// The total time spent waiting for other members of a group, which does not count against `timeout`.
     pub(super) rebalance_wait: Duration,
     connections: BTreeMap<String, Client>,
@@ -131,7 +131,7 @@ impl ClusterClient {
             runtime,
             bootstrap_servers: items(&cluster.bootstrap_server).map(str::to_owned).collect(),
             failed_attempts: 0,
-            lost_responses: 0,
+            unknown_outcomes: 0,
             rebalance_wait: Duration::ZERO,
             timeout: Duration::from_secs(cluster.timeout),
             connections: BTreeMap::new(),
@@ -222,7 +222,7 @@ impl ClusterClient {
         result: Result<T, ClientError>,
     ) -> Result<T, AttemptError> {
         result.map_err(|error| {
-            self.lost_responses += 1;
+            self.unknown_outcomes += 1;
             self.connections.remove(client.endpoint());
             self.selected = None;
             match error {
@@ -232,6 +232,17 @@ impl ClusterClient {
                 _ => AttemptError::Retriable(error.to_string()),
             }
         })
+    }
+
+    /// As [`AttemptError::new`], for the result of a change of the metadata.
+    pub(super) fn change_failed(
+        &mut self,
+        error: ErrorCode,
+        subject: &str,
+        message: Option<&str>,
+    ) -> AttemptError {
+        self.unknown_outcomes += usize::from(error == ErrorCode::REQUEST_TIMED_OUT);
+        AttemptError::new(error, subject, message)
     }
 
     /// Learns the cluster id, with which all later connections are checked.

@@ -74,19 +74,16 @@ async fn send_creation(
     request: &CreateTopicsRequest,
     subject: &str,
 ) -> Result<Option<(i32, i16)>, String> {
-    let (lost_before, mut has_timed_out) = (cluster.lost_responses, false);
+    let unknown_before = cluster.unknown_outcomes;
     let created = cluster.retry(async |cluster| {
-        let may_have_created =
-            !request.validate_only && (has_timed_out || cluster.lost_responses > lost_before);
+        let may_have_created = !request.validate_only && cluster.unknown_outcomes > unknown_before;
         let result = cluster.send_to_controller(request).await?.topics.pop();
         let result =
             result.ok_or_else(|| AttemptError::Fatal(format!("{subject}: missing in the response")))?;
-        let code = ErrorCode(result.error_code);
-        has_timed_out |= code == ErrorCode::REQUEST_TIMED_OUT;
-        match code {
+        match ErrorCode(result.error_code) {
             ErrorCode::NONE => Ok(Some((result.num_partitions, result.replication_factor))),
             ErrorCode::TOPIC_ALREADY_EXISTS if may_have_created => Ok(None),
-            error => Err(AttemptError::new(error, subject, result.error_message.as_deref())),
+            error => Err(cluster.change_failed(error, subject, result.error_message.as_deref())),
         }
     });
     created.await
@@ -99,19 +96,17 @@ async fn delete(name: &str, mut cluster: ClusterClient) -> Result<(), String> {
     let request =
         DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(CONTROLLER_TIMEOUT_MS);
     let subject = format!("topic '{name}'");
-    let (lost_before, mut has_timed_out) = (cluster.lost_responses, false);
+    let unknown_before = cluster.unknown_outcomes;
     let deleted = cluster.retry(async |cluster| {
-        let may_have_deleted = has_timed_out || cluster.lost_responses > lost_before;
+        let may_have_deleted = cluster.unknown_outcomes > unknown_before;
         let response = cluster.send_to_controller(&request).await?;
-        has_timed_out |=
-            response.responses.iter().any(|result| result.error_code == ErrorCode::REQUEST_TIMED_OUT.0);
         response.responses.iter().try_for_each(|result| match ErrorCode(result.error_code) {
             ErrorCode::NONE => Ok(()),
             ErrorCode::UNKNOWN_TOPIC_ID if may_have_deleted => Ok(()),
             ErrorCode::UNKNOWN_TOPIC_ID => Err(AttemptError::Fatal(format!(
                 "{subject} with the id {id} was already deleted; 'quorate topic describe' shows whether there is a newer one"
             ))),
-            error => Err(AttemptError::new(error, &subject, result.error_message.as_deref())),
+            error => Err(cluster.change_failed(error, &subject, result.error_message.as_deref())),
         })
     });
     deleted.await?;
