@@ -208,3 +208,15 @@ fn produce_splits_large_batches_and_names_the_last_acknowledged_line_on_failure(
     );
     assert_eq!(succeed(&cluster, "consume small", ""), fitting);
 }
+
+#[test]
+fn a_join_ends_with_the_cause_if_the_offsets_topic_lacks_replicas() {
+    let mut cluster = Cluster::start_with(3, &Backend::Raftrs, &format!("{EXTRA}min.insync.replicas=3\n"));
+    cluster.wait_ready();
+    cluster.create_topic("orders", 1, 3);
+    succeed(&cluster, "consume orders --group g", "");
+    assert_eq!(cluster.node(3).terminate(), Some(0));
+    wait_for("the error of the join", Duration::from_secs(60), || {
+        fail(&cluster, "consume orders --group g --timeout 2").contains("min.insync.replicas").then_some(())
+    });
+}

@@ -29,4 +29,5 @@ mod reassignment;
 mod roles;
 mod silence;
 mod startup;
+mod topic_commands;
 mod upgrade;

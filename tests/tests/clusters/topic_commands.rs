@@ -1,0 +1,83 @@
+//! `quorate topic create` and `quorate topic delete` if a response is lost.
+
+use std::{
+    io::{self, Read as _, Write as _},
+    net::{TcpListener, TcpStream},
+    thread,
+};
+
+use quorate_core::protocol::{apis::ApiKey, header};
+use quorate_tests::cluster::{Backend, Cluster, Output, quorate};
+
+/// Reads a request or a response, with its length.
+fn read_frame(connection: &mut TcpStream) -> io::Result<Vec<u8>> {
+    let mut length = [0; 4];
+    connection.read_exact(&mut length)?;
+    let mut frame = length.to_vec();
+    connection.take(u32::from_be_bytes(length).into()).read_to_end(&mut frame)?;
+    Ok(frame)
+}
+
+/// Relays requests and responses until a connection closes, or `is_lost` returns true after the broker has responded.
+fn relay(mut client: TcpStream, broker: &str, is_lost: &mut impl FnMut(ApiKey) -> bool) -> io::Result<()> {
+    let mut broker = TcpStream::connect(broker)?;
+    loop {
+        let request = read_frame(&mut client)?;
+        broker.write_all(&request)?;
+        let response = read_frame(&mut broker)?;
+        if is_lost(header::read_prefix(&request[4..]).unwrap().key) {
+            return Ok(());
+        }
+        client.write_all(&response)?;
+    }
+}
+
+/// Runs a command that loses the response to its `nth` request of an API, counted from 1. `meanwhile` runs before it retries.
+fn run_losing(
+    cluster: &Cluster,
+    arguments: &str,
+    (api, nth): (ApiKey, usize),
+    meanwhile: impl Fn() + Sync,
+) -> Output {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (proxy, broker) = (listener.local_addr().unwrap(), cluster.bootstrap());
+    let mut count = 0;
+    let mut is_lost = |key| {
+        count += usize::from(key == api);
+        (count == nth).then(&meanwhile).is_some()
+    };
+    let output = thread::scope(|scope| {
+        // The retry uses the second bootstrap server.
+        scope.spawn(|| relay(listener.accept()?.0, &broker, &mut is_lost));
+        quorate(&format!("{arguments} -b {proxy},{broker}").split(' ').collect::<Vec<_>>(), "")
+    });
+    assert_eq!(count, nth, "no response was lost: {output:?}");
+    output
+}
+
+fn cluster() -> Cluster {
+    let mut cluster = Cluster::start(1, &Backend::Raftrs);
+    cluster.wait_ready();
+    cluster
+}
+
+#[test]
+fn a_retry_reports_a_topic_as_created_only_if_it_is_new() {
+    let cluster = cluster();
+    // The first request only validates.
+    let new = run_losing(&cluster, "topic create orders", (ApiKey::CREATE_TOPICS, 2), || ());
+    assert_eq!(new.stdout, "created topic 'orders'\n", "{new:?}");
+    let old = run_losing(&cluster, "topic create orders", (ApiKey::CREATE_TOPICS, 1), || ());
+    assert!(!old.ok && old.stderr.contains("topic 'orders' already exists"), "{old:?}");
+}
+
+#[test]
+fn a_retry_does_not_delete_a_topic_that_was_created_again() {
+    let cluster = cluster();
+    let bootstrap = cluster.bootstrap();
+    let create = || assert!(quorate(&["topic", "create", "orders", "-b", &bootstrap], "").ok);
+    create();
+    let deleted = run_losing(&cluster, "topic delete orders", (ApiKey::DELETE_TOPICS, 1), create);
+    assert_eq!(deleted.stdout, "deleted topic 'orders'\n", "{deleted:?}");
+    assert_eq!(quorate(&["topic", "list", "-b", &bootstrap], "").stdout, "orders\n");
+}
