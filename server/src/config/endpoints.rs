@@ -17,6 +17,9 @@ impl Endpoint {
     /// # Errors
     /// The reason why `text` is invalid.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        if text.contains(',') {
+            return Err(format!("'{text}' is a list, and must be one host:port"));
+        }
         let (host, port) = text.rsplit_once(':').ok_or_else(|| format!("'{text}' is not host:port"))?;
         let port = port.parse().map_err(|_| format!("'{port}' in '{text}' is not a port (0 to 65535)"))?;
         let bracketed = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
@@ -24,7 +27,7 @@ impl Endpoint {
             return Err(format!("an IPv6 address needs brackets: '[{host}]:{port}'"));
         }
         let host = bracketed.unwrap_or(host).to_owned();
-        if host.contains(['/', ' ', '@', ',']) {
+        if host.contains(['/', ' ', '@']) {
             return Err(format!("'{host}' in '{text}' is not a host"));
         }
         Ok(Self { host, port })
@@ -177,6 +180,11 @@ mod tests {
         for text in ["a:1", "x@a:1", "-1@a:1", "1@a:1,1@b:1", "1@a:1,2@a:1", "1@:9", "1@a:0"] {
             assert!(parse_voters(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn a_list_is_not_taken_for_an_ipv6_address() {
+        assert_eq!(Endpoint::parse("a:1,b:2").unwrap_err(), "'a:1,b:2' is a list, and must be one host:port");
     }
 
     #[test]
