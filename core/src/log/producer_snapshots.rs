@@ -167,12 +167,15 @@ impl Log {
         let Some((file, position, size)) = found else { return Ok(()) };
         self.bytes_past_snapshot += u64::from(size - position);
         let mut scan = BatchScanner::new(&*file, position, size, SCAN_BYTES);
+        let mut end = self.segments.get(at).map_or(from, |segment| segment.base().max(from));
         loop {
             let (position, header) = match scan.next() {
                 Ok(Some(next)) => next,
                 Ok(None) => return Ok(()),
                 Err(error) => return Err(self.handle_scan_error(at, error).into()),
             };
+            producers.note_gap(end, &header);
+            end = header.next_offset();
             if header.attributes.is_control() {
                 let region = FileRegion {
                     file: file.clone(),

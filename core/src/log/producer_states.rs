@@ -28,6 +28,8 @@ pub const RETAINED_BATCHES: usize = 5;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerStates {
     entries: BTreeMap<ProducerId, ProducerState>,
+    /// The end of the last gap between applied batches, until [`ProducerStates::expire_before_gap`].
+    gap_end: Option<Offset>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -151,13 +153,15 @@ impl ProducerState {
         if self.batches.len() == RETAINED_BATCHES {
             self.batches.pop_front();
         }
+        // See `record_filter::without_records`.
+        let timestamp = if header.count == 0 { header.base_timestamp } else { header.max_timestamp };
         self.batches.push_back(BatchMetadata {
             last_sequence: header.last_sequence(),
             last_offset: header.last_offset(),
             offset_delta: header.last_offset_delta,
-            timestamp: header.max_timestamp,
+            timestamp,
         });
-        self.last_timestamp = header.max_timestamp;
+        self.last_timestamp = timestamp;
         self.idle_since = None;
         if header.attributes.is_transactional() && self.transaction_start.is_none() {
             self.transaction_start = Some(header.base_offset);
@@ -259,6 +263,22 @@ impl ProducerStates {
                 || producer.batches.back().is_some_and(|last| last.last_offset >= active)
                 || wall_ms.saturating_sub(producer.last_timestamp) < expiration_ms
         });
+    }
+
+    /// Notes a gap if the next batch of the log starts after `previous_end`, the end of the one before it.
+    pub fn note_gap(&mut self, previous_end: Offset, next: &BatchHeader) {
+        if next.base_offset > previous_end {
+            self.gap_end = Some(next.base_offset);
+        }
+    }
+
+    /// Removes producers whose last known batch is older than `expiration` at `wall_ms`, and precedes a noted gap. The log
+    /// cleaner may have removed the last batch of an expired producer there, and with the sequence number of an earlier one
+    /// its next batch would be rejected.
+    pub fn expire_before_gap(&mut self, wall_ms: i64, expiration: Duration) {
+        if let Some(end) = self.gap_end.take() {
+            self.expire_recovered(wall_ms, expiration, end);
+        }
     }
 
     #[must_use]

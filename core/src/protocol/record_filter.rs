@@ -107,11 +107,12 @@ impl<'a> DecompressedBatch<'a> {
 }
 
 /// Encodes a batch without records. It keeps the offset range, and the producer with its last sequence number. It has no
-/// timestamp, because a search by timestamp would find no record in it.
+/// largest timestamp, because a search by timestamp would find no record in it. That becomes the base timestamp, for the
+/// expiration of the producer.
 #[must_use]
 pub fn without_records(header: &BatchHeader) -> Vec<u8> {
     let attributes = header.attributes.with_codec(Codec::None).with_delete_horizon(false);
-    let (base_timestamp, max_timestamp) = (NO_TIMESTAMP, NO_TIMESTAMP);
+    let (base_timestamp, max_timestamp) = (header.max_timestamp, NO_TIMESTAMP);
     let mut bytes = vec![0; HEADER_BYTES];
     rewrite(&mut bytes, &BatchHeader { attributes, base_timestamp, max_timestamp, count: 0, ..*header });
     bytes

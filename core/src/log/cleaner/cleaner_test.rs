@@ -191,8 +191,9 @@ async fn a_retry_is_a_duplicate_after_all_records_of_the_producer_were_supersede
         }
     }
     let (mut log, _) = bench.crash(log, Crash::PowerLoss, RecoveryOptions::unknown());
-    let producers = log.load_producer_states().unwrap();
+    let mut producers = log.load_producer_states().unwrap();
     let retry = *Batch::split_first(&last).unwrap().0.header();
+    producers.expire_recovered(retry.max_timestamp, std::time::Duration::from_millis(1), log.end_offset());
     assert!(matches!(producers.check(&retry), Ok(SequenceCheck::Duplicate(_))));
 }
 

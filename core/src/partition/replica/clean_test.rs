@@ -180,3 +180,40 @@ async fn a_throttled_pass_ends_with_the_removal_of_its_replica() {
     bench.leader().mark_removed();
     assert!(pass.now_or_never().is_some());
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_expired_producer_continues_at_a_replica_that_lacks_its_last_batch() {
+    for is_restarted in [false, true] {
+        let mut bench = compacted();
+        // The first segment has three batches, and the second has the rest.
+        bench.settings.log.segment_bytes = 240;
+        bench.settings.producer_expiration = Duration::from_secs(10);
+        bench.replicas.iter().for_each(|replica| replica.reconfigure(bench.settings));
+        bench.elect(NODES[0], &NODES[..2]);
+        bench.apply_state();
+        let write = |replica: &Arc<Replica>, key: &str, sequence| {
+            let batch = BatchBuilder::new(Codec::None.into()).producer(ProducerId(7), 0, sequence);
+            let batch = batch.simple(1_000_000, Some(key.as_bytes()), Some(b"1")).build().unwrap();
+            replica.append_as_leader(&batch, Acks::Leader).map(drop)
+        };
+        write(bench.leader(), "kept", 0).unwrap();
+        write(bench.leader(), "replaced", 1).unwrap();
+        replicate_and_clean(&bench, &NODES[..2]).await;
+        bench.leader().tick();
+        bench.clock.sleep(bench.settings.producer_expiration).await;
+        bench.leader().tick();
+        ["replaced", "other"].into_iter().for_each(|key| put(bench.leader(), key, Some("2")));
+        replicate_and_clean(&bench, &NODES[..2]).await;
+        bench.settings.log.segment_bytes = 1000;
+        bench.at(NODES[2]).reconfigure(bench.settings);
+        complete_copy(&bench);
+        assert_eq!(keys(bench.at(NODES[2]))[..2], [(0, "kept".to_owned()), (2, "replaced".to_owned())]);
+        if is_restarted {
+            bench.replicas[2] = bench.open(NODES[2], PageCache::Kept);
+        }
+        bench.elect(NODES[2], &NODES);
+        bench.apply_state();
+        bench.leader().tick();
+        write(bench.leader(), "next", 2).unwrap();
+    }
+}

@@ -182,6 +182,7 @@ impl State {
     }
 
     fn append_replicated(&mut self, records: &MemoryRecords<'_>) -> Result<(), FollowError> {
+        let mut end = self.log.end_offset();
         let appended = self.log.append(records.headers(), &[records.bytes()])?;
         if let Some(base) = appended.rolled
             && let Err(error) = self.log.write_producer_snapshot(&self.producers, base)
@@ -191,7 +192,9 @@ impl State {
             );
         }
         for batch in records.batches() {
+            self.producers.note_gap(end, batch.header());
             self.producers.apply(&batch);
+            end = batch.header().next_offset();
         }
         Ok(())
     }

@@ -352,6 +352,7 @@ impl Replica {
         }
         guard.log.age_cached_tail();
         guard.producers.expire(now, settings.producer_expiration);
+        guard.producers.expire_before_gap(self.clock.wall_ms(), settings.producer_expiration);
         self.advance_and_notify(guard, now);
     }
 
