@@ -444,6 +444,7 @@ impl StatusSource for NodeStatus {
                 .chain(broker.hanging_disk_warning())
                 .chain(warnings::out_of_service_replicas(broker))
                 .chain(warnings::unlisted_voters(broker))
+                .chain(warnings::missing_vote(broker))
                 .collect(),
         };
         readiness(broker.node(), &progress)

@@ -11,12 +11,15 @@ use quorate_core::{
     },
 };
 
-/// Logs the values of the config file that differ from those of the cluster, once the metadata image is current.
+/// Logs the values of the config file that differ from those of the cluster, also the role of a voter, once the metadata image is current.
 pub(crate) async fn log_ineffective_configs(broker: Arc<Broker>) {
     let mut state = broker.state();
     tokio::select! { biased;
         () = broker.runtime.tasks.stopping() => return,
         _ = state.wait_for(|state| *state == BrokerState::Running) => {}
+    }
+    if let Some(warning) = missing_vote(&broker) {
+        tracing::warn!("{warning}");
     }
     let (image, file) = (broker.image_arc(), &broker.config.file);
     for key in broker_keys().filter(|key| key.scope == ConfigScope::ClusterOnly) {
@@ -60,5 +63,19 @@ pub(crate) fn unlisted_voters(broker: &Broker) -> Option<String> {
         "controller.quorum.voters lists only this node, which would bootstrap a second cluster after the loss of its \
          disk: add the other voters"
             .to_owned()
+    })
+}
+
+/// Describes a node with the controller role that is not a voter, as after an interrupted replacement.
+pub(crate) fn missing_vote(broker: &Broker) -> Option<String> {
+    let node = broker.node();
+    let status = broker.consensus().filter(|_| broker.config.roles.controller)?.status();
+    let only_reads = status.is_observer || status.learners.contains_key(&node);
+    let endpoint = broker.config.voters.get(&node).map_or("HOST:PORT", String::as_str);
+    (only_reads && !status.voters.is_empty() && !status.voters.contains_key(&node)).then(|| {
+        format!(
+            "this node has the controller role and is not a voter, so the quorum may tolerate fewer failures than intended: \
+             run 'quorate consensus add-voter {node} {endpoint}', or remove the role"
+        )
     })
 }

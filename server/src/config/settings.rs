@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, fmt, path::Path};
 use quorate_core::metadata::configs;
 
 use super::{
+    endpoints::items,
     ignored_keys, keys,
     origin::{Assignment, ConfigError, ConfigErrors, Origin},
     properties::{self, Property},
@@ -61,6 +62,7 @@ impl Settings {
         }
         gathered.set_default_listeners();
         gathered.set_default_session_timeout();
+        gathered.note_controller_keys();
         errors.sort_by(|one, other| one.origin.cmp(&other.origin));
         if errors.is_empty() { Ok(gathered) } else { Err(ConfigErrors(errors)) }
     }
@@ -81,6 +83,24 @@ impl Settings {
         }
         let assignment = |Property { key, value, line }| Assignment { key, value, origin: origin(line) };
         properties.into_iter().map(assignment).collect()
+    }
+
+    /// Warns about the keys that the active controller applies, on a node that is only a broker.
+    fn note_controller_keys(&mut self) {
+        const ONLY_AUTOMATIC: &str = "applies only to topics that this broker creates automatically";
+        if self.get("process.roles").is_some_and(|roles| items(&roles.value).any(|role| role == "controller"))
+        {
+            return;
+        }
+        for (key, effect) in [
+            ("default.replication.factor", ONLY_AUTOMATIC),
+            ("num.partitions", ONLY_AUTOMATIC),
+            ("delete.topic.enable", "has no effect without the controller role"),
+        ] {
+            if let Some(Setting { origin, .. }) = self.set.get(key) {
+                self.notes.push(format!("{origin}: {key} {effect}: make sure that the controllers set it"));
+            }
+        }
     }
 
     /// Adapts the default session timeout to a long heartbeat interval, such as Kafka's default.
@@ -224,6 +244,14 @@ mod tests {
         let listeners = |file| gather(file, &environment, &[]).unwrap().get("listeners").unwrap().value;
         assert_eq!(listeners(""), "A://0.0.0.0:1,B://0.0.0.0:2");
         assert_eq!(listeners("listeners=A://h:3"), "A://h:3");
+    }
+
+    #[test]
+    fn a_key_of_the_controller_is_a_warning_on_a_broker() {
+        let notes =
+            |roles| gather(&format!("process.roles={roles}\nnum.partitions=6"), &[], &[]).unwrap().notes;
+        assert!(notes("broker,controller").is_empty());
+        assert!(matches!(&notes("broker")[..], [note] if note.contains("num.partitions applies only to")));
     }
 
     /// Container images write such keys, one for each environment variable.

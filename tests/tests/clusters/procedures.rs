@@ -9,7 +9,7 @@ use quorate_tests::{
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-fn wait_for_readiness(cluster: &mut Cluster, node: u32, text: &str) {
+pub(crate) fn wait_for_readiness(cluster: &mut Cluster, node: u32, text: &str) {
     let port = cluster.node(node).http_port();
     wait_for(text, TIMEOUT, || http_get(port, "/readyz").ok().filter(|(_, page)| page.contains(text)));
 }

@@ -4,6 +4,8 @@ use std::{process::Command, time::Duration};
 
 use quorate_tests::cluster::{Backend, Cluster, Output, binary, run};
 
+use crate::procedures::wait_for_readiness;
+
 /// Runs `quorate consensus` with node `at` as bootstrap server.
 fn consensus(cluster: &mut Cluster, at: u32, arguments: &[&str]) -> Output {
     let address = cluster.node(at).address();
@@ -28,13 +30,16 @@ fn a_removed_voter_stays_a_broker_and_can_be_added_again(backend: &Backend) {
     let removed = if cluster.controller() == 3 { 2 } else { 3 };
     let output = consensus(&mut cluster, 1, &["remove-voter", &removed.to_string()]);
     assert!(output.ok, "{output:?}");
+    wait_for_readiness(&mut cluster, removed, "is not a voter");
     // A restarted node becomes ready only after its registration.
     cluster.node(removed).terminate();
     cluster.node(removed).start();
     cluster.node(removed).wait_ready();
     cluster.create_topic("later", 3, 3);
     assert!(cluster.leaders("later").contains(&i64::from(removed)), "{}", cluster.logs());
+    wait_for_readiness(&mut cluster, removed, &format!("quorate consensus add-voter {removed} 127.0.0.1:"));
     add(&mut cluster, 1, removed);
+    wait_for_readiness(&mut cluster, removed, "\"warnings\":[]");
     cluster.node(removed).terminate();
     cluster.node(removed).start();
     cluster.wait_ready();
