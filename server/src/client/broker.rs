@@ -11,7 +11,7 @@ use super::{
     cluster_client::ClusterClient,
     reassign::{self, Goal},
 };
-use crate::cli::BrokerCommand;
+use crate::{cli::BrokerCommand, plural::plural};
 
 pub(super) async fn run(command: &BrokerCommand, runtime: Runtime) -> Result<(), String> {
     match command {
@@ -23,13 +23,19 @@ pub(super) async fn run(command: &BrokerCommand, runtime: Runtime) -> Result<(),
 }
 
 async fn unregister(node: i32, mut cluster: ClusterClient) -> Result<(), String> {
+    let topics = cluster.retry(async |cluster| cluster.topics(None, false).await).await?;
+    let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+    let replicas = partitions.filter(|partition| partition.replicas.contains(&node)).count();
     let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(node));
-    let mut change = Change::new(format!("broker {node}"), ErrorCode::BROKER_ID_NOT_REGISTERED);
+    let change = Change::new(&cluster, format!("broker {node}"), ErrorCode::BROKER_ID_NOT_REGISTERED);
     let unregistered = cluster.retry(async |cluster| {
         let response = cluster.send_to_controller(&request).await;
-        change.check(response.map(|response| (response.error_code, response.error_message)))
+        change.check(cluster, response.map(|response| (response.error_code, response.error_message)))
     });
     unregistered.await?;
     outputln!("unregistered broker {node}");
+    if replicas > 0 {
+        outputln!("it still has {}: run 'quorate broker drain {node}'", plural(replicas, "replica"));
+    }
     Ok(())
 }

@@ -28,10 +28,10 @@ pub(crate) async fn add(args: &AddVoterArgs, runtime: Runtime) -> Result<(), Str
         .with_timeout_ms(CONTROLLER_TIMEOUT_MS)
         .with_listeners(vec![listener]);
     let mut cluster = ClusterClient::new(&args.cluster, runtime);
-    let mut change = Change::new(format!("node {}", args.node), ErrorCode::DUPLICATE_VOTER);
+    let change = Change::new(&cluster, format!("node {}", args.node), ErrorCode::DUPLICATE_VOTER);
     let added = cluster.retry(async |cluster| {
         let response = cluster.send_to_controller(&request).await;
-        change.check(response.map(|response| (response.error_code, response.error_message)))
+        change.check(cluster, response.map(|response| (response.error_code, response.error_message)))
     });
     added.await?;
     outputln!("node {} is a voter", args.node);
@@ -45,10 +45,10 @@ pub(crate) async fn add(args: &AddVoterArgs, runtime: Runtime) -> Result<(), Str
 pub(crate) async fn remove(args: &RemoveVoterArgs, runtime: Runtime) -> Result<(), String> {
     let request = RemoveRaftVoterRequest::default().with_cluster_id(None).with_voter_id(args.node);
     let mut cluster = ClusterClient::new(&args.cluster, runtime);
-    let mut change = Change::new(format!("node {}", args.node), ErrorCode::VOTER_NOT_FOUND);
+    let change = Change::new(&cluster, format!("node {}", args.node), ErrorCode::VOTER_NOT_FOUND);
     let removed = cluster.retry(async |cluster| {
         let response = cluster.send_to_controller(&request).await;
-        change.check(response.map(|response| (response.error_code, response.error_message)))
+        change.check(cluster, response.map(|response| (response.error_code, response.error_message)))
     });
     removed.await?;
     outputln!("node {} is no longer a voter", args.node);

@@ -63,7 +63,12 @@ fn a_cluster_passes_until_a_partition_has_too_few_in_sync_replicas() {
     assert!(quorate(&["topic", "delete", "strict", "-b", &address], "").ok);
     let out = doctor_until(&address, "2 brokers within");
     assert!(out.ok && out.stdout.contains("warning  partitions"), "{out:#?}");
+    assert!(out.stdout.contains("broker 3 is not running"), "{out:#?}");
     doctor_until(&address, "has no contact with voter 3");
+
+    let out = quorate(&["broker", "unregister", "3", "-b", &address], "");
+    assert!(out.stdout.contains("run 'quorate broker drain 3'"), "{out:#?}");
+    doctor_until(&address, "broker 3 has replicas and is not registered");
 }
 
 #[test]
@@ -184,7 +189,10 @@ fn too_few_brokers_for_the_offsets_topic_are_found() {
 
 #[test]
 fn no_topic_is_created_if_it_cannot_be_deleted() {
-    let cluster = started(1, "delete.topic.enable=false");
+    let mut cluster = Cluster::prepare_apart(1, 1, &Backend::Raftrs, "");
+    cluster.node(1).configure(|text| format!("{text}\ndelete.topic.enable=false\n"));
+    (1..=2).for_each(|id| cluster.node(id).start());
+    cluster.wait_ready();
     assert!(doctor_until(&cluster.bootstrap(), "skipped").ok);
     wait_until_clean(&cluster.bootstrap());
 }

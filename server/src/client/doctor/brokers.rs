@@ -27,7 +27,6 @@ use crate::{
     plural::plural,
 };
 
-pub(super) const DELETE_TOPICS: &str = "delete.topic.enable";
 pub(super) const MIN_ISR: &str = "min.insync.replicas";
 pub(super) const REPLICATION_FACTOR: &str = "default.replication.factor";
 pub(super) const RESERVE: &str = "quorate.log.reserve.bytes";
@@ -208,9 +207,7 @@ async fn identify(
     let resource = DescribeConfigsResource::default()
         .with_resource_type(BROKER)
         .with_resource_name(text(id.to_string()))
-        .with_configuration_keys(Some(
-            [DELETE_TOPICS, MIN_ISR, REPLICATION_FACTOR, RESERVE].map(text).to_vec(),
-        ));
+        .with_configuration_keys(Some([MIN_ISR, REPLICATION_FACTOR, RESERVE].map(text).to_vec()));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
     let result = client.call(&request, REQUEST_TIMEOUT).await?.results.pop();
     let result = result.ok_or("the response to DescribeConfigs is empty")?;

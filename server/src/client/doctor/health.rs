@@ -1,4 +1,4 @@
-//! The checks of a cluster's state: controller, disks, partitions and clocks.
+//! The checks of a cluster's state: controller, disks, partitions, brokers and clocks.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ use crate::{
         describe_quorum::{describe_request, is_missing, metadata_partition},
         error_text::{ADD_LISTENER, LACKS_LISTENER},
         list_offsets::{EARLIEST, list_offsets},
-        reassign::adding_replicas,
+        reassign::{adding_replicas, stopped_brokers},
     },
     plural::plural,
 };
@@ -63,6 +63,11 @@ fn missing_voter(quorum: &PartitionData) -> Option<i32> {
     // The time of the leader, because the clock of this host may differ.
     let now_ms = quorum.current_voters.iter().map(|voter| voter.last_fetch_timestamp).max()?;
     quorum.current_voters.iter().find(|voter| is_missing(voter, now_ms)).map(|voter| voter.replica_id.0)
+}
+
+pub(super) async fn brokers(cluster: &mut ClusterClient) -> Checked {
+    let stopped = cluster.retry(stopped_brokers).await.map_err(Problem::unexpected)?;
+    Ok(if stopped.is_empty() { Passed::ok("all are running") } else { Passed::warning(stopped.join(". ")) })
 }
 
 pub(super) async fn disks(brokers: &[Broker]) -> Checked {
@@ -181,7 +186,8 @@ fn restore_leader(partition: &PartitionDescription) -> String {
 fn restore_replicas(partition: &PartitionDescription) -> String {
     let missing = partition.replicas.iter().filter(|node| !partition.isr.contains(node));
     format!(
-        "start broker {}; if it is running, check its log, and that it reaches the inter-broker listener of broker {}",
+        "start broker {}; if it is running, check its log, and that it reaches the inter-broker listener of broker {}; if it is \
+         lost, run 'quorate broker drain'",
         missing.map(i32::to_string).collect::<Vec<_>>().join(" or "),
         partition.leader
     )

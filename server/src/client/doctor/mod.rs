@@ -34,14 +34,15 @@ pub(super) async fn run(args: &DoctorArgs, runtime: Runtime) -> Result<(), Strin
     report("controller", health::controller(&mut cluster).await)?;
     report("disks", health::disks(&brokers).await)?;
     report("partitions", health::partitions(&mut cluster).await)?;
+    report("brokers", health::brokers(&mut cluster).await)?;
 
-    if brokers.iter().any(|broker| broker.config(brokers::DELETE_TOPICS) == Some(false)) {
+    let mut probe = Probe::new(cluster);
+    if probe.is_deletion_disabled().await {
         let reason =
             "skipped with fetch, group and clocks: a test topic would remain (delete.topic.enable=false)";
         return report("produce", Ok(Passed::warning(reason)));
     }
     let mut signals = Signals::new().map_err(|error| error.to_string())?;
-    let mut probe = Probe::new(cluster);
     let outcome = tokio::select! { biased;
         _ = signals.next() => Err("interrupted".to_owned()),
         outcome = exercise(&mut probe, &brokers) => outcome,

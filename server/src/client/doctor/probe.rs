@@ -60,6 +60,21 @@ impl Probe {
         }
     }
 
+    /// Deletes the topic before it exists, as only the active controller's `delete.topic.enable` counts. The creation
+    /// reports other errors.
+    pub(super) async fn is_deletion_disabled(&mut self) -> bool {
+        let request = delete_request(&self.name);
+        let disabled = self.cluster.retry(async |cluster| {
+            let result = cluster.send_to_controller(&request).await?.responses.pop();
+            match result.map_or(ErrorCode::NONE, |result| ErrorCode(result.error_code)) {
+                ErrorCode::TOPIC_DELETION_DISABLED => Ok(true),
+                ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => Ok(false),
+                code => AttemptError::check(code, "the test topic", None).map(|()| false),
+            }
+        });
+        disabled.await.unwrap_or(false)
+    }
+
     pub(super) async fn create(&mut self, brokers: &[Broker]) -> Checked<TopicDescription> {
         let largest =
             |key| brokers.iter().filter_map(|broker| broker.config::<usize>(key)).max().unwrap_or(1);
@@ -158,11 +173,8 @@ impl Probe {
         deleted.await
     }
 
-    /// Deletes by name, because the response with the topic's id may be lost.
     async fn delete_topic(&mut self) -> Result<(), String> {
-        let topic = DeleteTopicState::default().with_name(Some(topic_name(self.name.clone())));
-        let request =
-            DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(CONTROLLER_TIMEOUT_MS);
+        let request = delete_request(&self.name);
         let deleted = self.cluster.retry(async |cluster| {
             let response = cluster.send_to_controller(&request).await?;
             response.responses.iter().try_for_each(|result| match ErrorCode(result.error_code) {
@@ -172,6 +184,12 @@ impl Probe {
         });
         deleted.await
     }
+}
+
+/// Deletes by name, because the response with the topic's id may be lost.
+fn delete_request(name: &str) -> DeleteTopicsRequest {
+    let topic = DeleteTopicState::default().with_name(Some(topic_name(name)));
+    DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(CONTROLLER_TIMEOUT_MS)
 }
 
 /// Each broker leads one partition, and returns its own time for a record.

@@ -9,7 +9,7 @@ mod report;
 mod requests;
 mod throttle;
 
-pub(super) use requests::adding_replicas;
+pub(super) use requests::{adding_replicas, stopped_brokers};
 
 use std::collections::BTreeSet;
 

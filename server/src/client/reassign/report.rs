@@ -1,6 +1,6 @@
 //! Prints a plan.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     Move,
@@ -43,12 +43,23 @@ pub(super) fn print_plan(moves: &[Move], loads: &str) {
     outputln!("{} to reassign, {} to copy", plural(moves.len(), "partition"), plural(copies, "replica"));
 }
 
+/// Describes the brokers that are registered or have replicas, and are not running, each with its remedy.
+pub(super) fn stopped_brokers(brokers: &Brokers, assignments: &Assignments) -> Vec<String> {
+    let nodes: BTreeSet<&i32> = brokers.keys().chain(assignments.values().flatten()).collect();
+    let describe = |node| match brokers.get(node) {
+        Some(broker) if broker.is_running => None,
+        Some(_) => Some(format!("broker {node} is not running: start it, or drain and unregister it")),
+        None => Some(format!(
+            "broker {node} has replicas and is not registered: start it, or run 'quorate broker drain {node}'"
+        )),
+    };
+    nodes.into_iter().filter_map(describe).collect()
+}
+
 /// Prints what a rebalance leaves uneven, beyond the totals of [`loads_table`].
 pub(super) fn print_imbalances(brokers: &Brokers, planned: &Assignments) {
-    for (node, _) in brokers.iter().filter(|(_, broker)| !broker.is_running) {
-        outputln!(
-            "broker {node} is not running, and is left out: start it and repeat the command, or drain and unregister it"
-        );
+    for broker in stopped_brokers(brokers, planned) {
+        outputln!("left out: {broker}");
     }
     if let Some((topic, fewest, most)) = most_uneven_topic(brokers, planned) {
         outputln!(

@@ -14,6 +14,7 @@ use quorate_core::protocol::{
 use super::{
     Move,
     planner::{Assignments, Broker, Brokers},
+    report,
 };
 use crate::client::{
     cluster_client::{AttemptError, CONTROLLER_TIMEOUT_MS, ClusterClient},
@@ -44,6 +45,12 @@ pub(super) async fn brokers(cluster: &mut ClusterClient) -> Result<Brokers, Atte
         (broker.broker_id.0, Broker { rack, is_running: !broker.is_fenced })
     });
     Ok(brokers.collect())
+}
+
+/// See [`report::stopped_brokers`].
+pub(crate) async fn stopped_brokers(cluster: &mut ClusterClient) -> Result<Vec<String>, AttemptError> {
+    let (_, targets) = assignments(cluster).await?;
+    Ok(report::stopped_brokers(&brokers(cluster).await?, &targets))
 }
 
 /// Returns the reassignments in progress.
