@@ -1,9 +1,11 @@
-//! Reads the whole batches of a segment, and verifies their checksums.
+//! Reads the whole batches of a segment, and verifies them: a cleaned segment counts as verified.
 
 use std::sync::Arc;
 
+use super::segment_groups::SourceSegment;
 use crate::{
-    log::scan::ScanError,
+    ids::Offset,
+    log::{leader_epoch_cache::LeaderEpochCache, scan::ScanError},
     protocol::batch::{Batch, BatchError, BatchHeader},
     runtime::DiskFile,
 };
@@ -20,11 +22,47 @@ pub(super) struct BatchReader {
     buffer_at: u32,
     /// The start of the next batch in the buffer.
     next: usize,
+    order: BatchOrder,
+}
+
+/// Checks offsets and leader epochs, which the checksum does not cover.
+struct BatchOrder {
+    epochs: Arc<LeaderEpochCache>,
+    /// The end offset of the previous batch.
+    next_offset: Offset,
+    segment_end: Offset,
+    /// The position of the previous batch and its error, if it follows a gap.
+    after_gap: Option<(u32, BatchError)>,
+}
+
+impl BatchOrder {
+    fn check(&mut self, position: u32, header: &BatchHeader) -> Result<(), ScanError> {
+        let reason = BatchError::Offsets { base: header.base_offset.0, delta: header.last_offset_delta };
+        if header.base_offset < self.next_offset {
+            // The offset of the previous batch may be the invalid one, if it has left a gap.
+            let (position, reason) = self.after_gap.unwrap_or((position, reason));
+            return Err(ScanError::Corrupt { position, reason });
+        }
+        let epoch = self.epochs.epoch_for_offset(header.base_offset).unwrap_or(header.leader_epoch);
+        if header.next_offset() > self.segment_end || epoch != header.leader_epoch {
+            return Err(ScanError::Corrupt { position, reason });
+        }
+        self.after_gap = (header.base_offset > self.next_offset).then_some((position, reason));
+        self.next_offset = header.next_offset();
+        Ok(())
+    }
 }
 
 impl BatchReader {
-    pub(super) fn new(file: Arc<dyn DiskFile>, size: u32) -> Self {
-        Self { file, size, buffer: Vec::new(), buffer_at: 0, next: 0 }
+    /// Reads the first `size` bytes of `source`.
+    pub(super) fn new(
+        file: Arc<dyn DiskFile>,
+        source: &SourceSegment,
+        size: u32,
+        epochs: Arc<LeaderEpochCache>,
+    ) -> Self {
+        let order = BatchOrder { epochs, next_offset: source.base, segment_end: source.end, after_gap: None };
+        Self { file, size, buffer: Vec::new(), buffer_at: 0, next: 0, order }
     }
 
     /// The position of the next batch.
@@ -47,6 +85,7 @@ impl BatchReader {
         self.next += bytes;
         let (batch, _) = Batch::split_first(self.buffer.get(next..).unwrap_or_default()).map_err(corrupt)?;
         batch.check_crc().map_err(corrupt)?;
+        self.order.check(position, batch.header())?;
         Ok(Some(batch))
     }
 

@@ -198,6 +198,23 @@ async fn a_retry_is_a_duplicate_after_all_records_of_the_producer_were_supersede
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_flipped_bit_outside_of_the_checksum_ends_a_pass_at_its_batch() {
+    // Offset 2 becomes huge, 3 and 0; leader epoch 1 becomes 3.
+    for (byte, bit) in [(1, 6), (7, 0), (7, 1), (15, 1)] {
+        let bench = bench(1);
+        let (mut log, _) = bench.open(RecoveryOptions::unknown());
+        let size = write(&mut log, None, Codec::None, &[record("a", Some("1"))], None).len() as u64;
+        ["a", "b", "a"].into_iter().for_each(|key| put(&mut log, key, Some("2")));
+        seal(&mut log);
+        sync(&mut log, SyncScope::Full).await;
+        bench.disk.flip_bit(&bench.dir.join("00000000000000000000.log"), 2 * size + byte, bit).unwrap();
+        let cleaned = clean_to(&mut log, Offset(4), 1 << 20).await;
+        let Err(CleanError::Corrupt { position, .. }) = cleaned else { panic!("byte {byte}: {cleaned:?}") };
+        assert_eq!(u64::from(position), 2 * size, "byte {byte}, bit {bit}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn records_that_are_invisible_unsynced_or_recent_stay() {
     let mut bench = bench(1);
     let lag = CompactionConfig { lag_ms_min: 500, ..bench.config.compaction.unwrap() };

@@ -20,6 +20,7 @@ use crate::{
         DiskFailure, DiskHealth, Log, LogConfig, ReadError,
         file_names::FileKind,
         files::Files,
+        leader_epoch_cache::LeaderEpochCache,
         producer_states::{ProducerState, ProducerStates},
         scan::ScanError,
         wal::WalEntries,
@@ -90,6 +91,7 @@ pub struct Cleaning {
     pub(super) truncations: u64,
     first_dirty: Offset,
     segments: VecDeque<SourceSegment>,
+    epochs: Arc<LeaderEpochCache>,
     filter: BatchFilter,
     /// The leader epoch of the last batch that was filtered.
     last_epoch: LeaderEpoch,
@@ -133,6 +135,7 @@ impl Log {
             truncations: self.truncations,
             first_dirty,
             segments,
+            epochs: Arc::new(self.epochs.clone()),
             filter,
             last_epoch: LeaderEpoch::NONE,
             bytes: CleanedBytes::default(),
@@ -327,7 +330,8 @@ impl Cleaning {
 
     fn reader(&self, source: &SourceSegment, end: u32) -> Result<BatchReader, CleanError> {
         let file = self.files.open(source.base, FileKind::Log);
-        Ok(BatchReader::new(file.map_err(|error| self.scan_error(source.base, error.into()))?, end))
+        let file = file.map_err(|error| self.scan_error(source.base, error.into()))?;
+        Ok(BatchReader::new(file, source, end, self.epochs.clone()))
     }
 
     fn scan_error(&self, base: Offset, error: ScanError) -> CleanError {
