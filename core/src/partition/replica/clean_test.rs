@@ -213,7 +213,6 @@ async fn an_expired_producer_continues_at_a_replica_that_lacks_its_last_batch() 
         }
         bench.elect(NODES[2], &NODES);
         bench.apply_state();
-        bench.leader().tick();
         write(bench.leader(), "next", 2).unwrap();
     }
 }

@@ -110,6 +110,7 @@ impl Replica {
             Ok(Ok(producers)) => {
                 state.damage_recovery.predates_epoch = false;
                 state.producers = producers;
+                self.expire_producers_before_gap(state);
                 state.high_watermark = state.high_watermark.min(state.log.end_offset());
                 let (topic, index, end) = (&self.topic, self.partition.index, state.log.end_offset());
                 if is_unclean_leader {

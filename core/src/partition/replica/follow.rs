@@ -146,6 +146,7 @@ impl Replica {
             if let Err(error) = state.append_replicated(&records) {
                 return Err(self.append_failed(guard, error));
             }
+            self.expire_producers_before_gap(state);
             state.cleaned_end = response.cleaned_end;
             self.traffic.replicated(response.records.len());
         }

@@ -171,6 +171,7 @@ impl Replica {
             other => other?,
         };
         producers.expire_recovered(clock.wall_ms(), settings.producer_expiration, log.active_start());
+        producers.expire_before_gap(clock.wall_ms(), settings.producer_expiration);
         log.reconfigure(settings.log);
         let high_watermark = log.start_offset();
         let damage_recovery = DamageRecovery::opened(log.unusable().is_some_and(Unusable::is_damage));
@@ -352,8 +353,12 @@ impl Replica {
         }
         guard.log.age_cached_tail();
         guard.producers.expire(now, settings.producer_expiration);
-        guard.producers.expire_before_gap(self.clock.wall_ms(), settings.producer_expiration);
         self.advance_and_notify(guard, now);
+    }
+
+    /// Follows every replication or replay of batches, so that no snapshot has the state from before a gap.
+    fn expire_producers_before_gap(&self, state: &mut State) {
+        state.producers.expire_before_gap(self.clock.wall_ms(), self.settings.load().producer_expiration);
     }
 
     /// Returns the pending AlterPartition request once.
