@@ -374,7 +374,7 @@ impl Broker {
         let disk = self.runtime.disk.as_ref();
         let written = self.shutdown_state.lock().as_mut().map_or(Ok(()), |state| state.sync_failed(disk));
         if let Err(error) = written {
-            tracing::error!(%error, "the failed fsync was not recorded in the shutdown state");
+            tracing::error!(%error, "the failed fsync was not recorded: reboot the machine before the node starts again");
         }
         self.fail(reason);
     }

@@ -2,15 +2,17 @@
 //! fsyncs. Losses stay in it until the controller has committed them, however often the node starts before that.
 
 use std::{
-    io,
+    io::{self, IoSlice},
     path::{Path, PathBuf},
 };
 
-use crate::runtime::{Disk, read_file, replace_file};
+use crate::runtime::{Disk, Open, read_file, replace_file};
 
 const NAME: &str = "quorate.life";
 /// More than the file ever has.
 const FILE_BYTES_MAX: u64 = 4096;
+/// The file is padded to one sector, so that it can be overwritten on a full disk.
+const FILE_BYTES: usize = 512;
 
 const DIRECTORIES_LOST: &str = "log.dirs.lost";
 
@@ -133,13 +135,17 @@ impl ShutdownState {
         self.page_cache_lost || self.sync_failed || self.directories_lost
     }
 
-    /// Records a failed fsync.
+    /// Records a failed fsync. If the file cannot be replaced, it is overwritten: until a reboot, the page cache suffices.
     ///
     /// # Errors
     /// IO errors.
     pub(super) fn sync_failed(&mut self, disk: &dyn Disk) -> io::Result<()> {
         (self.sync_failed, self.is_page_cache_suspect, self.has_failed) = (true, true, true);
-        self.write(disk)
+        self.write(disk).or_else(|_| {
+            let file = disk.open(&self.path, Open::Write)?;
+            file.write_at(&mut [IoSlice::new(self.encode().as_bytes())], 0)?;
+            file.sync_now()
+        })
     }
 
     /// Marks the shutdown as clean. Everything must be synced.
@@ -152,6 +158,10 @@ impl ShutdownState {
     }
 
     fn write(&self, disk: &dyn Disk) -> io::Result<()> {
+        replace_file(disk, &self.path, self.encode().as_bytes())
+    }
+
+    fn encode(&self) -> String {
         let Self { boot, is_clean, has_torn_logs, page_cache_lost, sync_failed, directories_lost, .. } = self;
         let failed_in = if self.is_page_cache_suspect { boot.as_str() } else { "" };
         let text = format!(
@@ -159,7 +169,7 @@ impl ShutdownState {
              sync.failed={sync_failed}\nsync.failed.in.boot={failed_in}\n{DIRECTORIES_LOST}={directories_lost}\nwal={}\n",
             self.has_wal
         );
-        replace_file(disk, &self.path, text.as_bytes())
+        format!("{text:<width$}\n", width = FILE_BYTES - 1)
     }
 }
 
@@ -212,6 +222,17 @@ mod tests {
         assert!(!state.sync_failed && state.is_page_cache_suspect, "same page cache");
         disk.crash(Crash::PowerLoss);
         assert!(!open(&disk).is_page_cache_suspect, "the page cache is gone");
+    }
+
+    #[tokio::test]
+    async fn a_failed_fsync_is_recorded_on_a_full_disk() {
+        let disk = disk();
+        let mut state = open(&disk);
+        disk.set_capacity(Some(disk.used_bytes()));
+        state.sync_failed(&disk).unwrap();
+        disk.set_capacity(None);
+        let state = open(&disk);
+        assert!(state.sync_failed && state.is_page_cache_suspect);
     }
 
     #[tokio::test]
