@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt::Write as _};
 
 use quorate_consensus::runtime::Runtime;
 use quorate_core::{
-    broker::{TAG_CHANGE, TAG_PROBLEM},
+    broker::{TAG_CHANGE, TAG_PROBLEM, TAG_WARNING},
     protocol::bodies::{
         DescribeQuorumResponse, MetadataRequest, MetadataResponse, describe_quorum_response::ReplicaState,
     },
@@ -12,7 +12,7 @@ use quorate_core::{
 
 use super::{
     cluster_client::{AttemptError, ClusterClient},
-    describe_quorum::{describe_request, is_missing, metadata_partition},
+    describe_quorum::{describe_request, is_missing, metadata_partition, tagged_text},
     table::table,
 };
 use crate::cli::ClusterArgs;
@@ -72,7 +72,7 @@ fn describe(
             .then(|| (partition.high_watermark - replica.log_end_offset).max(0)),
         last_contact_ms: (replica.last_fetch_timestamp >= 0)
             .then(|| (now_ms - replica.last_fetch_timestamp).max(0)),
-        problem: text(replica.unknown_tagged_fields.get(&TAG_PROBLEM)),
+        problem: tagged_text(&replica.unknown_tagged_fields, TAG_PROBLEM),
         is_missing: is_missing(replica, now_ms),
     };
     let voters = partition.current_voters.iter().map(|replica| {
@@ -82,7 +82,7 @@ fn describe(
         row(if members.contains_key(&replica.replica_id.0) { "learner" } else { "observer" }, replica)
     });
     let rows: Vec<Row> = voters.chain(others).collect();
-    let change = text(quorum.unknown_tagged_fields.get(&TAG_CHANGE));
+    let change = tagged_text(&quorum.unknown_tagged_fields, TAG_CHANGE);
     let mut out = format!(
         "leader: node {}, epoch {}, high watermark {}\n",
         partition.leader_id.0, partition.leader_epoch, partition.high_watermark
@@ -91,14 +91,11 @@ fn describe(
     out.push_str(&table(["NODE", "ROLE", "ENDPOINT", "LAG", "LAST CONTACT", "PROBLEM"], &cells));
     // Writing to a String does not fail.
     let _ = writeln!(out, "membership change: {}", change.as_deref().unwrap_or("none"));
-    for advice in advice(&rows, change.is_some()) {
+    let warning = tagged_text(&quorum.unknown_tagged_fields, TAG_WARNING);
+    for advice in advice(&rows, change.is_some()).into_iter().chain(warning) {
         let _ = writeln!(out, "to do: {advice}");
     }
     Ok(out)
-}
-
-fn text(field: Option<&bytes::Bytes>) -> Option<String> {
-    field.map(|text| String::from_utf8_lossy(text).into_owned())
 }
 
 /// The cells of a member's row.

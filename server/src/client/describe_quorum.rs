@@ -1,7 +1,8 @@
 //! DescribeQuorum: the state of the metadata quorum, and the test whether a broker can reach the active controller.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
+use bytes::Bytes;
 use quorate_core::{
     broker::TAG_PROBLEM,
     protocol::{
@@ -37,6 +38,11 @@ pub(super) fn is_missing(voter: &ReplicaState, now_ms: i64) -> bool {
 pub(super) async fn missing_controller(client: &Client) -> Result<Option<String>, ClientError> {
     let quorum = client.call(&describe_request(), DESCRIBE_TIMEOUT).await?;
     Ok(metadata_partition(&quorum).err())
+}
+
+/// Returns one of Quorate's own tagged fields.
+pub(super) fn tagged_text(fields: &BTreeMap<i32, Bytes>, tag: i32) -> Option<String> {
+    fields.get(&tag).map(|text| String::from_utf8_lossy(text).into_owned())
 }
 
 pub(super) fn describe_request() -> DescribeQuorumRequest {

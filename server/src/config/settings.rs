@@ -97,8 +97,11 @@ impl Settings {
             ("num.partitions", ONLY_AUTOMATIC),
             ("delete.topic.enable", "has no effect without the controller role"),
         ] {
-            if let Some(Setting { origin, .. }) = self.set.get(key) {
-                self.notes.push(format!("{origin}: {key} {effect}: make sure that the controllers set it"));
+            let default = keys::find(key).and_then(|key| key.default);
+            if let Some(Setting { origin, .. }) = self.set.get(key).filter(|set| Some(&*set.value) != default)
+            {
+                self.notes
+                    .push(format!("{origin}: {key} {effect}: set it on the controllers, and remove it here"));
             }
         }
     }

@@ -190,9 +190,19 @@ fn too_few_brokers_for_the_offsets_topic_are_found() {
 #[test]
 fn no_topic_is_created_if_it_cannot_be_deleted() {
     let mut cluster = Cluster::prepare_apart(1, 1, &Backend::Raftrs, "");
-    cluster.node(1).configure(|text| format!("{text}\ndelete.topic.enable=false\n"));
+    cluster.node(1).set("delete.topic.enable", "false");
     (1..=2).for_each(|id| cluster.node(id).start());
     cluster.wait_ready();
     assert!(doctor_until(&cluster.bootstrap(), "skipped").ok);
     wait_until_clean(&cluster.bootstrap());
+}
+
+#[test]
+fn the_replication_factor_of_a_dedicated_controller_counts() {
+    let mut cluster = Cluster::prepare_apart(1, 1, &Backend::Raftrs, "");
+    cluster.node(1).set("default.replication.factor", "3");
+    cluster.node(2).set("default.replication.factor", "1");
+    (1..=2).for_each(|id| cluster.node(id).start());
+    cluster.wait_ready();
+    doctor_until(&cluster.bootstrap(), "1 running broker, fewer than default.replication.factor");
 }

@@ -31,6 +31,8 @@ fn a_removed_voter_stays_a_broker_and_can_be_added_again(backend: &Backend) {
     let output = consensus(&mut cluster, 1, &["remove-voter", &removed.to_string()]);
     assert!(output.ok, "{output:?}");
     wait_for_readiness(&mut cluster, removed, "is not a voter");
+    let status = consensus(&mut cluster, 1, &["status"]);
+    assert!(status.stdout.contains("to do: 2 voters tolerate"), "{status:?}");
     // A restarted node becomes ready only after its registration.
     cluster.node(removed).terminate();
     cluster.node(removed).start();

@@ -30,6 +30,8 @@ const LAG_MAX: u64 = 100;
 
 /// Tagged field of the response: the change of the voters that is in progress, as text. Kafka's tools ignore it.
 pub const TAG_CHANGE: i32 = 10_000;
+/// Tagged field of the response: a warning about the number of voters, as text.
+pub const TAG_WARNING: i32 = 10_001;
 /// Tagged field of a replica state: the reason why the replica does not take part, as text.
 pub const TAG_PROBLEM: i32 = 10_000;
 
@@ -53,11 +55,25 @@ pub fn describe_quorum(broker: &Broker, request: &DescribeQuorumRequest) -> Desc
     let topic = TopicData::default()
         .with_topic_name(topic_name(METADATA_TOPIC))
         .with_partitions(vec![quorum.partition()]);
-    let change = status.change.iter().map(|change| (TAG_CHANGE, Bytes::copy_from_slice(change.as_bytes())));
+    let texts = [(TAG_CHANGE, status.change.clone()), (TAG_WARNING, even_voters(&status))];
+    let fields = texts.into_iter().filter_map(|(tag, text)| Some((tag, Bytes::from(text?))));
     DescribeQuorumResponse::default()
         .with_topics(vec![topic])
         .with_nodes(quorum.nodes())
-        .with_unknown_tagged_fields(change.collect())
+        .with_unknown_tagged_fields(fields.collect())
+}
+
+/// Describes an even number of voters, as after an interrupted replacement. Not if the peers are those of an external store.
+fn even_voters(status: &Status) -> Option<String> {
+    let is_peer = |node: &&NodeId| status.peers.iter().any(|peer| peer.node == Some(**node));
+    let (voters, peers) = (status.voters.len(), status.voters.keys().filter(is_peer).count());
+    (voters % 2 == 0 && peers + 1 == voters && status.change.is_none()).then(|| {
+        format!(
+            "{voters} voters tolerate no more failures than {}: add one with 'quorate consensus add-voter' before a controller \
+             is stopped",
+            voters - 1
+        )
+    })
 }
 
 /// True if the request names the metadata log, and nothing else.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_core::{
+    broker::TAG_WARNING,
     metadata::configs::resource_type::TOPIC,
     protocol::{
         bodies::{
@@ -20,7 +21,7 @@ use super::{
 use crate::{
     client::{
         cluster_client::{AttemptError, ClusterClient, PartitionDescription, REQUEST_TIMEOUT},
-        describe_quorum::{describe_request, is_missing, metadata_partition},
+        describe_quorum::{describe_request, is_missing, metadata_partition, tagged_text},
         error_text::{ADD_LISTENER, LACKS_LISTENER},
         list_offsets::{EARLIEST, list_offsets},
         reassign::{adding_replicas, stopped_brokers},
@@ -47,15 +48,17 @@ pub(super) type ClockSkews = BTreeMap<i32, i64>;
 pub(super) async fn controller(cluster: &mut ClusterClient) -> Checked {
     let quorum = cluster.retry(async |cluster| {
         let quorum = cluster.send_to_controller(&describe_request()).await?;
-        metadata_partition(&quorum).cloned().map_err(AttemptError::Retriable)
+        let partition = metadata_partition(&quorum).map_err(AttemptError::Retriable)?;
+        Ok((partition.clone(), tagged_text(&quorum.unknown_tagged_fields, TAG_WARNING)))
     });
-    let quorum = quorum.await.map_err(|error| Problem::new(error, START_CONTROLLERS))?;
+    let (quorum, warning) = quorum.await.map_err(|error| Problem::new(error, START_CONTROLLERS))?;
     let summary = format!("node {} is active", quorum.leader_id.0);
-    Ok(match missing_voter(&quorum) {
-        Some(voter) => Passed::warning(format!(
+    Ok(match (missing_voter(&quorum), warning) {
+        (Some(voter), _) => Passed::warning(format!(
             "{summary}, and has no contact with voter {voter}: start it; if it is running, check its log"
         )),
-        None => Passed::ok(summary),
+        (None, Some(warning)) => Passed::warning(format!("{summary}; {warning}")),
+        (None, None) => Passed::ok(summary),
     })
 }
 

@@ -78,7 +78,10 @@ impl Probe {
     pub(super) async fn create(&mut self, brokers: &[Broker]) -> Checked<TopicDescription> {
         let largest =
             |key| brokers.iter().filter_map(|broker| broker.config::<usize>(key)).max().unwrap_or(1);
-        let (replicas, min_isr) = (largest(REPLICATION_FACTOR), largest(MIN_ISR));
+        let default_replicas = self.default_replicas().await.map_err(Problem::unexpected)?;
+        // A broker's own value applies to automatic creation.
+        let replicas = largest(REPLICATION_FACTOR).max(default_replicas.unwrap_or(brokers.len() + 1));
+        let min_isr = largest(MIN_ISR);
         let running = plural(brokers.len(), "running broker");
         if brokers.len() < min_isr.min(replicas) {
             let finding = format!("the cluster has {running}, and {MIN_ISR} is {min_isr}");
@@ -97,11 +100,31 @@ impl Probe {
         let topic = created.await.map_err(Problem::unexpected)?;
         let summary = format!("created {}", self.name);
         if brokers.len() < replicas {
-            let warning =
-                format!("{summary}; the cluster has {running}, and {REPLICATION_FACTOR} is {replicas}");
+            let warning = format!("{summary}; the cluster has {running}, fewer than {REPLICATION_FACTOR}");
             return Ok(Passed::warning(warning).with(topic));
         }
         Ok(Passed::ok(summary).with(topic))
+    }
+
+    /// Returns the active controller's `default.replication.factor`; `None` if there are too few brokers for it.
+    async fn default_replicas(&mut self) -> Result<Option<usize>, String> {
+        let topic = CreatableTopic::default()
+            .with_name(topic_name(self.name.clone()))
+            .with_num_partitions(1)
+            .with_replication_factor(-1);
+        let request = CreateTopicsRequest::default()
+            .with_topics(vec![topic])
+            .with_validate_only(true)
+            .with_timeout_ms(CONTROLLER_TIMEOUT_MS);
+        let validated = self.cluster.retry(async |cluster| {
+            let result = cluster.send_to_controller(&request).await?.topics.pop().unwrap_or_default();
+            match ErrorCode(result.error_code) {
+                ErrorCode::INVALID_REPLICATION_FACTOR => Ok(None),
+                ErrorCode::NONE => Ok(Some(usize::try_from(result.replication_factor).unwrap_or(1))),
+                code => Err(AttemptError::new(code, "CreateTopics", result.error_message.as_deref())),
+            }
+        });
+        validated.await
     }
 
     pub(super) async fn produce(&mut self, topic: &TopicDescription) -> Checked<ClockSkews> {

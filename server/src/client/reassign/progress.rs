@@ -47,6 +47,8 @@ async fn progress(cluster: &mut ClusterClient) -> Result<Option<String>, Attempt
     let names: BTreeSet<_> = ongoing.iter().map(|one| &one.topic).collect();
     let topics = cluster.existing_topics(names.into_iter().take(EXAMINED_TOPICS_MAX)).await?;
     let topics: BTreeMap<_, _> = topics.iter().map(|topic| (&topic.name, &topic.partitions)).collect();
+    // The metadata may already have the result of a reassignment that has completed meanwhile.
+    let ongoing = if stopped.is_empty() { ongoing } else { requests::ongoing(cluster).await? };
     let described = ongoing
         .iter()
         .filter_map(|one| Some((one, topics.get(&one.topic)?.get(usize::try_from(one.index).ok()?)?)));
