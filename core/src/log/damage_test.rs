@@ -503,3 +503,19 @@ async fn a_log_that_recovery_finds_damaged_ends_at_the_damage_with_its_leader_ep
         assert_eq!(read_all(&mut log, 0, 60).len(), 20 * 121);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_negative_leader_epoch_in_the_first_batch_is_damage() {
+    // Found by a read after the leader epochs were rebuilt, and by recovery.
+    for recovery_point in [120, 0] {
+        let mut bench = Bench::new(1);
+        let (mut log, _) = bench.open(RecoveryOptions::unknown());
+        fill(&mut log, 120);
+        sync(&mut log, SyncScope::Full).await;
+        bench.disk.flip_bit(&segment(0), 12, 7).unwrap();
+        bench.disk.remove_file(&segment(0).with_file_name(leader_epoch_cache::EPOCH_FILE)).unwrap();
+        let (mut log, _) = bench.crash(log, Crash::Process, known(recovery_point));
+        assert!(log.read(read_request(0)).is_err(), "recovery point {recovery_point}");
+        assert_eq!(log.truncate_at_damage().unwrap(), Offset(0));
+    }
+}

@@ -88,6 +88,11 @@ impl LeaderEpochCache {
         Some(self.0.get(above.checked_sub(1)?)?.epoch)
     }
 
+    /// Returns whether a batch at `offset` can have this leader epoch, which its checksum does not cover.
+    pub(super) fn is_valid_at(&self, offset: Offset, epoch: LeaderEpoch) -> bool {
+        self.epoch_for_offset(offset).map_or(epoch >= LeaderEpoch::NONE, |known| known == epoch)
+    }
+
     /// The first offset of the epoch after the one at `offset`; `None` in the latest epoch.
     #[must_use]
     pub fn next_start_after(&self, offset: Offset) -> Option<Offset> {

@@ -28,7 +28,7 @@ use super::{
     wal::{WalNumber, read_wal_epoch},
 };
 use crate::{
-    ids::{Offset, TopicId},
+    ids::{LeaderEpoch, Offset, TopicId},
     protocol::batch::BatchHeader,
     runtime::{is_path_error, read_file},
 };
@@ -380,8 +380,8 @@ impl LogLoader {
     fn add_batch(&mut self, position: u32, header: &BatchHeader, trusted: Offset) -> Result<(), ScanError> {
         let Log { segments, files, config, epochs, end, .. } = &mut self.log;
         let Some(segment) = segments.last_mut() else { return Ok(()) };
-        let newest = epochs.latest().map(|entry| entry.epoch);
-        let fell = header.base_offset >= trusted && newest.is_some_and(|newest| header.leader_epoch < newest);
+        let newest = epochs.latest().map_or(LeaderEpoch::NONE, |entry| entry.epoch);
+        let fell = header.base_offset >= trusted && header.leader_epoch < newest;
         if header.base_offset < *end || segment.relative(header.last_offset()).is_none() || fell {
             let reason = crate::protocol::batch::BatchError::Offsets {
                 base: header.base_offset.0,

@@ -427,9 +427,8 @@ impl Segment {
         // The batch after the range validates the offsets of the last one in it.
         while let Some((position, header)) = scan.next()? {
             scan.check_offset(position, &header, expected)?;
-            let epoch = epochs.epoch_for_offset(header.base_offset).unwrap_or(header.leader_epoch);
             let fits = header.base_offset >= expected && header.next_offset() <= limit;
-            if !fits || epoch != header.leader_epoch {
+            if !fits || !epochs.is_valid_at(header.base_offset, header.leader_epoch) {
                 let (base, delta) = (header.base_offset.0, header.last_offset_delta);
                 return Err(ScanError::Corrupt { position, reason: BatchError::Offsets { base, delta } });
             }

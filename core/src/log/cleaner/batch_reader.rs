@@ -43,8 +43,9 @@ impl BatchOrder {
             let (position, reason) = self.after_gap.unwrap_or((position, reason));
             return Err(ScanError::Corrupt { position, reason });
         }
-        let epoch = self.epochs.epoch_for_offset(header.base_offset).unwrap_or(header.leader_epoch);
-        if header.next_offset() > self.segment_end || epoch != header.leader_epoch {
+        if header.next_offset() > self.segment_end
+            || !self.epochs.is_valid_at(header.base_offset, header.leader_epoch)
+        {
             return Err(ScanError::Corrupt { position, reason });
         }
         self.after_gap = (header.base_offset > self.next_offset).then_some((position, reason));
