@@ -123,8 +123,11 @@ async fn corrupt_log(
     let Some((id, path, position)) = position_before_last_batch(cluster, node) else { return Ok(()) };
     cluster.crash(node, Crash::Process).await;
     let bit = u8::try_from(cluster.rng.below(8)).unwrap_or(0);
-    let flipped = disk.flip_bit(&path, position, bit);
-    flipped.map_err(|error| Violation::new(38, format!("{}: {error}", path.display())))?;
+    let flip = || {
+        let flipped = disk.flip_bit(&path, position, bit);
+        flipped.map_err(|error| Violation::new(38, format!("{}: {error}", path.display())))
+    };
+    flip()?;
     cluster.checker.restarts.log_corrupted(node, id);
     cluster.note(format!("node {node}: a bit flips at {position} in {}", path.display()));
     start_node(cluster, node).await?;
@@ -132,6 +135,11 @@ async fn corrupt_log(
     let deadline = cluster.shared.clock.now().plus(LOG_OPEN_TIME);
     while !is_opened(cluster, node, id) && cluster.shared.clock.now() < deadline {
         advance(cluster, STEP).await?;
+    }
+    if !is_opened(cluster, node, id) {
+        cluster.note(format!("node {node}: the bit flips back"));
+        // The topic may have been deleted.
+        flip().ok();
     }
     Ok(())
 }

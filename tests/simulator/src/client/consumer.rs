@@ -122,7 +122,13 @@ impl Consumer {
             // The broker has restarted and has no metadata yet.
             ErrorCode::NOT_LEADER_OR_FOLLOWER,
         ];
-        if !right.contains(&fetched.error) {
+        if right.contains(&fetched.error) {
+            return;
+        }
+        // A broker that lagged has returned the older id, and may have caught up before the fetch.
+        let request = super::metadata_request(&self.topic);
+        let Ok(after) = client.call(&request, super::REQUEST_TIMEOUT).await else { return };
+        if after.topics.iter().any(|topic| topic.topic_id == metadata.topic.0) {
             let what = format!("a fetch with the id of a deleted topic returned {}", fetched.error);
             self.history.lock().report(25, what);
         }

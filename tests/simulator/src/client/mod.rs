@@ -174,10 +174,7 @@ impl ClusterClient {
 
     async fn fetch_metadata(&mut self, topic: &Topic) -> Option<TopicMetadata> {
         let client = self.any_broker().await?;
-        let named = MetadataRequestTopic::default().with_name(Some(topic_name(topic.name)));
-        let request =
-            MetadataRequest::default().with_topics(Some(vec![named])).with_allow_auto_topic_creation(false);
-        let response = match client.call(&request, REQUEST_TIMEOUT).await {
+        let response = match client.call(&metadata_request(topic), REQUEST_TIMEOUT).await {
             Ok(response) => response,
             Err(_) => {
                 let endpoint = client.endpoint().to_owned();
@@ -207,6 +204,11 @@ impl ClusterClient {
         // The next Metadata response shows whether the topic exists.
         let _ = client.call(&request, REQUEST_TIMEOUT * 2).await;
     }
+}
+
+fn metadata_request(topic: &Topic) -> MetadataRequest {
+    let named = MetadataRequestTopic::default().with_name(Some(topic_name(topic.name)));
+    MetadataRequest::default().with_topics(Some(vec![named])).with_allow_auto_topic_creation(false)
 }
 
 fn parse_metadata(response: &MetadataResponse, endpoint: &str) -> Option<TopicMetadata> {

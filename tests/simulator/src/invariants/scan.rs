@@ -142,7 +142,9 @@ impl LogScan {
                 "{name}: a batch of producer {producer:?} at {base} follows one of its epoch {newest}"
             );
             epochs.insert(producer.0, newest.max(producer.1));
-            let expected = last.get(&producer).copied().or(from_first.then_some(0));
+            // A replaced leader lacks batches, and accepts any sequence number of an unknown producer. That is never committed.
+            let is_committed = base < self.progress.high_watermark;
+            let expected = last.get(&producer).copied().or((from_first && is_committed).then_some(0));
             let expected = expected.filter(|_| self.keyed.is_none());
             ensure!(
                 27,
