@@ -25,7 +25,8 @@ fn relay(mut client: TcpStream, broker: &str, is_lost: &mut impl FnMut(ApiKey) -
         let request = read_frame(&mut client)?;
         broker.write_all(&request)?;
         let response = read_frame(&mut broker)?;
-        if is_lost(header::read_prefix(&request[4..]).unwrap().key) {
+        let prefix = header::read_prefix(request.split_at(4).1).expect("a request");
+        if is_lost(prefix.key) {
             return Ok(());
         }
         client.write_all(&response)?;
@@ -39,8 +40,8 @@ fn run_losing(
     (api, nth): (ApiKey, usize),
     meanwhile: impl Fn() + Sync,
 ) -> Output {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (proxy, broker) = (listener.local_addr().unwrap(), cluster.bootstrap());
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let (proxy, broker) = (listener.local_addr().expect("an address"), cluster.bootstrap());
     let mut count = 0;
     let mut is_lost = |key| {
         count += usize::from(key == api);
