@@ -151,10 +151,17 @@ pub(crate) fn check_history(cluster: &SimulatedCluster) -> Result<(), Violation>
         let outcomes: Vec<ProduceResult> =
             outcomes.iter().filter(|outcome| clean(outcome.partition)).cloned().collect();
         let written = |((id, _), _): &(&(PartitionId, i64), &String)| id.topic == topic && clean(id.index);
-        // A replica that never had a producer's batches has no state of that producer. If the others have deleted the
-        // batches, a retry appends them once more.
-        let last: BTreeMap<&String, i64> =
-            history.reads.iter().filter(written).map(|((_, offset), value)| (value, *offset)).collect();
+        // A replica that never had a producer's batches, or has deleted them and restarted, has no state of that producer.
+        // A retry appends them once more, and that copy may be deleted too before a consumer reads it.
+        let is_unread = |outcome: &&ProduceResult| {
+            let at = (PartitionId { topic, index: outcome.partition }, outcome.offset);
+            outcome.error.is_none() && !history.reads.contains_key(&at)
+        };
+        let mut last: BTreeMap<&String, i64> =
+            outcomes.iter().filter(is_unread).map(|outcome| (&outcome.value, outcome.offset)).collect();
+        for ((_, offset), value) in history.reads.iter().filter(written) {
+            last.entry(value).and_modify(|last| *last = (*last).max(*offset)).or_insert(*offset);
+        }
         let written_twice = |id: PartitionId, offset: i64, value: &String| {
             offset < first_kept(cluster, &history, id) && last.get(value).is_some_and(|last| offset < *last)
         };
