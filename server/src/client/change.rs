@@ -18,6 +18,11 @@ impl Change {
         Self { subject, already_done, unknown_before: cluster.unknown_outcomes }
     }
 
+    /// Returns whether `code` rejects a change that an earlier attempt has made.
+    pub(super) fn was_applied(&self, cluster: &ClusterClient, code: ErrorCode) -> bool {
+        code == self.already_done && cluster.unknown_outcomes > self.unknown_before
+    }
+
     pub(super) fn check(
         &self,
         cluster: &mut ClusterClient,
@@ -26,7 +31,7 @@ impl Change {
         let (code, message) = response?;
         match ErrorCode(code) {
             ErrorCode::NONE => Ok(()),
-            code if code == self.already_done && cluster.unknown_outcomes > self.unknown_before => Ok(()),
+            code if self.was_applied(cluster, code) => Ok(()),
             code => Err(cluster.change_failed(code, &self.subject, message.as_deref())),
         }
     }

@@ -10,6 +10,7 @@ use quorate_core::protocol::{
 };
 
 use super::{
+    change::Change,
     cluster_client::{AttemptError, CONTROLLER_TIMEOUT_MS, ClusterClient, TopicDescription},
     table::list,
 };
@@ -74,15 +75,14 @@ async fn send_creation(
     request: &CreateTopicsRequest,
     subject: &str,
 ) -> Result<Option<(i32, i16)>, String> {
-    let unknown_before = cluster.unknown_outcomes;
+    let change = Change::new(cluster, subject.to_owned(), ErrorCode::TOPIC_ALREADY_EXISTS);
     let created = cluster.retry(async |cluster| {
-        let may_have_created = !request.validate_only && cluster.unknown_outcomes > unknown_before;
         let result = cluster.send_to_controller(request).await?.topics.pop();
         let result =
             result.ok_or_else(|| AttemptError::Fatal(format!("{subject}: missing in the response")))?;
         match ErrorCode(result.error_code) {
             ErrorCode::NONE => Ok(Some((result.num_partitions, result.replication_factor))),
-            ErrorCode::TOPIC_ALREADY_EXISTS if may_have_created => Ok(None),
+            error if !request.validate_only && change.was_applied(cluster, error) => Ok(None),
             error => Err(cluster.change_failed(error, subject, result.error_message.as_deref())),
         }
     });
@@ -96,13 +96,12 @@ async fn delete(name: &str, mut cluster: ClusterClient) -> Result<(), String> {
     let request =
         DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(CONTROLLER_TIMEOUT_MS);
     let subject = format!("topic '{name}'");
-    let unknown_before = cluster.unknown_outcomes;
+    let change = Change::new(&cluster, subject.clone(), ErrorCode::UNKNOWN_TOPIC_ID);
     let deleted = cluster.retry(async |cluster| {
-        let may_have_deleted = cluster.unknown_outcomes > unknown_before;
         let response = cluster.send_to_controller(&request).await?;
         response.responses.iter().try_for_each(|result| match ErrorCode(result.error_code) {
             ErrorCode::NONE => Ok(()),
-            ErrorCode::UNKNOWN_TOPIC_ID if may_have_deleted => Ok(()),
+            error if change.was_applied(cluster, error) => Ok(()),
             ErrorCode::UNKNOWN_TOPIC_ID => Err(AttemptError::Fatal(format!(
                 "{subject} with the id {id} was already deleted; 'quorate topic describe' shows whether there is a newer one"
             ))),

@@ -106,11 +106,9 @@ impl Replica {
             return;
         }
         let truncated = state.log.truncate_at_damage();
-        match truncated.map(|_| state.log.reload_producer_states()) {
-            Ok(Ok(producers)) => {
+        match truncated.map(|_| self.reload_producers(state)) {
+            Ok(Ok(())) => {
                 state.damage_recovery.predates_epoch = false;
-                state.producers = producers;
-                self.expire_producers_before_gap(state);
                 state.high_watermark = state.high_watermark.min(state.log.end_offset());
                 let (topic, index, end) = (&self.topic, self.partition.index, state.log.end_offset());
                 if is_unclean_leader {

@@ -356,6 +356,13 @@ impl Replica {
         self.advance_and_notify(guard, now);
     }
 
+    /// Rebuilds the producer states after a truncation.
+    fn reload_producers(&self, state: &mut State) -> Result<(), ReadError> {
+        state.producers = state.log.reload_producer_states()?;
+        self.expire_producers_before_gap(state);
+        Ok(())
+    }
+
     /// Follows every replication or replay of batches, so that no snapshot has the state from before a gap.
     fn expire_producers_before_gap(&self, state: &mut State) {
         state.producers.expire_before_gap(self.clock.wall_ms(), self.settings.load().producer_expiration);

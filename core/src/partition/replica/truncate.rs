@@ -127,8 +127,7 @@ impl Replica {
     }
 
     fn after_truncation(self: &Arc<Self>, state: &mut State) -> Result<(), FollowError> {
-        state.producers = state.log.reload_producer_states()?;
-        self.expire_producers_before_gap(state);
+        self.reload_producers(state)?;
         let end = state.log.end_offset();
         if end < state.high_watermark {
             tracing::error!(

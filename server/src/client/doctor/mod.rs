@@ -37,7 +37,7 @@ pub(super) async fn run(args: &DoctorArgs, runtime: Runtime) -> Result<(), Strin
     report("brokers", health::brokers(&mut cluster).await)?;
 
     let mut probe = Probe::new(cluster);
-    if probe.is_deletion_disabled().await {
+    if probe.is_deletion_disabled().await.or_else(|problem| report("topic", Err(problem)))? {
         let reason =
             "skipped with fetch, group and clocks: a test topic would remain (delete.topic.enable=false)";
         return report("produce", Ok(Passed::warning(reason)));

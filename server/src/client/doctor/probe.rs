@@ -60,9 +60,8 @@ impl Probe {
         }
     }
 
-    /// Deletes the topic before it exists, as only the active controller's `delete.topic.enable` counts. The creation
-    /// reports other errors.
-    pub(super) async fn is_deletion_disabled(&mut self) -> bool {
+    /// Deletes the topic before it exists, as only the active controller's `delete.topic.enable` counts.
+    pub(super) async fn is_deletion_disabled(&mut self) -> Result<bool, Problem> {
         let request = delete_request(&self.name);
         let disabled = self.cluster.retry(async |cluster| {
             let result = cluster.send_to_controller(&request).await?.responses.pop();
@@ -72,7 +71,7 @@ impl Probe {
                 code => AttemptError::check(code, "the test topic", None).map(|()| false),
             }
         });
-        disabled.await.unwrap_or(false)
+        disabled.await.map_err(Problem::unexpected)
     }
 
     pub(super) async fn create(&mut self, brokers: &[Broker]) -> Checked<TopicDescription> {
@@ -80,15 +79,17 @@ impl Probe {
             |key| brokers.iter().filter_map(|broker| broker.config::<usize>(key)).max().unwrap_or(1);
         let default_replicas = self.default_replicas().await.map_err(Problem::unexpected)?;
         // A broker's own value applies to automatic creation.
-        let replicas = largest(REPLICATION_FACTOR).max(default_replicas.unwrap_or(brokers.len() + 1));
+        let replicas = default_replicas.map(|default| default.max(largest(REPLICATION_FACTOR)));
+        let replicas = replicas.filter(|replicas| *replicas <= brokers.len());
         let min_isr = largest(MIN_ISR);
         let running = plural(brokers.len(), "running broker");
-        if brokers.len() < min_isr.min(replicas) {
+        if replicas.is_none() && brokers.len() < min_isr {
             let finding = format!("the cluster has {running}, and {MIN_ISR} is {min_isr}");
             return Err(Problem::new(finding, "start the other brokers"));
         }
         // At least two replicas, to test the connections between the brokers.
-        let request = create_request(&self.name, brokers, replicas.max(2).min(brokers.len()));
+        let count = replicas.unwrap_or(brokers.len()).max(2).min(brokers.len());
+        let request = create_request(&self.name, brokers, count);
         let created = self.cluster.retry(async |cluster| {
             let response = cluster.send_to_controller(&request).await?;
             response.topics.iter().try_for_each(|result| match ErrorCode(result.error_code) {
@@ -99,7 +100,7 @@ impl Probe {
         });
         let topic = created.await.map_err(Problem::unexpected)?;
         let summary = format!("created {}", self.name);
-        if brokers.len() < replicas {
+        if replicas.is_none() {
             let warning = format!("{summary}; the cluster has {running}, fewer than {REPLICATION_FACTOR}");
             return Ok(Passed::warning(warning).with(topic));
         }
