@@ -7,7 +7,7 @@ use super::{
     *,
 };
 use crate::{
-    ids::Offset,
+    ids::{LeaderEpoch, Offset},
     runtime::{
         Disk as _, Open,
         simulated::{Crash, Fault},
@@ -517,5 +517,19 @@ async fn a_negative_leader_epoch_in_the_first_batch_is_damage() {
         let (mut log, _) = bench.crash(log, Crash::Process, known(recovery_point));
         assert!(log.read(read_request(0)).is_err(), "recovery point {recovery_point}");
         assert_eq!(log.truncate_at_damage().unwrap(), Offset(0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_epoch_beyond_that_of_the_partition_is_damage() {
+    // In the middle, and in the last batch, where it is no torn tail.
+    for (damaged, page_cache) in [(2, PageCache::Kept), (4, PageCache::Kept), (4, PageCache::Lost)] {
+        let mut bench = Bench::new(1);
+        let (mut log, _) = bench.open(RecoveryOptions::unknown());
+        fill(&mut log, 15);
+        bench.disk.flip_bit(&segment(0), 121 * damaged + 13, 0).unwrap();
+        let options = RecoveryOptions { leader_epoch: Some(LeaderEpoch(1)), page_cache, ..known(0) };
+        let (_, recovery) = bench.crash(log, Crash::Process, options);
+        assert_eq!(recovery.damage.map(|damage| u64::from(damage.position)), Some(121 * damaged));
     }
 }

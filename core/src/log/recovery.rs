@@ -4,9 +4,10 @@
 //!  | sealed, trusted | sealed, trusted | ....... R --- checked ---> | torn |
 //!                                              ^ recovery point       ^ truncated here
 //! ```
-//! Below R an invalid batch is damage, since it was synced. Above R the log is the longest valid prefix. Two cases
+//! Below R an invalid batch is damage, since it was synced. Above R the log is the longest valid prefix. Three cases
 //! above R are damage as well: a valid batch after the invalid one although the page cache survived, since a crashed
-//! process tears only its last write; and a log that was marked as damaged before.
+//! process tears only its last write; a valid checksum with a leader epoch beyond the metadata; and a log that was
+//! marked as damaged before.
 
 use std::{io, path::Path};
 
@@ -29,7 +30,7 @@ use super::{
 };
 use crate::{
     ids::{LeaderEpoch, Offset, TopicId},
-    protocol::batch::BatchHeader,
+    protocol::batch::{BatchError, BatchHeader},
     runtime::{is_path_error, read_file},
 };
 
@@ -286,14 +287,16 @@ impl LogLoader {
             let (position, reason) = match checked {
                 Ok(()) => continue,
                 Err(ScanError::Io(error)) => return Err(error.into()),
-                Err(ScanError::Corrupt { position, reason }) => (position, reason.to_string()),
+                Err(ScanError::Corrupt { position, reason }) => (position, reason),
             };
+            let is_complete = matches!(reason, BatchError::FutureEpoch { .. });
+            let reason = reason.to_string();
             match self.finish_rebuild(*base, trusted) {
                 Err(ScanError::Io(error)) => return Err(error.into()),
                 Ok(()) | Err(ScanError::Corrupt { .. }) => {}
             }
             let behind = self.has_batches_after(found, at, position)?;
-            if self.log.end >= trusted.max(self.expected_end) && self.may_be_torn(behind) {
+            if !is_complete && self.log.end >= trusted.max(self.expected_end) && self.may_be_torn(behind) {
                 self.cut(found, at, position, reason, behind)?;
                 return Ok(true);
             }
@@ -378,15 +381,18 @@ impl LogLoader {
     }
 
     fn add_batch(&mut self, position: u32, header: &BatchHeader, trusted: Offset) -> Result<(), ScanError> {
+        let found = header.leader_epoch;
+        if let Some(current) =
+            self.options.leader_epoch.filter(|current| found > *current && header.base_offset >= trusted)
+        {
+            return Err(ScanError::Corrupt { position, reason: BatchError::FutureEpoch { found, current } });
+        }
         let Log { segments, files, config, epochs, end, .. } = &mut self.log;
         let Some(segment) = segments.last_mut() else { return Ok(()) };
         let newest = epochs.latest().map_or(LeaderEpoch::NONE, |entry| entry.epoch);
         let fell = header.base_offset >= trusted && header.leader_epoch < newest;
         if header.base_offset < *end || segment.relative(header.last_offset()).is_none() || fell {
-            let reason = crate::protocol::batch::BatchError::Offsets {
-                base: header.base_offset.0,
-                delta: header.last_offset_delta,
-            };
+            let reason = BatchError::Offsets { base: header.base_offset.0, delta: header.last_offset_delta };
             return Err(ScanError::Corrupt { position, reason });
         }
         segment.add_batch(files, config, header)?;

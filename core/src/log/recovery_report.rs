@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use thiserror::Error;
 
 use super::log::{Damage, DiskFailure};
-use crate::ids::Offset;
+use crate::ids::{LeaderEpoch, Offset};
 
 /// The state of unsynced writes when a log is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +31,8 @@ pub struct RecoveryOptions {
     pub first_dirty: Option<Offset>,
     /// The end of the replayed WAL entries: the log was synced up to it.
     pub replayed_end: Option<Offset>,
+    /// The partition's leader epoch in the metadata. A batch with a higher one is damaged.
+    pub leader_epoch: Option<LeaderEpoch>,
     pub page_cache: PageCache,
     /// A sync has failed since the machine booted. The kernel then marks dirty pages as clean, and later syncs succeed
     /// without writing them; recovery rewrites everything that may be unsynced.
@@ -47,6 +49,7 @@ impl RecoveryOptions {
             high_watermark: None,
             first_dirty: None,
             replayed_end: None,
+            leader_epoch: None,
             page_cache: PageCache::Lost,
             rewrite: false,
         }

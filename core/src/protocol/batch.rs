@@ -64,6 +64,9 @@ pub enum BatchError {
     /// A negative or overflowing offset, or a negative last offset delta.
     #[error("invalid offsets: base offset {base}, last offset delta {delta}")]
     Offsets { base: i64, delta: i32 },
+    /// A stored batch has a leader epoch that its partition has not reached.
+    #[error("the batch has leader epoch {found}, but the partition has only reached {current}")]
+    FutureEpoch { found: LeaderEpoch, current: LeaderEpoch },
 }
 
 /// The attributes of a batch (KIP-98).
