@@ -174,6 +174,24 @@ async fn a_tombstone_stays_for_the_delete_retention_time() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_last_committed_batch_of_a_producer_stays_while_a_later_one_may_be_truncated() {
+    let bench = bench(1);
+    let (mut log, _) = bench.open(RecoveryOptions::unknown());
+    put(&mut log, "a", Some("0"));
+    write(&mut log, None, Codec::None, &[record("a", Some("1"))], Some((7, 0)));
+    put(&mut log, "a", Some("2"));
+    seal(&mut log);
+    write(&mut log, None, Codec::None, &[record("b", Some("1"))], Some((7, 1)));
+    sync(&mut log, SyncScope::Full).await;
+    assert!(clean_to(&mut log, Offset(3), 1 << 20).await.unwrap());
+    log.truncate_to(Offset(3)).unwrap();
+    // A replica that copies this log has only its batches.
+    log.remove_snapshots(|_| true).unwrap();
+    let producers = log.load_producer_states().unwrap();
+    assert_eq!(producers.get(ProducerId(7)).map(|producer| producer.last_sequence()), Some(0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_retry_is_a_duplicate_after_all_records_of_the_producer_were_superseded() {
     let mut bench = bench(1);
     let (mut log, _) = bench.open(RecoveryOptions::unknown());

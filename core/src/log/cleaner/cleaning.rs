@@ -120,7 +120,7 @@ impl Log {
         let filter = BatchFilter {
             map: OffsetMap::new(first_dirty, request.map, request.rng),
             map_end,
-            last_batches: self.last_batches(producers, map_end),
+            last_batches: last_batches(producers, map_end, self.synced.min(request.limit)),
             now_ms,
             delete_retention_ms: config.delete_retention_ms,
             unfetched_tombstones: request.unfetched_tombstones,
@@ -140,19 +140,6 @@ impl Log {
             last_epoch: LeaderEpoch::NONE,
             bytes: CleanedBytes::default(),
         }))
-    }
-
-    /// Returns the last batch below `end` of each producer that has no later one which survives a power cut.
-    fn last_batches(&self, producers: &ProducerStates, end: Offset) -> BTreeMap<ProducerId, Option<Offset>> {
-        let last_batch = |(id, producer): (ProducerId, &ProducerState)| {
-            let synced = producer.batches().map(|batch| batch.last_offset).filter(|last| *last < self.synced);
-            match synced.last() {
-                Some(last) if last >= end => None,
-                // Without a known batch that is synced, every older one may be the last after a power cut.
-                last => Some((id, last)),
-            }
-        };
-        producers.iter().filter_map(last_batch).collect()
     }
 
     fn source_segment(&self, at: usize) -> Option<SourceSegment> {
@@ -175,6 +162,24 @@ impl Log {
             self.first_dirty = self.first_dirty.max(cleaning.filter.map_end);
         }
     }
+}
+
+/// Returns the last batch below `end` of each producer that has no later one below `stable_end`: a power cut or a truncation
+/// may remove the batches from there on.
+fn last_batches(
+    producers: &ProducerStates,
+    end: Offset,
+    stable_end: Offset,
+) -> BTreeMap<ProducerId, Option<Offset>> {
+    let last_batch = |(id, producer): (ProducerId, &ProducerState)| {
+        let stable = producer.batches().map(|batch| batch.last_offset).filter(|last| *last < stable_end);
+        match stable.last() {
+            Some(last) if last >= end => None,
+            // Without a known batch that stays, every older one may become the last.
+            last => Some((id, last)),
+        }
+    };
+    producers.iter().filter_map(last_batch).collect()
 }
 
 impl Cleaning {
