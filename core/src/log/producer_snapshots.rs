@@ -16,10 +16,7 @@ use super::{
 };
 use crate::{
     ids::Offset,
-    protocol::{
-        batch::{Batch, BatchHeader},
-        outgoing::FileRegion,
-    },
+    protocol::{batch::Batch, outgoing::FileRegion},
     runtime::{Open, is_path_error, read_file},
 };
 
@@ -30,11 +27,15 @@ const SNAPSHOT_BYTES_MAX: u64 = 256 << 20;
 const UNCOVERED_BYTES_MAX: u64 = 64 << 10;
 
 impl Log {
-    /// Returns whether a full sync should write a snapshot. Recovery does not read batches below the log start offset.
+    /// Returns whether a full sync should write a snapshot. A roll by retention writes none.
     #[must_use]
     pub fn is_producer_snapshot_due(&self) -> bool {
-        self.bytes_past_snapshot >= UNCOVERED_BYTES_MAX
-            || (self.start > Offset(0) && self.newest_snapshot <= self.start)
+        self.bytes_past_snapshot >= UNCOVERED_BYTES_MAX || self.newest_snapshot < self.first_base()
+    }
+
+    /// The first offset that recovery can read. A producer may retry a batch that lies below the log start offset.
+    fn first_base(&self) -> Offset {
+        self.segments.first().map_or(self.start, Segment::base)
     }
 
     /// Rebuilds the state of all producers from the newest snapshot and the batches after it. Removes snapshots beyond
@@ -115,13 +116,13 @@ impl Log {
         stale.try_for_each(|at| self.files.remove(at, FileKind::Snapshot))
     }
 
-    /// Returns the newest readable snapshot and its offset, or no producers and the log start offset.
+    /// Returns the newest readable snapshot and its offset, or no producers and the start of the first segment.
     fn newest_snapshot(&self) -> io::Result<(ProducerStates, Offset)> {
         let mut offsets = self.list_snapshots()?;
         offsets.sort_unstable();
         while let Some(offset) = offsets.pop() {
             let path = file_path(&self.files.dir, offset, FileKind::Snapshot);
-            if offset <= self.end && offset > self.start {
+            if (self.first_base()..=self.end).contains(&offset) {
                 let decoded = match read_file(&*self.files.disk, &path, SNAPSHOT_BYTES_MAX) {
                     Err(error) if !is_path_error(&error) => return Err(error),
                     content => content.map_err(|error| error.to_string()).and_then(|content| {
@@ -147,7 +148,7 @@ impl Log {
                 removed => removed?,
             }
         }
-        Ok((ProducerStates::default(), self.start))
+        Ok((ProducerStates::default(), self.first_base()))
     }
 
     /// Applies the batches of a segment from an offset on.
@@ -185,17 +186,9 @@ impl Log {
                 let bytes = region.read().map_err(|source| self.failure(source))?;
                 apply_marker(producers, &bytes);
             } else {
-                apply(producers, &header, from);
+                producers.apply_data(&header);
             }
         }
-    }
-}
-
-/// Skips data batches below the log start offset. A snapshot offset never lies inside of a batch, but the log start
-/// offset may.
-fn apply(producers: &mut ProducerStates, header: &BatchHeader, from: Offset) {
-    if header.next_offset() > from {
-        producers.apply_data(header);
     }
 }
 
@@ -278,6 +271,21 @@ mod tests {
         let (mut log, _) = bench.crash(log, Crash::Process, RecoveryOptions::unknown());
         assert_eq!(last(&log.load_producer_states().unwrap()), last(&producers));
         assert_eq!(snapshots(&bench), kept);
+    }
+
+    #[tokio::test]
+    async fn producers_of_deleted_batches_are_recovered() {
+        // The second segment starts at offset 22.
+        for start in [22, 24] {
+            let mut bench = Bench::new(5);
+            let (mut log, _) = bench.open(RecoveryOptions::unknown());
+            let mut producers = ProducerStates::default();
+            fill(&mut log, &mut producers, 13);
+            assert_eq!(log.delete_before(Offset(start)).unwrap().segments, 1);
+            let options = RecoveryOptions { log_start: Some(Offset(start)), ..RecoveryOptions::unknown() };
+            let (mut log, _) = bench.crash(log, Crash::Process, options);
+            assert_eq!(last(&log.load_producer_states().unwrap()), last(&producers));
+        }
     }
 
     #[tokio::test]
