@@ -15,7 +15,7 @@ use thiserror::Error;
 use crate::{
     ids::{Offset, ProducerId},
     protocol::{
-        batch::{Batch, BatchHeader, NO_PRODUCER_EPOCH, NO_SEQUENCE, NO_TIMESTAMP},
+        batch::{Batch, BatchHeader, MemoryRecords, NO_PRODUCER_EPOCH, NO_SEQUENCE, NO_TIMESTAMP},
         records::Records,
     },
     runtime::Moment,
@@ -213,6 +213,16 @@ impl ProducerStates {
             self.apply_marker(batch);
         } else {
             self.apply_data(header);
+        }
+    }
+
+    /// Applies batches that were copied from another log, which the log cleaner may have left with gaps. `end` is the log end
+    /// offset before them.
+    pub fn apply_copied(&mut self, mut end: Offset, records: &MemoryRecords<'_>) {
+        for batch in records.batches() {
+            self.note_gap(end, batch.header());
+            self.apply(&batch);
+            end = batch.header().next_offset();
         }
     }
 

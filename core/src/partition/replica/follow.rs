@@ -146,7 +146,7 @@ impl Replica {
             if let Err(error) = state.append_replicated(&records) {
                 return Err(self.append_failed(guard, error));
             }
-            self.expire_producers_before_gap(state);
+            self.expire_producers_before_gap(&mut state.producers);
             state.cleaned_end = response.cleaned_end;
             self.traffic.replicated(response.records.len());
         }
@@ -183,7 +183,7 @@ impl State {
     }
 
     fn append_replicated(&mut self, records: &MemoryRecords<'_>) -> Result<(), FollowError> {
-        let mut end = self.log.end_offset();
+        let end = self.log.end_offset();
         let appended = self.log.append(records.headers(), &[records.bytes()])?;
         if let Some(base) = appended.rolled
             && let Err(error) = self.log.write_producer_snapshot(&self.producers, base)
@@ -192,11 +192,7 @@ impl State {
                 "the producer state snapshot was not written: {error}. The next start reads more batches."
             );
         }
-        for batch in records.batches() {
-            self.producers.note_gap(end, batch.header());
-            self.producers.apply(&batch);
-            end = batch.header().next_offset();
-        }
+        self.producers.apply_copied(end, records);
         Ok(())
     }
 

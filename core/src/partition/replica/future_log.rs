@@ -137,12 +137,12 @@ impl FutureLog {
         if records.headers().is_empty() {
             return Ok(());
         }
+        let end = self.log.end_offset();
         if let Some(base) = self.log.append(records.headers(), &[records.bytes()])?.rolled {
             self.log.write_producer_snapshot(&self.producers, base)?;
         }
-        for batch in records.batches() {
-            self.producers.apply(&batch);
-        }
+        self.producers.apply_copied(end, records);
+        self.source.expire_producers_before_gap(&mut self.producers);
         Ok(())
     }
 

@@ -359,13 +359,13 @@ impl Replica {
     /// Rebuilds the producer states after a truncation.
     fn reload_producers(&self, state: &mut State) -> Result<(), ReadError> {
         state.producers = state.log.reload_producer_states()?;
-        self.expire_producers_before_gap(state);
+        self.expire_producers_before_gap(&mut state.producers);
         Ok(())
     }
 
     /// Follows every replication or replay of batches, so that no snapshot has the state from before a gap.
-    fn expire_producers_before_gap(&self, state: &mut State) {
-        state.producers.expire_before_gap(self.clock.wall_ms(), self.settings.load().producer_expiration);
+    fn expire_producers_before_gap(&self, producers: &mut ProducerStates) {
+        producers.expire_before_gap(self.clock.wall_ms(), self.settings.load().producer_expiration);
     }
 
     /// Returns the pending AlterPartition request once.
