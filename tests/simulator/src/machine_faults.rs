@@ -10,7 +10,7 @@ use quorate_consensus::{
     NodeId,
     ids::PartitionId,
     runtime::{
-        Disk as _,
+        Disk as _, read_file,
         simulated::{Crash, Fault, SimulatedDisk},
     },
 };
@@ -128,6 +128,8 @@ async fn corrupt_log(
         flipped.map_err(|error| Violation::new(38, format!("{}: {error}", path.display())))
     };
     flip()?;
+    let content = || read_file(disk, &path, u64::MAX).ok();
+    let damaged = content();
     cluster.checker.restarts.log_corrupted(node, id);
     cluster.note(format!("node {node}: a bit flips at {position} in {}", path.display()));
     start_node(cluster, node).await?;
@@ -136,10 +138,10 @@ async fn corrupt_log(
     while !is_opened(cluster, node, id) && cluster.shared.clock.now() < deadline {
         advance(cluster, STEP).await?;
     }
-    if !is_opened(cluster, node, id) {
+    // The topic may have been deleted, and created again.
+    if !is_opened(cluster, node, id) && content() == damaged {
         cluster.note(format!("node {node}: the bit flips back"));
-        // The topic may have been deleted.
-        flip().ok();
+        flip()?;
     }
     Ok(())
 }

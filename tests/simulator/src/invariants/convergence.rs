@@ -151,7 +151,7 @@ pub(crate) fn check_history(cluster: &SimulatedCluster) -> Result<(), Violation>
         let outcomes: Vec<ProduceResult> =
             outcomes.iter().filter(|outcome| clean(outcome.partition)).cloned().collect();
         let written = |((id, _), _): &(&(PartitionId, i64), &String)| id.topic == topic && clean(id.index);
-        // A replica that never had a producer's batches, or has deleted them and restarted, has no state of that producer.
+        // A replica that never had a producer's batches, or has deleted them and lost its snapshot, does not know that producer.
         // A retry appends them once more, and that copy may be deleted too before a consumer reads it.
         let is_unread = |outcome: &&ProduceResult| {
             let at = (PartitionId { topic, index: outcome.partition }, outcome.offset);

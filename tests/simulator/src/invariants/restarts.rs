@@ -132,6 +132,9 @@ fn check_rejoin(
     // A replica that has stopped since had what its leader saw. A later process is checked when it registers.
     let registered = image.brokers.get(&node).map(|broker| broker.incarnation);
     let end = end.filter(|_| registered == cluster.machines.get(&node).map(|machine| machine.incarnation));
+    // A later entry may have removed the replica and added an empty one.
+    let is_replaced = cluster.expected.newest().partition(id).is_some_and(|now| now.has_lost_log(node));
+    let end = end.filter(|_| !is_replaced);
     let complete = end.is_none_or(|end| end >= max_high_watermark) || cluster.expected.is_unclean(id);
     ensure!(
         12,
@@ -152,6 +155,10 @@ fn check_registration(
     else {
         return Ok(());
     };
+    // What was lost at the end of this process is for the next one to report.
+    if machine.process.is_none() {
+        return Ok(());
+    }
     let lost = std::mem::take(&mut machine.lost);
     for (id, partition) in partitions(after).filter(|(_, partition)| partition.has_replica(node)) {
         let replicated = topic_of(after, id)
