@@ -63,6 +63,7 @@ impl Settings {
         gathered.set_default_listeners();
         gathered.set_default_session_timeout();
         gathered.note_controller_keys();
+        gathered.note_missing_replication_factor();
         errors.sort_by(|one, other| one.origin.cmp(&other.origin));
         if errors.is_empty() { Ok(gathered) } else { Err(ConfigErrors(errors)) }
     }
@@ -85,11 +86,28 @@ impl Settings {
         properties.into_iter().map(assignment).collect()
     }
 
+    fn is_controller(&self) -> bool {
+        self.get("process.roles").is_some_and(|roles| items(&roles.value).any(|role| role == "controller"))
+    }
+
+    /// Warns about a controller that expects several replicas and creates one, such as a former broker.
+    fn note_missing_replication_factor(&mut self) {
+        if self.is_controller()
+            && !self.set.contains_key("default.replication.factor")
+            && let Some(Setting { value, origin }) = self.set.get("min.insync.replicas")
+            && value.parse::<u32>().is_ok_and(|replicas| replicas > 1)
+        {
+            self.notes.push(format!(
+                "{origin}: min.insync.replicas is {value}, but new topics get one replica while this node is the active \
+                 controller: set default.replication.factor, to one value on all controllers"
+            ));
+        }
+    }
+
     /// Warns about the keys that the active controller applies, on a node that is only a broker.
     fn note_controller_keys(&mut self) {
         const ONLY_AUTOMATIC: &str = "applies only to topics that this broker creates automatically";
-        if self.get("process.roles").is_some_and(|roles| items(&roles.value).any(|role| role == "controller"))
-        {
+        if self.is_controller() {
             return;
         }
         for (key, effect) in [
@@ -247,6 +265,14 @@ mod tests {
         let listeners = |file| gather(file, &environment, &[]).unwrap().get("listeners").unwrap().value;
         assert_eq!(listeners(""), "A://0.0.0.0:1,B://0.0.0.0:2");
         assert_eq!(listeners("listeners=A://h:3"), "A://h:3");
+    }
+
+    #[test]
+    fn a_controller_that_creates_one_replica_despite_its_min_isr_is_a_warning() {
+        let notes = |more| gather(&format!("min.insync.replicas=2\n{more}"), &[], &[]).unwrap().notes;
+        assert!(matches!(&notes("")[..], [note] if note.contains("new topics get one replica")));
+        assert!(notes("default.replication.factor=3").is_empty());
+        assert!(notes("process.roles=broker").is_empty());
     }
 
     #[test]
