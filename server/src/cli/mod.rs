@@ -13,7 +13,7 @@ pub(crate) use group::{
     GroupCommand, GroupDeleteArgs, GroupDescribeArgs, GroupListArgs, ResetOffsetsArgs, ResetScope,
     ResetTarget, TopicPartitions,
 };
-pub(crate) use reassign::{BrokerCommand, ReassignArgs};
+pub(crate) use reassign::{BrokerCommand, ReassignArgs, RebalanceArgs};
 
 #[derive(Debug, Parser)]
 #[command(name = "quorate", version, about = "A Kafka-compatible broker cluster", after_help = crate::exit::CODES)]
@@ -42,7 +42,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Broker(BrokerCommand),
     /// Spread replicas and preferred leaders evenly over racks and running brokers, and wait until they have moved.
-    Rebalance(ReassignArgs),
+    Rebalance(RebalanceArgs),
     /// Test a cluster as a client uses it, and print the first problem with its remedy.
     Doctor(DoctorArgs),
     /// Manage the controller quorum and the metadata log.

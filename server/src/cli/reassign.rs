@@ -7,6 +7,8 @@ use super::ClusterArgs;
 #[derive(Debug, Subcommand)]
 pub(crate) enum BrokerCommand {
     /// Move all replicas of a broker to the other running brokers, and wait until they have moved.
+    ///
+    /// The moves continue if the command is interrupted: 'quorate rebalance --cancel' stops them.
     Drain {
         /// The node.id of each broker that will be removed; it need not be running
         #[arg(value_name = "NODE", required = true, value_parser = clap::value_parser!(i32).range(0..))]
@@ -22,6 +24,15 @@ pub(crate) enum BrokerCommand {
         #[command(flatten)]
         cluster: ClusterArgs,
     },
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct RebalanceArgs {
+    /// Cancel all reassignments in progress, also those of drain and of other tools, and remove the throttle
+    #[arg(long, conflicts_with = "throttle")]
+    pub(crate) cancel: bool,
+    #[command(flatten)]
+    pub(crate) reassign: ReassignArgs,
 }
 
 #[derive(Args, Debug)]

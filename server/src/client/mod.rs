@@ -7,6 +7,7 @@ mod cluster_client;
 mod consensus_status;
 mod consume;
 mod describe_quorum;
+mod disks;
 mod doctor;
 mod error_text;
 mod group;
@@ -25,7 +26,7 @@ use quorate_consensus::runtime::Runtime;
 use crate::{
     cli::{
         AddVoterArgs, BrokerCommand, ClusterArgs, ConsumeArgs, DoctorArgs, GroupCommand, ProduceArgs,
-        ReassignArgs, RemoveVoterArgs, TopicCommand,
+        RebalanceArgs, RemoveVoterArgs, TopicCommand,
     },
     exit::Failure,
 };
@@ -54,12 +55,15 @@ pub(crate) fn broker(command: &BrokerCommand) -> Result<(), Failure> {
     run(|runtime| broker::run(command, runtime))
 }
 
-/// Spreads the replicas over the brokers.
+/// Spreads the replicas over the brokers, or cancels their moves.
 ///
 /// # Errors
 /// As [`topic()`].
-pub(crate) fn rebalance(args: &ReassignArgs) -> Result<(), Failure> {
-    run(|runtime| reassign::run(reassign::Goal::Rebalance, args, runtime))
+pub(crate) fn rebalance(args: &RebalanceArgs) -> Result<(), Failure> {
+    match args.cancel {
+        true => run(|runtime| reassign::cancel::run(&args.reassign, runtime)),
+        false => run(|runtime| reassign::run(reassign::Goal::Rebalance, &args.reassign, runtime)),
+    }
 }
 
 /// Writes records.

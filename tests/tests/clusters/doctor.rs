@@ -206,3 +206,13 @@ fn the_replication_factor_of_a_dedicated_controller_counts() {
     cluster.wait_ready();
     doctor_until(&cluster.bootstrap(), "1 running broker, fewer than default.replication.factor");
 }
+
+#[test]
+fn a_voter_with_another_replication_factor_is_named() {
+    let mut cluster = Cluster::prepare(3, &Backend::Raftrs);
+    for (node, replicas) in (1..).zip(["3", "3", "1"]) {
+        cluster.node(node).set("default.replication.factor", replicas);
+        cluster.node(node).start();
+    }
+    doctor_until(&cluster.node(1).address(), "default.replication.factor is 3 on node 1 and 1 on node 3");
+}

@@ -1,11 +1,17 @@
 //! Reassignments with Kafka's tools and with the commands of `quorate`.
 #![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
-use std::{fs, path::Path, time::Duration};
+use std::{
+    fs,
+    io::{BufRead as _, BufReader},
+    path::Path,
+    process::{Command, Stdio},
+    time::Duration,
+};
 
 use quorate_tests::{
     clients::kafka_tool,
-    cluster::{Backend, Cluster, quorate, wait_for},
+    cluster::{Backend, Cluster, binary, quorate, wait_for},
 };
 use serde_json::json;
 
@@ -117,6 +123,34 @@ fn a_loaded_topic_is_drained_and_rebalanced_while_the_controller_is_killed() {
     assert_eq!(command(&at, "consume large").len(), 3 * records.len());
     command(&at, "topic delete large");
     assert_eq!(command(&at, "topic list"), "history\n");
+}
+
+#[test]
+fn a_drain_names_a_full_disk_and_can_be_cancelled() {
+    let mut cluster = Cluster::prepare_apart(1, 2, &Backend::Raftrs, "");
+    cluster.node(3).set("quorate.log.reserve.bytes", &(1_u64 << 60).to_string());
+    (1..=3).for_each(|id| cluster.node(id).start());
+    let at = cluster.node(2).address();
+    wait_for("both brokers", TIMEOUT, || {
+        quorate(&["rebalance", "--dry-run", "-b", &at], "").stdout.contains("\n3 ").then_some(())
+    });
+    tool(&at, "TopicCommand", "--create --topic stuck --replica-assignment 2");
+    command(&at, "produce stuck --value kept");
+    let mut drain = Command::new(binary());
+    drain.args(["broker", "drain", "2", "--throttle", "9999", "-b", &at]);
+    let mut drain = drain.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(drain.stdout.take().unwrap()).lines();
+    assert_contains(
+        &lines.by_ref().map(Result::unwrap).find(|line| line.contains("in progress")).unwrap(),
+        "of broker 3 is full",
+    );
+    for _ in 0..2 {
+        assert_contains(&command(&at, "rebalance --cancel --dry-run"), "1 reassignment to cancel");
+    }
+    assert_contains(&command(&at, "rebalance --cancel"), "removed the throttle");
+    assert_contains(&String::from_utf8(drain.wait_with_output().unwrap().stderr).unwrap(), "has cancelled");
+    assert_contains(&command(&at, "topic describe stuck"), "replicas 2 ");
+    assert_eq!(command(&at, "rebalance --cancel"), "0 reassignments to cancel\n");
 }
 
 /// Returns a plan that puts the first partitions of each topic into a log directory of broker 1.

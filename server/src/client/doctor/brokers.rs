@@ -29,7 +29,8 @@ use crate::{
 
 pub(super) const MIN_ISR: &str = "min.insync.replicas";
 pub(super) const REPLICATION_FACTOR: &str = "default.replication.factor";
-pub(super) const RESERVE: &str = "quorate.log.reserve.bytes";
+/// The keys of which the active controller's value applies.
+pub(super) const CONTROLLER_KEYS: [&str; 3] = [REPLICATION_FACTOR, "num.partitions", "delete.topic.enable"];
 
 /// The APIs of the checks. The client sends their newest versions.
 const USED_APIS: [ApiKey; 15] = [
@@ -207,7 +208,7 @@ async fn identify(
     let resource = DescribeConfigsResource::default()
         .with_resource_type(BROKER)
         .with_resource_name(text(id.to_string()))
-        .with_configuration_keys(Some([MIN_ISR, REPLICATION_FACTOR, RESERVE].map(text).to_vec()));
+        .with_configuration_keys(Some(CONTROLLER_KEYS.into_iter().chain([MIN_ISR]).map(text).collect()));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
     let result = client.call(&request, REQUEST_TIMEOUT).await?.results.pop();
     let result = result.ok_or("the response to DescribeConfigs is empty")?;

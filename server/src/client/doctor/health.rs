@@ -7,21 +7,22 @@ use quorate_core::{
     metadata::configs::resource_type::TOPIC,
     protocol::{
         bodies::{
-            DescribeConfigsRequest, DescribeLogDirsRequest,
-            describe_configs_request::DescribeConfigsResource, describe_quorum_response::PartitionData, text,
+            DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource,
+            describe_quorum_response::PartitionData, text,
         },
         errors::ErrorCode,
     },
 };
 
 use super::{
-    brokers::{Broker, MIN_ISR, RESERVE},
+    brokers::{Broker, CONTROLLER_KEYS, MIN_ISR},
     report::{Checked, Passed, Problem},
 };
 use crate::{
     client::{
-        cluster_client::{AttemptError, ClusterClient, PartitionDescription, REQUEST_TIMEOUT},
+        cluster_client::{AttemptError, ClusterClient, PartitionDescription},
         describe_quorum::{describe_request, is_missing, metadata_partition, tagged_text},
+        disks::{Disks, FREE_SPACE, MIB},
         error_text::{ADD_LISTENER, LACKS_LISTENER},
         list_offsets::{EARLIEST, list_offsets},
         reassign::{adding_replicas, stopped_brokers},
@@ -29,9 +30,6 @@ use crate::{
     plural::plural,
 };
 
-const MIB: i64 = 1 << 20;
-/// A disk with less free space counts as full, also if its broker keeps no reserve.
-const FREE_BYTES_MIN: i64 = 16 * MIB;
 /// A disk with less free space causes a warning.
 const FREE_PERCENT_MIN: i64 = 10;
 /// Far more than clocks with NTP differ.
@@ -45,7 +43,7 @@ const START_CONTROLLERS: &str =
 /// The milliseconds by which the clock of each broker is ahead of this host's.
 pub(super) type ClockSkews = BTreeMap<i32, i64>;
 
-pub(super) async fn controller(cluster: &mut ClusterClient) -> Checked {
+pub(super) async fn controller(cluster: &mut ClusterClient, brokers: &[Broker]) -> Checked {
     let quorum = cluster.retry(async |cluster| {
         let quorum = cluster.send_to_controller(&describe_request()).await?;
         let partition = metadata_partition(&quorum).map_err(AttemptError::Retriable)?;
@@ -53,12 +51,27 @@ pub(super) async fn controller(cluster: &mut ClusterClient) -> Checked {
     });
     let (quorum, warning) = quorum.await.map_err(|error| Problem::new(error, START_CONTROLLERS))?;
     let summary = format!("node {} is active", quorum.leader_id.0);
-    Ok(match (missing_voter(&quorum), warning) {
+    Ok(match (missing_voter(&quorum), warning.or_else(|| differing_key(&quorum, brokers))) {
         (Some(voter), _) => Passed::warning(format!(
             "{summary}, and has no contact with voter {voter}: start it; if it is running, check its log"
         )),
         (None, Some(warning)) => Passed::warning(format!("{summary}; {warning}")),
         (None, None) => Passed::ok(summary),
+    })
+}
+
+/// Describes a key whose effect changes with the active controller. Only voters that are brokers can be asked.
+fn differing_key(quorum: &PartitionData, brokers: &[Broker]) -> Option<String> {
+    let is_voter =
+        |broker: &&Broker| quorum.current_voters.iter().any(|voter| voter.replica_id.0 == broker.id);
+    CONTROLLER_KEYS.into_iter().find_map(|key| {
+        let voters = brokers.iter().filter(is_voter);
+        let mut values = voters.filter_map(|voter| Some((voter.id, voter.config::<String>(key)?)));
+        let (first, value) = values.next()?;
+        let (other, other_value) = values.find(|(_, other)| *other != value)?;
+        Some(format!(
+            "{key} is {value} on node {first} and {other_value} on node {other}: set one value on all controllers"
+        ))
     })
 }
 
@@ -74,24 +87,21 @@ pub(super) async fn brokers(cluster: &mut ClusterClient) -> Checked {
 }
 
 pub(super) async fn disks(brokers: &[Broker]) -> Checked {
-    const FREE_SPACE: &str = "enlarge the disk, delete topics, or reduce their retention";
-    let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
     let mut volumes = Vec::new();
     for broker in brokers {
-        let response = broker.client.call(&request, REQUEST_TIMEOUT).await.map_err(Problem::unexpected)?;
-        let required = broker.config(RESERVE).unwrap_or(0).max(FREE_BYTES_MIN);
-        for directory in response.results {
-            let name = format!("{} of broker {}", &*directory.log_dir, broker.id);
+        let disks = Disks::describe(&broker.client, broker.id).await.map_err(Problem::unexpected)?;
+        for directory in &disks.directories {
+            let name = disks.name(directory);
             let (error, free) = (ErrorCode(directory.error_code), directory.usable_bytes);
             if !error.is_none() {
                 let remedy = "mount or replace the disk, and restart the broker";
                 return Err(Problem::new(format!("{name} is offline: {error}"), remedy));
             }
-            if (0..required).contains(&free) {
+            if disks.is_full(directory) {
                 let finding = format!(
                     "{name} is full: {} MiB are free, {} MiB are required",
                     free / MIB,
-                    required / MIB
+                    disks.required_mib()
                 );
                 return Err(Problem::new(finding, FREE_SPACE));
             }

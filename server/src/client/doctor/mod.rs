@@ -31,7 +31,7 @@ pub(super) async fn run(args: &DoctorArgs, runtime: Runtime) -> Result<(), Strin
     let brokers = report("addresses", brokers::addresses(&runtime, &metadata).await)?;
 
     let mut cluster = ClusterClient::new(&ClusterArgs { bootstrap_server, timeout: args.timeout }, runtime);
-    report("controller", health::controller(&mut cluster).await)?;
+    report("controller", health::controller(&mut cluster, &brokers).await)?;
     report("disks", health::disks(&brokers).await)?;
     report("partitions", health::partitions(&mut cluster).await)?;
     report("brokers", health::brokers(&mut cluster).await)?;

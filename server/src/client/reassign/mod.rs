@@ -2,6 +2,7 @@
 //!
 //! A plan is based on the targets of the reassignments in progress, so that an interrupted command can be repeated.
 
+pub(super) mod cancel;
 mod leaders;
 mod planner;
 mod progress;

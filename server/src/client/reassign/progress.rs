@@ -9,6 +9,7 @@ use super::{Move, requests};
 use crate::{
     client::{
         cluster_client::{AttemptError, ClusterClient, PartitionDescription},
+        disks::{Disks, FREE_SPACE},
         table::list,
     },
     plural::plural,
@@ -59,7 +60,24 @@ async fn progress(cluster: &mut ClusterClient) -> Result<Option<String>, Attempt
     {
         progress += &format!("; {obstacle}");
     }
+    let adding = ongoing.iter().flat_map(Move::adding).filter(|node| running.contains(node));
+    if let Some(directory) = full_directory(cluster, adding.copied().collect()).await {
+        progress += &format!("; {directory} is full: {FREE_SPACE}");
+    }
     Ok(Some(progress))
+}
+
+/// Names a full log directory of the brokers. Skips those that do not respond.
+async fn full_directory(cluster: &mut ClusterClient, brokers: BTreeSet<i32>) -> Option<String> {
+    for node in brokers {
+        if let Ok(client) = cluster.broker(node).await
+            && let Ok(disks) = Disks::describe(&client, node).await
+            && let Some(full) = disks.directories.iter().find(|directory| disks.is_full(directory))
+        {
+            return Some(disks.name(full));
+        }
+    }
+    None
 }
 
 fn missing_leader(one: &Move, partition: &PartitionDescription, stopped: &BTreeSet<i32>) -> Option<String> {

@@ -32,12 +32,16 @@ pub(super) fn loads_table(brokers: &Brokers, original: &Assignments, planned: &A
     table(["BROKER", "RACK", "REPLICAS", "PREFERRED LEADERS"], &rows.collect::<Vec<_>>())
 }
 
-pub(super) fn print_plan(moves: &[Move], loads: &str) {
+pub(super) fn print_moves(moves: &[Move]) {
     let row = |one: &Move| [one.topic.clone(), one.index.to_string(), list(&one.from), list(&one.to)];
     if !moves.is_empty() {
         let rows: Vec<_> = moves.iter().map(row).collect();
         outputln!("{}", table(["TOPIC", "PARTITION", "REPLICAS", "TARGET"], &rows));
     }
+}
+
+pub(super) fn print_plan(moves: &[Move], loads: &str) {
+    print_moves(moves);
     outputln!("{loads}");
     let copies = moves.iter().flat_map(Move::adding).count();
     outputln!("{} to reassign, {} to copy", plural(moves.len(), "partition"), plural(copies, "replica"));

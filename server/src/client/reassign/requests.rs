@@ -27,7 +27,10 @@ const PARTITIONS_PER_REQUEST: usize = 1000;
 /// Classifies an error code. A topic that was deleted in the meantime needs no change.
 pub(super) fn check(code: i16, subject: &str, message: Option<&str>) -> Result<(), AttemptError> {
     match ErrorCode(code) {
-        ErrorCode::NONE | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::ELECTION_NOT_NEEDED => Ok(()),
+        ErrorCode::NONE
+        | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+        | ErrorCode::ELECTION_NOT_NEEDED
+        | ErrorCode::NO_REASSIGNMENT_IN_PROGRESS => Ok(()),
         error => Err(AttemptError::new(error, subject, message)),
     }
 }
@@ -104,23 +107,48 @@ pub(super) async fn assignments(
 }
 
 pub(super) async fn start(cluster: &mut ClusterClient, moves: &[Move]) -> Result<(), String> {
-    let partition = |one: &Move| {
-        let replicas = one.to.iter().copied().map(BrokerId).collect();
-        ReassignablePartition::default().with_partition_index(one.index).with_replicas(Some(replicas))
+    for request in reassignment_requests(moves, |one| Some(one.to.iter().copied().map(BrokerId).collect())) {
+        cluster.retry(async |cluster| send_reassignments(cluster, &request).await).await?;
+    }
+    Ok(())
+}
+
+/// Cancels as many of the moves as the controller permits, and fails with the first refusal.
+pub(super) async fn cancel(cluster: &mut ClusterClient, moves: &[Move]) -> Result<(), String> {
+    let mut first_refusal = None;
+    for request in reassignment_requests(moves, |_| None) {
+        let refusal = cluster.retry(async |cluster| match send_reassignments(cluster, &request).await {
+            Err(AttemptError::Fatal(refusal)) => Ok(Some(refusal)),
+            sent => sent.map(|()| None),
+        });
+        first_refusal = first_refusal.or(refusal.await?);
+    }
+    first_refusal.map_or(Ok(()), |refusal| {
+        Err(format!(
+            "{refusal}; 'quorate rebalance --cancel --dry-run' lists the reassignments that continue"
+        ))
+    })
+}
+
+/// A `target` of `None` cancels a move.
+fn reassignment_requests(
+    moves: &[Move],
+    target: fn(&Move) -> Option<Vec<BrokerId>>,
+) -> impl Iterator<Item = AlterPartitionReassignmentsRequest> {
+    let partition = move |one: &Move| {
+        ReassignablePartition::default().with_partition_index(one.index).with_replicas(target(one))
     };
-    for moves in moves.chunks(PARTITIONS_PER_REQUEST) {
+    moves.chunks(PARTITIONS_PER_REQUEST).map(move |moves| {
         let topics = by_topic(moves).map(|(topic, moves)| {
             ReassignableTopic::default()
                 .with_name(topic_name(topic))
                 .with_partitions(moves.iter().map(partition).collect())
         });
-        let request = AlterPartitionReassignmentsRequest::default()
+        AlterPartitionReassignmentsRequest::default()
             .with_allow_replication_factor_change(false)
             .with_topics(topics.collect())
-            .with_timeout_ms(CONTROLLER_TIMEOUT_MS);
-        cluster.retry(async |cluster| send_reassignments(cluster, &request).await).await?;
-    }
-    Ok(())
+            .with_timeout_ms(CONTROLLER_TIMEOUT_MS)
+    })
 }
 
 async fn send_reassignments(

@@ -1,0 +1,26 @@
+//! `quorate rebalance --cancel`.
+
+use quorate_consensus::runtime::Runtime;
+
+use super::{report, requests, throttle};
+use crate::{cli::ReassignArgs, client::cluster_client::ClusterClient, plural::plural};
+
+pub(in crate::client) async fn run(args: &ReassignArgs, runtime: Runtime) -> Result<(), String> {
+    let mut cluster = ClusterClient::new(&args.cluster, runtime);
+    let moves = cluster.retry(requests::ongoing).await?;
+    report::print_moves(&moves);
+    outputln!("{} to cancel", plural(moves.len(), "reassignment"));
+    if args.dry_run {
+        return Ok(());
+    }
+    requests::cancel(&mut cluster, &moves).await?;
+    if !moves.is_empty() {
+        outputln!("no reassignment is in progress; completed ones stay");
+    }
+    if !cluster.retry(throttle::throttled_topics).await?.is_empty() {
+        let brokers = cluster.retry(requests::brokers).await?;
+        throttle::remove(&mut cluster, &brokers).await?;
+        outputln!("removed the throttle");
+    }
+    Ok(())
+}
