@@ -11,7 +11,7 @@ use super::{
     log::{DiskFailure, Log},
     producer_states::ProducerStates,
     read::ReadError,
-    scan::{BatchScanner, SCAN_BYTES},
+    scan::{BatchScanner, SCAN_BYTES, ScanError},
     segment::Segment,
 };
 use crate::{
@@ -27,10 +27,10 @@ const SNAPSHOT_BYTES_MAX: u64 = 256 << 20;
 const UNCOVERED_BYTES_MAX: u64 = 64 << 10;
 
 impl Log {
-    /// Returns whether a full sync should write a snapshot. A roll by retention writes none.
+    /// Returns whether a snapshot should be written: recovery would read many batches, or need deleted ones.
     #[must_use]
     pub fn is_producer_snapshot_due(&self) -> bool {
-        self.bytes_past_snapshot >= UNCOVERED_BYTES_MAX || self.newest_snapshot < self.first_base()
+        self.bytes_past_snapshot >= UNCOVERED_BYTES_MAX || self.newest_snapshot < self.start
     }
 
     /// The first offset that recovery can read. A producer may retry a batch that lies below the log start offset.
@@ -51,11 +51,15 @@ impl Log {
             self.replace_snapshot(from)?;
             Ok((producers, from))
         });
-        let (mut producers, from) = newest.map_err(|source| self.failure(source))?;
-        for at in self.segment_of(from)..self.segments.len() {
-            self.replay_producers(at, from, &mut producers)?;
-        }
-        Ok(producers)
+        let (producers, from) = newest.map_err(|source| self.failure(source))?;
+        let replayed = match self.replay_producers(from, producers) {
+            // Damage in deleted batches loses only their producers.
+            Err((_, ScanError::Corrupt { .. })) if from < self.start => {
+                self.replay_producers(self.start, ProducerStates::default())
+            }
+            replayed => replayed,
+        };
+        replayed.map_err(|(at, error)| self.handle_scan_error(at, error).into())
     }
 
     /// As [`Log::load_producer_states`], after a truncation. Any error takes the log out of service: with the state from
@@ -151,30 +155,33 @@ impl Log {
         Ok((ProducerStates::default(), self.first_base()))
     }
 
-    /// Applies the batches of a segment from an offset on.
+    /// Applies the batches from an offset on. An error has the index of its segment.
     fn replay_producers(
+        &mut self,
+        from: Offset,
+        mut producers: ProducerStates,
+    ) -> Result<ProducerStates, (usize, ScanError)> {
+        for at in self.segment_of(from)..self.segments.len() {
+            self.replay_segment(at, from, &mut producers).map_err(|error| (at, error))?;
+        }
+        Ok(producers)
+    }
+
+    fn replay_segment(
         &mut self,
         at: usize,
         from: Offset,
         producers: &mut ProducerStates,
-    ) -> Result<(), ReadError> {
-        let found = self.with_segment(at, |segment, files, config| {
-            if !segment.is_created() {
-                return Ok(None);
-            }
-            let found = segment.locate(files, config, from)?;
-            found.map(|found| Ok((segment.file(files)?, found.position, segment.size()))).transpose()
-        })?;
-        let Some((file, position, size)) = found else { return Ok(()) };
-        self.bytes_past_snapshot += u64::from(size - position);
-        let mut scan = BatchScanner::new(&*file, position, size, SCAN_BYTES);
-        let mut end = self.segments.get(at).map_or(from, |segment| segment.base().max(from));
-        loop {
-            let (position, header) = match scan.next() {
-                Ok(Some(next)) => next,
-                Ok(None) => return Ok(()),
-                Err(error) => return Err(self.handle_scan_error(at, error).into()),
-            };
+    ) -> Result<(), ScanError> {
+        let Some(segment) = self.segments.get_mut(at).filter(|segment| segment.is_created()) else {
+            return Ok(());
+        };
+        let Some(found) = segment.locate(&self.files, &self.config, from)? else { return Ok(()) };
+        let file = segment.file(&self.files)?;
+        self.bytes_past_snapshot += u64::from(segment.size() - found.position);
+        let mut scan = BatchScanner::new(&*file, found.position, segment.size(), SCAN_BYTES);
+        let mut end = segment.base().max(from);
+        while let Some((position, header)) = scan.next()? {
             producers.note_gap(end, &header);
             end = header.next_offset();
             if header.attributes.is_control() {
@@ -183,12 +190,12 @@ impl Log {
                     position: u64::from(position),
                     length: header.size_bytes,
                 };
-                let bytes = region.read().map_err(|source| self.failure(source))?;
-                apply_marker(producers, &bytes);
+                apply_marker(producers, &region.read()?);
             } else {
                 producers.apply_data(&header);
             }
         }
+        Ok(())
     }
 }
 
@@ -286,6 +293,19 @@ mod tests {
             let (mut log, _) = bench.crash(log, Crash::Process, options);
             assert_eq!(last(&log.load_producer_states().unwrap()), last(&producers));
         }
+    }
+
+    #[tokio::test]
+    async fn damage_in_deleted_batches_leaves_the_log_in_service() {
+        let bench = Bench::new(6);
+        let (mut log, _) = bench.open(RecoveryOptions::unknown());
+        let mut producers = ProducerStates::default();
+        fill(&mut log, &mut producers, 10);
+        log.delete_before(Offset(12)).unwrap();
+        // The magic byte of the first batch.
+        bench.disk.flip_bit(&file_path(&bench.dir, Offset(0), FileKind::Log), 16, 3).unwrap();
+        assert_eq!(last(&log.load_producer_states().unwrap()), last(&producers));
+        assert!(log.unusable().is_none());
     }
 
     #[tokio::test]
