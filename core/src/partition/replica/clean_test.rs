@@ -216,3 +216,15 @@ async fn an_expired_producer_continues_at_a_replica_that_lacks_its_last_batch() 
         write(bench.leader(), "next", 2).unwrap();
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_producer_is_known_after_retention_has_deleted_the_whole_log_and_a_crash() {
+    let mut bench = Bench::new(DurabilityLevel::Synced);
+    bench.settings.log.retention_ms = Some(0);
+    bench.leader().reconfigure(bench.settings);
+    bench.leader().append_as_leader(&idempotent("a", 0, 0), Acks::Leader).unwrap();
+    bench.catch_up().await;
+    bench.clock.sleep(Duration::from_secs(1)).await;
+    assert_eq!(bench.leader().expire().unwrap().segments, 1);
+    assert_eq!(bench.open(NODES[0], PageCache::Kept).with_log(|_, producers| producers.len()), 1);
+}

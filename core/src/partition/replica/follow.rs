@@ -185,12 +185,8 @@ impl State {
     fn append_replicated(&mut self, records: &MemoryRecords<'_>) -> Result<(), FollowError> {
         let end = self.log.end_offset();
         let appended = self.log.append(records.headers(), &[records.bytes()])?;
-        if let Some(base) = appended.rolled
-            && let Err(error) = self.log.write_producer_snapshot(&self.producers, base)
-        {
-            tracing::warn!(
-                "the producer state snapshot was not written: {error}. The next start reads more batches."
-            );
+        if let Some(base) = appended.rolled {
+            self.snapshot_producers(base);
         }
         self.producers.apply_copied(end, records);
         Ok(())

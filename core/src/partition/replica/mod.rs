@@ -12,6 +12,7 @@ mod list_offsets;
 mod local_read;
 mod prefetch;
 mod produce;
+mod producers;
 mod read;
 mod retention;
 mod sync;
@@ -354,18 +355,6 @@ impl Replica {
         guard.log.age_cached_tail();
         guard.producers.expire(now, settings.producer_expiration);
         self.advance_and_notify(guard, now);
-    }
-
-    /// Rebuilds the producer states after a truncation.
-    fn reload_producers(&self, state: &mut State) -> Result<(), ReadError> {
-        state.producers = state.log.reload_producer_states()?;
-        self.expire_producers_before_gap(&mut state.producers);
-        Ok(())
-    }
-
-    /// Follows every replication or replay of batches, so that no snapshot has the state from before a gap.
-    fn expire_producers_before_gap(&self, producers: &mut ProducerStates) {
-        producers.expire_before_gap(self.clock.wall_ms(), self.settings.load().producer_expiration);
     }
 
     /// Returns the pending AlterPartition request once.

@@ -251,12 +251,8 @@ impl State {
             });
         }
         let (header, appended) = self.write(produced, leader_epoch)?;
-        if let Some(base) = appended.rolled
-            && let Err(error) = self.log.write_producer_snapshot(&self.producers, base)
-        {
-            tracing::warn!(
-                "the producer state snapshot was not written: {error}. The next start reads more batches."
-            );
+        if let Some(base) = appended.rolled {
+            self.snapshot_producers(base);
         }
         self.producers.apply_data(&header);
         written.end = appended.end;

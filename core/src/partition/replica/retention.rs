@@ -47,6 +47,9 @@ fn delete_expired(state: &mut MutexGuard<'_, State>, now_ms: i64) -> Result<Dele
         let limit = before.min(state.high_watermark);
         let step = state.log.end_of_oldest(SEGMENTS_PER_STEP).filter(|end| has_progress && *end < limit);
         let deleted = state.log.delete_old_segments(now_ms, step.unwrap_or(limit))?;
+        if deleted.segments > 0 {
+            state.snapshot_producers_if_due();
+        }
         total = DeletedSegments {
             segments: total.segments + deleted.segments,
             bytes: total.bytes + deleted.bytes,

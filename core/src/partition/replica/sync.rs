@@ -136,15 +136,8 @@ impl Replica {
         if matches!(state.role, Role::Removed) {
             return Ok(None);
         }
-        if scope == SyncScope::Full
-            && state.log.unusable().is_none()
-            && state.log.needs_sync(scope)
-            && state.log.is_producer_snapshot_due()
-            && let Err(error) = state.log.write_producer_snapshot(&state.producers, state.log.end_offset())
-        {
-            tracing::debug!(
-                "the producer state snapshot was not written: {error}. The next start reads more batches."
-            );
+        if scope == SyncScope::Full && state.log.needs_sync(scope) {
+            state.snapshot_producers_if_due();
         }
         state.log.begin_sync(scope)
     }
