@@ -28,7 +28,7 @@ pub(crate) enum BrokerCommand {
 
 #[derive(Args, Debug)]
 pub(crate) struct RebalanceArgs {
-    /// Cancel all reassignments in progress, also those of drain and of other tools, and remove the throttle
+    /// Cancel all moves between brokers, also those of drain and of other tools, and remove the throttle
     #[arg(long, conflicts_with = "throttle")]
     pub(crate) cancel: bool,
     #[command(flatten)]

@@ -210,7 +210,8 @@ impl Loader {
             high_watermark: checkpoint.high_watermark,
             first_dirty: checkpoint.first_dirty,
             replayed_end,
-            // The image has the registration of this process, so it is newer than every batch.
+            // The image has the registration of this process, so it is newer than every batch, unless
+            // metadata was lost.
             leader_epoch: self.broker.image_arc().partition(partition).map(|known| known.leader_epoch),
             page_cache: self.dirs.previous.page_cache,
             rewrite: self.dirs.previous.rewrite,
