@@ -50,7 +50,7 @@ impl Handlers {
     fn create(self: &Arc<Self>, context: &ConnectionContext, topics: Vec<CreatableTopic>) {
         let names: Vec<String> = topics.iter().map(|topic| topic.name.to_string()).collect();
         let request = CreateTopicsRequest::default().with_topics(topics);
-        let (handlers, client) = (self.clone(), forwarding::client_identity(context));
+        let (handlers, client, peer) = (self.clone(), forwarding::client_identity(context), context.peer);
         let deadline = self.broker.runtime.clock.now().plus(self.broker.config.timings.request);
         self.broker.runtime.tasks.spawn(async move {
             let stopping = handlers.broker.runtime.tasks.clone();
@@ -60,11 +60,14 @@ impl Handlers {
             };
             match made {
                 Ok(response) => {
-                    // Another broker may have requested the same topic.
-                    let exists = [ErrorCode::NONE.0, ErrorCode::TOPIC_ALREADY_EXISTS.0];
-                    for topic in response.topics.iter().filter(|topic| !exists.contains(&topic.error_code)) {
-                        let reason = topic.error_message.as_deref().unwrap_or_default();
-                        log_failure(&topic.name, reason);
+                    for topic in &response.topics {
+                        let name = topic.name.as_str();
+                        match ErrorCode(topic.error_code) {
+                            ErrorCode::NONE => tracing::info!(%peer, "created topic {name} automatically"),
+                            // Another broker has requested the same topic.
+                            ErrorCode::TOPIC_ALREADY_EXISTS => {}
+                            _ => log_failure(name, topic.error_message.as_deref().unwrap_or_default()),
+                        }
                     }
                 }
                 Err(error) => {

@@ -168,6 +168,7 @@ impl GroupShard {
         } else if !is_known && self.offsets.group(id).is_none() {
             output.fail(request, ErrorCode::GROUP_ID_NOT_FOUND);
         } else {
+            tracing::info!(group = &**id, "deleting the group and its offsets on request");
             output.records = self.tombstones(id);
             self.active_classic_groups.remove(id);
             output.respond(request, Response::DeleteGroup(()));

@@ -141,6 +141,10 @@ impl GroupShard {
                 output.records.push(tombstone(&request.group, topic, *partition).encode());
             }
         }
+        if !output.records.is_empty() {
+            let partitions = output.records.len();
+            tracing::info!(group = &*request.group, partitions, "deleting offsets on request");
+        }
         output.respond(id, Response::DeleteOffsets(results));
         output
     }
@@ -157,6 +161,10 @@ impl GroupShard {
             let offsets = self.offsets.group(&id).unwrap_or(&none);
             let expired = self.expired(&id, offsets, context.wall_ms);
             let count: usize = offsets.values().map(TopicOffsets::len).sum();
+            if !expired.is_empty() {
+                let partitions = expired.len();
+                tracing::info!(group = &*id, partitions, "deleting offsets after offsets.retention.minutes");
+            }
             output
                 .records
                 .extend(expired.iter().map(|(topic, partition)| tombstone(&id, topic, *partition).encode()));

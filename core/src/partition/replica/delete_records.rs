@@ -54,8 +54,15 @@ impl Replica {
         if before < Offset(0) || before > high_watermark {
             return Err(DeleteRecordsError::OutOfRange { requested: before, high_watermark });
         }
+        let start = guard.log.start_offset();
         guard.log.raise_start(before);
         self.advance_and_notify(guard, self.clock.now());
+        if before > start {
+            let (topic, index) = (&self.topic, self.partition.index);
+            tracing::info!(
+                "{topic}-{index}: DeleteRecords raised the log start offset from {start} to {before}"
+            );
+        }
         Ok(before)
     }
 }

@@ -1,0 +1,41 @@
+//! The log lines for changes that clients request.
+
+use std::{fs, time::Duration};
+
+use quorate_tests::{
+    clients::kafka_tool,
+    cluster::{Backend, Cluster, quorate, wait_for},
+};
+
+#[test]
+fn the_log_names_each_change_of_a_topic_and_a_group() {
+    let mut cluster = Cluster::start_with(1, &Backend::Raftrs, "offsets.topic.num.partitions=1");
+    cluster.wait_ready();
+    let (at, file) = (cluster.bootstrap(), cluster.directory().join("offsets.json"));
+    fs::write(&file, r#"{"version": 1, "partitions": [{"topic": "t", "partition": 0, "offset": 1}]}"#)
+        .unwrap();
+    let delete_records = format!("DeleteRecordsCommand --offset-json-file {}", file.display());
+    for (command, line) in [
+        ("produce t --value 1", "created topic t automatically"),
+        (
+            "ConfigCommand --topic t --alter --add-config retention.ms=9000000",
+            r#"topic t: set retention.ms="9000000""#,
+        ),
+        ("TopicCommand --topic t --alter --partitions 2", "partitions of topic t from 1 to 2"),
+        (&delete_records, "t-0: DeleteRecords raised the log start offset from 0 to 1"),
+        (
+            "group reset-offsets g --topic t --to-earliest --execute",
+            "created topic __consumer_offsets with id",
+        ),
+        ("group delete g", "deleting the group"),
+        ("topic delete t", "deleted topic t with id"),
+    ] {
+        let args: Vec<&str> = command.split(' ').chain(["--bootstrap-server", &at]).collect();
+        let out = match args[0].ends_with("Command") {
+            true => kafka_tool(&format!("org.apache.kafka.tools.{}", args[0]), &args[1..], ""),
+            false => quorate(&args, ""),
+        };
+        assert!(out.ok, "{command}: {out:?}");
+        wait_for(line, Duration::from_secs(30), || cluster.logs().contains(line).then_some(()));
+    }
+}
