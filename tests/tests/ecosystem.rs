@@ -94,8 +94,9 @@ fn kafkas_tools_follow_their_transcripts() {
 
 #[test]
 fn a_migration_with_mirror_maker_follows_its_transcript() {
-    let kafka = start_kafka(1, TOOL_CONFIGS);
-    let mut cluster = start_quorate(TOOL_CONFIGS);
+    let configs = format!("{TOOL_CONFIGS}\nauto.create.topics.enable=false\n");
+    let kafka = start_kafka(1, &configs);
+    let mut cluster = start_quorate(&configs);
     let (old, new) = (("kafka", kafka.bootstrap()), ("quorate", cluster.bootstrap()));
     for (topic, (from, source), (to, target)) in [("orders", &old, &new), ("returns", &new, &old)] {
         let mut runner = transcripts("mirror-maker", &mut cluster);
