@@ -116,13 +116,14 @@ fn config_state<'a>(context: &'a RequestContext<'_>, image: &'a Image) -> Config
 }
 
 fn warn_without_effect(plan: &ConfigPlan) {
-    for (name, _, value) in plan
+    for (name, ..) in plan
         .changes
         .iter()
         .filter(|(_, operation, _)| i32::from(*operation) != i32::from(ConfigOperation::Delete))
     {
-        if let (Some(reason), Some(value)) = (ignored_reason(name), value) {
-            tracing::warn!("{name}={value} was set and has no effect: {reason}");
+        // The value may be a password.
+        if let Some(reason) = ignored_reason(name) {
+            tracing::warn!("{name} was set and has no effect: {reason}");
         }
     }
 }
