@@ -9,7 +9,11 @@ use quorate_tests::{
 
 #[test]
 fn the_log_names_each_change_of_a_topic_and_a_group() {
-    let mut cluster = Cluster::start_with(1, &Backend::Raftrs, "offsets.topic.num.partitions=1");
+    let mut cluster = Cluster::start_with(
+        1,
+        &Backend::Raftrs,
+        "offsets.topic.num.partitions=1\noffsets.topic.replication.factor=1",
+    );
     cluster.wait_ready();
     let (at, file) = (cluster.bootstrap(), cluster.directory().join("offsets.json"));
     fs::write(&file, r#"{"version": 1, "partitions": [{"topic": "t", "partition": 0, "offset": 1}]}"#)
@@ -22,6 +26,7 @@ fn the_log_names_each_change_of_a_topic_and_a_group() {
             r#"topic t: set retention.ms="9000000""#,
         ),
         ("TopicCommand --topic t --alter --partitions 2", "partitions of topic t from 1 to 2"),
+        ("ConfigCommand --broker 1 --alter --add-config sasl.jaas.config=SECRET", "sasl.jaas.config was set"),
         (&delete_records, "t-0: DeleteRecords raised the log start offset from 0 to 1"),
         (
             "group reset-offsets g --topic t --to-earliest --execute",
@@ -37,5 +42,6 @@ fn the_log_names_each_change_of_a_topic_and_a_group() {
         };
         assert!(out.ok, "{command}: {out:?}");
         wait_for(line, Duration::from_secs(30), || cluster.logs().contains(line).then_some(()));
+        assert!(!cluster.logs().contains("SECRET"));
     }
 }

@@ -5,10 +5,7 @@ use quorate_consensus::ProposeError;
 use tokio::sync::OnceCell;
 use uuid::Uuid;
 
-use super::{
-    change_log,
-    request::{RequestContext, not_controller, unexpected_result},
-};
+use super::request::{RequestContext, not_controller, unexpected_result};
 use crate::{
     broker::metadata_log::{propose::propose, request_ids::RequestTag},
     controller::{RequestError, TopicPlanner},
@@ -97,12 +94,7 @@ impl ClientRequest<'_> {
                 plan => plan?,
             };
             match self.propose(id, &command).await? {
-                (index, ApplyResult::Applied(output)) => {
-                    for line in change_log::describe(&self.context.image, &command, &output) {
-                        tracing::info!(%index, "{line}");
-                    }
-                    return Ok((index, output, Some(planned)));
-                }
+                (index, ApplyResult::Applied(output)) => return Ok((index, output, Some(planned))),
                 (index, ApplyResult::Rejected(rejection)) => {
                     tracing::debug!(%index, %rejection, command = command.name(), "command rejected: planning again");
                     if plans == PLANS_MAX {

@@ -8,7 +8,6 @@ pub(crate) mod alter_partition;
 mod alter_partition_reassignments;
 pub(super) mod broker_heartbeat;
 pub(crate) mod broker_registration;
-mod change_log;
 mod client_request;
 mod create_partitions;
 mod create_topics;

@@ -2,6 +2,7 @@
 
 pub(crate) mod applier;
 pub(crate) mod apply_results;
+mod change_log;
 pub(crate) mod image_file;
 pub mod observer_client;
 pub mod observer_server;

@@ -1,10 +1,13 @@
-//! The log lines for the changes of the metadata that clients have requested.
+//! The log lines for the changes of the metadata that clients have requested. Every node writes them when it applies the
+//! entry, because the active controller may fail before it does.
+
+use std::collections::BTreeSet;
 
 use crate::{
-    ids::TopicId,
+    ids::{NodeId, TopicId},
     metadata::{
-        Command, CommandOutput, Image,
-        command::{ConfigChange, ConfigOperation, ConfigTarget, Election, Id, SetConfigs, uuid},
+        ApplyResult, Command, CommandOutput, Image,
+        command::{ConfigTarget, Election, Id, SetConfigs, uuid},
         configs::broker_key,
         reassignment::TargetAssignment,
     },
@@ -13,8 +16,16 @@ use crate::{
 /// Lists of throttled replicas are far longer.
 const VALUE_CHARS_MAX: usize = 200;
 
-/// Describes an applied command. `before` names the topics.
-pub(super) fn describe(before: &Image, command: &Command, output: &CommandOutput) -> Vec<String> {
+/// Logs an entry that has changed the image `before` to `after`.
+pub(super) fn log(before: &Image, after: &Image, entry: &[u8], result: &ApplyResult) {
+    if let (Ok(command), ApplyResult::Applied(output)) = (Command::from_entry(entry), result) {
+        for line in describe(before, after, &command, output) {
+            tracing::info!(index = %after.index, "{line}");
+        }
+    }
+}
+
+fn describe(before: &Image, after: &Image, command: &Command, output: &CommandOutput) -> Vec<String> {
     let line = match (command, output) {
         (Command::CreateTopic(created), _) => {
             let replicas = created.partitions.first().map_or(0, |first| first.replicas.len());
@@ -39,7 +50,7 @@ pub(super) fn describe(before: &Image, command: &Command, output: &CommandOutput
                 added.first
             )
         }
-        (Command::SetConfigs(set), _) => return configs(before, set).into_iter().collect(),
+        (Command::SetConfigs(set), _) => return configs(after, set).into_iter().collect(),
         (Command::ReassignPartitions(requested), CommandOutput::Reassigned(results)) => {
             let accepted = requested.partitions.iter().zip(results).filter(|(_, result)| result.is_ok());
             return accepted.map(|(partition, _)| reassignment(before, partition)).collect();
@@ -58,7 +69,6 @@ pub(super) fn describe(before: &Image, command: &Command, output: &CommandOutput
     vec![line]
 }
 
-/// Returns the name of a topic, or its id if it is newer than the image.
 fn name(image: &Image, id: Option<Id>) -> String {
     let id = TopicId(uuid(id));
     image.topics.get(&id).map_or_else(|| id.to_string(), |topic| topic.name.to_string())
@@ -72,26 +82,27 @@ fn reassignment(image: &Image, partition: &TargetAssignment) -> String {
     }
 }
 
-fn configs(image: &Image, set: &SetConfigs) -> Option<String> {
-    let resource = match set.target.as_ref().filter(|_| !set.changes.is_empty())? {
-        ConfigTarget::Topic(id) => format!("topic {}", name(image, Some(*id))),
-        ConfigTarget::Broker(node) => format!("broker {node}"),
-        ConfigTarget::Cluster(_) => "all brokers".to_owned(),
-        ConfigTarget::Group(group) => format!("group {group:?}"),
-        ConfigTarget::ClientMetrics(subscription) => format!("metrics subscription {subscription:?}"),
+/// Describes the result, as a request to append to a list may have several steps.
+fn configs(after: &Image, set: &SetConfigs) -> Option<String> {
+    let (resource, configs) = match set.target.as_ref().filter(|_| !set.changes.is_empty())? {
+        ConfigTarget::Topic(id) => {
+            let topic = after.topics.get(&TopicId((*id).into()))?;
+            (format!("topic {}", topic.name), Some(&topic.configs))
+        }
+        ConfigTarget::Broker(node) => (format!("broker {node}"), after.broker_configs.get(&NodeId(*node))),
+        ConfigTarget::Cluster(_) => ("all brokers".to_owned(), Some(&after.cluster_configs)),
+        ConfigTarget::Group(group) => (format!("group {group:?}"), after.group_configs.get(group.as_str())),
+        ConfigTarget::ClientMetrics(name) => {
+            (format!("metrics subscription {name:?}"), after.client_metrics_configs.get(name.as_str()))
+        }
     };
-    let changes: Vec<String> = set.changes.iter().map(change).collect();
+    let keys: BTreeSet<&String> = set.changes.iter().map(|change| &change.name).collect();
+    let change = |key: &String| match configs.and_then(|configs| configs.get(key)) {
+        Some(value) => format!("set {}", assignment(key, value)),
+        None => format!("deleted {key}"),
+    };
+    let changes: Vec<String> = keys.into_iter().map(change).collect();
     Some(format!("changed the configs of {resource}: {}", changes.join(", ")))
-}
-
-fn change(change: &ConfigChange) -> String {
-    let assignment = assignment(&change.name, &change.value);
-    match ConfigOperation::try_from(change.operation) {
-        Ok(ConfigOperation::Delete) => format!("delete {}", change.name),
-        Ok(ConfigOperation::Append) => format!("append {assignment}"),
-        Ok(ConfigOperation::Subtract) => format!("subtract {assignment}"),
-        Ok(ConfigOperation::Set) | Err(_) => format!("set {assignment}"),
-    }
 }
 
 fn assignment(key: &str, value: &str) -> String {
