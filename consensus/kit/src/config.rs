@@ -29,7 +29,8 @@ pub const REPLACE_VOTER: &str = concat!(
 #[must_use]
 pub fn replace_voter(node: NodeId) -> String {
     format!(
-        "replace the voter: 'quorate consensus remove-voter {node}', then 'quorate consensus add-voter {node} HOST:PORT'"
+        "replace the voter: 'quorate consensus remove-voter {node}', then 'quorate consensus add-voter {node} HOST:PORT'. \
+         If half of the voters have lost their disks, restart no other node: see 'Loss of the majority' in docs/raft.md"
     )
 }
 

@@ -37,8 +37,8 @@ const SKEW_MS_MAX: u64 = 2000;
 /// Far below the limit of elements in a request.
 const PARTITIONS_PER_REQUEST: usize = 10_000;
 
-const START_CONTROLLERS: &str =
-    "start a majority of the controllers, and etcd with consensus=etcd; check the network between them";
+const START_CONTROLLERS: &str = "start a majority of the controllers, and etcd with consensus=etcd; check the network between them. If half \
+     of the voters have lost their disks, restart no other node: see 'Loss of the majority' in docs/raft.md";
 
 /// The milliseconds by which the clock of each broker is ahead of this host's.
 pub(super) type ClockSkews = BTreeMap<i32, i64>;
