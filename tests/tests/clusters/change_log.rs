@@ -7,6 +7,8 @@ use quorate_tests::{
     cluster::{Backend, Cluster, quorate, wait_for},
 };
 
+const TIMEOUT: Duration = Duration::from_secs(30);
+
 #[test]
 fn the_log_names_each_change_of_a_topic_and_a_group() {
     let mut cluster = Cluster::start_with(
@@ -41,7 +43,11 @@ fn the_log_names_each_change_of_a_topic_and_a_group() {
             false => quorate(&args, ""),
         };
         assert!(out.ok, "{command}: {out:?}");
-        wait_for(line, Duration::from_secs(30), || cluster.logs().contains(line).then_some(()));
+        wait_for(line, TIMEOUT, || cluster.logs().contains(line).then_some(()));
         assert!(!cluster.logs().contains("SECRET"));
     }
+    assert!(!quorate(&["topic", "create", "odd", "--config", "preallocate=true", "-b", &at], "").ok);
+    wait_for("the rejection", TIMEOUT, || {
+        cluster.logs().contains(r#"not created topic="odd""#).then_some(())
+    });
 }

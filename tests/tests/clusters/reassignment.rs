@@ -144,6 +144,7 @@ fn a_drain_names_a_full_disk_and_can_be_cancelled() {
         &lines.by_ref().map(Result::unwrap).find(|line| line.contains("in progress")).unwrap(),
         "of broker 3 is full",
     );
+    // The first one has cancelled nothing.
     for _ in 0..2 {
         assert_contains(&command(&at, "rebalance --cancel --dry-run"), "1 reassignment to cancel");
     }

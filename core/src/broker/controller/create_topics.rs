@@ -16,11 +16,14 @@ use crate::{
         configs::{is_internal_key, topic_keys, topic_setting},
         image::{Partitions, Topic},
     },
-    protocol::bodies::{
-        CreateTopicsRequest, CreateTopicsResponse, WithNulls as _,
-        create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig},
-        create_topics_response::{CreatableTopicConfigs, CreatableTopicResult},
-        text,
+    protocol::{
+        bodies::{
+            CreateTopicsRequest, CreateTopicsResponse, WithNulls as _,
+            create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig},
+            create_topics_response::{CreatableTopicConfigs, CreatableTopicResult},
+            text,
+        },
+        errors::ErrorCode,
     },
 };
 
@@ -43,6 +46,10 @@ pub(super) async fn serve(
             let plans = plan_topics(&client.topics(image), std::slice::from_ref(wanted));
             plans.into_iter().next().unwrap_or_else(|| Err(unexpected_result()))
         };
+        if let Some(error) = plan.as_ref().err().filter(|error| error.code == ErrorCode::INVALID_CONFIG) {
+            // Tools such as MirrorMaker only retry.
+            tracing::info!(topic = ?wanted.name, reason = ?error.message, "topic is not created");
+        }
         let (index, plan) = client.apply(part, plan, replan).await?;
         Ok((plan, Some(index)))
     });
