@@ -46,7 +46,8 @@ fn the_log_names_each_change_of_a_topic_and_a_group() {
         wait_for(line, TIMEOUT, || cluster.logs().contains(line).then_some(()));
         assert!(!cluster.logs().contains("SECRET"));
     }
-    assert!(!quorate(&["topic", "create", "odd", "--config", "preallocate=true", "-b", &at], "").ok);
+    let create = ["--create", "--topic", "odd", "--config", "preallocate=true", "--bootstrap-server", &at];
+    assert!(!kafka_tool("org.apache.kafka.tools.TopicCommand", &create, "").ok);
     wait_for("the rejection", TIMEOUT, || {
         cluster.logs().contains(r#"not created topic="odd""#).then_some(())
     });
