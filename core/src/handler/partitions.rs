@@ -72,7 +72,7 @@ impl<'a> CurrentLeaders<'a> {
         Self { image, listener, leaders: BTreeMap::new() }
     }
 
-    /// Returns the current leader if `error` means that this broker is not the leader.
+    /// Returns the current leader if `error` means that this broker is not the leader, and the client can reach that one.
     pub(super) fn for_error(
         &mut self,
         topic: &TopicRef,
@@ -88,14 +88,13 @@ impl<'a> CurrentLeaders<'a> {
         };
         let partition = self.image.partition(PartitionId { topic: id, index })?;
         let broker = self.image.brokers.get(&partition.leader).filter(|broker| !broker.fenced)?;
-        if let Some(endpoint) = broker.endpoint(self.listener) {
-            self.leaders.entry(broker.node).or_insert_with(|| NodeEndpoint {
-                node: broker.node,
-                host: endpoint.host.clone(),
-                port: endpoint.port,
-                rack: broker.rack.clone(),
-            });
-        }
+        let endpoint = broker.endpoint(self.listener)?;
+        self.leaders.entry(broker.node).or_insert_with(|| NodeEndpoint {
+            node: broker.node,
+            host: endpoint.host.clone(),
+            port: endpoint.port,
+            rack: broker.rack.clone(),
+        });
         Some(CurrentLeader { leader: partition.leader, epoch: partition.leader_epoch })
     }
 

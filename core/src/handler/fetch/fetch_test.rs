@@ -356,10 +356,14 @@ async fn a_fetch_at_another_broker_returns_the_current_leader() {
         (early, ErrorCode::UNKNOWN_LEADER_EPOCH, None),
         (from(&bench, 5), ErrorCode::OFFSET_OUT_OF_RANGE, None),
     ] {
-        let response = peer.fetch(&request(vec![requested]), VERSION).await;
-        let described = &response.partitions[0];
-        assert_eq!((described.error, described.leader.map(|hint| hint.leader.0)), (error, leader));
-        assert_eq!(response.endpoints.first().map(|endpoint| endpoint.node.0), leader);
+        let request = request(vec![requested]);
+        // Older versions have no endpoints, and so no leader.
+        for (version, leader) in [(15, None), (16, leader)] {
+            let response = peer.fetch(&request, version).await;
+            let described = &response.partitions[0];
+            assert_eq!((described.error, described.leader.map(|hint| hint.leader.0)), (error, leader));
+            assert_eq!(response.endpoints.first().map(|endpoint| endpoint.node.0), leader);
+        }
     }
 }
 

@@ -203,7 +203,11 @@ impl Fetching {
         let mut current_leaders = CurrentLeaders::new(&image, &context.listener);
         let mut partitions = session.get().take_response(fetcher);
         for partition in &mut partitions {
-            partition.leader = current_leaders.for_error(&partition.topic, partition.index, partition.error);
+            // Older versions lack the endpoints, and kafka-python fails on a leader whose address it does not know.
+            if version >= 16 {
+                partition.leader =
+                    current_leaders.for_error(&partition.topic, partition.index, partition.error);
+            }
             if partition.error.is_none() {
                 // There are no transactions, so none is aborted. Null is for clients that read uncommitted records.
                 partition.aborted = read_committed.then(Vec::new);
@@ -211,7 +215,7 @@ impl Fetching {
         }
         let announced = session.get().take_announced();
         let session_id = session.release();
-        let endpoints = if version >= 16 { current_leaders.into_endpoints() } else { Vec::new() };
+        let endpoints = current_leaders.into_endpoints();
         FetchResponse { session_id, partitions, endpoints, announced, ..FetchResponse::default() }
     }
 }
