@@ -17,6 +17,7 @@ use crate::runtime::{is_out_of_descriptors, is_path_error};
 #[derive(Debug, Default)]
 pub struct DiskHealth {
     full: AtomicBool,
+    full_for_internal_topics: AtomicBool,
     /// True if the failure may have been a failed sync.
     in_doubt: AtomicBool,
     failure: OnceLock<String>,
@@ -35,6 +36,17 @@ impl DiskHealth {
     /// Sets [`DiskHealth::is_full`]; returns true if it changed.
     pub fn set_full(&self, full: bool) -> bool {
         self.full.swap(full, Ordering::Relaxed) != full
+    }
+
+    /// True if the records of internal topics, which may use a part of the reserve, are rejected too.
+    #[must_use]
+    pub fn is_full_for_internal_topics(&self) -> bool {
+        self.full_for_internal_topics.load(Ordering::Relaxed)
+    }
+
+    /// Sets [`DiskHealth::is_full_for_internal_topics`]; returns true if it changed.
+    pub fn set_full_for_internal_topics(&self, full: bool) -> bool {
+        self.full_for_internal_topics.swap(full, Ordering::Relaxed) != full
     }
 
     pub(crate) fn begin_append(&self) {
@@ -82,6 +94,7 @@ impl DiskHealth {
         let code = Errno::from_io_error(error);
         match (error.kind(), code) {
             (io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded, _) => {
+                self.set_full_for_internal_topics(true);
                 if self.set_full(true) {
                     tracing::error!(
                         "{}: {error}: disk full, produce requests are rejected until there is free space; delete topics \
@@ -124,7 +137,7 @@ mod tests {
         let record_error =
             |code: rustix::io::Errno| health.record_error("/data/orders-0".as_ref(), &code.into());
         record_error(rustix::io::Errno::NOSPC);
-        assert!(health.is_full());
+        assert!(health.is_full() && health.is_full_for_internal_topics());
         assert!(health.set_full(false));
         record_error(rustix::io::Errno::MFILE);
         health.record_error("/data".as_ref(), &io::ErrorKind::NotFound.into());

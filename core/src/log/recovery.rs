@@ -289,14 +289,17 @@ impl LogLoader {
                 Err(ScanError::Io(error)) => return Err(error.into()),
                 Err(ScanError::Corrupt { position, reason }) => (position, reason),
             };
-            let is_complete = matches!(reason, BatchError::FutureEpoch { .. });
+            let has_valid_checksum = matches!(reason, BatchError::FutureEpoch { .. });
             let reason = reason.to_string();
             match self.finish_rebuild(*base, trusted) {
                 Err(ScanError::Io(error)) => return Err(error.into()),
                 Ok(()) | Err(ScanError::Corrupt { .. }) => {}
             }
             let behind = self.has_batches_after(found, at, position)?;
-            if !is_complete && self.log.end >= trusted.max(self.expected_end) && self.may_be_torn(behind) {
+            if !has_valid_checksum
+                && self.log.end >= trusted.max(self.expected_end)
+                && self.may_be_torn(behind)
+            {
                 self.cut(found, at, position, reason, behind)?;
                 return Ok(true);
             }

@@ -2,7 +2,7 @@
 //!
 //! They are one binary, so that the tests of all files run in parallel: they mostly wait.
 
-mod change_log;
+mod admin_logging;
 mod clients;
 mod compaction;
 mod configs;

@@ -4,7 +4,7 @@ use std::{fs, process::Command, time::Duration};
 
 use quorate_tests::{
     clients::kafka_tool,
-    cluster::{Backend, Cluster, http_get, quorate, wait_for},
+    cluster::{Backend, Cluster, http_get, quorate, run, wait_for},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -109,6 +109,27 @@ fn a_follower_leaves_the_isr_instead_of_using_the_reserve_of_its_disk() {
         quorate(&["produce", "orders", "--partition", &partition, "-b", &cluster.bootstrap()], "a\n");
     assert!(written.ok, "{written:?}");
     wait_for_readiness(&mut cluster, 3, "of this node are not in the ISR");
+}
+
+#[test]
+fn a_group_consumes_and_commits_while_all_disks_are_below_the_reserve() {
+    let configs = "min.insync.replicas=2\ngroup.initial.rebalance.delay.ms=0\n";
+    let mut cluster = Cluster::start_with(3, &Backend::Raftrs, configs);
+    cluster.wait_ready();
+    cluster.create_topic("orders", 1, 3);
+    let bootstrap = cluster.bootstrap();
+    assert!(quorate(&["produce", "orders", "-b", &bootstrap], "a\n").ok);
+    for id in 1..=3 {
+        cluster.node(id).terminate();
+        cluster.node(id).set("quorate.log.reserve.bytes", &(1_u64 << 60).to_string());
+        cluster.node(id).start();
+        wait_for_readiness(&mut cluster, id, "produce requests are rejected");
+    }
+    let args = ["-b", &bootstrap, "-X", "auto.offset.reset=earliest", "-e", "-G", "billing", "orders"];
+    for expected in ["a\n", ""] {
+        let consumed = run(Command::new("kcat").args(args), "", 2 * TIMEOUT);
+        assert!(consumed.ok && consumed.stdout == expected, "{consumed:?}");
+    }
 }
 
 #[test]

@@ -197,7 +197,7 @@ impl Applier {
         self.broker.apply_results.store(index, &result);
         if let Some(request) = request_of(data) {
             self.broker.request_ids.store(request, index, &result);
-            super::change_log::log(&self.image, &image, data, &result);
+            super::admin_logging::log(&self.image, &image, data, &result);
         }
         self.publish(image);
         self.bytes += data.len() as u64;

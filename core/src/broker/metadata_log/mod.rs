@@ -1,8 +1,8 @@
 //! The metadata log as every node reads it: the committed entries, the image that they make, and the snapshots of it.
 
+mod admin_logging;
 pub(crate) mod applier;
 pub(crate) mod apply_results;
-mod change_log;
 pub(crate) mod image_file;
 pub mod observer_client;
 pub mod observer_server;

@@ -31,8 +31,14 @@ const FULL_SYNC_CHECKPOINTS: u32 = 12;
 /// A log with more unsynced bytes is synced at the next checkpoint: recovery reads that many in a second.
 const FULL_SYNC_BYTES: u64 = 256 << 20;
 
-/// The records of one interval must fit into `quorate.log.reserve.bytes`.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Applies from [`NEARLY_FULL_BYTES`] above `quorate.log.reserve.bytes` on, as the records of one interval use up the reserve.
+const NEARLY_FULL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+const NEARLY_FULL_BYTES: u64 = 2 << 30;
+
+/// Internal topics leave a quarter of the reserve for metadata and checkpoints, but not more than this.
+const METADATA_RESERVE_BYTES_MAX: u64 = 64 << 20;
 
 /// A file that never exists. The attempt to remove it writes nothing, and blocks on a frozen file system.
 const PROBE: &str = ".quorate-probe";
@@ -321,23 +327,13 @@ pub(crate) async fn monitor_disk(broker: Arc<Broker>, directory: Arc<LogDirector
                  the disk and start again; if its content is lost, run 'quorate log-dirs accept-loss FILE'"
             ));
         }
-        match free {
-            Ok(free) if directory.shared.health.set_full(free < reserve) => {
-                if free < reserve {
-                    tracing::error!(
-                        "{path}: {free} bytes are free, less than quorate.log.reserve.bytes={reserve}: produce requests \
-                         are rejected until there is free space; delete topics or reduce retention.ms or \
-                         retention.bytes"
-                    );
-                } else {
-                    tracing::info!(
-                        "{path}: free space is above quorate.log.reserve.bytes, produce requests are accepted again"
-                    );
-                }
-            }
-            Ok(_) => {}
+        match &free {
+            Ok(free) => compare_with_reserve(&directory, *free, reserve),
             Err(error) => tracing::warn!("{path}: the free space cannot be read: {error}"),
         }
+        let is_nearly_full =
+            free.is_ok_and(|free| (reserve..reserve.saturating_add(NEARLY_FULL_BYTES)).contains(&free));
+        let interval = if is_nearly_full { NEARLY_FULL_CHECK_INTERVAL } else { DISK_CHECK_INTERVAL };
         tokio::select! { biased;
             () = broker.runtime.tasks.stopping() => return,
             failure = directory.shared.health.failed() => {
@@ -349,8 +345,33 @@ pub(crate) async fn monitor_disk(broker: Arc<Broker>, directory: Arc<LogDirector
                 let may_have_lost_writes = directory.shared.health.may_have_lost_writes();
                 return if may_have_lost_writes { broker.fail_sync(&reason) } else { broker.fail(&reason) };
             }
-            () = broker.runtime.clock.sleep(DISK_CHECK_INTERVAL) => {}
+            () = broker.runtime.clock.sleep(interval) => {}
         }
+    }
+}
+
+/// Marks the disk as full or not, and logs a change. Internal topics may use most of the reserve, so that groups can read the
+/// records that must be deleted.
+fn compare_with_reserve(directory: &LogDirectory, free: u64, reserve: u64) {
+    let (path, health) = (directory.path.display(), &directory.shared.health);
+    if health.set_full(free < reserve) {
+        if free < reserve {
+            tracing::error!(
+                "{path}: {free} bytes are free, less than quorate.log.reserve.bytes={reserve}: produce requests are \
+                 rejected until there is free space; delete topics or reduce retention.ms or retention.bytes"
+            );
+        } else {
+            tracing::info!(
+                "{path}: free space is above quorate.log.reserve.bytes, produce requests are accepted again"
+            );
+        }
+    }
+    let metadata_reserve = (reserve / 4).min(METADATA_RESERVE_BYTES_MAX);
+    if health.set_full_for_internal_topics(free < metadata_reserve) && free < metadata_reserve {
+        tracing::error!(
+            "{path}: {free} bytes are free: groups cannot rebalance or commit offsets here until there are \
+             {metadata_reserve}; delete topics or reduce retention.ms or retention.bytes"
+        );
     }
 }
 

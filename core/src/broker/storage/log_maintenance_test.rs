@@ -154,10 +154,28 @@ async fn a_full_disk_rejects_records_until_space_is_free() {
     test.disk.set_capacity(Some(100 << 20));
     test.after(2).await;
     assert!(test.directory.shared.health.is_full(), "less than quorate.log.reserve.bytes is free");
+    assert!(!test.directory.shared.health.is_full_for_internal_topics());
+    test.disk.set_capacity(Some(60 << 20));
+    test.after(2).await;
+    assert!(test.directory.shared.health.is_full_for_internal_topics(), "less than a quarter is free");
     test.disk.set_capacity(None);
     test.after(2).await;
     assert!(!test.directory.shared.health.is_full());
+    assert!(!test.directory.shared.health.is_full_for_internal_topics());
     assert_eq!(*test.broker.fatal().borrow(), None);
+    tasks.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_nearly_full_disk_is_checked_more_often() {
+    let test = TestDirectory::new();
+    test.disk.set_capacity(Some(1 << 30));
+    let tasks = &test.broker.runtime.tasks;
+    tasks.spawn(monitor_disk(test.broker.clone(), test.directory.clone()));
+    test.broker.runtime.clock.sleep(Duration::from_millis(50)).await;
+    test.disk.set_capacity(Some(100 << 20));
+    test.broker.runtime.clock.sleep(Duration::from_millis(100)).await;
+    assert!(test.directory.shared.health.is_full());
     tasks.stop().await;
 }
 

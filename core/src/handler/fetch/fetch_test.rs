@@ -368,6 +368,17 @@ async fn a_fetch_at_another_broker_returns_the_current_leader() {
 }
 
 #[tokio::test]
+async fn a_leader_without_the_listener_of_the_client_is_not_named() {
+    let bench = alone();
+    let image = bench.handlers.broker.image_arc();
+    for (listener, is_named) in [("PLAINTEXT", true), ("EXTERNAL", false)] {
+        let mut leaders = crate::handler::partitions::CurrentLeaders::new(&image, listener);
+        let leader = leaders.for_error(&bench.named(true), 1, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        assert_eq!((leader.is_some(), !leaders.into_endpoints().is_empty()), (is_named, is_named));
+    }
+}
+
+#[tokio::test]
 async fn max_bytes_cuts_after_the_first_batch() {
     let bench = alone();
     for _ in 0..3 {

@@ -374,7 +374,7 @@ pub(super) const BROKER_KEYS: &[Key] = &[
         default: Some("268435456"),
         scope: ConfigScope::ReadOnly,
         doc: "Free space of a log directory, in bytes, below which produced records are rejected. Reads, deletions \
-        and changes of metadata continue.",
+        and changes of metadata continue. So do consumer groups, until a quarter of it or 64 MiB is left, whichever is less.",
     },
     Key {
         name: "quorate.log.wal.bytes",

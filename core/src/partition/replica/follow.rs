@@ -128,7 +128,7 @@ impl Replica {
         let state = &mut *guard;
         state.check_following(position)?;
         let lag = |state: &State| response.high_watermark.0.saturating_sub(state.log.end_offset().0);
-        if state.log.health().is_full() && !records.headers().is_empty() {
+        if state.is_disk_full() && !records.headers().is_empty() {
             self.traffic.set_follower_lag(lag(state));
             // A higher log start offset frees space.
             state.follow_offsets(response)?;

@@ -30,7 +30,7 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::{
     ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionId},
     log::{Log, ReadError, Unusable, producer_states::ProducerStates},
-    metadata::image::Partition,
+    metadata::{image::Partition, internal_topics::is_internal},
     protocol::fetch_response::EpochEndOffset,
     runtime::{Clock, Moment},
 };
@@ -134,6 +134,7 @@ struct State {
     cleaned_end: Option<EpochEndOffset>,
     full_sync: Option<FullSync>,
     backlog: SyncBacklog,
+    is_internal: bool,
 }
 
 enum Role {
@@ -186,6 +187,7 @@ impl Replica {
             cleaned_end: None,
             full_sync: None,
             backlog: SyncBacklog::default(),
+            is_internal: is_internal(&topic),
         };
         let progress = watch::Sender::new(state.progress());
         Ok(Arc::new(Self {
@@ -229,6 +231,12 @@ impl Replica {
     #[must_use]
     pub fn settings(&self) -> Arc<Settings> {
         self.settings.load_full()
+    }
+
+    /// True if this replica takes no records for lack of disk space.
+    #[must_use]
+    pub fn is_disk_full(&self) -> bool {
+        self.state.lock().is_disk_full()
     }
 
     /// Returns the ISR and the maximal ISR; `None` if this replica is not the leader.
@@ -442,6 +450,11 @@ impl Replica {
 }
 
 impl State {
+    fn is_disk_full(&self) -> bool {
+        let health = self.log.health();
+        if self.is_internal { health.is_full_for_internal_topics() } else { health.is_full() }
+    }
+
     fn leader_epoch(&self) -> LeaderEpoch {
         match &self.role {
             Role::Leader(leader) => leader.epoch(),

@@ -238,7 +238,7 @@ impl State {
             is_duplicate: false,
             is_throttled: false,
         };
-        if self.log.health().is_full() {
+        if self.is_disk_full() {
             return Err(ProduceError::DiskFull);
         }
         if let SequenceCheck::Duplicate(before) = self.producers.check(&produced.header)? {

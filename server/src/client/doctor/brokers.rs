@@ -24,13 +24,12 @@ use crate::{
         cluster_client::{CLIENT_ID, REQUEST_TIMEOUT, endpoint, topics_request},
         describe_quorum::describe_request,
     },
+    config::settings::CONTROLLER_KEYS,
     plural::plural,
 };
 
 pub(super) const MIN_ISR: &str = "min.insync.replicas";
 pub(super) const REPLICATION_FACTOR: &str = "default.replication.factor";
-/// The keys of which the active controller's value applies.
-pub(super) const CONTROLLER_KEYS: [&str; 3] = [REPLICATION_FACTOR, "num.partitions", "delete.topic.enable"];
 
 /// The APIs of the checks. The client sends their newest versions.
 const USED_APIS: [ApiKey; 15] = [
@@ -208,7 +207,9 @@ async fn identify(
     let resource = DescribeConfigsResource::default()
         .with_resource_type(BROKER)
         .with_resource_name(text(id.to_string()))
-        .with_configuration_keys(Some(CONTROLLER_KEYS.into_iter().chain([MIN_ISR]).map(text).collect()));
+        .with_configuration_keys(Some(
+            CONTROLLER_KEYS.into_iter().map(|(key, _)| key).chain([MIN_ISR]).map(text).collect(),
+        ));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
     let result = client.call(&request, REQUEST_TIMEOUT).await?.results.pop();
     let result = result.ok_or("the response to DescribeConfigs is empty")?;

@@ -15,7 +15,7 @@ use quorate_core::{
 };
 
 use super::{
-    brokers::{Broker, CONTROLLER_KEYS, MIN_ISR},
+    brokers::{Broker, MIN_ISR},
     report::{Checked, Passed, Problem},
 };
 use crate::{
@@ -27,6 +27,7 @@ use crate::{
         list_offsets::{EARLIEST, list_offsets},
         reassign::{adding_replicas, stopped_brokers},
     },
+    config::settings::CONTROLLER_KEYS,
     plural::plural,
 };
 
@@ -38,7 +39,7 @@ const SKEW_MS_MAX: u64 = 2000;
 const PARTITIONS_PER_REQUEST: usize = 10_000;
 
 const START_CONTROLLERS: &str = "start a majority of the controllers, and etcd with consensus=etcd; check the network between them. If half \
-     of the voters have lost their disks, restart no other node: see 'Loss of the majority' in docs/raft.md";
+     of the voters of a Raft backend have lost their disks, restart no other node: see 'Loss of the majority' in docs/raft.md";
 
 /// The milliseconds by which the clock of each broker is ahead of this host's.
 pub(super) type ClockSkews = BTreeMap<i32, i64>;
@@ -64,7 +65,7 @@ pub(super) async fn controller(cluster: &mut ClusterClient, brokers: &[Broker]) 
 fn differing_key(quorum: &PartitionData, brokers: &[Broker]) -> Option<String> {
     let is_voter =
         |broker: &&Broker| quorum.current_voters.iter().any(|voter| voter.replica_id.0 == broker.id);
-    CONTROLLER_KEYS.into_iter().find_map(|key| {
+    CONTROLLER_KEYS.into_iter().find_map(|(key, _)| {
         let voters = brokers.iter().filter(is_voter);
         let mut values = voters.filter_map(|voter| Some((voter.id, voter.config::<String>(key)?)));
         let (first, value) = values.next()?;

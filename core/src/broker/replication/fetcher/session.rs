@@ -342,7 +342,7 @@ impl PartitionState {
 
     /// Updates and returns `is_disk_full`.
     fn check_disk_full(&mut self) -> bool {
-        if self.is_disk_full && !self.replica.with_log(|log, _| log.health().is_full()) {
+        if self.is_disk_full && !self.replica.is_disk_full() {
             (self.is_disk_full, self.must_resend) = (false, true);
         }
         self.is_disk_full
