@@ -136,7 +136,7 @@ fn next_transition(
         let session = liveness.sessions.get(&other.node).filter(|session| session.epoch == other.epoch);
         session.is_none_or(|session| session.applied >= controlled_shutdown_index)
     });
-    is_known.then_some(fence)
+    (is_known && !session.delays_fencing).then_some(fence)
 }
 
 /// Fences brokers whose session has expired, unless most sessions have expired at once: this controller may be isolated. It

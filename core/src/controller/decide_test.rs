@@ -52,6 +52,7 @@ impl ActiveController {
             applied,
             wants_fence: false,
             wants_shutdown: false,
+            delays_fencing: false,
             is_disk_full: false,
         };
         what(&mut heartbeat);

@@ -32,6 +32,8 @@ pub struct BrokerSession {
     pub wants_fence: bool,
     /// The broker requests a controlled shutdown.
     pub wants_shutdown: bool,
+    /// In a controlled shutdown, the broker still redirects the members of its former groups.
+    pub delays_fencing: bool,
     /// A log directory of the broker is full.
     pub is_disk_full: bool,
     /// The broker's listener has refused a connection: its process has exited.
@@ -51,6 +53,8 @@ pub struct Heartbeat {
     pub wants_fence: bool,
     /// The broker requests a controlled shutdown.
     pub wants_shutdown: bool,
+    /// In a controlled shutdown, the broker still redirects the members of its former groups.
+    pub delays_fencing: bool,
     /// A log directory of the broker is full.
     pub is_disk_full: bool,
 }
@@ -73,6 +77,7 @@ impl BrokerSession {
             applied: LogIndex(0),
             wants_fence: false,
             wants_shutdown: false,
+            delays_fencing: false,
             is_disk_full: false,
             connection_refused: false,
             controlled_shutdown_index: None,
@@ -96,7 +101,8 @@ impl Liveness {
         heartbeat: &Heartbeat,
         now: Moment,
     ) -> Result<HeartbeatResponse, RequestError> {
-        let Heartbeat { node, epoch, applied, wants_fence, wants_shutdown, is_disk_full } = *heartbeat;
+        let Heartbeat { node, epoch, applied, wants_fence, wants_shutdown, delays_fencing, is_disk_full } =
+            *heartbeat;
         let broker = image.brokers.get(&node).ok_or(Rejection::UnknownBroker(node))?;
         if broker.epoch != epoch {
             return Err(Rejection::StaleBrokerEpoch { node, present: broker.epoch }.into());
@@ -111,6 +117,7 @@ impl Liveness {
             applied,
             wants_fence,
             wants_shutdown,
+            delays_fencing,
             is_disk_full,
             connection_refused: false,
             controlled_shutdown_index,

@@ -1,6 +1,6 @@
 //! Members of both protocols continue without a rebalance after their coordinator was killed.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_consensus::runtime::Runtime;
 use quorate_core::protocol::{
@@ -96,6 +96,29 @@ fn a_killed_coordinator_causes_no_rebalance() {
         assert_eq!(call(&cluster, &classic, |response| response.error_code).error_code, 0);
         assert_eq!(call(&cluster, &consumer, |response| response.error_code), joined);
     }
+}
+
+#[test]
+fn a_stopping_coordinator_redirects_the_next_heartbeat_of_a_member() {
+    let mut cluster = Cluster::start_with(3, &Backend::Raftrs, EXTRA);
+    cluster.wait_ready();
+    let stopping = coordinator(&cluster);
+    let heartbeat = classic_member(&cluster, 60_000);
+    assert_eq!(call(&cluster, &heartbeat, |response| response.error_code).error_code, 0);
+    let last_heartbeat = Instant::now();
+    cluster.node(stopping).signal(Signal::TERM);
+    let address = cluster.node(stopping).address();
+    let mut last_error = None;
+    wait_for("the closed listener", TIMEOUT, || match send(&address, &heartbeat) {
+        Some(response) => {
+            last_error = Some(ErrorCode(response.error_code));
+            None
+        }
+        None => Some(()),
+    });
+    assert!(last_heartbeat.elapsed() > Duration::from_secs(3), "the default heartbeat.interval.ms");
+    assert!(last_error.is_some_and(|error| RETRIABLE.contains(&error)), "{last_error:?}");
+    assert_eq!(cluster.node(stopping).wait_exit(TIMEOUT), Some(0));
 }
 
 #[test]

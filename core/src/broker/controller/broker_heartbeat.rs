@@ -12,6 +12,8 @@ use crate::{
 
 /// Tagged field without content: a log directory of the broker is full.
 pub(crate) const TAG_DISK_FULL: i32 = 10_000;
+/// Tagged field without content: see [`Heartbeat::delays_fencing`].
+pub(crate) const TAG_DELAYS_FENCING: i32 = 10_001;
 
 pub(super) fn serve(
     context: &RequestContext<'_>,
@@ -26,6 +28,7 @@ pub(super) fn serve(
         applied: LogIndex(u64::try_from(body.current_metadata_offset).unwrap_or_default()),
         wants_fence: body.want_fence,
         wants_shutdown: body.want_shut_down,
+        delays_fencing: body.unknown_tagged_fields.contains_key(&TAG_DELAYS_FENCING),
         is_disk_full: body.unknown_tagged_fields.contains_key(&TAG_DISK_FULL),
     };
     let result = if node == peer.node {

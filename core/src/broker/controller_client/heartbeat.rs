@@ -13,7 +13,11 @@ use super::{
     registration::register,
 };
 use crate::{
-    broker::{Broker, BrokerState, controller::broker_heartbeat::TAG_DISK_FULL, storage::broker_epoch_file},
+    broker::{
+        Broker, BrokerState,
+        controller::broker_heartbeat::{TAG_DELAYS_FENCING, TAG_DISK_FULL},
+        storage::broker_epoch_file,
+    },
     ids::BrokerEpoch,
     protocol::{
         bodies::{BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId},
@@ -175,14 +179,16 @@ impl BrokerSession {
         }
         let wants_shutdown = *broker.wants_shutdown.borrow();
         let index = i64::try_from(broker.image().index.0).unwrap_or(i64::MAX);
-        let disk_full = (!broker.full_directories().is_empty()).then(|| (TAG_DISK_FULL, Bytes::new()));
+        let disk_full = (!broker.full_directories().is_empty()).then_some(TAG_DISK_FULL);
+        let delays_fencing = (wants_shutdown && broker.delays_fencing()).then_some(TAG_DELAYS_FENCING);
+        let tags = disk_full.into_iter().chain(delays_fencing).map(|tag| (tag, Bytes::new()));
         let request = BrokerHeartbeatRequest::default()
             .with_broker_id(BrokerId(broker.node().0))
             .with_broker_epoch(self.epoch.0)
             .with_current_metadata_offset(index)
             .with_want_fence(false)
             .with_want_shut_down(wants_shutdown)
-            .with_unknown_tagged_fields(disk_full.into_iter().collect());
+            .with_unknown_tagged_fields(tags.collect());
         let sent = broker.runtime.clock.now();
         let deadline = sent.plus(session / 2);
         let response: Result<(BrokerHeartbeatResponse, _), _> =

@@ -2,6 +2,7 @@
 //! requests that it forwards.
 
 pub(crate) mod channel;
+mod fencing_delay;
 pub(crate) mod forwarding;
 pub(crate) mod heartbeat;
 pub(crate) mod producer_id_blocks;

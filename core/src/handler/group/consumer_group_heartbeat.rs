@@ -49,7 +49,10 @@ pub(in crate::handler) fn begin(
         let group = heartbeat.group.clone();
         let requested = heartbeat.clone();
         let response = match handlers.broker.call_group(&group, heartbeat).await {
-            Ok(assignment) => response(assignment),
+            Ok(assignment) => {
+                handlers.broker.record_member_heartbeat();
+                response(assignment)
+            }
             Err(error) => failed(error, message(error, &requested)),
         };
         request.respond(&response)

@@ -29,7 +29,10 @@ pub(in crate::handler) fn begin(
         let group = heartbeat.group.clone();
         let error = match handlers.broker.call_named_group(&group, heartbeat).await {
             // All sessions begin when the coordinator is loaded, so that no heartbeat is missed.
-            Ok(()) | Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS) => ErrorCode::NONE,
+            Ok(()) | Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS) => {
+                handlers.broker.record_member_heartbeat();
+                ErrorCode::NONE
+            }
             Err(error) => error,
         };
         request.respond(&HeartbeatResponse::default().with_error_code(error.0))
