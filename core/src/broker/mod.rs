@@ -104,8 +104,8 @@ pub struct Broker {
     /// The time at which the last heartbeat was sent that the controller has accepted from an unfenced broker.
     last_heartbeat: AtomicU64,
     wants_shutdown: watch::Sender<bool>,
-    /// The time by which the members of this broker's groups send their next heartbeat.
-    member_heartbeats_due: AtomicU64,
+    /// The time until which this broker counts as a coordinator of members, by their last heartbeat.
+    has_members_until: AtomicU64,
     state: watch::Sender<BrokerState>,
     fatal: watch::Sender<Option<String>>,
     /// The snapshot that observers are fetching.
@@ -205,7 +205,7 @@ impl Broker {
             controller_channel: ControllerChannel::default(),
             last_heartbeat: AtomicU64::default(),
             wants_shutdown: watch::Sender::new(false),
-            member_heartbeats_due: AtomicU64::default(),
+            has_members_until: AtomicU64::default(),
             state: watch::Sender::default(),
             fatal: watch::Sender::default(),
             observer_snapshot: Mutex::default(),

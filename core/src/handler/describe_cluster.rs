@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::{
     Handlers, authorized_operations, describe_quorum, forwarding,
     metadata::{self, Reachable},
@@ -9,6 +11,7 @@ use super::{
 };
 use crate::{
     ids::{NodeId, base64_id},
+    metadata::Image,
     protocol::{
         apis::ListenerPurposes,
         bodies::{DescribeClusterRequest, DescribeClusterResponse, describe_cluster_response::*, text},
@@ -19,6 +22,10 @@ use crate::{
 /// Kafka's endpoint types.
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
+
+/// Tagged field of a broker, without content: it is in its controlled shutdown, and not fenced yet. Sent only to clients that
+/// request fenced brokers.
+pub const TAG_SHUTTING_DOWN: i32 = 10_000;
 
 pub(super) fn begin(
     handlers: &Handlers,
@@ -45,13 +52,26 @@ pub(super) fn begin(
         let brokers =
             metadata::reachable(handlers, &image, &context.listener, requested.include_fenced_brokers);
         let target = metadata::admin_target(handlers, &brokers);
-        return Ok(PendingResponse::Ready(request.respond(&with_nodes(response, target, brokers))));
+        let mut response = with_nodes(response, target, brokers);
+        if requested.include_fenced_brokers {
+            tag_shutting_down(&mut response, &image);
+        }
+        return Ok(PendingResponse::Ready(request.respond(&response)));
     }
     let (broker, client) = (Arc::clone(&handlers.broker), forwarding::client_identity(context));
     Ok(PendingResponse::later(async move {
         let controllers = describe_quorum::controllers(&broker, &client).await;
         request.respond(&with_nodes(response, controllers.active, controllers.members))
     }))
+}
+
+fn tag_shutting_down(response: &mut DescribeClusterResponse, image: &Image) {
+    for described in &mut response.brokers {
+        let broker = image.brokers.get(&NodeId(described.broker_id.0));
+        if broker.is_some_and(|broker| broker.shutting_down && !broker.fenced) {
+            described.unknown_tagged_fields.insert(TAG_SHUTTING_DOWN, Bytes::new());
+        }
+    }
 }
 
 fn wrong_type(requested: i8, version: i16) -> DescribeClusterResponse {

@@ -63,6 +63,7 @@ use parking_lot::Mutex;
 
 pub use broker_loggers::{Loggers, ROOT_LOGGER};
 pub use connection::serve;
+pub use describe_cluster::TAG_SHUTTING_DOWN;
 pub use metrics::HandlerMetrics;
 pub use request::ConnectionContext;
 

@@ -1,4 +1,5 @@
-//! Members of both protocols continue without a rebalance after their coordinator was killed.
+//! Members of both protocols continue without a rebalance after their coordinator was killed or stopped.
+#![expect(clippy::disallowed_methods, reason = "real processes run on real time")]
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +13,7 @@ use quorate_core::protocol::{
     client::Client,
     errors::ErrorCode,
 };
-use quorate_tests::cluster::{Backend, Cluster, wait_for};
+use quorate_tests::cluster::{Backend, Cluster, quorate, wait_for};
 use rustix::process::Signal;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -99,13 +100,13 @@ fn a_killed_coordinator_causes_no_rebalance() {
 }
 
 #[test]
-fn a_stopping_coordinator_redirects_the_next_heartbeat_of_a_member() {
+fn a_stopping_coordinator_redirects_its_members_for_two_seconds() {
     let mut cluster = Cluster::start_with(3, &Backend::Raftrs, EXTRA);
     cluster.wait_ready();
     let stopping = coordinator(&cluster);
     let heartbeat = classic_member(&cluster, 60_000);
     assert_eq!(call(&cluster, &heartbeat, |response| response.error_code).error_code, 0);
-    let last_heartbeat = Instant::now();
+    let signalled = Instant::now();
     cluster.node(stopping).signal(Signal::TERM);
     let address = cluster.node(stopping).address();
     let mut last_error = None;
@@ -116,9 +117,25 @@ fn a_stopping_coordinator_redirects_the_next_heartbeat_of_a_member() {
         }
         None => Some(()),
     });
-    assert!(last_heartbeat.elapsed() > Duration::from_secs(3), "the default heartbeat.interval.ms");
+    assert!(signalled.elapsed() > Duration::from_secs(2));
     assert!(last_error.is_some_and(|error| RETRIABLE.contains(&error)), "{last_error:?}");
     assert_eq!(cluster.node(stopping).wait_exit(TIMEOUT), Some(0));
+}
+
+#[test]
+fn a_stopping_coordinator_does_not_count_as_running_in_a_plan() {
+    let mut cluster = Cluster::start_with(3, &Backend::Raftrs, EXTRA);
+    cluster.wait_ready();
+    let stopping = coordinator(&cluster);
+    let heartbeat = classic_member(&cluster, 60_000);
+    assert_eq!(call(&cluster, &heartbeat, |response| response.error_code).error_code, 0);
+    cluster.node(stopping).signal(Signal::TERM);
+    wait_for("another coordinator", TIMEOUT, || (coordinator(&cluster) != stopping).then_some(()));
+    let successor = coordinator(&cluster);
+    let other = cluster.node(successor).address();
+    let planned = quorate(&["rebalance", "--dry-run", "-b", &other], "");
+    let expected = format!("broker {stopping} is not running");
+    assert!(planned.stdout.contains(&expected) || planned.stderr.contains(&expected), "{planned:?}");
 }
 
 #[test]

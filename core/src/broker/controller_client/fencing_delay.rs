@@ -1,26 +1,40 @@
-//! Keeps a broker unfenced during its controlled shutdown until the members of its groups have got NOT_COORDINATOR. If the
-//! connection closes first, sarama ends its session, and @platformatic/kafka does not leave its group. Kafka's brokers stay
-//! for their heartbeat interval of 2 s.
+//! Keeps a broker unfenced during its controlled shutdown, so that the members of its groups get NOT_COORDINATOR before their
+//! connections close. Otherwise sarama ends its session.
 
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
-use crate::{broker::Broker, runtime::Moment};
+use crate::{
+    broker::Broker,
+    metadata::{image::Partition, internal_topics::CONSUMER_OFFSETS},
+    runtime::Moment,
+};
 
-/// The default `heartbeat.interval.ms` of clients, and a margin.
-const NEXT_MEMBER_HEARTBEAT: Duration = Duration::from_millis(3500);
+/// As long as Kafka's brokers stay, for one `broker.heartbeat.interval.ms`. With a third second, @platformatic/kafka uses up
+/// its retries at this broker, and then fails without leaving its group.
+const FENCING_DELAY: Duration = Duration::from_secs(2);
+
+/// Longer than the default heartbeat intervals of both group protocols.
+const MEMBER_HEARTBEAT_AGE_MAX: Duration = Duration::from_secs(6);
 
 impl Broker {
     /// Records that this broker has accepted the heartbeat of a group member.
     pub(crate) fn record_member_heartbeat(&self) {
-        // The delay must end also if the group does not move.
-        if !*self.wants_shutdown.borrow() {
-            self.member_heartbeats_due.store(self.runtime.clock.now().plus(NEXT_MEMBER_HEARTBEAT).0, Relaxed);
-        }
+        self.has_members_until.store(self.runtime.clock.now().plus(MEMBER_HEARTBEAT_AGE_MAX).0, Relaxed);
     }
 
-    /// True while a member may not have sent its next heartbeat, and another broker can coordinate its group.
-    pub(super) fn delays_fencing(&self) -> bool {
-        self.runtime.clock.now() < Moment(self.member_heartbeats_due.load(Relaxed))
-            && self.image().brokers.values().any(|broker| broker.node != self.node() && broker.is_active())
+    /// True if a controlled shutdown that began at `requested` must not fence this broker yet.
+    pub(super) fn delays_fencing(&self, requested: Moment) -> bool {
+        self.runtime.clock.now() < requested.plus(FENCING_DELAY)
+            && requested < Moment(self.has_members_until.load(Relaxed))
+            && self.can_groups_move()
+    }
+
+    fn can_groups_move(&self) -> bool {
+        let (image, own) = (self.image(), self.node());
+        let has_successor = |partition: &Partition| {
+            partition.replicas.contains(&own)
+                && partition.isr.iter().any(|node| *node != own && image.is_active(*node))
+        };
+        image.topic(CONSUMER_OFFSETS).is_some_and(|topic| topic.partitions.iter().any(has_successor))
     }
 }

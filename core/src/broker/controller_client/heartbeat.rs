@@ -23,7 +23,7 @@ use crate::{
         bodies::{BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId},
         errors::ErrorCode,
     },
-    runtime::Runtime,
+    runtime::{Moment, Runtime},
 };
 
 /// Registers, then sends heartbeats until the controlled shutdown is complete or the node stops.
@@ -35,6 +35,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
         runtime,
         epoch: BrokerEpoch::NONE,
         is_epoch_stored: false,
+        shutdown_requested: None,
         broker: broker.clone(),
     };
     let mut applied = broker.applied();
@@ -88,6 +89,8 @@ struct BrokerSession {
     epoch: BrokerEpoch,
     /// The log directories have the epoch, so that a heartbeat may unfence the broker.
     is_epoch_stored: bool,
+    /// The time of the first heartbeat that requested the controlled shutdown.
+    shutdown_requested: Option<Moment>,
 }
 
 impl BrokerSession {
@@ -170,7 +173,7 @@ impl BrokerSession {
         }
     }
 
-    async fn heartbeat(&self, interval: Duration) -> Option<Duration> {
+    async fn heartbeat(&mut self, interval: Duration) -> Option<Duration> {
         let broker = &self.broker;
         let session = broker.config.timings.session;
         if let Some(warning) = broker.hanging_disk_warning() {
@@ -180,7 +183,10 @@ impl BrokerSession {
         let wants_shutdown = *broker.wants_shutdown.borrow();
         let index = i64::try_from(broker.image().index.0).unwrap_or(i64::MAX);
         let disk_full = (!broker.full_directories().is_empty()).then_some(TAG_DISK_FULL);
-        let delays_fencing = (wants_shutdown && broker.delays_fencing()).then_some(TAG_DELAYS_FENCING);
+        let sent = broker.runtime.clock.now();
+        let delays_fencing = (wants_shutdown
+            && broker.delays_fencing(*self.shutdown_requested.get_or_insert(sent)))
+        .then_some(TAG_DELAYS_FENCING);
         let tags = disk_full.into_iter().chain(delays_fencing).map(|tag| (tag, Bytes::new()));
         let request = BrokerHeartbeatRequest::default()
             .with_broker_id(BrokerId(broker.node().0))
@@ -189,7 +195,6 @@ impl BrokerSession {
             .with_want_fence(false)
             .with_want_shut_down(wants_shutdown)
             .with_unknown_tagged_fields(tags.collect());
-        let sent = broker.runtime.clock.now();
         let deadline = sent.plus(session / 2);
         let response: Result<(BrokerHeartbeatResponse, _), _> =
             broker.send_over(&self.channel, &self.runtime, &request, true, deadline).await;

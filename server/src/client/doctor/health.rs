@@ -25,7 +25,7 @@ use crate::{
         disks::{Disks, FREE_SPACE, MIB},
         error_text::{ADD_LISTENER, LACKS_LISTENER},
         list_offsets::{EARLIEST, list_offsets},
-        reassign::{adding_replicas, stopped_brokers},
+        reassign::{adding_replicas, running_brokers, stopped_brokers},
     },
     config::settings::CONTROLLER_KEYS,
     plural::plural,
@@ -150,7 +150,11 @@ pub(super) async fn partitions(cluster: &mut ClusterClient) -> Checked {
         for partition in degraded {
             let name = format!("{}-{}", topic.name, partition.index);
             if partition.leader < 0 {
-                return Err(Problem::new(format!("{name} has no leader"), restore_leader(partition)));
+                let running = cluster.retry(running_brokers).await.map_err(Problem::unexpected)?;
+                return Err(Problem::new(
+                    format!("{name} has no leader"),
+                    restore_leader(partition, &running),
+                ));
             }
             if partition.isr.len() < min_isr {
                 let isr = plural(partition.isr.len(), "in-sync replica");
@@ -187,9 +191,11 @@ async fn read_sole_leaders(cluster: &mut ClusterClient) -> Result<(), AttemptErr
     Ok(())
 }
 
-fn restore_leader(partition: &PartitionDescription) -> String {
+fn restore_leader(partition: &PartitionDescription, running: &[i32]) -> String {
     const SEE: &str = "see 'Partitions without a leader' in docs/operations.md";
-    let stopped: Vec<String> = partition.offline.iter().map(i32::to_string).collect();
+    // The replicas of a broker that is shutting down are not offline yet.
+    let is_stopped = |node: &&i32| partition.offline.contains(node) || !running.contains(node);
+    let stopped: Vec<String> = partition.replicas.iter().filter(is_stopped).map(i32::to_string).collect();
     match stopped.as_slice() {
         [] => format!("its brokers are running, but each may lack records: {SEE}"),
         [node] => format!("start broker {node}; if it is running, check its log; if it is lost, {SEE}"),

@@ -10,7 +10,7 @@ mod report;
 mod requests;
 mod throttle;
 
-pub(super) use requests::{adding_replicas, stopped_brokers};
+pub(super) use requests::{adding_replicas, running_brokers, stopped_brokers};
 
 use std::collections::BTreeSet;
 

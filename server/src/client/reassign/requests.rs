@@ -1,14 +1,17 @@
 //! The requests that read and change replica assignments.
 
-use quorate_core::protocol::{
-    bodies::{
-        AlterPartitionReassignmentsRequest, BrokerId, DescribeClusterRequest, ElectLeadersRequest,
-        ListPartitionReassignmentsRequest,
-        alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
-        elect_leaders_request::TopicPartitions,
-        topic_name,
+use quorate_core::{
+    handler::TAG_SHUTTING_DOWN,
+    protocol::{
+        bodies::{
+            AlterPartitionReassignmentsRequest, BrokerId, DescribeClusterRequest, ElectLeadersRequest,
+            ListPartitionReassignmentsRequest,
+            alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
+            elect_leaders_request::TopicPartitions,
+            topic_name,
+        },
+        errors::ErrorCode,
     },
-    errors::ErrorCode,
 };
 
 use super::{
@@ -45,9 +48,16 @@ pub(super) async fn brokers(cluster: &mut ClusterClient) -> Result<Brokers, Atte
     check(response.error_code, "the brokers", response.error_message.as_deref())?;
     let brokers = response.brokers.into_iter().map(|broker| {
         let rack = broker.rack.map(|rack| rack.to_string());
-        (broker.broker_id.0, Broker { rack, is_running: !broker.is_fenced })
+        let is_running = !broker.is_fenced && !broker.unknown_tagged_fields.contains_key(&TAG_SHUTTING_DOWN);
+        (broker.broker_id.0, Broker { rack, is_running })
     });
     Ok(brokers.collect())
+}
+
+/// Returns the brokers that are neither fenced nor shutting down.
+pub(crate) async fn running_brokers(cluster: &mut ClusterClient) -> Result<Vec<i32>, AttemptError> {
+    let brokers = brokers(cluster).await?;
+    Ok(brokers.iter().filter(|(_, broker)| broker.is_running).map(|(node, _)| *node).collect())
 }
 
 /// See [`report::stopped_brokers`].
