@@ -144,9 +144,14 @@ async fn catch_up(
     let Ok(image) = broker.image_at(index, deadline).await else { return false };
     let mut settings = BTreeMap::new();
     for replica in replicas {
-        if let Some(topic) = image.topics.get(&replica.partition.topic) {
+        if let Some(topic) = image.topics.get(&replica.partition.topic)
+            && let Some(partition) = topic.partition(replica.partition.index)
+        {
             let of_topic = || Arc::new(Settings::of(&image, topic, broker.node(), &broker.config.file));
-            replica.reconfigure(settings.entry(topic.id).or_insert_with(of_topic).clone());
+            replica.reconfigure(
+                settings.entry(topic.id).or_insert_with(of_topic).clone(),
+                partition.partition_epoch,
+            );
         }
     }
     true

@@ -324,7 +324,7 @@ impl Reconciler {
                 if let Some(closed) = closed {
                     replica.resume(closed);
                 }
-                replica.reconfigure(load.settings);
+                replica.reconfigure(load.settings, wanted.partition_epoch);
                 self.add(&replica, wanted);
             }
             Loaded::OutOfService { reason, is_denied } => {
@@ -412,9 +412,9 @@ impl Reconciler {
 
     fn reconfigure(&mut self, topic: &Topic) {
         self.settings.remove(&topic.id);
-        for (partition, _) in partitions(topic) {
+        for (partition, wanted) in partitions(topic) {
             if let Some(replica) = self.broker.partitions.get(partition) {
-                replica.reconfigure(self.settings(topic));
+                replica.reconfigure(self.settings(topic), wanted.partition_epoch);
             }
         }
     }

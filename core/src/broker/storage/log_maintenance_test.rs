@@ -120,7 +120,7 @@ async fn checkpoints_and_fsyncs_are_retried_while_file_descriptors_are_exhausted
     test.disk.inject("/data", Fault::NoDescriptor, u32::MAX);
     test.maintain();
     // The settings of a `synced` topic request fsyncs of its batches.
-    test.replica.reconfigure(Settings::default());
+    test.replica.reconfigure(Settings::default(), crate::ids::PartitionEpoch(0));
     test.after(120).await;
     assert_eq!(*broker.fatal().borrow(), None);
     assert_eq!(test.replica.progress().synced_end, Offset(0));

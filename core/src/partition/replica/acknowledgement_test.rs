@@ -62,7 +62,7 @@ async fn a_change_of_the_durability_requests_the_positions_of_the_followers() {
     assert_eq!(waiting.as_mut().now_or_never(), None);
     let checks = leader.progress().position_checks;
     bench.settings.durability = DurabilityLevel::Replicated;
-    leader.reconfigure(bench.settings);
+    leader.reconfigure(bench.settings, bench.state.partition_epoch);
     assert_ne!(leader.progress().position_checks, checks);
     assert_eq!(waiting.now_or_never(), Some(Ok(())), "no sync will follow");
 }
@@ -86,4 +86,27 @@ async fn a_replica_that_cannot_reload_its_producers_after_a_truncation_acknowled
     bench.elect(NODES[0], &NODES);
     bench.apply_state();
     assert!(first.append_as_leader(&idempotent("b", 0, 1), Acks::All).is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lowered_minimum_does_not_apply_to_an_outdated_isr() {
+    let mut bench = Bench::new(DurabilityLevel::Synced);
+    let change = |bench: &mut Bench, isr: &[NodeId], min_isr| {
+        bench.state.isr = isr.iter().copied().collect();
+        bench.state.partition_epoch.0 += 1;
+        bench.settings.leader.min_isr = min_isr;
+        bench.leader().reconfigure(bench.settings, bench.state.partition_epoch);
+        bench.apply_state();
+    };
+    change(&mut bench, &NODES[..2], 3);
+    bench.leader().append_as_leader(&batch("a"), Acks::Leader).unwrap();
+    for _ in 0..2 {
+        bench.sync(NODES[0]).await;
+        bench.fetch(NODES[1]).unwrap();
+        bench.sync(NODES[1]).await;
+    }
+    change(&mut bench, &NODES[..1], 2);
+    assert_eq!(bench.leader().progress().high_watermark, Offset(0), "node 3 is eligible without the record");
+    change(&mut bench, &NODES[..1], 1);
+    assert_eq!(bench.leader().progress().high_watermark, Offset(1));
 }

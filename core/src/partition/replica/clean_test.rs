@@ -18,7 +18,10 @@ fn compacted() -> Bench {
         CompactionConfig { dirty_ratio_min: 0.0, delete_retention_ms: 1000, ..Default::default() };
     bench.settings.log =
         LogConfig { segment_bytes: 80, compaction: Some(compaction), ..LogConfig::default() };
-    bench.replicas.iter().for_each(|replica| replica.reconfigure(bench.settings));
+    bench
+        .replicas
+        .iter()
+        .for_each(|replica| replica.reconfigure(bench.settings, bench.state.partition_epoch));
     bench
 }
 
@@ -152,7 +155,7 @@ async fn a_copy_begins_again_if_the_tombstone_of_a_copied_record_was_removed() {
 async fn a_prepared_deletion_of_the_whole_log_needs_no_sync_and_keeps_its_end_after_a_power_cut() {
     let mut bench = Bench::new(DurabilityLevel::Synced);
     bench.settings.log.retention_ms = Some(0);
-    bench.leader().reconfigure(bench.settings);
+    bench.leader().reconfigure(bench.settings, bench.state.partition_epoch);
     put(bench.leader(), "key", Some("1"));
     bench.sync(NODES[0]).await;
     let (disk, later) = (&bench.disks[0], 2_000_000);
@@ -188,7 +191,10 @@ async fn an_expired_producer_continues_at_a_replica_that_lacks_its_last_batch() 
         // The first segment has three batches, and the second has the rest.
         bench.settings.log.segment_bytes = 240;
         bench.settings.producer_expiration = Duration::from_secs(10);
-        bench.replicas.iter().for_each(|replica| replica.reconfigure(bench.settings));
+        bench
+            .replicas
+            .iter()
+            .for_each(|replica| replica.reconfigure(bench.settings, bench.state.partition_epoch));
         bench.elect(NODES[0], &NODES[..2]);
         bench.apply_state();
         let write = |replica: &Arc<Replica>, key: &str, sequence| {
@@ -205,7 +211,7 @@ async fn an_expired_producer_continues_at_a_replica_that_lacks_its_last_batch() 
         ["replaced", "other"].into_iter().for_each(|key| put(bench.leader(), key, Some("2")));
         replicate_and_clean(&bench, &NODES[..2]).await;
         bench.settings.log.segment_bytes = 1000;
-        bench.at(NODES[2]).reconfigure(bench.settings);
+        bench.at(NODES[2]).reconfigure(bench.settings, bench.state.partition_epoch);
         complete_copy(&bench);
         assert_eq!(keys(bench.at(NODES[2]))[..2], [(0, "kept".to_owned()), (2, "replaced".to_owned())]);
         if is_restarted {
@@ -221,7 +227,7 @@ async fn an_expired_producer_continues_at_a_replica_that_lacks_its_last_batch() 
 async fn a_producer_is_known_after_retention_has_deleted_the_whole_log_and_a_crash() {
     let mut bench = Bench::new(DurabilityLevel::Synced);
     bench.settings.log.retention_ms = Some(0);
-    bench.leader().reconfigure(bench.settings);
+    bench.leader().reconfigure(bench.settings, bench.state.partition_epoch);
     bench.leader().append_as_leader(&idempotent("a", 0, 0), Acks::Leader).unwrap();
     bench.catch_up().await;
     bench.clock.sleep(Duration::from_secs(1)).await;

@@ -30,10 +30,10 @@ async fn deleted_records_do_not_return_with_another_leader() {
 async fn records_of_compacted_topics_are_not_deleted() {
     let mut bench = Bench::new(DurabilityLevel::Synced);
     bench.settings.log.deletes = false;
-    bench.leader().reconfigure(bench.settings);
+    bench.leader().reconfigure(bench.settings, bench.state.partition_epoch);
     assert!(bench.leader().delete_records(None).is_ok(), "the policy is empty");
     bench.settings.log.compaction = Some(crate::log::CompactionConfig::default());
-    bench.leader().reconfigure(bench.settings);
+    bench.leader().reconfigure(bench.settings, bench.state.partition_epoch);
     let refused = bench.leader().delete_records(None).unwrap_err();
     assert_eq!(refused.error_code(), ErrorCode::POLICY_VIOLATION);
 }

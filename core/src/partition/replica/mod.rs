@@ -28,7 +28,7 @@ use arc_swap::ArcSwap;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
-    ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionId},
+    ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionEpoch, PartitionId},
     log::{Log, ReadError, Unusable, producer_states::ProducerStates},
     metadata::{image::Partition, internal_topics::is_internal},
     protocol::fetch_response::EpochEndOffset,
@@ -135,6 +135,8 @@ struct State {
     full_sync: Option<FullSync>,
     backlog: SyncBacklog,
     is_internal: bool,
+    /// The partition epoch in the image of the settings, see [`Replica::reconfigure`].
+    settings_epoch: PartitionEpoch,
 }
 
 enum Role {
@@ -188,6 +190,7 @@ impl Replica {
             full_sync: None,
             backlog: SyncBacklog::default(),
             is_internal: is_internal(&topic),
+            settings_epoch: PartitionEpoch(0),
         };
         let progress = watch::Sender::new(state.progress());
         Ok(Arc::new(Self {
@@ -307,8 +310,11 @@ impl Replica {
         self.advance_and_notify(guard, self.clock.now());
     }
 
-    /// Applies settings, unless the current ones are from a newer image.
-    pub fn reconfigure(self: &Arc<Self>, settings: impl Into<Arc<Settings>>) {
+    /// Applies settings, unless the current ones are from a newer image. `epoch` is the partition epoch in their image.
+    ///
+    /// The high watermark waits until the leader knows the ISR of that epoch. An older, larger ISR could satisfy a lowered
+    /// `min.insync.replicas` while the current one does not, and the high watermark would pass a replica in the ELR.
+    pub fn reconfigure(self: &Arc<Self>, settings: impl Into<Arc<Settings>>, epoch: PartitionEpoch) {
         let settings: Arc<Settings> = settings.into();
         let mut guard = self.state.lock();
         if settings.image < self.settings.load().image {
@@ -318,6 +324,7 @@ impl Replica {
             guard.damage_recovery.retry_withdrawal();
         }
         let before = self.settings.swap(settings.clone());
+        guard.settings_epoch = epoch;
         guard.log.reconfigure(settings.log);
         if let Role::Leader(leader) = &mut guard.role {
             leader.reconfigure(settings.leader);
@@ -495,6 +502,7 @@ impl State {
         let ack_end = self.ack_end(settings);
         if let Role::Leader(leader) = &self.role
             && self.log.unusable().is_none()
+            && leader.in_sync().partition_epoch() >= self.settings_epoch
         {
             self.high_watermark = leader.high_watermark(self.high_watermark, ack_end, now);
         }

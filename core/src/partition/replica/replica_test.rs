@@ -324,10 +324,10 @@ async fn settings_of_an_older_image_are_ignored() {
         Settings { image: LogIndex(image), leader, ..bench.settings }
     };
     let replica = &bench.replicas[0];
-    replica.reconfigure(with(12, 3));
-    replica.reconfigure(with(10, 1));
+    replica.reconfigure(with(12, 3), bench.state.partition_epoch);
+    replica.reconfigure(with(10, 1), bench.state.partition_epoch);
     assert_eq!(replica.settings().leader.min_isr, 3);
-    replica.reconfigure(with(13, 1));
+    replica.reconfigure(with(13, 1), bench.state.partition_epoch);
     assert_eq!(replica.settings().leader.min_isr, 1);
 }
 
