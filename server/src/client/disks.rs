@@ -1,5 +1,7 @@
 //! The free space in the log directories of a broker.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use quorate_core::{
     metadata::configs::resource_type::BROKER,
     protocol::{
@@ -12,7 +14,7 @@ use quorate_core::{
     },
 };
 
-use super::cluster_client::REQUEST_TIMEOUT;
+use super::cluster_client::{ClusterClient, REQUEST_TIMEOUT};
 
 pub(super) const MIB: i64 = 1 << 20;
 pub(super) const FREE_SPACE: &str = "enlarge the disk, delete topics, or reduce their retention";
@@ -54,4 +56,21 @@ impl Disks {
     pub(super) fn required_mib(&self) -> i64 {
         self.required_bytes / MIB
     }
+}
+
+/// Names a full log directory of each broker that has one. Skips brokers that do not respond.
+pub(super) async fn full_directories(
+    cluster: &mut ClusterClient,
+    brokers: BTreeSet<i32>,
+) -> BTreeMap<i32, String> {
+    let mut names = BTreeMap::new();
+    for node in brokers {
+        if let Ok(client) = cluster.broker(node).await
+            && let Ok(disks) = Disks::describe(&client, node).await
+            && let Some(full) = disks.directories.iter().find(|directory| disks.is_full(directory))
+        {
+            names.insert(node, disks.name(full));
+        }
+    }
+    names
 }

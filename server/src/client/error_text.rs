@@ -23,7 +23,8 @@ pub(crate) fn error_text(error: ErrorCode, subject: &str, message: Option<&str>)
         }
         ErrorCode::LISTENER_NOT_FOUND => format!("the leader of {subject} {LACKS_LISTENER}: {ADD_LISTENER}"),
         ErrorCode::NOT_ENOUGH_REPLICAS | ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND => format!(
-            "{subject}: fewer in-sync replicas than min.insync.replicas: check that all brokers are running"
+            "{subject}: fewer in-sync replicas than min.insync.replicas: check that all brokers are running and have \
+             free disk space; 'quorate doctor' names the cause"
         ),
         ErrorCode::REQUEST_TIMED_OUT => format!("{subject}: the request timed out"),
         ErrorCode::NOT_CONTROLLER if message.is_none() => {

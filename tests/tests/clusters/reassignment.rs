@@ -136,6 +136,7 @@ fn a_drain_names_a_full_disk_and_can_be_cancelled() {
     });
     tool(&at, "TopicCommand", "--create --topic stuck --replica-assignment 2");
     command(&at, "produce stuck --value kept");
+    assert_contains(&command(&at, "rebalance --dry-run"), "of broker 3 is full: the plan avoids");
     let mut drain = Command::new(binary());
     drain.args(["broker", "drain", "2", "--throttle", "9999", "-b", &at]);
     let mut drain = drain.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();

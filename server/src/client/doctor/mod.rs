@@ -30,6 +30,10 @@ pub(super) async fn run(args: &DoctorArgs, runtime: Runtime) -> Result<(), Strin
     let metadata = report("metadata", brokers::metadata(&runtime, &client).await)?;
     let brokers = report("addresses", brokers::addresses(&runtime, &metadata).await)?;
 
+    // The first broker may stop meanwhile.
+    let endpoints = brokers.iter().map(|broker| broker.client.endpoint());
+    let bootstrap_server =
+        [bootstrap_server.as_str()].into_iter().chain(endpoints).collect::<Vec<_>>().join(",");
     let mut cluster = ClusterClient::new(&ClusterArgs { bootstrap_server, timeout: args.timeout }, runtime);
     report("controller", health::controller(&mut cluster, &brokers).await)?;
     report("disks", health::disks(&brokers).await)?;

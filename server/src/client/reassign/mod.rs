@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 use quorate_consensus::runtime::Runtime;
 
 use self::planner::{Assignments, Brokers};
-use super::cluster_client::ClusterClient;
+use super::{cluster_client::ClusterClient, disks::full_directories};
 use crate::cli::ReassignArgs;
 
 #[derive(Clone, Copy)]
@@ -37,7 +37,8 @@ struct Move {
 pub(super) async fn run(goal: Goal<'_>, args: &ReassignArgs, runtime: Runtime) -> Result<(), String> {
     let mut cluster = ClusterClient::new(&args.cluster, runtime);
     let (original, targets) = cluster.retry(requests::assignments).await?;
-    let brokers = cluster.retry(requests::brokers).await?;
+    let mut brokers = cluster.retry(requests::brokers).await?;
+    mark_full_brokers(&mut cluster, &mut brokers).await;
     let planned = match goal {
         Goal::Drain(nodes) => {
             check_known(&mut cluster, nodes, &brokers, [&original, &targets]).await?;
@@ -92,6 +93,14 @@ pub(super) async fn run(goal: Goal<'_>, args: &ReassignArgs, runtime: Runtime) -
         Goal::Rebalance => outputln!("the rebalance is complete"),
     }
     Ok(())
+}
+
+async fn mark_full_brokers(cluster: &mut ClusterClient, brokers: &mut Brokers) {
+    let running = brokers.iter().filter(|(_, broker)| broker.is_running).map(|(node, _)| *node);
+    for (node, directory) in full_directories(cluster, running.collect()).await {
+        outputln!("{directory} is full: the plan avoids moves to that broker");
+        brokers.entry(node).and_modify(|broker| broker.is_disk_full = true);
+    }
 }
 
 /// Rejects a mistyped node id. A broker that was unregistered during an interrupted drain may have left replicas or a throttle.

@@ -17,6 +17,8 @@ pub(super) type Brokers = BTreeMap<i32, Broker>;
 pub(super) struct Broker {
     pub(super) rack: Option<String>,
     pub(super) is_running: bool,
+    /// The broker gets no replicas, unless a drain has no other destination.
+    pub(super) is_disk_full: bool,
 }
 
 /// Replaces each replica of `nodes`, and moves no other.
@@ -123,12 +125,21 @@ impl<'a> Planner<'a> {
         replicas.iter().filter(|other| **other != from && rack(**other) == rack(node)).count()
     }
 
+    fn is_full(&self, node: i32) -> bool {
+        self.brokers.get(&node).is_some_and(|broker| broker.is_disk_full)
+    }
+
     /// Returns the best other broker for the replica on `from`.
     fn destination(&self, partition: &PartitionName, from: i32) -> Option<i32> {
         let replicas = self.replicas(partition);
         let free = self.loads.iter().filter(|(node, _)| !replicas.contains(node));
         let best = free.min_by_key(|(node, load)| {
-            (self.in_rack(replicas, from, **node), load.replicas, load.of_topic(&partition.0))
+            (
+                self.is_full(**node),
+                self.in_rack(replicas, from, **node),
+                load.replicas,
+                load.of_topic(&partition.0),
+            )
         });
         best.map(|(node, _)| *node)
     }
@@ -141,7 +152,7 @@ impl<'a> Planner<'a> {
         });
         let (neighbours, _, from) = ranked.max()?;
         let to = self.destination(partition, from)?;
-        (self.in_rack(replicas, from, to) < neighbours).then_some((from, to))
+        (!self.is_full(to) && self.in_rack(replicas, from, to) < neighbours).then_some((from, to))
     }
 
     /// Moves replicas between the brokers that differ most, until racks prevent it. Returns whether it has moved any.
@@ -167,7 +178,7 @@ impl<'a> Planner<'a> {
                 .map(move |(to, fewer)| (more.replicas.saturating_sub(fewer.replicas), (*from, *to)))
         });
         pairs
-            .filter(|(difference, pair)| *difference > 1 && !blocked.contains(pair))
+            .filter(|(difference, pair)| *difference > 1 && !self.is_full(pair.1) && !blocked.contains(pair))
             .max()
             .map(|(_, pair)| pair)
     }

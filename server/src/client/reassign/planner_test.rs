@@ -2,7 +2,13 @@ use super::*;
 
 /// Running brokers from id 1 on, with a letter for the rack of each.
 fn brokers(racks: &str) -> Brokers {
-    (1..).zip(racks.chars().map(|rack| Broker { rack: Some(rack.to_string()), is_running: true })).collect()
+    (1..)
+        .zip(racks.chars().map(|rack| Broker {
+            rack: Some(rack.to_string()),
+            is_running: true,
+            is_disk_full: false,
+        }))
+        .collect()
 }
 
 /// Topics with `partitions` each, striped over the brokers 1 to `nodes`.
@@ -84,7 +90,7 @@ fn racks_come_before_equal_numbers() {
 #[test]
 fn a_stopped_broker_is_drained_but_not_rebalanced() {
     let (mut brokers, before) = (brokers("aaaa"), striped(&["a"], 8, 1, 2));
-    brokers.extend([2, 4].map(|node| (node, Broker { rack: None, is_running: false })));
+    brokers.extend([2, 4].map(|node| (node, Broker { rack: None, is_running: false, is_disk_full: false })));
     assert_eq!(loads(&rebalance(&brokers, &before), 4), [2, 4, 2, 0]);
     assert_eq!(loads(&drain(&brokers, &before, &[2]).unwrap(), 4), [4, 0, 4, 0]);
 }
@@ -107,6 +113,21 @@ fn a_drain_never_lowers_the_replication_factor() {
 fn brokers_that_are_drained_together_get_no_replicas() {
     let (brokers, before) = (brokers("aaaa"), striped(&["a"], 6, 1, 3));
     assert_eq!(loads(&drain(&brokers, &before, &[3, 4]).unwrap(), 4), [3, 3, 0, 0]);
+}
+
+#[test]
+fn a_full_broker_gets_replicas_only_if_a_drain_has_no_other() {
+    let mut brokers = brokers("aaaa");
+    brokers.get_mut(&3).unwrap().is_disk_full = true;
+    let before = striped(&["a"], 6, 1, 2);
+    assert_eq!(loads(&rebalance(&brokers, &before), 4), [2, 2, 0, 2]);
+    assert_eq!(loads(&drain(&brokers, &before, &[2]).unwrap(), 4), [3, 0, 0, 3]);
+    assert_eq!(loads(&drain(&brokers, &before, &[1, 2, 4]).unwrap(), 4), [0, 0, 6, 0]);
+    assert_eq!(
+        loads(&rebalance(&brokers, &striped(&["a"], 12, 1, 3)), 4),
+        [3; 4],
+        "its replicas still leave"
+    );
 }
 
 #[test]

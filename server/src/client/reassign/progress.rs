@@ -9,7 +9,7 @@ use super::{Move, requests};
 use crate::{
     client::{
         cluster_client::{AttemptError, ClusterClient, PartitionDescription},
-        disks::{Disks, FREE_SPACE},
+        disks::{FREE_SPACE, full_directories},
         table::list,
     },
     plural::plural,
@@ -38,7 +38,7 @@ async fn progress(cluster: &mut ClusterClient) -> Result<Option<String>, Attempt
     if ongoing.is_empty() {
         return Ok(None);
     }
-    let running = cluster.brokers().await?;
+    let running = requests::running_brokers(cluster).await?;
     let involved = ongoing.iter().flat_map(|one| one.from.iter().chain(&one.to));
     let stopped: BTreeSet<i32> = involved.copied().filter(|node| !running.contains(node)).collect();
     let mut progress = format!("{} in progress", plural(ongoing.len(), "reassignment"));
@@ -61,23 +61,10 @@ async fn progress(cluster: &mut ClusterClient) -> Result<Option<String>, Attempt
         progress += &format!("; {obstacle}");
     }
     let adding = ongoing.iter().flat_map(Move::adding).filter(|node| running.contains(node));
-    if let Some(directory) = full_directory(cluster, adding.copied().collect()).await {
+    if let Some((_, directory)) = full_directories(cluster, adding.copied().collect()).await.pop_first() {
         progress += &format!("; {directory} is full: {FREE_SPACE}");
     }
     Ok(Some(progress))
-}
-
-/// Names a full log directory of the brokers. Skips those that do not respond.
-async fn full_directory(cluster: &mut ClusterClient, brokers: BTreeSet<i32>) -> Option<String> {
-    for node in brokers {
-        if let Ok(client) = cluster.broker(node).await
-            && let Ok(disks) = Disks::describe(&client, node).await
-            && let Some(full) = disks.directories.iter().find(|directory| disks.is_full(directory))
-        {
-            return Some(disks.name(full));
-        }
-    }
-    None
 }
 
 fn missing_leader(one: &Move, partition: &PartitionDescription, stopped: &BTreeSet<i32>) -> Option<String> {

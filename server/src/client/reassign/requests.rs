@@ -49,7 +49,7 @@ pub(super) async fn brokers(cluster: &mut ClusterClient) -> Result<Brokers, Atte
     let brokers = response.brokers.into_iter().map(|broker| {
         let rack = broker.rack.map(|rack| rack.to_string());
         let is_running = !broker.is_fenced && !broker.unknown_tagged_fields.contains_key(&TAG_SHUTTING_DOWN);
-        (broker.broker_id.0, Broker { rack, is_running })
+        (broker.broker_id.0, Broker { rack, is_running, is_disk_full: false })
     });
     Ok(brokers.collect())
 }
