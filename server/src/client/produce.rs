@@ -202,8 +202,18 @@ impl Producer {
         let batch = records.iter().fold(builder, |batch, record| batch.record(record));
         let batch = Bytes::from(batch.build().map_err(|error| error.to_string())?);
         let (name, acks) = (self.topic.clone(), self.acks);
-        let appended =
-            self.cluster.retry(async |cluster| append(cluster, &name, partition, acks, &batch).await).await?;
+        let mut is_in_doubt = false;
+        let appended = self.cluster.retry(async |cluster| {
+            let attempt = append(cluster, &name, partition, acks, &batch).await;
+            is_in_doubt |= matches!(attempt, Err(AttemptError::Retriable(_)));
+            attempt
+        });
+        let appended = match appended.await {
+            Err(problem) if is_in_doubt => {
+                return Err(format!("{problem}; unacknowledged records may have been written"));
+            }
+            other => other?,
+        };
         let Appended::At(base) = appended else { return Ok(appended) };
         let count = i32::try_from(records.len()).unwrap_or(i32::MAX);
         self.sequences.insert(partition, sequence_plus(sequence, count));

@@ -80,10 +80,12 @@ impl PartitionDirs {
         &*self.runtime.disk
     }
 
-    /// Places a new partition in the preferred log directory or in that with the fewest, without access to the disk.
+    /// Places a new partition in the preferred log directory or in that with the fewest, without access to the disk. Full
+    /// disks come last.
     pub(crate) fn place(&self, preferred: Option<Arc<LogDirectory>>) -> Option<Arc<LogDirectory>> {
-        let fewest =
-            self.directories.iter().min_by_key(|directory| directory.partitions.load(Ordering::Relaxed));
+        let fewest = self.directories.iter().min_by_key(|directory| {
+            (directory.shared.health.is_full(), directory.partitions.load(Ordering::Relaxed))
+        });
         let directory = preferred.or(fewest.cloned())?;
         directory.partitions.fetch_add(1, Ordering::Relaxed);
         Some(directory)

@@ -57,6 +57,14 @@ async fn partitions_are_spread_over_directories_and_found_by_topic_id() {
 }
 
 #[tokio::test]
+async fn a_full_disk_gets_no_new_partition() {
+    let (_disk, runtime) = disk();
+    let dirs = open(&runtime, &["/a", "/b"], PageCache::Kept);
+    dirs.directories[0].shared.health.set_full(true);
+    assert_eq!([create(&dirs, 0), create(&dirs, 1)], ["/b/orders-0", "/b/orders-1"].map(PathBuf::from));
+}
+
+#[tokio::test]
 async fn a_partition_that_cannot_be_read_now_is_not_lost() {
     let (disk, runtime) = disk();
     let dirs = open(&runtime, &["/a"], PageCache::Kept);

@@ -39,12 +39,13 @@ pub(super) async fn run(goal: Goal<'_>, args: &ReassignArgs, runtime: Runtime) -
     let (original, targets) = cluster.retry(requests::assignments).await?;
     let mut brokers = cluster.retry(requests::brokers).await?;
     mark_full_brokers(&mut cluster, &mut brokers).await;
+    let redirected = planner::replace_full_targets(&brokers, &original, &targets);
     let planned = match goal {
         Goal::Drain(nodes) => {
             check_known(&mut cluster, nodes, &brokers, [&original, &targets]).await?;
-            planner::drain(&brokers, &targets, nodes)?
+            planner::drain(&brokers, &redirected, nodes)?
         }
-        Goal::Rebalance => planner::rebalance(&brokers, &targets),
+        Goal::Rebalance => planner::rebalance(&brokers, &redirected),
     };
     let moves = moves(&original, &targets, &planned);
     report::print_plan(&moves, &report::loads_table(&brokers, &original, &planned));
@@ -73,6 +74,9 @@ pub(super) async fn run(goal: Goal<'_>, args: &ReassignArgs, runtime: Runtime) -
             let moved: BTreeSet<_> = moves.iter().map(|one| (one.topic.as_str(), one.index)).collect();
             displaced.retain(|(topic, index)| moved.contains(&(topic.as_str(), *index)));
         }
+        // The controller would take these leaderships back.
+        let is_full = |node: &i32| brokers.get(node).is_some_and(|broker| broker.is_disk_full);
+        displaced.retain(|partition| !planned.get(partition).and_then(|to| to.first()).is_some_and(is_full));
         requests::elect_preferred_leaders(&mut cluster, &displaced).await?;
         verify(goal, &moves, &cluster.retry(requests::assignments).await?.0)
     };
@@ -98,7 +102,10 @@ pub(super) async fn run(goal: Goal<'_>, args: &ReassignArgs, runtime: Runtime) -
 async fn mark_full_brokers(cluster: &mut ClusterClient, brokers: &mut Brokers) {
     let running = brokers.iter().filter(|(_, broker)| broker.is_running).map(|(node, _)| *node);
     for (node, directory) in full_directories(cluster, running.collect()).await {
-        outputln!("{directory} is full: the plan avoids moves to that broker");
+        outputln!(
+            "{directory} is full: the plan avoids moves to that broker where it can, also at the cost of the spread over racks; run \
+             'quorate rebalance' when it has space again"
+        );
         brokers.entry(node).and_modify(|broker| broker.is_disk_full = true);
     }
 }

@@ -21,6 +21,26 @@ pub(super) struct Broker {
     pub(super) is_disk_full: bool,
 }
 
+/// Returns the `targets` of the reassignments in progress, with other brokers for the new replicas on full ones where possible.
+pub(super) fn replace_full_targets(
+    brokers: &Brokers,
+    original: &Assignments,
+    targets: &Assignments,
+) -> Assignments {
+    let mut planner = Planner::new(brokers, targets);
+    for (partition, replicas) in targets {
+        let is_new = |node: &i32| original.get(partition).is_some_and(|before| !before.contains(node));
+        for node in replicas.iter().copied().filter(is_new) {
+            if planner.is_full(node)
+                && let Some(to) = planner.destination(partition, node).filter(|to| !planner.is_full(*to))
+            {
+                planner.shift(partition, node, to);
+            }
+        }
+    }
+    planner.planned
+}
+
 /// Replaces each replica of `nodes`, and moves no other.
 ///
 /// # Errors

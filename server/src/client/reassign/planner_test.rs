@@ -131,6 +131,16 @@ fn a_full_broker_gets_replicas_only_if_a_drain_has_no_other() {
 }
 
 #[test]
+fn a_move_to_a_broker_that_has_become_full_gets_another_target() {
+    let mut brokers = brokers("aaaa");
+    let on = |replicas: [i32; 2]| Assignments::from([(("a".to_owned(), 0), replicas.to_vec())]);
+    assert_eq!(replace_full_targets(&brokers, &on([2, 4]), &on([2, 3])), on([2, 3]));
+    brokers.get_mut(&3).unwrap().is_disk_full = true;
+    assert_eq!(replace_full_targets(&brokers, &on([2, 4]), &on([2, 3])), on([2, 1]));
+    assert_eq!(replace_full_targets(&brokers, &on([3, 4]), &on([3, 2])), on([3, 2]), "it has that replica");
+}
+
+#[test]
 fn a_plan_scales_to_100_000_partitions() {
     let names: Vec<String> = (0..25_000).map(|number| format!("small-{number}")).collect();
     let mut before = striped(&names.iter().map(String::as_str).collect::<Vec<_>>(), 2, 3, 3);

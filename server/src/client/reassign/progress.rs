@@ -60,9 +60,11 @@ async fn progress(cluster: &mut ClusterClient) -> Result<Option<String>, Attempt
     {
         progress += &format!("; {obstacle}");
     }
-    let adding = ongoing.iter().flat_map(Move::adding).filter(|node| running.contains(node));
-    if let Some((_, directory)) = full_directories(cluster, adding.copied().collect()).await.pop_first() {
-        progress += &format!("; {directory} is full: {FREE_SPACE}");
+    let targets = ongoing.iter().flat_map(|one| &one.to).filter(|node| running.contains(node));
+    if let Some((_, directory)) = full_directories(cluster, targets.copied().collect()).await.pop_first() {
+        progress += &format!(
+            "; {directory} is full: {FREE_SPACE}; or repeat the command, which chooses other new replicas if it can"
+        );
     }
     Ok(Some(progress))
 }
