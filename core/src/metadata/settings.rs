@@ -46,7 +46,7 @@ pub(crate) fn cluster_durability_with(image: &Image, configs: &Configs) -> Durab
 }
 
 /// Returns the durability that the configs of a topic or of brokers set.
-pub(super) fn own_durability(configs: &Configs) -> Option<DurabilityLevel> {
+pub(crate) fn own_durability(configs: &Configs) -> Option<DurabilityLevel> {
     if let Some(text) = configs.get(FLUSH_MESSAGES) {
         let unlimited = text.parse::<i64>().is_ok_and(|messages| messages == i64::MAX);
         return Some(if unlimited { DurabilityLevel::Replicated } else { DurabilityLevel::Synced });
