@@ -148,10 +148,11 @@ async fn catch_up(
             && let Some(partition) = topic.partition(replica.partition.index)
         {
             let of_topic = || Arc::new(Settings::of(&image, topic, broker.node(), &broker.config.file));
-            replica.reconfigure(
-                settings.entry(topic.id).or_insert_with(of_topic).clone(),
-                partition.partition_epoch,
-            );
+            let (before, after) = (replica.settings(), settings.entry(topic.id).or_insert_with(of_topic));
+            replica.reconfigure(after.clone(), partition.partition_epoch);
+            if **after != (Settings { image: after.image, ..*before }) {
+                broker.partitions.reconfigured_ahead.lock().insert(topic.id, image.index);
+            }
         }
     }
     true

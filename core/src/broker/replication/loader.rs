@@ -234,6 +234,13 @@ pub(super) fn create_in(
     directory: &LogDirectory,
     load: &Load,
 ) -> Option<Arc<Replica>> {
+    // The WAL may have had entries of a log that was removed without being loaded.
+    for any in &dirs.directories {
+        let mut replayed = any.replayed.lock();
+        if let Some(Replayed::UpTo(_)) = replayed.get(&load.partition) {
+            replayed.remove(&load.partition);
+        }
+    }
     let context = dirs.log_context(directory);
     let log = Log::create(&path(directory, load), load.partition.topic, load.settings.log, &context);
     new_replica(broker, load, log, directory).ok()

@@ -13,7 +13,7 @@ use parking_lot::{Mutex, RwLock};
 use super::{dormant::DormantReplicas, load_queue::LoadQueue};
 use crate::{
     broker::storage::log_directory::LogDirectory,
-    ids::{NodeId, PartitionId, TopicId},
+    ids::{LogIndex, NodeId, PartitionId, TopicId},
     metadata::image::Partition,
     partition::{
         first_records::FirstRecords, replica::Replica, traffic::TrafficCounts, work_queue::WorkQueue,
@@ -38,6 +38,9 @@ pub struct Partitions {
     pub(crate) fetch_updates: Arc<WorkQueue<Arc<Replica>>>,
     /// The time of the last Fetch response from each other broker.
     pub(super) fetch_responses: Mutex<BTreeMap<NodeId, Moment>>,
+    /// Topics whose settings an AlterPartition response has changed ahead of the reconciler, with the index of that image. The
+    /// reconciler may skip the image, and see no change if the configs were changed back.
+    pub(super) reconfigured_ahead: Mutex<BTreeMap<TopicId, LogIndex>>,
     pub(super) loads: LoadQueue,
     pub(super) are_logs_loaded: AtomicBool,
 }

@@ -23,7 +23,7 @@ use crate::{
             partition_dirs::{Disposal, PartitionDirs},
         },
     },
-    ids::{BrokerEpoch, NodeId, PartitionId, TopicId},
+    ids::{BrokerEpoch, LogIndex, NodeId, PartitionId, TopicId},
     log::wal::WalEntries,
     metadata::{
         Image,
@@ -137,6 +137,13 @@ impl Reconciler {
         {
             image.topics.values().for_each(|topic| self.reconfigure(topic));
         }
+        let is_reached = |_: &TopicId, index: &mut LogIndex| *index <= image.index;
+        let reached: Vec<_> =
+            self.broker.partitions.reconfigured_ahead.lock().extract_if(.., is_reached).collect();
+        reached
+            .iter()
+            .filter_map(|(topic, _)| image.topics.get(topic))
+            .for_each(|topic| self.reconfigure(topic));
         // Deletions first: a topic that was created again uses the directory names of the deleted one.
         for change in diff::topics(before, image) {
             if let TopicChange::Deleted(topic) = change {
