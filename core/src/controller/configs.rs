@@ -178,8 +178,8 @@ impl ConfigPlanner<'_> {
             let (index, node): (i32, _) =
                 partitions.find_map(|(index, partition)| Some((index, partition.elr.first()?)))?;
             Some(format!(
-                "{}-{index} cannot become synced while it has fewer in-sync replicas than {MIN_ISR}: broker {node} may have \
-                 lost unsynced records. Start that broker, or drain it",
+                "{}-{index} cannot become synced while it has fewer in-sync replicas than {MIN_ISR}: broker {node} may lack \
+                 unsynced records. Wait until it is in the ISR; if it is lost, drain it or lower {MIN_ISR}",
                 topic.name
             ))
         };

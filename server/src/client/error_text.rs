@@ -26,6 +26,9 @@ pub(crate) fn error_text(error: ErrorCode, subject: &str, message: Option<&str>)
             "{subject}: fewer in-sync replicas than min.insync.replicas: check that all brokers are running and have \
              free disk space; 'quorate doctor' names the cause"
         ),
+        ErrorCode::KAFKA_STORAGE_ERROR => {
+            format!("{subject}: the leader's disk is full or has failed; 'quorate doctor' names it")
+        }
         ErrorCode::REQUEST_TIMED_OUT => format!("{subject}: the request timed out"),
         ErrorCode::NOT_CONTROLLER if message.is_none() => {
             format!("{subject}: no active controller: check that a majority of the controllers is running")

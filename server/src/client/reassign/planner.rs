@@ -149,6 +149,11 @@ impl<'a> Planner<'a> {
         self.brokers.get(&node).is_some_and(|broker| broker.is_disk_full)
     }
 
+    /// Replicas on full brokers leave first: they drop out of the ISR, and a move that leaves only them cannot complete.
+    fn can_leave(&self, replicas: &[i32], from: i32) -> bool {
+        self.is_full(from) || !replicas.iter().any(|node| self.is_full(*node))
+    }
+
     /// Returns the best other broker for the replica on `from`.
     fn destination(&self, partition: &PartitionName, from: i32) -> Option<i32> {
         let replicas = self.replicas(partition);
@@ -167,7 +172,7 @@ impl<'a> Planner<'a> {
     /// Returns a move that spreads the partition better over the racks.
     fn move_to_other_rack(&self, partition: &PartitionName) -> Option<(i32, i32)> {
         let replicas = self.replicas(partition);
-        let ranked = replicas.iter().filter_map(|&node| {
+        let ranked = replicas.iter().filter(|node| self.can_leave(replicas, **node)).filter_map(|&node| {
             Some((self.in_rack(replicas, node, node), self.loads.get(&node)?.replicas, node))
         });
         let (neighbours, _, from) = ranked.max()?;
@@ -226,7 +231,9 @@ impl<'a> Planner<'a> {
     ) -> Option<&'a PartitionName> {
         let can_move = |partition: &&PartitionName| {
             let replicas = self.replicas(partition);
-            !replicas.contains(&to) && self.in_rack(replicas, from, to) <= self.in_rack(replicas, from, from)
+            !replicas.contains(&to)
+                && self.can_leave(replicas, from)
+                && self.in_rack(replicas, from, to) <= self.in_rack(replicas, from, from)
         };
         while let Some(candidate) = candidates.pop() {
             let Reverse(next) = candidate.next;

@@ -141,6 +141,18 @@ fn a_move_to_a_broker_that_has_become_full_gets_another_target() {
 }
 
 #[test]
+fn a_rebalance_keeps_the_only_replica_with_free_space() {
+    for racks in ["aaaa", "abbc"] {
+        let mut brokers = brokers(racks);
+        for node in [1, 2] {
+            brokers.get_mut(&node).unwrap().is_disk_full = true;
+        }
+        let loads = loads(&rebalance(&brokers, &striped(&["a"], 12, 3, 3)), 4);
+        assert!(loads[2] == 12 && loads[3] >= 8, "{racks}: {loads:?}");
+    }
+}
+
+#[test]
 fn a_plan_scales_to_100_000_partitions() {
     let names: Vec<String> = (0..25_000).map(|number| format!("small-{number}")).collect();
     let mut before = striped(&names.iter().map(String::as_str).collect::<Vec<_>>(), 2, 3, 3);

@@ -67,8 +67,8 @@ pub(super) fn print_imbalances(brokers: &Brokers, planned: &Assignments) {
     }
     if let Some((topic, fewest, most)) = most_uneven_topic(brokers, planned) {
         outputln!(
-            "topic '{topic}' is the most uneven, with {fewest} to {most} preferred leaders on a broker: racks and the brokers' \
-             totals come first"
+            "topic '{topic}' is the most uneven, with {fewest} to {most} preferred leaders on a broker: racks, full disks and \
+             the brokers' totals come first"
         );
     }
 }
