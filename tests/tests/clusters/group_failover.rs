@@ -1,4 +1,4 @@
-//! Members of both protocols continue without a rebalance after their coordinator was killed or stopped.
+//! Group members whose coordinator is killed, stopped or paused.
 #![expect(clippy::disallowed_methods, reason = "real processes run on real time")]
 
 use std::time::{Duration, Instant};
@@ -71,6 +71,16 @@ fn classic_member(cluster: &Cluster, session_timeout_ms: i32) -> HeartbeatReques
         .with_generation_id(sync.generation_id)
 }
 
+/// Returns a cluster, its coordinator, and a heartbeat that this has accepted.
+fn cluster_with_member() -> (Cluster, u32, HeartbeatRequest) {
+    let mut cluster = Cluster::start_with(3, &Backend::Raftrs, EXTRA);
+    cluster.wait_ready();
+    let node = coordinator(&cluster);
+    let heartbeat = classic_member(&cluster, 60_000);
+    assert_eq!(call(&cluster, &heartbeat, |response| response.error_code).error_code, 0);
+    (cluster, node, heartbeat)
+}
+
 #[test]
 fn a_killed_coordinator_causes_no_rebalance() {
     let mut cluster = Cluster::start_with(3, &Backend::Raftrs, EXTRA);
@@ -101,11 +111,7 @@ fn a_killed_coordinator_causes_no_rebalance() {
 
 #[test]
 fn a_stopping_coordinator_redirects_its_members_for_two_seconds() {
-    let mut cluster = Cluster::start_with(3, &Backend::Raftrs, EXTRA);
-    cluster.wait_ready();
-    let stopping = coordinator(&cluster);
-    let heartbeat = classic_member(&cluster, 60_000);
-    assert_eq!(call(&cluster, &heartbeat, |response| response.error_code).error_code, 0);
+    let (mut cluster, stopping, heartbeat) = cluster_with_member();
     let signalled = Instant::now();
     cluster.node(stopping).signal(Signal::TERM);
     let address = cluster.node(stopping).address();
@@ -124,11 +130,7 @@ fn a_stopping_coordinator_redirects_its_members_for_two_seconds() {
 
 #[test]
 fn a_stopping_coordinator_does_not_count_as_running_in_a_plan() {
-    let mut cluster = Cluster::start_with(3, &Backend::Raftrs, EXTRA);
-    cluster.wait_ready();
-    let stopping = coordinator(&cluster);
-    let heartbeat = classic_member(&cluster, 60_000);
-    assert_eq!(call(&cluster, &heartbeat, |response| response.error_code).error_code, 0);
+    let (mut cluster, stopping, _) = cluster_with_member();
     cluster.node(stopping).signal(Signal::TERM);
     wait_for("another coordinator", TIMEOUT, || (coordinator(&cluster) != stopping).then_some(()));
     let successor = coordinator(&cluster);
