@@ -16,8 +16,8 @@ use std::collections::BTreeSet;
 
 use quorate_consensus::runtime::Runtime;
 
-use self::planner::{Assignments, Brokers};
-use super::{cluster_client::ClusterClient, disks::full_directories};
+use self::planner::{Assignments, Brokers, MinIsrs, is_full};
+use super::{cluster_client::ClusterClient, disks::full_directories, table::list};
 use crate::cli::ReassignArgs;
 
 #[derive(Clone, Copy)]
@@ -39,19 +39,22 @@ pub(super) async fn run(goal: Goal<'_>, args: &ReassignArgs, runtime: Runtime) -
     let (original, targets) = cluster.retry(requests::assignments).await?;
     let mut brokers = cluster.retry(requests::brokers).await?;
     mark_full_brokers(&mut cluster, &mut brokers).await;
-    let redirected = planner::replace_full_targets(&brokers, &original, &targets);
+    let full: Vec<_> = brokers.keys().filter(|node| is_full(&brokers, **node)).collect();
+    let min_isrs = if full.is_empty() { MinIsrs::new() } else { cluster.retry(requests::min_isrs).await? };
+    let redirected = planner::replace_full_targets(&brokers, &min_isrs, &original, &targets);
     let planned = match goal {
         Goal::Drain(nodes) => {
             check_known(&mut cluster, nodes, &brokers, [&original, &targets]).await?;
-            planner::drain(&brokers, &redirected, nodes)?
+            planner::drain(&brokers, &min_isrs, &redirected, nodes)?
         }
-        Goal::Rebalance => planner::rebalance(&brokers, &redirected),
+        Goal::Rebalance => planner::rebalance(&brokers, &min_isrs, &redirected),
     };
     let moves = moves(&original, &targets, &planned);
     report::print_plan(&moves, &report::loads_table(&brokers, &original, &planned));
     if let Goal::Rebalance = goal {
         report::print_imbalances(&brokers, &planned);
     }
+    report::print_lack_of_space(&brokers, &min_isrs, &planned);
     if args.dry_run {
         return Ok(());
     }
@@ -75,8 +78,9 @@ pub(super) async fn run(goal: Goal<'_>, args: &ReassignArgs, runtime: Runtime) -
             displaced.retain(|(topic, index)| moved.contains(&(topic.as_str(), *index)));
         }
         // The controller would take these leaderships back.
-        let is_full = |node: &i32| brokers.get(node).is_some_and(|broker| broker.is_disk_full);
-        displaced.retain(|partition| !planned.get(partition).and_then(|to| to.first()).is_some_and(is_full));
+        displaced.retain(|partition| {
+            !planned.get(partition).and_then(|to| to.first()).is_some_and(|node| full.contains(&node))
+        });
         requests::elect_preferred_leaders(&mut cluster, &displaced).await?;
         verify(goal, &moves, &cluster.retry(requests::assignments).await?.0)
     };
@@ -94,7 +98,11 @@ pub(super) async fn run(goal: Goal<'_>, args: &ReassignArgs, runtime: Runtime) -
                 outputln!("broker {node} has no replicas{next}");
             }
         }
-        Goal::Rebalance => outputln!("the rebalance is complete"),
+        Goal::Rebalance if full.is_empty() => outputln!("the rebalance is complete"),
+        Goal::Rebalance => outputln!(
+            "the rebalance is complete, but broker {} may still be full: check with 'quorate doctor'",
+            list(full)
+        ),
     }
     Ok(())
 }

@@ -21,18 +21,35 @@ pub(super) struct Broker {
     pub(super) is_disk_full: bool,
 }
 
-/// Returns the `targets` of the reassignments in progress, with other brokers for the new replicas on full ones where possible.
+/// `min.insync.replicas` by topic. It matters only if a broker is full.
+pub(super) type MinIsrs = BTreeMap<String, usize>;
+
+/// Returns whether fewer than `min.insync.replicas` of the replicas are on brokers with free space. The others drop out of the
+/// ISR: then producers with `acks=all` are rejected, and a move to these replicas does not complete.
+pub(super) fn lacks_space(brokers: &Brokers, min_isrs: &MinIsrs, topic: &str, replicas: &[i32]) -> bool {
+    let full = replicas.iter().filter(|node| is_full(brokers, **node)).count();
+    full > 0 && replicas.len() - full < min_isrs.get(topic).copied().unwrap_or(1)
+}
+
+pub(super) fn is_full(brokers: &Brokers, node: i32) -> bool {
+    brokers.get(&node).is_some_and(|broker| broker.is_disk_full)
+}
+
+/// Returns the `targets` of the reassignments in progress. Where possible, other brokers replace the full ones that they wait for.
 pub(super) fn replace_full_targets(
     brokers: &Brokers,
+    min_isrs: &MinIsrs,
     original: &Assignments,
     targets: &Assignments,
 ) -> Assignments {
-    let mut planner = Planner::new(brokers, targets);
+    let mut planner = Planner::new(brokers, min_isrs, targets);
     for (partition, replicas) in targets {
-        let is_new = |node: &i32| original.get(partition).is_some_and(|before| !before.contains(node));
-        for node in replicas.iter().copied().filter(is_new) {
-            if planner.is_full(node)
-                && let Some(to) = planner.destination(partition, node).filter(|to| !planner.is_full(*to))
+        let Some(before) = original.get(partition).filter(|before| *before != replicas) else { continue };
+        let (kept, added): (Vec<i32>, Vec<i32>) = replicas.iter().partition(|node| before.contains(node));
+        for node in added.into_iter().chain(kept).filter(|node| is_full(brokers, *node)) {
+            if (!before.contains(&node)
+                || lacks_space(brokers, min_isrs, &partition.0, planner.replicas(partition)))
+                && let Some(to) = planner.destination(partition, node).filter(|to| !is_full(brokers, *to))
             {
                 planner.shift(partition, node, to);
             }
@@ -45,8 +62,13 @@ pub(super) fn replace_full_targets(
 ///
 /// # Errors
 /// The message for the user if too few other brokers are running.
-pub(super) fn drain(brokers: &Brokers, current: &Assignments, nodes: &[i32]) -> Result<Assignments, String> {
-    let mut planner = Planner::new(brokers, current);
+pub(super) fn drain(
+    brokers: &Brokers,
+    min_isrs: &MinIsrs,
+    current: &Assignments,
+    nodes: &[i32],
+) -> Result<Assignments, String> {
+    let mut planner = Planner::new(brokers, min_isrs, current);
     planner.loads.retain(|node, _| !nodes.contains(node));
     let replicas =
         current.iter().flat_map(|(partition, replicas)| replicas.iter().map(move |node| (partition, *node)));
@@ -64,8 +86,8 @@ pub(super) fn drain(brokers: &Brokers, current: &Assignments, nodes: &[i32]) -> 
 }
 
 /// Evens out the running brokers. Replicas on other brokers stay.
-pub(super) fn rebalance(brokers: &Brokers, current: &Assignments) -> Assignments {
-    let mut planner = Planner::new(brokers, current);
+pub(super) fn rebalance(brokers: &Brokers, min_isrs: &MinIsrs, current: &Assignments) -> Assignments {
+    let mut planner = Planner::new(brokers, min_isrs, current);
     for partition in current.keys() {
         while let Some((from, to)) = planner.move_to_other_rack(partition) {
             planner.shift(partition, from, to);
@@ -80,6 +102,7 @@ type PartitionName = (String, i32);
 
 struct Planner<'a> {
     brokers: &'a Brokers,
+    min_isrs: &'a MinIsrs,
     planned: Assignments,
     /// The planned replicas of each running broker.
     loads: BTreeMap<i32, Load<'a>>,
@@ -107,10 +130,10 @@ impl Load<'_> {
 }
 
 impl<'a> Planner<'a> {
-    fn new(brokers: &'a Brokers, current: &'a Assignments) -> Self {
+    fn new(brokers: &'a Brokers, min_isrs: &'a MinIsrs, current: &'a Assignments) -> Self {
         let running = brokers.iter().filter(|(_, broker)| broker.is_running);
         let loads = running.map(|(node, _)| (*node, Load::default())).collect();
-        let mut planner = Self { brokers, planned: current.clone(), loads };
+        let mut planner = Self { brokers, min_isrs, planned: current.clone(), loads };
         for (partition, replicas) in current {
             replicas.iter().for_each(|node| planner.count(partition, *node));
         }
@@ -145,13 +168,10 @@ impl<'a> Planner<'a> {
         replicas.iter().filter(|other| **other != from && rack(**other) == rack(node)).count()
     }
 
-    fn is_full(&self, node: i32) -> bool {
-        self.brokers.get(&node).is_some_and(|broker| broker.is_disk_full)
-    }
-
-    /// Replicas on full brokers leave first: they drop out of the ISR, and a move that leaves only them cannot complete.
-    fn can_leave(&self, replicas: &[i32], from: i32) -> bool {
-        self.is_full(from) || !replicas.iter().any(|node| self.is_full(*node))
+    /// A replica with free space stays if the move would wait for the full ones.
+    fn can_leave(&self, partition: &PartitionName, from: i32) -> bool {
+        is_full(self.brokers, from)
+            || !lacks_space(self.brokers, self.min_isrs, &partition.0, self.replicas(partition))
     }
 
     /// Returns the best other broker for the replica on `from`.
@@ -160,7 +180,7 @@ impl<'a> Planner<'a> {
         let free = self.loads.iter().filter(|(node, _)| !replicas.contains(node));
         let best = free.min_by_key(|(node, load)| {
             (
-                self.is_full(**node),
+                is_full(self.brokers, **node),
                 self.in_rack(replicas, from, **node),
                 load.replicas,
                 load.of_topic(&partition.0),
@@ -172,12 +192,12 @@ impl<'a> Planner<'a> {
     /// Returns a move that spreads the partition better over the racks.
     fn move_to_other_rack(&self, partition: &PartitionName) -> Option<(i32, i32)> {
         let replicas = self.replicas(partition);
-        let ranked = replicas.iter().filter(|node| self.can_leave(replicas, **node)).filter_map(|&node| {
+        let ranked = replicas.iter().filter(|node| self.can_leave(partition, **node)).filter_map(|&node| {
             Some((self.in_rack(replicas, node, node), self.loads.get(&node)?.replicas, node))
         });
         let (neighbours, _, from) = ranked.max()?;
         let to = self.destination(partition, from)?;
-        (!self.is_full(to) && self.in_rack(replicas, from, to) < neighbours).then_some((from, to))
+        (!is_full(self.brokers, to) && self.in_rack(replicas, from, to) < neighbours).then_some((from, to))
     }
 
     /// Moves replicas between the brokers that differ most, until racks prevent it. Returns whether it has moved any.
@@ -203,7 +223,9 @@ impl<'a> Planner<'a> {
                 .map(move |(to, fewer)| (more.replicas.saturating_sub(fewer.replicas), (*from, *to)))
         });
         pairs
-            .filter(|(difference, pair)| *difference > 1 && !self.is_full(pair.1) && !blocked.contains(pair))
+            .filter(|(difference, pair)| {
+                *difference > 1 && !is_full(self.brokers, pair.1) && !blocked.contains(pair)
+            })
             .max()
             .map(|(_, pair)| pair)
     }
@@ -232,7 +254,7 @@ impl<'a> Planner<'a> {
         let can_move = |partition: &&PartitionName| {
             let replicas = self.replicas(partition);
             !replicas.contains(&to)
-                && self.can_leave(replicas, from)
+                && self.can_leave(partition, from)
                 && self.in_rack(replicas, from, to) <= self.in_rack(replicas, from, from)
         };
         while let Some(candidate) = candidates.pop() {

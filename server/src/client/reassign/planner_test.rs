@@ -11,6 +11,23 @@ fn brokers(racks: &str) -> Brokers {
         .collect()
 }
 
+fn min_isrs() -> MinIsrs {
+    [("a".to_owned(), 2)].into()
+}
+
+fn rebalance(brokers: &Brokers, current: &Assignments) -> Assignments {
+    super::rebalance(brokers, &min_isrs(), current)
+}
+
+fn drain(brokers: &Brokers, current: &Assignments, nodes: &[i32]) -> Result<Assignments, String> {
+    super::drain(brokers, &min_isrs(), current, nodes)
+}
+
+fn with_full(mut brokers: Brokers, full: &[i32]) -> Brokers {
+    brokers.iter_mut().for_each(|(node, broker)| broker.is_disk_full = full.contains(node));
+    brokers
+}
+
 /// Topics with `partitions` each, striped over the brokers 1 to `nodes`.
 fn striped(topics: &[&str], partitions: i32, factor: i32, nodes: i32) -> Assignments {
     let replicas = |index: i32| (0..factor).map(|replica| (index + replica) % nodes + 1).collect();
@@ -117,8 +134,7 @@ fn brokers_that_are_drained_together_get_no_replicas() {
 
 #[test]
 fn a_full_broker_gets_replicas_only_if_a_drain_has_no_other() {
-    let mut brokers = brokers("aaaa");
-    brokers.get_mut(&3).unwrap().is_disk_full = true;
+    let brokers = with_full(brokers("aaaa"), &[3]);
     let before = striped(&["a"], 6, 1, 2);
     assert_eq!(loads(&rebalance(&brokers, &before), 4), [2, 2, 0, 2]);
     assert_eq!(loads(&drain(&brokers, &before, &[2]).unwrap(), 4), [3, 0, 0, 3]);
@@ -131,22 +147,31 @@ fn a_full_broker_gets_replicas_only_if_a_drain_has_no_other() {
 }
 
 #[test]
-fn a_move_to_a_broker_that_has_become_full_gets_another_target() {
-    let mut brokers = brokers("aaaa");
-    let on = |replicas: [i32; 2]| Assignments::from([(("a".to_owned(), 0), replicas.to_vec())]);
-    assert_eq!(replace_full_targets(&brokers, &on([2, 4]), &on([2, 3])), on([2, 3]));
-    brokers.get_mut(&3).unwrap().is_disk_full = true;
-    assert_eq!(replace_full_targets(&brokers, &on([2, 4]), &on([2, 3])), on([2, 1]));
-    assert_eq!(replace_full_targets(&brokers, &on([3, 4]), &on([3, 2])), on([3, 2]), "it has that replica");
+fn a_move_that_waits_for_a_full_broker_gets_another_target() {
+    let replaced = |full: &[i32], from: [i32; 3], to: [i32; 3]| {
+        let [from, to] =
+            [from, to].map(|replicas| Assignments::from([(("a".to_owned(), 0), replicas.to_vec())]));
+        let replaced = replace_full_targets(&with_full(brokers("aaaa"), full), &min_isrs(), &from, &to);
+        replaced.into_values().next().unwrap()
+    };
+    assert_eq!(replaced(&[], [1, 2, 3], [1, 2, 4]), [1, 2, 4]);
+    assert_eq!(replaced(&[4], [1, 2, 3], [1, 2, 4]), [1, 2, 3]);
+    assert_eq!(replaced(&[1], [1, 2, 3], [1, 2, 4]), [1, 2, 4], "two replicas have space");
+    assert_eq!(replaced(&[1, 2], [1, 2, 3], [1, 2, 4]), [3, 2, 4]);
+    assert_eq!(replaced(&[1, 2], [1, 2, 3], [1, 2, 3]), [1, 2, 3], "it is not moving");
+}
+
+#[test]
+fn one_full_broker_does_not_keep_the_others_uneven() {
+    let after = rebalance(&with_full(brokers("abbc"), &[1]), &striped(&["a"], 12, 3, 3));
+    assert!(has_distinct_racks(&brokers("abbc"), &after));
+    assert_eq!(loads(&after, 4), [12, 6, 6, 12]);
 }
 
 #[test]
 fn a_rebalance_keeps_the_only_replica_with_free_space() {
     for racks in ["aaaa", "abbc"] {
-        let mut brokers = brokers(racks);
-        for node in [1, 2] {
-            brokers.get_mut(&node).unwrap().is_disk_full = true;
-        }
+        let brokers = with_full(brokers(racks), &[1, 2]);
         let loads = loads(&rebalance(&brokers, &striped(&["a"], 12, 3, 3)), 4);
         assert!(loads[2] == 12 && loads[3] >= 8, "{racks}: {loads:?}");
     }

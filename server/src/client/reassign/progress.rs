@@ -63,7 +63,7 @@ async fn progress(cluster: &mut ClusterClient) -> Result<Option<String>, Attempt
     let targets = ongoing.iter().flat_map(|one| &one.to).filter(|node| running.contains(node));
     if let Some((_, directory)) = full_directories(cluster, targets.copied().collect()).await.pop_first() {
         progress += &format!(
-            "; {directory} is full: {FREE_SPACE}; or repeat the command, which chooses other new replicas if it can"
+            "; {directory} is full: {FREE_SPACE}; or repeat the command, which chooses other replicas if it can"
         );
     }
     Ok(Some(progress))

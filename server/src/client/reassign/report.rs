@@ -4,10 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     Move,
-    planner::{Assignments, Brokers},
+    planner::{Assignments, Brokers, MinIsrs, lacks_space},
 };
 use crate::{
-    client::table::{list, table},
+    client::{
+        disks::FREE_SPACE,
+        table::{list, table},
+    },
     plural::plural,
 };
 
@@ -69,6 +72,20 @@ pub(super) fn print_imbalances(brokers: &Brokers, planned: &Assignments) {
         outputln!(
             "topic '{topic}' is the most uneven, with {fewest} to {most} preferred leaders on a broker: racks, full disks and \
              the brokers' totals come first"
+        );
+    }
+}
+
+/// Prints the partitions that stay without enough replicas on brokers with free space.
+pub(super) fn print_lack_of_space(brokers: &Brokers, min_isrs: &MinIsrs, planned: &Assignments) {
+    let mut lacking =
+        planned.iter().filter(|((topic, _), replicas)| lacks_space(brokers, min_isrs, topic, replicas));
+    if let Some(((topic, index), _)) = lacking.next() {
+        outputln!(
+            "the plan leaves {} with too many replicas on full brokers for min.insync.replicas, first {topic}-{index}: producers \
+             with acks=all are rejected until those brokers have space. If the moves do not free enough, {FREE_SPACE}; or run \
+             'quorate broker drain' for a full broker",
+            plural(lacking.count() + 1, "partition")
         );
     }
 }

@@ -1,14 +1,18 @@
 //! The requests that read and change replica assignments.
 
+use std::collections::BTreeMap;
+
 use quorate_core::{
     handler::TAG_SHUTTING_DOWN,
+    metadata::configs::resource_type::TOPIC,
     protocol::{
         bodies::{
-            AlterPartitionReassignmentsRequest, BrokerId, DescribeClusterRequest, ElectLeadersRequest,
-            ListPartitionReassignmentsRequest,
+            AlterPartitionReassignmentsRequest, BrokerId, DescribeClusterRequest, DescribeConfigsRequest,
+            ElectLeadersRequest, ListPartitionReassignmentsRequest,
             alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
+            describe_configs_request::DescribeConfigsResource,
             elect_leaders_request::TopicPartitions,
-            topic_name,
+            text, topic_name,
         },
         errors::ErrorCode,
     },
@@ -16,7 +20,7 @@ use quorate_core::{
 
 use super::{
     Move,
-    planner::{Assignments, Broker, Brokers},
+    planner::{Assignments, Broker, Brokers, MinIsrs},
     report,
 };
 use crate::client::{
@@ -26,6 +30,8 @@ use crate::client::{
 
 /// Limits the time that the controller needs for a request.
 const PARTITIONS_PER_REQUEST: usize = 1000;
+
+const TOPICS_PER_REQUEST: usize = 100;
 
 /// Classifies an error code. A topic that was deleted in the meantime needs no change.
 pub(super) fn check(code: i16, subject: &str, message: Option<&str>) -> Result<(), AttemptError> {
@@ -64,6 +70,34 @@ pub(crate) async fn running_brokers(cluster: &mut ClusterClient) -> Result<Vec<i
 pub(crate) async fn stopped_brokers(cluster: &mut ClusterClient) -> Result<Vec<String>, AttemptError> {
     let (_, targets) = assignments(cluster).await?;
     Ok(report::stopped_brokers(&brokers(cluster).await?, &targets))
+}
+
+/// Returns the values of some configs of all topics.
+pub(super) async fn topic_configs(
+    cluster: &mut ClusterClient,
+    keys: &[String],
+) -> Result<BTreeMap<String, Vec<String>>, AttemptError> {
+    let mut values = BTreeMap::new();
+    for topics in cluster.topics(None, false).await?.chunks(TOPICS_PER_REQUEST) {
+        let resources = topics.iter().map(|topic| {
+            DescribeConfigsResource::default()
+                .with_resource_type(TOPIC)
+                .with_resource_name(text(topic.name.clone()))
+                .with_configuration_keys(Some(keys.iter().cloned().map(text).collect()))
+        });
+        let request = DescribeConfigsRequest::default().with_resources(resources.collect());
+        for result in cluster.send(&request).await?.results {
+            check(result.error_code, "the topic configs", result.error_message.as_deref())?;
+            let set = result.configs.iter().filter_map(|config| Some(config.value.as_ref()?.to_string()));
+            values.insert(result.resource_name.to_string(), set.collect());
+        }
+    }
+    Ok(values)
+}
+
+pub(super) async fn min_isrs(cluster: &mut ClusterClient) -> Result<MinIsrs, AttemptError> {
+    let values = topic_configs(cluster, &["min.insync.replicas".to_owned()]).await?.into_iter();
+    Ok(values.filter_map(|(topic, values)| Some((topic, values.first()?.parse().ok()?))).collect())
 }
 
 /// Returns the reassignments in progress.

@@ -6,8 +6,7 @@ use quorate_core::{
         configs::resource_type::{BROKER, TOPIC},
     },
     protocol::bodies::{
-        DescribeConfigsRequest, IncrementalAlterConfigsRequest,
-        describe_configs_request::DescribeConfigsResource,
+        IncrementalAlterConfigsRequest,
         incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
         text,
     },
@@ -16,7 +15,7 @@ use quorate_core::{
 use super::{
     Move,
     planner::Brokers,
-    requests::{by_topic, check},
+    requests::{by_topic, check, topic_configs},
 };
 use crate::client::cluster_client::{AttemptError, ClusterClient};
 
@@ -50,25 +49,9 @@ pub(super) async fn remove(cluster: &mut ClusterClient, brokers: &Brokers) -> Re
 }
 
 pub(super) async fn throttled_topics(cluster: &mut ClusterClient) -> Result<Vec<String>, AttemptError> {
-    let keys = SIDES.map(|side| text(config_name(side, "replicas")));
-    let mut throttled = Vec::new();
-    for topics in cluster.topics(None, false).await?.chunks(RESOURCES_PER_REQUEST) {
-        let resources = topics.iter().map(|topic| {
-            DescribeConfigsResource::default()
-                .with_resource_type(TOPIC)
-                .with_resource_name(text(topic.name.clone()))
-                .with_configuration_keys(Some(keys.to_vec()))
-        });
-        let request = DescribeConfigsRequest::default().with_resources(resources.collect());
-        for result in cluster.send(&request).await?.results {
-            check(result.error_code, "the throttle", result.error_message.as_deref())?;
-            if result.configs.iter().any(|config| config.value.as_ref().is_some_and(|list| !list.is_empty()))
-            {
-                throttled.push(result.resource_name.to_string());
-            }
-        }
-    }
-    Ok(throttled)
+    let mut lists = topic_configs(cluster, &SIDES.map(|side| config_name(side, "replicas"))).await?;
+    lists.retain(|_, lists| lists.iter().any(|list| !list.is_empty()));
+    Ok(lists.into_keys().collect())
 }
 
 fn rates(brokers: &Brokers, bytes_per_second: Option<i64>) -> impl Iterator<Item = AlterConfigsResource> {
