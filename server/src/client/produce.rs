@@ -203,11 +203,9 @@ impl Producer {
         let batch = Bytes::from(batch.build().map_err(|error| error.to_string())?);
         let (name, acks) = (self.topic.clone(), self.acks);
         let mut is_in_doubt = false;
-        let appended = self.cluster.retry(async |cluster| {
-            let attempt = append(cluster, &name, partition, acks, &batch).await;
-            is_in_doubt |= matches!(attempt, Err(AttemptError::Retriable(_)));
-            attempt
-        });
+        let appended = self
+            .cluster
+            .retry(async |cluster| append(cluster, &name, partition, acks, &batch, &mut is_in_doubt).await);
         let appended = match appended.await {
             Err(problem) if is_in_doubt => {
                 return Err(format!("{problem}; unacknowledged records may have been written"));
@@ -237,13 +235,14 @@ impl Producer {
     }
 }
 
-/// Sends one batch to the partition's leader.
+/// Sends one batch to the partition's leader. Sets `is_in_doubt` if the leader may have appended it despite an error.
 async fn append(
     cluster: &mut ClusterClient,
     name: &str,
     partition: i32,
     acks: i16,
     batch: &Bytes,
+    is_in_doubt: &mut bool,
 ) -> Result<Appended, AttemptError> {
     let topic = cluster.topic(name, false).await?;
     let subject = format!("partition {partition} of topic '{name}'");
@@ -261,7 +260,7 @@ async fn append(
         partitions: partitions.into_iter().collect(),
     };
     let response = leader.produce(&request, REQUEST_TIMEOUT).await;
-    let response = cluster.check_result(&leader, response)?;
+    let response = cluster.check_result(&leader, response).inspect_err(|_| *is_in_doubt = true)?;
     let produced = response
         .partitions
         .first()
@@ -273,6 +272,11 @@ async fn append(
         error @ (ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE) => {
             Ok(Appended::TooLarge(error_text(error, &subject, message)))
         }
-        error => Err(AttemptError::new(error, &subject, message)),
+        error => {
+            let failed = AttemptError::new(error, &subject, message);
+            *is_in_doubt |=
+                matches!(failed, AttemptError::Retriable(_)) && error != ErrorCode::NOT_ENOUGH_REPLICAS;
+            Err(failed)
+        }
     }
 }
