@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::{
-    ids::{LogIndex, NodeId},
+    ids::NodeId,
     log::{CompactionConfig, LogConfig},
     metadata::{
         Image,
@@ -22,8 +22,6 @@ use super::leader::LeaderLimits;
 /// Settings of a topic, shared by its replicas and replaced as a whole.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Settings {
-    /// Index of the image that they are from. Older settings never replace newer ones.
-    pub image: LogIndex,
     /// Selects the ack end offset.
     pub durability: DurabilityLevel,
     pub log: LogConfig,
@@ -46,7 +44,6 @@ impl Default for Settings {
     /// Kafka's defaults, except for the durability.
     fn default() -> Self {
         Self {
-            image: LogIndex(0),
             durability: DurabilityLevel::Synced,
             log: LogConfig::default(),
             leader: LeaderLimits { min_isr: 1, lag_max: Duration::from_secs(30) },
@@ -70,7 +67,6 @@ impl Settings {
         let policy = texts.topic("cleanup.policy").unwrap_or_default();
         let has_policy = |name: &str| policy.split(',').any(|part| part.trim() == name);
         Self {
-            image: image.index,
             durability: settings::durability(image, topic),
             log: texts.log(default.log, has_policy("delete"), has_policy("compact")),
             leader: LeaderLimits {

@@ -11,7 +11,6 @@ use crate::{
     partition::{
         isr::{AlterPartition, AlterPartitionResult, FollowUp},
         replica::Replica,
-        settings::Settings,
     },
     protocol::{
         bodies::{
@@ -101,7 +100,7 @@ async fn send_request(broker: &Arc<Broker>, pending: &[Arc<Replica>]) -> Vec<Arc
     let deadline = broker.runtime.clock.now().plus(REQUEST_TIMEOUT);
     let mut results = match broker.send_to_controller(&request, deadline).await {
         Ok((response, index)) => {
-            if catch_up(broker, index, deadline, pending).await {
+            if catch_up(broker, index, deadline).await {
                 results(response)
             } else {
                 BTreeMap::new()
@@ -130,32 +129,15 @@ async fn send_request(broker: &Arc<Broker>, pending: &[Arc<Replica>]) -> Vec<Arc
     failed
 }
 
-/// Applies the topic configs that were in effect when the controller made the change, because its response may arrive
-/// before an earlier change of `min.insync.replicas`. That minimum decides whether a replica that leaves the ISR
-/// stays eligible. With an older, lower minimum the leader could advance the high watermark past a replica that can
-/// still be elected. False if this node's image does not reach `index` in time; the result counts as unknown then.
-async fn catch_up(
-    broker: &Broker,
-    index: Option<LogIndex>,
-    deadline: Moment,
-    replicas: &[Arc<Replica>],
-) -> bool {
+/// Waits until the replicas have the topic configs that were in effect when the controller made the change, because its
+/// response may arrive before an earlier change of `min.insync.replicas`. That minimum decides whether a replica that leaves the
+/// ISR stays eligible. With an older, lower minimum the leader could advance the high watermark past a replica that can
+/// still be elected. False if the reconciler does not reach `index` in time; the result counts as unknown then.
+async fn catch_up(broker: &Broker, index: Option<LogIndex>, deadline: Moment) -> bool {
     let Some(index) = index else { return true };
-    let Ok(image) = broker.image_at(index, deadline).await else { return false };
-    let mut settings = BTreeMap::new();
-    for replica in replicas {
-        if let Some(topic) = image.topics.get(&replica.partition.topic)
-            && let Some(partition) = topic.partition(replica.partition.index)
-        {
-            let of_topic = || Arc::new(Settings::of(&image, topic, broker.node(), &broker.config.file));
-            let (before, after) = (replica.settings(), settings.entry(topic.id).or_insert_with(of_topic));
-            replica.reconfigure(after.clone(), partition.partition_epoch);
-            if **after != (Settings { image: after.image, ..*before }) {
-                broker.partitions.reconfigured_ahead.lock().insert(topic.id, image.index);
-            }
-        }
-    }
-    true
+    let (clock, mut reconciled) = (&broker.runtime.clock, broker.partitions.reconciled.subscribe());
+    let reached = reconciled.wait_for(|reconciled| *reconciled >= index);
+    clock.timeout(deadline.since(clock.now()), reached).await.is_ok_and(|reached| reached.is_ok())
 }
 
 fn log_result(node: NodeId, replica: &Replica, change: &AlterPartition, result: &AlterPartitionResult) {

@@ -18,7 +18,7 @@ use crate::{
     partition::{
         first_records::FirstRecords, replica::Replica, traffic::TrafficCounts, work_queue::WorkQueue,
     },
-    runtime::Moment,
+    runtime::{Moment, watch},
 };
 
 /// The replicas of a node by partition, and the queues of their tasks.
@@ -38,9 +38,8 @@ pub struct Partitions {
     pub(crate) fetch_updates: Arc<WorkQueue<Arc<Replica>>>,
     /// The time of the last Fetch response from each other broker.
     pub(super) fetch_responses: Mutex<BTreeMap<NodeId, Moment>>,
-    /// Topics whose settings an AlterPartition response has changed ahead of the reconciler, with the index of that image. The
-    /// reconciler may skip the image, and see no change if the configs were changed back.
-    pub(super) reconfigured_ahead: Mutex<BTreeMap<TopicId, LogIndex>>,
+    /// The index of the last image that the reconciler has applied to the replicas.
+    pub(super) reconciled: watch::Sender<LogIndex>,
     pub(super) loads: LoadQueue,
     pub(super) are_logs_loaded: AtomicBool,
 }

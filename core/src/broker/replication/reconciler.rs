@@ -23,7 +23,7 @@ use crate::{
             partition_dirs::{Disposal, PartitionDirs},
         },
     },
-    ids::{BrokerEpoch, LogIndex, NodeId, PartitionId, TopicId},
+    ids::{BrokerEpoch, NodeId, PartitionId, TopicId},
     log::wal::WalEntries,
     metadata::{
         Image,
@@ -114,6 +114,7 @@ impl Reconciler {
         if !Arc::ptr_eq(&before, image) {
             self.broker.partitions.dormant.lock().set_image(image, &self.loader.dirs);
             self.apply_changes(&before, image);
+            self.broker.partitions.reconciled.send_replace(image.index);
         }
         if is_first {
             // These were deleted or reassigned while this node was down: the image contains the registration of this
@@ -137,13 +138,6 @@ impl Reconciler {
         {
             image.topics.values().for_each(|topic| self.reconfigure(topic));
         }
-        let is_reached = |_: &TopicId, index: &mut LogIndex| *index <= image.index;
-        let reached: Vec<_> =
-            self.broker.partitions.reconfigured_ahead.lock().extract_if(.., is_reached).collect();
-        reached
-            .iter()
-            .filter_map(|(topic, _)| image.topics.get(topic))
-            .for_each(|topic| self.reconfigure(topic));
         // Deletions first: a topic that was created again uses the directory names of the deleted one.
         for change in diff::topics(before, image) {
             if let TopicChange::Deleted(topic) = change {

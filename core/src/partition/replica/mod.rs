@@ -310,16 +310,13 @@ impl Replica {
         self.advance_and_notify(guard, self.clock.now());
     }
 
-    /// Applies settings, unless the current ones are from a newer image. `epoch` is the partition epoch in their image.
+    /// Applies settings. `epoch` is the partition epoch in their image.
     ///
     /// The high watermark waits until the leader knows the ISR of that epoch. An older, larger ISR could satisfy a lowered
     /// `min.insync.replicas` while the current one does not, and the high watermark would pass a replica in the ELR.
     pub fn reconfigure(self: &Arc<Self>, settings: impl Into<Arc<Settings>>, epoch: PartitionEpoch) {
         let settings: Arc<Settings> = settings.into();
         let mut guard = self.state.lock();
-        if settings.image < self.settings.load().image {
-            return;
-        }
         if settings.unclean_election && !self.settings.load().unclean_election {
             guard.damage_recovery.retry_withdrawal();
         }

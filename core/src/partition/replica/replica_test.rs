@@ -4,7 +4,7 @@ use futures_util::FutureExt as _;
 use smallvec::smallvec;
 
 use crate::{
-    ids::{LogIndex, PartitionEpoch, ProducerId, TopicId},
+    ids::{PartitionEpoch, ProducerId, TopicId},
     log::{FileCache, LogContext, PageCache, RecoveryOptions, SyncScope},
     metadata::image::DurabilityLevel,
     partition::{last_request::LastRequest, leader::LeaderLimits},
@@ -314,21 +314,6 @@ async fn only_the_leader_of_the_requested_epoch_serves() {
     bench.apply_state();
     assert_eq!(request_in_epoch(bench.at(NODES[0]), 1), Err(ErrorCode::FENCED_LEADER_EPOCH));
     assert!(bench.at(NODES[0]).append_as_leader(&batch("late"), Acks::Leader).is_err());
-}
-
-#[tokio::test(start_paused = true)]
-async fn settings_of_an_older_image_are_ignored() {
-    let bench = Bench::new(DurabilityLevel::Synced);
-    let with = |image: u64, min_isr: usize| {
-        let leader = LeaderLimits { min_isr, ..bench.settings.leader };
-        Settings { image: LogIndex(image), leader, ..bench.settings }
-    };
-    let replica = &bench.replicas[0];
-    replica.reconfigure(with(12, 3), bench.state.partition_epoch);
-    replica.reconfigure(with(10, 1), bench.state.partition_epoch);
-    assert_eq!(replica.settings().leader.min_isr, 3);
-    replica.reconfigure(with(13, 1), bench.state.partition_epoch);
-    assert_eq!(replica.settings().leader.min_isr, 1);
 }
 
 #[tokio::test(start_paused = true)]
