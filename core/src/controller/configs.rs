@@ -13,8 +13,7 @@ use crate::{
             resource_type::{BROKER, CLIENT_METRICS, GROUP, TOPIC},
             topic_key, topic_setting,
         },
-        image::{DurabilityLevel, Topic},
-        settings::{self, MIN_ISR, cluster_durability, cluster_durability_with, own_durability},
+        settings::{MIN_ISR, cluster_durability, cluster_durability_with},
         version::{self, MetadataVersion},
     },
     protocol::errors::ErrorCode,
@@ -158,44 +157,9 @@ impl ConfigPlanner<'_> {
             ConfigTarget::Broker(_) => flush_conflict(&configs, durability),
             ConfigTarget::ClientMetrics(_) => None,
         };
-        match problem.or_else(|| self.unsynced_eligible_replica(target, &configs)) {
+        match problem {
             Some(reason) => Err(RequestError::new(ErrorCode::INVALID_CONFIG, reason)),
             None => Ok(()),
-        }
-    }
-
-    /// Returns the reason if the configs make a topic `synced` that has a replica in the ELR. Its broker may have lost its page
-    /// cache, which a registration counts as a loss only for `replicated` topics.
-    fn unsynced_eligible_replica(self, target: &ConfigTarget, configs: &Configs) -> Option<String> {
-        let image = self.image;
-        let check = |topic: &Topic, after: DurabilityLevel| {
-            if (settings::durability(image, topic), after)
-                != (DurabilityLevel::Replicated, DurabilityLevel::Synced)
-            {
-                return None;
-            }
-            let mut partitions = (0..).zip(&topic.partitions);
-            let (index, node): (i32, _) =
-                partitions.find_map(|(index, partition)| Some((index, partition.elr.first()?)))?;
-            Some(format!(
-                "{}-{index} cannot become synced while it has fewer in-sync replicas than {MIN_ISR}: broker {node} may lack \
-                 unsynced records. Wait until it is in the ISR; if it is lost, drain it or lower {MIN_ISR}",
-                topic.name
-            ))
-        };
-        match target {
-            ConfigTarget::Topic(id) => {
-                let after = own_durability(configs).unwrap_or_else(|| cluster_durability(image));
-                check(image.topics.get(&TopicId((*id).into()))?, after)
-            }
-            ConfigTarget::Cluster(_) => {
-                let default = cluster_durability_with(image, configs);
-                image
-                    .topics
-                    .values()
-                    .find_map(|topic| check(topic, own_durability(&topic.configs).unwrap_or(default)))
-            }
-            _ => None,
         }
     }
 

@@ -49,24 +49,6 @@ fn metadata() -> TestMetadata {
 }
 
 #[test]
-fn a_topic_with_an_eligible_replica_cannot_become_synced() {
-    let mut metadata = TestMetadata::with_brokers(2, &[]);
-    metadata.create("a", &[&[1, 2]], &[("min.insync.replicas", "2")]);
-    let set = |metadata: &mut TestMetadata, (resource_type, name), key, value| {
-        alter(metadata, &Configs::new(), &[plan(resource_type, name, &[(key, SET, Some(value))])])[0]
-    };
-    let (topic, cluster) = ((TOPIC, "a"), (BROKER, ""));
-    for durability in ["replicated", "synced", "replicated"] {
-        assert_eq!(set(&mut metadata, cluster, "quorate.durability", durability), ErrorCode::NONE);
-    }
-    metadata.fence(2);
-    assert_eq!(set(&mut metadata, cluster, "quorate.durability", "synced"), ErrorCode::INVALID_CONFIG);
-    assert_eq!(set(&mut metadata, topic, "flush.messages", "1"), ErrorCode::INVALID_CONFIG);
-    assert_eq!(set(&mut metadata, topic, "min.insync.replicas", "1"), ErrorCode::NONE);
-    assert_eq!(set(&mut metadata, topic, "flush.messages", "1"), ErrorCode::NONE);
-}
-
-#[test]
 fn a_flush_interval_and_replicated_durability_exclude_each_other() {
     let mut metadata = metadata();
     for (resource_type, name, key, value, code) in [

@@ -265,7 +265,10 @@ fn image(incarnation: Uuid, topic: TopicId, state: &Partition, count: i32) -> Im
     image.names.insert(name.clone(), topic);
     let moved = Partition { leader: NodeId(2), ..state.clone() };
     let partitions = (0..count).map(|_| state.clone()).chain([moved]).collect();
-    image.topics.insert(topic, Arc::new(Topic { id: topic, name, partitions, configs: Arc::default() }));
+    image.topics.insert(
+        topic,
+        Arc::new(Topic { id: topic, name, partitions, configs: Arc::default(), synced_since: None }),
+    );
     image
 }
 

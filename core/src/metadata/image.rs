@@ -136,6 +136,8 @@ pub struct Topic {
     pub partitions: Partitions,
     /// Configs that are set for the topic.
     pub configs: Arc<Configs>,
+    /// The last entry that has changed the topic's durability from `replicated` to `synced`.
+    pub synced_since: Option<LogIndex>,
 }
 
 impl Topic {

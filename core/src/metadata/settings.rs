@@ -33,6 +33,11 @@ pub fn durability(image: &Image, topic: &Topic) -> DurabilityLevel {
     own_durability(&topic.configs).unwrap_or_else(|| cluster_durability(image))
 }
 
+/// Returns whether a topic acknowledges records before they are synced.
+pub(crate) fn is_replicated(image: &Image, topic: &Topic) -> bool {
+    durability(image, topic) == DurabilityLevel::Replicated
+}
+
 /// Returns the durability of topics that do not set one: the dynamic config, else the level of the bootstrap.
 #[must_use]
 pub fn cluster_durability(image: &Image) -> DurabilityLevel {

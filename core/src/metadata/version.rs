@@ -50,11 +50,13 @@ pub enum MetadataVersion {
     DormantReplicas = 8,
     /// Subscriptions to metrics of clients have configs.
     ClientMetrics = 9,
+    /// Topics record when they have become `synced`: a lost page cache may have held their earlier records.
+    DurabilityChanges = 10,
 }
 
 impl MetadataVersion {
     /// The highest level that this build supports. A new cluster starts with it.
-    pub const LATEST: Self = Self::ClientMetrics;
+    pub const LATEST: Self = Self::DurabilityChanges;
 
     #[must_use]
     pub fn level(self) -> u32 {
@@ -76,7 +78,8 @@ pub fn of(image: &Image) -> MetadataVersion {
         6 => MetadataVersion::DemotedBrokers,
         7 => MetadataVersion::Reassignments,
         8 => MetadataVersion::DormantReplicas,
-        _ => MetadataVersion::ClientMetrics,
+        9 => MetadataVersion::ClientMetrics,
+        _ => MetadataVersion::DurabilityChanges,
     }
 }
 

@@ -56,6 +56,30 @@ fn a_build_stops_at_a_version_that_it_does_not_support() {
 }
 
 #[test]
+fn a_change_of_the_durability_is_recorded_from_its_metadata_version_on() {
+    let mut metadata = TestMetadata::of_initial_version(1, &[]);
+    metadata.create("a", &[&[1]], &[]);
+    let change_twice = |metadata: &mut TestMetadata| {
+        for value in ["replicated", "synced"] {
+            let (name, value) = ("quorate.durability".to_owned(), value.to_owned());
+            let changes = vec![ConfigChange { name, value, operation: ConfigOperation::Set.into() }];
+            let target = Some(ConfigTarget::Cluster(NoOp {}));
+            metadata.accept(Command::SetConfigs(SetConfigs { target, changes }));
+        }
+        metadata.topic("a").synced_since
+    };
+    assert_eq!(change_twice(&mut metadata), None);
+    metadata.supported = LATEST;
+    metadata.register(1, 2);
+    metadata.accept(update(LATEST.level()));
+    assert_eq!(change_twice(&mut metadata), Some(metadata.image.index));
+
+    let (image, mut reader) = (Arc::new(Image::clone(&metadata.image)), Reader::new());
+    Chunks::of(image.clone()).try_for_each(|chunk| reader.push(&chunk)).unwrap();
+    assert_eq!(reader.finish().unwrap().topics, image.topics);
+}
+
+#[test]
 fn groups_have_configs_from_their_metadata_version_on() {
     let change = |operation: ConfigOperation| {
         let name = "consumer.session.timeout.ms".to_owned();

@@ -191,6 +191,7 @@ mod tests {
             name: "orders".into(),
             partitions: crate::metadata::image::Partitions::default(),
             configs: std::sync::Arc::new(configs.collect()),
+            synced_since: None,
         }
     }
 

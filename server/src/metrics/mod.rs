@@ -332,6 +332,7 @@ mod tests {
             name: "t".into(),
             partitions: partitions.into_iter().collect(),
             configs,
+            synced_since: None,
         };
         let mut image = Image::default();
         image.topics.insert(topic.id, Arc::new(topic));

@@ -112,6 +112,7 @@ fn created(
         name: Arc::from(response.name.to_string()),
         partitions: Partitions::default(),
         configs: Arc::new(plan.configs.clone()),
+        synced_since: None,
     };
     let (node, file) = (context.broker.node(), &context.broker.config.file);
     let keys = topic_keys().filter(|key| !is_internal_key(key) || plan.configs.contains_key(key.name));

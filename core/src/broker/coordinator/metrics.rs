@@ -250,8 +250,13 @@ mod tests {
     #[test]
     fn the_largest_lags_are_reported_and_incomplete_ones_left_out() {
         let id = TopicId(uuid::Uuid::from_bytes([1; 16]));
-        let topic =
-            Topic { id, name: "t".into(), partitions: [].into_iter().collect(), configs: Arc::default() };
+        let topic = Topic {
+            id,
+            name: "t".into(),
+            partitions: [].into_iter().collect(),
+            configs: Arc::default(),
+            synced_since: None,
+        };
         let mut image = Image::default();
         image.names.insert("t".into(), id);
         image.topics.insert(id, Arc::new(topic));

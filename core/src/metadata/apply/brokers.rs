@@ -12,7 +12,7 @@ use crate::{
     metadata::{
         command::{BrokerShuttingDown, FenceBroker, ListenerEndpoint, RegisterBroker, UnfenceBroker, uuid},
         election::Loss,
-        image::{BrokerRegistration, DurabilityLevel, Endpoint, Image, Partition, ProcessRoles},
+        image::{BrokerRegistration, Endpoint, Image, Partition, ProcessRoles, Topic},
         settings,
         version::{self, MetadataVersion},
     },
@@ -63,7 +63,6 @@ pub(super) fn register(draft: &mut Image, command: RegisterBroker) -> Result<Com
         None => BTreeSet::new(),
     };
     change_each(draft, |image, topic, index, partition| {
-        let replicated = settings::durability(image, topic) == DurabilityLevel::Replicated;
         let key = i32::try_from(index).map(|index| PartitionId { topic: topic.id, index });
         let is_among = |replicas: &BTreeSet<PartitionId>| key.is_ok_and(|key| replicas.contains(&key));
         let loss = match missing.is_some() && !is_among(&intact) {
@@ -72,12 +71,20 @@ pub(super) fn register(draft: &mut Image, command: RegisterBroker) -> Result<Com
             true => Some(Loss::Log(node)),
             false if is_outdated && !is_among(&up_to_date) => Some(Loss::Outdated(node)),
             false => {
-                (command.sync_failed || (command.page_cache_lost && replicated)).then_some(Loss::Tail(node))
+                let has_lost = command.page_cache_lost && may_have_unsynced(image, topic, prior.epoch);
+                (command.sync_failed || has_lost).then_some(Loss::Tail(node))
             }
         };
         leaves(partition, node, loss)
     })?;
     Ok(CommandOutput::Registered(epoch))
+}
+
+/// Returns whether the process with this epoch may have acknowledged records of the topic that it has not synced. It may have
+/// lost power before it learned that the topic has become `synced`.
+fn may_have_unsynced(image: &Image, topic: &Topic, epoch: BrokerEpoch) -> bool {
+    settings::is_replicated(image, topic)
+        || topic.synced_since.is_some_and(|index| index.0 > epoch.0.unsigned_abs())
 }
 
 /// Removes a registration. The remaining replicas of the broker count as lost logs, because the log directories of the next

@@ -17,7 +17,7 @@ use crate::{
             ControllerIsolated, ControllerUp, FeatureLevel, SetConfigs, UpdateFeatures, uuid,
         },
         image::{BootstrapMetadata, BrokerRegistration, Configs, Controller, Image, IsolatedController},
-        settings,
+        settings::{self, is_replicated},
         version::{self, MetadataVersion},
     },
 };
@@ -110,10 +110,12 @@ pub(super) fn set_configs(draft: &mut Image, command: SetConfigs) -> Result<Comm
         Some(ConfigTarget::Topic(id)) => {
             let id = TopicId(id.into());
             let topic = draft.topics.get(&id).ok_or(Rejection::UnknownTopic)?;
+            let replicated = is_replicated(draft, topic).then_some(id);
             let configs = changed(&topic.configs, &command.changes)?;
             if let Some(topic) = draft.topics.get_mut(&id) {
                 Arc::make_mut(topic).configs = Arc::new(configs);
             }
+            record_synced(draft, replicated);
             change_in(draft, id..=id, |_, _, _, partition| Some(unchanged(partition)))?;
         }
         Some(ConfigTarget::Broker(node)) => {
@@ -128,7 +130,10 @@ pub(super) fn set_configs(draft: &mut Image, command: SetConfigs) -> Result<Comm
         }
         Some(ConfigTarget::ClientMetrics(name)) => change_subscription(draft, &name, &command.changes)?,
         Some(ConfigTarget::Cluster(_)) => {
+            let replicated = draft.topics.values().filter(|topic| is_replicated(draft, topic));
+            let replicated: Vec<_> = replicated.map(|topic| topic.id).collect();
             draft.cluster_configs = Arc::new(changed(&draft.cluster_configs, &command.changes)?);
+            record_synced(draft, replicated);
             if command.changes.iter().any(|change| settings::affects_elections(&change.name)) {
                 change_all(draft, |_, _, partition| Some(unchanged(partition)))?;
             }
@@ -138,6 +143,20 @@ pub(super) fn set_configs(draft: &mut Image, command: SetConfigs) -> Result<Comm
         }
     }
     Ok(CommandOutput::Done)
+}
+
+/// Sets `synced_since` of the topics that were `replicated` before this entry, and are `synced` now.
+fn record_synced(draft: &mut Image, replicated: impl IntoIterator<Item = TopicId>) {
+    if version::of(draft) < MetadataVersion::DurabilityChanges {
+        return;
+    }
+    for id in replicated {
+        if draft.topics.get(&id).is_some_and(|topic| !is_replicated(draft, topic))
+            && let Some(topic) = draft.topics.get_mut(&id)
+        {
+            Arc::make_mut(topic).synced_since = Some(draft.index);
+        }
+    }
 }
 
 fn change_subscription(draft: &mut Image, name: &str, changes: &[ConfigChange]) -> Result<(), Rejection> {

@@ -36,7 +36,9 @@ pub(super) fn create(draft: &mut Image, command: CreateTopic) -> Result<CommandO
     let name: Arc<str> = command.name.into();
     let configs = command.configs.into_iter().map(|config| (config.name, config.value)).collect();
     draft.names.insert(name.clone(), id);
-    draft.topics.insert(id, Arc::new(Topic { id, name, partitions, configs: Arc::new(configs) }));
+    draft
+        .topics
+        .insert(id, Arc::new(Topic { id, name, partitions, configs: Arc::new(configs), synced_since: None }));
     Ok(CommandOutput::Done)
 }
 

@@ -202,7 +202,7 @@ pub fn topic_setting(
     if key.name == "flush.messages" && !topic.configs.contains_key(key.name) {
         // The default is the cluster's durability; `log.flush.interval.messages` in a config file has no effect. With
         // another source, MirrorMaker would copy the value to Kafka, which would then sync every append.
-        let unlimited = settings::durability(image, topic) == DurabilityLevel::Replicated;
+        let unlimited = settings::is_replicated(image, topic);
         let value = Some(if unlimited { i64::MAX.to_string() } else { "1".to_owned() });
         return Setting { value, source: Source::Default, name: "quorate.durability" };
     }

@@ -125,8 +125,13 @@ impl Reader {
             Body::Topic(record) => {
                 end_topic(image, self.topic.take());
                 let (id, name) = (TopicId(uuid(record.id)), Arc::from(record.name));
-                self.topic =
-                    Some(Topic { id, name, partitions: Partitions::default(), configs: Arc::default() });
+                self.topic = Some(Topic {
+                    id,
+                    name,
+                    partitions: Partitions::default(),
+                    configs: Arc::default(),
+                    synced_since: record.synced_since.map(LogIndex),
+                });
             }
             Body::Reassignment(record) => {
                 let id = PartitionId { topic: TopicId(uuid(record.topic)), index: record.partition };

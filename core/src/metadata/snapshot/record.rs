@@ -154,6 +154,8 @@ pub(super) struct TopicRecord {
     pub(super) id: Option<Id>,
     #[prost(string, tag = "2")]
     pub(super) name: String,
+    #[prost(uint64, optional, tag = "3")]
+    pub(super) synced_since: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -90,8 +90,9 @@ impl Chunks {
             },
             Stage::Topic(after) => match image.topics.range((*after, Bound::Unbounded)).next() {
                 Some((id, topic)) => {
-                    let name = topic.name.to_string();
-                    self.push(Body::Topic(TopicRecord { id: Some(id.0.into()), name }));
+                    let (name, synced_since) =
+                        (topic.name.to_string(), topic.synced_since.map(|index| index.0));
+                    self.push(Body::Topic(TopicRecord { id: Some(id.0.into()), name, synced_since }));
                     self.push_configs(ConfigsOf::Topic(true), &topic.configs);
                     Stage::Partitions(topic.clone(), 0)
                 }

@@ -130,7 +130,7 @@ impl Coordinator {
         let known = self.image.names.get(name).copied();
         let id = known.unwrap_or(TopicId(Uuid::from_bytes([number; 16])));
         let partitions = std::iter::repeat_n(crate::metadata::image::Partition::default(), count).collect();
-        let topic = Topic { id, name: name.into(), partitions, configs: Arc::default() };
+        let topic = Topic { id, name: name.into(), partitions, configs: Arc::default(), synced_since: None };
         self.image.names.insert(name.into(), id);
         self.image.topics.insert(id, Arc::new(topic));
         self.decide(|shard, context| shard.image_changed(&before, context));

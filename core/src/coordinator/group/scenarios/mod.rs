@@ -76,7 +76,13 @@ impl Coordinator {
         for (number, name) in [(1, "orders"), (2, "parcels")] {
             let (id, name): (_, Arc<str>) = (TopicId(Uuid::from_bytes([number; 16])), name.into());
             image.names.insert(name.clone(), id);
-            let topic = Topic { id, name, partitions: Partitions::default(), configs: Arc::default() };
+            let topic = Topic {
+                id,
+                name,
+                partitions: Partitions::default(),
+                configs: Arc::default(),
+                synced_since: None,
+            };
             image.topics.insert(id, Arc::new(topic));
         }
         let mut coordinator = Self {
