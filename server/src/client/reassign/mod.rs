@@ -54,7 +54,10 @@ pub(super) async fn run(goal: Goal<'_>, args: &ReassignArgs, runtime: Runtime) -
     if let Goal::Rebalance = goal {
         report::print_imbalances(&brokers, &planned);
     }
-    report::print_lack_of_space(&brokers, &min_isrs, &planned);
+    let lack_of_space = report::lack_of_space(&brokers, &min_isrs, &planned);
+    if let Some(lack_of_space) = &lack_of_space {
+        outputln!("{lack_of_space}");
+    }
     if args.dry_run {
         return Ok(());
     }
@@ -86,18 +89,7 @@ pub(super) async fn run(goal: Goal<'_>, args: &ReassignArgs, runtime: Runtime) -
     };
     executed.await.map_err(|problem| format!("{problem}; repeat the command to continue"))?;
     match goal {
-        Goal::Drain(nodes) => {
-            for node in nodes {
-                let next = match brokers.get(node) {
-                    Some(broker) if broker.is_running => {
-                        format!(": stop it, and run 'quorate broker unregister {node}'")
-                    }
-                    Some(_) => format!(": run 'quorate broker unregister {node}'"),
-                    None => ", and is not registered".to_owned(),
-                };
-                outputln!("broker {node} has no replicas{next}");
-            }
-        }
+        Goal::Drain(nodes) => report::print_drained(&brokers, nodes, lack_of_space.is_some()),
         Goal::Rebalance if full.is_empty() => outputln!("the rebalance is complete"),
         Goal::Rebalance => outputln!(
             "the rebalance is complete, but broker {} may still be full: check with 'quorate doctor'",

@@ -24,11 +24,13 @@ pub(super) struct Broker {
 /// `min.insync.replicas` by topic. It matters only if a broker is full.
 pub(super) type MinIsrs = BTreeMap<String, usize>;
 
-/// Returns whether fewer than `min.insync.replicas` of the replicas are on brokers with free space. The others drop out of the
-/// ISR: then producers with `acks=all` are rejected, and a move to these replicas does not complete.
+/// Returns whether a replica is on a full broker, and fewer than `min.insync.replicas` are on running brokers with free space. The
+/// others drop out of the ISR: then producers with `acks=all` are rejected, and a move to these replicas does not complete.
 pub(super) fn lacks_space(brokers: &Brokers, min_isrs: &MinIsrs, topic: &str, replicas: &[i32]) -> bool {
-    let full = replicas.iter().filter(|node| is_full(brokers, **node)).count();
-    full > 0 && replicas.len() - full < min_isrs.get(topic).copied().unwrap_or(1)
+    let can_append =
+        |node: &&i32| brokers.get(node).is_some_and(|broker| broker.is_running && !broker.is_disk_full);
+    replicas.iter().any(|node| is_full(brokers, *node))
+        && replicas.iter().filter(can_append).count() < min_isrs.get(topic).copied().unwrap_or(1)
 }
 
 pub(super) fn is_full(brokers: &Brokers, node: i32) -> bool {

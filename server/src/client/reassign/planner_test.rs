@@ -178,6 +178,13 @@ fn a_rebalance_keeps_the_only_replica_with_free_space() {
 }
 
 #[test]
+fn a_stopped_broker_does_not_count_as_one_with_free_space() {
+    let mut brokers = with_full(brokers("aaaa"), &[1]);
+    brokers.get_mut(&2).unwrap().is_running = false;
+    assert_eq!(loads(&rebalance(&brokers, &striped(&["a"], 12, 3, 3)), 4), [6, 12, 12, 6]);
+}
+
+#[test]
 fn a_plan_scales_to_100_000_partitions() {
     let names: Vec<String> = (0..25_000).map(|number| format!("small-{number}")).collect();
     let mut before = striped(&names.iter().map(String::as_str).collect::<Vec<_>>(), 2, 3, 3);

@@ -49,7 +49,7 @@ async fn progress(cluster: &mut ClusterClient) -> Result<Option<String>, Attempt
     let topics = cluster.existing_topics(names.into_iter().take(EXAMINED_TOPICS_MAX)).await?;
     let topics: BTreeMap<_, _> = topics.iter().map(|topic| (&topic.name, &topic.partitions)).collect();
     // The metadata may already have the result of a reassignment that has completed meanwhile.
-    let ongoing = if stopped.is_empty() { ongoing } else { requests::ongoing(cluster).await? };
+    let ongoing = requests::ongoing(cluster).await?;
     let described = ongoing
         .iter()
         .filter_map(|one| Some((one, topics.get(&one.topic)?.get(usize::try_from(one.index).ok()?)?)));
@@ -60,7 +60,8 @@ async fn progress(cluster: &mut ClusterClient) -> Result<Option<String>, Attempt
     {
         progress += &format!("; {obstacle}");
     }
-    let targets = ongoing.iter().flat_map(|one| &one.to).filter(|node| running.contains(node));
+    let targets =
+        described.flat_map(|(one, partition)| awaited(one, partition)).filter(|node| running.contains(node));
     if let Some((_, directory)) = full_directories(cluster, targets.copied().collect()).await.pop_first() {
         progress += &format!(
             "; {directory} is full: {FREE_SPACE}; or repeat the command, which chooses other replicas if it can"
@@ -87,11 +88,16 @@ fn missing_leader(one: &Move, partition: &PartitionDescription, stopped: &BTreeS
     })
 }
 
-/// Once the new replicas are in the ISR, a move waits for the others only if `min.insync.replicas` needs them.
-fn missing_target(one: &Move, partition: &PartitionDescription, stopped: &BTreeSet<i32>) -> Option<String> {
-    let Move { topic, index, from, to } = one;
+/// Returns the replicas that a move waits for. Once the new ones are in the ISR, it waits for the others only if
+/// `min.insync.replicas` needs them.
+fn awaited<'a>(one: &'a Move, partition: &'a PartitionDescription) -> impl Iterator<Item = &'a i32> {
     let is_copied = one.adding().all(|node| partition.isr.contains(node));
-    let target = to.iter().find(|node| stopped.contains(node) && (is_copied || !from.contains(node)))?;
+    one.to.iter().filter(move |node| !partition.isr.contains(node) && (is_copied || !one.from.contains(node)))
+}
+
+fn missing_target(one: &Move, partition: &PartitionDescription, stopped: &BTreeSet<i32>) -> Option<String> {
+    let Move { topic, index, .. } = one;
+    let target = awaited(one, partition).find(|node| stopped.contains(node))?;
     Some(format!(
         "{topic}-{index} waits for broker {target}: start it, or include it in 'quorate broker drain'"
     ))

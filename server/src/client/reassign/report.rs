@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_core::metadata::internal_topics::is_internal;
+
 use super::{
     Move,
     planner::{Assignments, Brokers, MinIsrs, lacks_space},
@@ -76,17 +78,35 @@ pub(super) fn print_imbalances(brokers: &Brokers, planned: &Assignments) {
     }
 }
 
-/// Prints the partitions that stay without enough replicas on brokers with free space.
-pub(super) fn print_lack_of_space(brokers: &Brokers, min_isrs: &MinIsrs, planned: &Assignments) {
-    let mut lacking =
-        planned.iter().filter(|((topic, _), replicas)| lacks_space(brokers, min_isrs, topic, replicas));
-    if let Some(((topic, index), _)) = lacking.next() {
-        outputln!(
-            "the plan leaves {} with too many replicas on full brokers for min.insync.replicas, first {topic}-{index}: producers \
-             with acks=all are rejected until those brokers have space. If the moves do not free enough, {FREE_SPACE}; or run \
-             'quorate broker drain' for a full broker",
-            plural(lacking.count() + 1, "partition")
-        );
+/// Describes the partitions that stay without enough replicas on brokers with free space. Internal topics use the reserve.
+pub(super) fn lack_of_space(brokers: &Brokers, min_isrs: &MinIsrs, planned: &Assignments) -> Option<String> {
+    let mut lacking = planned.iter().filter(|((topic, _), replicas)| {
+        !is_internal(topic) && lacks_space(brokers, min_isrs, topic, replicas)
+    });
+    let ((topic, index), _) = lacking.next()?;
+    Some(format!(
+        "the plan leaves {} with fewer than min.insync.replicas on running brokers with space, first {topic}-{index}: producers \
+         with acks=all are rejected there. If the moves do not free enough, {FREE_SPACE}; or add brokers, and rebalance or \
+         drain the full ones",
+        plural(lacking.count() + 1, "partition")
+    ))
+}
+
+/// Prints the next step for each drained broker. `lacks_space`: see [`lack_of_space`].
+pub(super) fn print_drained(brokers: &Brokers, nodes: &[i32], lacks_space: bool) {
+    for node in nodes {
+        let next = match brokers.get(node) {
+            Some(broker) if broker.is_running && lacks_space => {
+                ", but other brokers were full: 'quorate rebalance' moves replicas from them to this one"
+                    .to_owned()
+            }
+            Some(broker) if broker.is_running => {
+                format!(": stop it, and run 'quorate broker unregister {node}'")
+            }
+            Some(_) => format!(": run 'quorate broker unregister {node}'"),
+            None => ", and is not registered".to_owned(),
+        };
+        outputln!("broker {node} has no replicas{next}");
     }
 }
 
