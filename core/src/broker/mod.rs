@@ -140,6 +140,8 @@ pub struct StorageState {
     pub directories: Vec<DirectoryId>,
     /// Set if unsynced records were lost. [`start`] also detects a reboot of the machine by itself.
     pub page_cache_lost: bool,
+    /// The last change of a topic to `synced` after which the earlier records were synced; 0 if none. [`start`] sets it.
+    pub synced_durability_change: LogIndex,
     /// Set if an fsync failed in an earlier process of this node. [`start`] also detects that by itself.
     pub sync_failed: bool,
     /// The state of log directories that this node had before and misses now. [`start`] detects by itself that an
@@ -155,6 +157,7 @@ impl Default for StorageState {
             generation: 1,
             directories: Vec::new(),
             page_cache_lost: false,
+            synced_durability_change: LogIndex(0),
             sync_failed: false,
             missing_directories: MissingDirectories::MayReturn,
         }

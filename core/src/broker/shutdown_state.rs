@@ -6,7 +6,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::runtime::{Disk, Open, read_file, replace_file};
+use crate::{
+    ids::LogIndex,
+    runtime::{Disk, Open, read_file, replace_file},
+};
 
 const NAME: &str = "quorate.life";
 /// More than the file ever has.
@@ -56,6 +59,8 @@ pub(crate) struct ShutdownState {
     pub(super) has_torn_logs: bool,
     /// The page cache was lost, and the controller has not committed that yet.
     pub(super) page_cache_lost: bool,
+    /// The last change of a topic to `synced` after which the earlier records were synced; 0 if none.
+    pub(super) synced_durability_change: LogIndex,
     /// An fsync failed, and the controller has not committed that yet.
     pub(super) sync_failed: bool,
     /// An operator has accepted the loss of log directories, and the controller has not committed that yet.
@@ -100,6 +105,9 @@ impl ShutdownState {
             has_wal: is_set("wal"),
             has_torn_logs: page_cache_lost || (is_set("torn") && !is_set("ended")),
             page_cache_lost: page_cache_lost || is_set("page.cache.lost"),
+            synced_durability_change: LogIndex(
+                value("durability.change").and_then(|index| index.parse().ok()).unwrap_or(0),
+            ),
             sync_failed: is_set("sync.failed"),
             directories_lost: is_set(DIRECTORIES_LOST),
             is_page_cache_suspect,
@@ -128,6 +136,15 @@ impl ShutdownState {
         }
         self.has_wal = true;
         self.sync_failed |= has_lost;
+        self.write(disk)
+    }
+
+    /// Records that the replicas have synced their records from before this change of a topic to `synced`.
+    ///
+    /// # Errors
+    /// IO errors.
+    pub(super) fn mark_durability_synced(&mut self, disk: &dyn Disk, change: LogIndex) -> io::Result<()> {
+        self.synced_durability_change = change.max(self.synced_durability_change);
         self.write(disk)
     }
 
@@ -166,8 +183,9 @@ impl ShutdownState {
         let failed_in = if self.is_page_cache_suspect { boot.as_str() } else { "" };
         let text = format!(
             "version=1\nboot={boot}\nended={is_clean}\ntorn={has_torn_logs}\npage.cache.lost={page_cache_lost}\n\
-             sync.failed={sync_failed}\nsync.failed.in.boot={failed_in}\n{DIRECTORIES_LOST}={directories_lost}\nwal={}\n",
-            self.has_wal
+             sync.failed={sync_failed}\nsync.failed.in.boot={failed_in}\n{DIRECTORIES_LOST}={directories_lost}\nwal={}\n\
+             durability.change={}\n",
+            self.has_wal, self.synced_durability_change.0
         );
         format!("{text:<width$}\n", width = FILE_BYTES - 1)
     }

@@ -24,7 +24,7 @@ use crate::{
         controller_client::{heartbeat, producer_id_blocks},
         coordinator,
         metadata_log::{applier, image_file},
-        replication::{alter_partition, fetcher, reconciler},
+        replication::{alter_partition, durability_changes, fetcher, reconciler},
         shutdown_state::ShutdownState,
         storage::{
             log_cleaner,
@@ -138,6 +138,7 @@ impl Bound {
         if let Some(storage) = &storage {
             shutdown.mark_wal_opened(disk, storage.report_wal_damage()).map_err(metadata)?;
         }
+        storage_state.synced_durability_change = shutdown.synced_durability_change;
         storage_state.sync_failed |= shutdown.sync_failed;
         if shutdown.directories_lost {
             let intact =
@@ -313,6 +314,7 @@ fn spawn_replication(broker: &Arc<Broker>, storage: Storage) {
     tasks.spawn_thread("replica-fetcher", fetcher::run(broker.clone()));
     tasks.spawn(alter_partition::shrink_isrs(broker.clone()));
     tasks.spawn(alter_partition::send_requests(broker.clone()));
+    tasks.spawn(durability_changes::run(broker.clone()));
     tasks.spawn(producer_id_blocks::run(broker.clone()));
     tasks.spawn_thread("group-coordinator", coordinator::run(broker.clone()));
 }

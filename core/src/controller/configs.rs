@@ -13,7 +13,8 @@ use crate::{
             resource_type::{BROKER, CLIENT_METRICS, GROUP, TOPIC},
             topic_key, topic_setting,
         },
-        settings::{MIN_ISR, cluster_durability, cluster_durability_with},
+        image::DurabilityLevel,
+        settings::{self, MIN_ISR, cluster_durability, cluster_durability_with},
         version::{self, MetadataVersion},
     },
     protocol::errors::ErrorCode,
@@ -142,6 +143,9 @@ impl ConfigPlanner<'_> {
         let durability = cluster_durability(self.image);
         // Earlier releases have stored intervals without this check.
         let checks_flushes = changes.iter().any(|change| affects_flushes(&change.name));
+        if self.becomes_synced(target, &configs) {
+            version::require(self.image, MetadataVersion::DurabilityChanges)?;
+        }
         let problem = match target {
             ConfigTarget::Group(_) => group_conflict(&configs, &broker),
             ConfigTarget::Topic(_) if !checks_flushes => conflict(&configs),
@@ -161,6 +165,22 @@ impl ConfigPlanner<'_> {
             Some(reason) => Err(RequestError::new(ErrorCode::INVALID_CONFIG, reason)),
             None => Ok(()),
         }
+    }
+
+    /// Returns whether the configs change the durability of their target from `replicated` to `synced`.
+    fn becomes_synced(self, target: &ConfigTarget, configs: &Configs) -> bool {
+        let image = self.image;
+        let (before, after) = match target {
+            ConfigTarget::Topic(id) => (
+                image.topics.get(&TopicId((*id).into())).map(|topic| settings::durability(image, topic)),
+                settings::own_durability(configs).unwrap_or_else(|| cluster_durability(image)),
+            ),
+            ConfigTarget::Cluster(_) => {
+                (Some(cluster_durability(image)), cluster_durability_with(image, configs))
+            }
+            _ => return false,
+        };
+        (before, after) == (Some(DurabilityLevel::Replicated), DurabilityLevel::Synced)
     }
 
     /// Returns the reason if new cluster-wide configs void a flush interval, their own or that of a topic or broker.

@@ -49,6 +49,21 @@ fn metadata() -> TestMetadata {
 }
 
 #[test]
+fn a_change_to_synced_needs_a_completed_upgrade() {
+    let (older, latest) = (TestMetadata::of_initial_version(1, &[]), TestMetadata::with_brokers(1, &[]));
+    for (mut metadata, is_upgraded) in [(older, false), (latest, true)] {
+        metadata.create("a", &[&[1]], &[]);
+        let mut is_accepted = |(resource_type, name), key, value| {
+            let plans = [plan(resource_type, name, &[(key, SET, Some(value))])];
+            alter(&mut metadata, &Configs::new(), &plans) == [ErrorCode::NONE]
+        };
+        assert!(is_accepted((BROKER, ""), "quorate.durability", "replicated"));
+        assert_eq!(is_accepted((TOPIC, "a"), "flush.messages", "1"), is_upgraded);
+        assert_eq!(is_accepted((BROKER, ""), "quorate.durability", "synced"), is_upgraded);
+    }
+}
+
+#[test]
 fn a_flush_interval_and_replicated_durability_exclude_each_other() {
     let mut metadata = metadata();
     for (resource_type, name, key, value, code) in [

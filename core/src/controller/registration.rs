@@ -5,7 +5,7 @@ use uuid::Uuid;
 
 use super::RequestError;
 use crate::{
-    ids::{BrokerEpoch, DirectoryId, NodeId, PartitionId},
+    ids::{BrokerEpoch, DirectoryId, LogIndex, NodeId, PartitionId},
     metadata::{
         Command, Image,
         command::{FeatureRange, ListenerEndpoint, PartitionKey, RegisterBroker, ReplicaBitmap},
@@ -33,6 +33,8 @@ pub struct RegistrationPlan {
     pub features: Vec<(String, u32, u32)>,
     /// Records that were only in the page cache are lost.
     pub page_cache_lost: bool,
+    /// See [`RegisterBroker::synced_durability_change`].
+    pub synced_durability_change: LogIndex,
     /// An fsync failed in the previous process.
     pub sync_failed: bool,
     pub missing_directories: MissingDirectories,
@@ -141,6 +143,7 @@ pub fn plan_registration(image: &Image, plan: &RegistrationPlan) -> Result<Comma
         roles: plan.roles.bits(),
         features: plan.features.iter().map(feature).collect(),
         page_cache_lost: plan.page_cache_lost,
+        synced_durability_change: plan.synced_durability_change.0,
         sync_failed: plan.sync_failed,
         directories_may_return: plan.missing_directories == MissingDirectories::MayReturn,
         intact,

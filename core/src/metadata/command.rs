@@ -317,6 +317,9 @@ pub struct RegisterBroker {
     /// Replicas in the other log directories, if some are outdated.
     #[prost(message, optional, tag = "14")]
     pub up_to_date: Option<ReplicaBitmap>,
+    /// The index of the last change of a topic to `synced` after which the broker has synced its earlier records; 0 if none.
+    #[prost(uint64, tag = "15")]
+    pub synced_durability_change: u64,
 }
 
 /// A subset of the replicas that are assigned to a broker.

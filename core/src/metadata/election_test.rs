@@ -54,21 +54,21 @@ fn after_a_power_cut_of_all_replicas_the_last_leader_leads_again() {
 #[test]
 fn a_power_cut_before_a_topic_has_become_synced_counts_as_a_loss() {
     let targets = [ConfigTarget::Topic(topic_id("a").0.into()), ConfigTarget::Cluster(NoOp {})];
-    for (target, is_restarted) in targets.iter().flat_map(|target| [(target, false), (target, true)]) {
+    for (target, has_synced) in targets.iter().flat_map(|target| [(target, false), (target, true)]) {
         let mut metadata = TestMetadata::with_brokers(2, REPLICATED);
         metadata.create("a", &[&[1, 2]], &[("min.insync.replicas", "2")]);
         let (name, value) = ("flush.messages".to_owned(), "1".to_owned());
         let changes = vec![ConfigChange { name, value, operation: ConfigOperation::Set.into() }];
         metadata.accept(Command::SetConfigs(SetConfigs { target: Some(target.clone()), changes }));
-        if is_restarted {
-            metadata.register(2, 7);
-        }
+        let synced_durability_change = if has_synced { metadata.image.index.0 } else { 0 };
         metadata.fence(2);
         metadata.fence(1);
         assert_eq!(metadata.state("a"), (-1, vec![], vec![1, 2]));
-        reboot(&mut metadata, 2);
+        let command =
+            RegisterBroker { page_cache_lost: true, synced_durability_change, ..registration(2, 2) };
+        metadata.accept(Command::RegisterBroker(command));
         metadata.unfence(2);
-        assert_eq!(metadata.state("a").0, if is_restarted { 2 } else { -1 });
+        assert_eq!(metadata.state("a").0, if has_synced { 2 } else { -1 });
     }
 }
 

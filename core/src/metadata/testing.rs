@@ -186,6 +186,7 @@ pub(crate) fn registration(node: i32, process: i32) -> RegisterBroker {
         roles: 1,
         features: metadata_versions(MetadataVersion::LATEST),
         page_cache_lost: false,
+        synced_durability_change: 0,
         sync_failed: false,
         directories_may_return: false,
         intact: Vec::new(),

@@ -31,6 +31,8 @@ pub(crate) const TAG_CONTROLLER: i32 = 10_002;
 pub(crate) const TAG_MISSING_DIRECTORIES: i32 = 10_004;
 /// Tagged field of the request, if the broker epochs of the log directories differ: see [`encode_directory_epochs`].
 pub(crate) const TAG_DIRECTORY_EPOCHS: i32 = 10_005;
+/// Tagged field of the request: the last change to `synced` after which the broker has synced its logs, as an UINT64.
+pub(crate) const TAG_DURABILITY_CHANGE: i32 = 10_006;
 
 const MAY_RETURN: u8 = 1;
 const LOST: u8 = 2;
@@ -107,6 +109,8 @@ fn registration_plan(request: &BrokerRegistrationRequest) -> Result<Registration
         .map(|f| (f.name.to_string(), level(f.min_supported_version), level(f.max_supported_version)));
     let flag = |tag: i32| request.unknown_tagged_fields.get(&tag).is_some_and(|bytes| **bytes == [1]);
     let directory_epochs = request.unknown_tagged_fields.get(&TAG_DIRECTORY_EPOCHS);
+    let change = request.unknown_tagged_fields.get(&TAG_DURABILITY_CHANGE);
+    let change = change.and_then(|bytes| <[u8; 8]>::try_from(&**bytes).ok());
     Ok(RegistrationPlan {
         node: NodeId(request.broker_id.0),
         cluster: request.cluster_id.to_string(),
@@ -121,6 +125,7 @@ fn registration_plan(request: &BrokerRegistrationRequest) -> Result<Registration
             .and_then(|bytes| decode_directory_epochs(bytes))
             .unwrap_or_default(),
         page_cache_lost: flag(TAG_PAGE_CACHE_LOST),
+        synced_durability_change: LogIndex(change.map_or(0, u64::from_be_bytes)),
         sync_failed: flag(TAG_SYNC_FAILED),
         missing_directories: decode_missing(request.unknown_tagged_fields.get(&TAG_MISSING_DIRECTORIES)),
     })

@@ -9,8 +9,8 @@ use crate::{
     broker::{
         Broker,
         controller::broker_registration::{
-            TAG_CONTROLLER, TAG_DIRECTORY_EPOCHS, TAG_MISSING_DIRECTORIES, TAG_PAGE_CACHE_LOST,
-            TAG_SYNC_FAILED, encode_directory_epochs, encode_missing,
+            TAG_CONTROLLER, TAG_DIRECTORY_EPOCHS, TAG_DURABILITY_CHANGE, TAG_MISSING_DIRECTORIES,
+            TAG_PAGE_CACHE_LOST, TAG_SYNC_FAILED, encode_directory_epochs, encode_missing,
         },
         storage::broker_epoch_file,
     },
@@ -137,6 +137,10 @@ fn request(broker: &Broker) -> Option<BrokerRegistrationRequest> {
     let previous_epoch = broker_epoch_file::oldest(disk, dirs);
     let epochs = broker_epoch_file::by_directory(disk, dirs, &storage_state.directories);
     let epochs = epochs.map(|epochs| (TAG_DIRECTORY_EPOCHS, encode_directory_epochs(&epochs)));
+    let change = (
+        TAG_DURABILITY_CHANGE,
+        Bytes::copy_from_slice(&storage_state.synced_durability_change.0.to_be_bytes()),
+    );
     let missing = (TAG_MISSING_DIRECTORIES, encode_missing(&storage_state.missing_directories));
     Some(
         BrokerRegistrationRequest::default()
@@ -148,7 +152,7 @@ fn request(broker: &Broker) -> Option<BrokerRegistrationRequest> {
             .with_rack(broker.config.rack.clone().map(text))
             .with_log_dirs(storage_state.directories.iter().map(|directory| directory.0).collect())
             .with_previous_broker_epoch(previous_epoch.unwrap_or(BrokerEpoch::NONE).0)
-            .with_unknown_tagged_fields(flags.chain([missing]).chain(epochs).collect()),
+            .with_unknown_tagged_fields(flags.chain([missing, change]).chain(epochs).collect()),
     )
 }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod alter_partition;
 mod dormant;
+pub(crate) mod durability_changes;
 pub(crate) mod fetcher;
 mod isr_joins;
 mod load_queue;

@@ -40,6 +40,8 @@ pub struct Partitions {
     pub(super) fetch_responses: Mutex<BTreeMap<NodeId, Moment>>,
     /// The index of the last image that the reconciler has applied to the replicas.
     pub(super) reconciled: watch::Sender<LogIndex>,
+    /// The highest `synced_since` among the topics that the reconciler has applied.
+    pub(super) last_durability_change: watch::Sender<LogIndex>,
     pub(super) loads: LoadQueue,
     pub(super) are_logs_loaded: AtomicBool,
 }

@@ -114,7 +114,7 @@ impl Reconciler {
         if !Arc::ptr_eq(&before, image) {
             self.broker.partitions.dormant.lock().set_image(image, &self.loader.dirs);
             self.apply_changes(&before, image);
-            self.broker.partitions.reconciled.send_replace(image.index);
+            self.publish(&before, image);
         }
         if is_first {
             // These were deleted or reassigned while this node was down: the image contains the registration of this
@@ -126,6 +126,19 @@ impl Reconciler {
         if self.in_progress.is_empty() && !self.broker.partitions.are_logs_loaded.swap(true, Ordering::AcqRel)
         {
             tracing::info!("all logs are loaded");
+        }
+    }
+
+    /// Wakes the tasks that wait for the replicas to have the settings of an image.
+    fn publish(&self, before: &Image, image: &Image) {
+        let partitions = &self.broker.partitions;
+        partitions.reconciled.send_replace(image.index);
+        let changes = diff::topics(before, image).filter_map(|change| match change {
+            TopicChange::Created(topic) | TopicChange::Changed { after: topic, .. } => topic.synced_since,
+            TopicChange::Deleted(_) => None,
+        });
+        if let Some(change) = changes.max() {
+            partitions.last_durability_change.send_modify(|last| *last = change.max(*last));
         }
     }
 

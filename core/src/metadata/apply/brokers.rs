@@ -71,8 +71,7 @@ pub(super) fn register(draft: &mut Image, command: RegisterBroker) -> Result<Com
             true => Some(Loss::Log(node)),
             false if is_outdated && !is_among(&up_to_date) => Some(Loss::Outdated(node)),
             false => {
-                let has_lost = command.page_cache_lost && may_have_unsynced(image, topic, prior.epoch);
-                (command.sync_failed || has_lost).then_some(Loss::Tail(node))
+                (command.sync_failed || has_lost_unsynced(image, topic, &command)).then_some(Loss::Tail(node))
             }
         };
         leaves(partition, node, loss)
@@ -80,11 +79,12 @@ pub(super) fn register(draft: &mut Image, command: RegisterBroker) -> Result<Com
     Ok(CommandOutput::Registered(epoch))
 }
 
-/// Returns whether the process with this epoch may have acknowledged records of the topic that it has not synced. It may have
-/// lost power before it learned that the topic has become `synced`.
-fn may_have_unsynced(image: &Image, topic: &Topic, epoch: BrokerEpoch) -> bool {
-    settings::is_replicated(image, topic)
-        || topic.synced_since.is_some_and(|index| index.0 > epoch.0.unsigned_abs())
+/// Returns whether the broker has lost records of the topic with its page cache. It may have lost power before it has learned
+/// that the topic has become `synced`.
+fn has_lost_unsynced(image: &Image, topic: &Topic, command: &RegisterBroker) -> bool {
+    let has_missed_change =
+        topic.synced_since.is_some_and(|index| index.0 > command.synced_durability_change);
+    command.page_cache_lost && (settings::is_replicated(image, topic) || has_missed_change)
 }
 
 /// Removes a registration. The remaining replicas of the broker count as lost logs, because the log directories of the next
