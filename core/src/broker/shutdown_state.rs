@@ -144,7 +144,7 @@ impl ShutdownState {
     /// # Errors
     /// IO errors.
     pub(super) fn mark_durability_synced(&mut self, disk: &dyn Disk, change: LogIndex) -> io::Result<()> {
-        self.synced_durability_change = change.max(self.synced_durability_change);
+        self.synced_durability_change = change;
         self.write(disk)
     }
 

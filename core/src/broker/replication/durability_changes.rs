@@ -1,13 +1,14 @@
 //! Records in the shutdown state that the replicas have synced their earlier records after a topic has become `synced`. Until
 //! then the controller counts a power cut of this broker as a loss of that topic's records.
 
-use std::{sync::Arc, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
 use crate::{broker::Broker, ids::LogIndex, log::Log, partition::replica::Replica};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Runs until the node stops.
+/// Runs until the node stops. Blocks on the disk.
 pub(crate) async fn run(broker: Arc<Broker>) {
     tokio::select! { biased;
         () = broker.runtime.tasks.stopping() => {}
@@ -15,23 +16,24 @@ pub(crate) async fn run(broker: Arc<Broker>) {
     }
 }
 
-async fn record_changes(broker: &Arc<Broker>) {
+async fn record_changes(broker: &Broker) {
     let mut changes = broker.partitions.last_durability_change.subscribe();
     let mut recorded = broker.storage_state().map_or(LogIndex(0), |state| state.synced_durability_change);
     while let Ok(change) = changes.wait_for(|change| *change > recorded).await.map(|change| *change) {
         while !wait_for_syncs(broker).await {
             broker.runtime.clock.sleep(POLL_INTERVAL).await;
         }
+        while let Err(error) = record(broker, change) {
+            tracing::warn!(%error, "the change to synced durability was not recorded: trying again");
+            broker.runtime.clock.sleep(RETRY_INTERVAL).await;
+        }
         recorded = change;
-        let writer = broker.clone();
-        broker.runtime.tasks.spawn_thread("shutdown-state", async move {
-            let disk = writer.runtime.disk.as_ref();
-            let mut state = writer.shutdown_state.lock();
-            if let Some(Err(error)) = state.as_mut().map(|state| state.mark_durability_synced(disk, change)) {
-                tracing::warn!(%error, "the change to synced durability was not recorded: restart this node");
-            }
-        });
     }
+}
+
+fn record(broker: &Broker, change: LogIndex) -> io::Result<()> {
+    let mut state = broker.shutdown_state.lock();
+    state.as_mut().map_or(Ok(()), |state| state.mark_durability_synced(&*broker.runtime.disk, change))
 }
 
 /// Waits until the replicas of `synced` topics have synced the records that they have now. False if a log may be missing among
