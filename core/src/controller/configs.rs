@@ -144,7 +144,7 @@ impl ConfigPlanner<'_> {
         // Earlier releases have stored intervals without this check.
         let checks_flushes = changes.iter().any(|change| affects_flushes(&change.name));
         if self.becomes_synced(target, &configs) {
-            version::require(self.image, MetadataVersion::DurabilityChanges)?;
+            self.require(MetadataVersion::DurabilityChanges)?;
         }
         let problem = match target {
             ConfigTarget::Group(_) => group_conflict(&configs, &broker),
@@ -165,6 +165,12 @@ impl ConfigPlanner<'_> {
             Some(reason) => Err(RequestError::new(ErrorCode::INVALID_CONFIG, reason)),
             None => Ok(()),
         }
+    }
+
+    /// The error is not UNSUPPORTED_VERSION, whose message `kafka-configs` replaces with the advice to upgrade to Kafka 2.3.
+    fn require(self, version: MetadataVersion) -> Result<(), RequestError> {
+        version::require(self.image, version)
+            .map_err(|rejection| RequestError::new(ErrorCode::INVALID_CONFIG, rejection.to_string()))
     }
 
     /// Returns whether the configs change the durability of their target from `replicated` to `synced`.
@@ -262,12 +268,12 @@ impl ConfigPlanner<'_> {
             }
             GROUP if name.is_empty() => Err(invalid("Default group resources are not allowed.")),
             GROUP => {
-                version::require(self.image, MetadataVersion::GroupConfigs)?;
+                self.require(MetadataVersion::GroupConfigs)?;
                 Ok(ConfigTarget::Group(name.to_owned()))
             }
             CLIENT_METRICS if name.is_empty() => Err(invalid("Subscription name can't be empty")),
             CLIENT_METRICS => {
-                version::require(self.image, MetadataVersion::ClientMetrics)?;
+                self.require(MetadataVersion::ClientMetrics)?;
                 Ok(ConfigTarget::ClientMetrics(name.to_owned()))
             }
             other => Err(invalid(format!("Resources of type {other} have no configs."))),

@@ -179,7 +179,7 @@ fn group_configs_are_limited_by_broker_configs() {
 fn group_configs_need_the_metadata_version() {
     let mut metadata = TestMetadata::of_initial_version(1, &[]);
     let plans = [plan(GROUP, "g", &[("consumer.session.timeout.ms", SET, Some("50000"))])];
-    assert_eq!(alter(&mut metadata, &Configs::new(), &plans), [ErrorCode::UNSUPPORTED_VERSION]);
+    assert_eq!(alter(&mut metadata, &Configs::new(), &plans), [ErrorCode::INVALID_CONFIG]);
 }
 
 #[test]

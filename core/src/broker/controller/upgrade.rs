@@ -57,7 +57,7 @@ async fn finalize(
         }
         Ok(_) => {
             let level = version::of(&broker.image()).level();
-            tracing::info!("metadata version {level}: all nodes run the new release");
+            tracing::info!("metadata version {level}: the upgrade is complete");
         }
         Err(error) => tracing::debug!(%error, "metadata version not raised: retrying"),
     }

@@ -100,6 +100,9 @@ pub(super) fn print_drained(brokers: &Brokers, nodes: &[i32], lacks_space: bool)
                 ", but other brokers were full: 'quorate rebalance' moves replicas from them to this one"
                     .to_owned()
             }
+            Some(broker) if broker.is_disk_full => format!(
+                ": run 'quorate rebalance' to use it again; or stop it, and run 'quorate broker unregister {node}'"
+            ),
             Some(broker) if broker.is_running => {
                 format!(": stop it, and run 'quorate broker unregister {node}'")
             }
