@@ -12,12 +12,15 @@ mod throttle;
 
 pub(super) use requests::{adding_replicas, running_brokers, stopped_brokers};
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_consensus::runtime::Runtime;
 
 use self::planner::{Assignments, Brokers, MinIsrs, is_full};
-use super::{cluster_client::ClusterClient, disks::full_directories, table::list};
+use super::{
+    cluster_client::ClusterClient,
+    disks::{FREE_SPACE, full_directories},
+};
 use crate::cli::ReassignArgs;
 
 #[derive(Clone, Copy)]
@@ -90,21 +93,27 @@ pub(super) async fn run(goal: Goal<'_>, args: &ReassignArgs, runtime: Runtime) -
     executed.await.map_err(|problem| format!("{problem}; repeat the command to continue"))?;
     match goal {
         Goal::Drain(nodes) => report::print_drained(&brokers, nodes, lack_of_space.is_some()),
-        Goal::Rebalance if full.is_empty() => outputln!("the rebalance is complete"),
-        Goal::Rebalance => outputln!(
-            "the rebalance is complete, but broker {} may still be full: check with 'quorate doctor'",
-            list(full)
-        ),
+        Goal::Rebalance => match full_brokers(&mut cluster, &brokers).await.pop_first() {
+            None => outputln!("the rebalance is complete"),
+            // The files of removed replicas are deleted later.
+            Some((_, directory)) => outputln!(
+                "the rebalance is complete, but {directory} is full: if 'quorate doctor' still reports that in a minute, {FREE_SPACE}"
+            ),
+        },
     }
     Ok(())
 }
 
-async fn mark_full_brokers(cluster: &mut ClusterClient, brokers: &mut Brokers) {
+async fn full_brokers(cluster: &mut ClusterClient, brokers: &Brokers) -> BTreeMap<i32, String> {
     let running = brokers.iter().filter(|(_, broker)| broker.is_running).map(|(node, _)| *node);
-    for (node, directory) in full_directories(cluster, running.collect()).await {
+    full_directories(cluster, running.collect()).await
+}
+
+async fn mark_full_brokers(cluster: &mut ClusterClient, brokers: &mut Brokers) {
+    for (node, directory) in full_brokers(cluster, brokers).await {
         outputln!(
             "{directory} is full: the plan avoids moves to that broker where it can, also at the cost of the spread over racks; run \
-             'quorate rebalance' when it has space again"
+             'quorate rebalance' when it has space for its share of the replicas"
         );
         brokers.entry(node).and_modify(|broker| broker.is_disk_full = true);
     }

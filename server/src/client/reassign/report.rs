@@ -101,7 +101,8 @@ pub(super) fn print_drained(brokers: &Brokers, nodes: &[i32], lacks_space: bool)
                     .to_owned()
             }
             Some(broker) if broker.is_disk_full => format!(
-                ": run 'quorate rebalance' to use it again; or stop it, and run 'quorate broker unregister {node}'"
+                ": to keep it, enlarge its disk, add brokers or reduce the retention before 'quorate rebalance' gives it its share \
+                 again; to remove it, stop it, and run 'quorate broker unregister {node}'"
             ),
             Some(broker) if broker.is_running => {
                 format!(": stop it, and run 'quorate broker unregister {node}'")
