@@ -209,6 +209,10 @@ pub fn topic_setting(
     if let Some(value) = topic.configs.get(key.name) {
         return Setting { value: Some(value.clone()), source: Source::Topic, name: key.name };
     }
+    if key.name == "flush.ms" && settings::is_replicated(image, topic) {
+        // The broker's interval is kept only for `synced` topics.
+        return default(key);
+    }
     let ConfigScope::Topic { broker } = key.scope else { return default(key) };
     let inherited = broker_key(broker).ok().map(|broker| broker_setting(image, node, file, broker));
     inherited.filter(|setting| setting.value.is_some()).unwrap_or_else(|| {
@@ -306,6 +310,7 @@ pub fn conflict(configs: &Configs) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metadata::testing::TestMetadata;
 
     #[test]
     fn defaults_are_valid_and_equal_those_of_the_broker_keys() {
@@ -323,6 +328,19 @@ mod tests {
                 assert_eq!(broker_key(broker).unwrap().default, Some(default), "{}", key.name);
             }
         }
+    }
+
+    #[test]
+    fn a_replicated_topic_does_not_inherit_a_flush_interval() {
+        let mut metadata = TestMetadata::with_brokers(1, &[("log.flush.interval.ms", "1000")]);
+        let never = i64::MAX.to_string();
+        metadata.create("synced", &[&[1]], &[]);
+        metadata.create("replicated", &[&[1]], &[("flush.messages", &never)]);
+        let interval = |topic| {
+            let key = topic_key("flush.ms").unwrap();
+            topic_setting(&metadata.image, metadata.topic(topic), NodeId(1), &Configs::new(), key).value
+        };
+        assert_eq!([interval("synced"), interval("replicated")], [Some("1000".to_owned()), Some(never)]);
     }
 
     #[test]
