@@ -22,8 +22,10 @@ pub struct DiskHealth {
     in_doubt: AtomicBool,
     failure: OnceLock<String>,
     failed: Notify,
-    begun_appends: AtomicU64,
-    completed_appends: AtomicU64,
+    /// Appends are counted by the round in which they begin. A round starts when the one before the last has no append left.
+    append_round: AtomicU64,
+    even_round_appends: AtomicU64,
+    odd_round_appends: AtomicU64,
 }
 
 impl DiskHealth {
@@ -49,19 +51,32 @@ impl DiskHealth {
         self.full_for_internal_topics.swap(full, Ordering::Relaxed) != full
     }
 
-    pub(crate) fn begin_append(&self) {
-        self.begun_appends.fetch_add(1, Ordering::SeqCst);
+    /// Returns the round for [`DiskHealth::complete_append`].
+    pub(crate) fn begin_append(&self) -> u64 {
+        let round = self.append_round.load(Ordering::SeqCst);
+        self.appends_of(round).fetch_add(1, Ordering::SeqCst);
+        round
     }
 
-    pub(crate) fn complete_append(&self) {
-        self.completed_appends.fetch_add(1, Ordering::SeqCst);
+    pub(crate) fn complete_append(&self, round: u64) {
+        self.appends_of(round).fetch_sub(1, Ordering::SeqCst);
     }
 
-    /// Returns the number of completed appends while one is in progress. If it stays the same, the disk blocks them.
+    /// Returns a number while an append is in progress. If it stays the same between calls, the disk blocks an append, whatever
+    /// happens to later ones. One task calls this.
     #[must_use]
-    pub fn append_progress(&self) -> Option<u64> {
-        let begun = self.begun_appends.load(Ordering::SeqCst);
-        Some(self.completed_appends.load(Ordering::SeqCst)).filter(|completed| *completed < begun)
+    pub fn oldest_append(&self) -> Option<u64> {
+        let is_pending = |round: u64| self.appends_of(round).load(Ordering::SeqCst) > 0;
+        let round = self.append_round.load(Ordering::SeqCst);
+        if let Some(previous) = round.checked_sub(1).filter(|previous| is_pending(*previous)) {
+            return Some(previous);
+        }
+        self.append_round.store(round + 1, Ordering::SeqCst);
+        is_pending(round).then_some(round)
+    }
+
+    fn appends_of(&self, round: u64) -> &AtomicU64 {
+        if round.is_multiple_of(2) { &self.even_round_appends } else { &self.odd_round_appends }
     }
 
     /// The first failure other than a full disk.
@@ -130,6 +145,21 @@ impl DiskHealth {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_blocked_append_stays_the_oldest_while_others_complete() {
+        let health = DiskHealth::default();
+        assert_eq!(health.oldest_append(), None);
+        let blocked = health.begin_append();
+        let oldest = health.oldest_append();
+        health.complete_append(health.begin_append());
+        let next = health.begin_append();
+        assert!(oldest.is_some() && health.oldest_append() == oldest);
+        health.complete_append(blocked);
+        assert!(health.oldest_append().is_some_and(|round| Some(round) != oldest));
+        health.complete_append(next);
+        assert_eq!(health.oldest_append(), None);
+    }
 
     #[tokio::test]
     async fn a_full_disk_recovers_and_a_failure_is_permanent() {

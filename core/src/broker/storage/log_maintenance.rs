@@ -311,9 +311,9 @@ pub(crate) async fn monitor_disk(broker: Arc<Broker>, directory: Arc<LogDirector
     let had_properties = has_properties();
     loop {
         // A disk may hang before any fsync begins: appends and the probe count like one.
-        let progress = directory.shared.health.append_progress();
-        if blocked_append.as_ref().map(|(completed, _)| *completed) != progress {
-            blocked_append = progress.map(|completed| (completed, begin_operation()));
+        let oldest = directory.shared.health.oldest_append();
+        if blocked_append.as_ref().map(|(round, _)| *round) != oldest {
+            blocked_append = oldest.map(|round| (round, begin_operation()));
         }
         let probe = begin_operation();
         let _ = broker.runtime.disk.remove_file(&directory.path.join(PROBE));
