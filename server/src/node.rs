@@ -198,14 +198,16 @@ impl Sockets {
     }
 }
 
+/// The threads for the controller listener of a node that is also a broker.
+const CONTROLLER_THREADS_MAX: usize = 2;
+
 /// The node's threads, listeners, HTTP server and signals around the broker.
 struct NodeIo {
     /// Client connections. They are closed after the broker has stopped.
     connections: TaskScope,
     status: Arc<NodeStatus>,
     signals: Signals,
-    _threads: Arc<NetworkThreads>,
-    _http: Arc<NetworkThreads>,
+    _threads: Vec<Arc<NetworkThreads>>,
 }
 
 impl NodeIo {
@@ -219,6 +221,7 @@ impl NodeIo {
     ) -> io::Result<Self> {
         let threads = Arc::new(NetworkThreads::start("network", config.network_thread_count())?);
         let http_threads = Arc::new(NetworkThreads::start("http", 1)?);
+        let mut all_threads = vec![threads.clone(), http_threads.clone()];
         let connections = TaskScope::threaded();
         let handlers = Handlers::new(broker.clone());
         handlers.expose_loggers(log_filter);
@@ -249,21 +252,27 @@ impl NodeIo {
             };
             let is_for_clients = broker.config.is_for_clients(bound.purpose);
             let limits = if is_for_clients { &clients } else { &unlimited };
+            let mut threads = threads.clone();
+            // An append to a hanging disk blocks a network thread: heartbeats and consensus must not wait for it.
+            if bound.purpose == ListenerPurpose::Controller && broker.config.roles.broker {
+                let count = config.network_thread_count().min(CONTROLLER_THREADS_MAX);
+                threads = Arc::new(NetworkThreads::start("controller", count)?);
+                all_threads.push(threads.clone());
+            }
             listener::accept(bound, Arc::new(serve), &threads, limits.clone(), &connections);
         }
         let status = Arc::new(NodeStatus::new(broker.clone(), exporter));
         if let Some(socket) = sockets.http {
             info!(address = %socket.local_addr()?, "HTTP listener for /livez, /readyz and /metrics");
-            let event_loops = [threads.clone(), http_threads.clone()];
             let tokio_runtime = tokio::runtime::Handle::current();
             http::serve(
                 socket,
                 status.clone(),
-                http::EventLoops::new(&event_loops, tokio_runtime),
+                http::EventLoops::new(&all_threads, tokio_runtime),
                 &connections.on(http_threads.next()),
             );
         }
-        Ok(Self { connections, status, signals: Signals::new()?, _threads: threads, _http: http_threads })
+        Ok(Self { connections, status, signals: Signals::new()?, _threads: all_threads })
     }
 }
 

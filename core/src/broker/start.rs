@@ -312,10 +312,8 @@ fn spawn_replication(broker: &Arc<Broker>, storage: Storage) {
     log_cleaner::start(broker);
     tasks.spawn_thread("reconciler", reconciler::run(broker.clone(), dirs, stored));
     tasks.spawn_thread("replica-fetcher", fetcher::run(broker.clone()));
-    // These lock every replica, which an append to a stalled disk holds.
-    broker.spawn_disk_thread("isr-shrink", alter_partition::shrink_isrs(broker.clone()));
+    tasks.spawn_thread("alter-partition", alter_partition::run(broker.clone()));
     broker.spawn_disk_thread("durability", durability_changes::run(broker.clone()));
-    tasks.spawn(alter_partition::send_requests(broker.clone()));
     tasks.spawn(producer_id_blocks::run(broker.clone()));
     tasks.spawn_thread("group-coordinator", coordinator::run(broker.clone()));
 }

@@ -3,6 +3,7 @@
 
 use std::{fs, path::Path, process::Command, time::Duration};
 
+use quorate_core::protocol::bodies::ApiVersionsRequest;
 use quorate_tests::{
     clients::{Client, Record, kafka_tool, kcat_produce},
     cluster::{Backend, Cluster, binary, http_get, run, wait_for, wait_within},
@@ -232,6 +233,48 @@ fn a_failed_fsync_stops_the_node_and_the_others_continue() {
         let read = Client::Go.consume(&cluster.bootstrap(), "synced", partition, 30);
         assert_eq!(values(&read), values(&records(30)));
     }
+}
+
+#[test]
+fn the_controller_listener_responds_while_an_append_hangs() {
+    let mut cluster = Cluster::start_with(1, &Backend::Raftrs, "quorate.shards=1\n");
+    cluster.wait_ready();
+    cluster.create_topic("slow", 1, 1);
+    let (address, node) = (cluster.bootstrap(), cluster.node(1));
+    let produce = || Client::Python.produce(&address, "slow", 0, "none", &records(1));
+    produce();
+    let (trace, log) = (node.data().with_extension("trace"), node.data().with_extension("strace"));
+    let mut strace = Command::new("strace")
+        .args([
+            "-f",
+            "-e",
+            "trace=pwritev",
+            "-e",
+            "inject=pwritev:delay_enter=600s",
+            "-p",
+            &node.pid().to_string(),
+        ])
+        .args([
+            Path::new("-o"),
+            &trace,
+            Path::new("-P"),
+            &node.data().join("slow-0/00000000000000000000.log"),
+        ])
+        .stderr(fs::File::create(&log).unwrap())
+        .spawn()
+        .expect("strace");
+    let timeout = Duration::from_secs(20);
+    let has = |file: &Path, text| fs::read_to_string(file).is_ok_and(|content| content.contains(text));
+    wait_for("strace", timeout, || has(&log, "attached").then_some(()));
+    std::thread::scope(|scope| {
+        scope.spawn(produce);
+        wait_for("the append", timeout, || has(&trace, "pwritev(").then_some(()));
+        let controller = format!("127.0.0.1:{}", node.port() + 1);
+        let response = super::group_failover::send(&controller, &ApiVersionsRequest::default());
+        strace.kill().unwrap();
+        strace.wait().unwrap();
+        assert!(response.is_some());
+    });
 }
 
 #[test]

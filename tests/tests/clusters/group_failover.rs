@@ -27,7 +27,7 @@ const RETRIABLE: [ErrorCode; 3] = [
     ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
 ];
 
-fn send<R: RequestBody>(address: &str, request: &R) -> Option<R::Response> {
+pub(super) fn send<R: RequestBody>(address: &str, request: &R) -> Option<R::Response> {
     tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
         let runtime = Runtime::real();
         let client = Client::connect(&runtime, address, "test", TIMEOUT).await.ok()?;

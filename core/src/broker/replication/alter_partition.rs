@@ -38,8 +38,13 @@ const RETRY_INTERVAL_MS: u64 = 50;
 /// `replica.lag.time.max.ms`.
 const LAG_CHECK_INTERVAL_MS: RangeInclusive<u64> = 50..=10_000;
 
+/// Runs until the node stops. Blocks while an append to a hanging disk holds the lock of a replica.
+pub(crate) async fn run(broker: Arc<Broker>) {
+    tokio::join!(shrink_isrs(broker.clone()), send_requests(broker));
+}
+
 /// Removes lagging followers from the ISRs and requests the eviction of unwritten replicas, until the node stops.
-pub(crate) async fn shrink_isrs(broker: Arc<Broker>) {
+async fn shrink_isrs(broker: Arc<Broker>) {
     let lag_ms = broker.numeric_setting("replica.lag.time.max.ms").unwrap_or(30_000_u64);
     let (min, max) = (*LAG_CHECK_INTERVAL_MS.start(), *LAG_CHECK_INTERVAL_MS.end());
     let interval = Duration::from_millis((lag_ms / 2).clamp(min, max));
@@ -61,7 +66,7 @@ pub(crate) async fn shrink_isrs(broker: Arc<Broker>) {
 
 /// Sends the pending changes of all leader replicas, until the node stops. A partition has one change in flight: its
 /// replica queues the next one after the result of the last.
-pub(crate) async fn send_requests(broker: Arc<Broker>) {
+async fn send_requests(broker: Arc<Broker>) {
     loop {
         let pending = tokio::select! { biased;
             () = broker.runtime.tasks.stopping() => return,
