@@ -9,6 +9,7 @@ use quorate_core::protocol::{
 use super::{
     change::Change,
     cluster_client::ClusterClient,
+    describe_quorum::{describe_request, metadata_partition},
     reassign::{self, Goal},
 };
 use crate::{cli::BrokerCommand, plural::plural};
@@ -37,5 +38,17 @@ async fn unregister(node: i32, mut cluster: ClusterClient) -> Result<(), String>
     if replicas > 0 {
         outputln!("it still has {}: run 'quorate broker drain {node}'", plural(replicas, "replica"));
     }
+    if is_voter(&mut cluster, node).await {
+        outputln!(
+            "it is still a voter: with Raft, run 'quorate consensus remove-voter {node}' unless it returns"
+        );
+    }
     Ok(())
+}
+
+/// False if the controller does not respond.
+async fn is_voter(cluster: &mut ClusterClient, node: i32) -> bool {
+    let Ok(quorum) = cluster.send_to_controller(&describe_request()).await else { return false };
+    metadata_partition(&quorum)
+        .is_ok_and(|partition| partition.current_voters.iter().any(|voter| voter.replica_id.0 == node))
 }

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_consensus::runtime::Runtime;
 
-use self::planner::{Assignments, Brokers, MinIsrs, is_full};
+use self::planner::{Assignments, Brokers, MinIsrs};
 use super::{
     cluster_client::ClusterClient,
     disks::{FREE_SPACE, full_directories},
@@ -42,8 +42,8 @@ pub(super) async fn run(goal: Goal<'_>, args: &ReassignArgs, runtime: Runtime) -
     let (original, targets) = cluster.retry(requests::assignments).await?;
     let mut brokers = cluster.retry(requests::brokers).await?;
     mark_full_brokers(&mut cluster, &mut brokers).await;
-    let full: Vec<_> = brokers.keys().filter(|node| is_full(&brokers, **node)).collect();
-    let min_isrs = if full.is_empty() { MinIsrs::new() } else { cluster.retry(requests::min_isrs).await? };
+    let has_full = brokers.values().any(|broker| broker.is_disk_full);
+    let min_isrs = if has_full { cluster.retry(requests::min_isrs).await? } else { MinIsrs::new() };
     let redirected = planner::replace_full_targets(&brokers, &min_isrs, &original, &targets);
     let planned = match goal {
         Goal::Drain(nodes) => {
@@ -84,20 +84,21 @@ pub(super) async fn run(goal: Goal<'_>, args: &ReassignArgs, runtime: Runtime) -
             displaced.retain(|(topic, index)| moved.contains(&(topic.as_str(), *index)));
         }
         // The controller would take these leaderships back.
+        let full = full_brokers(&mut cluster, &brokers).await;
         displaced.retain(|partition| {
-            !planned.get(partition).and_then(|to| to.first()).is_some_and(|node| full.contains(&node))
+            !planned.get(partition).and_then(|to| to.first()).is_some_and(|node| full.contains_key(node))
         });
         requests::elect_preferred_leaders(&mut cluster, &displaced).await?;
-        verify(goal, &moves, &cluster.retry(requests::assignments).await?.0)
+        verify(goal, &moves, &cluster.retry(requests::assignments).await?.0).map(|()| full)
     };
-    executed.await.map_err(|problem| format!("{problem}; repeat the command to continue"))?;
+    let mut full = executed.await.map_err(|problem| format!("{problem}; repeat the command to continue"))?;
     match goal {
         Goal::Drain(nodes) => report::print_drained(&brokers, nodes, lack_of_space.is_some()),
-        Goal::Rebalance => match full_brokers(&mut cluster, &brokers).await.pop_first() {
+        Goal::Rebalance => match full.pop_first() {
             None => outputln!("the rebalance is complete"),
             // The files of removed replicas are deleted later.
             Some((_, directory)) => outputln!(
-                "the rebalance is complete, but {directory} is full: if 'quorate doctor' still reports that in a minute, {FREE_SPACE}"
+                "the rebalance is complete, but {directory} is full: if 'quorate doctor' still reports that in a minute, {FREE_SPACE}; then repeat the command, which elects its leaders"
             ),
         },
     }

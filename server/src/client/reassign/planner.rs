@@ -33,7 +33,7 @@ pub(super) fn lacks_space(brokers: &Brokers, min_isrs: &MinIsrs, topic: &str, re
         && replicas.iter().filter(can_append).count() < min_isrs.get(topic).copied().unwrap_or(1)
 }
 
-pub(super) fn is_full(brokers: &Brokers, node: i32) -> bool {
+fn is_full(brokers: &Brokers, node: i32) -> bool {
     brokers.get(&node).is_some_and(|broker| broker.is_disk_full)
 }
 
