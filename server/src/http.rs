@@ -9,9 +9,14 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use quorate_consensus::runtime::{Clock, TaskScope};
-use tokio::{net::TcpListener, runtime::Handle, sync::oneshot};
+use tokio::{
+    net::TcpListener,
+    runtime::Handle,
+    sync::{OwnedSemaphorePermit, Semaphore, oneshot},
+};
 use tracing::warn;
 
 use crate::{listener::NetworkThreads, readiness::Readiness};
@@ -30,6 +35,8 @@ pub(crate) trait StatusSource: Send + Sync + 'static {
 struct Server {
     status: Arc<dyn StatusSource>,
     event_loops: EventLoops,
+    node_pages: PageRenderer,
+    client_pages: PageRenderer,
 }
 
 /// The event loops of the process, which `/livez` checks.
@@ -47,17 +54,34 @@ impl EventLoops {
 /// An event loop that has not run a task in this time is blocked, not just busy.
 const EVENT_LOOP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Serves HTTP on `listener` until `scope` stops.
+/// Limits the pages of a path that are being rendered or sent. One may have tens of megabytes.
+const PAGES_MAX: usize = 4;
+
+/// Half of the default `scrape_timeout` of Prometheus.
+const PAGE_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// A connection is closed if its peer receives nothing of a response for this time.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Serves HTTP on `listener` until `scope` stops. Metrics are rendered on `metrics_thread`.
 pub(crate) fn serve(
     listener: StdListener,
     status: Arc<dyn StatusSource>,
     event_loops: EventLoops,
+    metrics_thread: Handle,
     scope: &TaskScope,
 ) {
-    let router = router(status, event_loops);
+    let router = router(Server {
+        status,
+        event_loops,
+        node_pages: PageRenderer::new(metrics_thread.clone()),
+        client_pages: PageRenderer::new(metrics_thread),
+    });
     let tasks = scope.clone();
     scope.spawn(async move {
-        let listener = match TcpListener::from_std(listener) {
+        // Accepted connections inherit the option.
+        let configured = socket2::SockRef::from(&listener).set_tcp_user_timeout(Some(WRITE_TIMEOUT));
+        let listener = match configured.and_then(|()| TcpListener::from_std(listener)) {
             Ok(listener) => listener,
             Err(error) => return warn!(%error, "HTTP listener not started"),
         };
@@ -73,13 +97,13 @@ pub(crate) fn serve(
     });
 }
 
-fn router(status: Arc<dyn StatusSource>, event_loops: EventLoops) -> Router {
+fn router(server: Server) -> Router {
     Router::new()
         .route("/livez", get(livez))
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics))
         .route("/metrics/clients", get(client_metrics))
-        .with_state(Arc::new(Server { status, event_loops }))
+        .with_state(Arc::new(server))
 }
 
 /// Checks that every event loop runs tasks.
@@ -105,25 +129,63 @@ async fn readyz(State(server): State<Arc<Server>>) -> impl IntoResponse {
 }
 
 async fn metrics(State(server): State<Arc<Server>>) -> Response {
-    page_response(server.status.metrics().await)
+    let status = server.status.clone();
+    server.node_pages.respond(async move |permit| page_response(status.metrics().await, permit)).await
 }
 
 async fn client_metrics(State(server): State<Arc<Server>>) -> Response {
     let disabled = "client telemetry is disabled: set quorate.telemetry.enable=true and restart the broker\n";
-    server
-        .status
-        .client_metrics()
-        .map_or_else(|| (StatusCode::NOT_FOUND, disabled).into_response(), page_response)
+    let status = server.status.clone();
+    let render = async move |permit| match status.client_metrics() {
+        Some(page) => page_response(page, permit),
+        None => (StatusCode::NOT_FOUND, disabled).into_response(),
+    };
+    server.client_pages.respond(render).await
 }
 
-fn page_response(page: Page) -> Response {
-    let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-    match page {
-        Ok(text) => ([(header::CONTENT_TYPE, kind)], text).into_response(),
-        Err(fmt::Error) => {
-            (StatusCode::INTERNAL_SERVER_ERROR, "a metric cannot be encoded\n").into_response()
-        }
+/// Renders the pages of one path on another thread, so that probes do not wait, and limits those in memory.
+struct PageRenderer {
+    permits: Arc<Semaphore>,
+    thread: Handle,
+}
+
+impl PageRenderer {
+    fn new(thread: Handle) -> Self {
+        Self { permits: Arc::new(Semaphore::new(PAGES_MAX)), thread }
     }
+
+    async fn respond<F>(&self, render: impl FnOnce(OwnedSemaphorePermit) -> F) -> Response
+    where
+        F: Future<Output = Response> + Send + 'static,
+    {
+        let acquire = self.permits.clone().acquire_owned();
+        let Ok(Ok(permit)) = Clock::system().timeout(PAGE_WAIT_MAX, acquire).await else {
+            let busy = format!("{PAGES_MAX} other scrapes of this path are in progress: try again\n");
+            return (StatusCode::SERVICE_UNAVAILABLE, busy).into_response();
+        };
+        let rendered = self.thread.spawn(render(permit)).await;
+        rendered.unwrap_or_else(|_| (StatusCode::SERVICE_UNAVAILABLE, "the node stops\n").into_response())
+    }
+}
+
+/// Holds a permit of [`PageRenderer`] until the page is sent.
+struct PageBody {
+    text: String,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for PageBody {
+    fn as_ref(&self) -> &[u8] {
+        self.text.as_bytes()
+    }
+}
+
+fn page_response(page: Page, permit: OwnedSemaphorePermit) -> Response {
+    let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+    let Ok(text) = page else {
+        return (StatusCode::INTERNAL_SERVER_ERROR, "a metric cannot be encoded\n").into_response();
+    };
+    ([(header::CONTENT_TYPE, kind)], Bytes::from_owner(PageBody { text, _permit: permit })).into_response()
 }
 
 #[cfg(test)]
@@ -133,7 +195,12 @@ mod tests {
         http_client::get,
         readiness::{Progress, readiness},
     };
+    use futures_util::future::join_all;
     use quorate_consensus::ids::NodeId;
+    use tokio::{
+        io::{AsyncReadExt as _, AsyncWriteExt as _},
+        net::TcpStream,
+    };
 
     struct Fixed(bool);
 
@@ -144,7 +211,8 @@ mod tests {
             response
         }
         fn client_metrics(&self) -> Option<Page> {
-            None
+            // More than the buffers of a socket.
+            Some(Ok("#".repeat(32 << 20)))
         }
         fn metrics(&self) -> BoxFuture<'_, Page> {
             Box::pin(async { Ok("# EOF\n".to_owned()) })
@@ -158,7 +226,7 @@ mod tests {
         let scope = TaskScope::threaded();
         let threads = Arc::new(NetworkThreads::start("network", 2).unwrap());
         let event_loops = EventLoops::new(std::slice::from_ref(&threads), Handle::current());
-        serve(listener, Arc::new(Fixed(ready)), event_loops, &scope);
+        serve(listener, Arc::new(Fixed(ready)), event_loops, Handle::current(), &scope);
         (address, scope)
     }
 
@@ -172,6 +240,24 @@ mod tests {
             assert_eq!((response.ready, response.node), (ready, 1));
             scope.stop().await;
         }
+    }
+
+    #[tokio::test]
+    async fn unread_pages_are_limited_and_block_no_other_path() {
+        let (address, scope) = start(true).await;
+        let scrape = async |expected: &[u8; 12]| {
+            let (mut stream, mut status) = (TcpStream::connect(&address).await.unwrap(), [0; 12]);
+            stream.write_all(b"GET /metrics/clients HTTP/1.1\r\nHost: test\r\n\r\n").await.unwrap();
+            stream.read_exact(&mut status).await.unwrap();
+            assert_eq!(&status, expected);
+            stream
+        };
+        let unread = join_all((0..PAGES_MAX).map(|_| scrape(b"HTTP/1.1 200"))).await;
+        scrape(b"HTTP/1.1 503").await;
+        assert_eq!(get(&address, "/metrics").await.unwrap().code, 200);
+        drop(unread);
+        scrape(b"HTTP/1.1 200").await;
+        scope.stop().await;
     }
 
     #[tokio::test]

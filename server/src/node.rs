@@ -265,12 +265,15 @@ impl NodeIo {
         if let Some(socket) = sockets.http {
             info!(address = %socket.local_addr()?, "HTTP listener for /livez, /readyz and /metrics");
             let tokio_runtime = tokio::runtime::Handle::current();
+            let metrics_threads = Arc::new(NetworkThreads::start("metrics", 1)?);
             http::serve(
                 socket,
                 status.clone(),
                 http::EventLoops::new(&all_threads, tokio_runtime),
+                metrics_threads.next(),
                 &connections.on(http_threads.next()),
             );
+            all_threads.push(metrics_threads);
         }
         Ok(Self { connections, status, signals: Signals::new()?, _threads: all_threads })
     }
