@@ -42,16 +42,18 @@ pub struct ConfigPlanner<'a> {
 }
 
 /// Returns, for each resource in the order of the request, the command with its changes, or an error.
-#[must_use]
-pub fn plan_configs(state: ConfigPlanner<'_>, plans: &[ConfigPlan]) -> Vec<Result<Command, RequestError>> {
+pub fn plan_configs(
+    state: ConfigPlanner<'_>,
+    plans: &[ConfigPlan],
+) -> impl Iterator<Item = Result<Command, RequestError>> {
     let repeated = duplicates(plans.iter().map(|plan| (plan.resource_type, &plan.resource_name)));
-    let plan = |plan: &ConfigPlan| {
+    let plan = move |plan: &ConfigPlan| {
         if repeated.contains(&(plan.resource_type, &plan.resource_name)) {
             return Err(invalid("Each resource must appear at most once."));
         }
         state.plan(plan)
     };
-    plans.iter().map(plan).collect()
+    plans.iter().map(plan)
 }
 
 fn invalid(message: impl Into<String>) -> RequestError {

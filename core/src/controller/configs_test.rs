@@ -31,7 +31,8 @@ fn plan(resource_type: i8, name: &str, changes: &[(&str, i8, Option<&str>)]) -> 
 /// Applies the plans, and returns the error code of each.
 fn alter(metadata: &mut TestMetadata, file: &Configs, plans: &[ConfigPlan]) -> Vec<ErrorCode> {
     let image = metadata.image.clone();
-    let planned = plan_configs(ConfigPlanner { image: &image, node: NodeId(1), file }, plans);
+    let planned: Vec<_> =
+        plan_configs(ConfigPlanner { image: &image, node: NodeId(1), file }, plans).collect();
     let codes = planned.into_iter().map(|planned| match planned {
         Ok(command) => {
             metadata.accept(command);
@@ -246,7 +247,8 @@ fn concurrent_appends_to_an_unset_list_are_both_kept() {
     let (image, file) = (metadata.image.clone(), Configs::new());
     let state = ConfigPlanner { image: &image, node: NodeId(1), file: &file };
     for item in ["delete", "compact"] {
-        let planned = plan_configs(state, &[plan(TOPIC, "a", &[("cleanup.policy", APPEND, Some(item))])]);
+        let planned: Vec<_> =
+            plan_configs(state, &[plan(TOPIC, "a", &[("cleanup.policy", APPEND, Some(item))])]).collect();
         metadata.accept(planned.into_iter().next().unwrap().unwrap());
     }
     assert_eq!(metadata.image.topic("a").unwrap().configs["cleanup.policy"], "delete,compact");

@@ -61,24 +61,20 @@ pub struct TopicPlanner<'a> {
 }
 
 /// Returns, for each topic in the order of the requests, its properties and command, or an error.
-#[must_use]
 pub fn plan_topics(
-    topics: &TopicPlanner<'_>,
+    topics: TopicPlanner<'_>,
     requests: &[TopicRequest],
-) -> Vec<Result<(PlannedTopic, Command), RequestError>> {
+) -> impl Iterator<Item = Result<(PlannedTopic, Command), RequestError>> {
     let repeated = super::duplicates(requests.iter().map(|request| &request.name));
     let mut partitions = 0;
-    let mut plans = Vec::with_capacity(requests.len());
-    for request in requests {
+    requests.iter().map(move |request| {
         if repeated.contains(&request.name) {
-            plans.push(Err(RequestError::new(ErrorCode::INVALID_REQUEST, "Duplicate topic name.")));
-            continue;
+            return Err(RequestError::new(ErrorCode::INVALID_REQUEST, "Duplicate topic name."));
         }
         let plan = topics.plan(request, PARTITIONS_MAX - partitions);
         partitions += plan.as_ref().map_or(0, |(plan, _)| plan.partitions);
-        plans.push(plan);
-    }
-    plans
+        plan
+    })
 }
 
 /// A topic in a CreatePartitions request.

@@ -16,7 +16,7 @@ fn plan(
 ) -> Vec<Result<(PlannedTopic, Command), ErrorCode>> {
     let (file, rng) = (Configs::new(), Rng::seeded(5));
     let topics = TopicPlanner { image: &metadata.image, node: NodeId(1), file: &file, rng: &rng };
-    plan_topics(&topics, requests).into_iter().map(|plan| plan.map_err(|error| error.code)).collect()
+    plan_topics(topics, requests).map(|plan| plan.map_err(|error| error.code)).collect()
 }
 
 fn request(name: &str, partitions: i32, replication_factor: i16) -> TopicRequest {

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::protocol::apis::ApiKey;
 
-/// Limits the threads and the memory of one API: DescribeConfigs takes 10 kB for each topic.
+/// Limits the threads and the memory of one API: DescribeConfigs takes about 20 kB for each topic.
 const RESPONSES_MAX: usize = 2;
 
 /// The permits for responses that are being built. Each API has its own, so that Metadata does not wait for a slow admin request.

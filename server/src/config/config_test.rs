@@ -220,7 +220,7 @@ fn a_number_is_accepted_in_the_file_if_and_only_if_a_request_may_set_it() {
         let changes = vec![(key.to_owned(), 0, Some(value.to_owned()))];
         let plan =
             ConfigPlan { resource_type: 4, resource_name: String::new(), changes, deletes_others: false };
-        plan_configs(state, &[plan])[0].is_ok()
+        plan_configs(state, &[plan]).all(|planned| planned.is_ok())
     };
     let mut compared = 0;
     for key in broker_keys() {

@@ -1,19 +1,20 @@
 //! IncrementalAlterConfigs (KIP-339) and AlterConfigs (KIP-133) on the active controller.
 
-use futures_util::future::join_all;
-
 use super::{
-    client_request::{ClientRequest, ClientResponse, Plan},
+    client_request::{ClientRequest, ClientResponse, Plan, run_parts},
     request::{RequestContext, unexpected_result},
 };
 use crate::{
     controller::{ConfigPlan, ConfigPlanner, RequestError, plan_configs},
     ids::LogIndex,
     metadata::{Image, command::ConfigOperation, configs::ignored_reason},
-    protocol::bodies::{
-        AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
-        IncrementalAlterConfigsResponse, StrBytes, WithNulls as _, alter_configs_response,
-        incremental_alter_configs_response, text,
+    protocol::{
+        bodies::{
+            AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
+            IncrementalAlterConfigsResponse, StrBytes, WithNulls as _, alter_configs_response,
+            incremental_alter_configs_response, text,
+        },
+        errors::ErrorCode,
     },
 };
 
@@ -98,15 +99,20 @@ async fn alter(client: &ClientRequest<'_>, wanted: &[ConfigPlan], validate_only:
         if validate_only || (wanted.changes.is_empty() && !wanted.deletes_others) {
             return plan.map(|_| None);
         }
+        // The client may have sent a correction by now, which this request must not overwrite.
+        if context.broker.runtime.clock.now() > client.deadline {
+            let message = "The request was not completed in time: repeat it with fewer resources.";
+            return Err(RequestError::new(ErrorCode::REQUEST_TIMED_OUT, message));
+        }
         let replan = |image: &Image| -> Plan<()> {
-            let plans = plan_configs(config_state(context, image), std::slice::from_ref(wanted));
-            Ok(((), plans.into_iter().next().unwrap_or_else(|| Err(unexpected_result()))?))
+            let mut plans = plan_configs(config_state(context, image), std::slice::from_ref(wanted));
+            Ok(((), plans.next().unwrap_or_else(|| Err(unexpected_result()))?))
         };
         let (index, _) = client.apply(part, plan.map(|command| ((), command)), replan).await?;
         warn_without_effect(wanted);
         Ok(Some(index))
     });
-    let results: Vec<Result<Option<LogIndex>, RequestError>> = join_all(proposals).await;
+    let results: Vec<Result<Option<LogIndex>, RequestError>> = run_parts(proposals).await;
     let index = results.iter().filter_map(|result| *result.as_ref().ok()?).max();
     Altered { errors: results.into_iter().map(Result::err).collect(), index }
 }

@@ -1,6 +1,7 @@
 //! Clients' requests on the active controller: each part of a request is applied once, regardless of the number of attempts
 //! and of the controllers that served them.
 
+use futures_util::future::join_all;
 use quorate_consensus::ProposeError;
 use tokio::sync::OnceCell;
 use uuid::Uuid;
@@ -17,6 +18,9 @@ use crate::{
 
 /// Attempts to plan a change; each after the first follows a conflicting change of the metadata.
 const PLANS_MAX: usize = 10;
+
+/// Limits the parts of a request that are planned and proposed at once: the fencing of a broker waits behind them.
+pub(super) const PARTS_PER_STEP: usize = 256;
 
 /// Errors that a deposed controller would return for a topic that its successor has created or deleted.
 const EXISTENCE_ERRORS: [ErrorCode; 3] =
@@ -42,6 +46,20 @@ pub(super) struct ClientResponse<B> {
 
 /// A planned change: details for the response, and the command.
 pub(super) type Plan<T> = Result<(T, Command), RequestError>;
+
+/// Runs the parts of a request in steps, between which the other tasks of the thread run. Returns the results in order.
+pub(super) async fn run_parts<F: Future>(mut parts: impl Iterator<Item = F>) -> Vec<F::Output> {
+    let mut results = Vec::new();
+    loop {
+        let step = join_all(parts.by_ref().take(PARTS_PER_STEP)).await;
+        let is_last = step.len() < PARTS_PER_STEP;
+        results.extend(step);
+        if is_last {
+            return results;
+        }
+        tokio::task::yield_now().await;
+    }
+}
 
 impl ClientRequest<'_> {
     /// Whether the broker has sent the request before, so that its changes may already be applied.

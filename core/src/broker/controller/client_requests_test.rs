@@ -2,6 +2,7 @@
 
 use std::{cell::Cell, time::Duration};
 
+use super::client_request::PARTS_PER_STEP;
 use crate::{
     broker::cluster_test::{SimulatedCluster, client_identity},
     ids::NodeId,
@@ -115,4 +116,23 @@ async fn of_two_topics_with_colliding_names_that_are_created_at_once_one_is_crea
     codes.sort_unstable();
     assert_eq!(codes, [0, ErrorCode::INVALID_TOPIC_EXCEPTION.0], "{one:?} {two:?}");
     assert_eq!(cluster.broker(at).image().topics.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_does_not_wait_for_all_parts_of_a_large_request() {
+    let cluster =
+        SimulatedCluster::of_three_committing_in(Duration::from_millis(5)..Duration::from_millis(6)).await;
+    let (at, count) = (cluster.controller(), PARTS_PER_STEP * 3);
+    let topic = CreatableTopic::default().with_num_partitions(1).with_replication_factor(1);
+    let topics = (0..count).map(|number| topic.clone().with_name(topic_name(format!("t{number}"))));
+    let request = CreateTopicsRequest::default().with_topics(topics.collect());
+    let (broker, client) = (cluster.broker(at), client_identity());
+    let small = async {
+        broker.applied().wait_for(|_| broker.image().topic("t0").is_some()).await.unwrap();
+        assert_eq!(create(&cluster, at, "small", 1).await, (0, None));
+        assert!(broker.image().topics.len() < count);
+    };
+    let deadline = cluster.clock.now().plus(REQUEST_TIMEOUT);
+    let (large, ()) = tokio::join!(broker.forward(&request, &client, deadline), small);
+    assert_eq!(large.unwrap().topics.iter().filter(|topic| topic.error_code == 0).count(), count);
 }

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use futures_util::future::join_all;
-
-use super::client_request::{ClientRequest, ClientResponse, Plan};
+use super::client_request::{ClientRequest, ClientResponse, Plan, run_parts};
 use crate::{
     controller::{PartitionsRequest, RequestError, duplicates, plan_partitions},
     ids::{LogIndex, NodeId},
@@ -39,7 +37,7 @@ pub(super) async fn serve(
         }
         client.apply(part, planned, plan).await.map(|(index, _)| Some(index))
     });
-    let results: Vec<Result<Option<LogIndex>, RequestError>> = join_all(proposals).await;
+    let results: Vec<Result<Option<LogIndex>, RequestError>> = run_parts(proposals).await;
     let index = results.iter().filter_map(|result| *result.as_ref().ok()?).max();
     let mut names = BTreeSet::new();
     let results = request.topics.iter().zip(results).filter(|(topic, _)| names.insert(topic.name.clone()));

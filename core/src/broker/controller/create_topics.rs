@@ -2,10 +2,8 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use futures_util::future::join_all;
-
 use super::{
-    client_request::{ClientRequest, ClientResponse, Plan},
+    client_request::{ClientRequest, ClientResponse, Plan, run_parts},
     request::{RequestContext, unexpected_result},
 };
 use crate::{
@@ -37,14 +35,14 @@ pub(super) async fn serve(
     let context = client.context;
     let ids = (0..).map(|part| TopicId(client.part_id(part)));
     let requests: Vec<TopicRequest> = request.topics.iter().zip(ids).map(topic_request).collect();
-    let plans = plan_topics(&client.topics(&context.image), &requests);
+    let plans = plan_topics(client.topics(&context.image), &requests);
     let proposals = requests.iter().zip(plans).enumerate().map(|(part, (wanted, plan))| async move {
         if request.validate_only {
             return Ok((Some(plan?.0), None));
         }
         let replan = |image: &Image| -> Plan<PlannedTopic> {
-            let plans = plan_topics(&client.topics(image), std::slice::from_ref(wanted));
-            plans.into_iter().next().unwrap_or_else(|| Err(unexpected_result()))
+            let mut plans = plan_topics(client.topics(image), std::slice::from_ref(wanted));
+            plans.next().unwrap_or_else(|| Err(unexpected_result()))
         };
         if let Some(error) = plan.as_ref().err().filter(|error| error.code == ErrorCode::INVALID_CONFIG) {
             // Tools such as MirrorMaker only retry.
@@ -53,7 +51,7 @@ pub(super) async fn serve(
         let (index, plan) = client.apply(part, plan, replan).await?;
         Ok((plan, Some(index)))
     });
-    let results: Vec<Result<(_, Option<LogIndex>), RequestError>> = join_all(proposals).await;
+    let results: Vec<Result<(_, Option<LogIndex>), RequestError>> = run_parts(proposals).await;
     let index = results.iter().filter_map(|result| result.as_ref().ok()?.1).max();
     let topics = requests.iter().zip(&request.topics).zip(results).map(|((wanted, topic), result)| {
         let response = CreatableTopicResult::with_nulls().with_name(topic.name.clone());

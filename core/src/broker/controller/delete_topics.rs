@@ -2,9 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use futures_util::future::join_all;
-
-use super::client_request::{ClientRequest, ClientResponse, Plan};
+use super::client_request::{ClientRequest, ClientResponse, Plan, run_parts};
 use crate::{
     controller::{RequestError, duplicates, plan_deletion},
     ids::TopicId,
@@ -50,7 +48,7 @@ pub(super) async fn serve(
         let (index, deleted) = client.apply(part, plan(&client.context.image), plan).await?;
         Ok((deleted.unwrap_or_else(|| (name.clone(), *id)), index))
     });
-    let results: Vec<Result<_, RequestError>> = join_all(proposals).await;
+    let results: Vec<Result<_, RequestError>> = run_parts(proposals).await;
     let index = results.iter().filter_map(|result| result.as_ref().ok().map(|(_, index)| *index)).max();
     let mut unique = BTreeSet::new();
     let results = requested.iter().zip(results).filter(|(requested, _)| unique.insert(*requested));

@@ -8,7 +8,7 @@ use crate::{
     metadata::{
         ApplyResult, Command, CommandOutput, Image,
         command::{ConfigTarget, Election, Id, SetConfigs, uuid},
-        configs::broker_key,
+        configs::broker_keys,
         reassignment::TargetAssignment,
     },
 };
@@ -106,7 +106,7 @@ fn configs(after: &Image, set: &SetConfigs) -> Option<String> {
 }
 
 fn assignment(key: &str, value: &str) -> String {
-    if broker_key(key).is_ok_and(|key| key.is_sensitive()) {
+    if broker_keys().any(|known| known.name == key && known.is_sensitive()) {
         return format!("{key}=[hidden]");
     }
     let shown: String = value.chars().take(VALUE_CHARS_MAX).collect();

@@ -259,6 +259,7 @@ pub fn file_value<'a>(image: &Image, file: &'a Configs, key: &Key) -> Option<&'a
 #[must_use]
 pub fn nearest(name: &str, limit: usize, names: impl Iterator<Item = &'static str>) -> Option<&'static str> {
     let limit = limit.max(2);
+    let names = names.filter(|candidate| candidate.len().abs_diff(name.len()) <= limit);
     let measured = names.map(|candidate| (distance(name, candidate), candidate));
     measured.filter(|(distance, _)| *distance <= limit).min().map(|(_, candidate)| candidate)
 }
