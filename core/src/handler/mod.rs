@@ -116,6 +116,8 @@ pub struct Limits {
     pub queued_bytes: usize,
     /// `fetch.max.bytes`.
     pub fetch_bytes: usize,
+    /// `max.incremental.fetch.session.cache.slots`.
+    pub fetch_sessions: usize,
     /// `connections.max.idle.ms`; `None` if idle connections stay open.
     pub idle: Option<Duration>,
 }
@@ -131,11 +133,12 @@ impl Handlers {
             let set = set.or_else(|| broker_key(name).ok()?.default.and_then(number));
             set.and_then(|number| u64::try_from(number).ok())
         };
-        let bytes = |name| limit(name).and_then(|number| usize::try_from(number).ok()).unwrap_or(usize::MAX);
+        let size = |name| limit(name).and_then(|number| usize::try_from(number).ok()).unwrap_or(usize::MAX);
         let limits = Limits {
-            request_bytes: bytes("socket.request.max.bytes"),
-            queued_bytes: bytes("queued.max.request.bytes"),
-            fetch_bytes: bytes("fetch.max.bytes"),
+            request_bytes: size("socket.request.max.bytes"),
+            queued_bytes: size("queued.max.request.bytes"),
+            fetch_bytes: size("fetch.max.bytes"),
+            fetch_sessions: size("max.incremental.fetch.session.cache.slots"),
             idle: limit("connections.max.idle.ms").map(Duration::from_millis),
         };
         Self::with_limits(broker, limits)

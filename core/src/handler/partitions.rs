@@ -42,12 +42,6 @@ impl Handlers {
         Ok((PartitionId { topic: topic.id, index }, partition))
     }
 
-    /// Returns this node's replica of a partition.
-    pub(super) fn replica(&self, id: PartitionId) -> Result<Arc<Replica>, ErrorCode> {
-        // The log may not be loaded yet. The error is retriable.
-        self.broker.replica(id).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)
-    }
-
     /// Returns the replica for a request of a consumer or producer.
     pub(super) fn find(
         &self,
@@ -55,8 +49,13 @@ impl Handlers {
         topic: &TopicRef,
         index: i32,
     ) -> Result<Arc<Replica>, ErrorCode> {
-        let (id, _) = self.locate(image, topic, index)?;
-        self.replica(id)
+        let (id, state) = self.locate(image, topic, index)?;
+        // Until the reconciler has applied the image, the replica may still have the role of the leader.
+        let is_current = |replica: &Arc<Replica>| {
+            state.leader == self.broker.node() || replica.progress().leader_epoch >= state.leader_epoch
+        };
+        // The log may not be loaded yet. The error is retriable.
+        self.broker.replica(id).filter(is_current).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)
     }
 }
 

@@ -15,6 +15,7 @@ use crate::{
         compression::Codec,
         header,
     },
+    runtime::Clock,
 };
 
 const VERSION: i16 = 13;
@@ -262,4 +263,38 @@ async fn a_partition_stays_acknowledged_while_another_one_of_the_request_waits()
     let response = peer.produced(VERSION).await;
     let errors: Vec<_> = response.partitions.iter().map(|partition| partition.error).collect();
     assert_eq!(errors, [ErrorCode::REQUEST_TIMED_OUT, ErrorCode::NONE]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_leadership_ends_without_the_reconciler() {
+    let bench = Bench::new(DurabilityLevel::Replicated, &[1, 2]);
+    let [mut waiting, mut next] = [(); 2].map(|()| Peer::connect(&bench.handlers, "PLAINTEXT"));
+    let requested = || request(&bench, VERSION, 0, batch(1));
+    waiting.send_produce(&ProduceRequest { acks: -1, ..requested() }, VERSION).await;
+    bench.replica.watch().wait_for(|progress| progress.log_end == Offset(1)).await.unwrap();
+    bench.move_leaderships();
+    assert_eq!(
+        next.produce(&requested(), VERSION).await.partitions[0].error,
+        ErrorCode::NOT_LEADER_OR_FOLLOWER
+    );
+    bench.replica.with_log(|_, _| bench.handlers.broker.resign_lost_leaderships());
+    bench.replica.tick();
+    assert_eq!(waiting.produced(VERSION).await.partitions[0].error, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+}
+
+#[tokio::test]
+async fn a_producer_that_waits_for_a_replica_counts_as_an_operation_of_its_disk() {
+    let bench = Bench::new(DurabilityLevel::Replicated, &[1]);
+    let (replica, clock) = (&bench.replica, Clock::system());
+    let deadline = clock.now().plus(Duration::from_secs(30));
+    std::thread::scope(|scope| {
+        replica.with_log(|log, _| {
+            scope.spawn(|| replica.append_as_leader(&batch(1), Acks::Leader).unwrap());
+            while log.health().oldest_operation().is_none() {
+                assert!(clock.now() < deadline, "the wait is not counted");
+                std::thread::yield_now();
+            }
+        });
+    });
+    assert_eq!(replica.with_log(|log, _| log.health().oldest_operation()), None);
 }

@@ -41,6 +41,7 @@ pub(super) const LIMITS: Limits = Limits {
     request_bytes: 1 << 20,
     queued_bytes: 4 << 20,
     fetch_bytes: 1 << 20,
+    fetch_sessions: 10,
     idle: Some(Duration::from_secs(600)),
 };
 
@@ -207,6 +208,13 @@ impl Bench {
         }
         let (replica, handlers) = (replicas[0].clone(), Handlers::with_limits(broker, LIMITS));
         Self { handlers, replica, replicas, state, topic, _dir: dir }
+    }
+
+    /// Publishes an image in which node 2 leads all partitions. The replicas keep their roles.
+    pub(super) fn move_leaderships(&self) {
+        let (broker, count) = (&self.handlers.broker, self.replicas.len() as i32);
+        let moved = Partition { leader: NodeId(2), leader_epoch: LeaderEpoch(4), ..self.state.clone() };
+        broker.publish(Arc::new(image(broker.incarnation, self.topic, &moved, count)));
     }
 
     /// Syncs the appended records.

@@ -75,9 +75,9 @@ impl Log {
     /// # Errors
     /// [`AppendError`]. The log may have been rolled.
     pub fn append(&mut self, batches: &[BatchHeader], pieces: &[&[u8]]) -> Result<AppendInfo, AppendError> {
-        let round = self.shared.health.begin_append();
+        let round = self.shared.health.begin_operation();
         let appended = self.append_batches(batches, pieces);
-        self.shared.health.complete_append(round);
+        self.shared.health.complete_operation(round);
         appended
     }
 

@@ -22,10 +22,11 @@ pub struct DiskHealth {
     in_doubt: AtomicBool,
     failure: OnceLock<String>,
     failed: Notify,
-    /// Appends are counted by the round in which they begin. A round starts when the one before the last has no append left.
-    append_round: AtomicU64,
-    even_round_appends: AtomicU64,
-    odd_round_appends: AtomicU64,
+    /// Operations are appends and waits for the mutex of a replica. They are counted by the round in which they begin. A round
+    /// starts when the one before the last has no operation left.
+    round: AtomicU64,
+    even_round_operations: AtomicU64,
+    odd_round_operations: AtomicU64,
 }
 
 impl DiskHealth {
@@ -51,32 +52,32 @@ impl DiskHealth {
         self.full_for_internal_topics.swap(full, Ordering::Relaxed) != full
     }
 
-    /// Returns the round for [`DiskHealth::complete_append`].
-    pub(crate) fn begin_append(&self) -> u64 {
-        let round = self.append_round.load(Ordering::SeqCst);
-        self.appends_of(round).fetch_add(1, Ordering::SeqCst);
+    /// Returns the round for [`DiskHealth::complete_operation`].
+    pub(crate) fn begin_operation(&self) -> u64 {
+        let round = self.round.load(Ordering::SeqCst);
+        self.operations_of(round).fetch_add(1, Ordering::SeqCst);
         round
     }
 
-    pub(crate) fn complete_append(&self, round: u64) {
-        self.appends_of(round).fetch_sub(1, Ordering::SeqCst);
+    pub(crate) fn complete_operation(&self, round: u64) {
+        self.operations_of(round).fetch_sub(1, Ordering::SeqCst);
     }
 
-    /// Returns a number while an append is in progress. If it stays the same between calls, the disk blocks an append, whatever
+    /// Returns a number while an operation is in progress. If it stays the same between calls, the disk blocks one, whatever
     /// happens to later ones. One task calls this.
     #[must_use]
-    pub fn oldest_append(&self) -> Option<u64> {
-        let is_pending = |round: u64| self.appends_of(round).load(Ordering::SeqCst) > 0;
-        let round = self.append_round.load(Ordering::SeqCst);
+    pub fn oldest_operation(&self) -> Option<u64> {
+        let is_pending = |round: u64| self.operations_of(round).load(Ordering::SeqCst) > 0;
+        let round = self.round.load(Ordering::SeqCst);
         if let Some(previous) = round.checked_sub(1).filter(|previous| is_pending(*previous)) {
             return Some(previous);
         }
-        self.append_round.store(round + 1, Ordering::SeqCst);
+        self.round.store(round + 1, Ordering::SeqCst);
         is_pending(round).then_some(round)
     }
 
-    fn appends_of(&self, round: u64) -> &AtomicU64 {
-        if round.is_multiple_of(2) { &self.even_round_appends } else { &self.odd_round_appends }
+    fn operations_of(&self, round: u64) -> &AtomicU64 {
+        if round.is_multiple_of(2) { &self.even_round_operations } else { &self.odd_round_operations }
     }
 
     /// The first failure other than a full disk.
@@ -149,16 +150,16 @@ mod tests {
     #[test]
     fn a_blocked_append_stays_the_oldest_while_others_complete() {
         let health = DiskHealth::default();
-        assert_eq!(health.oldest_append(), None);
-        let blocked = health.begin_append();
-        let oldest = health.oldest_append();
-        health.complete_append(health.begin_append());
-        let next = health.begin_append();
-        assert!(oldest.is_some() && health.oldest_append() == oldest);
-        health.complete_append(blocked);
-        assert!(health.oldest_append().is_some_and(|round| Some(round) != oldest));
-        health.complete_append(next);
-        assert_eq!(health.oldest_append(), None);
+        assert_eq!(health.oldest_operation(), None);
+        let blocked = health.begin_operation();
+        let oldest = health.oldest_operation();
+        health.complete_operation(health.begin_operation());
+        let next = health.begin_operation();
+        assert!(oldest.is_some() && health.oldest_operation() == oldest);
+        health.complete_operation(blocked);
+        assert!(health.oldest_operation().is_some_and(|round| Some(round) != oldest));
+        health.complete_operation(next);
+        assert_eq!(health.oldest_operation(), None);
     }
 
     #[tokio::test]

@@ -287,6 +287,10 @@ impl Log {
         &self.shared.health
     }
 
+    pub(crate) fn log_dir_state(&self) -> &Arc<LogDirState> {
+        &self.shared
+    }
+
     /// Bytes appended since the recovery point was raised: the maximum that recovery has to check after a crash.
     #[must_use]
     pub fn bytes_past_recovery_point(&self) -> u64 {

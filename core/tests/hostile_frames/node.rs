@@ -37,6 +37,7 @@ pub(crate) const LIMITS: Limits = Limits {
     request_bytes: 1 << 20,
     queued_bytes: 4 << 20,
     fetch_bytes: 1 << 20,
+    fetch_sessions: 10,
     idle: Some(Duration::from_secs(600)),
 };
 

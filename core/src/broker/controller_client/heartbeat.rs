@@ -67,6 +67,17 @@ fn start_progress(broker: &Broker) -> (bool, BrokerEpoch, bool) {
 }
 
 impl Broker {
+    /// Ends the leaderships that the controller has moved. The reconciler may be waiting for a replica on a hanging disk.
+    pub(crate) fn resign_lost_leaderships(&self) {
+        let image = self.image_arc();
+        for replica in self.partitions.all().iter().filter(|replica| replica.progress().leads) {
+            if let Some(lost) = image.partition(replica.partition).filter(|state| state.leader != self.node())
+            {
+                replica.resign_before(lost.leader_epoch);
+            }
+        }
+    }
+
     /// Describes a disk that hangs, for the operator.
     #[must_use]
     pub fn hanging_disk_warning(&self) -> Option<String> {
@@ -178,6 +189,7 @@ impl BrokerSession {
         let session = broker.config.timings.session;
         if let Some(warning) = broker.hanging_disk_warning() {
             tracing::warn!("{warning}");
+            broker.resign_lost_leaderships();
             return Some(interval);
         }
         let wants_shutdown = *broker.wants_shutdown.borrow();

@@ -306,14 +306,14 @@ pub(crate) async fn monitor_disk(broker: Arc<Broker>, directory: Arc<LogDirector
     let reserve: u64 = broker.numeric_setting("quorate.log.reserve.bytes").unwrap_or_default();
     let path = directory.path.display();
     let begin_operation = || broker.fsyncs.begin(&directory.path, 0, broker.runtime.clock.now());
-    let mut blocked_append = None;
+    let mut blocked = None;
     let has_properties = || broker.runtime.disk.exists(&directory.path.join(meta_properties::NAME)).ok();
     let had_properties = has_properties();
     loop {
-        // A disk may hang before any fsync begins: appends and the probe count like one.
-        let oldest = directory.shared.health.oldest_append();
-        if blocked_append.as_ref().map(|(round, _)| *round) != oldest {
-            blocked_append = oldest.map(|round| (round, begin_operation()));
+        // A disk may hang before any fsync begins: other operations and the probe count like one.
+        let oldest = directory.shared.health.oldest_operation();
+        if blocked.as_ref().map(|(round, _)| *round) != oldest {
+            blocked = oldest.map(|round| (round, begin_operation()));
         }
         let probe = begin_operation();
         let _ = broker.runtime.disk.remove_file(&directory.path.join(PROBE));

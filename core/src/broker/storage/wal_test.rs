@@ -233,8 +233,8 @@ async fn deleted_records_do_not_return_after_a_power_cut() {
 async fn an_append_that_hangs_fences_the_broker() {
     let cluster = SimulatedCluster::of_three().await;
     let health = &cluster.broker(2).log_directories.get().unwrap()[0].shared.health;
-    let round = health.begin_append();
+    let round = health.begin_operation();
     cluster.until("it is fenced", |image| image.brokers[&NodeId(2)].fenced).await;
-    health.complete_append(round);
+    health.complete_operation(round);
     cluster.until("it is unfenced", |image| live(image) == 3).await;
 }

@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::{Fetcher, session::FetchSession};
 use crate::{
-    handler::testing::{Bench, Peer, batch},
+    handler::testing::{Bench, LIMITS, Peer, batch},
     ids::{BrokerEpoch, DirectoryId, LeaderEpoch, NodeId, Offset},
     metadata::image::DurabilityLevel,
     partition::replica::Acks,
@@ -475,7 +475,7 @@ async fn sessions_are_limited_and_replicas_have_priority_over_consumers() {
     let bench = Bench::new(DurabilityLevel::Replicated, &[1, 2]);
     let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
     let requested = FetchRequest { max_wait_ms: 0, session_epoch: 0, ..request(vec![from(&bench, 0)]) };
-    for _ in 0..1000 {
+    for _ in 0..LIMITS.fetch_sessions {
         assert_ne!(peer.fetch(&requested, VERSION).await.session_id, 0);
     }
     assert_eq!(peer.fetch(&requested, VERSION).await.session_id, 0, "the reader does without");
@@ -557,4 +557,22 @@ async fn an_abandoned_session_is_closed() {
     bench.handlers.broker.runtime.clock.sleep(Duration::from_mins(5)).await;
     Peer::connect(&bench.handlers, "PLAINTEXT").fetch(&fetch, VERSION).await;
     assert_eq!(bench.handlers.sessions.size(), (0, 0));
+}
+
+#[tokio::test]
+async fn forgotten_partitions_count_for_the_memory_of_the_sessions() {
+    let bench = alone();
+    let send = |mut requested| {
+        let session =
+            bench.handlers.sessions.open(&mut requested, Fetcher::Consumer, VERSION, &bench.handlers);
+        session.unwrap().release()
+    };
+    let open_and_shrink = |_: &usize| {
+        let partitions = (0..90_000).map(|index| FetchPartition { index, ..from(&bench, 0) }).collect();
+        let session_id = send(FetchRequest { session_epoch: 0, ..request(partitions) });
+        let forgotten = (1..90_000).map(|index| (bench.named(true), index)).collect();
+        session_id != 0
+            && send(FetchRequest { session_id, session_epoch: 1, forgotten, ..request(Vec::new()) }) != 0
+    };
+    assert_eq!((0..6).take_while(open_and_shrink).count(), 5);
 }

@@ -56,6 +56,7 @@ pub(super) struct ReadProgress {
 /// Partitions and their positions.
 pub(super) struct FetchSession {
     slots: Slab<Slot>,
+    peak_len: usize,
     places: BTreeMap<(TopicRef, i32), usize>,
     /// Slots to be read, ordered by turn and place.
     due: BTreeSet<(u64, usize)>,
@@ -87,6 +88,7 @@ impl FetchSession {
     pub(super) fn new(is_replica: bool) -> Self {
         Self {
             slots: Slab::new(),
+            peak_len: 0,
             places: BTreeMap::new(),
             due: BTreeSet::new(),
             read: BTreeSet::new(),
@@ -109,6 +111,11 @@ impl FetchSession {
     /// The number of partitions.
     pub(super) fn len(&self) -> usize {
         self.slots.len()
+    }
+
+    /// The highest number of partitions so far. The slots of forgotten ones stay allocated.
+    pub(super) fn peak_len(&self) -> usize {
+        self.peak_len
     }
 
     /// True if the session is not cached. That of a follower stays open for announcements.
@@ -152,6 +159,7 @@ impl FetchSession {
         let key = (wanted.topic.clone(), wanted.index);
         self.turns += 1;
         let place = self.slots.insert(Slot::new(wanted, self.turns));
+        self.peak_len = self.peak_len.max(self.len());
         self.places.insert(key, place);
         self.due.insert((self.turns, place));
     }

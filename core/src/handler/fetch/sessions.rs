@@ -16,9 +16,7 @@ use crate::{
     runtime::{Clock, Moment},
 };
 
-/// Kafka's default of `max.incremental.fetch.session.cache.slots`.
-const SESSIONS_MAX: usize = 1000;
-/// Limits the partitions of all sessions together. Each takes some 400 bytes.
+/// Limits the sum of [`FetchSession::peak_len`]. Each partition takes about 1 kB.
 const PARTITIONS_MAX: usize = 500_000;
 /// A session that is unused for this time may be evicted, as in Kafka.
 const EVICTION_AGE_MIN: Duration = Duration::from_secs(120);
@@ -48,6 +46,7 @@ struct Kept {
     epoch: i32,
     used_at: Moment,
     partitions: usize,
+    peak_partitions: usize,
     /// `None` while a request reads from it.
     session: Option<FetchSession>,
 }
@@ -124,7 +123,7 @@ impl FetchSessions {
         by_id: bool,
     ) -> Result<CheckedOut, SessionError> {
         let mut kept = self.kept.lock();
-        let others: usize = kept.values().map(|kept| kept.partitions).sum();
+        let others: usize = kept.values().map(|kept| kept.peak_partitions).sum();
         let unknown = SessionError(ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
         let found =
             kept.get_mut(&requested.session_id).filter(|kept| kept.owner == fetcher.node()).ok_or(unknown)?;
@@ -140,8 +139,8 @@ impl FetchSessions {
         session.begin(in_flight(requested, fetcher), self.clock.now());
         requested.partitions.drain(..).for_each(|partition| session.update(partition, true));
         requested.forgotten.drain(..).for_each(|(topic, index)| session.forget(&topic, index));
-        let grown = others.saturating_sub(found.partitions) + session.len();
-        found.partitions = session.len();
+        let grown = others.saturating_sub(found.peak_partitions) + session.peak_len();
+        (found.partitions, found.peak_partitions) = (session.len(), session.peak_len());
         if session.len() > ELEMENTS_MAX || grown > PARTITIONS_MAX {
             kept.remove(&requested.session_id);
             return Err(unknown);
@@ -158,8 +157,10 @@ impl FetchSessions {
         // A follower uses one session. An abandoned one would prevent the eviction of its replicas.
         kept.retain(|_, kept| owner == NodeId::NONE || kept.owner != owner);
         let is_full = |kept: &BTreeMap<i32, Kept>| {
-            let partitions: usize = kept.values().map(|kept| kept.partitions).sum();
-            kept.len() >= SESSIONS_MAX || partitions + session.len() > PARTITIONS_MAX
+            let partitions: usize = kept.values().map(|kept| kept.peak_partitions).sum();
+            // Followers cannot do without a session, which announces first records.
+            (owner == NodeId::NONE && kept.len() >= handlers.limits.fetch_sessions)
+                || partitions + session.len() > PARTITIONS_MAX
         };
         while is_full(&kept) {
             let may_go = |kept: &Kept| {
@@ -181,8 +182,11 @@ impl FetchSessions {
                 _ => {}
             }
         };
-        let partitions = session.len();
-        kept.insert(id, Kept { owner, by_id, epoch: 1, used_at: now, partitions, session: None });
+        let (partitions, peak_partitions) = (session.len(), session.peak_len());
+        kept.insert(
+            id,
+            Kept { owner, by_id, epoch: 1, used_at: now, partitions, peak_partitions, session: None },
+        );
         id
     }
 

@@ -295,6 +295,14 @@ pub(super) const BROKER_KEYS: &[Key] = &[
         doc: "Overrides of max.connections.per.ip, as host:count, separated by commas.",
     },
     Key {
+        name: "max.incremental.fetch.session.cache.slots",
+        kind: Kind::Int(0, i32::MAX as i64),
+        default: Some("1000"),
+        scope: ConfigScope::ReadOnly,
+        doc: "Number of fetch sessions beyond which consumers fetch without one; followers always get one. All sessions together \
+              hold at most 500,000 partitions, at about 1 kB each.",
+    },
+    Key {
         name: "metadata.log.dir",
         kind: Kind::Text,
         default: None,

@@ -1,9 +1,6 @@
 //! Truncation of a follower's log. It syncs files with the lock held, so event loops do not wait for it.
 
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::sync::{Arc, atomic::Ordering};
 
 use parking_lot::MutexGuard;
 
@@ -14,9 +11,6 @@ use crate::{
     partition::follower::truncation_point,
     protocol::fetch_response::EpochEndOffset,
 };
-
-/// The time after which a waiting request notices that a truncation has taken the lock.
-const RECHECK_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Marks a replica as truncating until it is dropped. Exists only while the lock is held.
 pub(super) struct Truncating<'a>(&'a Replica);
@@ -43,12 +37,7 @@ impl Replica {
 
     /// Takes the lock. A former leader truncates just when clients with old metadata still send to it.
     pub(super) fn lock_unless_truncating(&self) -> Result<MutexGuard<'_, State>, NotServed> {
-        while !self.is_truncating() {
-            if let Some(guard) = self.state.try_lock_for(RECHECK_INTERVAL) {
-                return Ok(guard);
-            }
-        }
-        Err(NotServed::NotLeader)
+        self.state.lock_unless(|| self.is_truncating()).ok_or(NotServed::NotLeader)
     }
 
     /// As [`Replica::with_log`], for network threads.

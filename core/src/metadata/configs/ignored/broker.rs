@@ -18,7 +18,6 @@ const CORDONS: &str = "log directories cannot be cordoned yet";
 const DIRECTORY_FAILURE: &str = "a broker whose log directory fails stops at once";
 const ELECTIONS: &str = "a leader is elected as soon as a replica may lead";
 const FETCHERS: &str = "one replica fetcher per broker pipelines its requests";
-const FETCH_SESSIONS: &str = "the broker keeps 1,000 fetch sessions";
 const INTERNAL: &str = "it is for Kafka's own tests";
 const JAVA: &str = "Java classes are not loaded";
 const LISTENERS: &str = "all listeners are bound before the broker starts";
@@ -77,7 +76,6 @@ pub(super) const KEYS: &[Key] = &[
         ClusterWide,
         DECOMPRESSION,
     ),
-    key("max.incremental.fetch.session.cache.slots", Int(0, MAX), Some("1000"), ReadOnly, FETCH_SESSIONS),
     key("max.request.partition.size.limit", Int(1, MAX), Some("2000"), ReadOnly, PARTITION_LIMIT),
     key(
         "metadata.log.max.record.bytes.between.snapshots",
