@@ -88,7 +88,7 @@ impl Telemetry {
             telemetry::decode(codec, &pushed.metrics, self.push_bytes_max, client, &subscription)
         };
         let error = decoded.as_ref().err().copied();
-        // The values of the previous push are stale after an error too.
+        // The gauges of the previous push are stale after an error too.
         self.instances.lock().store(client.instance, decoded.unwrap_or_default());
         error.map_or(Ok(()), Err)
     }

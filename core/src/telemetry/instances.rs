@@ -109,9 +109,13 @@ impl Instances {
         self.update(push.instance, subscription, now, |instance| instance.admit(push, subscription, now))
     }
 
-    /// Replaces the series of an admitted push's instance. They are dropped if the memory does not suffice for all.
-    pub fn store(&mut self, id: Uuid, series: ClientSeries) {
+    /// Replaces the series of an admitted push's instance, except for counters that it omits. They are dropped if the memory
+    /// does not suffice for all.
+    pub fn store(&mut self, id: Uuid, mut series: ClientSeries) {
         let Some(mut instance) = self.remove(id) else { return };
+        if let Some(previous) = &instance.series {
+            series.keep_counters(previous);
+        }
         let fits = self.memory.used + series.bytes <= self.memory.limit;
         self.dropped_series += series.dropped + if fits { 0 } else { series.values.len() as u64 };
         instance.series = (fits && !series.values.is_empty()).then(|| Arc::new(series));

@@ -50,12 +50,30 @@ impl ClientSeries {
         attributes: impl Iterator<Item = (&'a str, &'a str)> + Clone,
         value: f64,
     ) {
-        let is_full = self.values.len() >= SERIES_MAX || self.bytes >= BYTES_MAX;
-        if is_full || attributes.clone().count() > ATTRIBUTES_MAX {
+        if self.is_full() || attributes.clone().count() > ATTRIBUTES_MAX {
             self.dropped += 1;
             return;
         }
-        let (name, labels) = (metric_name(name, is_counter), self.labels(attributes));
+        self.insert((metric_name(name, is_counter), self.labels(attributes)), value);
+    }
+
+    /// Adds the counters of the previous push that this one lacks: franz-go omits those that have not changed.
+    pub(super) fn keep_counters(&mut self, previous: &Self) {
+        if self.client.is_empty() {
+            self.client.clone_from(&previous.client);
+        }
+        for (key, value) in previous.values.iter().filter(|((name, _), _)| name.ends_with("_total")) {
+            if !self.is_full() && !self.values.contains_key(key) {
+                self.insert(key.clone(), *value);
+            }
+        }
+    }
+
+    fn is_full(&self) -> bool {
+        self.values.len() >= SERIES_MAX || self.bytes >= BYTES_MAX
+    }
+
+    fn insert(&mut self, (name, labels): (String, Labels), value: f64) {
         let text: usize =
             self.client.iter().chain(&labels).map(|(name, value)| name.len() + value.len()).sum();
         self.bytes += name.len() + text + OVERHEAD_BYTES * (1 + labels.len());

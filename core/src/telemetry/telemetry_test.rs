@@ -195,3 +195,14 @@ fn instances_and_bytes_are_limited_and_expire() {
     let empty = instances.status(at(91));
     assert_eq!((empty.instances, empty.memory.used), (0, 0));
 }
+
+#[test]
+fn a_counter_that_a_push_omits_stays_and_a_gauge_does_not() {
+    let mut instances = Instances::new(1 << 20);
+    instances.admit(push(), &everything(), at(0)).unwrap();
+    instances.store(ID, decoded(&[monotonic_sum("sent", 2), gauge("rate", &[])].concat()).unwrap());
+    instances.store(ID, ClientSeries::default());
+    let series = &instances.series(at(1))[0];
+    assert_eq!(lines(series), ["kafka_client_sent_total [] 7"]);
+    assert_eq!(series.client, ClientSeries::new(&client()).client);
+}
