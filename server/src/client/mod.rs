@@ -2,6 +2,7 @@
 //! for a running cluster: small Kafka clients, so that a cluster can be tried without installing another one.
 
 mod broker;
+mod broker_configs;
 mod change;
 mod cluster_client;
 mod consensus_status;

@@ -216,3 +216,11 @@ fn a_voter_with_another_replication_factor_is_named() {
     }
     doctor_until(&cluster.node(1).address(), "default.replication.factor is 3 on node 1 and 1 on node 3");
 }
+
+#[test]
+fn a_cluster_passes_whose_groups_exclude_the_default_session_timeout() {
+    for limit in ["group.min.session.timeout.ms=60000\n", "group.max.session.timeout.ms=30000\n"] {
+        let cluster = started(1, limit);
+        assert!(doctor_until(&cluster.bootstrap(), "joined and committed").ok);
+    }
+}

@@ -20,8 +20,9 @@ use quorate_core::{
 };
 
 use crate::client::{
+    broker_configs::broker_configs,
     cluster_client::{AttemptError, ClusterClient},
-    group::{Membership, call_coordinator, call_coordinator_within},
+    group::{Membership, call_coordinator, call_coordinator_within, coordinator},
 };
 
 /// The protocol type of consumers.
@@ -41,6 +42,7 @@ pub(in crate::client) struct Member {
     pub(super) group: String,
     pub(super) topic: String,
     pub(in crate::client) membership: Membership,
+    session_timeout_ms: i32,
     /// The number of partitions that this member, as the leader, has assigned of each subscribed topic.
     assigned_counts: BTreeMap<String, usize>,
     /// The first time since the last assignment that the coordinator did not store one.
@@ -53,6 +55,7 @@ impl Member {
             group: group.to_owned(),
             topic: topic.to_owned(),
             membership: Membership::none(),
+            session_timeout_ms: milliseconds(SESSION_TIMEOUT),
             assigned_counts: BTreeMap::new(),
             sync_failing_since: None,
         }
@@ -131,7 +134,7 @@ impl Member {
             .with_metadata(Subscription::encode_topics(&[&self.topic]));
         let request = JoinGroupRequest::default()
             .with_group_id(self.group_id())
-            .with_session_timeout_ms(milliseconds(SESSION_TIMEOUT))
+            .with_session_timeout_ms(self.session_timeout_ms)
             .with_rebalance_timeout_ms(milliseconds(REBALANCE_TIMEOUT))
             .with_protocol_type(text(CONSUMER))
             .with_protocols(vec![protocol]);
@@ -144,6 +147,11 @@ impl Member {
                 has_new_id = true;
                 continue;
             }
+            if ErrorCode(joined.error_code) == ErrorCode::INVALID_SESSION_TIMEOUT
+                && self.adapt_session_timeout(cluster).await?
+            {
+                return Ok(None);
+            }
             // A new id is also lost if the coordinator cannot store the assignment of other members.
             if has_new_id && ErrorCode(joined.error_code) == ErrorCode::UNKNOWN_MEMBER_ID {
                 self.check_sync_timeout(cluster, ErrorCode::UNKNOWN_MEMBER_ID)?;
@@ -154,6 +162,17 @@ impl Member {
             self.membership.member = joined.member_id.to_string();
             return Ok(Some(joined));
         }
+    }
+
+    /// Moves the session timeout into the limits of the coordinator. Returns true if it has changed.
+    async fn adapt_session_timeout(&mut self, cluster: &mut ClusterClient) -> Result<bool, AttemptError> {
+        const KEYS: [&str; 2] = ["group.min.session.timeout.ms", "group.max.session.timeout.ms"];
+        let found = coordinator(cluster, &self.group).await?;
+        let configs = broker_configs(&found.client, found.node, KEYS).await;
+        let configs = configs.map_err(|error| AttemptError::Retriable(error.to_string()))?;
+        let [min, max] = KEYS.map(|key| configs.get(key)?.parse::<i32>().ok());
+        let permitted = self.session_timeout_ms.max(min.unwrap_or(0)).min(max.unwrap_or(i32::MAX));
+        Ok(std::mem::replace(&mut self.session_timeout_ms, permitted) != permitted)
     }
 
     /// Renews the session. Returns false if this member must join again.

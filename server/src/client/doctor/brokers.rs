@@ -3,24 +3,18 @@
 use std::{collections::BTreeMap, io::ErrorKind, str::FromStr};
 
 use quorate_consensus::runtime::Runtime;
-use quorate_core::{
-    metadata::configs::resource_type::BROKER,
-    protocol::{
-        apis::{self, ApiKey},
-        bodies::{
-            self, ApiVersionsRequest, ApiVersionsResponse, DescribeConfigsRequest, MetadataResponse,
-            describe_configs_request::DescribeConfigsResource, text,
-        },
-        client::{Client, ClientError},
-        errors::ErrorCode,
-        header::InternalFields,
-        primitives::Malformed,
-    },
+use quorate_core::protocol::{
+    apis::{self, ApiKey},
+    bodies::{self, ApiVersionsRequest, ApiVersionsResponse, MetadataResponse},
+    client::{Client, ClientError},
+    header::InternalFields,
+    primitives::Malformed,
 };
 
 use super::report::{Checked, Passed, Problem};
 use crate::{
     client::{
+        broker_configs::broker_configs,
         cluster_client::{CLIENT_ID, REQUEST_TIMEOUT, endpoint, topics_request},
         describe_quorum::describe_request,
     },
@@ -204,21 +198,6 @@ async fn identify(
     if request_metadata(&client).await?.cluster_id.as_deref() != cluster {
         return Err("a broker of another cluster responds there".into());
     }
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(BROKER)
-        .with_resource_name(text(id.to_string()))
-        .with_configuration_keys(Some(
-            CONTROLLER_KEYS.into_iter().map(|(key, _)| key).chain([MIN_ISR]).map(text).collect(),
-        ));
-    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let result = client.call(&request, REQUEST_TIMEOUT).await?.results.pop();
-    let result = result.ok_or("the response to DescribeConfigs is empty")?;
-    match ErrorCode(result.error_code) {
-        ErrorCode::NONE => {}
-        ErrorCode::INVALID_REQUEST => return Err("another broker responds there".into()),
-        error => return Err(format!("DescribeConfigs: {error}").into()),
-    }
-    let configs = result.configs.into_iter();
-    let configs = configs.filter_map(|config| Some((config.name.to_string(), config.value?.to_string())));
-    Ok(Broker { id, client, configs: configs.collect() })
+    let keys = CONTROLLER_KEYS.into_iter().map(|(key, _)| key).chain([MIN_ISR]);
+    Ok(Broker { id, configs: broker_configs(&client, id, keys).await?, client })
 }

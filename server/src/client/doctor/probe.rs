@@ -49,6 +49,8 @@ pub(super) struct Probe {
     name: String,
     /// Set once the group may exist.
     member: Option<Member>,
+    /// CreateTopics has had no definite result, so the topic may appear later.
+    is_creation_pending: bool,
 }
 
 impl Probe {
@@ -57,6 +59,7 @@ impl Probe {
             name: format!("quorate-doctor-{:016x}", cluster.runtime.rng.next_u64()),
             cluster,
             member: None,
+            is_creation_pending: false,
         }
     }
 
@@ -91,7 +94,10 @@ impl Probe {
         let count = replicas.unwrap_or(brokers.len()).max(2).min(brokers.len());
         let request = create_request(&self.name, brokers, count);
         let created = self.cluster.retry(async |cluster| {
+            self.is_creation_pending = true;
             let response = cluster.send_to_controller(&request).await?;
+            self.is_creation_pending =
+                response.topics.iter().any(|result| ErrorCode(result.error_code).is_retriable());
             response.topics.iter().try_for_each(|result| match ErrorCode(result.error_code) {
                 ErrorCode::TOPIC_ALREADY_EXISTS => Ok(()),
                 code => AttemptError::check(code, "CreateTopics", result.error_message.as_deref()),
@@ -155,7 +161,7 @@ impl Probe {
     pub(super) async fn join_and_commit(&mut self, topic: &TopicDescription) -> Checked {
         const REMEDY: &str = "start the missing brokers; in a new cluster, offsets.topic.replication.factor must not \
             exceed the number of brokers";
-        let Self { cluster, name, member } = self;
+        let Self { cluster, name, member, .. } = self;
         let found = cluster.retry(async |cluster| coordinator(cluster, name).await);
         let node = found.await.map_err(|error| Problem::new(error, REMEDY))?.node;
         let member = member.insert(Member::new(name, name));
@@ -179,6 +185,11 @@ impl Probe {
         let name = &self.name;
         let remedy = format!("run 'quorate topic delete {name}' and 'quorate group delete {name}' later");
         topic.and(group).map_err(|error| Problem::new(error, remedy))?;
+        if self.is_creation_pending {
+            return Ok(Passed::warning(format!(
+                "the topic may still be created: run 'quorate topic delete {name}' later"
+            )));
+        }
         Ok(Passed::ok(format!("no topic or group {name} remains")))
     }
 
