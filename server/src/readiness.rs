@@ -6,6 +6,7 @@ use quorate_consensus::{
     Peer, Status,
     ids::{NodeId, base64_id},
 };
+use quorate_core::broker::store_quota_warning;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -106,6 +107,8 @@ pub(crate) struct Readiness {
     pub(crate) warnings: Vec<String>,
 }
 
+const NO_CONTROLLER: &str = "no active controller: leaderships cannot move, so stop no healthy node";
+
 /// Derives the readiness of `node` from its state.
 pub(crate) fn readiness(node: NodeId, progress: &Progress) -> Readiness {
     let (state, reason) = state_and_reason(progress);
@@ -132,21 +135,11 @@ pub(crate) fn readiness(node: NodeId, progress: &Progress) -> Readiness {
         warnings: status
             .and_then(store_quota_warning)
             .into_iter()
+            .chain(leader.leaderless.map(|_| NO_CONTROLLER.to_owned()))
             .chain(disk_space_warning(&progress.full_dirs))
             .chain(progress.warnings.clone())
             .collect(),
     }
-}
-
-fn store_quota_warning(status: &Status) -> Option<String> {
-    let store = status.store.filter(|store| store.warning_percent > 0)?;
-    Some(format!(
-        "{} uses {} MiB of its quota of {} MiB. When the quota is exceeded, it rejects all writes and the cluster's \
-         metadata cannot change: compact and defragment it, or raise its quota",
-        status.backend,
-        store.used_bytes.div_ceil(1 << 20),
-        store.quota_bytes.div_ceil(1 << 20)
-    ))
 }
 
 fn disk_space_warning(full_dirs: &[PathBuf]) -> Option<String> {
@@ -321,6 +314,7 @@ mod tests {
         let short = readiness(NodeId(1), &leaderless(with_leader(), Duration::from_secs(2), 3));
         assert_eq!((short.state, short.leaderless_ms), (State::Ready, Some(2000)));
         assert_eq!(short.reason.as_deref(), Some("waiting for an election"));
+        assert_eq!(short.warnings, [NO_CONTROLLER]);
         assert_eq!(
             readiness(NodeId(1), &leaderless(with_leader(), LEADERLESS_GRACE_PERIOD, 3)).state,
             State::Electing

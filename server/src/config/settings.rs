@@ -73,6 +73,8 @@ impl Settings {
         gathered.set_default_session_timeout();
         gathered.note_controller_keys();
         gathered.note_missing_replication_factor();
+        gathered.note_other_backends();
+        gathered.note_overridden_broker_id();
         errors.sort_by(|one, other| one.origin.cmp(&other.origin));
         if errors.is_empty() { Ok(gathered) } else { Err(ConfigErrors(errors)) }
     }
@@ -125,6 +127,25 @@ impl Settings {
                 self.notes
                     .push(format!("{origin}: {key} {effect}: set it on the controllers, and remove it here"));
             }
+        }
+    }
+
+    /// Warns about the keys of etcd or a plugin beside another backend. A cluster cannot change its backend later.
+    fn note_other_backends(&mut self) {
+        let selected = self.get("consensus").map(|setting| setting.value).unwrap_or_default();
+        for backend in ["etcd", "plugin"].into_iter().filter(|backend| !selected.starts_with(backend)) {
+            let prefix = format!("consensus.{backend}.");
+            for (key, Setting { origin, .. }) in self.set.iter().filter(|(key, _)| key.starts_with(&prefix)) {
+                self.notes.push(format!("{origin}: {key} has no effect with consensus={selected}"));
+            }
+        }
+    }
+
+    fn note_overridden_broker_id(&mut self) {
+        if let (Some(node), Some(broker)) = (self.set.get("node.id"), self.set.get("broker.id"))
+            && node.value != broker.value
+        {
+            self.notes.push(format!("{}: broker.id has no effect: node.id is {}", broker.origin, node.value));
         }
     }
 
@@ -247,6 +268,18 @@ mod tests {
              s.properties:3: unknown key 'LOG_DIRS'; did you mean 'log.dirs'?\n\
              command line: unknown key 'lsiteners'; did you mean 'listeners'?"
         );
+    }
+
+    #[test]
+    fn a_key_that_another_one_makes_ineffective_is_a_warning() {
+        let notes =
+            |overrides| gather("broker.id=2\nconsensus.etcd.prefix=/a", &[], overrides).unwrap().notes;
+        let expected = [
+            "s.properties:2: consensus.etcd.prefix has no effect with consensus=raftrs",
+            "s.properties:1: broker.id has no effect: node.id is 1",
+        ];
+        assert_eq!(notes(&["node.id=1"]), expected);
+        assert_eq!(notes(&["consensus=etcd"]), [""; 0]);
     }
 
     #[test]

@@ -30,7 +30,7 @@ const LAG_MAX: u64 = 100;
 
 /// Tagged field of the response: the change of the voters that is in progress, as text. Kafka's tools ignore it.
 pub const TAG_CHANGE: i32 = 10_000;
-/// Tagged field of the response: a warning about the number of voters, as text.
+/// Tagged field of the response: a warning about the external store or the number of voters, as text.
 pub const TAG_WARNING: i32 = 10_001;
 /// Tagged field of a replica state: the reason why the replica does not take part, as text.
 pub const TAG_PROBLEM: i32 = 10_000;
@@ -55,12 +55,26 @@ pub fn describe_quorum(broker: &Broker, request: &DescribeQuorumRequest) -> Desc
     let topic = TopicData::default()
         .with_topic_name(topic_name(METADATA_TOPIC))
         .with_partitions(vec![quorum.partition()]);
-    let texts = [(TAG_CHANGE, status.change.clone()), (TAG_WARNING, even_voters(&status))];
+    let warning = store_quota_warning(&status).or_else(|| even_voters(&status));
+    let texts = [(TAG_CHANGE, status.change.clone()), (TAG_WARNING, warning)];
     let fields = texts.into_iter().filter_map(|(tag, text)| Some((tag, Bytes::from(text?))));
     DescribeQuorumResponse::default()
         .with_topics(vec![topic])
         .with_nodes(quorum.nodes())
         .with_unknown_tagged_fields(fields.collect())
+}
+
+/// Describes an external store that is near or above its quota, for the operator.
+#[must_use]
+pub fn store_quota_warning(status: &Status) -> Option<String> {
+    let store = status.store.filter(|store| store.warning_percent > 0)?;
+    Some(format!(
+        "{} uses {} MiB of its quota of {} MiB. When the quota is exceeded, it rejects all writes and the cluster's \
+         metadata cannot change: compact and defragment it, or raise its quota",
+        status.backend,
+        store.used_bytes.div_ceil(1 << 20),
+        store.quota_bytes.div_ceil(1 << 20)
+    ))
 }
 
 /// Describes an even number of voters, as after an interrupted replacement. Not if the peers are those of an external store.

@@ -167,7 +167,7 @@ pub(super) const COORDINATOR_KEYS: &[Key] = &[
     },
     Key {
         name: "offsets.topic.segment.bytes",
-        kind: Kind::Int(1, MAX),
+        kind: Kind::Int(1 << 20, MAX),
         default: Some("104857600"),
         scope: ConfigScope::ReadOnly,
         doc: "Segment size of __consumer_offsets when it is created.",
