@@ -15,6 +15,7 @@ groups:
       - alert: QuorateNoActiveController
         expr: |
           sum by (job) (kafka_controller_kafkacontroller_activecontrollercount{job=~"quorate.*"}) == 0
+          or max by (job) (up{job=~"quorate.*"}) == 0
         for: 1m
         labels:
           severity: critical
@@ -53,6 +54,15 @@ groups:
         annotations:
           summary: "The etcd of {{ $labels.job }} has used more than 80% of its quota"
           runbook: docs/runbooks.md#quorateetcdnearquota
+      - alert: QuorateEtcdFull
+        expr: |
+          max by (job) (quorate_consensus_store_warning_percent{job=~"quorate.*"}) == 100
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The etcd of {{ $labels.job }} rejects writes"
+          runbook: docs/runbooks.md#quorateetcdfull
 
       - alert: QuorateBrokerFenced
         expr: |

@@ -6,7 +6,7 @@ use quorate_consensus::{
     Peer, Status,
     ids::{NodeId, base64_id},
 };
-use quorate_core::broker::store_quota_warning;
+use quorate_core::broker::store_warning;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -133,7 +133,7 @@ pub(crate) fn readiness(node: NodeId, progress: &Progress) -> Readiness {
         awaited: awaited.unwrap_or_default().iter().map(missing_peer).collect(),
         missing: peers.iter().filter(|peer| peer.problem.is_some()).map(missing_peer).collect(),
         warnings: status
-            .and_then(store_quota_warning)
+            .and_then(store_warning)
             .into_iter()
             .chain(leader.leaderless.map(|_| NO_CONTROLLER.to_owned()))
             .chain(disk_space_warning(&progress.full_dirs))

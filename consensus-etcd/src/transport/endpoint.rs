@@ -161,7 +161,10 @@ impl Endpoint {
     pub(super) fn space(&self) -> Option<StoreSpace> {
         let health = self.health.lock();
         let QuotaUsage { used_bytes, quota_bytes, .. } = health.quota?;
-        Some(StoreSpace { used_bytes, quota_bytes, warning_percent: health.quota_warning.percent })
+        // The alarm stays after space is freed, and the configured quota may be wrong.
+        let is_full = health.alarm.as_ref().is_some_and(|alarm| alarm.contains("NOSPACE"));
+        let warning_percent = if is_full { 100 } else { health.quota_warning.percent };
+        Some(StoreSpace { used_bytes, quota_bytes, warning_percent })
     }
 
     /// Adds this endpoint's address to the message of an error.

@@ -7,6 +7,6 @@ pub struct StoreSpace {
     pub used_bytes: u64,
     /// The size above which the store rejects writes.
     pub quota_bytes: u64,
-    /// The threshold of the current warning, in percent of the quota; 0 without a warning.
+    /// The threshold of the current warning, in percent of the quota; 0 without a warning, 100 while the store is full.
     pub warning_percent: u8,
 }

@@ -31,9 +31,7 @@ use quorate_consensus::{ConsensusHandle, activation::ApplyProgress};
 use uuid::Uuid;
 
 pub use config::BrokerConfig;
-pub use controller::describe_quorum::{
-    TAG_CHANGE, TAG_PROBLEM, TAG_WARNING, describe_quorum, store_quota_warning,
-};
+pub use controller::describe_quorum::{TAG_CHANGE, TAG_PROBLEM, TAG_WARNING, describe_quorum, store_warning};
 pub use controller_client::{
     channel::{ControllerLocation, ForwardError},
     forwarding::ClientIdentity,

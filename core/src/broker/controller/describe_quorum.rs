@@ -55,7 +55,7 @@ pub fn describe_quorum(broker: &Broker, request: &DescribeQuorumRequest) -> Desc
     let topic = TopicData::default()
         .with_topic_name(topic_name(METADATA_TOPIC))
         .with_partitions(vec![quorum.partition()]);
-    let warning = store_quota_warning(&status).or_else(|| even_voters(&status));
+    let warning = store_warning(&status).or_else(|| even_voters(&status));
     let texts = [(TAG_CHANGE, status.change.clone()), (TAG_WARNING, warning)];
     let fields = texts.into_iter().filter_map(|(tag, text)| Some((tag, Bytes::from(text?))));
     DescribeQuorumResponse::default()
@@ -64,9 +64,18 @@ pub fn describe_quorum(broker: &Broker, request: &DescribeQuorumRequest) -> Desc
         .with_unknown_tagged_fields(fields.collect())
 }
 
-/// Describes an external store that is near or above its quota, for the operator.
+/// Describes an external store that rejects requests or is near its quota, for the operator.
 #[must_use]
-pub fn store_quota_warning(status: &Status) -> Option<String> {
+pub fn store_warning(status: &Status) -> Option<String> {
+    let is_failing = status.store.is_some() && status.peers.iter().all(|member| member.problem.is_some());
+    if let Some(member) = status
+        .peers
+        .iter()
+        .min_by_key(|member| member.contact_age.unwrap_or(Duration::MAX))
+        .filter(|_| is_failing)
+    {
+        return Some(format!("the cluster's metadata cannot change: {member}"));
+    }
     let store = status.store.filter(|store| store.warning_percent > 0)?;
     Some(format!(
         "{} uses {} MiB of its quota of {} MiB. When the quota is exceeded, it rejects all writes and the cluster's \

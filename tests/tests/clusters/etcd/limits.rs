@@ -56,7 +56,10 @@ fn a_full_etcd_a_revoked_lease_and_an_unreachable_etcd_are_reported_and_delay_no
     let mut direct = engine.block_on(etcd.client());
     engine.block_on(direct.alarm(AlarmAction::Activate, AlarmType::Nospace, None)).unwrap();
     wait_for_messages(&mut cluster, 1, &["etcd is full (NOSPACE)"]);
+    wait_for_metrics(&mut cluster, &["warning_percent 100"]);
     let bootstrap = cluster.node(1).address();
+    let status = quorate(&["consensus", "status", "-b", &bootstrap], "");
+    assert!(status.stdout.contains("etcdctl alarm disarm"), "{status:?}");
     let create = |seconds: &str| {
         let to = ["--bootstrap-server", bootstrap.as_str(), "--timeout", seconds];
         quorate(&[&["topic", "create", "t", "--replication-factor", "1"], to.as_slice()].concat(), "")
@@ -81,7 +84,7 @@ fn a_full_etcd_a_revoked_lease_and_an_unreachable_etcd_are_reported_and_delay_no
 /// The quota of etcd in these tests.
 const QUOTA_BYTES: i64 = 40 << 20;
 
-/// Waits until the metrics of the only node contain these lines.
+/// Waits until the metrics of node 1 contain these lines.
 fn wait_for_metrics(cluster: &mut Cluster, lines: &[&str]) {
     let port = cluster.node(1).http_port();
     for line in lines {
