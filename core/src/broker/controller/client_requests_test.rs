@@ -9,7 +9,8 @@ use crate::{
     metadata::{Command, command::FenceBroker},
     protocol::{
         bodies::{
-            CreateTopicsRequest, DeleteTopicsRequest, create_topics_request::CreatableTopic,
+            CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest,
+            create_partitions_request::CreatePartitionsTopic, create_topics_request::CreatableTopic,
             delete_topics_request::DeleteTopicState, topic_name,
         },
         errors::ErrorCode,
@@ -119,10 +120,10 @@ async fn of_two_topics_with_colliding_names_that_are_created_at_once_one_is_crea
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_does_not_wait_for_all_parts_of_a_large_request() {
+async fn a_large_request_neither_delays_nor_undoes_later_changes() {
     let cluster =
         SimulatedCluster::of_three_committing_in(Duration::from_millis(5)..Duration::from_millis(6)).await;
-    let (at, count) = (cluster.controller(), PARTS_PER_STEP * 3);
+    let (at, count) = (cluster.controller(), PARTS_PER_STEP * 6);
     let topic = CreatableTopic::default().with_num_partitions(1).with_replication_factor(1);
     let topics = (0..count).map(|number| topic.clone().with_name(topic_name(format!("t{number}"))));
     let request = CreateTopicsRequest::default().with_topics(topics.collect());
@@ -135,4 +136,30 @@ async fn a_change_does_not_wait_for_all_parts_of_a_large_request() {
     let deadline = cluster.clock.now().plus(REQUEST_TIMEOUT);
     let (large, ()) = tokio::join!(broker.forward(&request, &client, deadline), small);
     assert_eq!(large.unwrap().topics.iter().filter(|topic| topic.error_code == 0).count(), count);
+
+    let topics =
+        request.topics.iter().map(|topic| DeleteTopicState::default().with_name(Some(topic.name.clone())));
+    let (request, last) =
+        (DeleteTopicsRequest::default().with_topics(topics.collect()), format!("t{}", count - 1));
+    let recreate = async {
+        broker.applied().wait_for(|_| broker.image().topic("t0").is_none()).await.unwrap();
+        assert_eq!(delete(&cluster, at, &last).await, 0);
+        assert_eq!(create(&cluster, at, &last, 1).await, (0, None));
+    };
+    tokio::join!(broker.forward(&request, &client, deadline), recreate).0.unwrap();
+    assert!(broker.image().topic(&last).is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_limit_of_new_partitions_applies_to_all_topics_of_a_request_together() {
+    let cluster = SimulatedCluster::of_three().await;
+    let mut request = CreatePartitionsRequest::default().with_validate_only(true);
+    for name in ["a", "b"] {
+        create(&cluster, 1, name, 1).await;
+        let topic = CreatePartitionsTopic::default().with_name(topic_name(name));
+        request.topics.push(topic.with_count(6000).with_assignments(None));
+    }
+    let deadline = cluster.clock.now().plus(REQUEST_TIMEOUT);
+    let results = cluster.broker(1).forward(&request, &client_identity(), deadline).await.unwrap().results;
+    assert_eq!([results[0].error_code, results[1].error_code], [0, ErrorCode::POLICY_VIOLATION.0]);
 }

@@ -45,7 +45,14 @@ pub(super) async fn serve(
             }
             Ok(((Some(name), id), command))
         };
-        let (index, deleted) = client.apply(part, plan(&client.context.image), plan).await?;
+        let replan = |newer: &Image| match plan(newer)? {
+            ((_, id), _) if !image.topics.contains_key(&id) => Err(RequestError::new(
+                ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+                "Another request has deleted the topic. The new topic of that name is kept.",
+            )),
+            planned => Ok(planned),
+        };
+        let (index, deleted) = client.apply(part, plan(image), replan).await?;
         Ok((deleted.unwrap_or_else(|| (name.clone(), *id)), index))
     });
     let results: Vec<Result<_, RequestError>> = run_parts(proposals).await;
