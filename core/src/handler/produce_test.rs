@@ -15,7 +15,6 @@ use crate::{
         compression::Codec,
         header,
     },
-    runtime::Clock,
 };
 
 const VERSION: i16 = 13;
@@ -280,21 +279,4 @@ async fn a_lost_leadership_ends_without_the_reconciler() {
     bench.replica.with_log(|_, _| bench.handlers.broker.resign_lost_leaderships());
     bench.replica.tick();
     assert_eq!(waiting.produced(VERSION).await.partitions[0].error, ErrorCode::NOT_LEADER_OR_FOLLOWER);
-}
-
-#[tokio::test]
-async fn a_producer_that_waits_for_a_replica_counts_as_an_operation_of_its_disk() {
-    let bench = Bench::new(DurabilityLevel::Replicated, &[1]);
-    let (replica, clock) = (&bench.replica, Clock::system());
-    let deadline = clock.now().plus(Duration::from_secs(30));
-    std::thread::scope(|scope| {
-        replica.with_log(|log, _| {
-            scope.spawn(|| replica.append_as_leader(&batch(1), Acks::Leader).unwrap());
-            while log.health().oldest_operation().is_none() {
-                assert!(clock.now() < deadline, "the wait is not counted");
-                std::thread::yield_now();
-            }
-        });
-    });
-    assert_eq!(replica.with_log(|log, _| log.health().oldest_operation()), None);
 }

@@ -22,7 +22,7 @@ pub struct DiskHealth {
     in_doubt: AtomicBool,
     failure: OnceLock<String>,
     failed: Notify,
-    /// Operations are appends and waits for the mutex of a replica. They are counted by the round in which they begin. A round
+    /// Operations are appends and long waits for the mutex of a replica. They are counted by the round in which they begin. A round
     /// starts when the one before the last has no operation left.
     round: AtomicU64,
     even_round_operations: AtomicU64,

@@ -91,7 +91,7 @@ impl Log {
         high_watermark: Offset,
     ) -> Result<DeletedSegments, ReadError> {
         self.check_usable()?;
-        let below_start = self.delete_before(self.start)?;
+        let below_start = self.delete_before(self.start.min(high_watermark))?;
         if !self.config.deletes {
             return Ok(below_start);
         }
@@ -105,15 +105,14 @@ impl Log {
         })
     }
 
-    /// Raises the log start offset to `offset`, at most to the log end offset, and deletes the segments below it.
+    /// Raises the log start offset to `offset`, at most to the log end offset, and deletes the segments below `offset`.
     ///
     /// # Errors
     /// As [`Log::read`].
     pub fn delete_before(&mut self, offset: Offset) -> Result<DeletedSegments, ReadError> {
         self.check_usable()?;
         self.raise_start(offset);
-        let whole =
-            (0..self.segments.len().saturating_sub(1)).take_while(|at| self.end_of(*at) <= self.start);
+        let whole = (0..self.segments.len().saturating_sub(1)).take_while(|at| self.end_of(*at) <= offset);
         self.delete_oldest_segments(whole.count())
     }
 

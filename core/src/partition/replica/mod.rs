@@ -65,7 +65,7 @@ pub struct Replica {
     queues: WorkQueues,
     settings: ArcSwap<Settings>,
     pub traffic: Traffic,
-    state: StateLock,
+    state: StateLock<State>,
     progress: watch::Sender<Progress>,
     /// The replica does not lead in lower leader epochs, see [`Replica::resign_before`].
     resigned_before: AtomicI32,
@@ -205,7 +205,7 @@ impl Replica {
             queues,
             settings: ArcSwap::new(settings),
             traffic: Traffic::default(),
-            state: StateLock::new(state),
+            state: StateLock::new(state.log.log_dir_state().clone(), state),
             progress,
             resigned_before: AtomicI32::new(LeaderEpoch::NONE.0),
             is_syncing: AtomicBool::new(false),

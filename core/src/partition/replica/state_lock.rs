@@ -1,47 +1,73 @@
-//! The mutex of a replica. Its holder may wait for the disk, so a wait for the mutex counts as an operation of the disk: if it
-//! does not end, the broker stops its heartbeats.
+//! The mutex of a replica. Its holder may wait for the disk, so a long wait for the mutex counts as an operation of the disk: if
+//! it does not end, the broker stops its heartbeats.
 
 use std::{sync::Arc, time::Duration};
 
 use parking_lot::{Mutex, MutexGuard};
 
-use super::State;
 use crate::log::LogDirState;
 
 /// The interval in which [`StateLock::lock_unless`] checks its condition.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(2);
 
-pub(super) struct StateLock {
-    mutex: Mutex<State>,
+/// A wait counts after `GRACE_MS`. The holder may need many operations of a disk that is only slow.
+pub(super) struct StateLock<T, const GRACE_MS: u64 = 20_000> {
+    mutex: Mutex<T>,
     directory: Arc<LogDirState>,
 }
 
-impl StateLock {
-    pub(super) fn new(state: State) -> Self {
-        Self { directory: state.log.log_dir_state().clone(), mutex: Mutex::new(state) }
+impl<T, const GRACE_MS: u64> StateLock<T, GRACE_MS> {
+    const GRACE: Duration = Duration::from_millis(GRACE_MS);
+
+    pub(super) fn new(directory: Arc<LogDirState>, state: T) -> Self {
+        Self { mutex: Mutex::new(state), directory }
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
-        self.mutex.try_lock().unwrap_or_else(|| self.monitored(|| self.mutex.lock()))
+    pub(super) fn lock(&self) -> MutexGuard<'_, T> {
+        self.mutex.try_lock_for(Self::GRACE).unwrap_or_else(|| self.lock_monitored())
     }
 
-    /// Returns `None` if the mutex is held and `gives_up` is or becomes true.
-    pub(super) fn lock_unless(&self, gives_up: impl Fn() -> bool) -> Option<MutexGuard<'_, State>> {
-        let wait = || {
-            while !gives_up() {
-                if let Some(guard) = self.mutex.try_lock_for(RECHECK_INTERVAL) {
-                    return Some(guard);
-                }
+    /// Returns `None` if `gives_up` is true, or becomes true within `GRACE_MS`.
+    pub(super) fn lock_unless(&self, gives_up: impl Fn() -> bool) -> Option<MutexGuard<'_, T>> {
+        for _ in 0..Self::GRACE.as_millis() / RECHECK_INTERVAL.as_millis() {
+            if gives_up() {
+                return None;
             }
-            None
-        };
-        self.mutex.try_lock().or_else(|| self.monitored(wait))
+            if let Some(guard) = self.mutex.try_lock_for(RECHECK_INTERVAL) {
+                return Some(guard);
+            }
+        }
+        Some(self.lock_monitored())
     }
 
-    fn monitored<T>(&self, wait: impl FnOnce() -> T) -> T {
+    fn lock_monitored(&self) -> MutexGuard<'_, T> {
         let round = self.directory.health.begin_operation();
-        let result = wait();
+        let guard = self.mutex.lock();
         self.directory.health.complete_operation(round);
-        result
+        guard
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::Clock;
+
+    #[test]
+    fn a_long_wait_counts_as_an_operation_of_the_disk() {
+        let (lock, clock) = (StateLock::<(), 10>::new(Arc::default(), ()), Clock::system());
+        let deadline = clock.now().plus(Duration::from_secs(30));
+        for may_give_up in [false, true] {
+            std::thread::scope(|scope| {
+                let _held = lock.lock();
+                scope
+                    .spawn(|| drop(if may_give_up { lock.lock_unless(|| false) } else { Some(lock.lock()) }));
+                while lock.directory.health.oldest_operation().is_none() {
+                    assert!(clock.now() < deadline, "the wait is not counted");
+                    std::thread::yield_now();
+                }
+            });
+            assert_eq!(lock.directory.health.oldest_operation(), None);
+        }
     }
 }
