@@ -29,6 +29,7 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("broker listeners", "default", ONE_LINE),
     ("broker listeners", "scope", "listeners are bound at the start"),
     ("broker max.decompressed.message.bytes", "values", UNPROTECTED),
+    ("broker offsets.topic.segment.bytes", "values", "a topic cannot have smaller segments"),
     ("broker process.roles", "default", ONE_LINE),
     ("broker queued.max.request.bytes", "default", "memory is bounded by default"),
     ("broker remote.log.storage.system.enable", "values", UNPROTECTED),
