@@ -113,6 +113,7 @@ pub(crate) fn read(text: &[u8], defaults: Status) -> Result<Status, String> {
         }),
         fatal: report.fatal,
         is_observer: false,
+        has_volatile_entries: false,
     })
 }
 
@@ -176,6 +177,7 @@ mod tests {
             store: Some(StoreSpace { used_bytes: 8, quota_bytes: 9, warning_percent: 75 }),
             fatal: Some("why".to_owned()),
             is_observer: false,
+            has_volatile_entries: false,
         };
         let missing = Status { backend: "plugin:x", ..Status::default() };
         assert_eq!(read(&write(&status), missing).unwrap(), status);

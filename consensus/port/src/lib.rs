@@ -339,6 +339,9 @@ pub struct Status {
     pub fatal: Option<String>,
     /// True if this node is an observer, which reads the log from the voters and has no vote.
     pub is_observer: bool,
+    /// True while an observer has returned entries that a start cannot resume from, because its disk takes no writes. The image
+    /// must not be stored meanwhile. Always false for a backend.
+    pub has_volatile_entries: bool,
 }
 
 impl Status {

@@ -248,6 +248,9 @@ impl Started {
     async fn write_image(&self) {
         let broker = &self.broker;
         let (dir, image) = (&broker.config.metadata_dir, broker.image_arc());
+        if self.consensus.status().has_volatile_entries {
+            return;
+        }
         let _lock = broker.image_file_lock.lock().await;
         if let Err(error) = image_file::store_if_missing(&broker.runtime, dir, &image, &broker.fsyncs).await {
             tracing::warn!(%error, "the metadata image was not written: the next start reads the log instead");

@@ -273,9 +273,13 @@ impl Applier {
     /// Returns once it is written.
     async fn write_last(&self) {
         let image = ToStore { image: self.image.clone(), reason: Reason::BackendFailed };
-        if self.store.send(image).await.is_ok() {
+        if self.may_store() && self.store.send(image).await.is_ok() {
             self.store.closed().await;
         }
+    }
+
+    fn may_store(&self) -> bool {
+        !self.consensus.status().has_volatile_entries
     }
 
     /// Waits until the changes are due to be written although a compaction is not.
@@ -293,7 +297,7 @@ impl Applier {
     /// Passes the image to [`store`]. If that is still writing the last one, the next entry or [`Applier::write_due`]
     /// tries again.
     fn write(&mut self, reason: Reason) {
-        if self.store.try_send(ToStore { image: self.image.clone(), reason }).is_ok() {
+        if self.may_store() && self.store.try_send(ToStore { image: self.image.clone(), reason }).is_ok() {
             self.changes = None;
             self.topics_changed = false;
             if reason == Reason::Compaction {

@@ -6,8 +6,10 @@ use crate::{
     broker::{
         ControllerLocation,
         cluster_test::{SimulatedCluster, live},
+        metadata_log::image_file,
     },
     ids::NodeId,
+    runtime::simulated::Fault,
 };
 
 #[tokio::test(start_paused = true)]
@@ -76,4 +78,22 @@ async fn an_observer_soon_finds_the_successor_of_a_controller_that_hangs() {
             cluster.clock.timeout(Duration::from_millis(600), location.wait_for(is_next)).await.is_ok();
         assert!(found, "node {hung} hangs after {delay_ms} ms");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_voter_that_cannot_write_the_observer_file_applies_entries_and_stores_no_image() {
+    let cluster = SimulatedCluster::of_three().await;
+    let (at, cut) = (cluster.controller(), cluster.controller() % 3 + 1);
+    let (broker, pause) = (cluster.broker(cut), || cluster.clock.sleep(Duration::from_secs(60)));
+    let stored = || image_file::load(&*broker.runtime.disk, &broker.config.metadata_dir).unwrap();
+    pause().await;
+    cluster.disks[&cut].inject("quorate.observer", Fault::FailWrite, u32::MAX);
+    cluster.consensus.cut(NodeId(cut));
+    cluster.create(at, "new").await.unwrap();
+    pause().await;
+    assert!(broker.image().topic("new").is_some());
+    assert!(stored().topic("new").is_none());
+    cluster.disks[&cut].heal();
+    pause().await;
+    assert!(stored().topic("new").is_some());
 }

@@ -177,7 +177,8 @@ impl ConsensusHandle for QuorumNodeHandle {
     }
 
     fn status(&self) -> Status {
-        let own = self.backend.status();
+        let own =
+            Status { has_volatile_entries: self.observer.has_volatile_entries(), ..self.backend.status() };
         if *self.sources.borrow() == Sources::Backend {
             return own;
         }

@@ -447,6 +447,7 @@ impl WireStatus {
             }),
             fatal: self.fatal,
             is_observer: false,
+            has_volatile_entries: false,
         }
     }
 

@@ -44,6 +44,8 @@ use crate::{
 pub(crate) const QUORUM_CONTACT_AGE_MAX: Duration = Duration::from_secs(5);
 /// Time without a response from a voter that reaches a quorum, after which the leader is unknown.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time after which entries are applied without the observer file. A node with a hanging disk must learn that it is fenced.
+const FILE_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Makes a node whose own log is lost observe, from its next start until that log has caught up.
 ///
@@ -238,6 +240,7 @@ impl ConsensusHandle for ObserverHandle {
         let voters = if state.voters.is_empty() { &self.shared.configured } else { &state.voters };
         Status {
             quorum_contact_age,
+            has_volatile_entries: self.has_volatile_entries(),
             voters: voters.clone().into_iter().filter(|(node, _)| is_node_id(node)).collect(),
             peers: voters.clone().into_iter().map(peer).collect(),
             ..state.status.clone()
@@ -256,7 +259,12 @@ impl ObserverHandle {
         self.shared.state.lock().observed
     }
 
-    /// Durably records that this node has observed the entries up to `index`.
+    /// See [`Status::has_volatile_entries`].
+    pub(crate) fn has_volatile_entries(&self) -> bool {
+        self.shared.file.is_missing()
+    }
+
+    /// Records that this node has observed the entries up to `index`.
     pub(crate) async fn record_observed(&self, index: LogIndex) {
         self.shared.record_observed(index).await;
     }
@@ -343,9 +351,9 @@ impl Shared {
         file.send_if_modified(|current| current.as_mut().map(|current| current.clone_from(voters)).is_some());
     }
 
-    /// Returns once the observer file exists, before an entry up to `index` is applied.
+    /// Creates the observer file before an entry up to `index` is applied. Waits for at most [`FILE_WRITE_TIMEOUT`].
     async fn record_observed(&self, index: LogIndex) {
-        {
+        let is_new = {
             let mut state = self.state.lock();
             state.observed = state.observed.max(index);
             let voters = &state.voters;
@@ -353,10 +361,20 @@ impl Shared {
                 let is_new = current.is_none();
                 current.get_or_insert_with(|| voters.clone());
                 is_new
-            });
-        }
+            })
+        };
         let mut written = self.file.written.subscribe();
-        // The sender lives as long as `self`.
-        let _ = written.wait_for(Option::is_some).await;
+        if is_new
+            && self
+                .runtime
+                .clock
+                .timeout(FILE_WRITE_TIMEOUT, written.wait_for(Option::is_some))
+                .await
+                .is_err()
+        {
+            tracing::warn!(
+                "a write in metadata.log.dir has not completed in {FILE_WRITE_TIMEOUT:?}: check the disk"
+            );
+        }
     }
 }

@@ -64,6 +64,11 @@ impl ObserverFile {
         Self { current: watch::Sender::new(written.clone()), written: watch::Sender::new(written) }
     }
 
+    /// True if the file is required and does not exist yet.
+    pub(super) fn is_missing(&self) -> bool {
+        self.current.borrow().is_some() && self.written.borrow().is_none()
+    }
+
     /// Writes each change until the node stops. Blocks: run it on a thread of its own.
     pub(super) async fn run(&self, runtime: &Runtime, dir: &Path) {
         let mut changes = self.current.subscribe();
