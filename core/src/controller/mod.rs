@@ -29,7 +29,7 @@ pub use placement::{PlacementError, place};
 pub use registration::{DirectoryEpoch, MissingDirectories, RegistrationPlan, plan_registration};
 pub use request_error::RequestError;
 pub use topics::{
-    METADATA_TOPIC, PARTITIONS_MAX, PartitionsRequest, PlannedTopic, TopicPlanner, TopicRequest,
+    METADATA_TOPIC, PartitionsRequest, PlannedTopic, TopicPlanner, TopicRequest, check_added_partitions,
     plan_deletion, plan_partitions, plan_topics,
 };
 pub use upgrade::{UpgradeStep, next_upgrade_step};

@@ -21,7 +21,7 @@ use crate::{
 /// Kafka's name of the metadata log. No topic may have it.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Maximum number of partitions per request, as in Kafka.
-pub const PARTITIONS_MAX: usize = 10_000;
+const PARTITIONS_MAX: usize = 10_000;
 /// Maximum number of replicas in a manual assignment.
 const REPLICAS_MAX: usize = 1000;
 
@@ -87,7 +87,18 @@ pub struct PartitionsRequest {
     pub assignments: Option<Vec<Vec<NodeId>>>,
 }
 
-/// Returns the command that adds partitions to a topic, and subtracts them from `partitions_left` of the request.
+/// Limits the partitions that all topics of a CreatePartitions request add together.
+///
+/// # Errors
+/// POLICY_VIOLATION, which applies to every topic, as in Kafka.
+pub fn check_added_partitions(image: &Image, requests: &[PartitionsRequest]) -> Result<(), RequestError> {
+    let added = |request: &PartitionsRequest| {
+        usize::try_from(request.count).ok()?.checked_sub(image.topic(&request.topic)?.partitions.len())
+    };
+    check_count(requests.iter().filter_map(added).sum(), PARTITIONS_MAX)
+}
+
+/// Returns the command that adds partitions to a topic.
 ///
 /// # Errors
 /// As Kafka's `ReplicationControlManager`. The partitions of internal topics cannot change, because groups would lose their
@@ -95,7 +106,6 @@ pub struct PartitionsRequest {
 pub fn plan_partitions(
     topics: &TopicPlanner<'_>,
     request: &PartitionsRequest,
-    partitions_left: &mut usize,
 ) -> Result<Command, RequestError> {
     let invalid = |message: String| Err(RequestError::new(ErrorCode::INVALID_PARTITIONS, message));
     let (name, wanted) = (&request.topic, request.count);
@@ -119,10 +129,9 @@ pub fn plan_partitions(
     }
     version::require(topics.image, MetadataVersion::CreatePartitions)?;
     let additional = usize::try_from(wanted - first).unwrap_or_default();
-    check_count(additional, *partitions_left)?;
+    check_count(additional, PARTITIONS_MAX)?;
     let assignments =
         topics.additional_partitions(topic, first, additional, request.assignments.as_deref())?;
-    *partitions_left -= additional;
     let partitions = assignments.iter().map(assignment).collect();
     Ok(Command::CreatePartitions(CreatePartitions { topic: Some(topic.id.0.into()), first, partitions }))
 }

@@ -135,11 +135,7 @@ fn partitions_are_added_to_a_topic_and_errors_are_kafkas() {
         let topics = TopicPlanner { image: &metadata.image, node: NodeId(1), file: &file, rng: &rng };
         let nodes = |nodes: &&[i32]| nodes.iter().copied().map(NodeId).collect();
         let assignments = assignments.map(|assignments| assignments.iter().map(nodes).collect());
-        plan_partitions(
-            &topics,
-            &PartitionsRequest { topic: topic.to_owned(), count, assignments },
-            &mut 10_000,
-        )
+        plan_partitions(&topics, &PartitionsRequest { topic: topic.to_owned(), count, assignments })
     };
     type Assignments<'a> = Option<&'a [&'a [i32]]>;
     let cases: [(&str, i32, Assignments<'_>, ErrorCode); 9] = [
@@ -178,7 +174,7 @@ fn partitions_that_are_added_during_a_reassignment_have_the_higher_replication_f
         let (file, rng) = (Configs::new(), Rng::seeded(5));
         let topics = TopicPlanner { image: &metadata.image, node: NodeId(1), file: &file, rng: &rng };
         let request = PartitionsRequest { topic: "t".to_owned(), count: 2, assignments: None };
-        metadata.accept(plan_partitions(&topics, &request, &mut 10_000).unwrap());
+        metadata.accept(plan_partitions(&topics, &request).unwrap());
         assert_eq!(metadata.image.topic("t").unwrap().partition(1).unwrap().replicas.len(), 2);
     }
 }

@@ -286,7 +286,7 @@ impl Page {
             ("quota_bytes", "Size at which the external store rejects writes", wide(store.quota_bytes)),
             (
                 "warning_percent",
-                "Threshold in percent of the quota that the external store has exceeded, 0 if none",
+                "Threshold in percent of the quota that the external store has exceeded: 0 if none, 100 while it rejects writes as full",
                 store.warning_percent.into(),
             ),
         ] {

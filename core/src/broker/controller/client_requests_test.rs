@@ -161,5 +161,5 @@ async fn the_limit_of_new_partitions_applies_to_all_topics_of_a_request_together
     }
     let deadline = cluster.clock.now().plus(REQUEST_TIMEOUT);
     let results = cluster.broker(1).forward(&request, &client_identity(), deadline).await.unwrap().results;
-    assert_eq!([results[0].error_code, results[1].error_code], [0, ErrorCode::POLICY_VIOLATION.0]);
+    assert_eq!([results[0].error_code, results[1].error_code], [ErrorCode::POLICY_VIOLATION.0; 2]);
 }

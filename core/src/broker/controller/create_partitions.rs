@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::client_request::{ClientRequest, ClientResponse, Plan, run_parts};
 use crate::{
-    controller::{PARTITIONS_MAX, PartitionsRequest, RequestError, duplicates, plan_partitions},
+    controller::{PartitionsRequest, RequestError, check_added_partitions, duplicates, plan_partitions},
     ids::{LogIndex, NodeId},
     metadata::Image,
     protocol::{
@@ -24,22 +24,20 @@ pub(super) async fn serve(
 ) -> ClientResponse<CreatePartitionsResponse> {
     let requests: Vec<PartitionsRequest> = request.topics.iter().map(partitions_request).collect();
     let repeated = &duplicates(requests.iter().map(|wanted| &wanted.topic));
-    let mut partitions_left = PARTITIONS_MAX;
-    let proposals = requests.iter().enumerate().map(|(part, wanted)| {
-        let plan = move |image: &Image, left: &mut usize| -> Plan<()> {
+    let within_limit = &check_added_partitions(&client.context.image, &requests);
+    let proposals = requests.iter().enumerate().map(|(part, wanted)| async move {
+        let plan = |image: &Image| -> Plan<()> {
             if repeated.contains(&wanted.topic) {
                 return Err(RequestError::new(ErrorCode::INVALID_REQUEST, "Duplicate topic name."));
             }
-            Ok(((), plan_partitions(&client.topics(image), wanted, left)?))
+            within_limit.clone()?;
+            Ok(((), plan_partitions(&client.topics(image), wanted)?))
         };
-        let planned = plan(&client.context.image, &mut partitions_left);
-        async move {
-            if request.validate_only {
-                return planned.map(|_| None);
-            }
-            let replan = |image: &Image| plan(image, &mut { PARTITIONS_MAX });
-            client.apply(part, planned, replan).await.map(|(index, _)| Some(index))
+        let planned = plan(&client.context.image);
+        if request.validate_only {
+            return planned.map(|_| None);
         }
+        client.apply(part, planned, plan).await.map(|(index, _)| Some(index))
     });
     let results: Vec<Result<Option<LogIndex>, RequestError>> = run_parts(proposals).await;
     let index = results.iter().filter_map(|result| *result.as_ref().ok()?).max();

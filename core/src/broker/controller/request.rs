@@ -142,9 +142,10 @@ impl From<ProposeError> for RequestError {
                 let message = "The request exceeds the size limit of an entry of the metadata log: split it.";
                 Self::new(ErrorCode::POLICY_VIOLATION, message)
             }
-            ProposeError::Busy => {
-                Self::new(ErrorCode::REQUEST_TIMED_OUT, "The controller's queue of proposals is full.")
-            }
+            ProposeError::Busy => Self::new(
+                ErrorCode::REQUEST_TIMED_OUT,
+                "The consensus backend is overloaded or rejects writes: run 'quorate consensus status'.",
+            ),
             ProposeError::Unknown => {
                 Self::new(ErrorCode::REQUEST_TIMED_OUT, "The change may or may not have been applied.")
             }
