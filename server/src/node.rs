@@ -441,12 +441,14 @@ impl StatusSource for NodeStatus {
         let leader = self.leader.now();
         let applied = *broker.applied().borrow();
         let state = *broker.state().borrow();
+        // The state is that of the last heartbeat, and a hanging disk suppresses heartbeats.
+        let is_fenced = broker.hanging_disk_warning().is_some() && !broker.image().is_active(broker.node());
         let progress = Progress {
             cluster: broker.image().bootstrap.map(|bootstrap| bootstrap.cluster),
             status: broker.consensus().map(|consensus| consensus.status()),
             leader,
             is_caught_up: applied.controller.is_some_and(|(epoch, _)| epoch == leader.epoch),
-            is_unfenced: !broker.config.roles.broker || state == BrokerState::Running,
+            is_unfenced: !broker.config.roles.broker || (state == BrokerState::Running && !is_fenced),
             is_stopping: self.is_stopping.is_cancelled(),
             fatal: broker.fatal().borrow().clone(),
             full_dirs: broker.full_directories(),

@@ -108,6 +108,8 @@ pub(crate) struct Readiness {
 }
 
 const NO_CONTROLLER: &str = "no active controller: leaderships cannot move, so stop no healthy node";
+const METADATA_DISK: &str =
+    "a write in metadata.log.dir hangs or fails, so this node cannot vote: check the disk";
 
 /// Derives the readiness of `node` from its state.
 pub(crate) fn readiness(node: NodeId, progress: &Progress) -> Readiness {
@@ -136,6 +138,7 @@ pub(crate) fn readiness(node: NodeId, progress: &Progress) -> Readiness {
             .and_then(store_warning)
             .into_iter()
             .chain(leader.leaderless.map(|_| NO_CONTROLLER.to_owned()))
+            .chain(status.filter(|status| status.has_volatile_entries).map(|_| METADATA_DISK.to_owned()))
             .chain(disk_space_warning(&progress.full_dirs))
             .chain(progress.warnings.clone())
             .collect(),
@@ -295,6 +298,12 @@ mod tests {
             "{:?}",
             full.warnings
         );
+    }
+
+    #[test]
+    fn a_metadata_disk_that_takes_no_writes_is_a_warning() {
+        let status = Some(Status { has_volatile_entries: true, ..Status::default() });
+        assert_eq!(readiness(NodeId(1), &Progress { status, ..with_leader() }).warnings, [METADATA_DISK]);
     }
 
     #[test]
