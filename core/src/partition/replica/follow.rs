@@ -14,7 +14,7 @@ use crate::{
     },
 };
 
-use super::{Replica, Role, State, retention::SEGMENTS_PER_STEP, truncate::Truncating};
+use super::{Replica, Role, State, truncate::Truncating};
 
 /// Fetch position of a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -193,10 +193,10 @@ impl State {
     }
 
     fn follow_offsets(&mut self, response: &FetchedData<'_>) -> Result<(), FollowError> {
-        if response.log_start > self.log.start_offset() {
-            // Retention deletes the other segments: all followers share this thread.
-            let step = self.log.end_of_oldest(SEGMENTS_PER_STEP).unwrap_or(response.log_start);
-            self.log.delete_before(step.min(response.log_start))?;
+        // All followers share this thread, so retention deletes the files, unless their space is needed now.
+        if response.log_start > self.log.start_offset() && self.is_disk_full() {
+            self.log.delete_before(response.log_start)?;
+        } else if self.log.unusable().is_none() {
             self.log.raise_start(response.log_start);
         }
         let (start, end) = (self.log.start_offset(), self.log.end_offset());

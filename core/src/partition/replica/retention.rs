@@ -8,7 +8,7 @@ use super::{Replica, Role, State};
 use crate::log::{DeletedSegments, PrefetchTarget, ReadError, ReadPace};
 
 /// The lock is released after the deletion of as many segments.
-pub(super) const SEGMENTS_PER_STEP: usize = 16;
+const SEGMENTS_PER_STEP: usize = 16;
 
 impl Replica {
     /// Deletes segments by retention time and size, up to the high watermark.
