@@ -96,7 +96,15 @@ impl SyncJob {
     /// # Errors
     /// The disk failed. Every write since the last sync may be lost: do not retry.
     pub async fn run(&self) -> Result<(), DiskFailure> {
-        self.sync().await.map_err(|source| self.failure(source))
+        self.run_with_progress(|| {}).await
+    }
+
+    /// As [`SyncJob::run`], and calls `progress` after each file. A job may have thousands.
+    ///
+    /// # Errors
+    /// As [`SyncJob::run`].
+    pub async fn run_with_progress(&self, progress: impl FnMut()) -> Result<(), DiskFailure> {
+        self.sync(progress).await.map_err(|source| self.failure(source))
     }
 
     /// Replaces [`SyncJob::run`] for many logs at once: call this, sync the file system, call
@@ -117,16 +125,18 @@ impl SyncJob {
         self.rename_epochs().map_err(|source| self.failure(source))
     }
 
-    async fn sync(&self) -> io::Result<()> {
+    async fn sync(&self, mut progress: impl FnMut()) -> io::Result<()> {
         for path in &self.files.closed {
             match self.disk.open(path, Open::Read) {
                 // Retention or a truncation has removed the segment.
                 Err(error) if error.kind() == io::ErrorKind::NotFound && self.disk.exists(&self.dir)? => {}
                 file => self.wal.segment_syncs.sync(&*file?).await.map_err(in_doubt)?,
             }
+            progress();
         }
         for file in self.files.open.iter().chain(&self.write_epochs()?) {
             self.wal.segment_syncs.sync(&**file).await.map_err(in_doubt)?;
+            progress();
         }
         if self.rename_epochs()? || self.syncs_directory {
             self.disk.sync_dir(&self.dir).map_err(in_doubt)?;

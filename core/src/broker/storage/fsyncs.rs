@@ -31,6 +31,14 @@ struct DirectoryFsyncs {
     in_flight: BTreeMap<u64, (Moment, u64)>,
 }
 
+impl DirectoryFsyncs {
+    fn insert(&mut self, now: Moment) -> u64 {
+        self.next += 1;
+        self.in_flight.insert(self.next, (now, self.completed_bytes));
+        self.next
+    }
+}
+
 /// An fsync in flight. It counts as complete when this is dropped.
 #[derive(Debug)]
 pub(crate) struct FsyncInFlight<'a> {
@@ -45,10 +53,8 @@ impl Fsyncs {
     pub(crate) fn begin<'a>(&'a self, dir: &'a Path, bytes: u64, now: Moment) -> FsyncInFlight<'a> {
         let mut directories = self.0.lock();
         let state = directories.entry(dir.to_owned()).or_default();
-        state.next += 1;
         state.begun_bytes += bytes;
-        state.in_flight.insert(state.next, (now, state.completed_bytes));
-        FsyncInFlight { fsyncs: self, dir, number: state.next, bytes }
+        FsyncInFlight { fsyncs: self, dir, number: state.insert(now), bytes }
     }
 
     /// Returns a directory with an fsync that has taken `timeout` longer than a slow disk needs for the bytes of all
@@ -60,6 +66,16 @@ impl Fsyncs {
             let transfer = Duration::from_secs_f64(seconds).min(TRANSFER_TIME_MAX);
             (now.since(begun) > timeout + transfer).then(|| dir.clone())
         })
+    }
+}
+
+impl FsyncInFlight<'_> {
+    /// Restarts the timeout, for the next one of several files.
+    pub(crate) fn restart(&mut self, now: Moment) {
+        if let Some(state) = self.fsyncs.0.lock().get_mut(self.dir) {
+            state.in_flight.remove(&self.number);
+            self.number = state.insert(now);
+        }
     }
 }
 
@@ -82,11 +98,13 @@ mod tests {
         let hanging = |seconds| fsyncs.hanging(Duration::from_secs(3), at(seconds));
         let (a, b) = (Path::new("/a"), Path::new("/b"));
         drop(fsyncs.begin(a, 1 << 30, at(0)));
-        let small = fsyncs.begin(a, 100, at(0));
+        let mut small = fsyncs.begin(a, 100, at(0));
         drop(fsyncs.begin(b, 1 << 30, at(1)));
         assert_eq!((hanging(3), hanging(4)), (None, Some(a.to_owned())));
         drop(fsyncs.begin(a, 100_000_000, at(1)));
         assert_eq!((hanging(13), hanging(14)), (None, Some(a.to_owned())));
+        small.restart(at(20));
+        assert_eq!((hanging(23), hanging(24)), (None, Some(a.to_owned())));
         drop(small);
         assert_eq!(hanging(100), None);
     }

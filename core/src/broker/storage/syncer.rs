@@ -146,8 +146,8 @@ impl Syncer {
     async fn try_sync(&self, replica: &Arc<Replica>, scope: SyncScope) -> Result<(), DiskFailure> {
         let Some(job) = replica.begin_sync(scope)? else { return Ok(()) };
         let begun = self.broker.runtime.clock.now();
-        let in_flight = self.broker.fsyncs.begin(&self.directory.path, job.bytes(), begun);
-        let synced = job.run().await;
+        let mut in_flight = self.broker.fsyncs.begin(&self.directory.path, job.bytes(), begun);
+        let synced = job.run_with_progress(|| in_flight.restart(self.broker.runtime.clock.now())).await;
         self.directory.sync_latency.record(self.broker.runtime.clock.now().since(begun));
         drop(in_flight);
         synced?;

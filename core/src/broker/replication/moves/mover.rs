@@ -213,8 +213,9 @@ impl<'a> Mover<'a> {
 
     async fn sync(&mut self) -> Result<(), MoveError> {
         let (bytes, now) = (self.copy.log().unsynced_bytes(), self.broker.runtime.clock.now());
-        let _in_flight = self.broker.fsyncs.begin(&self.request.destination.path, bytes, now);
-        self.copy.sync().await.map_err(|failure| self.sync_error(failure.source))
+        let mut in_flight = self.broker.fsyncs.begin(&self.request.destination.path, bytes, now);
+        let synced = self.copy.sync(|| in_flight.restart(self.broker.runtime.clock.now())).await;
+        synced.map_err(|failure| self.sync_error(failure.source))
     }
 
     /// Fails the node if an fsync may have failed.
