@@ -31,6 +31,9 @@ const FULL_SYNC_CHECKPOINTS: u32 = 12;
 /// A log with more unsynced bytes is synced at the next checkpoint: recovery reads that many in a second.
 const FULL_SYNC_BYTES: u64 = 256 << 20;
 
+/// Limits `log.retention.check.interval.ms` while the disk is full.
+const FULL_RETENTION_INTERVAL: Duration = Duration::from_secs(5);
+
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Applies from [`NEARLY_FULL_BYTES`] above `quorate.log.reserve.bytes` on, as the records of one interval use up the reserve.
@@ -262,8 +265,15 @@ pub(crate) async fn apply_retention(broker: Arc<Broker>, directory: Arc<LogDirec
         Duration::from_millis(broker.numeric_setting("log.retention.check.interval.ms").unwrap_or(300_000));
     let mut held = BTreeSet::new();
     loop {
+        let full = async {
+            broker.runtime.clock.sleep(FULL_RETENTION_INTERVAL).await;
+            while !directory.shared.health.is_full() {
+                broker.runtime.clock.sleep(DISK_CHECK_INTERVAL).await;
+            }
+        };
         tokio::select! { biased;
             () = broker.runtime.tasks.stopping() => return,
+            () = full => {}
             () = broker.runtime.clock.sleep(interval) => {}
         }
         for replica in replicas(&broker, &directory) {

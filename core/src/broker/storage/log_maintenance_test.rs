@@ -197,3 +197,18 @@ async fn a_checkpoint_syncs_the_file_system_if_a_segment_could_not_stay_open() {
         test.broker.runtime.tasks.stop().await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn retention_does_not_wait_for_its_interval_on_a_full_disk() {
+    let test = TestDirectory::new();
+    let mut settings = Settings { durability: DurabilityLevel::Replicated, ..Settings::default() };
+    (settings.log.deletes, settings.log.retention_ms) = (true, Some(1));
+    test.replica.reconfigure(settings, crate::ids::PartitionEpoch(0));
+    test.replica.restore_high_watermark(Offset(3));
+    test.broker.runtime.tasks.spawn(apply_retention(test.broker.clone(), test.directory.clone()));
+    test.after(60).await;
+    assert_eq!(test.replica.progress().log_start, Offset(0));
+    test.directory.shared.health.set_full(true);
+    test.after(2).await;
+    assert_eq!(test.replica.progress().log_start, Offset(3));
+}

@@ -130,8 +130,8 @@ impl Replica {
         let lag = |state: &State| response.high_watermark.0.saturating_sub(state.log.end_offset().0);
         if state.is_disk_full() && !records.headers().is_empty() {
             self.traffic.set_follower_lag(lag(state));
-            // A higher log start offset frees space.
-            state.follow_offsets(response)?;
+            // A higher log start offset lets retention free space.
+            state.follow_offsets(response);
             self.advance_and_notify(guard, self.clock.now());
             return Err(FollowError::DiskFull);
         }
@@ -151,7 +151,7 @@ impl Replica {
             self.traffic.replicated(response.records.len());
         }
         self.traffic.set_follower_lag(lag(state));
-        state.follow_offsets(response)?;
+        state.follow_offsets(response);
         self.advance_and_notify(guard, self.clock.now());
         Ok(())
     }
@@ -192,15 +192,12 @@ impl State {
         Ok(())
     }
 
-    fn follow_offsets(&mut self, response: &FetchedData<'_>) -> Result<(), FollowError> {
-        // All followers share this thread, so retention deletes the files, unless their space is needed now.
-        if response.log_start > self.log.start_offset() && self.is_disk_full() {
-            self.log.delete_before(response.log_start)?;
-        } else if self.log.unusable().is_none() {
+    fn follow_offsets(&mut self, response: &FetchedData<'_>) {
+        // All followers share this thread, so retention deletes the files.
+        if self.log.unusable().is_none() {
             self.log.raise_start(response.log_start);
         }
         let (start, end) = (self.log.start_offset(), self.log.end_offset());
         self.high_watermark = high_watermark(self.high_watermark, response.high_watermark, end).max(start);
-        Ok(())
     }
 }
