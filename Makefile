@@ -35,13 +35,18 @@ test: deps ## every test
 
 verify: test check ## every test and every check
 
-check: format lint docs tidy ## formatting, lints, documentation, tidiness
+check: format lint lint-others docs tidy ## formatting, lints, documentation, tidiness
 
 format:
 	$(CARGO) fmt --all --check
 
 lint:
 	$(CARGO) clippy --release --locked --workspace --all-targets --test ecosystem -- -D warnings
+
+.PHONY: lint-others
+lint-others: ## lints Python, Go, shell and JavaScript
+	tests/install.sh lint
+	tests/lint/run.sh
 
 docs:
 	RUSTDOCFLAGS="-D warnings -A rustdoc::private_intra_doc_links" $(CARGO) doc --release --locked --workspace --no-deps

@@ -3,6 +3,7 @@
 # what comes as system packages. What is there is used, a step that is done is not done again.
 # `tests/install.sh bench` adds librdkafka's own measuring program, `tests/install.sh librdkafka` its test suite,
 # `tests/install.sh clients` further clients, and `tests/install.sh mirror-maker` MirrorMaker 2.
+# `tests/install.sh lint` installs only the linters of tests/lint/run.sh.
 set -eu
 root=$(cd "$(dirname "$0")/.." && pwd)
 deps="$root/.deps"
@@ -188,6 +189,29 @@ rdkafka_performance() {
     cp "$deps/librdkafka/examples/rdkafka_performance" "$deps/bin/"
     touch "$mark"
 }
+
+# ShellCheck has the version of the Debian release.
+linters() {
+    missing=
+    for program in shellcheck npm; do
+        command -v "$program" >/dev/null 2>&1 || missing="$missing $program"
+    done
+    python3 -c 'import ensurepip' 2>/dev/null || missing="$missing python3-venv"
+    install_missing
+    find_go
+    lint="$root/tests/lint"
+    step linters "$lint/requirements.txt" "$lint"/package*.json "$lint/eslint.config.mjs" || return 0
+    python3 -m venv "$deps/lint/python"
+    again "$deps/lint/python/bin/pip" install -q -r "$lint/requirements.txt"
+    cp "$lint"/package*.json "$lint/eslint.config.mjs" "$deps/lint/"
+    (cd "$deps/lint" && again npm ci --no-audit --no-fund --loglevel error)
+    touch "$mark"
+}
+
+if [ "${1:-}" = lint ]; then
+    linters
+    exit
+fi
 
 system_packages
 python_client
