@@ -129,17 +129,10 @@ impl Log {
             if !self.is_deletable(at, high_watermark) {
                 break;
             }
-            let (largest, touched) = self.with_segment(at, |segment, files, config| {
-                let largest = segment.max_timestamp(files, config)?;
-                // The age of records without timestamps must survive a restart.
-                if largest.is_none()
-                    && let Some(modified_ms) = segment.file(files)?.modified_ms()
-                {
-                    segment.last_modified_ms = segment.last_modified_ms.min(modified_ms);
-                }
-                Ok((largest, segment.last_modified_ms))
+            let (newest, largest, touched) = self.with_segment(at, |segment, files, config| {
+                let newest = segment.newest_record_ms(files, config)?;
+                Ok((newest, segment.max_timestamp(files, config)?, segment.last_modified_ms))
             })?;
-            let newest = largest.map_or(touched, |largest| largest.timestamp);
             if now_ms.saturating_sub(newest) <= retention_ms {
                 // A segment that the log cleaner has emptied is as old as that pass: it expires with the next one.
                 if largest.is_none() && self.is_compacted() {

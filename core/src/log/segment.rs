@@ -335,6 +335,30 @@ impl Segment {
         Ok(timestamp)
     }
 
+    /// The time of the last write. That of the file is taken into account, so that it survives a restart.
+    fn last_write_ms(&mut self, files: &Files) -> io::Result<i64> {
+        if let Some(modified_ms) = self.file(files)?.modified_ms() {
+            self.last_modified_ms = self.last_modified_ms.min(modified_ms);
+        }
+        Ok(self.last_modified_ms)
+    }
+
+    /// The time of the newest record: the largest timestamp, or the last write if no record has a timestamp.
+    pub(super) fn newest_record_ms(&mut self, files: &Files, config: &LogConfig) -> Result<i64, ScanError> {
+        match self.max_timestamp(files, config)? {
+            Some(largest) => Ok(largest.timestamp),
+            None => Ok(self.last_write_ms(files)?),
+        }
+    }
+
+    /// The time of the first batch: its timestamp, or without one the earliest known write.
+    pub(super) fn oldest_record_ms(&mut self, files: &Files) -> Result<i64, ScanError> {
+        match self.first_timestamp(files)? {
+            timestamp @ 0.. => Ok(timestamp),
+            _ => Ok(self.last_write_ms(files)?.min(self.first_modified_ms)),
+        }
+    }
+
     /// Rebuilds both indexes from the batch headers.
     pub(super) fn rebuild_indexes(&mut self, files: &Files, config: &LogConfig) -> Result<(), ScanError> {
         let (size, file) = (self.size, self.file(files)?);

@@ -61,8 +61,8 @@ impl Log {
         };
         if config.lag_ms_max < i64::MAX {
             for at in first..end {
-                let oldest = self.with_segment(at, |segment, files, _| segment.first_timestamp(files))?;
-                let age = if oldest < 0 { 0 } else { now_ms.saturating_sub(oldest) };
+                let oldest = self.with_segment(at, |segment, files, _| segment.oldest_record_ms(files))?;
+                let age = now_ms.saturating_sub(oldest);
                 dirty.delay_ms = dirty.delay_ms.max(age.saturating_sub(config.lag_ms_max));
             }
         }
@@ -78,13 +78,81 @@ impl Log {
         while at + 1 < self.segments.len() && self.end_of(at) <= limit {
             if lag_ms > 0 {
                 let newest =
-                    self.with_segment(at, |segment, files, config| segment.max_timestamp(files, config))?;
-                if newest.is_some_and(|newest| newest.timestamp > now_ms.saturating_sub(lag_ms)) {
+                    self.with_segment(at, |segment, files, config| segment.newest_record_ms(files, config))?;
+                if newest > now_ms.saturating_sub(lag_ms) {
                     break;
                 }
             }
             at += 1;
         }
         Ok(at)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        fs::File,
+        time::{Duration, SystemTime},
+    };
+
+    use super::*;
+    use crate::{
+        log::{
+            FileCache, LogConfig, LogContext, RecoveryOptions, SyncScope,
+            file_names::FileKind,
+            testing::{Bench, append, batch, real, small, sync},
+        },
+        protocol::batch::NO_TIMESTAMP,
+    };
+
+    const HOUR_MS: i64 = 3_600_000;
+
+    fn lags(lag_ms_min: i64, lag_ms_max: i64) -> LogConfig {
+        let compaction = CompactionConfig { lag_ms_min, lag_ms_max, ..CompactionConfig::default() };
+        LogConfig { compaction: Some(compaction), ..small() }
+    }
+
+    async fn seal_one_record(log: &mut Log, timestamp: i64) {
+        append(log, &[&batch(0, 1, 1, timestamp, 10)]).unwrap();
+        log.roll(Offset(1)).unwrap();
+        sync(log, SyncScope::Full).await;
+    }
+
+    fn dirty_at(log: &mut Log, now_ms: i64) -> DirtyLog {
+        log.dirty_part(Offset(1), now_ms).unwrap().unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn both_lags_count_from_the_timestamp_or_else_from_the_write() {
+        for timestamp in [5000, NO_TIMESTAMP] {
+            let mut bench = Bench::new(1);
+            bench.config = lags(HOUR_MS, 2 * HOUR_MS);
+            let (mut log, _) = bench.open(RecoveryOptions::unknown());
+            let since = if timestamp == NO_TIMESTAMP { bench.context.clock.wall_ms() } else { timestamp };
+            seal_one_record(&mut log, timestamp).await;
+            assert_eq!(dirty_at(&mut log, since + HOUR_MS - 1).dirty_bytes, 0, "{timestamp}");
+            assert_eq!(dirty_at(&mut log, since + HOUR_MS).dirty_bytes, 71, "{timestamp}");
+            assert_eq!(dirty_at(&mut log, since + 2 * HOUR_MS).delay_ms, 0, "{timestamp}");
+            assert_eq!(dirty_at(&mut log, since + 2 * HOUR_MS + 7).delay_ms, 7, "{timestamp}");
+        }
+    }
+
+    #[tokio::test]
+    async fn the_age_of_records_without_timestamps_survives_a_restart() {
+        let config = lags(HOUR_MS, 2 * HOUR_MS);
+        let (_dir, mut log) = real(config);
+        seal_one_record(&mut log, NO_TIMESTAMP).await;
+        let (files, clock) = (log.files.clone(), log.clock.clone());
+        drop(log);
+        let written_ms = clock.wall_ms() - 3 * HOUR_MS;
+        let written = SystemTime::UNIX_EPOCH + Duration::from_millis(written_ms.unsigned_abs());
+        File::open(files.path(Offset(0), FileKind::Log)).unwrap().set_modified(written).unwrap();
+        let (disk, file_cache) = (files.disk.clone(), FileCache::new(8));
+        let context = LogContext { disk, file_cache, clock, shared: Default::default() };
+        let options = RecoveryOptions { recovery_point: Some(Offset(1)), ..RecoveryOptions::unknown() };
+        let (mut log, _) = Log::open(&files.dir, config, &context, options).unwrap();
+        assert_eq!(dirty_at(&mut log, written_ms + HOUR_MS - 1).dirty_bytes, 0);
+        assert_eq!(dirty_at(&mut log, written_ms + 3 * HOUR_MS).delay_ms, HOUR_MS);
     }
 }
