@@ -71,7 +71,7 @@ async fn process_ended(shared: &Shared, endpoint: &str) {
     let clock = &shared.runtime.clock;
     let (mut was_reached, mut interval) = (false, RECONNECT_INTERVAL_MAX);
     loop {
-        match clock.timeout(CONNECT_TIMEOUT, shared.runtime.network.connect(endpoint)).await {
+        match shared.runtime.connect(endpoint, CONNECT_TIMEOUT).await {
             Ok(Ok(connection)) => {
                 let connected_at = clock.now();
                 connection_closed(connection).await;

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use http_body_util::{BodyExt as _, Empty, Limited};
 use hyper::{Request, client::conn::http1};
 use hyper_util::rt::TokioIo;
+use quorate_core::runtime::{Network as _, RealNetwork};
 use thiserror::Error;
-use tokio::net::TcpStream;
 
 /// Only `/metrics` of a very large node is longer, which nothing here reads.
 const BODY_BYTES_MAX: usize = 4 << 20;
@@ -39,7 +39,7 @@ pub(crate) enum HttpError {
 /// # Errors
 /// [`HttpError`]; a status code other than 200 is not an error.
 pub(crate) async fn get(address: &str, path: &str) -> Result<HttpResponse, HttpError> {
-    let stream = TcpStream::connect(address).await?;
+    let stream = RealNetwork.connect(address).await?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     let request = Request::get(path).header("host", address).body(Empty::<Bytes>::new())?;
     let exchange = async {

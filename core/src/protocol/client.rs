@@ -81,7 +81,7 @@ struct QueuedRequest {
 type InFlightRequests = Arc<Mutex<Option<VecDeque<(i32, bool, oneshot::Sender<(InternalFields, Bytes)>)>>>>;
 
 impl Client {
-    /// Connects to `host:port`.
+    /// Connects to `host:port`. `timeout` does not include the lookup of the host name.
     ///
     /// # Errors
     /// [`ClientError::Connect`], [`ClientError::Timeout`].
@@ -91,7 +91,7 @@ impl Client {
         client_id: &str,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        let connecting = runtime.clock.timeout(timeout, runtime.network.connect(endpoint)).await;
+        let connecting = runtime.connect(endpoint, timeout).await;
         let connected = connecting.map_err(|_| ClientError::Timeout(endpoint.to_owned()))?;
         let connection =
             connected.map_err(|reason| ClientError::Connect { endpoint: endpoint.to_owned(), reason })?;

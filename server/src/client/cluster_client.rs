@@ -272,7 +272,9 @@ impl ClusterClient {
             return Ok(client.clone());
         }
         let connect = || Client::connect(&self.runtime, endpoint, CLIENT_ID, CONNECT_TIMEOUT);
-        let client = connect().await?;
+        // Limits the lookup of the host name.
+        let connected = self.runtime.clock.timeout(self.timeout.max(CONNECT_TIMEOUT), connect()).await;
+        let client = connected.map_err(|_| ClientError::Timeout(endpoint.to_owned()))??;
         if self.cluster_id.is_none() {
             return Ok(client);
         }

@@ -44,15 +44,12 @@ impl From<String> for ConnectError {
 
 /// Connects to one endpoint, and checks that the target responds there.
 async fn dial(inner: &Inner, target: Target<'_>) -> Result<(Connection, NodeInfo), ConnectError> {
-    let mut is_refused = false;
-    let connecting = async {
-        let connected = inner.runtime.network.connect(target.endpoint).await;
-        let refused = |error: &std::io::Error| error.kind() == std::io::ErrorKind::ConnectionRefused;
-        is_refused = connected.as_ref().is_err_and(refused);
-        connected
-    };
-    let connected = inner.with_timeout("connecting", connecting).await;
-    let mut connection = connected.map_err(|problem| ConnectError { problem, is_refused })?;
+    let connected = inner.runtime.connect(target.endpoint, inner.config.timeout).await;
+    let connected = connected.map_err(|_| "connecting: timed out".to_owned())?;
+    let mut connection = connected.map_err(|error| ConnectError {
+        problem: format!("connecting: {error}"),
+        is_refused: error.kind() == std::io::ErrorKind::ConnectionRefused,
+    })?;
     let request = HandshakeRequest {
         backend: inner.config.backend.to_owned(),
         connection_type: target.connection_type,

@@ -5,9 +5,11 @@
 //! `tokio::io`, and biased `tokio::select!`. It does not iterate over a `HashMap`, whose order is random.
 
 mod clock;
+mod connect;
 mod descriptors;
 mod disk;
 mod network;
+mod resolver;
 mod rng;
 pub mod simulated;
 mod tasks;
@@ -23,7 +25,7 @@ pub use network::{Connection, Listener, Network, ReadHalf, RealNetwork, USER_TIM
 pub use rng::Rng;
 pub use tasks::TaskScope;
 
-use std::sync::Arc;
+use std::{io, sync::Arc, time::Duration};
 
 /// The interfaces that one node uses.
 #[derive(Clone)]
@@ -51,5 +53,17 @@ impl Runtime {
             network: Arc::new(RealNetwork),
             tasks: TaskScope::threaded(),
         }
+    }
+
+    /// Connects to `host:port`. `timeout` begins when the host has an address, which may take 30 s the first time.
+    ///
+    /// # Errors
+    /// [`Elapsed`] after the timeout. The inner error is that of [`Network::connect`].
+    pub async fn connect(
+        &self,
+        endpoint: &str,
+        timeout: Duration,
+    ) -> Result<io::Result<Connection>, Elapsed> {
+        self.network.connect_within(endpoint, &self.clock, timeout).await
     }
 }

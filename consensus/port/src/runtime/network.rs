@@ -16,7 +16,11 @@ use tokio::{
     sync::mpsc,
 };
 
-use super::DiskFile;
+use super::{
+    Clock, DiskFile, Elapsed,
+    connect::connect,
+    resolver::{Resolved, Resolver},
+};
 
 /// TCP's user timeout of connections between nodes: a connection ends after this time without an acknowledgement, with
 /// data in flight or idle. Otherwise TCP retransmits at intervals that double: after a minute of packet loss a
@@ -32,8 +36,21 @@ pub trait Network: Send + Sync + 'static {
     /// Connects to `host:port`. The connection ends after [`USER_TIMEOUT`] without an acknowledgement.
     ///
     /// # Errors
-    /// The system's error. The caller sets a timeout.
+    /// The system's error. There is no timeout: see [`super::Runtime::connect`].
     async fn connect(&self, endpoint: &str) -> io::Result<Connection>;
+
+    /// As [`Network::connect`], with a timeout that does not include the lookup of the host name.
+    ///
+    /// # Errors
+    /// [`Elapsed`] after the timeout.
+    async fn connect_within(
+        &self,
+        endpoint: &str,
+        clock: &Clock,
+        timeout: Duration,
+    ) -> Result<io::Result<Connection>, Elapsed> {
+        clock.timeout(timeout, self.connect(endpoint)).await
+    }
 
     /// Binds `address` and accepts connections into the backlog. Must be called on a tokio runtime.
     ///
@@ -182,20 +199,43 @@ impl Listener {
     }
 }
 
-/// The machine's network.
+/// The machine's network. The last addresses of a host serve while the lookups of its name are slow or fail.
 #[derive(Clone, Copy, Debug)]
 pub struct RealNetwork;
 
 /// The backlog of a listener; the system limits it (`net.core.somaxconn`).
 const BACKLOG: i32 = 1024;
 
-#[async_trait]
-impl Network for RealNetwork {
-    async fn connect(&self, endpoint: &str) -> io::Result<Connection> {
-        let stream = TcpStream::connect(endpoint).await?;
+impl RealNetwork {
+    /// Starts the lookup of the host of `host:port`, so that a later connection does not wait for it.
+    pub fn prefetch(endpoint: &str) {
+        Resolver::system().prefetch(endpoint);
+    }
+
+    async fn open(resolved: Resolved) -> io::Result<Connection> {
+        let stream = connect(resolved).await?;
         stream.set_nodelay(true)?;
         set_user_timeout(&stream)?;
         Ok(Connection::Tcp(stream))
+    }
+}
+
+#[async_trait]
+impl Network for RealNetwork {
+    async fn connect(&self, endpoint: &str) -> io::Result<Connection> {
+        Self::open(Resolver::system().resolve(endpoint).await?).await
+    }
+
+    async fn connect_within(
+        &self,
+        endpoint: &str,
+        clock: &Clock,
+        timeout: Duration,
+    ) -> Result<io::Result<Connection>, Elapsed> {
+        match Resolver::system().resolve(endpoint).await {
+            Ok(resolved) => clock.timeout(timeout, Self::open(resolved)).await,
+            Err(error) => Ok(Err(error)),
+        }
     }
 
     fn listen(&self, address: SocketAddr) -> io::Result<Listener> {

@@ -262,8 +262,7 @@ fn probe(
         let (clock, timeout) = (&broker.runtime.clock, broker.config.timings.connect);
         for delay in PROBE_DELAYS_MS {
             clock.sleep(Duration::from_millis(delay)).await;
-            let connecting = broker.runtime.network.connect(&address);
-            let Ok(connected) = clock.timeout(timeout, connecting).await else { return };
+            let Ok(connected) = broker.runtime.connect(&address, timeout).await else { return };
             if connected.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused) {
                 tracing::info!(%node, %address, "connection refused: broker process exited");
                 controller.liveness.lock().connection_refused(node, epoch);
