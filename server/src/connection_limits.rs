@@ -1,28 +1,60 @@
-//! Limits client connections in total (`max.connections`) and for each address (`max.connections.per.ip`), as Kafka's
-//! `ConnectionQuotas` does. Connections between nodes are not limited, so that clients cannot interrupt replication.
+//! Limits the connections of every listener.
+//!
+//! Client listeners share `max.connections` and `max.connections.per.ip`, as with Kafka's `ConnectionQuotas`: at the limit,
+//! new connections wait. Each other listener has a limit of its own, so that clients cannot interrupt replication or
+//! probes: a new connection evicts the oldest one that is not of another node.
 
 use std::{
     collections::BTreeMap,
-    io,
-    net::{IpAddr, ToSocketAddrs as _},
-    sync::Arc,
+    net::{IpAddr, SocketAddr, ToSocketAddrs as _},
+    sync::{Arc, OnceLock},
+    time::Duration,
 };
 
 use parking_lot::Mutex;
 use quorate_consensus::runtime::TaskScope;
 use quorate_core::{
     broker::Broker,
+    handler::ConnectionContext,
     metadata::{
         Image,
         configs::{AddressLimits, broker_key, broker_setting},
     },
 };
 use tokio::sync::Notify;
-use tracing::{debug, info, warn};
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+/// The interval of lookups while a host of the overrides has no address.
+const LOOKUP_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The broker configs that limit connections.
 const LIMIT_KEYS: [&str; 3] =
     ["max.connections", "max.connections.per.ip", "max.connections.per.ip.overrides"];
+
+/// The listeners that are not for clients.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum InternalListener {
+    InterBroker,
+    Controller,
+    Http,
+}
+
+impl InternalListener {
+    /// The listener's share of the limit of open files. Together they take less than half of the quarter that neither log
+    /// files nor clients use.
+    pub(crate) fn connections_max(self, descriptors: usize) -> usize {
+        const CONNECTIONS_MIN: usize = 16;
+        /// Probes and scrapes need a few.
+        const HTTP_CONNECTIONS_MAX: usize = 256;
+        let share = match self {
+            Self::InterBroker => descriptors / 16,
+            Self::Controller => descriptors / 32,
+            Self::Http => (descriptors / 64).min(HTTP_CONNECTIONS_MAX),
+        };
+        share.max(CONNECTIONS_MIN)
+    }
+}
 
 /// Counts open connections and enforces the limits.
 #[derive(Debug, Default)]
@@ -30,6 +62,8 @@ pub(crate) struct ConnectionLimits {
     state: Mutex<State>,
     /// Notified when a connection is closed or the limits change.
     changed: Notify,
+    /// The name of the listener if it evicts connections at its limit.
+    evicting_listener: Option<String>,
 }
 
 #[derive(Debug, Default)]
@@ -37,8 +71,33 @@ struct State {
     limits: Limits,
     /// Permits in use: open connections and those about to be accepted.
     permits: usize,
-    addresses: BTreeMap<IpAddr, AddressState>,
+    /// The open connections, by the order of their admission.
+    open: BTreeMap<u64, Arc<Peer>>,
+    admitted: u64,
+    /// The number of open connections from each address.
+    addresses: BTreeMap<IpAddr, usize>,
     refused: u64,
+}
+
+/// The other end of an admitted connection.
+#[derive(Debug)]
+pub(crate) struct Peer {
+    pub(crate) address: SocketAddr,
+    /// Set if the connection uses Kafka's protocol.
+    pub(crate) context: OnceLock<Arc<ConnectionContext>>,
+    /// Cancelled to close the connection.
+    pub(crate) evicted: CancellationToken,
+}
+
+impl Peer {
+    /// A dual-stack socket reports IPv4 addresses as IPv4-mapped IPv6 addresses.
+    fn ip(&self) -> IpAddr {
+        self.address.ip().to_canonical()
+    }
+
+    fn is_node(&self) -> bool {
+        self.context.get().is_some_and(|context| context.hello.get().is_some())
+    }
 }
 
 /// The metrics of [`ConnectionLimits`].
@@ -56,20 +115,14 @@ struct Limits {
     per_ip: usize,
     /// Limits of single addresses that replace `per_ip`.
     overrides: BTreeMap<IpAddr, usize>,
+    /// An override is missing because its host has no address.
+    has_unresolved_host: bool,
 }
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { total: usize::MAX, per_ip: usize::MAX, overrides: BTreeMap::new() }
+        Self { total: usize::MAX, per_ip: usize::MAX, overrides: BTreeMap::new(), has_unresolved_host: false }
     }
-}
-
-/// The open connections from one address.
-#[derive(Debug, Default)]
-struct AddressState {
-    count: usize,
-    /// A refused connection was logged. It is logged again after all connections from the address were closed.
-    is_refusal_logged: bool,
 }
 
 /// The right to one connection within `max.connections`, returned on drop.
@@ -80,59 +133,71 @@ pub(crate) struct Permit(Arc<ConnectionLimits>);
 #[derive(Debug)]
 pub(crate) struct AdmittedConnection {
     permit: Permit,
-    address: IpAddr,
+    number: u64,
+    pub(crate) peer: Arc<Peer>,
 }
 
 impl ConnectionLimits {
-    /// Permits `total` connections, and as many from each address as `per_ip` allows. Blocks to resolve host names.
-    ///
-    /// # Errors
-    /// A host name in the overrides cannot be resolved.
-    pub(crate) fn new(total: usize, per_ip: &AddressLimits) -> io::Result<Arc<Self>> {
-        let limits = Self::unlimited();
-        limits.set(total, per_ip)?;
-        Ok(limits)
+    /// Permits `total` connections of clients, and as many from each address as `per_ip` allows. Blocks to resolve host
+    /// names.
+    pub(crate) fn new(total: usize, per_ip: &AddressLimits) -> Arc<Self> {
+        let limits = Arc::<Self>::default();
+        limits.set(total, per_ip);
+        limits
     }
 
-    pub(crate) fn unlimited() -> Arc<Self> {
-        Arc::default()
+    /// Permits `total` connections to a listener that is not for clients.
+    pub(crate) fn evicting(listener: &str, total: usize) -> Arc<Self> {
+        let state = State { limits: Limits { total, ..Limits::default() }, ..State::default() };
+        Arc::new(Self {
+            state: state.into(),
+            changed: Notify::new(),
+            evicting_listener: Some(listener.to_owned()),
+        })
     }
 
     pub(crate) fn usage(&self) -> ConnectionUsage {
         let state = self.state.lock();
-        let open = state.addresses.values().map(|address| address.count).sum();
-        ConnectionUsage { open, limit: state.limits.total, refused: state.refused }
+        ConnectionUsage { open: state.open.len(), limit: state.limits.total, refused: state.refused }
     }
 
     /// Changes the limits. Open connections are not closed.
-    fn set(&self, total: usize, per_ip: &AddressLimits) -> io::Result<()> {
-        let mut overrides = BTreeMap::new();
+    fn set(&self, total: usize, per_ip: &AddressLimits) {
+        let mut limits = Limits { total, per_ip: per_ip.default_max, ..Limits::default() };
         for (host, count) in &per_ip.overrides {
-            let addresses = (host.as_str(), 0).to_socket_addrs().map_err(|error| {
-                io::Error::other(format!(
-                    "max.connections.per.ip.overrides: cannot resolve '{host}': {error}; use an IP address or a host \
-                     name that this host can resolve"
-                ))
-            })?;
-            overrides.extend(addresses.map(|address| (address.ip().to_canonical(), *count)));
+            match (host.as_str(), 0).to_socket_addrs() {
+                Ok(addresses) => {
+                    limits.overrides.extend(addresses.map(|address| (address.ip().to_canonical(), *count)));
+                }
+                Err(error) => {
+                    limits.has_unresolved_host = true;
+                    warn!(
+                        "max.connections.per.ip.overrides: cannot resolve '{host}': {error}; max.connections.per.ip \
+                         applies to it until it resolves"
+                    );
+                }
+            }
         }
-        self.state.lock().limits = Limits { total, per_ip: per_ip.default_max, overrides };
+        self.state.lock().limits = limits;
         self.changed.notify_waiters();
-        Ok(())
     }
 
-    /// Waits until there are fewer than `max.connections` connections.
+    /// Waits until another connection may be accepted.
     pub(crate) async fn acquire(self: &Arc<Self>) -> Permit {
+        let evicts = self.evicting_listener.is_some();
         loop {
             // Created before the check, so that no change in between is missed.
             let changed = self.changed.notified();
-            {
+            let limit = {
                 let mut state = self.state.lock();
-                if state.permits < state.limits.total {
+                // The connection that evicts another one exceeds the limit until that is closed.
+                if state.permits < state.limits.total.saturating_add(usize::from(evicts)) {
                     state.permits += 1;
                     return Permit(self.clone());
                 }
-                let limit = state.limits.total;
+                state.limits.total
+            };
+            if !evicts {
                 warn!(
                     limit,
                     "too many connections, new ones wait: close idle clients, or raise max.connections and the limit of open files"
@@ -143,32 +208,41 @@ impl ConnectionLimits {
     }
 
     /// Admits a connection from `address`; `None` if the address has reached its limit.
-    pub(crate) fn admit(&self, address: IpAddr, permit: Permit) -> Option<AdmittedConnection> {
-        // A dual-stack socket reports IPv4 addresses as IPv4-mapped IPv6 addresses.
-        let address = address.to_canonical();
-        let mut state = self.state.lock();
-        let limit = state.limits.overrides.get(&address).copied().unwrap_or(state.limits.per_ip);
-        let connections = state.addresses.entry(address).or_default();
-        if connections.count < limit {
-            connections.count += 1;
-            return Some(AdmittedConnection { permit, address });
-        }
-        let was_logged = std::mem::replace(&mut connections.is_refusal_logged, true);
-        if connections.count == 0 {
-            state.addresses.remove(&address);
-            debug!(%address, "connection refused: max.connections.per.ip is 0 for this address");
-        } else if !was_logged {
+    pub(crate) fn admit(&self, address: SocketAddr, permit: Permit) -> Option<AdmittedConnection> {
+        let peer = Arc::new(Peer { address, context: OnceLock::new(), evicted: CancellationToken::new() });
+        let (ip, mut state) = (peer.ip(), self.state.lock());
+        let limit = state.limits.overrides.get(&ip).copied().unwrap_or(state.limits.per_ip);
+        if state.addresses.get(&ip).copied().unwrap_or(0) >= limit {
+            state.refused += 1;
+            // Dropping the permit locks the state.
+            drop(state);
             warn!(
-                %address,
+                peer = %ip,
                 limit,
-                "connection refused: too many connections from this address; raise its limit with \
+                "connection closed: too many connections from this address; raise its limit with \
                  max.connections.per.ip.overrides"
             );
+            return None;
         }
-        state.refused += 1;
-        // Dropping the permit locks the state.
-        drop(state);
-        None
+        *state.addresses.entry(ip).or_default() += 1;
+        state.admitted += 1;
+        let (number, limit) = (state.admitted, state.limits.total);
+        state.open.insert(number, peer.clone());
+        if let Some(listener) = self.evicting_listener.as_ref().filter(|_| state.open.len() > limit) {
+            // This is the new connection if all others are of nodes.
+            let oldest = state.open.values().find(|peer| !peer.is_node()).unwrap_or(&peer).clone();
+            drop(state);
+            oldest.evicted.cancel();
+            warn!(
+                listener,
+                peer = %oldest.ip(),
+                client_id = oldest.context.get().and_then(|context| context.client_id()),
+                limit,
+                "connection closed: it is the oldest of too many on this listener; close unused ones, or raise the \
+                 limit of open files"
+            );
+        }
+        Some(AdmittedConnection { permit, number, peer })
     }
 
     /// Applies changes of the broker's dynamic configs until `scope` stops. `total_max` is the limit that the process's
@@ -180,20 +254,33 @@ impl ConnectionLimits {
         scope: &TaskScope,
     ) {
         let (limits, broker, tasks) = (self.clone(), broker.clone(), scope.clone());
-        scope.spawn(async move {
+        // Lookups of host names block.
+        scope.spawn_thread("limits", async move {
             let mut applied = broker.applied();
             let in_file =
                 |key| broker_setting(&Image::default(), broker.node(), &broker.config.file, key).value;
             let mut in_force = LIMIT_KEYS.map(|name| broker_key(name).ok().and_then(in_file));
+            let clock = &broker.runtime.clock;
+            let mut next_lookup = clock.now().plus(LOOKUP_RETRY_INTERVAL);
             loop {
                 // Also before the first change: the metadata may contain limits that were set before a restart.
                 let present = LIMIT_KEYS.map(|name| broker.setting(name));
                 if present != in_force {
                     limits.apply(&present, total_max);
+                    let [total, per_ip, _] =
+                        present.each_ref().map(|value| value.as_deref().unwrap_or_default());
+                    info!(
+                        "connection limits changed: max.connections={total}, max.connections.per.ip={per_ip}"
+                    );
                     in_force = present;
                 }
+                let has_unresolved_host = limits.state.lock().limits.has_unresolved_host;
                 tokio::select! { biased;
                     () = tasks.stopping() => return,
+                    () = clock.sleep_until(next_lookup), if has_unresolved_host => {
+                        limits.apply(&in_force, total_max);
+                        next_lookup = clock.now().plus(LOOKUP_RETRY_INTERVAL);
+                    }
                     changed = applied.changed() => if changed.is_err() { return },
                 }
             }
@@ -204,14 +291,14 @@ impl ConnectionLimits {
     fn apply(&self, values: &[Option<String>; 3], total_max: usize) {
         let [total, per_ip, overrides] = values.each_ref().map(|value| value.as_deref().unwrap_or_default());
         let total = total.parse().unwrap_or(usize::MAX).clamp(1, total_max);
-        let limits =
-            AddressLimits::parse(per_ip, overrides).map_err(|(key, problem)| format!("{key}: {problem}"));
-        let result = limits.and_then(|limits| self.set(total, &limits).map_err(|error| error.to_string()));
-        match result {
-            Ok(()) => {
-                info!("connection limits changed: max.connections={total}, max.connections.per.ip={per_ip}");
+        match AddressLimits::parse(per_ip, overrides) {
+            Ok(per_ip) => self.set(total, &per_ip),
+            // Each is valid alone, but a broker's value and the cluster's may together reject every client.
+            Err((key, problem)) => {
+                warn!("connection limits by address not changed: {key}: {problem}");
+                self.state.lock().limits.total = total;
+                self.changed.notify_waiters();
             }
-            Err(problem) => warn!("connection limits not changed: {problem}"),
         }
     }
 }
@@ -226,10 +313,11 @@ impl Drop for Permit {
 impl Drop for AdmittedConnection {
     fn drop(&mut self) {
         let mut state = self.permit.0.state.lock();
-        if let Some(connections) = state.addresses.get_mut(&self.address) {
-            connections.count -= 1;
-            if connections.count == 0 {
-                state.addresses.remove(&self.address);
+        state.open.remove(&self.number);
+        if let Some(count) = state.addresses.get_mut(&self.peer.ip()) {
+            *count -= 1;
+            if *count == 0 {
+                state.addresses.remove(&self.peer.ip());
             }
         }
     }
@@ -237,6 +325,15 @@ impl Drop for AdmittedConnection {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
+    use quorate_consensus::ids::{BrokerEpoch, DirectoryId, NodeId};
+    use quorate_core::{
+        broker::config::{ListenerConfig, ListenerPurpose},
+        metadata::command::SecurityProtocol,
+        protocol::internal::{ConnectionPurpose, HelloRequest},
+    };
+    use uuid::Uuid;
+
     use super::*;
 
     fn limits(most: usize, overrides: &[(&str, usize)]) -> AddressLimits {
@@ -246,12 +343,12 @@ mod tests {
 
     async fn connect(connections: &Arc<ConnectionLimits>, address: &str) -> Option<AdmittedConnection> {
         let permit = connections.acquire().await;
-        connections.admit(address.parse().unwrap(), permit)
+        connections.admit(SocketAddr::new(address.parse().unwrap(), 1), permit)
     }
 
     #[tokio::test]
     async fn an_address_over_its_limit_is_refused_until_a_connection_is_closed() {
-        let connections = ConnectionLimits::new(100, &limits(2, &[])).unwrap();
+        let connections = ConnectionLimits::new(100, &limits(2, &[]));
         let first = connect(&connections, "10.0.0.1").await;
         let second = connect(&connections, "::ffff:10.0.0.1").await;
         assert!(first.is_some() && second.is_some());
@@ -268,7 +365,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_override_replaces_the_limit_per_ip() {
-        let connections = ConnectionLimits::new(100, &limits(0, &[("localhost", 1), ("::1", 1)])).unwrap();
+        let connections = ConnectionLimits::new(100, &limits(0, &[("localhost", 1), ("::1", 1)]));
         let first = connect(&connections, "127.0.0.1").await;
         assert!(first.is_some());
         assert!(connect(&connections, "127.0.0.1").await.is_none());
@@ -278,23 +375,55 @@ mod tests {
 
     #[tokio::test]
     async fn raising_the_limit_admits_waiting_connections() {
-        let connections = ConnectionLimits::new(1, &limits(5, &[])).unwrap();
+        let connections = ConnectionLimits::new(1, &limits(5, &[]));
         let first = connect(&connections, "10.0.0.1").await;
         let waiting = connect(&connections, "10.0.0.1");
-        let raise = async { connections.set(2, &limits(5, &[])).unwrap() };
+        let raise = async { connections.set(2, &limits(5, &[])) };
         let (second, ()) = tokio::join!(waiting, raise);
         assert!(first.is_some() && second.is_some());
-        connections.set(9, &limits(1, &[])).unwrap();
+        connections.set(9, &limits(1, &[]));
         assert!(connect(&connections, "10.0.0.1").await.is_none());
     }
 
-    #[test]
-    fn the_error_names_a_host_that_cannot_be_resolved() {
-        let error =
-            ConnectionLimits::new(1, &limits(1, &[("no.such.host.invalid", 1)])).unwrap_err().to_string();
-        assert!(
-            error.contains("max.connections.per.ip.overrides: cannot resolve 'no.such.host.invalid'"),
-            "{error}"
-        );
+    #[tokio::test]
+    async fn a_host_without_an_address_does_not_disable_the_other_limits() {
+        let connections = ConnectionLimits::new(100, &limits(100, &[]));
+        // The resolver rejects the empty label without a name server.
+        connections.apply(&["9", "1", "a..invalid:5,10.0.0.2:0"].map(|value| Some(value.to_owned())), 100);
+        let first = connect(&connections, "10.0.0.1").await;
+        assert!(first.is_some() && connect(&connections, "10.0.0.1").await.is_none());
+        assert!(connect(&connections, "10.0.0.2").await.is_none());
+        assert_eq!(connections.usage().limit, 9);
+    }
+
+    #[tokio::test]
+    async fn a_new_connection_evicts_the_oldest_that_is_not_of_a_node() {
+        let connections = ConnectionLimits::evicting("INTERNAL", 3);
+        let mut open = Vec::new();
+        for _ in 0..3 {
+            open.push(connect(&connections, "10.0.0.1").await.unwrap());
+        }
+        let listener = ListenerConfig {
+            name: "INTERNAL".to_owned(),
+            protocol: SecurityProtocol::Plaintext,
+            purpose: ListenerPurpose::InterBroker,
+        };
+        let context = ConnectionContext::new(&listener, open[0].peer.address);
+        let hello = HelloRequest {
+            cluster: Uuid::nil(),
+            node: NodeId(2),
+            directory: DirectoryId::default(),
+            incarnation: Uuid::nil(),
+            broker_epoch: BrokerEpoch::NONE,
+            purpose: ConnectionPurpose::Replication,
+        };
+        context.hello.set(hello).unwrap();
+        open[0].peer.context.set(Arc::new(context)).unwrap();
+        open.push(connect(&connections, "10.0.0.1").await.unwrap());
+        let evicted: Vec<bool> = open.iter().map(|admitted| admitted.peer.evicted.is_cancelled()).collect();
+        assert_eq!(evicted, [false, true, false, false]);
+        assert!(connections.acquire().now_or_never().is_none(), "the evicted connection is still open");
+        open.remove(1);
+        assert!(connections.acquire().now_or_never().is_some());
     }
 }

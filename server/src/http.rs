@@ -1,35 +1,47 @@
 //! The HTTP listener: `/livez`, `/readyz`, `/metrics` and `/metrics/clients`.
 
-use std::{fmt, net::TcpListener as StdListener, sync::Arc, time::Duration};
+use std::{fmt, io, net::TcpListener as StdListener, sync::Arc, time::Duration};
 
 use axum::{
     Json, Router,
     extract::State,
-    http::{StatusCode, header},
+    http::{HeaderMap, StatusCode, header},
     response::{IntoResponse, Response},
     routing::get,
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use quorate_consensus::runtime::{Clock, TaskScope};
+use hyper::server::conn::http1;
+use hyper_util::{
+    rt::{TokioIo, TokioTimer},
+    service::TowerToHyperService,
+};
+use quorate_consensus::runtime::{Clock, Connection, TaskScope};
 use tokio::{
-    net::TcpListener,
     runtime::Handle,
     sync::{OwnedSemaphorePermit, Semaphore, oneshot},
 };
-use tracing::warn;
+use tracing::info;
 
-use crate::{listener::NetworkThreads, readiness::Readiness};
+use crate::{
+    connection_limits::{ConnectionLimits, Peer},
+    listener::{self, NetworkThreads, Serve},
+    metrics::Format,
+    readiness::Readiness,
+};
 
-/// Metrics in the OpenMetrics text format.
+/// The name of the listener in the log.
+pub(crate) const LISTENER_NAME: &str = "HTTP";
+
+/// Metrics in one of the text formats.
 pub(crate) type Page = Result<String, fmt::Error>;
 
 /// The state of the node, read for each request.
 pub(crate) trait StatusSource: Send + Sync + 'static {
     fn readiness(&self) -> Readiness;
-    fn metrics(&self) -> BoxFuture<'_, Page>;
+    fn metrics(&self, format: Format) -> BoxFuture<'_, Page>;
     /// The metrics that clients have pushed; `None` if telemetry is disabled.
-    fn client_metrics(&self) -> Option<Page>;
+    fn client_metrics(&self, format: Format) -> Option<Page>;
 }
 
 struct Server {
@@ -63,38 +75,73 @@ const PAGE_WAIT_MAX: Duration = Duration::from_secs(5);
 /// A connection is closed if its peer receives nothing of a response for this time.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Serves HTTP on `listener` until `scope` stops. Metrics are rendered on `metrics_thread`.
-pub(crate) fn serve(
-    listener: StdListener,
-    status: Arc<dyn StatusSource>,
-    event_loops: EventLoops,
-    metrics_thread: Handle,
-    scope: &TaskScope,
-) {
-    let router = router(Server {
-        status,
-        event_loops,
-        node_pages: PageRenderer::new(metrics_thread.clone()),
-        client_pages: PageRenderer::new(metrics_thread),
-    });
-    let tasks = scope.clone();
-    scope.spawn(async move {
+/// A connection is closed if the head of its next request is not complete after this time. It exceeds the default
+/// `scrape_interval` of Prometheus, which keeps its connection.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
+
+/// Limits the head of a request, and the buffer of a connection.
+const HEAD_BYTES_MAX: usize = 64 << 10;
+
+/// Serves the connections of the HTTP listener.
+pub(crate) struct HttpListener {
+    router: Router,
+    scope: TaskScope,
+}
+
+impl HttpListener {
+    /// Returns a listener that serves until `scope` stops. Metrics are rendered on `metrics_thread`.
+    pub(crate) fn new(
+        status: Arc<dyn StatusSource>,
+        event_loops: EventLoops,
+        metrics_thread: Handle,
+        scope: &TaskScope,
+    ) -> Self {
+        let router = router(Server {
+            status,
+            event_loops,
+            node_pages: PageRenderer::new(metrics_thread.clone()),
+            client_pages: PageRenderer::new(metrics_thread),
+        });
+        Self { router, scope: scope.clone() }
+    }
+
+    /// Accepts connections on `socket`.
+    ///
+    /// # Errors
+    /// If the socket cannot be configured.
+    pub(crate) fn accept(
+        self,
+        socket: StdListener,
+        threads: &Arc<NetworkThreads>,
+        limits: Arc<ConnectionLimits>,
+    ) -> io::Result<()> {
         // Accepted connections inherit the option.
-        let configured = socket2::SockRef::from(&listener).set_tcp_user_timeout(Some(WRITE_TIMEOUT));
-        let listener = match configured.and_then(|()| TcpListener::from_std(listener)) {
-            Ok(listener) => listener,
-            Err(error) => return warn!(%error, "HTTP listener not started"),
-        };
-        tokio::select! { biased;
-            // Drops requests in flight, which must not delay a shutdown.
-            () = tasks.stopping() => {}
-            served = axum::serve(listener, router) => {
-                if let Err(error) = served {
-                    warn!(%error, "HTTP listener failed");
-                }
+        socket2::SockRef::from(&socket).set_tcp_user_timeout(Some(WRITE_TIMEOUT))?;
+        let scope = self.scope.clone();
+        listener::accept(LISTENER_NAME.to_owned(), socket, Arc::new(self), threads, limits, &scope);
+        Ok(())
+    }
+}
+
+impl Serve for HttpListener {
+    fn serve(&self, connection: Connection, peer: Arc<Peer>) -> BoxFuture<'static, ()> {
+        let mut http = http1::Builder::new();
+        http.timer(TokioTimer::new()).header_read_timeout(IDLE_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
+        let served =
+            http.serve_connection(TokioIo::new(connection), TowerToHyperService::new(self.router.clone()));
+        let scope = self.scope.clone();
+        Box::pin(async move {
+            let served = tokio::select! { biased;
+                // Drops requests in flight, which must not delay a shutdown.
+                () = scope.stopping() => return,
+                served = served => served,
+            };
+            if let Some(error) = served.err().filter(|error| error.is_timeout() || error.is_parse()) {
+                let peer = peer.address.ip().to_canonical();
+                info!(listener = LISTENER_NAME, %peer, "connection closed: {error}");
             }
-        }
-    });
+        })
+    }
 }
 
 fn router(server: Server) -> Router {
@@ -128,19 +175,40 @@ async fn readyz(State(server): State<Arc<Server>>) -> impl IntoResponse {
     (code, Json(readiness))
 }
 
-async fn metrics(State(server): State<Arc<Server>>) -> Response {
-    let status = server.status.clone();
-    server.node_pages.respond(async move |permit| page_response(status.metrics().await, permit)).await
+async fn metrics(State(server): State<Arc<Server>>, headers: HeaderMap) -> Response {
+    let (status, format) = (server.status.clone(), accepted_format(&headers));
+    server
+        .node_pages
+        .respond(async move |permit| page_response(status.metrics(format).await, format, permit))
+        .await
 }
 
-async fn client_metrics(State(server): State<Arc<Server>>) -> Response {
+async fn client_metrics(State(server): State<Arc<Server>>, headers: HeaderMap) -> Response {
     let disabled = "client telemetry is disabled: set quorate.telemetry.enable=true and restart the broker\n";
-    let status = server.status.clone();
-    let render = async move |permit| match status.client_metrics() {
-        Some(page) => page_response(page, permit),
+    let (status, format) = (server.status.clone(), accepted_format(&headers));
+    let render = async move |permit| match status.client_metrics(format) {
+        Some(page) => page_response(page, format, permit),
         None => (StatusCode::NOT_FOUND, disabled).into_response(),
     };
     server.client_pages.respond(render).await
+}
+
+/// OpenMetrics, unless `Accept` names `text/plain` with a higher quality (RFC 9110, 12.5.1).
+fn accepted_format(headers: &HeaderMap) -> Format {
+    let quality = |media_type: &str| {
+        let values = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
+        let qualities = values.flat_map(|value| value.split(',')).filter_map(|range| {
+            let mut parts = range.split(';').map(str::trim);
+            parts.next().filter(|name| name.eq_ignore_ascii_case(media_type))?;
+            Some(parts.find_map(|part| part.strip_prefix("q=")?.parse().ok()).unwrap_or(1.0))
+        });
+        qualities.fold(0.0, f32::max)
+    };
+    if quality("text/plain") > quality("application/openmetrics-text") {
+        Format::Prometheus
+    } else {
+        Format::OpenMetrics
+    }
 }
 
 /// Renders the pages of one path on another thread, so that probes do not wait, and limits those in memory.
@@ -180,12 +248,12 @@ impl AsRef<[u8]> for PageBody {
     }
 }
 
-fn page_response(page: Page, permit: OwnedSemaphorePermit) -> Response {
-    let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+fn page_response(page: Page, format: Format, permit: OwnedSemaphorePermit) -> Response {
     let Ok(text) = page else {
         return (StatusCode::INTERNAL_SERVER_ERROR, "a metric cannot be encoded\n").into_response();
     };
-    ([(header::CONTENT_TYPE, kind)], Bytes::from_owner(PageBody { text, _permit: permit })).into_response()
+    let headers = [(header::CONTENT_TYPE, format.content_type()), (header::VARY, "accept")];
+    (headers, Bytes::from_owner(PageBody { text, _permit: permit })).into_response()
 }
 
 #[cfg(test)]
@@ -210,11 +278,11 @@ mod tests {
             response.ready = self.0;
             response
         }
-        fn client_metrics(&self) -> Option<Page> {
+        fn client_metrics(&self, _: Format) -> Option<Page> {
             // More than the buffers of a socket.
             Some(Ok("#".repeat(32 << 20)))
         }
-        fn metrics(&self) -> BoxFuture<'_, Page> {
+        fn metrics(&self, _: Format) -> BoxFuture<'_, Page> {
             Box::pin(async { Ok("# EOF\n".to_owned()) })
         }
     }
@@ -226,7 +294,8 @@ mod tests {
         let scope = TaskScope::threaded();
         let threads = Arc::new(NetworkThreads::start("network", 2).unwrap());
         let event_loops = EventLoops::new(std::slice::from_ref(&threads), Handle::current());
-        serve(listener, Arc::new(Fixed(ready)), event_loops, Handle::current(), &scope);
+        let server = HttpListener::new(Arc::new(Fixed(ready)), event_loops, Handle::current(), &scope);
+        server.accept(listener, &threads, ConnectionLimits::evicting(LISTENER_NAME, 16)).unwrap();
         (address, scope)
     }
 
@@ -267,5 +336,39 @@ mod tests {
         assert_eq!(get(&address, "/metrics").await.unwrap().body, "# EOF\n");
         assert_eq!(get(&address, "/nothing").await.unwrap().code, 404);
         scope.stop().await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_is_closed_when_it_is_idle_before_in_or_after_a_request() {
+        let event_loops = EventLoops::new(&[], Handle::current());
+        let scope = TaskScope::single_threaded();
+        let server = HttpListener::new(Arc::new(Fixed(true)), event_loops, Handle::current(), &scope);
+        let (limits, clock) = (ConnectionLimits::evicting(LISTENER_NAME, 1), Clock::system());
+        for sent in ["", "GET /livez HT", "GET /livez HTTP/1.1\r\nHost: test\r\n\r\n"] {
+            let admitted = limits.admit(([10, 0, 0, 1], 1).into(), limits.acquire().await).unwrap();
+            let (mut near, far) = tokio::io::duplex(4096);
+            near.write_all(sent.as_bytes()).await.unwrap();
+            let mut served = server.serve(Connection::Memory(far), admitted.peer.clone());
+            assert!(clock.timeout(Duration::from_secs(61), &mut served).await.is_err(), "{sent}");
+            assert!(clock.timeout(IDLE_TIMEOUT, &mut served).await.is_ok(), "{sent}");
+        }
+    }
+
+    #[test]
+    fn the_format_is_the_one_with_the_higher_quality() {
+        for (accept, format) in [
+            ("*/*", Format::OpenMetrics),
+            ("text/plain;q=0", Format::OpenMetrics),
+            (
+                "application/openmetrics-text;version=1.0.0;q=0.5,text/plain;version=0.0.4;q=0.3",
+                Format::OpenMetrics,
+            ),
+            ("Text/Plain", Format::Prometheus),
+            ("text/plain; version=0.0.4; q=0.5, */*; q=0.1", Format::Prometheus),
+            ("application/openmetrics-text;q=0.2, text/plain", Format::Prometheus),
+        ] {
+            let headers = HeaderMap::from_iter([(header::ACCEPT, accept.parse().unwrap())]);
+            assert_eq!(accepted_format(&headers), format, "{accept}");
+        }
     }
 }

@@ -25,7 +25,7 @@ use tracing::warn;
 
 use crate::{
     config::{ListenerConfig, endpoints::Endpoint},
-    connection_limits::ConnectionLimits,
+    connection_limits::{ConnectionLimits, Peer},
 };
 
 /// The default of `socket.listen.backlog.size`. The system caps it (`net.core.somaxconn`).
@@ -53,7 +53,7 @@ pub(crate) struct Bound {
     pub(crate) advertised: Endpoint,
     /// The bound address.
     pub(crate) address: SocketAddr,
-    socket: StdListener,
+    pub(crate) socket: StdListener,
 }
 
 /// Binds a listener with a backlog of `backlog` connections. Blocks to resolve a host name.
@@ -166,13 +166,13 @@ impl Drop for NetworkThreads {
 /// Serves accepted connections.
 pub(crate) trait Serve: Send + Sync + 'static {
     /// Serves `connection` from `peer` until it is closed. Runs on a network thread.
-    fn serve(&self, connection: Connection, peer: SocketAddr) -> Pin<Box<dyn Future<Output = ()> + Send>>;
+    fn serve(&self, connection: Connection, peer: Arc<Peer>) -> Pin<Box<dyn Future<Output = ()> + Send>>;
 }
 
-/// Accepts connections until `scope` stops and serves each on the next network thread. When `max.connections` is
-/// reached, further connections wait in the backlog. Connections over the limit of their address are closed.
+/// Accepts connections within `limits` until `scope` stops, and serves each on the next network thread.
 pub(crate) fn accept(
-    bound: Bound,
+    name: String,
+    socket: StdListener,
     serve: Arc<dyn Serve>,
     threads: &Arc<NetworkThreads>,
     limits: Arc<ConnectionLimits>,
@@ -180,8 +180,7 @@ pub(crate) fn accept(
 ) {
     let (threads, tasks) = (threads.clone(), scope.clone());
     scope.on(threads.next()).spawn(async move {
-        let name = bound.name.clone();
-        let listener = match TcpListener::from_std(bound.socket) {
+        let listener = match TcpListener::from_std(socket) {
             Ok(listener) => listener,
             Err(error) => return warn!(listener = name, %error, "cannot accept connections"),
         };
@@ -196,10 +195,10 @@ pub(crate) fn accept(
             };
             match accepted {
                 Ok((stream, peer)) => {
-                    let Some(admitted) = limits.admit(peer.ip(), permit) else { continue };
+                    let Some(admitted) = limits.admit(peer, permit) else { continue };
                     let serve = serve.clone();
                     tasks.on(threads.next()).spawn(async move {
-                        serve_one(stream, peer, serve).await;
+                        serve_one(stream, &admitted.peer, serve).await;
                         drop(admitted);
                     });
                 }
@@ -212,11 +211,14 @@ pub(crate) fn accept(
     });
 }
 
-async fn serve_one(stream: StdStream, peer: SocketAddr, serve: Arc<dyn Serve>) {
+async fn serve_one(stream: StdStream, peer: &Arc<Peer>, serve: Arc<dyn Serve>) {
     // On an error here, the peer has closed the connection already.
     let ready = stream.set_nodelay(true).and_then(|()| TcpStream::from_std(stream));
     if let Ok(stream) = ready {
-        serve.serve(Connection::Tcp(stream), peer).await;
+        tokio::select! { biased;
+            () = serve.serve(Connection::Tcp(stream), peer.clone()) => {}
+            () = peer.evicted.cancelled() => {}
+        }
     }
 }
 
@@ -245,7 +247,7 @@ mod tests {
     struct NameThread;
 
     impl Serve for NameThread {
-        fn serve(&self, connection: Connection, _: SocketAddr) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        fn serve(&self, connection: Connection, _: Arc<Peer>) -> Pin<Box<dyn Future<Output = ()> + Send>> {
             Box::pin(async move {
                 let mut connection = connection;
                 let name = std::thread::current().name().unwrap_or_default().to_owned();
@@ -285,7 +287,14 @@ mod tests {
         let streams: Vec<StdStream> = (0..8).map(|_| StdStream::connect(bound.address).unwrap()).collect();
         let threads = Arc::new(NetworkThreads::start("network", 2).unwrap());
         let scope = TaskScope::threaded();
-        accept(bound, Arc::new(NameThread), &threads, ConnectionLimits::unlimited(), &scope);
+        accept(
+            bound.name,
+            bound.socket,
+            Arc::new(NameThread),
+            &threads,
+            ConnectionLimits::evicting("", 8),
+            &scope,
+        );
         let read = move || {
             let read_one = |mut stream: StdStream| {
                 let mut text = String::new();
@@ -303,7 +312,7 @@ mod tests {
     struct Echo;
 
     impl Serve for Echo {
-        fn serve(&self, connection: Connection, _: SocketAddr) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        fn serve(&self, connection: Connection, _: Arc<Peer>) -> Pin<Box<dyn Future<Output = ()> + Send>> {
             Box::pin(async move {
                 let mut connection = connection;
                 while let Ok(byte) = connection.read_u8().await {
@@ -320,7 +329,14 @@ mod tests {
         let threads = Arc::new(NetworkThreads::start("network", 1).unwrap());
         let scope = TaskScope::threaded();
         let limits = AddressLimits { default_max: 1, overrides: BTreeMap::new() };
-        accept(bound, Arc::new(Echo), &threads, ConnectionLimits::new(100, &limits).unwrap(), &scope);
+        accept(
+            bound.name,
+            bound.socket,
+            Arc::new(Echo),
+            &threads,
+            ConnectionLimits::new(100, &limits),
+            &scope,
+        );
         let is_served = async |stream: &mut TcpStream| {
             let _ = stream.write_u8(7).await;
             stream.read_u8().await.is_ok()

@@ -1,6 +1,6 @@
 //! The life cycle of a node: binds listeners, constructs the broker, starts it and shuts it down.
 
-use std::{future::Future, io, net::SocketAddr, net::TcpListener, pin::Pin, sync::Arc};
+use std::{future::Future, io, net::TcpListener, pin::Pin, sync::Arc};
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -20,7 +20,7 @@ use quorate_core::{
             start::LogDirectoryError,
         },
     },
-    handler::{self, Handlers},
+    handler::{self, ConnectionContext, Handlers},
     log::wal::WalError,
     metadata::{command::SecurityProtocol, image::Endpoint, offline},
 };
@@ -31,14 +31,14 @@ use tracing::{info, warn};
 use crate::{
     backend::{self, BackendContext},
     config::ServerConfig,
-    connection_limits::ConnectionLimits,
+    connection_limits::{ConnectionLimits, InternalListener, Peer},
     descriptors,
     exit::Failure,
     http::{self, Page, StatusSource},
     leader_tracker::LeaderTracker,
     listener::{self, NetworkThreads, Serve},
     logging::LogFilter,
-    metrics::{ConnectionCounter, Exporter},
+    metrics::{ConnectionCounter, Exporter, Format},
     peers,
     readiness::{Progress, Readiness, readiness},
     readiness_log,
@@ -225,20 +225,16 @@ impl NodeIo {
         let connections = TaskScope::threaded();
         let handlers = Handlers::new(broker.clone());
         handlers.expose_loggers(log_filter);
-        let descriptor_limit = Descriptors::share(RealDisk.descriptors_max()).connections;
-        let clients = ConnectionLimits::new(connections_max(config, descriptor_limit), &config.max_per_ip)?;
+        let descriptors = RealDisk.descriptors_max();
+        let descriptor_limit = Descriptors::share(descriptors).connections;
+        let clients = ConnectionLimits::new(connections_max(config, descriptor_limit), &config.max_per_ip);
         clients.follow_configs(broker, descriptor_limit, &connections);
         let exporter = Exporter::start(broker, &handlers, &clients, &connections);
-        let unlimited = ConnectionLimits::unlimited();
+        let internal = |name: &str, kind: InternalListener| {
+            ConnectionLimits::evicting(name, kind.connections_max(descriptors))
+        };
         for bound in sockets.listeners {
-            info!(listener = bound.name, address = %bound.address, advertised = %bound.advertised, "listening");
-            if !bound.address.ip().is_loopback() {
-                warn!(
-                    listener = bound.name,
-                    "no authentication: any client that can connect to {} can read and write all data",
-                    bound.address
-                );
-            }
+            log_listening(&bound);
             let serve = KafkaListener {
                 handlers: handlers.clone(),
                 tasks: connections.clone(),
@@ -250,8 +246,11 @@ impl NodeIo {
                 },
                 peers: (bound.purpose == ListenerPurpose::Controller).then(|| peers.clone()),
             };
-            let is_for_clients = broker.config.is_for_clients(bound.purpose);
-            let limits = if is_for_clients { &clients } else { &unlimited };
+            let limits = match bound.purpose {
+                purpose if broker.config.is_for_clients(purpose) => clients.clone(),
+                ListenerPurpose::Controller => internal(&bound.name, InternalListener::Controller),
+                _ => internal(&bound.name, InternalListener::InterBroker),
+            };
             let mut threads = threads.clone();
             // An append to a hanging disk blocks a network thread: heartbeats and consensus must not wait for it.
             if bound.purpose == ListenerPurpose::Controller && broker.config.roles.broker {
@@ -259,23 +258,30 @@ impl NodeIo {
                 threads = Arc::new(NetworkThreads::start("controller", count)?);
                 all_threads.push(threads.clone());
             }
-            listener::accept(bound, Arc::new(serve), &threads, limits.clone(), &connections);
+            listener::accept(bound.name, bound.socket, Arc::new(serve), &threads, limits, &connections);
         }
         let status = Arc::new(NodeStatus::new(broker.clone(), exporter));
         if let Some(socket) = sockets.http {
             info!(address = %socket.local_addr()?, "HTTP listener for /livez, /readyz and /metrics");
             let tokio_runtime = tokio::runtime::Handle::current();
             let metrics_threads = Arc::new(NetworkThreads::start("metrics", 1)?);
-            http::serve(
-                socket,
-                status.clone(),
-                http::EventLoops::new(&all_threads, tokio_runtime),
-                metrics_threads.next(),
-                &connections.on(http_threads.next()),
-            );
+            let event_loops = http::EventLoops::new(&all_threads, tokio_runtime);
+            let server =
+                http::HttpListener::new(status.clone(), event_loops, metrics_threads.next(), &connections);
+            server.accept(socket, &http_threads, internal(http::LISTENER_NAME, InternalListener::Http))?;
             all_threads.push(metrics_threads);
         }
         Ok(Self { connections, status, signals: Signals::new()?, _threads: all_threads })
+    }
+}
+
+fn log_listening(bound: &listener::Bound) {
+    info!(listener = bound.name, address = %bound.address, advertised = %bound.advertised, "listening");
+    if !bound.address.ip().is_loopback() {
+        warn!(
+            listener = bound.name,
+            "no authentication: any client that can connect to {} can read and write all data", bound.address
+        );
     }
 }
 
@@ -295,18 +301,20 @@ struct KafkaListener {
 }
 
 impl Serve for KafkaListener {
-    fn serve(&self, connection: Connection, peer: SocketAddr) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+    fn serve(&self, connection: Connection, peer: Arc<Peer>) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         let (handlers, tasks) = (self.handlers.clone(), self.tasks.clone());
         let (config, peers) = (self.config.clone(), self.peers.clone());
         let counter = self.counter.clone();
         Box::pin(async move {
             let connection = match peers {
-                Some(peers) => peers::route_connection(connection, peer, &peers, &tasks).await,
+                Some(peers) => peers::route_connection(connection, peer.address, &peers, &tasks).await,
                 None => Some(connection),
             };
             if let Some(connection) = connection {
                 let _open = counter.open();
-                handler::serve(handlers, tasks, connection, peer, &config).await;
+                let context =
+                    peer.context.get_or_init(|| Arc::new(ConnectionContext::new(&config, peer.address)));
+                handler::serve_with_context(handlers, tasks, connection, context.clone(), &config).await;
             }
         })
     }
@@ -464,11 +472,11 @@ impl StatusSource for NodeStatus {
         readiness(broker.node(), &progress)
     }
 
-    fn metrics(&self) -> BoxFuture<'_, Page> {
-        Box::pin(self.exporter.node_page(self.leader.now()))
+    fn metrics(&self, format: Format) -> BoxFuture<'_, Page> {
+        Box::pin(self.exporter.node_page(self.leader.now(), format))
     }
 
-    fn client_metrics(&self) -> Option<Page> {
-        self.exporter.clients_page()
+    fn client_metrics(&self, format: Format) -> Option<Page> {
+        self.exporter.clients_page(format)
     }
 }

@@ -5,7 +5,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use quorate_consensus::runtime::{Clock, Connection, TaskScope};
 use tokio::sync::mpsc;
-use tracing::debug;
+use tracing::{debug, info};
 
 /// Passes connections to the consensus backend.
 pub(crate) type Sender = mpsc::Sender<(Connection, SocketAddr)>;
@@ -45,6 +45,11 @@ pub(crate) async fn route_connection(
             None
         }
         (Ok(Ok(1)), _) => Some(connection),
+        (Err(_), _) => {
+            let (peer, seconds) = (peer.ip().to_canonical(), FIRST_BYTE_TIMEOUT.as_secs());
+            info!(%peer, "connection closed: no request on the controller listener within {seconds} s");
+            None
+        }
         _ => None,
     }
 }

@@ -13,7 +13,6 @@
 use std::{
     collections::VecDeque,
     future::poll_fn,
-    io,
     net::SocketAddr,
     pin::pin,
     sync::Arc,
@@ -67,17 +66,33 @@ pub fn serve(
     peer: SocketAddr,
     listener: &ListenerConfig,
 ) -> BoxFuture<'_, ()> {
-    Box::pin(serve_connection(handlers, tasks, connection, peer, listener))
+    serve_with_context(
+        handlers,
+        tasks,
+        connection,
+        Arc::new(ConnectionContext::new(listener, peer)),
+        listener,
+    )
+}
+
+/// Like [`serve`], for a caller that keeps the context to identify the peer.
+pub fn serve_with_context(
+    handlers: Arc<Handlers>,
+    tasks: TaskScope,
+    connection: Connection,
+    context: Arc<ConnectionContext>,
+    listener: &ListenerConfig,
+) -> BoxFuture<'_, ()> {
+    Box::pin(serve_connection(handlers, tasks, connection, context, listener))
 }
 
 async fn serve_connection(
     handlers: Arc<Handlers>,
     tasks: TaskScope,
     connection: Connection,
-    peer: SocketAddr,
+    context: Arc<ConnectionContext>,
     listener: &ListenerConfig,
 ) {
-    let context = Arc::new(ConnectionContext::new(listener, peer));
     let (read, output) = connection.into_split();
     let limits = handlers.limits;
     let memory = handlers.memory(listener).clone();
@@ -100,7 +115,11 @@ async fn serve_connection(
     };
     controller::connection_closed(&connection_loop.handlers, &connection_loop.context);
     if let Err(CloseReason(reason)) = ended {
-        tracing::debug!(%peer, listener = %listener.name, "connection closed: {reason}");
+        let context = &connection_loop.context;
+        context.record_client_id(connection_loop.input.received());
+        // Without the port, the lines of a client that connects again and again are duplicates, which are dropped.
+        let (peer, client_id) = (context.peer.ip().to_canonical(), context.client_id());
+        tracing::info!(listener = listener.name, %peer, client_id, "connection closed: {reason}");
     }
 }
 
@@ -214,12 +233,11 @@ impl ConnectionLoop {
         }
         let is_partial = self.next_request() != NextRequest::Blocked && self.input.has_partial_frame();
         waiting.partial = is_partial.then(|| waiting.partial.unwrap_or(now));
-        let closed = |reason: &str| Err(CloseReason(reason.to_owned()));
         if waiting.partial.is_some_and(|since| now.since(since) >= FRAME_TIMEOUT) {
-            return closed("incomplete request timed out");
+            return Err(CloseReason(format!("a request was incomplete for {} s", FRAME_TIMEOUT.as_secs())));
         }
         if idle.is_some_and(|idle| now.since(waiting.active) >= idle) {
-            return closed("idle");
+            return Err(CloseReason("no request within connections.max.idle.ms".to_owned()));
         }
         Ok(())
     }
@@ -278,13 +296,17 @@ impl ConnectionLoop {
     fn take(&mut self, frame: Result<Option<Frame>, FrameError>) -> Result<(), CloseReason> {
         match frame {
             Ok(Some(frame)) => {
+                self.context.record_client_id(&frame.bytes);
                 self.pending_max =
                     (WAITING_BYTES_MAX / frame.bytes.len().max(1)).clamp(2, WAITING_PRODUCE_MAX);
                 self.pending.push_back(self.handlers.begin(&self.context, frame));
                 Ok(())
             }
-            Err(error @ (FrameError::Length { .. } | FrameError::Stalled)) => {
-                Err(CloseReason(error.to_string()))
+            Err(error @ FrameError::Length { .. }) => {
+                Err(CloseReason(format!("{error}; the limit is socket.request.max.bytes")))
+            }
+            Err(error @ FrameError::Stalled) => {
+                Err(CloseReason(format!("{error}; the limit is queued.max.request.bytes")))
             }
             // The peer has closed the connection. Requests that were received completely are still served, since a
             // producer with acks=0 may send and close; a waiting Fetch or JoinGroup is cancelled.
@@ -361,11 +383,11 @@ impl ConnectionLoop {
         let mut waited = Duration::ZERO;
         loop {
             if let Ok(written) = self.clock.timeout(CONTENDED_WRITE_TIMEOUT, &mut written).await {
-                return written.map_err(|error: io::Error| CloseReason(error.to_string()));
+                return written.map_err(|error| CloseReason(format!("a response was not sent: {error}")));
             }
             waited += CONTENDED_WRITE_TIMEOUT;
             if waited >= WRITE_TIMEOUT || (holds_memory && self.memory.is_exhausted()) {
-                return Err(CloseReason("write timed out".to_owned()));
+                return Err(CloseReason(format!("the peer has read no response for {} s", waited.as_secs())));
             }
         }
     }

@@ -62,7 +62,7 @@ use std::{
 use parking_lot::Mutex;
 
 pub use broker_loggers::{Loggers, ROOT_LOGGER};
-pub use connection::serve;
+pub use connection::{serve, serve_with_context};
 pub use describe_cluster::TAG_SHUTTING_DOWN;
 pub use metrics::HandlerMetrics;
 pub use request::ConnectionContext;
@@ -227,7 +227,9 @@ impl Handlers {
         if startup::must_wait(&self.broker, context, api.key) {
             return Ok(startup::wait(self.clone(), context.clone(), request));
         }
-        self.handle(context, request)
+        let named =
+            |CloseReason(reason)| CloseReason(format!("{} version {}: {reason}", peek.key, peek.version));
+        self.handle(context, request).map_err(named)
     }
 
     /// Dispatches a request to the handler of its API.

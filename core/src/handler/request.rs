@@ -38,6 +38,8 @@ pub struct ConnectionContext {
     pub hello: OnceLock<HelloRequest>,
     /// Name and version of the client's software, set by its ApiVersions request (KIP-511).
     pub software: OnceLock<(String, String)>,
+    /// The start of the first client id, for the log.
+    client_id: OnceLock<String>,
     pub(super) redirects: parking_lot::Mutex<super::fetch::Redirects>,
 }
 
@@ -56,7 +58,25 @@ impl ConnectionContext {
             peer,
             hello: OnceLock::new(),
             software: OnceLock::new(),
+            client_id: OnceLock::new(),
             redirects: parking_lot::Mutex::default(),
+        }
+    }
+
+    /// The client id of the first request that had one, cut to a length that fits a log line.
+    #[must_use]
+    pub fn client_id(&self) -> Option<&str> {
+        self.client_id.get().map(String::as_str)
+    }
+
+    /// Records the client id from the start of a request, which may be one that is not served.
+    pub(super) fn record_client_id(&self, request: &[u8]) {
+        const LOGGED_BYTES_MAX: usize = 255;
+        if self.client_id.get().is_none()
+            && let Some(id) = header::read_client_id(request)
+        {
+            let id = id.get(..LOGGED_BYTES_MAX).unwrap_or(id);
+            self.client_id.get_or_init(|| String::from_utf8_lossy(id).into_owned());
         }
     }
 }

@@ -114,6 +114,12 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         rest.get(..length.unwrap_or(0).min(SMALL_BYTES))
     }
 
+    /// The bytes that have arrived after the length prefix of the next frame, even if that length is invalid.
+    #[must_use]
+    pub fn received(&self) -> &[u8] {
+        self.buffer.get(PREFIX_BYTES..).unwrap_or_default()
+    }
+
     /// Waits until [`FrameReader::peek`] returns bytes. Returns false at the end of the connection. Cancel safe.
     ///
     /// # Errors

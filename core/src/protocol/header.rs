@@ -59,6 +59,12 @@ pub fn read_prefix(frame: &[u8]) -> Result<RequestPrefix, Malformed> {
     Ok(RequestPrefix { key: ApiKey(reader.i16()?), version: reader.i16()?, correlation_id: reader.i32()? })
 }
 
+/// Reads the client id from the start of a request of any API and version.
+#[must_use]
+pub fn read_client_id(frame: &[u8]) -> Option<&[u8]> {
+    Reader::new(frame.get(size_of::<u64>()..)?).string_bytes(false).ok()?
+}
+
 /// Reads a request header. The reader then is at the start of the body.
 pub fn read_request<'a>(reader: &mut Reader<'a>) -> Result<(RequestHeader<'a>, &'static Api), HeaderError> {
     let key = ApiKey(reader.i16()?);

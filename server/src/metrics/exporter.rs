@@ -7,7 +7,7 @@ use quorate_consensus::runtime::TaskScope;
 use quorate_core::{broker::Broker, handler::Handlers};
 
 use super::{
-    ConnectionCounter, PartitionCounter, Sample,
+    ConnectionCounter, Format, PartitionCounter, Sample,
     clients::ClientsPage,
     encoding,
     latency::{self, Latencies, LatencyWindow},
@@ -49,7 +49,7 @@ impl Exporter {
     }
 
     /// Renders `/metrics`.
-    pub(crate) async fn node_page(&self, leader: LeaderStatus) -> Result<String, fmt::Error> {
+    pub(crate) async fn node_page(&self, leader: LeaderStatus, format: Format) -> Result<String, fmt::Error> {
         let broker = &self.broker;
         let groups = broker.group_metrics().await;
         let sample = Sample {
@@ -68,12 +68,12 @@ impl Exporter {
             latencies: self.window.lock().recent(self.latencies()),
             listeners: self.listeners.lock().clone(),
         };
-        super::render(&self.partition_counter, sample)
+        super::render(&self.partition_counter, sample, format)
     }
 
     /// Renders `/metrics/clients`; `None` if telemetry is disabled.
-    pub(crate) fn clients_page(&self) -> Option<Result<String, fmt::Error>> {
-        self.handlers.client_series().map(|series| encoding::render(ClientsPage(series)))
+    pub(crate) fn clients_page(&self, format: Format) -> Option<Result<String, fmt::Error>> {
+        self.handlers.client_series().map(|series| encoding::render(ClientsPage(series), format))
     }
 
     async fn advance_window(self: Arc<Self>, scope: TaskScope) {

@@ -75,7 +75,8 @@ mod tests {
             lags: vec![(("a \"b\"".into(), "t".into()), 7)],
             ..GroupMetrics::default()
         };
-        let page = crate::metrics::encoding::render(Page(groups)).unwrap();
+        let page =
+            crate::metrics::encoding::render(Page(groups), crate::metrics::Format::OpenMetrics).unwrap();
         for line in [
             "kafka_server_group_coordinator_metrics_classic_group_count{state=\"Stable\"} 2",
             "kafka_server_group_coordinator_metrics_consumer_group_count{state=\"Empty\"} 1",

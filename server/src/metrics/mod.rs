@@ -28,7 +28,7 @@ use quorate_core::{
     telemetry::TelemetryStatus,
 };
 
-pub(crate) use self::{connections::ConnectionCounter, exporter::Exporter};
+pub(crate) use self::{connections::ConnectionCounter, encoding::Format, exporter::Exporter};
 use self::{
     encoding::{counter, gauge},
     latency::Latencies,
@@ -104,13 +104,13 @@ fn count(image: &Image, node: NodeId) -> PartitionCounts {
     counts
 }
 
-/// Renders all metrics in the OpenMetrics text format.
+/// Renders all metrics.
 ///
 /// # Errors
 /// If a metric cannot be encoded.
-fn render(counter: &PartitionCounter, sample: Sample) -> Result<String, fmt::Error> {
+fn render(counter: &PartitionCounter, sample: Sample, format: Format) -> Result<String, fmt::Error> {
     let counts = counter.counts(&sample.image, sample.node);
-    encoding::render(Page { counts, sample })
+    encoding::render(Page { counts, sample }, format)
 }
 
 #[derive(Debug)]
@@ -365,7 +365,7 @@ mod tests {
     #[test]
     fn only_the_active_controller_reports_cluster_wide_values() {
         let counter = PartitionCounter::default();
-        let page = render(&counter, sample(1)).unwrap();
+        let page = render(&counter, sample(1), Format::OpenMetrics).unwrap();
         for line in [
             "kafka_controller_kafkacontroller_activecontrollercount 1",
             "kafka_controller_kafkacontroller_offlinepartitionscount 1",
@@ -380,7 +380,7 @@ mod tests {
         ] {
             assert!(page.lines().any(|have| have == line), "{line} is missing in\n{page}");
         }
-        let page = render(&counter, sample(2)).unwrap();
+        let page = render(&counter, sample(2), Format::OpenMetrics).unwrap();
         assert!(!page.contains("quorate_consensus_store"), "{page}");
         assert!(page.contains("kafka_controller_kafkacontroller_activecontrollercount 0"), "{page}");
         assert!(page.contains("kafka_controller_kafkacontroller_offlinepartitionscount 0"), "{page}");
@@ -390,7 +390,8 @@ mod tests {
     fn the_quota_of_an_external_store_is_reported() {
         let store = Some(StoreSpace { used_bytes: 80, quota_bytes: 100, warning_percent: 75 });
         let status = Some(Status { store, ..Status::default() });
-        let page = render(&PartitionCounter::default(), Sample { status, ..sample(1) }).unwrap();
+        let page = render(&PartitionCounter::default(), Sample { status, ..sample(1) }, Format::OpenMetrics)
+            .unwrap();
         for line in ["used_bytes 80", "quota_bytes 100", "warning_percent 75"] {
             let line = format!("quorate_consensus_store_{line}");
             assert!(page.lines().any(|have| have == line), "{line} is missing in\n{page}");

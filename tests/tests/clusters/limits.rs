@@ -1,8 +1,10 @@
-//! Connection limits that are set as dynamic configs.
+//! Limits of connections and requests, and their lines in the log.
 
 use std::{
+    fs::{self, File},
     io::{Read as _, Write as _},
     net::TcpStream,
+    process::Command,
     time::Duration,
 };
 
@@ -11,7 +13,7 @@ use quorate_core::protocol::{
     bodies::{IncrementalAlterConfigsRequest, StrBytes, incremental_alter_configs_request},
     client::Client,
 };
-use quorate_tests::cluster::{Backend, Cluster, wait_for};
+use quorate_tests::cluster::{Backend, Background, Cluster, api_versions, binary, http_get, wait_for};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -57,4 +59,63 @@ fn a_dynamic_connection_limit_applies_after_a_restart() {
     node.start();
     node.wait_ready();
     wait_for("the limit after the restart", TIMEOUT, is_limited);
+}
+
+#[test]
+fn idle_connections_leave_every_internal_listener_usable() {
+    const DESCRIPTORS: usize = 256;
+    let mut cluster = Cluster::prepare_with(1, &Backend::Raftrs, "quorate.shards=1\n");
+    let log = cluster.directory().join("log");
+    let node = cluster.node(1);
+    let mut command = Command::new("prlimit");
+    command.arg(format!("--nofile={DESCRIPTORS}")).arg(binary()).arg("server").arg(node.properties());
+    let _node = Background(command.stderr(File::create(&log).expect("a log")).spawn().expect("a process"));
+    let is_ready = || http_get(node.http_port(), "/readyz").ok().filter(|(status, _)| *status == 200);
+    wait_for("the node", TIMEOUT, is_ready);
+    let (controller, internal) = (node.port() + 1, node.port() + 3);
+    for (listener, port) in [("CONTROLLER", controller), ("INTERNAL", internal), ("HTTP", node.http_port())] {
+        let connect = |_| TcpStream::connect(("127.0.0.1", port)).expect("a connection");
+        let _idle: Vec<TcpStream> = (0..DESCRIPTORS).map(connect).collect();
+        wait_for("readiness", TIMEOUT, is_ready);
+        for port in [node.port(), controller, internal] {
+            wait_for("a response", TIMEOUT, || api_versions(port).ok());
+        }
+        let log = fs::read_to_string(&log).expect("the log");
+        let evicted = format!("listener=\"{listener}\" peer=127.0.0.1 limit=16");
+        assert!(log.contains(&evicted) && !log.contains("Too many open files"), "{log}");
+    }
+}
+
+/// A request of header version 1 with its length prefix.
+fn request(key: i16, version: i16, client_id: &str, body: &[u8]) -> Vec<u8> {
+    let length = i16::try_from(client_id.len()).expect("a short id").to_be_bytes();
+    let frame =
+        [&key.to_be_bytes()[..], &version.to_be_bytes(), &[0; 4], &length, client_id.as_bytes(), body];
+    let frame = frame.concat();
+    [&i32::try_from(frame.len()).expect("a short frame").to_be_bytes()[..], &frame].concat()
+}
+
+#[test]
+fn a_connection_that_the_node_closes_is_logged_with_peer_client_id_and_cause() {
+    let configs = "socket.request.max.bytes=500000\nconnections.max.idle.ms=3000\n";
+    let mut cluster = Cluster::start_with(1, &Backend::Raftrs, configs);
+    cluster.wait_ready();
+    let node = cluster.node(1);
+    let many_topics = [&100_001_i32.to_be_bytes()[..], &[0; 200_002]].concat();
+    for (key, version, client_id, body, cause) in [
+        (0, 8, "large", &vec![0; 500_000][..], "socket.request.max.bytes"),
+        (3, 1, "many", &many_topics, "METADATA version 1: the message has too many elements"),
+        (999, 0, "unknown", &[], "version 0 is not supported"),
+        (0, 2, "old", &[], "PRODUCE version 2 is not supported"),
+        (18, 0, "idle", &[], "connections.max.idle.ms"),
+    ] {
+        let mut stream = TcpStream::connect(node.address()).expect("a connection");
+        // The node may close the connection before the end of the request.
+        let _ = stream.write_all(&request(key, version, client_id, body));
+        let fields = format!("peer=127.0.0.1 client_id=\"{client_id}\"");
+        let line = wait_for(client_id, TIMEOUT, || {
+            node.log_tail().lines().find(|line| line.ends_with(&fields)).map(str::to_owned)
+        });
+        assert!(line.contains(cause), "{line}");
+    }
 }
