@@ -13,7 +13,10 @@ use super::{
 use crate::{
     ids::Offset,
     metadata::{Image, internal_topics::is_internal},
-    partition::replica::{AckError, Acks, AppendedBatch, ProduceError, Replica},
+    partition::{
+        replica::{AckError, Acks, AppendedBatch, ProduceError, Replica},
+        unknown_producers::ProducingSince,
+    },
     protocol::{
         batch::BatchHeader,
         bodies::{StrBytes, text},
@@ -41,6 +44,7 @@ struct Appended {
     partitions: SmallVec<[ProducedPartition; 4]>,
     waiting: SmallVec<[Unacknowledged; 4]>,
     acks: Acks,
+    connection: ProducingSince,
     deadline: Moment,
 }
 
@@ -66,6 +70,7 @@ pub(super) fn begin(
         partitions: SmallVec::new(),
         waiting: SmallVec::new(),
         acks,
+        connection: ProducingSince::default(),
         deadline: handlers.deadline(requested.timeout_ms),
     };
     for partition in requested.partitions {
@@ -181,7 +186,7 @@ impl Appended {
             return self.partitions.push(ProducedPartition::failed(topic, index, error));
         }
         let mut result = ProducedPartition::failed(topic, index, ErrorCode::NONE);
-        match replica.append_as_leader(records, self.acks) {
+        match replica.append_from(self.connection, records, self.acks) {
             Ok(written) => {
                 set_written(&mut result, &written);
                 match replica.acknowledged(&written, self.acks).now_or_never() {
@@ -242,6 +247,9 @@ fn set_rejected(result: &mut ProducedPartition, error: &ProduceError, replica: &
     // By this offset a producer detects that its earlier batches were deleted, and not lost.
     if let ProduceError::Sequence(_) = error {
         result.log_start = replica.progress().log_start;
+    }
+    if let ProduceError::UnknownProducer = error {
+        result.message = Some(text(error.to_string()));
     }
     // Other errors have no message, as in Kafka.
     if let ProduceError::Invalid(invalid) = error {

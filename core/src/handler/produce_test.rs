@@ -280,3 +280,43 @@ async fn a_lost_leadership_ends_without_the_reconciler() {
     bench.replica.tick();
     assert_eq!(waiting.produced(VERSION).await.partitions[0].error, ErrorCode::NOT_LEADER_OR_FOLLOWER);
 }
+
+impl Peer {
+    /// Sends a batch of one idempotent producer. Returns its offset.
+    async fn produce_sequence(&mut self, bench: &Bench, epoch: i16, sequence: i32) -> Result<i64, ErrorCode> {
+        let batch =
+            BatchBuilder::new(Codec::None.into()).producer(crate::ids::ProducerId(7), epoch, sequence);
+        let records = batch.simple(0, None, None).build().unwrap().into();
+        let produced = self.produce(&request(bench, VERSION, 0, records), VERSION).await.partitions.remove(0);
+        if produced.error.is_none() { Ok(produced.base_offset.0) } else { Err(produced.error) }
+    }
+}
+
+const RETRY: Result<i64, ErrorCode> = Err(ErrorCode::NOT_ENOUGH_REPLICAS);
+
+#[tokio::test]
+async fn the_second_batch_of_a_new_producer_waits_for_a_first_one_that_another_leader_has_rejected() {
+    for (others, epoch) in [(0, 0), (1, 0), (1, 3)] {
+        let bench = Bench::new(DurabilityLevel::Replicated, &[1]);
+        let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
+        for _ in 0..others {
+            peer.produce(&request(&bench, VERSION, 0, batch(1)), VERSION).await;
+        }
+        for (sequence, result) in [(1, RETRY), (2, RETRY), (0, Ok(others)), (1, Ok(others + 1))] {
+            assert_eq!(peer.produce_sequence(&bench, epoch, sequence).await, result);
+        }
+    }
+}
+
+#[tokio::test]
+async fn no_retry_passes_a_first_batch_that_this_leader_has_rejected() {
+    let bench = Bench::new(DurabilityLevel::Replicated, &[1]);
+    let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
+    let set_full = |is_full| bench.shared.health.set_full(is_full);
+    set_full(true);
+    assert_eq!(peer.produce_sequence(&bench, 0, 0).await, Err(ErrorCode::KAFKA_STORAGE_ERROR));
+    set_full(false);
+    for (sequence, result) in [(1, RETRY), (1, RETRY), (0, Ok(0)), (1, Ok(1))] {
+        assert_eq!(peer.produce_sequence(&bench, 0, sequence).await, result);
+    }
+}

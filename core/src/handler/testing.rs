@@ -161,6 +161,7 @@ pub(super) struct Bench {
     /// The metadata of each.
     pub(super) state: Partition,
     pub(super) topic: TopicId,
+    pub(super) shared: Arc<crate::log::LogDirState>,
     _dir: tempfile::TempDir,
 }
 
@@ -207,7 +208,7 @@ impl Bench {
             broker.partitions.insert(replica.clone());
         }
         let (replica, handlers) = (replicas[0].clone(), Handlers::with_limits(broker, LIMITS));
-        Self { handlers, replica, replicas, state, topic, _dir: dir }
+        Self { handlers, replica, replicas, state, topic, shared: parts.shared, _dir: dir }
     }
 
     /// Publishes an image in which node 2 leads all partitions. The replicas keep their roles.

@@ -25,11 +25,16 @@ use crate::{
 /// (`max.in.flight.requests.per.connection`), so that no retry is older.
 pub const RETAINED_BATCHES: usize = 5;
 
+/// Expired producers whose next sequence number is kept in memory, 16 bytes each.
+const EXPIRED_MAX: usize = 64;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerStates {
     entries: BTreeMap<ProducerId, ProducerState>,
     /// The end of the last gap between applied batches, until [`ProducerStates::expire_before_gap`].
     gap_end: Option<Offset>,
+    /// Id, epoch and next sequence number of the producers that have expired last, oldest first.
+    expired: VecDeque<(ProducerId, i16, i32)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -178,8 +183,7 @@ impl ProducerStates {
     /// Checks the sequence number and epoch of a produced batch. Batches without a producer id always pass. The offsets
     /// in `header` are ignored.
     ///
-    /// An unknown producer (its batches were deleted, or it has expired) may start with any sequence number, as in
-    /// Kafka 4, which no longer returns UNKNOWN_PRODUCER_ID.
+    /// Any sequence number passes if the producer [is unknown](ProducerStates::is_unknown).
     ///
     /// # Errors
     /// [`SequenceError`].
@@ -204,6 +208,14 @@ impl ProducerStates {
             return Err(SequenceError::OutsideTransaction(producer));
         }
         Ok(SequenceCheck::Append)
+    }
+
+    /// Returns whether a batch has a producer without state, unless it directly follows the last batch of an expired one.
+    #[must_use]
+    pub fn is_unknown(&self, header: &BatchHeader) -> bool {
+        header.has_producer()
+            && !self.entries.contains_key(&header.producer_id)
+            && !self.expired.contains(&(header.producer_id, header.producer_epoch, header.base_sequence))
     }
 
     /// Updates the state with an appended, replicated or recovered batch. The leader has checked it before.
@@ -260,7 +272,13 @@ impl ProducerStates {
     /// transaction. The time counts from the first call after their last batch, not from record timestamps: a producer
     /// of old records may still retry one.
     pub fn expire(&mut self, now: Moment, expiration: Duration) {
-        self.entries.retain(|_, producer| !producer.is_expired(now, expiration));
+        for (id, producer) in self.entries.extract_if(.., |_, producer| producer.is_expired(now, expiration))
+        {
+            if self.expired.len() == EXPIRED_MAX {
+                self.expired.pop_front();
+            }
+            self.expired.push_back((id, producer.epoch, next_sequence(producer.last_sequence())));
+        }
     }
 
     /// Removes producers after a restart, for which the time of the last write is unknown: those whose last record is older than

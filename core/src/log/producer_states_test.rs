@@ -233,3 +233,17 @@ fn producers_expire_also_if_no_process_lives_as_long_as_the_expiration() {
     assert!(recovered.get(ProducerId(1)).is_none());
     assert!(recovered.get(ProducerId(2)).is_some(), "it may still retry the batch in the active segment");
 }
+
+#[test]
+fn the_next_batch_of_a_recently_expired_producer_is_not_unknown() {
+    let mut producers = after(&[batch(0, 0, 3, 0)]);
+    producers.expire(Moment(0), Duration::ZERO);
+    let is_unknown =
+        [(0, 3), (0, 4), (1, 3)].map(|(epoch, sent)| producers.is_unknown(&batch(epoch, sent, 1, 0)));
+    assert_eq!(is_unknown, [false, true, true]);
+    for id in (0..).take(EXPIRED_MAX) {
+        producers.apply_data(&BatchHeader { producer_id: ProducerId(id), ..batch(0, 0, 1, 3) });
+    }
+    producers.expire(Moment(0), Duration::ZERO);
+    assert!(producers.is_unknown(&batch(0, 3, 1, 0)));
+}

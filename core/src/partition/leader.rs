@@ -16,6 +16,7 @@ use super::{
     isr::{AlterPartition, AlterPartitionResult, FollowUp, InSync},
     last_request::LastRequest,
     removed_tombstones::TombstoneFollowers,
+    unknown_producers::UnknownProducers,
 };
 
 /// State of a partition leader in one leader epoch.
@@ -30,6 +31,7 @@ pub struct LeaderState {
     replication_factor: usize,
     followers: SmallVec<[Follower; 2]>,
     tombstone_followers: TombstoneFollowers,
+    unknown_producers: UnknownProducers,
     in_sync: InSync,
     limits: LeaderLimits,
     position_checks: u32,
@@ -111,6 +113,7 @@ impl LeaderState {
             replication_factor: state.replication_factor(),
             followers: SmallVec::new(),
             tombstone_followers: TombstoneFollowers::default(),
+            unknown_producers: UnknownProducers::default(),
             in_sync: InSync::of(state),
             limits,
             position_checks: 0,
@@ -191,6 +194,10 @@ impl LeaderState {
 
     pub fn tombstone_followers_mut(&mut self) -> &mut TombstoneFollowers {
         &mut self.tombstone_followers
+    }
+
+    pub fn unknown_producers_mut(&mut self) -> &mut UnknownProducers {
+        &mut self.unknown_producers
     }
 
     /// Returns all replicas, the preferred leader first.

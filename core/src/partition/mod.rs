@@ -20,4 +20,5 @@ pub mod removed_tombstones;
 pub mod replica;
 pub mod settings;
 pub mod traffic;
+pub mod unknown_producers;
 pub mod work_queue;

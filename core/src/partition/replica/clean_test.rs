@@ -219,6 +219,7 @@ async fn an_expired_producer_continues_at_a_replica_that_lacks_its_last_batch() 
         }
         bench.elect(NODES[2], &NODES);
         bench.apply_state();
+        assert!(matches!(write(bench.leader(), "next", 2), Err(ProduceError::UnknownProducer)));
         write(bench.leader(), "next", 2).unwrap();
     }
 }

@@ -375,6 +375,7 @@ impl Replica {
                 leader.shrink(ack_end, now);
             }
             leader.check_positions(high_watermark);
+            leader.unknown_producers_mut().expire(now);
         }
         guard.log.age_cached_tail();
         guard.producers.expire(now, settings.producer_expiration);

@@ -10,6 +10,7 @@ use crate::{
         AppendError, AppendInfo,
         producer_states::{SequenceCheck, SequenceError},
     },
+    partition::unknown_producers::ProducingSince,
     protocol::{
         batch::{BatchHeader, HEADER_BYTES, patch_position},
         errors::ErrorCode,
@@ -61,6 +62,11 @@ pub enum ProduceError {
     /// The batch is out of sequence.
     #[error(transparent)]
     Sequence(#[from] SequenceError),
+    /// See [`crate::partition::unknown_producers`].
+    #[error(
+        "the partition has no state of this producer, and earlier batches may be missing: retry in order"
+    )]
+    UnknownProducer,
     #[error("the batch is larger than a segment ({0} bytes, segment.bytes)")]
     LargerThanSegment(u32),
     /// The highest offset is used.
@@ -80,7 +86,8 @@ impl ProduceError {
     pub fn error_code(&self) -> ErrorCode {
         match self {
             Self::NotLeader => ErrorCode::NOT_LEADER_OR_FOLLOWER,
-            Self::NotEnoughReplicas => ErrorCode::NOT_ENOUGH_REPLICAS,
+            // Every client retries this error, while librdkafka may fail on UNKNOWN_PRODUCER_ID and OUT_OF_ORDER_SEQUENCE_NUMBER.
+            Self::NotEnoughReplicas | Self::UnknownProducer => ErrorCode::NOT_ENOUGH_REPLICAS,
             Self::Invalid(invalid) => invalid.error_code(),
             Self::Sequence(SequenceError::OutOfOrder { .. }) => ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
             Self::Sequence(SequenceError::OldEpoch { .. }) => ErrorCode::INVALID_PRODUCER_EPOCH,
@@ -117,12 +124,25 @@ impl Replica {
     ///
     /// # Errors
     /// [`ProduceError`]: nothing was appended.
+    pub fn append_from(
+        self: &Arc<Self>,
+        connection: ProducingSince,
+        records: &[u8],
+        acks: Acks,
+    ) -> Result<AppendedBatch, ProduceError> {
+        self.append_batch(connection, records, acks, None)
+    }
+
+    /// As [`Replica::append_from`], for a client within the process.
+    ///
+    /// # Errors
+    /// [`ProduceError`]: nothing was appended.
     pub fn append_as_leader(
         self: &Arc<Self>,
         records: &[u8],
         acks: Acks,
     ) -> Result<AppendedBatch, ProduceError> {
-        self.append_batch(records, acks, None)
+        self.append_from(ProducingSince::default(), records, acks)
     }
 
     /// Appends one batch of a coordinator, whose state is that of the log in `epoch`.
@@ -135,11 +155,12 @@ impl Replica {
         records: &[u8],
         epoch: LeaderEpoch,
     ) -> Result<AppendedBatch, ProduceError> {
-        self.append_batch(records, Acks::All, Some(epoch))
+        self.append_batch(ProducingSince::default(), records, Acks::All, Some(epoch))
     }
 
     fn append_batch(
         self: &Arc<Self>,
+        connection: ProducingSince,
         records: &[u8],
         acks: Acks,
         epoch: Option<LeaderEpoch>,
@@ -164,7 +185,15 @@ impl Replica {
             return Err(ProduceError::NotLeader);
         }
         let end_before = guard.log.end_offset();
-        let mut written = match guard.append(&produced, acks) {
+        // Before all other checks, so that a batch that they reject holds back the later ones.
+        let is_unknown = guard.producers.is_unknown(&produced.header);
+        let is_next = match &mut guard.role {
+            Role::Leader(leader) if is_unknown => {
+                leader.unknown_producers_mut().is_next(&produced.header, connection, now)
+            }
+            _ => true,
+        };
+        let mut written = match guard.append(&produced, acks, is_next) {
             Ok(written) => written,
             Err(error) => return Err(self.append_failed(guard, error)),
         };
@@ -172,6 +201,7 @@ impl Replica {
             return Ok(written);
         }
         if let Role::Leader(leader) = &mut guard.role {
+            leader.unknown_producers_mut().remove(produced.header.producer_id);
             leader.appended(end_before, written.end, now);
         }
         written.is_throttled = guard.throttle(now);
@@ -214,7 +244,12 @@ impl Replica {
 }
 
 impl State {
-    fn append(&mut self, produced: &ValidatedBatch<'_>, acks: Acks) -> Result<AppendedBatch, ProduceError> {
+    fn append(
+        &mut self,
+        produced: &ValidatedBatch<'_>,
+        acks: Acks,
+        is_next: bool,
+    ) -> Result<AppendedBatch, ProduceError> {
         let leader_epoch = match &self.role {
             Role::Leader(leader) if leader.in_sync().is_recovering() => return Err(ProduceError::NotLeader),
             Role::Leader(leader) if acks == Acks::All && !leader.can_acknowledge() => {
@@ -240,6 +275,9 @@ impl State {
         };
         if self.is_disk_full() {
             return Err(ProduceError::DiskFull);
+        }
+        if !is_next {
+            return Err(ProduceError::UnknownProducer);
         }
         if let SequenceCheck::Duplicate(before) = self.producers.check(&produced.header)? {
             return Ok(AppendedBatch {
