@@ -87,6 +87,9 @@ pub(super) fn load(disk: &Arc<dyn Disk>, path: &Path) -> Result<Record, Bootstra
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Record::default()),
         Err(error) => return Err(storage("open", path, &error)),
     };
+    // The previous process may have ended between the rename of the file and this sync.
+    disk.sync_dir(crate::disk::parent(path))
+        .map_err(|error| storage("sync the directory of", path, &error))?;
     let bytes = read_file(&*file, FILE_BYTES_MAX).map_err(|error| storage("read", path, &error))?;
     decode(&bytes).ok_or_else(|| {
         BootstrapError::Damaged(format!(

@@ -8,7 +8,8 @@
 //! - Damage before it makes [`Log::open`] fail with the file and the offset: to truncate the log there would lose acknowledged
 //!   entries and votes.
 //! - While the disk is full, the batch waits and is retried, and [`Log::write_problem`] returns the reason.
-//! - After a failed write or sync every call fails with the same error, and nothing is retried.
+//! - After a failed write or sync every call fails with the same error, and nothing is retried. The next process writes
+//!   the batches that it finds after the recovery point again, before it uses them.
 
 mod format;
 mod recover;

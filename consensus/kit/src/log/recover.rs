@@ -36,6 +36,8 @@ pub(super) struct Recovered {
     pub(super) obsolete: Vec<PathBuf>,
     /// The snapshot to which the log must be reset, because its installation was interrupted.
     pub(super) reset_to: Option<LogPosition>,
+    /// The position and the bytes of the batches after the recovery point, in the newest segment.
+    pub(super) unconfirmed: Option<(u64, Vec<u8>)>,
 }
 
 impl Recovered {
@@ -81,6 +83,7 @@ pub(super) fn recover(
         next_sequence: next_sequence.ok_or_else(|| damaged(dir, 0, "segment numbers have run out"))?,
         obsolete,
         reset_to,
+        unconfirmed: replay.unconfirmed,
     })
 }
 
@@ -94,7 +97,7 @@ fn empty(config: &LogConfig, acknowledged: u64) -> Result<Recovered, LogError> {
     }
     let view = View::new(LogPosition::start(config.log), HardState::default());
     let reset_to = config.snapshot;
-    Ok(Recovered { view, next_batch: 1, next_sequence: 1, obsolete: Vec::new(), reset_to })
+    Ok(Recovered { view, next_batch: 1, next_sequence: 1, obsolete: Vec::new(), reset_to, unconfirmed: None })
 }
 
 /// Returns the segments of a directory in order, with validated headers.
@@ -135,6 +138,7 @@ struct Replay {
     /// Whether the chain at the view's base is known. It is not if the oldest segment begins with an entry that has replaced one in
     /// a deleted segment.
     base_known: bool,
+    unconfirmed: Option<(u64, Vec<u8>)>,
 }
 
 impl Replay {
@@ -143,6 +147,7 @@ impl Replay {
             view: View::new(first.last, first.hard_state),
             next_batch: first.first_batch,
             base_known: true,
+            unconfirmed: None,
         }
     }
 
@@ -158,7 +163,7 @@ impl Replay {
             ));
         }
         self.view.hard_state = header.hard_state;
-        let mut at = HEADER_BYTES;
+        let (mut at, mut confirmed) = (HEADER_BYTES, HEADER_BYTES);
         while end.is_none_or(|end| self.next_batch < end) {
             let rest = contents.get(at..).unwrap_or_default();
             match decode_batch(segment.id, at as u64, rest) {
@@ -167,6 +172,9 @@ impl Replay {
                         .map_err(|reason| damaged(&segment.path, at as u64, &reason))?;
                     self.next_batch += 1;
                     at += length;
+                    if number <= acknowledged {
+                        confirmed = at;
+                    }
                 }
                 _ => {
                     let torn = end.is_none() && self.is_torn(segment.id, at, &contents, acknowledged);
@@ -177,6 +185,8 @@ impl Replay {
                 }
             }
         }
+        let unconfirmed = contents.get(confirmed..at).filter(|bytes| end.is_none() && !bytes.is_empty());
+        self.unconfirmed = unconfirmed.map(|bytes| (confirmed as u64, bytes.to_vec()));
         self.view.segments.insert(segment.sequence, segment);
         Ok(())
     }

@@ -289,6 +289,34 @@ async fn a_failed_sync_is_never_retried() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_entry_that_is_recovered_after_a_failed_sync_survives_a_power_loss() {
+    for synced_entries in [0, 1, 20] {
+        let machine = Machine::new(5);
+        let process = machine.process();
+        let log = open(&process, None).await.unwrap();
+        for index in 1..=synced_entries {
+            log.write(log_write(vec![entry(index, 1, "synced")], None)).await.unwrap();
+        }
+        // The next batch is the first of a new segment, or follows others.
+        machine.crash(&process, Crash::Process);
+        let process = machine.process();
+        let log = open(&process, None).await.unwrap();
+        if synced_entries == 1 {
+            log.write(log_write(Vec::new(), Some(hard_state(1, None, 1)))).await.unwrap();
+        }
+        machine.disk.inject(".log", Fault::FailSync, 1);
+        let last = entry(synced_entries + 1, 1, &"x".repeat(2000));
+        log.write(log_write(vec![last.clone()], Some(hard_state(2, Some(3), 0)))).await.unwrap_err();
+        machine.crash(&process, Crash::Process);
+        let process = machine.process();
+        let recovered = contents(&open(&process, None).await.unwrap());
+        assert_eq!(recovered.entries.last(), Some(&last));
+        machine.crash(&process, Crash::PowerLoss);
+        assert_eq!(contents(&open(&machine.process(), None).await.unwrap()), recovered);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn another_log_an_unknown_file_and_a_missing_directory_are_rejected() {
     let machine = Machine::new(5);
     let process = machine.process();

@@ -10,7 +10,7 @@ use std::{
 use quorate_consensus::{
     Chain, LogId,
     ids::LogIndex,
-    runtime::{Clock, Disk, Rng, Runtime, create_dir_durably},
+    runtime::{Clock, Disk, Open, Rng, Runtime, create_dir_durably},
 };
 use tokio::sync::mpsc;
 
@@ -58,7 +58,7 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Recovers the log in a directory and starts a new segment. Older segments are never written again, so that a late
+    /// Recovers the log in a directory and starts a new segment. Older segments never get new batches, so that a late
     /// write of a killed process does no harm.
     pub(super) async fn open(config: LogConfig, runtime: &Runtime) -> Result<(Self, View), LogError> {
         let (disk, dir) = (&runtime.disk, &config.dir);
@@ -66,11 +66,11 @@ impl Writer {
         let (recovery_point, acknowledged) = RecoveryPoint::open(disk, dir)
             .map_err(|error| storage("open the recovery point in", dir, &error))?;
         let mut recovered = recover(&config, disk, acknowledged)?;
-        sync_recovered(&recovered).await?;
+        sync_recovered(&**disk, &recovered).await?;
         if let Some(snapshot) = recovered.reset_to {
             recovered.reset(hard_state_after_snapshot(recovered.view.hard_state, snapshot), snapshot);
         }
-        let Recovered { mut view, next_batch, next_sequence, obsolete, reset_to } = recovered;
+        let Recovered { mut view, next_batch, next_sequence, obsolete, reset_to, .. } = recovered;
         let header = Header {
             restart: reset_to.is_some(),
             file: FileId(*runtime.rng.uuid().as_bytes()),
@@ -313,9 +313,15 @@ fn hard_state_after_snapshot(hard_state: HardState, snapshot: LogPosition) -> Ha
     HardState { term: snapshot.epoch.0, voted_for: None, commit }
 }
 
-/// Syncs what a killed process has written, because readers will see it.
-async fn sync_recovered(recovered: &Recovered) -> Result<(), LogError> {
+/// Syncs what the previous process has written, because readers will see it. The batches after the recovery point are written
+/// again first: after a failed fsync, Linux keeps their pages readable and marks them as clean.
+async fn sync_recovered(disk: &dyn Disk, recovered: &Recovered) -> Result<(), LogError> {
     let Some((_, newest)) = recovered.view.segments.last_key_value() else { return Ok(()) };
+    if let Some((position, bytes)) = &recovered.unconfirmed {
+        let file = disk.open(&newest.path, Open::Write);
+        let written = file.and_then(|file| file.write_at(&mut slice(bytes), *position));
+        written.map_err(|error| storage("write", &newest.path, &error))?;
+    }
     newest.file.sync().await.map_err(|error| storage("sync", &newest.path, &error))
 }
 

@@ -82,6 +82,8 @@ impl Snapshots {
         create_dir_durably(&**disk, &dir).map_err(|error| storage("create", &dir, &error))?;
         remove_temporary_files(disk, &dir)
             .map_err(|error| storage("remove temporary files in", &dir, &error))?;
+        // The previous process may have ended between the rename of a snapshot and this sync.
+        disk.sync_dir(&dir).map_err(|error| storage("sync", &dir, &error))?;
         let names = disk.list(&dir).map_err(|error| storage("list", &dir, &error))?;
         let newest = names.iter().rev().find(|name| name.ends_with(".snapshot"));
         let newest = newest.map(|name| SnapshotFile::open(disk, &dir.join(name), log)).transpose()?;

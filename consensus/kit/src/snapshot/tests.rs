@@ -72,6 +72,9 @@ async fn a_power_loss_at_each_write_and_sync_leaves_the_old_snapshot_or_the_new_
             let expected: &[&str] = if newest.meta().index.0 == 3 { &["old"] } else { &["new", "er"] };
             assert!(!published || newest.meta().index.0 == 5);
             assert_eq!(read(newest).await.unwrap(), expected);
+            machine.disk.crash(Crash::PowerLoss);
+            let newest = open(&machine.process()).unwrap().newest().unwrap();
+            assert_eq!(read(newest).await.unwrap(), expected, "an opened snapshot is durable");
             if published {
                 break;
             }
