@@ -53,6 +53,8 @@ struct State {
 struct Uncleanable {
     bytes: u64,
     retry_at: Moment,
+    /// The free space with which the log is tried again earlier.
+    needed_bytes: Option<u64>,
 }
 
 /// The metrics of the log cleaner, with Kafka's meaning.
@@ -96,11 +98,14 @@ impl LogCleaner {
         self.state.lock().in_progress.contains(&name_of(replica))
     }
 
-    /// True if no thread cleans the log, and its last pass has not failed recently.
-    fn is_available(&self, replica: &Replica, now: Moment) -> bool {
-        let (name, state) = (name_of(replica), self.state.lock());
-        let waits = state.uncleanable.get(&name).is_some_and(|log| log.retry_at > now)
-            || state.postponed.get(&name).is_some_and(|next| *next > now);
+    /// True if no thread cleans the log, and its last pass has not failed recently, or has lacked space that is free now.
+    fn is_available(&self, replica: &Replica, now: Moment, free: impl Fn() -> Option<u64>) -> bool {
+        let name = name_of(replica);
+        let uncleanable = self.state.lock().uncleanable.get(&name).copied();
+        let has_space = |log: Uncleanable| log.needed_bytes.is_some_and(|needed| free() >= Some(needed));
+        let has_failed = uncleanable.is_some_and(|log| log.retry_at > now && !has_space(log));
+        let state = self.state.lock();
+        let waits = has_failed || state.postponed.get(&name).is_some_and(|next| *next > now);
         !waits && !state.in_progress.contains(&name)
     }
 }
@@ -193,8 +198,11 @@ fn next_log(broker: &Broker) -> Option<(Arc<Replica>, DirtyLog)> {
         let delay = Duration::from_millis(dirty.delay_ms.unsigned_abs());
         max_compaction_delay = delay.max(max_compaction_delay);
         let is_dirtier = dirtiest.as_ref().is_none_or(|(_, other)| dirty.dirty_ratio() > other.dirty_ratio());
-        let is_due = dirty.is_due(&config) && !broker.moves.is_copying(replica.partition);
-        if is_due && is_dirtier && broker.log_cleaner.is_available(&replica, now) {
+        let directory = broker.log_directory_of(&replica);
+        let is_urgent = dirty.dirty_bytes > 0 && directory.is_some_and(|one| one.shared.health.is_full());
+        let is_due = (is_urgent || dirty.is_due(&config)) && !broker.moves.is_copying(replica.partition);
+        let free = || broker.runtime.disk.free_bytes(&directory?.path).ok();
+        if is_due && is_dirtier && broker.log_cleaner.is_available(&replica, now, free) {
             dirtiest = Some((replica, dirty));
         }
     }
@@ -244,15 +252,18 @@ async fn clean(broker: &Broker, replica: &Arc<Replica>, dirty: &DirtyLog, thread
             state.postponed.insert(name, clock.now().plus(POSTPONED_INTERVAL));
         }
         Err(error) => {
+            let needed_bytes =
+                if let CleanError::NoSpace { needed, .. } = error { Some(needed) } else { None };
+            let earlier = if needed_bytes.is_some() { ", or when there is space" } else { "" };
             tracing::warn!(
-                "{}-{}: the log cannot be cleaned and keeps growing; the next attempt is in {} s: {error}",
+                "{}-{}: the log cannot be cleaned and keeps growing; the next attempt is in {} s{earlier}: {error}",
                 name.0,
                 name.1,
                 RETRY_INTERVAL.as_secs()
             );
             let retry_at = clock.now().plus(RETRY_INTERVAL);
             let bytes = dirty.clean_bytes + dirty.dirty_bytes;
-            state.uncleanable.insert(name, Uncleanable { bytes, retry_at });
+            state.uncleanable.insert(name, Uncleanable { bytes, retry_at, needed_bytes });
         }
     }
     false

@@ -24,6 +24,8 @@ pub(super) struct BatchFilter {
     pub(super) delete_retention_ms: i64,
     /// Tombstones from this offset on stay: a follower that copies the log has not fetched them yet.
     pub(super) unfetched_tombstones: Offset,
+    /// An earlier segment stays as it is. It may have values that tombstones must outlast, so these count as values.
+    pub(super) has_skipped_segment: bool,
 }
 
 /// A batch after the filter.
@@ -32,6 +34,17 @@ pub(super) enum FilteredBatch {
     Unchanged,
     Rewritten(Vec<u8>),
     Removed,
+}
+
+impl FilteredBatch {
+    /// The bytes that take the place of `batch`.
+    pub(super) fn bytes<'a>(&'a self, batch: &'a Batch<'_>) -> &'a [u8] {
+        match self {
+            Self::Unchanged => batch.bytes(),
+            Self::Rewritten(bytes) => bytes,
+            Self::Removed => &[],
+        }
+    }
 }
 
 /// The effect of the filter on a record.
@@ -126,7 +139,7 @@ impl BatchFilter {
         if self.map.get(key).is_some_and(|last| last > offset) {
             return Retention::Superseded;
         }
-        if record.value.is_some() {
+        if record.value.is_some() || self.has_skipped_segment {
             return Retention::Kept;
         }
         let is_expired = header.delete_horizon_ms().is_some_and(|horizon_ms| self.now_ms >= horizon_ms);

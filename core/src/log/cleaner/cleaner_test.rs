@@ -38,7 +38,7 @@ fn compacted() -> LogConfig {
     LogConfig { compaction: Some(config), deletes: false, ..small() }
 }
 
-fn bench(seed: u64) -> Bench {
+pub(super) fn bench(seed: u64) -> Bench {
     let mut bench = Bench::new(seed);
     bench.config = compacted();
     bench
@@ -71,11 +71,11 @@ fn record(key: &str, value: Option<&str>) -> NewRecord {
     NewRecord { timestamp: 5_000, key, value, headers: Vec::new() }
 }
 
-fn put(log: &mut Log, key: &str, value: Option<&str>) {
+pub(super) fn put(log: &mut Log, key: &str, value: Option<&str>) {
     write(log, None, Codec::None, &[record(key, value)], None);
 }
 
-fn seal(log: &mut Log) {
+pub(super) fn seal(log: &mut Log) {
     let base = log.end_offset();
     log.roll(base).unwrap();
 }
@@ -103,13 +103,13 @@ fn stored(log: &mut Log) -> Vec<Stored> {
     all
 }
 
-fn keys(log: &mut Log) -> Vec<(i64, String)> {
+pub(super) fn keys(log: &mut Log) -> Vec<(i64, String)> {
     let stored = stored(log).into_iter();
     stored.map(|(offset, _, key, ..)| (offset, String::from_utf8(key).unwrap())).collect()
 }
 
 /// Runs a pass up to `limit`; true if there was something to clean.
-async fn clean_to(log: &mut Log, limit: Offset, map_bytes: usize) -> Result<bool, CleanError> {
+pub(super) async fn clean_to(log: &mut Log, limit: Offset, map_bytes: usize) -> Result<bool, CleanError> {
     let producers = log.load_producer_states()?;
     let throttler = Throttler::new(log.clock.clone(), TaskScope::single_threaded());
     let request = CleaningRequest {
@@ -128,7 +128,7 @@ async fn clean_to(log: &mut Log, limit: Offset, map_bytes: usize) -> Result<bool
     Ok(true)
 }
 
-async fn clean(log: &mut Log) {
+pub(super) async fn clean(log: &mut Log) {
     sync(log, SyncScope::Full).await;
     let end = log.end_offset();
     assert!(clean_to(log, end, 1 << 20).await.unwrap());

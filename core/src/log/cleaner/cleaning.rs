@@ -17,7 +17,7 @@ use super::{
 use crate::{
     ids::{LeaderEpoch, Offset, ProducerId},
     log::{
-        DiskFailure, DiskHealth, Log, LogConfig, ReadError,
+        DiskFailure, Log, LogConfig, ReadError,
         file_names::FileKind,
         files::Files,
         leader_epoch_cache::LeaderEpochCache,
@@ -26,8 +26,14 @@ use crate::{
         wal::WalEntries,
     },
     protocol::{batch::BatchError, record_filter::FilterError},
-    runtime::Rng,
+    runtime::{Rng, is_out_of_space},
 };
+
+/// A pass leaves this much free for the metadata log and checkpoints.
+const SPARE_BYTES: u64 = 1 << 20;
+
+/// Limits the size of the indexes, as a part of that of their segment.
+const INDEX_DIVISOR: u64 = 64;
 
 /// The input of a pass that the log does not have.
 pub struct CleaningRequest<'a> {
@@ -59,7 +65,7 @@ pub enum CleanError {
     #[error(transparent)]
     Disk(#[from] DiskFailure),
     /// The cleaned segment needs space before the old ones are removed.
-    #[error("{free} bytes are free, and a cleaned segment may need {needed}")]
+    #[error("{free} bytes are free, and a cleaned segment needs {needed}")]
     NoSpace { free: u64, needed: u64 },
     #[error("the log cleaner panicked; the log lines before this one contain the panic message")]
     Panicked,
@@ -86,7 +92,6 @@ pub struct Cleaning {
     /// The base offset of the last of them.
     cleaned_base: Offset,
     config: LogConfig,
-    health: Arc<DiskHealth>,
     wal_entries: WalEntries,
     pub(super) truncations: u64,
     first_dirty: Offset,
@@ -96,6 +101,8 @@ pub struct Cleaning {
     /// The leader epoch of the last batch that was filtered.
     last_epoch: LeaderEpoch,
     bytes: CleanedBytes,
+    /// The least free space that one of the segments needs that were skipped for a lack of it.
+    needed_bytes: Option<u64>,
 }
 
 impl Log {
@@ -124,13 +131,13 @@ impl Log {
             now_ms,
             delete_retention_ms: config.delete_retention_ms,
             unfetched_tombstones: request.unfetched_tombstones,
+            has_skipped_segment: false,
         };
         Ok(Some(Cleaning {
             files: self.files.clone(),
             cleaned_files: self.files.cleaned(),
             cleaned_base: Offset(0),
             config: self.config,
-            health: self.shared.health.clone(),
             wal_entries: self.wal_entries_below(map_end),
             truncations: self.truncations,
             first_dirty,
@@ -139,6 +146,7 @@ impl Log {
             filter,
             last_epoch: LeaderEpoch::NONE,
             bytes: CleanedBytes::default(),
+            needed_bytes: None,
         }))
     }
 
@@ -214,7 +222,7 @@ impl Cleaning {
     /// Filters the next segments until some have changed, and returns them as one cleaned segment. `None` at the end.
     ///
     /// # Errors
-    /// [`CleanError`].
+    /// [`CleanError`]. [`CleanError::NoSpace`] follows all segments that there was space for.
     pub async fn next_segment(
         &mut self,
         throttler: &Throttler,
@@ -223,19 +231,66 @@ impl Cleaning {
         throttler.unless_stopped(self.wal_entries.release()).await?;
         while let Some(first) = self.segments.front().copied() {
             self.cleaned_base = first.base;
-            let count = group_len(self.segments.make_contiguous(), &self.config);
-            let group: Vec<SourceSegment> = self.segments.drain(..count).collect();
+            let count = self.next_group_len(throttler).await?;
+            let group: Vec<SourceSegment> = self.segments.drain(..count.max(1)).collect();
+            if count == 0 {
+                continue;
+            }
+            let needed = space_for(size_of_group(&group));
             match self.clean_group(group, throttler).await {
                 Ok(None) => {}
                 Ok(cleaned) => return Ok(cleaned),
                 Err(error) => {
                     // What is left is removed at the next start, or overwritten by the next pass.
                     let _ = CleanedSegment::remove_files(&self.cleaned_files, first.base);
-                    return Err(error);
+                    return Err(match error {
+                        CleanError::Disk(failure) if is_out_of_space(&failure.source) => {
+                            CleanError::NoSpace { free: self.free_bytes()?, needed }
+                        }
+                        error => error,
+                    });
                 }
             }
         }
-        Ok(None)
+        match self.needed_bytes {
+            Some(needed) => Err(CleanError::NoSpace { free: self.free_bytes()?, needed }),
+            None => Ok(None),
+        }
+    }
+
+    /// Returns the number of segments that become the next one. Without space for a copy of them, it is 1 if there is space for
+    /// what the first one keeps, and otherwise 0: later ones may free that space.
+    async fn next_group_len(&mut self, throttler: &Throttler) -> Result<usize, CleanError> {
+        let free = self.free_bytes()?;
+        let segments = self.segments.make_contiguous();
+        let group = segments.get(..group_len(segments, &self.config)).unwrap_or_default();
+        let Some(first) = group.first().copied().filter(|_| free < space_for(size_of_group(group))) else {
+            return Ok(group.len());
+        };
+        let (mut last_epoch, mut kept, mut is_changed) = (self.last_epoch, 0, false);
+        let mut reader = self.reader(&first, first.size)?;
+        let mut left = first.size as usize;
+        while let Some(batch) = reader.next().map_err(|error| self.scan_error(first.base, error))? {
+            left -= batch.bytes().len();
+            let epoch = batch.header().leader_epoch;
+            let is_boundary = std::mem::replace(&mut last_epoch, epoch) != epoch || left == 0;
+            let filtered = self.filter.filter(&batch, is_boundary);
+            let (filtered, _) = filtered.map_err(|reason| records_error(batch.header(), reason))?;
+            is_changed |= filtered != FilteredBatch::Unchanged;
+            kept += filtered.bytes(&batch).len() as u64;
+            throttler.transferred(batch.bytes().len()).await?;
+        }
+        let needed = space_for(kept);
+        if !is_changed || needed <= self.free_bytes()? {
+            return Ok(1);
+        }
+        self.needed_bytes = Some(self.needed_bytes.map_or(needed, |least| least.min(needed)));
+        (self.last_epoch, self.filter.has_skipped_segment) = (last_epoch, true);
+        Ok(0)
+    }
+
+    fn free_bytes(&self) -> Result<u64, CleanError> {
+        self.files.disk.free_bytes(&self.files.dir).map_err(|error| self.disk_error(error))
     }
 
     /// Makes the replaced segments durable. Only then the log may count as clean: a power cut could bring records back
@@ -254,11 +309,6 @@ impl Cleaning {
         throttler: &Throttler,
     ) -> Result<Option<CleanedSegment>, CleanError> {
         let Some((first, last)) = group.first().copied().zip(group.last().copied()) else { return Ok(None) };
-        let needed = group.iter().map(|source| u64::from(source.size)).sum();
-        let free = self.files.disk.free_bytes(&self.files.dir).map_err(|error| self.disk_error(error))?;
-        if free < needed {
-            return Err(CleanError::NoSpace { free, needed });
-        }
         let mut writer = if group.len() > 1 { Some(self.writer(&first, &last)?) } else { None };
         let mut removed_tombstones_end = Offset(0);
         for source in &group {
@@ -280,20 +330,13 @@ impl Cleaning {
                 }
                 let mut transferred = bytes;
                 if let Some(writer) = &mut writer {
-                    let kept = match &filtered {
-                        FilteredBatch::Unchanged => batch.bytes(),
-                        FilteredBatch::Rewritten(bytes) => bytes,
-                        FilteredBatch::Removed => &[],
-                    };
+                    let kept = filtered.bytes(&batch);
                     transferred += kept.len();
                     if !kept.is_empty() {
                         writer.push(kept).await.map_err(|error| self.write_error(error))?;
                     }
                 }
                 throttler.transferred(transferred).await?;
-                if self.health.is_full() {
-                    return Err(CleanError::NoSpace { free, needed });
-                }
             }
             self.bytes.read += u64::from(source.size);
         }
@@ -370,6 +413,15 @@ impl Drop for Cleaning {
             self.cleaned_files.close(self.cleaned_base, kind);
         }
     }
+}
+
+fn size_of_group(group: &[SourceSegment]) -> u64 {
+    group.iter().map(|source| u64::from(source.size)).sum()
+}
+
+/// The free space that a cleaned segment of `bytes` needs. It may be part of `quorate.log.reserve.bytes`.
+fn space_for(bytes: u64) -> u64 {
+    bytes + bytes / INDEX_DIVISOR + SPARE_BYTES
 }
 
 fn records_error(header: &crate::protocol::batch::BatchHeader, reason: FilterError) -> CleanError {

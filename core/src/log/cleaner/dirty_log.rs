@@ -2,8 +2,11 @@
 
 use crate::{
     ids::Offset,
-    log::{CompactionConfig, Log, ReadError},
+    log::{CompactionConfig, DiskFailure, Log, ReadError},
 };
+
+/// A smaller active segment is not worth a roll on a full disk.
+const FULL_DISK_ROLL_BYTES: u32 = 1 << 20;
 
 /// The cleanable part of a log. Kafka's `LogToClean`.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -41,6 +44,19 @@ impl Log {
     #[must_use]
     pub fn first_dirty_offset(&self) -> Offset {
         self.first_dirty.max(self.start).min(self.end)
+    }
+
+    /// Makes the active segment of a compacted log cleanable while the disk is full, when no append would roll it. Returns
+    /// whether it was rolled.
+    ///
+    /// # Errors
+    /// The disk failed. The active segment stays active.
+    pub fn roll_if_disk_full(&mut self) -> Result<bool, DiskFailure> {
+        let is_large = self.segments.last().is_some_and(|active| active.size() >= FULL_DISK_ROLL_BYTES);
+        if !(is_large && self.is_compacted() && self.health().is_full() && self.unusable.is_none()) {
+            return Ok(false);
+        }
+        self.roll(self.end).map(|_| true)
     }
 
     /// Measures the dirty part of the log. Records from `limit` on are not cleaned: the high watermark, or the first

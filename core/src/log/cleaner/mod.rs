@@ -22,6 +22,8 @@ mod batch_reader;
 mod cleaner_test;
 mod cleaning;
 mod dirty_log;
+#[cfg(test)]
+mod full_disk_test;
 mod offset_map;
 mod removed_tombstones;
 mod replacement;

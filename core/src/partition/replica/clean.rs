@@ -17,7 +17,7 @@ use crate::{
 use super::{Replica, Role, State};
 
 impl Replica {
-    /// Measures the dirty part of the log; `None` without `cleanup.policy=compact`.
+    /// Measures the dirty part of the log; `None` without `cleanup.policy=compact`. On a full disk it includes the active segment.
     ///
     /// # Errors
     /// As [`crate::log::Log::read`].
@@ -25,6 +25,13 @@ impl Replica {
         let mut state = self.state.lock();
         if matches!(state.role, Role::Removed) {
             return Ok(None);
+        }
+        match state.log.roll_if_disk_full() {
+            Ok(true) => state.snapshot_producers_if_due(),
+            Ok(false) => {}
+            Err(failure) => {
+                tracing::warn!("the active segment cannot be rolled for the log cleaner: {failure}")
+            }
         }
         let limit = state.first_unstable_offset();
         state.log.dirty_part(limit, self.clock.wall_ms())
