@@ -5,6 +5,7 @@
 //	quorate-go-client dump     BOOTSTRAP TOPIC PARTITIONS ENDS          prints all records up to the end offsets
 //	quorate-go-client member   BOOTSTRAP TOPIC GROUP NAME               consumes in a group until SIGTERM, and prints its events
 //	quorate-go-client seek     BOOTSTRAP TOPIC PARTITIONS RECORDS       consumes with seeks, pauses and small limits
+//	quorate-go-client churn    BOOTSTRAP TOPIC PARTITIONS GROUPS        consumes in groups whose members are replaced on request
 //
 // For measurements:
 //
@@ -71,6 +72,8 @@ func main() {
 		workload(bootstrap, topic, number(4), time.Duration(number(5))*time.Second)
 	case "seek":
 		seek(bootstrap, topic, number(4), number(5))
+	case "churn":
+		churn(bootstrap, topic, number(4), number(5))
 	case "rebalance":
 		rebalance(bootstrap, topic, args[4], number(5))
 	case "commits":
