@@ -40,19 +40,12 @@ const USAGE_CODE: u8 = 2;
 
 /// Prints the error, if any, and returns the exit code.
 pub(crate) fn report(outcome: Result<(), Failure>) -> u8 {
-    match outcome {
-        Ok(()) => 0,
-        Err(Failure::Failed(problem)) => {
-            errorln!("quorate: {problem}");
-            FAILED_CODE
-        }
-        Err(Failure::Usage(problem)) => {
-            errorln!("quorate: {problem}");
-            USAGE_CODE
-        }
-        Err(Failure::Config(problem)) => {
-            errorln!("quorate: {problem}");
-            CONFIG_CODE
-        }
-    }
+    let (problem, code) = match outcome {
+        Ok(()) => return 0,
+        Err(Failure::Failed(problem)) => (problem, FAILED_CODE),
+        Err(Failure::Usage(problem)) => (problem, USAGE_CODE),
+        Err(Failure::Config(problem)) => (problem, CONFIG_CODE),
+    };
+    format!("quorate: {problem}").lines().for_each(|line| errorln!("{line}"));
+    code
 }

@@ -1,14 +1,20 @@
 //! Configures logging to standard error, as text or JSON, with levels that can change at run time.
 
-use std::{collections::BTreeMap, io::IsTerminal as _};
+use std::{collections::BTreeMap, fmt, io::IsTerminal as _};
 
 use quorate_core::handler::{Loggers, ROOT_LOGGER};
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::{
-    Registry, filter::Targets, layer::SubscriberExt as _, reload, util::SubscriberInitExt as _,
+    Registry,
+    field::RecordFields,
+    filter::Targets,
+    fmt::format::{DefaultFields, FormatFields, Writer},
+    layer::SubscriberExt as _,
+    reload,
+    util::SubscriberInitExt as _,
 };
 
-use crate::{duplicate_filter::DuplicateFilter, exit::Failure};
+use crate::{duplicate_filter::DuplicateFilter, escape::Escaping, exit::Failure};
 
 /// The default of `RUST_LOG`. openraft is off because it logs an error for each message to a node that is down; Quorate's
 /// backend logs such a node once.
@@ -54,9 +60,20 @@ pub(crate) fn start(json: bool, filter: Option<&str>) -> Result<LogFilter, Failu
     let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
     let started = match json {
         true => filtered.with(lines.json()).try_init(),
-        false => filtered.with(lines.with_ansi(std::io::stderr().is_terminal())).try_init(),
+        false => filtered
+            .with(lines.fmt_fields(EscapedFields).with_ansi(std::io::stderr().is_terminal()))
+            .try_init(),
     };
     started.map(|()| LogFilter { current, initial }).map_err(Failure::new)
+}
+
+/// Formats the message and the fields of an event on one line.
+struct EscapedFields;
+
+impl<'w> FormatFields<'w> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, writer: Writer<'w>, fields: R) -> fmt::Result {
+        DefaultFields::new().format_fields(Writer::new(&mut Escaping(writer)), fields)
+    }
 }
 
 impl Loggers for LogFilter {

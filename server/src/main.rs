@@ -16,6 +16,7 @@ mod consensus;
 mod descriptors;
 mod dev;
 mod duplicate_filter;
+mod escape;
 mod exec_child;
 mod exit;
 mod heap;

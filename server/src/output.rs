@@ -1,31 +1,42 @@
 //! Prints the text of commands. Unlike the macros of `std`, these do not panic: if the reader of a pipe has ended, as `head`
-//! does, the command completes its work without output.
+//! does, the command completes its work without output. Control characters are escaped.
 
 use std::{
-    fmt::Arguments,
+    fmt::{Arguments, Display},
     io::{self, ErrorKind, Write as _},
     sync::OnceLock,
 };
 
+use crate::escape::escaped;
+
 static FIRST_ERROR: OnceLock<io::Error> = OnceLock::new();
 
-/// Prints to standard output.
+/// Prints lines to standard output. Text from a cluster must be [`escaped`] before it is joined with other lines.
 macro_rules! output {
-    ($($argument:tt)*) => { $crate::output::write(format_args!($($argument)*)) };
+    ($($argument:tt)*) => { $crate::output::write_lines(&format!($($argument)*)) };
 }
 
-/// Prints a line to standard output.
+/// Prints exactly one line to standard output.
 macro_rules! outputln {
-    ($($argument:tt)*) => { $crate::output::write(format_args!("{}\n", format_args!($($argument)*))) };
+    ($($argument:tt)*) => { $crate::output::write_line(format_args!($($argument)*)) };
 }
 
-/// Prints a line to standard error.
+/// Prints exactly one line to standard error.
 macro_rules! errorln {
-    ($($argument:tt)*) => { $crate::output::write_error(format_args!("{}\n", format_args!($($argument)*))) };
+    ($($argument:tt)*) => { $crate::output::write_error(format_args!($($argument)*)) };
 }
 
-pub(crate) fn write(text: Arguments<'_>) {
-    io::stdout().write_fmt(text).unwrap_or_else(record_error);
+pub(crate) fn write_lines(text: &str) {
+    write_unescaped(text.split('\n').map(escaped).collect::<Vec<_>>().join("\n"));
+}
+
+pub(crate) fn write_line(line: Arguments<'_>) {
+    write_unescaped(escaped(line) + "\n");
+}
+
+/// Prints this program's own text with colours.
+pub(crate) fn write_unescaped(text: impl Display) {
+    write!(io::stdout(), "{text}").unwrap_or_else(record_error);
 }
 
 /// Records an error of standard output for [`check`].
@@ -35,9 +46,9 @@ pub(crate) fn record_error(error: io::Error) {
     }
 }
 
-pub(crate) fn write_error(text: Arguments<'_>) {
+pub(crate) fn write_error(line: Arguments<'_>) {
     // There is no other place to report this error.
-    drop(io::stderr().write_fmt(text));
+    drop(io::stderr().write_all((escaped(line) + "\n").as_bytes()));
 }
 
 /// Returns the error message if output was lost for another reason than a closed pipe, such as a full disk.

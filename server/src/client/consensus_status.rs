@@ -15,7 +15,7 @@ use super::{
     describe_quorum::{describe_request, is_missing, metadata_partition, tagged_text},
     table::table,
 };
-use crate::cli::ClusterArgs;
+use crate::{cli::ClusterArgs, escape::escaped};
 
 /// Prints the leader, voters, learners and observers, a membership change in progress, and recommended actions.
 ///
@@ -90,10 +90,10 @@ fn describe(
     let cells: Vec<[String; 6]> = rows.iter().map(cells).collect();
     out.push_str(&table(["NODE", "ROLE", "ENDPOINT", "LAG", "LAST CONTACT", "PROBLEM"], &cells));
     // Writing to a String does not fail.
-    let _ = writeln!(out, "membership change: {}", change.as_deref().unwrap_or("none"));
+    let _ = writeln!(out, "membership change: {}", escaped(change.as_deref().unwrap_or("none")));
     let warning = tagged_text(&quorum.unknown_tagged_fields, TAG_WARNING);
     for advice in advice(&rows, change.is_some()).into_iter().chain(warning) {
-        let _ = writeln!(out, "to do: {advice}");
+        let _ = writeln!(out, "to do: {}", escaped(advice));
     }
     Ok(out)
 }

@@ -29,6 +29,7 @@ use crate::{
         AddVoterArgs, BrokerCommand, ClusterArgs, ConsumeArgs, DoctorArgs, GroupCommand, ProduceArgs,
         RebalanceArgs, RemoveVoterArgs, TopicCommand,
     },
+    escape::escaped,
     exit::Failure,
 };
 
@@ -121,5 +122,6 @@ fn run<F: Future<Output = Result<(), String>>>(command: impl FnOnce(Runtime) -> 
     let outcome = tokio_runtime.block_on(async { command(Runtime::real()).await });
     // Does not wait for the thread that reads standard input.
     tokio_runtime.shutdown_background();
-    outcome.map_err(Failure::Failed)
+    // The message may contain text of other clients.
+    outcome.map_err(|problem| Failure::Failed(escaped(problem)))
 }

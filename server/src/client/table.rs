@@ -2,11 +2,14 @@
 
 use std::fmt::Write as _;
 
-/// Formats rows below a header. Control characters, which names from other clients may contain, are replaced.
+use crate::escape::escaped;
+
+/// Formats rows below a header. Control characters, which names from other clients may contain, are escaped before the
+/// columns are measured.
 pub(super) fn table<const COLUMNS: usize>(header: [&str; COLUMNS], rows: &[[String; COLUMNS]]) -> String {
     let header = header.map(str::to_owned);
     let rows: Vec<[String; COLUMNS]> =
-        std::iter::once(&header).chain(rows).map(|row| row.clone().map(|cell| printable(&cell))).collect();
+        std::iter::once(&header).chain(rows).map(|row| row.clone().map(escaped)).collect();
     let mut widths = [0; COLUMNS];
     for row in &rows {
         for (width, cell) in widths.iter_mut().zip(row) {
@@ -26,11 +29,6 @@ pub(super) fn table<const COLUMNS: usize>(header: [&str; COLUMNS], rows: &[[Stri
     text
 }
 
-/// Replaces control characters, which could change the terminal's state.
-pub(super) fn printable(text: &str) -> String {
-    text.chars().map(|c| if c.is_control() { char::REPLACEMENT_CHARACTER } else { c }).collect()
-}
-
 /// Formats node ids for a cell: `1,2,3`.
 pub(super) fn list<'a>(nodes: impl IntoIterator<Item = &'a i32>) -> String {
     nodes.into_iter().map(i32::to_string).collect::<Vec<_>>().join(",")
@@ -41,8 +39,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_are_aligned_and_control_characters_replaced() {
+    fn columns_are_aligned_and_control_characters_escaped() {
         let rows = [["ä\u{1b}[2J".to_owned(), "1".to_owned()], ["orders".to_owned(), String::new()]];
-        assert_eq!(table(["TOPIC", "LAG"], &rows), "TOPIC   LAG\nä\u{fffd}[2J   1\norders\n");
+        assert_eq!(table(["TOPIC", "LAG"], &rows), "TOPIC       LAG\nä\\u{1b}[2J  1\norders\n");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    io::{Write as _, stdout},
+    io::{IsTerminal as _, Write as _, stdout},
 };
 
 use bytes::Bytes;
@@ -42,6 +42,7 @@ pub(super) struct Reader {
     follow: bool,
     remaining: u64,
     details: bool,
+    is_terminal: bool,
     /// The number of fetches, which selects the next leader and partition.
     fetches: usize,
 }
@@ -56,6 +57,7 @@ impl Reader {
             follow: args.follow,
             remaining: args.max.unwrap_or(u64::MAX),
             details: args.details,
+            is_terminal: stdout().is_terminal(),
             fetches: 0,
         }
     }
@@ -220,8 +222,11 @@ impl Reader {
             } else {
                 header.base_timestamp.saturating_add(record.timestamp_delta)
             };
-            let line =
-                if self.details { line(partition, offset, timestamp, &record) } else { plain_line(&record) };
+            let line = if self.details {
+                line(partition, offset, timestamp, &record)
+            } else {
+                plain_line(&record, self.is_terminal)
+            };
             stdout().write_all(&line).map_err(record_error).map_err(|()| PrintError::Output)?;
             self.positions.insert(partition, offset.saturating_add(1));
         }

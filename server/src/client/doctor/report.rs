@@ -2,8 +2,6 @@
 
 use std::fmt::Display;
 
-use crate::client::table::printable;
-
 pub(super) type Checked<T = ()> = Result<Passed<T>, Problem>;
 
 /// The result of a check that permits the next one.
@@ -46,7 +44,7 @@ impl Problem {
 
 /// Prints the result of a check, and returns its value.
 pub(super) fn report<T>(check: &str, checked: Checked<T>) -> Result<T, String> {
-    let print = |status, text: &str| outputln!("{status:<8} {check:<11} {}", printable(text));
+    let print = |status, text: &str| outputln!("{status:<8} {check:<11} {text}");
     match checked {
         Ok(Passed { status, summary, value }) => {
             print(status, &summary);

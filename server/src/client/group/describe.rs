@@ -17,8 +17,9 @@ use super::{
 use crate::{
     client::{
         cluster_client::{AttemptError, ClusterClient, REQUEST_TIMEOUT},
-        table::{printable, table},
+        table::table,
     },
+    escape::escaped,
     plural::plural,
 };
 
@@ -130,12 +131,13 @@ fn group(found: DescribedGroup, coordinator: (i32, String)) -> Group {
 /// Formats a group with its members and partitions.
 pub(super) fn description(group: &Group, partitions: &[PartitionLag]) -> String {
     let (node, endpoint) = &group.coordinator;
-    let mut text = format!("{}  state {}", printable(&group.name), group.state);
+    let mut text = format!("{}  state {}", group.name, group.state);
     if !group.assignor.is_empty() {
-        text += &format!("  assignor {}", printable(&group.assignor));
+        text += &format!("  assignor {}", group.assignor);
     }
     text += &format!("  coordinator {node} ({endpoint})  {}", plural(group.members.len(), "member"));
-    text += &format!("  lag {}\n", partitions.iter().filter_map(PartitionLag::lag).sum::<i64>());
+    text += &format!("  lag {}", partitions.iter().filter_map(PartitionLag::lag).sum::<i64>());
+    text = escaped(text) + "\n";
     if !group.members.is_empty() {
         let rows: Vec<[String; 4]> = group.members.iter().map(member_row).collect();
         text += &indented(&table(["MEMBER", "CLIENT ID", "HOST", "PARTITIONS"], &rows));

@@ -19,7 +19,7 @@ use quorate_core::{
 
 use super::{
     cluster_client::{AttemptError, ClusterClient, REQUEST_TIMEOUT},
-    table::{printable, table},
+    table::table,
 };
 use crate::cli::{GroupCommand, GroupDeleteArgs, GroupDescribeArgs, GroupListArgs};
 
@@ -52,7 +52,7 @@ async fn list(args: &GroupListArgs, mut cluster: ClusterClient) -> Result<(), St
         let rows: Vec<[String; 3]> = groups.iter().map(row).collect();
         output!("{}", table(["GROUP", "STATE", "TYPE"], &rows));
     } else {
-        groups.keys().for_each(|name| outputln!("{}", printable(name)));
+        groups.keys().for_each(|name| outputln!("{name}"));
     }
     Ok(())
 }
@@ -125,5 +125,7 @@ async fn delete(args: &GroupDeleteArgs, mut cluster: ClusterClient) -> Result<()
             Err(problem) => problems.push(problem),
         }
     }
-    if problems.is_empty() { Ok(()) } else { Err(problems.join("\n")) }
+    let last = problems.pop();
+    problems.iter().for_each(|problem| errorln!("quorate: {problem}"));
+    last.map_or(Ok(()), Err)
 }

@@ -41,13 +41,13 @@ pub(super) fn print_moves(moves: &[Move]) {
     let row = |one: &Move| [one.topic.clone(), one.index.to_string(), list(&one.from), list(&one.to)];
     if !moves.is_empty() {
         let rows: Vec<_> = moves.iter().map(row).collect();
-        outputln!("{}", table(["TOPIC", "PARTITION", "REPLICAS", "TARGET"], &rows));
+        output!("{}\n", table(["TOPIC", "PARTITION", "REPLICAS", "TARGET"], &rows));
     }
 }
 
 pub(super) fn print_plan(moves: &[Move], loads: &str) {
     print_moves(moves);
-    outputln!("{loads}");
+    output!("{loads}\n");
     let copies = moves.iter().flat_map(Move::adding).count();
     outputln!("{} to reassign, {} to copy", plural(moves.len(), "partition"), plural(copies, "replica"));
 }
