@@ -12,6 +12,7 @@ mod disks;
 mod doctor;
 mod error_text;
 mod group;
+mod input_lines;
 mod list_offsets;
 mod partitioner;
 mod produce;

@@ -1,9 +1,6 @@
 //! `quorate produce`: writes records. As in Kafka, the producer is idempotent only with `acks=all`.
 
-use std::{
-    collections::BTreeMap,
-    io::{BufRead as _, stdin},
-};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_consensus::{ids::ProducerId, runtime::Runtime};
@@ -11,22 +8,28 @@ use quorate_core::protocol::{
     batch::sequence_plus,
     bodies::InitProducerIdRequest,
     builder::{BatchBuilder, NewRecord},
+    client::Client,
     compression::{Codec, Compression},
     errors::ErrorCode,
     produce::{ProducePartition, ProduceRequest},
     topics::TopicRef,
 };
-use tokio::sync::mpsc;
 
 use super::{
+    broker_configs::broker_configs,
     cluster_client::{AttemptError, ClusterClient, REQUEST_TIMEOUT},
     error_text::error_text,
+    input_lines::{Lines, SizeLimit},
     partitioner::partition_of,
 };
 use crate::{cli::ProduceArgs, plural::plural};
 
-/// Lines that were read but not sent yet.
-const LINES_MAX: usize = 1024;
+/// A broker closes the connection of a larger request.
+const REQUEST_LIMIT: &str = "socket.request.max.bytes";
+/// Its default, which is assumed if a broker does not describe its configs.
+const REQUEST_BYTES_DEFAULT: u64 = 100 << 20;
+/// An upper bound of the size of a request without its batch.
+const REQUEST_OVERHEAD_BYTES: u64 = 128;
 /// Keeps a batch of ordinary lines well below the default `max.message.bytes`.
 const BATCH_RECORDS_MAX: usize = 512;
 /// A batch is full from this size on: half of the default `max.message.bytes`. One that the broker finds too large is split.
@@ -56,9 +59,11 @@ pub(crate) async fn run(args: &ProduceArgs, runtime: Runtime) -> Result<(), Stri
         partition: args.partition,
         acks: if args.acks == "all" { -1 } else { 1 },
         compression: Compression::from(codec),
+        is_compressed: codec != Codec::None,
         producer: None,
         sequences: BTreeMap::new(),
         writes: 0,
+        request_limits: BTreeMap::new(),
         written: BTreeMap::new(),
     };
     let outcome = write_input(&mut producer, args, &headers?).await;
@@ -85,20 +90,25 @@ async fn write_input(producer: &mut Producer, args: &ProduceArgs, headers: &[Hea
         let now = producer.cluster.runtime.clock.wall_ms();
         producer.write(vec![record(value.clone().into_bytes(), now)]).await?;
     } else {
-        let mut lines = read_lines().map_err(|error| format!("cannot read standard input: {error}"))?;
-        while let Some(first) = lines.recv().await {
+        let limit = producer.line_limit().await;
+        let mut lines =
+            Lines::start(limit).map_err(|error| format!("cannot read standard input: {error}"))?;
+        while let Some(first) = lines.next().await {
             let now = producer.cluster.runtime.clock.wall_ms();
             let mut bytes = 0;
             let mut records = Vec::new();
             let mut next = Some(first);
-            while let Some(line) = next {
-                let line = line.map_err(|error| format!("cannot read standard input: {error}"))?;
+            while let Some(Ok(line)) = next {
                 bytes += line.len();
                 records.push(record(line, now));
                 let full = records.len() >= BATCH_RECORDS_MAX || bytes >= BATCH_BYTES_MAX;
-                next = if full { None } else { lines.try_recv().ok() };
+                next = if full { None } else { lines.try_next() };
             }
-            producer.write(records).await?;
+            // The lines before one that cannot be read are written.
+            if !records.is_empty() {
+                producer.write(records).await?;
+            }
+            next.transpose()?;
         }
     }
     Ok(())
@@ -109,36 +119,41 @@ fn parse_header(text: &str) -> Result<Header, String> {
     Ok((name.as_bytes().to_vec(), Some(value.as_bytes().to_vec())))
 }
 
-/// Reads lines on a separate thread, as reads of standard input block.
-fn read_lines() -> std::io::Result<mpsc::Receiver<std::io::Result<Vec<u8>>>> {
-    let (sender, lines) = mpsc::channel(LINES_MAX);
-    let body = move || {
-        for line in stdin().lock().split(b'\n') {
-            if sender.blocking_send(line).is_err() {
-                return;
-            }
-        }
-    };
-    std::thread::Builder::new().name("stdin".to_owned()).spawn(body)?;
-    Ok(lines)
-}
-
 struct Producer {
     cluster: ClusterClient,
     topic: String,
     partition: Option<i32>,
     acks: i16,
     compression: Compression,
+    is_compressed: bool,
     /// Producer id and epoch, so that a batch that is sent again is not appended twice.
     producer: Option<(ProducerId, i16)>,
     sequences: BTreeMap<i32, i32>,
     /// The number of writes, which selects the partition of records without a key.
     writes: usize,
+    /// [`REQUEST_LIMIT`] by broker.
+    request_limits: BTreeMap<i32, u64>,
     /// First offset, last offset and number of records by partition.
     written: BTreeMap<i32, (i64, i64, u64)>,
 }
 
 impl Producer {
+    /// The size of the longest line that a request can contain. Errors of the cluster are left to the first write.
+    async fn line_limit(&mut self) -> SizeLimit {
+        let mut bytes = REQUEST_BYTES_DEFAULT;
+        if let Some(node) = self.cluster.brokers().await.ok().and_then(|nodes| nodes.first().copied())
+            && let Ok(client) = self.cluster.broker(node).await
+        {
+            bytes = request_limit(&mut self.request_limits, &client, node).await;
+        }
+        match self.is_compressed {
+            true => {
+                SizeLimit { bytes: bytes.max(REQUEST_BYTES_DEFAULT), key: "the limit before compression" }
+            }
+            false => SizeLimit { bytes, key: REQUEST_LIMIT },
+        }
+    }
+
     /// Writes records, which all have the same key, to one partition.
     async fn write(&mut self, records: Vec<NewRecord>) -> Result<(), String> {
         let name = self.topic.clone();
@@ -164,7 +179,13 @@ impl Producer {
         while let Some(batch) = batches.pop() {
             match self.write_batch(partition, batch).await? {
                 Appended::At(_) => {}
-                Appended::TooLarge(problem) if batch.len() == 1 => return Err(problem),
+                Appended::TooLarge(problem) if batch.len() == 1 => {
+                    let values = batch.iter().filter_map(|record| record.value.as_ref());
+                    return Err(format!(
+                        "{problem}; the value has {} bytes",
+                        values.map(Vec::len).sum::<usize>()
+                    ));
+                }
                 Appended::TooLarge(_) => {
                     let (first, second) = batch.split_at(batch.len() / 2);
                     batches.extend([second, first]);
@@ -203,9 +224,10 @@ impl Producer {
         let batch = Bytes::from(batch.build().map_err(|error| error.to_string())?);
         let (name, acks) = (self.topic.clone(), self.acks);
         let mut is_in_doubt = false;
-        let appended = self
-            .cluster
-            .retry(async |cluster| append(cluster, &name, partition, acks, &batch, &mut is_in_doubt).await);
+        let limits = &mut self.request_limits;
+        let appended = self.cluster.retry(async |cluster| {
+            append(cluster, limits, (&name, partition), acks, &batch, &mut is_in_doubt).await
+        });
         let appended = match appended.await {
             Err(problem) if is_in_doubt => {
                 return Err(format!("{problem}; unacknowledged records may have been written"));
@@ -235,11 +257,21 @@ impl Producer {
     }
 }
 
+/// Returns [`REQUEST_LIMIT`] of a broker, which is requested once.
+async fn request_limit(known: &mut BTreeMap<i32, u64>, client: &Client, node: i32) -> u64 {
+    if let Some(limit) = known.get(&node) {
+        return *limit;
+    }
+    let configs = broker_configs(client, node, [REQUEST_LIMIT]).await.unwrap_or_default();
+    let limit = configs.get(REQUEST_LIMIT).and_then(|text| text.parse().ok());
+    *known.entry(node).or_insert(limit.unwrap_or(REQUEST_BYTES_DEFAULT))
+}
+
 /// Sends one batch to the partition's leader. Sets `is_in_doubt` if the leader may have appended it despite an error.
 async fn append(
     cluster: &mut ClusterClient,
-    name: &str,
-    partition: i32,
+    request_limits: &mut BTreeMap<i32, u64>,
+    (name, partition): (&str, i32),
     acks: i16,
     batch: &Bytes,
     is_in_doubt: &mut bool,
@@ -248,8 +280,14 @@ async fn append(
     let subject = format!("partition {partition} of topic '{name}'");
     let found = topic.partitions.iter().find(|found| found.index == partition);
     let found = found.ok_or_else(|| AttemptError::Fatal(format!("{subject} was deleted")))?;
-    let leader = found.reachable_leader().map_err(|error| AttemptError::new(error, &subject, None))?;
-    let leader = cluster.broker(leader).await?;
+    let node = found.reachable_leader().map_err(|error| AttemptError::new(error, &subject, None))?;
+    let leader = cluster.broker(node).await?;
+    let limit = request_limit(request_limits, &leader, node).await;
+    if batch.len() as u64 + REQUEST_OVERHEAD_BYTES > limit {
+        return Ok(Appended::TooLarge(format!(
+            "{subject}: a record exceeds {REQUEST_LIMIT}, which is {limit}"
+        )));
+    }
     let timeout_ms = i32::try_from(REQUEST_TIMEOUT.as_millis()).unwrap_or(i32::MAX);
     let records = Some(batch.clone());
     let partitions = [ProducePartition { topic: TopicRef::Id(topic.id), index: partition, records }];
