@@ -17,7 +17,7 @@ use crate::{
     proposer::{Proposer, ProposerExit},
     shared::{Fence, Shared},
     storage::{
-        Compare, Op, Rejection, StoreError, Txn, TxnResponse,
+        Compare, Lease, Op, Rejection, StoreError, Txn, TxnResponse,
         keys::Keys,
         records::{CandidateRecord, LeaderRecord},
     },
@@ -53,23 +53,39 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         first = first => first,
     };
     let previous_leader = first.and_then(|state| shared.previous_leader(&state));
-    let mut resignation = None;
+    let (mut resignation, mut abandoned) = (None, None);
     while !shared.is_stopping() {
+        let open = async {
+            revoke_abandoned(&shared, &mut abandoned).await.ok()?;
+            LeaseSession::open(&shared, previous_leader.as_ref(), resignation).await
+        };
         let opened = tokio::select! { biased;
             () = shared.stopping() => return,
-            opened = LeaseSession::open(&shared, previous_leader.as_ref(), resignation) => opened,
+            opened = open => opened,
         };
         let Some(session) = opened else {
             let pause = shared.runtime.clock.sleep(RETRY_INTERVAL * 4);
             tokio::select! { biased; () = shared.stopping() => return, () = pause => continue };
         };
         let end = session.run().await;
-        let led = session.close(end).await;
+        let led = session.close(end, &mut abandoned).await;
         if end == SessionEnd::Resigned {
             let until = shared.runtime.clock.now().plus(shared.ttl);
             resignation = led.map(|epoch| Resignation { epoch, until });
         }
     }
+}
+
+/// Revokes the lease that the last session could not revoke. A restarted etcd renews every lease, so its leader key would
+/// prevent an election for a whole TTL. Fails if etcd does not respond.
+async fn revoke_abandoned(shared: &Shared, abandoned: &mut Option<Lease>) -> Result<(), StoreError> {
+    let Some(lease) = *abandoned else { return Ok(()) };
+    match shared.store.revoke(lease).await {
+        Ok(()) => *abandoned = None,
+        Err(StoreError::Rejected(..)) => {}
+        Err(error) => return Err(error),
+    }
+    Ok(())
 }
 
 /// The reason why a session has ended.
@@ -173,8 +189,9 @@ impl<'a> LeaseSession<'a> {
         }
     }
 
-    /// Steps down, first in this process and then in etcd. Returns the epoch that this session has led.
-    async fn close(&self, end: SessionEnd) -> Option<Epoch> {
+    /// Steps down, first in this process and then in etcd. Returns the epoch that this session has led. A lease that
+    /// could not be revoked is left in `abandoned`.
+    async fn close(&self, end: SessionEnd, abandoned: &mut Option<Lease>) -> Option<Epoch> {
         let shared = self.shared;
         shared.queue.close(ProposeError::NotLeader { hint: shared.other_leader() });
         let led = shared.fence.borrow().as_ref().map(|fence| fence.epoch);
@@ -182,8 +199,8 @@ impl<'a> LeaseSession<'a> {
             self.log_step_down(epoch, end);
             shared.announcer.announce(epoch, Leader::Unknown);
         }
-        if end != SessionEnd::LeaseExpired {
-            self.revoke().await;
+        if end != SessionEnd::LeaseExpired && !self.revoke().await {
+            *abandoned = Some(self.me.lease);
         }
         shared.fence.send_replace(None);
         shared.refresh.notify_one();
@@ -213,20 +230,21 @@ impl<'a> LeaseSession<'a> {
         }
     }
 
-    /// Revokes the lease. If etcd does not respond, the lease expires by itself.
-    async fn revoke(&self) {
+    /// Revokes the lease. Returns false if etcd has not confirmed it.
+    async fn revoke(&self) -> bool {
         let attempts = async {
             for _ in 0..2 {
                 if self.shared.store.revoke(self.me.lease).await.is_ok() {
-                    return;
+                    return true;
                 }
             }
+            false
         };
         let timeout = async {
             self.shared.stopping().await;
             self.shared.runtime.clock.sleep(REVOKE_TIMEOUT).await;
         };
-        tokio::select! { biased; () = attempts => {} () = timeout => {} }
+        tokio::select! { biased; is_revoked = attempts => is_revoked, () = timeout => false }
     }
 
     /// Renews the lease every third of its TTL. Returns when the lease is lost, or was not renewed for two thirds of
