@@ -59,7 +59,7 @@ pub struct Credentials {
     pub password: String,
 }
 
-/// The TLS configuration. The files are PEM, and are read at the start of the backend.
+/// The TLS configuration. The files are PEM, and are read for every connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tls {
     /// `consensus.etcd.tls.ca.file`: the CA of etcd's certificates; the system's roots if not set.

@@ -112,11 +112,13 @@ pub(crate) enum Rejection {
     Compacted,
     /// Wrong or missing credentials, or a missing permission.
     Credentials,
+    /// This member cannot serve the request, and another one may: for example a learner, or an overloaded one.
+    Member,
     /// Any other reason.
     Other,
 }
 
-/// An etcd cluster. Every call is one attempt with a timeout; the caller decides about retries.
+/// An etcd cluster. Every call has a timeout and carries out a write at most once; the caller decides about retries.
 #[async_trait]
 pub(crate) trait Store: Send + Sync + 'static {
     /// Carries out a transaction. Linearizable, even if it only reads.

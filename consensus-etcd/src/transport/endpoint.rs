@@ -1,15 +1,30 @@
 //! One endpoint of etcd: its client and its health.
 
-use etcd_client::{Client, ConnectOptions, Error};
-use parking_lot::Mutex;
-use quorate_consensus::{Peer, StoreSpace, runtime::Moment};
+use std::{sync::Arc, time::Duration};
 
-use super::errors::no_space;
+use etcd_client::{Client, Error};
+use futures_util::{
+    FutureExt as _,
+    future::{BoxFuture, Shared},
+};
+use parking_lot::Mutex;
+use quorate_consensus::{
+    Peer, StoreSpace,
+    runtime::{Clock, Moment},
+};
+
+use super::{
+    connector::{Connector, Target, no_response},
+    errors::{Failure, LEARNER, Retry, no_space},
+    status::MemberStatus,
+};
 use crate::{
-    config::{Credentials, host_and_port},
     quota::{QuotaUsage, QuotaWarning, WarningChange},
     storage::{Rejection, StoreError},
 };
+
+/// The new connections for one request: after a closed connection, the first token may be outdated at once.
+const RECONNECTS_MAX: u32 = 2;
 
 /// The permission that a request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,30 +34,21 @@ pub(super) enum Access {
     Lease,
 }
 
-/// etcd's response to credentials while authentication is disabled.
-const AUTH_NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
-
-pub(super) struct ClientOptions {
-    /// The options without a user.
-    pub(super) anonymous: ConnectOptions,
-    pub(super) user: Option<Credentials>,
-}
+/// A client, or the attempt to connect it. The attempt has its own timeouts, and outlives the requests that wait for it.
+type SharedClient = Arc<Shared<BoxFuture<'static, Result<Client, Failure>>>>;
 
 pub(super) struct Endpoint {
-    /// `host:port`.
-    pub(super) address: String,
-    pub(super) is_encrypted: bool,
-    url: String,
-    /// Locked while a client connects and authenticates.
-    client: tokio::sync::Mutex<Option<Client>>,
+    pub(super) target: Target,
+    connector: Arc<Connector>,
+    client: Mutex<Option<SharedClient>>,
     health: Mutex<Health>,
 }
 
 #[derive(Debug, Default)]
 struct Health {
     contact: Option<Moment>,
-    /// The reason why the last request had no response.
-    unreachable: Option<String>,
+    /// The reason why this endpoint could not serve the last request or probe.
+    unusable: Option<String>,
     /// The reasons why the last read and the last write were rejected.
     rejected_read: Option<String>,
     rejected_write: Option<String>,
@@ -50,66 +56,78 @@ struct Health {
     alarm: Option<String>,
     quota: Option<QuotaUsage>,
     quota_warning: QuotaWarning,
-    /// The next request needs a new client.
-    must_reconnect: bool,
 }
 
 impl Endpoint {
-    pub(super) fn new(endpoint: &str, is_encrypted: bool) -> Self {
-        let address = host_and_port(endpoint).to_owned();
-        let is_encrypted = is_encrypted && !endpoint.starts_with("http://");
-        let url = format!("{}://{address}", if is_encrypted { "https" } else { "http" });
-        let (client, health) = (tokio::sync::Mutex::default(), Mutex::default());
-        Self { address, is_encrypted, url, client, health }
+    pub(super) fn new(endpoint: &str, connector: Arc<Connector>) -> Self {
+        Self {
+            target: connector.target(endpoint),
+            connector,
+            client: Mutex::default(),
+            health: Mutex::default(),
+        }
     }
 
-    /// The client; connects if there is none.
-    pub(super) async fn client(&self, options: &ClientOptions) -> Result<Client, Error> {
-        let mut client = self.client.lock().await;
-        if std::mem::take(&mut self.health.lock().must_reconnect) {
-            *client = None;
+    /// Sends a request, and repeats it on a new connection where that may help.
+    pub(super) async fn send<T, F>(
+        &self,
+        clock: &Clock,
+        timeout: Duration,
+        operation: &(impl Fn(Client) -> F + Sync),
+    ) -> Result<T, Failure>
+    where
+        F: Future<Output = Result<T, Error>> + Send,
+    {
+        let (deadline, mut reconnects) = (clock.now().plus(timeout), 0);
+        loop {
+            let client = self.client();
+            let was_connected = client.peek().is_some();
+            let attempt = async {
+                let result = operation(Shared::clone(&client).await?).await;
+                result.map_err(|error| Failure::of(&error, self.connector.user.is_some()))
+            };
+            let (failure, is_suspect) = match clock.timeout(deadline.since(clock.now()), attempt).await {
+                Ok(Ok(response)) => return Ok(response),
+                Ok(Err(failure)) => (failure, true),
+                // The time may have gone into connecting.
+                Err(_) => (
+                    Failure { error: no_response(timeout), retry: Retry::NextEndpointIfRepeatable },
+                    was_connected,
+                ),
+            };
+            // Behind a load balancer, a new connection may also reach another member.
+            if failure.retry != Retry::Never && is_suspect {
+                self.client.lock().take_if(|current| Arc::ptr_eq(current, &client));
+            }
+            if failure.retry != Retry::Reconnect || reconnects == RECONNECTS_MAX {
+                return Err(failure);
+            }
+            reconnects += 1;
         }
-        if let Some(client) = &*client {
-            return Ok(client.clone());
-        }
-        let with_user = options.user.as_ref().map(|user| {
-            let Credentials { username, password } = user;
-            options.anonymous.clone().with_user(username, password)
-        });
-        let anonymous = || Client::connect([&self.url], Some(options.anonymous.clone()));
-        let connected = match with_user {
-            None => anonymous().await?,
-            Some(with_user) => match Client::connect([&self.url], Some(with_user)).await {
-                Err(Error::GRpcStatus(status)) if status.message() == AUTH_NOT_ENABLED => {
-                    tracing::warn!(
-                        etcd = self.address,
-                        "authentication is not enabled in etcd: consensus.etcd.username is ignored"
-                    );
-                    anonymous().await?
-                }
-                connected => connected?,
-            },
+    }
+
+    fn client(&self) -> SharedClient {
+        let connect = || {
+            let (connector, target) = (self.connector.clone(), self.target.clone());
+            Arc::new(async move { connector.client(&target).await }.boxed().shared())
         };
-        *client = Some(connected.clone());
-        Ok(connected)
-    }
-
-    /// Makes the next request open a new connection.
-    pub(super) fn reconnect(&self) {
-        self.health.lock().must_reconnect = true;
+        self.client.lock().get_or_insert_with(connect).clone()
     }
 
     /// Records the result of a request.
-    pub(super) fn record_request(&self, access: Access, now: Moment, error: Option<&StoreError>) {
+    pub(super) fn record_request(&self, access: Access, now: Moment, failure: Option<&Failure>) {
         let mut health = self.health.lock();
-        if let Some(StoreError::Unknown(why)) = error {
-            if health.unreachable.is_none() {
-                health.unreachable = Some(format!("unreachable: {why}"));
-            }
+        let error = failure.map(|failure| &failure.error);
+        // The next requests go to another endpoint, so the probe must be able to clear this problem.
+        if let Some(Failure { error, .. }) = failure.filter(|failure| failure.retry != Retry::Never) {
+            health.unusable.get_or_insert_with(|| match error {
+                StoreError::Unknown(why) => format!("unreachable: {why}"),
+                StoreError::Rejected(_, why) => why.clone(),
+            });
             return;
         }
         health.contact = Some(now);
-        health.unreachable = None;
+        health.unusable = None;
         let rejected = match error {
             Some(StoreError::Rejected(Rejection::Credentials | Rejection::Other, why)) => Some(why.clone()),
             Some(StoreError::Rejected(Rejection::NoSpace, why)) => {
@@ -126,33 +144,35 @@ impl Endpoint {
         }
     }
 
-    /// Records the result of a status request: the member's alarms, or the reason why it is unreachable.
-    pub(super) fn record_status(&self, now: Moment, status: Result<&[String], String>) {
+    /// Records that the member has responded to the probe.
+    pub(super) fn record_contact(&self, now: Moment) {
         let mut health = self.health.lock();
-        match status {
-            Ok(alarms) => {
-                health.contact = Some(now);
-                health.unreachable = None;
-                let is_full = alarms.iter().any(|alarm| alarm.contains("NOSPACE"));
-                health.alarm = if is_full { Some(no_space()) } else { alarms.first().cloned() };
-            }
-            Err(why) => {
-                health.unreachable = Some(why);
-                health.quota = None;
-            }
-        }
+        health.contact = Some(now);
+        health.unusable = None;
     }
 
-    /// Records the database size, and logs a warning when it approaches the quota.
-    pub(super) fn record_quota(&self, quota: Option<QuotaUsage>) {
+    /// Records the reason why the probe has failed.
+    pub(super) fn record_unusable(&self, why: String) {
+        let mut health = self.health.lock();
+        health.unusable = Some(why);
+        health.quota = None;
+    }
+
+    /// Records the member's status, and logs a warning when its database approaches the quota.
+    pub(super) fn record_status(&self, status: &MemberStatus) {
         let change = {
             let mut health = self.health.lock();
-            health.quota = quota;
-            quota.and_then(|quota| health.quota_warning.update(&quota))
+            health.alarm = match status.alarms.first() {
+                _ if status.alarms.iter().any(|alarm| alarm.contains("NOSPACE")) => Some(no_space()),
+                None if status.is_learner => Some(LEARNER.to_owned()),
+                first => first.cloned(),
+            };
+            health.quota = status.quota;
+            status.quota.and_then(|quota| health.quota_warning.update(&quota))
         };
         match change {
-            Some(WarningChange::Raised(line)) => tracing::warn!(etcd = self.address, "{line}"),
-            Some(WarningChange::Lowered(line)) => tracing::info!(etcd = self.address, "{line}"),
+            Some(WarningChange::Raised(line)) => tracing::warn!(etcd = self.target.address, "{line}"),
+            Some(WarningChange::Lowered(line)) => tracing::info!(etcd = self.target.address, "{line}"),
             None => {}
         }
     }
@@ -170,19 +190,21 @@ impl Endpoint {
     /// Adds this endpoint's address to the message of an error.
     pub(super) fn with_address(&self, error: StoreError) -> StoreError {
         match error {
-            StoreError::Unknown(why) => StoreError::Unknown(format!("etcd at {}: {why}", self.address)),
+            StoreError::Unknown(why) => {
+                StoreError::Unknown(format!("etcd at {}: {why}", self.target.address))
+            }
             StoreError::Rejected(rejection, why) => {
-                StoreError::Rejected(rejection, format!("etcd at {}: {why}", self.address))
+                StoreError::Rejected(rejection, format!("etcd at {}: {why}", self.target.address))
             }
         }
     }
 
     pub(super) fn peer(&self, now: Moment) -> Peer {
         let health = self.health.lock();
-        let problems = [&health.unreachable, &health.rejected_read, &health.rejected_write, &health.alarm];
+        let problems = [&health.unusable, &health.rejected_read, &health.rejected_write, &health.alarm];
         Peer {
             node: None,
-            endpoint: self.address.clone(),
+            endpoint: self.target.address.clone(),
             contact_age: health.contact.map(|contact| now.since(contact)),
             matched: None,
             problem: problems.into_iter().flatten().next().cloned(),

@@ -1,8 +1,9 @@
-//! Conversion of the etcd client's errors, with messages for the operator.
+//! Conversion of the etcd client's errors: messages for the operator, and the retry rules of etcd's Go client.
 
 use std::error::Error as _;
 
 use etcd_client::Error;
+use tonic::{Code, Status};
 
 use crate::storage::{Rejection, StoreError};
 
@@ -17,6 +18,71 @@ const UNIMPLEMENTED: i32 = 12;
 const UNAUTHENTICATED: i32 = 16;
 
 const LEASE_EXPIRED: &str = "the lease has expired or was revoked";
+
+/// etcd's response to credentials while authentication is disabled.
+pub(super) const AUTH_NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
+/// The error of a request that was not sent, because its client's connection had ended.
+pub(super) const CONNECTION_CLOSED: &str = "the connection was closed";
+pub(super) const LEARNER: &str =
+    "this member is a learner: it serves no requests until 'etcdctl member promote'";
+
+/// A failed attempt.
+#[derive(Clone, Debug)]
+pub(super) struct Failure {
+    pub(super) error: StoreError,
+    pub(super) retry: Retry,
+}
+
+/// The way in which a failed request may be repeated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Retry {
+    /// Every member would reject it.
+    Never,
+    /// It was not carried out, and needs a new connection, which authenticates again.
+    Reconnect,
+    /// It was not carried out, and another member may serve it.
+    NextEndpoint,
+    /// It may have been carried out: another member may get it unless it is a write.
+    NextEndpointIfRepeatable,
+}
+
+impl Failure {
+    /// `has_user` is true if credentials are configured.
+    pub(super) fn of(error: &Error, has_user: bool) -> Self {
+        let message = if let Error::GRpcStatus(status) = error { status.message() } else { "" };
+        let error = classify(error);
+        let retry = match (message, &error) {
+            ("etcdserver: user name is empty", _) if has_user => Retry::Reconnect,
+            (
+                "etcdserver: invalid auth token"
+                | "etcdserver: revision of auth store is old"
+                | AUTH_NOT_ENABLED,
+                _,
+            ) => Retry::Reconnect,
+            (_, StoreError::Unknown(why)) if why == CONNECTION_CLOSED => Retry::Reconnect,
+            (_, StoreError::Unknown(_)) => Retry::NextEndpointIfRepeatable,
+            (_, StoreError::Rejected(Rejection::Member, _)) => Retry::NextEndpoint,
+            (_, StoreError::Rejected(..)) => Retry::Never,
+        };
+        Self { error, retry }
+    }
+
+    /// A failure to connect.
+    pub(super) fn not_sent(why: String) -> Self {
+        Self { error: StoreError::Unknown(why), retry: Retry::NextEndpoint }
+    }
+}
+
+/// The error for a watch that etcd has not created. `reason` is the text of a gRPC status.
+pub(super) fn of_cancelled_watch(reason: &str) -> Error {
+    let message = reason.split_once("desc = ").map_or(reason, |(_, message)| message);
+    let code = if message == "etcdserver: permission denied" {
+        Code::PermissionDenied
+    } else {
+        Code::InvalidArgument
+    };
+    Error::GRpcStatus(Status::new(code, message))
+}
 
 /// Converts an error of the client: rejected by etcd, or unknown whether the request was carried out.
 pub(crate) fn classify(error: &Error) -> StoreError {
@@ -66,7 +132,13 @@ fn of_status(code: i32, message: &str) -> Option<StoreError> {
             rejected(Rejection::Credentials, format!("etcd rejected the credentials: {reason}"))
         }
         (UNIMPLEMENTED, _) => {
-            rejected(Rejection::Other, format!("this is not etcd's client port (response: {message})"))
+            rejected(Rejection::Member, format!("this is not etcd's client port (response: {message})"))
+        }
+        // The code is Unavailable before etcd 3.6.
+        (_, "rpc not supported for learner") => rejected(Rejection::Member, LEARNER.to_owned()),
+        // The Go client leaves such a member because it sends each request to another one.
+        (RESOURCE_EXHAUSTED, "too many requests") | (FAILED_PRECONDITION, "not capable" | "not leader") => {
+            rejected(Rejection::Member, format!("etcd rejected the request: {reason}"))
         }
         (INVALID_ARGUMENT | NOT_FOUND | RESOURCE_EXHAUSTED | FAILED_PRECONDITION | OUT_OF_RANGE, _)
             if message.starts_with("etcdserver: ") =>
@@ -115,7 +187,7 @@ mod tests {
         assert_eq!(kind(3, "etcdserver: request is too large"), Some(Rejection::RequestTooLarge));
         assert_eq!(kind(5, "etcdserver: requested lease not found"), Some(Rejection::LeaseNotFound));
         assert_eq!(kind(7, "etcdserver: permission denied"), Some(Rejection::Credentials));
-        assert_eq!(kind(8, "etcdserver: too many requests"), Some(Rejection::Other));
+        assert_eq!(kind(8, "etcdserver: too many requests"), Some(Rejection::Member));
         for (code, message) in [
             (14, "etcdserver: request timed out"),
             (14, "etcdserver: leader changed"),
@@ -126,5 +198,33 @@ mod tests {
         ] {
             assert_eq!(kind(code, message), None, "{message}");
         }
+    }
+
+    #[test]
+    fn a_request_is_repeated_where_the_go_client_repeats_it() {
+        for (code, reason, retry) in [
+            (Code::InvalidArgument, "user name is empty", Retry::Reconnect),
+            (Code::Unauthenticated, "invalid auth token", Retry::Reconnect),
+            (Code::InvalidArgument, "revision of auth store is old", Retry::Reconnect),
+            (Code::FailedPrecondition, "authentication is not enabled", Retry::Reconnect),
+            (Code::FailedPrecondition, "rpc not supported for learner", Retry::NextEndpoint),
+            (Code::Unavailable, "rpc not supported for learner", Retry::NextEndpoint),
+            (Code::ResourceExhausted, "too many requests", Retry::NextEndpoint),
+            (Code::FailedPrecondition, "not capable", Retry::NextEndpoint),
+            (Code::Unavailable, "no leader", Retry::NextEndpointIfRepeatable),
+            (Code::DeadlineExceeded, "context deadline exceeded", Retry::NextEndpointIfRepeatable),
+            (Code::DataLoss, "corrupt cluster", Retry::NextEndpointIfRepeatable),
+            (Code::PermissionDenied, "permission denied", Retry::Never),
+            (Code::InvalidArgument, "request is too large", Retry::Never),
+            (Code::ResourceExhausted, "mvcc: database space exceeded", Retry::Never),
+        ] {
+            let error = Error::GRpcStatus(Status::new(code, format!("etcdserver: {reason}")));
+            assert_eq!(Failure::of(&error, true).retry, retry, "{reason}");
+        }
+        let anonymous = Error::GRpcStatus(Status::invalid_argument("etcdserver: user name is empty"));
+        assert_eq!(Failure::of(&anonymous, false).retry, Retry::Never);
+        let watch =
+            of_cancelled_watch("rpc error: code = Unauthenticated desc = etcdserver: invalid auth token");
+        assert_eq!(Failure::of(&watch, true).retry, Retry::Reconnect);
     }
 }

@@ -1,32 +1,33 @@
 //! The connection to etcd: one client for each endpoint. Requests go to one endpoint until it fails, then to the next.
 
+mod connector;
 mod endpoint;
 mod errors;
 mod probe;
 mod requests;
+mod status;
+mod tls;
 
 use std::{
     future::Future,
-    path::Path,
-    sync::atomic::{AtomicUsize, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::Duration,
 };
 
 use async_trait::async_trait;
-use etcd_client::{
-    Certificate, Client, ConnectOptions, Error, Identity, TlsOptions, WatchOptions, WatchStream,
-};
-use quorate_consensus::{
-    Peer, StoreSpace,
-    runtime::{Disk, Open, Runtime},
-};
+use etcd_client::{Client, Error, LeaseKeepAliveStream, WatchOptions, WatchStream};
+use quorate_consensus::{Peer, StoreSpace, runtime::Runtime};
 
 use crate::{
-    config::{EtcdConfig, Tls},
+    config::EtcdConfig,
     storage::{Lease, Range, RangeResponse, Rejection, Revision, Store, StoreError, Txn, TxnResponse, Watch},
 };
-use endpoint::{Access, ClientOptions, Endpoint};
-use errors::classify;
+use connector::Connector;
+use endpoint::{Access, Endpoint};
+use errors::{Failure, Retry, classify, of_cancelled_watch};
 pub(crate) use probe::probe;
 
 /// The largest response that the client decodes. A larger page is requested again with fewer entries; one entry always
@@ -36,9 +37,9 @@ const RESPONSE_BYTES_MAX: usize = 16 << 20;
 /// A connection to an etcd cluster.
 pub(crate) struct Connection {
     endpoints: Vec<Endpoint>,
-    /// The endpoint of the next request, modulo the number of endpoints.
+    /// The index of the endpoint of the next request.
     current: AtomicUsize,
-    options: ClientOptions,
+    connector: Arc<Connector>,
     /// The timeout of transactions and reads.
     request_timeout: Duration,
     /// The timeout of lease requests, which must complete well before the lease expires.
@@ -53,25 +54,13 @@ impl Connection {
     pub(crate) fn new(config: &EtcdConfig) -> Result<Self, String> {
         let ttl = config.lease_ttl;
         let (request_timeout, lease_timeout) = (ttl / 3, (ttl / 6).max(Duration::from_millis(500)));
-        let options = ConnectOptions::new()
-            .with_connect_timeout(lease_timeout)
-            // etcd closes a connection with more than one ping in 5 s.
-            .with_keep_alive(Duration::from_secs(10), Duration::from_secs(3))
-            .with_keep_alive_while_idle(false)
-            .with_require_leader(true)
-            .with_auto_token_refresh(true);
-        let is_encrypted =
-            config.tls.is_some() || config.endpoints.iter().any(|url| url.starts_with("https://"));
-        let tls = config.tls.clone().unwrap_or_default();
-        let anonymous =
-            if is_encrypted { options.with_tls(tls_options(&tls, &*config.runtime.disk)?) } else { options };
-        let options = ClientOptions { anonymous, user: config.credentials.clone() };
-        let endpoints = config.endpoints.iter().map(|url| Endpoint::new(url, is_encrypted)).collect();
+        let connector = Arc::new(Connector::new(config, lease_timeout)?);
+        let endpoints = config.endpoints.iter().map(|url| Endpoint::new(url, connector.clone())).collect();
         let runtime = config.runtime.clone();
         Ok(Self {
             endpoints,
             current: AtomicUsize::new(0),
-            options,
+            connector,
             request_timeout,
             lease_timeout,
             quota_bytes: config.quota_bytes,
@@ -79,46 +68,61 @@ impl Connection {
         })
     }
 
-    /// Sends a request to the current endpoint. After a failure the next request goes to the next endpoint.
+    /// Sends a request to the current endpoint, and to the following ones as [`Retry`] permits, until `timeout` has
+    /// passed. An endpoint that fails is not the current one afterwards.
     async fn call<T, F>(
         &self,
-        limit: Duration,
+        timeout: Duration,
         access: Access,
-        operation: impl FnOnce(Client) -> F + Send,
+        operation: impl Fn(Client) -> F + Send + Sync,
     ) -> Result<T, StoreError>
     where
         F: Future<Output = Result<T, Error>> + Send,
     {
-        let at = self.current.load(Ordering::Relaxed);
-        let Some(endpoint) = self.endpoints.get(at % self.endpoints.len().max(1)) else {
-            return Err(StoreError::Unknown("no endpoint is configured".to_owned()));
-        };
-        let attempt = async {
-            let client = endpoint.client(&self.options).await?;
-            operation(client).await
-        };
-        let result = match self.runtime.clock.timeout(limit, attempt).await {
-            Ok(result) => result.map_err(|error| classify(&error)),
-            Err(_) => Err(StoreError::Unknown(format!("no response within {} ms", limit.as_millis()))),
-        };
-        endpoint.record_request(access, self.runtime.clock.now(), result.as_ref().err());
-        if matches!(result, Err(StoreError::Unknown(_))) {
-            endpoint.reconnect();
-            let next = at.wrapping_add(1);
-            let _ = self.current.compare_exchange(at, next, Ordering::Relaxed, Ordering::Relaxed);
+        let (clock, count) = (&self.runtime.clock, self.endpoints.len());
+        let deadline = clock.now().plus(timeout);
+        let mut last_error = StoreError::Unknown("no endpoint is configured".to_owned());
+        let endpoints = self.endpoints.iter().enumerate().cycle();
+        for (at, endpoint) in endpoints.skip(self.current.load(Ordering::Relaxed)).take(count) {
+            let result = endpoint.send(clock, timeout, &operation).await;
+            endpoint.record_request(access, clock.now(), result.as_ref().err());
+            let Failure { error, retry } = match result {
+                Ok(response) => return Ok(response),
+                Err(failure) => failure,
+            };
+            last_error = endpoint.with_address(error);
+            if retry == Retry::Never {
+                break;
+            }
+            let _ = self.current.compare_exchange(at, (at + 1) % count, Ordering::Relaxed, Ordering::Relaxed);
+            let may_be_written = retry == Retry::NextEndpointIfRepeatable && access == Access::Write;
+            if may_be_written || clock.now() >= deadline {
+                break;
+            }
         }
-        result.map_err(|error| endpoint.with_address(error))
+        Err(last_error)
+    }
+
+    /// Reads a stream whose requests have ended until etcd ends it. Before 3.7, etcd counts a stream that the client
+    /// cancels as a failed request.
+    fn finish(&self, mut responses: LeaseKeepAliveStream) {
+        let (runtime, timeout) = (self.runtime.clone(), self.lease_timeout);
+        self.runtime.tasks.spawn(async move {
+            tokio::select! { biased;
+                _ = runtime.clock.timeout(timeout, responses.message()) => {}
+                () = runtime.tasks.stopping() => {}
+            }
+        });
     }
 }
 
 #[async_trait]
 impl Store for Connection {
     async fn txn(&self, txn: &Txn) -> Result<TxnResponse, StoreError> {
-        let request = requests::txn(txn);
         let access = if txn.is_write() { Access::Write } else { Access::Read };
         let operation = |client: Client| async move {
             let mut kv = client.kv_client().max_decoding_message_size(RESPONSE_BYTES_MAX);
-            kv.txn(request).await
+            kv.txn(requests::txn(txn)).await
         };
         let response = self.call(self.request_timeout, access, operation).await;
         match response {
@@ -130,8 +134,8 @@ impl Store for Connection {
     }
 
     async fn range(&self, range: &Range) -> Result<RangeResponse, StoreError> {
-        let (key, options) = requests::get(range);
         let operation = |client: Client| async move {
+            let (key, options) = requests::get(range);
             let mut kv = client.kv_client().max_decoding_message_size(RESPONSE_BYTES_MAX);
             kv.get(key, Some(options)).await
         };
@@ -154,20 +158,22 @@ impl Store for Connection {
 
     async fn keep_alive(&self, lease: Lease) -> Result<(), StoreError> {
         // A stream for each keep-alive, so that a response cannot belong to an earlier request.
-        let operation = |mut client: Client| async move { client.lease_keep_alive(lease).await.map(|_| ()) };
-        self.call(self.lease_timeout, Access::Lease, operation).await
+        let operation = |mut client: Client| async move { client.lease_keep_alive(lease).await };
+        let (requests, responses) = self.call(self.lease_timeout, Access::Lease, operation).await?;
+        drop(requests);
+        self.finish(responses);
+        Ok(())
     }
 
     async fn watch(&self, ranges: &[Range], after: Revision) -> Result<Box<dyn Watch>, StoreError> {
-        let ranges = ranges.to_vec();
         let operation = |mut client: Client| async move {
             let mut stream: Option<WatchStream> = None;
-            for Range { from, to, .. } in ranges {
+            for Range { from, to, .. } in ranges.iter().cloned() {
                 let options =
                     WatchOptions::new().with_start_revision(after.saturating_add(1)).with_progress_notify();
                 let options = Some(if let Some(to) = to { options.with_range(to) } else { options });
                 match &mut stream {
-                    None => stream = Some(client.watch(from, options).await?),
+                    None => stream = Some(created(client.watch(from, options).await?).await?),
                     Some(stream) => stream.watch(from, options).await?,
                 }
             }
@@ -187,6 +193,15 @@ impl Store for Connection {
             // In thousandths of the quota, since the members may have different quotas.
             u128::from(space.used_bytes) * 1_000 / u128::from(space.quota_bytes.max(1))
         })
+    }
+}
+
+/// Waits for the first response of a watch, in which etcd rejects a token or a missing permission.
+async fn created(mut stream: WatchStream) -> Result<WatchStream, Error> {
+    match stream.message().await? {
+        Some(response) if response.canceled() => Err(of_cancelled_watch(response.cancel_reason())),
+        Some(_) => Ok(stream),
+        None => Err(Error::WatchError("etcd closed the watch".to_owned())),
     }
 }
 
@@ -210,32 +225,4 @@ impl Watch for EtcdWatch {
             }
         }
     }
-}
-
-fn tls_options(tls: &Tls, disk: &dyn Disk) -> Result<TlsOptions, String> {
-    let mut options = TlsOptions::new();
-    options = match &tls.ca_file {
-        Some(file) => options.ca_certificate(Certificate::from_pem(read(disk, file)?)),
-        None => options.with_enabled_roots(),
-    };
-    if let (Some(cert), Some(key)) = (&tls.cert_file, &tls.key_file) {
-        options = options.identity(Identity::from_pem(read(disk, cert)?, read(disk, key)?));
-    }
-    if let Some(name) = &tls.server_name {
-        options = options.domain_name(name);
-    }
-    Ok(options)
-}
-
-/// The largest PEM file that is read.
-const PEM_BYTES_MAX: u64 = 1 << 20;
-
-fn read(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, String> {
-    let failed = |error: std::io::Error| format!("cannot read {}: {error}", path.display());
-    let file = disk.open(path, Open::Read).map_err(failed)?;
-    let len = file.len().map_err(failed)?.min(PEM_BYTES_MAX);
-    let mut contents = vec![0; usize::try_from(len).unwrap_or(0)];
-    let count = file.read_at(&mut contents, 0).map_err(failed)?;
-    contents.truncate(count);
-    Ok(contents)
 }
