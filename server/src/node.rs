@@ -1,5 +1,7 @@
 //! The life cycle of a node: binds listeners, constructs the broker, starts it and shuts it down.
 
+mod network;
+
 use std::{future::Future, io, net::TcpListener, pin::Pin, sync::Arc};
 
 use futures_util::future::BoxFuture;
@@ -73,7 +75,7 @@ pub(crate) fn run(config: &ServerConfig, log_filter: LogFilter) -> Result<(), Fa
     let tokio_runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
     let entered = tokio_runtime.enter();
-    let runtime = Runtime::real();
+    let runtime = runtime(config);
     let _locks = lock(config, &runtime)?;
     let dirs = open_dirs(config, &runtime, &selected.recorded_name)?;
     let (sender, peers) = mpsc::channel(peers::PENDING_MAX);
@@ -94,6 +96,11 @@ pub(crate) fn run(config: &ServerConfig, log_filter: LogFilter) -> Result<(), Fa
     // The lookup of a host name cannot be cancelled, and takes seconds while the DNS server is down.
     tokio_runtime.shutdown_background();
     outcome
+}
+
+/// The runtime of a node with this configuration. Must be called on a tokio runtime.
+pub(crate) fn runtime(config: &ServerConfig) -> Runtime {
+    Runtime { network: network::of(config), ..Runtime::real() }
 }
 
 /// Locks the log directories until the process ends, so that no other process uses them.

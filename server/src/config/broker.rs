@@ -61,6 +61,7 @@ impl ServerConfig {
             heartbeat: millis("broker.heartbeat.interval.ms", defaults.heartbeat).min(defaults.session / 3),
             session: millis("broker.session.timeout.ms", defaults.session),
             request: millis("request.timeout.ms", defaults.request),
+            connect: millis("socket.connection.setup.timeout.ms", defaults.connect).max(defaults.connect),
             rebalance: rebalance.unwrap_or(defaults.rebalance),
             controlled_shutdown: if is_controlled { defaults.controlled_shutdown } else { Duration::ZERO },
             ..defaults

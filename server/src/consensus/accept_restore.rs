@@ -47,7 +47,7 @@ pub(crate) fn run(args: &AcceptRestoreArgs) -> Result<(), Failure> {
     let executor =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
     let entered = executor.enter();
-    let runtime = Runtime::real();
+    let runtime = node::runtime(&config);
     let restore = backend::restore(&config, &runtime).map_err(Failure::Config)?;
     let _locks = node::lock(&config, &runtime)?;
     let dirs = node::open_any_generation(&config, &runtime, &config.consensus.name)?;

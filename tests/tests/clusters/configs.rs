@@ -35,6 +35,7 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("broker remote.log.storage.system.enable", "values", UNPROTECTED),
     ("broker replica.fetch.backoff.ms", "default", SOONER),
     ("broker replica.selector.class", "values", "a Java class cannot be a selector"),
+    ("broker socket.connection.setup.timeout.ms", "default", SOONER),
     ("broker socket.listen.backlog.size", "default", "many clients connect at once after a failure"),
     ("group streams.assignor.name", "values", "Kafka compares it with group.streams.assignors later"),
     ("topic compression.lz4.level", "values", NOT_IMPLEMENTED),

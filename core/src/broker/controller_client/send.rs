@@ -64,9 +64,12 @@ impl Broker {
                 ControllerLocation::Unknown => continue,
                 ControllerLocation::Local { epoch } => self.serve_locally(epoch, &request, deadline).await?,
                 ControllerLocation::Remote { epoch, node, endpoint } => {
+                    // Limits the lookup of the host name; connecting and Hello keep their own timeouts.
+                    let setup_end = runtime.clock.now().plus(self.config.timings.connect.saturating_mul(3));
                     let connected = tokio::select! { biased;
                         connected = self.connect(channel, runtime, epoch, node, &endpoint) => connected,
                         () = self.controller_changed(epoch, true) => continue,
+                        () = runtime.clock.sleep_until(deadline.max(setup_end)) => return Err(ForwardError::NoController),
                     };
                     match connected {
                         Ok(client) => {

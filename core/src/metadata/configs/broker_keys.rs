@@ -489,6 +489,14 @@ pub(super) const BROKER_KEYS: &[Key] = &[
         doc: "Timeout of requests to the controller, in milliseconds.",
     },
     Key {
+        name: "socket.connection.setup.timeout.ms",
+        kind: Kind::Long(i64::MIN, i64::MAX),
+        default: Some("500"),
+        scope: ConfigScope::ReadOnly,
+        doc: "Timeout of an attempt to connect to another node or etcd, without the lookup of its name, in milliseconds. \
+              Below 500 it counts as 500; consensus backends wait up to 2 s in any case.",
+    },
+    Key {
         name: "socket.listen.backlog.size",
         kind: Kind::Int(1, i32::MAX as i64),
         default: Some("1024"),

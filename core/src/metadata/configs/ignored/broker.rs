@@ -11,7 +11,7 @@ use super::{
 
 const BUFFERS: &str = "the kernel sizes socket buffers";
 const CHECKPOINTS: &str = "checkpoints are written when offsets move and at a clean shutdown";
-const CONNECTING: &str = "connection attempts to other nodes time out after 0.5 s and are repeated";
+const CONNECTING: &str = "socket.connection.setup.timeout.ms applies to every attempt";
 const CONNECTION_RATE: &str = "the rate of new connections is not limited yet";
 const CONTROLLER_TIMEOUT: &str = "request.timeout.ms limits requests to the controller";
 const CORDONS: &str = "log directories cannot be cordoned yet";
@@ -111,7 +111,6 @@ pub(super) const KEYS: &[Key] = &[
     key("replica.socket.receive.buffer.bytes", ANY_INT, Some("65536"), ReadOnly, BUFFERS),
     key("server.max.startup.time.ms", Long(0, i64::MAX), UNLIMITED, ReadOnly, STARTUP),
     key("socket.connection.setup.timeout.max.ms", ANY_LONG, Some("30000"), ReadOnly, CONNECTING),
-    key("socket.connection.setup.timeout.ms", ANY_LONG, Some("10000"), ReadOnly, CONNECTING),
     key("socket.receive.buffer.bytes", ANY_INT, Some("102400"), ReadOnly, BUFFERS),
     key("socket.send.buffer.bytes", ANY_INT, Some("102400"), ReadOnly, BUFFERS),
     key("unclean.leader.election.interval.ms", Long(1, i64::MAX), Some("300000"), ReadOnly, ELECTIONS),
