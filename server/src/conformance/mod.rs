@@ -101,16 +101,20 @@ fn finish(args: &ConformanceArgs, report: &SuiteReport, work_dir: WorkDir) -> Re
 }
 
 fn list() {
-    for case in CASES {
+    let present = CASES.iter().map(|case| (case, case.name, case.rule.to_owned()));
+    let former = CASES
+        .iter()
+        .filter_map(|case| Some((case, case.former_name()?, format!("Former name of {}.", case.name))));
+    for (case, name, description) in present.chain(former) {
         let sizes: Vec<String> = case.nodes.iter().map(ToString::to_string).collect();
         let full = if case.short.is_empty() { " (--full)" } else { "" };
-        outputln!("{:<12} {:<62} {}{full}", case.group, case.name, sizes.join(","));
-        outputln!("{:<12} {}", "", case.rule);
+        outputln!("{:<12} {:<62} {}{full}", case.group, name, sizes.join(","));
+        outputln!("{:<12} {}", "", description);
     }
 }
 
 fn selection(args: &ConformanceArgs) -> Result<Selection, Failure> {
-    let known = |name: &&String| CASES.iter().any(|case| case.name == **name || case.group == **name);
+    let known = |name: &&String| CASES.iter().any(|case| case.has_name(name) || case.group == **name);
     if let Some(name) = args.cases.iter().find(|name| !known(name)) {
         return Err(Failure::Usage(format!("--case {name}: unknown case or group; see --list")));
     }

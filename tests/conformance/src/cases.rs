@@ -238,7 +238,7 @@ pub fn check(name: &str, backend: &dyn Backend) {
 /// # Panics
 /// If there is no such case, or no runtime can be built.
 pub fn run(name: &str, backend: &dyn Backend) -> CaseResult {
-    let case = CASES.iter().find(|case| case.name == name).expect("a case of the list");
+    let case = CASES.iter().find(|case| case.has_name(name)).expect("a case of the list");
     let mut skipped = None;
     let sizes = if backend.thorough() { case.nodes } else { case.short };
     for &nodes in sizes {

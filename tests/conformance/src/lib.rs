@@ -17,6 +17,7 @@ mod cluster;
 mod compaction;
 mod durability;
 mod external;
+mod former_names;
 mod leadership;
 mod lifecycle;
 mod log;

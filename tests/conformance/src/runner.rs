@@ -51,11 +51,11 @@ impl Selection {
     #[must_use]
     pub fn runs(&self) -> Vec<CaseRun> {
         let named = |case: &&Case| {
-            self.named.is_empty() || self.named.iter().any(|name| case.name == name || case.group == name)
+            self.named.is_empty() || self.named.iter().any(|name| case.has_name(name) || case.group == name)
         };
         let sized = |nodes: &usize| self.nodes.is_empty() || self.nodes.contains(nodes);
         let listed = |case: &'static Case| {
-            let all = self.full || self.named.iter().any(|name| case.name == name);
+            let all = self.full || self.named.iter().any(|name| case.has_name(name));
             let sizes = if all { case.nodes } else { case.short };
             sizes.iter().copied().filter(sized).map(move |nodes| CaseRun { case, nodes })
         };

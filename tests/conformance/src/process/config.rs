@@ -8,7 +8,7 @@ use serde_json::json;
 use thiserror::Error;
 use uuid::Uuid;
 
-use crate::Capability;
+use crate::{Capability, former_names};
 
 /// Is replaced by the name of the test cluster in the values of options.
 const CLUSTER_PLACEHOLDER: &str = "{cluster}";
@@ -26,6 +26,7 @@ pub struct ProcessConfig {
     /// is given proxies instead.
     pub external: Option<String>,
     /// The capabilities that the backend lacks, each with a reason.
+    #[serde(deserialize_with = "former_names::by_capability")]
     pub lacks: BTreeMap<String, String>,
     /// True if `options` make the backend keep no entries behind a snapshot.
     pub short_tail: bool,
@@ -33,6 +34,7 @@ pub struct ProcessConfig {
     /// than it takes to detect the failure of a leader and to elect the next.
     pub quiet_ms: u64,
     /// The time within which a cluster with a quorum elects a leader and responds to calls, in milliseconds.
+    #[serde(alias = "patience_ms")]
     pub timeout_ms: u64,
     /// The suffix of the log files' names, for the cases that damage them; any file if empty.
     pub log_files: String,
@@ -112,7 +114,9 @@ impl ProcessConfig {
         if bad {
             options.extend(self.bad_options.clone());
         }
-        options.values_mut().for_each(|value| *value = value.replace(CLUSTER_PLACEHOLDER, cluster));
+        for placeholder in [CLUSTER_PLACEHOLDER, former_names::CLUSTER_PLACEHOLDER] {
+            options.values_mut().for_each(|value| *value = value.replace(placeholder, cluster));
+        }
         options
     }
 
@@ -170,6 +174,12 @@ mod tests {
         let options = config.options_for("x", &["p:3".to_owned(), "p:4".to_owned()], false);
         assert_eq!((options["prefix"].as_str(), options["at"].as_str()), ("/c/x", "p:3,p:4"));
         assert_eq!(config.options_for("x", &[], true)["prefix"], "");
+    }
+
+    #[test]
+    fn the_former_placeholder_names_the_test_cluster_too() {
+        let config = config(r#"{"options": {"prefix": "/c/{lab}"}}"#);
+        assert_eq!(config.options_for("x", &[], false)["prefix"], "/c/x");
     }
 
     #[test]
