@@ -7,6 +7,8 @@
 // The facade: what a process needs to run a node.
 #[warn(missing_docs)]
 pub mod broker;
+#[deprecated(since = "0.2.0", note = "use the crate `quorate_consensus`")]
+pub mod consensus;
 pub mod controller;
 pub mod coordinator;
 #[warn(missing_docs)]

@@ -12,6 +12,7 @@ mod capability;
 mod config;
 #[doc(hidden)]
 pub mod export;
+mod former_names;
 mod host;
 pub mod raw;
 mod reply;

@@ -42,6 +42,7 @@
 
 pub mod activation;
 mod catch_panic;
+mod former_names;
 pub mod ids;
 mod leader;
 mod log_chain;

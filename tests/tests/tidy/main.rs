@@ -14,7 +14,7 @@ use std::{
 use imports::Uses;
 
 /// The modules of `core` from the bottom up with their permitted imports. Each module may also import `ids`.
-const MODULES: [(&str, &[&str]); 12] = [
+const MODULES: [(&str, &[&str]); 13] = [
     ("protocol", &["runtime", "quorate_consensus"]),
     ("log", &["runtime", "protocol"]),
     ("metadata", &["quorate_consensus"]),
@@ -54,6 +54,7 @@ const MODULES: [(&str, &[&str]); 12] = [
         ],
     ),
     // Re-exported from the consensus port, which has no other dependency in the workspace.
+    ("consensus", &["quorate_consensus"]),
     ("ids", &["quorate_consensus"]),
     ("runtime", &["quorate_consensus"]),
 ];
