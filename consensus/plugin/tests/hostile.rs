@@ -95,6 +95,13 @@ fn another_major_version_is_rejected_before_the_rest_of_the_table_is_read() {
 }
 
 #[test]
+fn a_library_of_version_0_is_rejected_with_its_version_and_the_remedy() {
+    let error = load_error(&["-Dquorate_consensus_plugin=quorate_consensus_v0"]).to_string();
+    assert!(error.contains("has version 0.0 of the plugin interface, this broker has version 1."), "{error}");
+    assert!(error.contains("build the library with this broker's quorate_consensus.h"), "{error}");
+}
+
+#[test]
 fn a_table_without_its_abi_or_an_entry_point_is_rejected() {
     let error = load_error(&["-DABI={0}"]).to_string();
     assert!(error.contains("set qc_plugin.abi to QC_ABI"), "{error}");

@@ -60,7 +60,8 @@ pub enum LoadError {
     /// The library has another major version of the interface.
     #[error(
         "{path} has version {major}.{minor} of the plugin interface, this broker has version {}.{}: set \
-         qc_plugin.abi to QC_ABI and build the library with this broker's quorate_consensus.h",
+         qc_plugin.abi to QC_ABI and build the library with this broker's quorate_consensus.h, or in Rust with its \
+         crate quorate-consensus-plugin",
         raw::ABI_MAJOR,
         raw::ABI_MINOR
     )]
@@ -81,6 +82,9 @@ pub enum LoadError {
         problem: String,
     },
 }
+
+/// The symbol that a library of version 0 of the interface exports instead of [`raw::SYMBOL`]. There was no version 0.1.
+const VERSION_0_SYMBOL: &[u8] = b"quorate_consensus_v0\0";
 
 /// True after this process has begun to load a library.
 static LOADED: AtomicBool = AtomicBool::new(false);
@@ -137,9 +141,14 @@ impl Library {
             .map_err(|error| LoadError::NotALibrary { path: given.clone(), reason: loader_error(&error) })?;
         // SAFETY: the header declares the symbol of this name with this type.
         let entry = unsafe { object.get::<raw::EntryPoint>(raw::SYMBOL) }.map(|symbol| *symbol);
+        // SAFETY: the symbol is not used.
+        let is_version_0 = unsafe { object.get::<raw::EntryPoint>(VERSION_0_SYMBOL) }.is_ok();
         // Is never closed, even if the table is rejected: its initialisers may have started threads.
         std::mem::forget(object);
-        let entry = entry.map_err(|_| LoadError::NoSymbol(given.clone()))?;
+        let entry = entry.map_err(|_| match is_version_0 {
+            true => LoadError::OtherVersion { path: given.clone(), major: 0, minor: 0 },
+            false => LoadError::NoSymbol(given.clone()),
+        })?;
         // SAFETY: as above.
         let table = unsafe { entry() };
         // SAFETY: the header demands that the returned table stays valid until the process exits.
