@@ -263,15 +263,20 @@ impl Node {
     /// # Panics
     /// If the binary is missing.
     pub fn start(&mut self) {
+        self.start_binary(&binary());
+    }
+
+    /// As [`Node::start`], with the binary of another release.
+    pub fn start_binary(&mut self, binary: &Path) {
         let log = fs::OpenOptions::new().create(true).append(true).open(&self.log).expect("the node's log");
         self.log_start = fs::metadata(&self.log).map_or(0, |log| usize::try_from(log.len()).unwrap_or(0));
         let mut command = match &self.namespace {
             Some(namespace) => {
                 let mut command = Command::new("ip");
-                command.args(["netns", "exec", namespace]).arg(binary());
+                command.args(["netns", "exec", namespace]).arg(binary);
                 command
             }
-            None => Command::new(binary()),
+            None => Command::new(binary),
         };
         let child = command
             .arg("server")

@@ -7,6 +7,7 @@ pub mod cluster;
 pub mod command;
 pub mod etcd;
 pub mod generated;
+pub mod history;
 pub mod kafka;
 pub mod namespace;
 pub mod scenarios;
