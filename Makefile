@@ -41,7 +41,7 @@ format:
 	$(CARGO) fmt --all --check
 
 lint:
-	$(CARGO) clippy --release --locked --workspace --all-targets --test ecosystem -- -D warnings
+	$(CARGO) clippy --release --locked --workspace --all-targets --test ecosystem --test rolling_upgrade -- -D warnings
 
 .PHONY: lint-others
 lint-others: ## lints Python, Go, shell and JavaScript
@@ -95,6 +95,12 @@ tools: deps ## Kafka's command line tools, and MirrorMaker 2 between Apache Kafk
 	$(ECOSYSTEM) follow_their_transcripts
 	tests/install.sh mirror-maker
 	$(ECOSYSTEM) mirror_maker
+
+.PHONY: upgrade
+LAST_RELEASE = 17e99db
+upgrade: deps ## a rolling upgrade under load from the last release, built from git unless LAST_RELEASE_BINARY names it
+	binary=$(or $(abspath $(LAST_RELEASE_BINARY)),$$(tests/releases/build.sh $(LAST_RELEASE))) && \
+		LAST_RELEASE_BINARY=$$binary $(TEST) --test cli --test rolling_upgrade -- rolling_upgrade --nocapture --test-threads 1
 
 compare: deps build ## compares every version of every API with Apache Kafka from its jars (APIS="Fetch" selects APIs)
 	$(CARGO) run --release --locked -p quorate-tests --bin compare -- $(APIS)
