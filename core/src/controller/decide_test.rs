@@ -310,6 +310,7 @@ fn preferred_leaders_are_elected_on_rebalance() {
             isr: vec![member(1), member(2), member(3)],
             recovering: false,
             withdraws: false,
+            log: None,
         }],
     }));
     assert!(controller.decide(0).commands.is_empty(), "without rebalance, leadership stays");

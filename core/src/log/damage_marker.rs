@@ -1,13 +1,44 @@
-//! A marker file in the directory of a partition whose log is damaged. After a power cut, recovery would otherwise treat
-//! an invalid batch above the recovery point as a torn tail and truncate committed records.
+//! Marker files in the directory of a partition, which keep the knowledge of damage across restarts.
 
-use super::files::Files;
-use crate::runtime::replace_file;
+use std::io;
 
-/// An empty file.
+use super::{Log, Unusable, files::Files};
+use crate::{ids::Offset, runtime::replace_file};
+
+/// An empty file: the log is damaged. After a power cut, recovery would otherwise treat an invalid batch above the recovery point
+/// as a torn tail and truncate committed records.
 const DAMAGE_MARKER: &str = "damaged";
 
+/// An empty file: recovery has truncated batches that may have been acknowledged, and the replica has not withdrawn yet.
+const INCOMPLETE_MARKER: &str = "may-be-incomplete";
+
+impl Log {
+    /// Removes the marker of [`RecoveryReport::may_lack_records`](super::RecoveryReport). If it stays or returns, the replica
+    /// withdraws once more.
+    pub fn unmark_incomplete(&self) {
+        let path = self.files.dir.join(INCOMPLETE_MARKER);
+        if let Err(error) = self.files.disk.remove_file(&path)
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            tracing::warn!("{}: cannot remove this file: {error}", path.display());
+        }
+    }
+
+    /// Takes the log out of service, see [`Unusable::Diverged`].
+    pub fn mark_diverged(&mut self, offset: Offset) {
+        self.unusable.get_or_insert(Unusable::Diverged(offset));
+    }
+}
+
 impl Files {
+    pub(super) fn mark_incomplete(&self) -> io::Result<()> {
+        replace_file(&*self.disk, &self.dir.join(INCOMPLETE_MARKER), b"")
+    }
+
+    pub(super) fn is_marked_incomplete(&self) -> io::Result<bool> {
+        self.disk.exists(&self.dir.join(INCOMPLETE_MARKER))
+    }
+
     /// Creates the marker. A failure is only logged: it matters only after the next power cut.
     pub(super) fn mark_damaged(&self) {
         if let Err(error) = replace_file(&*self.disk, &self.dir.join(DAMAGE_MARKER), b"") {

@@ -87,6 +87,9 @@ pub enum Unusable {
     /// Files were denied or removed while the log was open. They are left as they are until the next start.
     #[error("the files of the log are not accessible: {0}")]
     Inaccessible(String),
+    /// The log has committed records in whose place the leader has committed others.
+    #[error("the committed records from offset {0} on differ from those of the leader")]
+    Diverged(Offset),
     /// The disk failed during a change of several files, so that files and memory may differ until the log is opened
     /// again.
     #[error("the disk failed before: {0}")]
@@ -158,7 +161,7 @@ impl Unusable {
     /// True if the records must be fetched from another replica. After a disk failure the process ends instead.
     #[must_use]
     pub fn is_damage(&self) -> bool {
-        matches!(self, Self::Damaged(_) | Self::Unopened(_) | Self::Inaccessible(_))
+        matches!(self, Self::Damaged(_) | Self::Unopened(_) | Self::Inaccessible(_) | Self::Diverged(_))
     }
 }
 

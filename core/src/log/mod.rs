@@ -23,6 +23,7 @@ mod config;
 mod damage_marker;
 #[cfg(test)]
 mod damage_test;
+mod damaged_tail;
 mod deleted_files;
 mod epoch_recovery;
 mod file_cache;

@@ -134,6 +134,7 @@ impl Model {
             high_watermark: None,
             first_dirty: None,
             replayed_end: None,
+            is_complete: false,
             leader_epoch: None,
             page_cache: PageCache::Kept,
         }

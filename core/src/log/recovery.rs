@@ -4,16 +4,20 @@
 //!  | sealed, trusted | sealed, trusted | ....... R --- checked ---> | torn |
 //!                                              ^ recovery point       ^ truncated here
 //! ```
-//! Below R an invalid batch is damage, since it was synced. Above R the log is the longest valid prefix. Three cases
-//! above R are damage as well: a valid batch after the invalid one although the page cache survived, since a crashed
-//! process tears only its last write; a valid checksum with a leader epoch beyond the metadata; and a log that was
-//! marked as damaged before.
+//! Below R an invalid batch is damage, since it was synced. Above R the log is the longest valid prefix. Four cases
+//! above R are damage as well: a batch below the checkpointed high watermark of a complete replica; a valid batch after the
+//! invalid one although the page cache survived, since a crashed process tears only its last write; a valid checksum with a
+//! leader epoch beyond the metadata; and a log that was marked as damaged before.
+//!
+//! Any other invalid batch is truncated. Unless the log just ends inside of it, it may have been acknowledged after the last
+//! checkpoint: see [`RecoveryReport::may_lack_records`].
 
 use std::{io, path::Path};
 
 use super::{
     cleaner::complete_replacement,
     config::LogConfig,
+    damaged_tail::{ends_inside_batch, written_end},
     file_names::{DELETED, FileKind, parse_file_name},
     files::Files,
     index_recovery::resume_at,
@@ -46,9 +50,11 @@ impl Log {
         options: RecoveryOptions,
     ) -> Result<(Self, RecoveryReport), OpenError> {
         let log = Self::blank(dir, config, context, options);
-        let is_page_cache_kept = options.page_cache == PageCache::Kept;
-        let expected_end = options.high_watermark.filter(|_| is_page_cache_kept).unwrap_or_default();
-        let mut loader = LogLoader { log, options, expected_end, report: RecoveryReport::default() };
+        let high_watermark = options.high_watermark.unwrap_or_default();
+        let has_committed = options.page_cache == PageCache::Kept || options.is_complete;
+        let expected_end = if has_committed { high_watermark } else { Offset::default() };
+        let report = RecoveryReport { high_watermark, ..RecoveryReport::default() };
+        let mut loader = LogLoader { log, options, expected_end, report };
         match loader.run() {
             Ok(()) => Ok((loader.log, loader.report)),
             Err(LoadError::Error(error)) => Err(error),
@@ -139,7 +145,7 @@ pub(super) struct LogLoader {
     pub(super) log: Log,
     options: RecoveryOptions,
     /// The log had all records below, synced or not. A log that ends earlier has lost some, since the page cache
-    /// survived, or the WAL has their entries.
+    /// survived, the replica is complete, or the WAL has their entries.
     expected_end: Offset,
     pub(super) report: RecoveryReport,
 }
@@ -164,7 +170,9 @@ impl LogLoader {
             self.log.first_dirty = self.log.first_dirty.min(lowered);
             recovery_point = recovery_point.min(lowered);
             self.expected_end = self.expected_end.min(lowered);
+            self.report.high_watermark = self.report.high_watermark.min(lowered);
         }
+        self.report.may_lack_records = self.log.files.is_marked_incomplete()?;
         self.expected_end = self.expected_end.max(self.options.replayed_end.unwrap_or_default());
         let trusted = recovery_point.max(first);
         self.log.start = self.options.log_start.unwrap_or(first).max(first);
@@ -275,7 +283,7 @@ impl LogLoader {
                     "the segment starts at offset {base}, but the previous one ends at {}",
                     self.log.end
                 );
-                if self.may_be_torn(true) {
+                if self.log.end >= self.expected_end && self.may_be_torn(true) {
                     self.cut(found, at, 0, reason, false)?;
                     return Ok(true);
                 }
@@ -433,6 +441,14 @@ impl LogLoader {
         let files = &self.log.files;
         let behind: u64 = found.iter().skip(at + 1).map(|(_, size)| u64::from(*size)).sum();
         let bytes = u64::from(size - position) + behind;
+        if batches_after || !ends_inside_batch(&*files.open(*base, FileKind::Log)?, position, *size)? {
+            // The leader epochs of the batches before it have no checksum.
+            self.report.high_watermark = Offset::default();
+            if self.options.is_complete {
+                files.mark_incomplete()?;
+                self.report.may_lack_records = true;
+            }
+        }
         for (base, _) in found.iter().skip(at + 1).rev() {
             remove_segment(files, *base)?;
         }
@@ -484,6 +500,10 @@ impl LogLoader {
         let damage = Damage { file, position, offset: self.log.end, reason };
         tracing::error!("the log is damaged, and this replica is out of service: {damage}");
         self.log.files.mark_damaged();
+        let known = self.expected_end.max(self.log.checkpointed_max).max(self.log.end.plus(1));
+        let written = written_end(&self.log.files, base, position, self.log.end).ok();
+        (self.report.written_end, self.report.high_watermark) =
+            (written.map(|end| end.max(known)), Offset::default());
         // Only in memory: a damaged log is not synced, so the checkpoint still fits a segment that is restored.
         self.log.epochs.truncate_to(self.log.end);
         self.log.unusable = Some(Unusable::Damaged(damage.clone()));

@@ -27,6 +27,8 @@ pub struct RecoveryOptions {
     /// The high watermark; `None` if the checkpoint has none. The log had all records below it, though perhaps only in
     /// the page cache.
     pub high_watermark: Option<Offset>,
+    /// The metadata counts on this log to have all committed records. It has then lost none of them with the page cache.
+    pub is_complete: bool,
     /// The first dirty offset; `None` if the checkpoint has none. The next cleaning then reads the whole log.
     pub first_dirty: Option<Offset>,
     /// The end of the replayed WAL entries: the log was synced up to it.
@@ -47,6 +49,7 @@ impl RecoveryOptions {
             recovery_point: None,
             log_start: None,
             high_watermark: None,
+            is_complete: false,
             first_dirty: None,
             replayed_end: None,
             leader_epoch: None,
@@ -81,6 +84,12 @@ pub struct RecoveryReport {
     pub torn_tail: Option<TornTail>,
     /// An invalid batch that is not a torn tail. The log is [`super::Unusable::Damaged`].
     pub damage: Option<Damage>,
+    /// With `damage`: the log had records up to this offset. `None` if that is unknown.
+    pub written_end: Option<Offset>,
+    /// The torn tail of a complete log may also have been damage of acknowledged batches. Only other replicas can show that.
+    pub may_lack_records: bool,
+    /// The records below are known to be committed.
+    pub high_watermark: Offset,
     /// True if an index was rebuilt from the batches.
     pub indexes_rebuilt: bool,
     /// True if the leader epochs were rebuilt from the batches.

@@ -94,6 +94,16 @@ impl<'a> BatchScanner<'a> {
         Err(ScanError::Corrupt { position, reason: BatchError::Checksum { stored: header.crc, computed } })
     }
 
+    /// Returns whether the bytes from `position` to the end are a valid batch, whatever its length field states.
+    pub(super) fn is_rest_a_batch(&mut self, position: u32) -> io::Result<bool> {
+        let size_bytes = self.end.saturating_sub(position) as usize;
+        let Ok(header) = BatchHeader::parse(self.bytes(u64::from(position), size_bytes.min(HEADER_BYTES))?)
+        else {
+            return Ok(false);
+        };
+        Ok(self.checksum(position, &BatchHeader { size_bytes, ..header })? == header.crc)
+    }
+
     /// Reads in pieces of the buffer size: the length comes from the disk and may be invalid.
     fn checksum(&mut self, position: u32, header: &BatchHeader) -> io::Result<u32> {
         let mut digest = crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi);

@@ -33,6 +33,7 @@ fn isr_change(metadata: &TestMetadata, topic: &str, isr: &[i32]) -> AlterPartiti
             isr: isr.iter().map(member).collect(),
             recovering: false,
             withdraws: false,
+            log: None,
         }],
     }
 }
@@ -276,9 +277,11 @@ fn a_damaged_replica_withdraws_if_another_has_all_records() {
     // If no other replica has all records, another one is elected uncleanly. If none is available, the partition has no
     // leader: with the damaged one, the others would truncate their logs.
     let before = metadata.partition("a").leader_epoch;
-    let after = withdraw(&mut metadata, 2).unwrap();
+    assert!(withdraw(&mut metadata, 2).unwrap().awaits_log_summary(NodeId(1)));
+    metadata.accept(Command::NoOp(NoOp {}));
+    let after = metadata.partition("a");
     assert_eq!((after.leader, after.isr.as_slice(), after.recovering), (NodeId(1), &[NodeId(1)][..], true));
-    assert_eq!(after.leader_epoch.0, before.0 + 1);
+    assert_eq!(after.leader_epoch.0, before.0 + 2);
     assert_eq!(metadata.image.unclean_elections, 1);
     metadata.fence(2);
     let after = withdraw(&mut metadata, 1).unwrap();
@@ -438,6 +441,7 @@ fn commands_with_an_old_broker_epoch_are_rejected() {
 #[test]
 fn commands_are_rejected_before_the_controller_is_up_and_the_cluster_is_bootstrapped() {
     let mut metadata = TestMetadata {
+        reports_logs: true,
         image: Image::new(LogId::of(CLUSTER, 1)).into(),
         log: vec![],
         epoch: Epoch(3),

@@ -70,6 +70,14 @@ fn partition_violation(
         (!last_leader.is_some_and(|node| lost_logs.contains(&node)), "the last known leader has its log"),
         (lost_logs.iter().all(|node| replicas.contains(node)), "lost logs are those of replicas"),
         (
+            partition.consistent.iter().all(|node| replicas.contains(node) && !lost_logs.contains(node)),
+            "consistent replicas have their logs",
+        ),
+        (
+            partition.log_summaries.is_none() || *leader == NodeId::NONE,
+            "log summaries are those of a partition without a leader",
+        ),
+        (
             !lost_logs.iter().any(|node| isr.contains(node) || elr.contains(node)),
             "a replica that has lost its log is in neither ISR nor ELR",
         ),

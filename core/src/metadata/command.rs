@@ -6,6 +6,7 @@ use prost::{Message, Oneof};
 use thiserror::Error;
 use uuid::Uuid;
 
+use super::longest_log::LogSummary;
 pub use super::reassignment::{ReassignPartitions, TargetAssignment};
 
 /// Format version that this build writes, and the highest that it reads.
@@ -475,6 +476,9 @@ pub struct IsrChange {
     /// `recovering` are ignored.
     #[prost(bool, tag = "7")]
     pub withdraws: bool,
+    /// With `withdraws`, the state of the sender's log. Without it, the change only reports this log.
+    #[prost(message, optional, tag = "8")]
+    pub log: Option<LogSummary>,
 }
 
 /// A member of the new ISR.

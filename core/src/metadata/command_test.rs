@@ -27,6 +27,7 @@ fn golden() -> Vec<(Command, &'static str)> {
         isr: vec![IsrMember { node: 1, broker_epoch: 7 }, IsrMember { node: 2, broker_epoch: -1 }],
         recovering: true,
         withdraws: false,
+        log: None,
     };
     let up = ControllerUp {
         epoch: 5,

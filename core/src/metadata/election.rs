@@ -6,12 +6,12 @@
 //! A replica that leaves an ISR which is below the minimum stays complete, because the high watermark does not move
 //! below the minimum: it is *eligible*, and may lead again when no member of the ISR is left.
 //!
-//! If ISR and ELR are empty, the last known leader leads again, as in Kafka: no other replica has more of the acknowledged
-//! records. This election counts as unclean. It ends the outage after a power cut of all replicas of a `replicated` topic.
+//! If ISR and ELR are empty, the [longest log](super::longest_log) leads. The election waits for the last known leader, which
+//! has lost at most its page cache, and for all replicas if that one may have lost synced records. It counts as unclean.
 
 use super::{
     image::{Image, Nodes, Partition, Topic},
-    settings,
+    longest_log, settings,
     version::{self, MetadataVersion},
 };
 use crate::ids::{LeaderEpoch, NodeId, PartitionEpoch};
@@ -28,7 +28,7 @@ pub(super) struct Rules<'a> {
 
 /// Elections of replicas that may lack acknowledged records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum UncleanElections {
+pub(super) enum UncleanElections {
     /// `unclean.leader.election.enable=false`.
     Disabled,
     /// `unclean.leader.election.enable=true`. A replica that has lost its log does not lead while another one may return
@@ -57,8 +57,10 @@ impl<'a> Rules<'a> {
 /// Records that a replica has lost. It is neither in the ISR nor eligible until it has caught up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Loss {
-    /// The latest records: the page cache was lost or an fsync has failed. An unclean election prefers the replica.
+    /// The latest records: the page cache was lost. An unclean election prefers the replica.
     Tail(NodeId),
+    /// Possibly synced records, so that any other replica may have more. The rest of the log is known.
+    Damage(NodeId),
     /// The records since a backup. The log counts as lost, and ranks above the other lost ones.
     Outdated(NodeId),
     /// Any records: the log is damaged or its directory was lost.
@@ -67,7 +69,7 @@ pub(super) enum Loss {
 
 impl Loss {
     fn node(self) -> NodeId {
-        let (Self::Tail(node) | Self::Outdated(node) | Self::Log(node)) = self;
+        let (Self::Tail(node) | Self::Damage(node) | Self::Outdated(node) | Self::Log(node)) = self;
         node
     }
 }
@@ -102,9 +104,17 @@ pub(super) fn change(
     if rules.version >= MetadataVersion::LastKnownLeader {
         record_losses(before, &mut after, loss);
     }
+    let elects_longest_log = rules.version >= MetadataVersion::LongestLog;
+    after.log_summaries = (elects_longest_log && after.isr.is_empty() && after.replicas.len() > 1)
+        .then(|| after.log_summaries.take().unwrap_or_default());
     let unclean = elect(&mut after, loss.map(Loss::node), rules);
     clear_elr_at_min_isr(&mut after, rules);
     forget_losses(&mut after);
+    if elects_longest_log && after != *before {
+        let was_consistent = |node| before.consistent.contains(&node) || before.is_complete(node);
+        let stays = |node| !unclean && was_consistent(node) && !after.has_lost_log(node);
+        after.consistent = in_replica_order(before, |node| after.isr.contains(&node) || stays(node));
+    }
     number(before, &mut after)?;
     Ok(Change { after, unclean })
 }
@@ -121,7 +131,7 @@ pub(super) fn assign(
 ) -> Result<Change, Exhausted> {
     let stays = |node: &NodeId| replicas.contains(node);
     let new = replicas.iter().filter(|node| !before.has_replica(**node));
-    let assigned = Partition {
+    let mut assigned = Partition {
         leader: Some(before.leader).filter(stays).unwrap_or(NodeId::NONE),
         replicas: Nodes::from_slice(replicas),
         added_replicas: replicas
@@ -131,8 +141,10 @@ pub(super) fn assign(
             .map_err(|_| Exhausted)?,
         last_leader: before.last_leader.filter(stays),
         lost_logs: before.lost_logs.iter().chain(new).copied().filter(stays).collect(),
+        consistent: before.consistent.iter().copied().filter(stays).collect(),
         ..before.clone()
     };
+    assigned.log_summaries.iter_mut().for_each(|summaries| summaries.retain(|one| stays(&NodeId(one.node))));
     let Change { mut after, unclean } = change(&assigned, &before.isr, None, rules)?;
     (after.leader_epoch, after.partition_epoch) = (before.leader_epoch, before.partition_epoch);
     if before.replicas.iter().all(stays) && replication_factor == before.replication_factor() {
@@ -207,18 +219,20 @@ fn update_elr(before: &Partition, after: &mut Partition, loss: Option<Loss>, rul
 /// Records the last known leader of a partition that is about to lose its leader, and the replicas without their log.
 fn record_losses(before: &Partition, after: &mut Partition, loss: Option<Loss>) {
     let last_leader = if before.has_leader() { Some(before.leader) } else { before.last_leader };
+    let last_leader = last_leader.filter(|node| loss != Some(Loss::Damage(*node)));
     after.last_leader = last_leader.filter(|node| !exceeds_tail(loss, *node));
     after.lost_logs.retain(|node| !exceeds_tail(loss, *node));
     match loss {
         Some(Loss::Outdated(node)) => after.lost_logs.insert(0, node),
         Some(Loss::Log(node)) => after.lost_logs.push(node),
-        Some(Loss::Tail(_)) | None => {}
+        Some(Loss::Tail(_) | Loss::Damage(_)) | None => {}
     }
 }
 
-/// Clears the last known leader when there is a leader, and a lost log when its replica is in the ISR again.
+/// Clears the last known leader and the log summaries when there is a leader, and a lost log when its replica is in the ISR again.
 fn forget_losses(after: &mut Partition) {
-    let Partition { leader, isr, last_leader, lost_logs, .. } = after;
+    let Partition { leader, isr, last_leader, lost_logs, log_summaries, .. } = after;
+    log_summaries.take_if(|_| *leader != NodeId::NONE);
     *last_leader = last_leader.filter(|_| *leader == NodeId::NONE);
     lost_logs.retain(|node| !isr.contains(node));
 }
@@ -249,7 +263,12 @@ fn elect(after: &mut Partition, lost: Option<NodeId>, rules: &Rules<'_>) -> bool
         after.isr = Nodes::from_slice(&[leader]);
         return false;
     }
-    match unclean_leader(after, lost, rules) {
+    let eligible = unclean_leader(after, lost, rules);
+    let leader = match after.log_summaries {
+        Some(_) => longest_log::elect(after, eligible, rules.unclean, rules.active),
+        None => eligible,
+    };
+    match leader {
         Some(leader) => {
             after.leader = leader;
             after.isr = Nodes::from_slice(&[leader]);
@@ -265,7 +284,7 @@ fn elect(after: &mut Partition, lost: Option<NodeId>, rules: &Rules<'_>) -> bool
     }
 }
 
-/// Returns a replica that leads although it may lack acknowledged records: the last known leader, else the one that has
+/// Returns a replica that may lead although it may lack acknowledged records: the last known leader, else the one that has
 /// most likely the most of them.
 fn unclean_leader(partition: &Partition, lost: Option<NodeId>, rules: &Rules<'_>) -> Option<NodeId> {
     if !partition.isr.is_empty() {

@@ -154,6 +154,7 @@ fn a_replica_that_has_caught_up_has_its_log_again() {
             isr: vec![member(1), member(2)],
             recovering: false,
             withdraws: false,
+            log: None,
         }],
     }));
     assert!(!metadata.partition("orders").has_lost_log(NodeId(1)));

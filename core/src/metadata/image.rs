@@ -8,7 +8,7 @@ use quorate_consensus::{Chain, LogId, activation};
 use smallvec::SmallVec;
 use uuid::Uuid;
 
-use super::reassignment::Reassignment;
+use super::{longest_log::LogSummary, reassignment::Reassignment};
 use crate::ids::{
     BrokerEpoch, DirectoryId, Epoch, LeaderEpoch, LogIndex, NodeId, PartitionEpoch, PartitionId, TopicId,
 };
@@ -170,11 +170,16 @@ pub struct Partition {
     /// prefers.
     pub last_known_elr: Nodes,
     /// Last known leader of a partition without a leader (KIP-966). It leads again if ISR and ELR are empty. `None` if it
-    /// has lost its log.
+    /// has lost its log, or may have lost synced records.
     pub last_leader: Option<NodeId>,
     /// Replicas whose log was lost or damaged, or that a reassignment has added, and that have not been in the ISR since.
     /// The first has had the most time to fetch records again.
     pub lost_logs: Nodes,
+    /// Replicas that have been in the ISR since the last unclean election, and have kept their logs. Every later leader must
+    /// have the records below their high watermarks. It is complete from the first change of the partition on.
+    pub consistent: Nodes,
+    /// Set while the replicas of a partition without a leader report their logs, see [`super::longest_log`].
+    pub log_summaries: Option<Vec<LogSummary>>,
 }
 
 impl ProcessRoles {
@@ -233,8 +238,7 @@ impl Partition {
     /// in the ELR, and it can fetch all records from the leader, which is another node.
     #[must_use]
     pub fn can_refetch(&self, node: NodeId) -> bool {
-        let is_complete = self.isr.contains(&node) || self.elr.contains(&node);
-        !is_complete && self.has_leader() && self.leader != node
+        !self.is_complete(node) && self.has_leader() && self.leader != node
     }
 
     /// Returns whether only the replica of `node` may have all acknowledged records. The candidates are ISR and ELR; if both
@@ -248,6 +252,31 @@ impl Partition {
         };
         let mut holders = holders.into_iter().flatten().filter(|holder| !self.has_lost_log(**holder));
         holders.next() == Some(&node) && holders.next().is_none()
+    }
+
+    /// Returns whether the replica of `node` is in the ISR or the ELR.
+    #[must_use]
+    pub fn is_complete(&self, node: NodeId) -> bool {
+        self.isr.contains(&node) || self.elr.contains(&node)
+    }
+
+    /// Returns whether another replica was elected uncleanly since that of `node`, which has its log, was in the ISR.
+    #[must_use]
+    pub fn was_passed_over(&self, node: NodeId) -> bool {
+        !self.consistent.is_empty() && !self.consistent.contains(&node) && !self.has_lost_log(node)
+    }
+
+    /// Returns whether the replica of `node` has to send the summary of its log.
+    #[must_use]
+    pub fn awaits_log_summary(&self, node: NodeId) -> bool {
+        self.log_summaries.as_ref().is_some_and(|summaries| summaries.iter().all(|one| one.node != node.0))
+    }
+
+    /// Returns the state without the summary of a log that may have changed.
+    pub(super) fn without_log_summary(&self, node: NodeId) -> Self {
+        let mut partition = self.clone();
+        partition.log_summaries.iter_mut().for_each(|summaries| summaries.retain(|one| one.node != node.0));
+        partition
     }
 
     /// Returns whether the replica of `node` has lost its log, and was not in the ISR since.

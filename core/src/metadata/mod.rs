@@ -12,6 +12,7 @@ pub mod diff;
 mod election;
 pub mod image;
 pub mod internal_topics;
+pub mod longest_log;
 pub mod offline;
 mod partitions;
 pub mod reassignment;
@@ -27,6 +28,8 @@ mod apply_test;
 mod command_test;
 #[cfg(test)]
 mod election_test;
+#[cfg(test)]
+mod longest_log_test;
 #[cfg(test)]
 mod random_test;
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::{fmt, sync::Arc};
 use super::{
     election::{self, Rules},
     image::{Image, Nodes, Partition, Topic},
+    longest_log::LogSummary,
 };
 use crate::ids::NodeId;
 
@@ -16,9 +17,11 @@ const LISTED_MAX: usize = 10;
 pub struct OfflinePartition {
     pub topic: Arc<str>,
     pub index: usize,
-    /// Brokers that are offline. The first of them that returns leads the partition. If there are none, no replica is known to
-    /// have all acknowledged records, and an operator has to permit an unclean election.
+    /// Brokers that the election waits for. If there are none, no replica is known to have all acknowledged records, and an
+    /// operator has to permit an unclean election.
     pub awaited: Nodes,
+    /// The election needs all of `awaited`, to compare their logs. Otherwise the first that returns suffices.
+    pub awaits_all: bool,
 }
 
 impl fmt::Display for OfflinePartition {
@@ -28,7 +31,7 @@ impl fmt::Display for OfflinePartition {
             return f.write_str(" (needs unclean.leader.election.enable=true: records may be lost)");
         }
         let awaited: Vec<String> = self.awaited.iter().map(ToString::to_string).collect();
-        write!(f, " (waits for broker {})", awaited.join(" or "))
+        write!(f, " (waits for broker {})", awaited.join(if self.awaits_all { " and " } else { " or " }))
     }
 }
 
@@ -37,7 +40,8 @@ pub fn offline_partitions(image: &Image) -> impl Iterator<Item = OfflinePartitio
     image.topics.values().flat_map(move |topic| {
         let partitions = topic.partitions.iter().enumerate();
         partitions.filter(|(_, partition)| !partition.has_leader()).map(move |(index, partition)| {
-            OfflinePartition { topic: topic.name.clone(), index, awaited: awaited(image, topic, partition) }
+            let (awaited, awaits_all) = awaited(image, topic, partition);
+            OfflinePartition { topic: topic.name.clone(), index, awaited, awaits_all }
         })
     })
 }
@@ -58,12 +62,28 @@ pub fn summary(image: &Image) -> Option<String> {
     }
 }
 
-/// Returns the inactive brokers that would be elected if they became active.
-fn awaited(image: &Image, topic: &Topic, partition: &Partition) -> Nodes {
-    let would_lead = |node: NodeId| {
-        let active = |other| other == node || image.is_active(other);
-        let change = election::change(partition, &partition.isr, None, &Rules::of(image, topic, &active));
-        change.is_ok_and(|change| change.after.leader == node)
+/// Returns the brokers that the election waits for, and whether it needs all of them.
+fn awaited(image: &Image, topic: &Topic, partition: &Partition) -> (Nodes, bool) {
+    let replicas = || partition.replicas.iter().copied();
+    // Assumes that the logs which are not reported yet are intact and complete.
+    let elects_with = |returned: &[NodeId]| {
+        let active = |node| returned.contains(&node) || image.is_active(node);
+        let unreported = replicas().filter(|node| active(*node) && partition.awaits_log_summary(*node));
+        let assumed =
+            unreported.map(|node| LogSummary { node: node.0, start: i64::MAX, ..LogSummary::default() });
+        let mut reported = partition.clone();
+        if let Some(summaries) = &mut reported.log_summaries {
+            summaries.extend(assumed);
+        }
+        let change = election::change(&reported, &partition.isr, None, &Rules::of(image, topic, &active));
+        change.is_ok_and(|change| change.after.has_leader())
     };
-    partition.replicas.iter().copied().filter(|node| !image.is_active(*node) && would_lead(*node)).collect()
+    if elects_with(&[]) {
+        let unreported = |node: &NodeId| image.is_active(*node) && partition.awaits_log_summary(*node);
+        return (replicas().filter(unreported).collect(), true);
+    }
+    let inactive = || replicas().filter(|node| !image.is_active(*node));
+    let sufficient: Nodes = inactive().filter(|node| elects_with(&[*node])).collect();
+    let with_log: Nodes = inactive().filter(|node| !partition.has_lost_log(*node)).collect();
+    if sufficient.is_empty() && elects_with(&with_log) { (with_log, true) } else { (sufficient, false) }
 }

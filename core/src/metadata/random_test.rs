@@ -190,6 +190,7 @@ fn withdraw(metadata: &mut TestMetadata, expected: &mut ExpectedRecords, topic: 
             isr: Vec::new(),
             recovering: false,
             withdraws: true,
+            log: None,
         }],
     };
     if let Ok(CommandOutput::Altered(results)) = metadata.run(Command::AlterPartitions(command))
@@ -273,6 +274,7 @@ fn alter(metadata: &mut TestMetadata, expected: &mut ExpectedRecords, topic: Top
             isr: isr.iter().map(member).collect(),
             recovering: false,
             withdraws: false,
+            log: None,
         }],
     };
     if let Ok(CommandOutput::Altered(results)) = metadata.run(Command::AlterPartitions(command))

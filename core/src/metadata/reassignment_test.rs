@@ -183,7 +183,7 @@ fn a_deleted_topic_has_no_reassignment() {
 
 #[test]
 fn the_numbers_of_a_partition_fit_into_three_words() {
-    assert_eq!(size_of::<Partition>(), 5 * size_of::<super::image::Nodes>() + 24);
+    assert_eq!(size_of::<Partition>(), 7 * size_of::<super::image::Nodes>() + 24);
 }
 
 #[test]

@@ -8,11 +8,12 @@ use uuid::Uuid;
 use super::{
     ApplyResult, Command, CommandOutput, Image, Rejection, apply,
     command::{
-        Assignment, BootstrapCluster, ConfigEntry, ControllerUp, CreateTopic, DurabilityLevel, FeatureLevel,
-        FeatureRange, FenceBroker, ListenerEndpoint, ReassignPartitions, RegisterBroker, TargetAssignment,
-        UnfenceBroker,
+        AlterPartitions, Assignment, BootstrapCluster, ConfigEntry, ControllerUp, CreateTopic,
+        DurabilityLevel, FeatureLevel, FeatureRange, FenceBroker, IsrChange, ListenerEndpoint,
+        ReassignPartitions, RegisterBroker, TargetAssignment, UnfenceBroker,
     },
     image::{Partition, Topic},
+    longest_log::LogSummary,
     version::{self, MetadataVersion},
 };
 use crate::ids::{BrokerEpoch, Epoch, LogIndex, NodeId, TopicId};
@@ -27,6 +28,8 @@ pub(crate) struct TestMetadata {
     pub(crate) epoch: Epoch,
     /// The highest metadata version that registering brokers support.
     pub(crate) supported: MetadataVersion,
+    /// After each accepted command, the live replicas of partitions without a leader report equal logs.
+    pub(crate) reports_logs: bool,
 }
 
 impl TestMetadata {
@@ -40,7 +43,7 @@ impl TestMetadata {
 
     fn bootstrapped_by(command: BootstrapCluster, supported: MetadataVersion) -> Self {
         let image = Arc::new(Image::new(LogId::of(CLUSTER, 1)));
-        let mut metadata = Self { image, log: Vec::new(), epoch: Epoch(1), supported };
+        let mut metadata = Self { image, log: Vec::new(), epoch: Epoch(1), supported, reports_logs: true };
         metadata.entry(Vec::new());
         metadata.controller_up(1).unwrap();
         metadata.accept(Command::BootstrapCluster(command));
@@ -84,7 +87,45 @@ impl TestMetadata {
     /// Appends a command that must be applied.
     pub(crate) fn accept(&mut self, command: Command) -> CommandOutput {
         let name = command.name();
-        self.run(command).unwrap_or_else(|rejection| panic!("{name}: {rejection}"))
+        let output = self.run(command).unwrap_or_else(|rejection| panic!("{name}: {rejection}"));
+        while let Some((node, partition)) = self.awaited_log().filter(|_| self.reports_logs) {
+            self.send_log(node.0, partition, LogSummary::default(), false);
+        }
+        output
+    }
+
+    fn awaited_log(&self) -> Option<(NodeId, (TopicId, i32))> {
+        let is_awaited =
+            |partition: &Partition, node| self.image.is_active(node) && partition.awaits_log_summary(node);
+        self.image.topics.values().find_map(|topic| {
+            (0..).zip(&topic.partitions).find_map(|(index, partition)| {
+                let node = partition.replicas.iter().find(|node| is_awaited(partition, **node))?;
+                Some((*node, (topic.id, index)))
+            })
+        })
+    }
+
+    /// Sends the summary of a replica's log, with or without its withdrawal.
+    pub(crate) fn send_log(
+        &mut self,
+        node: i32,
+        (topic, index): (TopicId, i32),
+        log: LogSummary,
+        withdraws: bool,
+    ) {
+        let partition = self.image.topics[&topic].partition(index).unwrap();
+        let change = IsrChange {
+            topic: Some(topic.0.into()),
+            partition: index,
+            leader_epoch: partition.leader_epoch.0,
+            partition_epoch: partition.partition_epoch.0,
+            withdraws,
+            log: Some(log),
+            ..IsrChange::default()
+        };
+        let broker_epoch = self.image.broker_epoch(NodeId(node)).0;
+        self.run(Command::AlterPartitions(AlterPartitions { node, broker_epoch, changes: vec![change] }))
+            .unwrap();
     }
 
     /// Begins the next epoch with `node` as the controller.

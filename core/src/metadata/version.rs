@@ -52,11 +52,13 @@ pub enum MetadataVersion {
     ClientMetrics = 9,
     /// Topics record when they have become `synced`: a lost page cache may have held their earlier records.
     DurabilityChanges = 10,
+    /// An unclean election chooses the longest log, and followers keep committed records unless an election was unclean.
+    LongestLog = 11,
 }
 
 impl MetadataVersion {
     /// The highest level that this build supports. A new cluster starts with it.
-    pub const LATEST: Self = Self::DurabilityChanges;
+    pub const LATEST: Self = Self::LongestLog;
 
     #[must_use]
     pub fn level(self) -> u32 {
@@ -79,7 +81,8 @@ pub fn of(image: &Image) -> MetadataVersion {
         7 => MetadataVersion::Reassignments,
         8 => MetadataVersion::DormantReplicas,
         9 => MetadataVersion::ClientMetrics,
-        _ => MetadataVersion::DurabilityChanges,
+        10 => MetadataVersion::DurabilityChanges,
+        _ => MetadataVersion::LongestLog,
     }
 }
 

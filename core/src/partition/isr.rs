@@ -6,7 +6,10 @@
 
 use crate::{
     ids::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch},
-    metadata::image::{Nodes, Partition},
+    metadata::{
+        image::{Nodes, Partition},
+        longest_log::LogSummary,
+    },
     protocol::errors::ErrorCode,
 };
 
@@ -39,6 +42,8 @@ pub struct AlterPartition {
     pub isr: Vec<(NodeId, BrokerEpoch)>,
     /// The sender is not the leader, but a replica with a damaged log, which the controller removes from ISR and ELR.
     pub withdraws: bool,
+    /// The log of a replica that withdraws, or whose partition has no leader.
+    pub log: Option<LogSummary>,
 }
 
 /// Result of an [`AlterPartition`] request.
@@ -170,7 +175,13 @@ impl InSync {
         let change = self.change.as_mut().filter(|change| !change.sent)?;
         change.sent = true;
         let isr = change.isr.iter().map(|node| (*node, broker_epoch(*node))).collect();
-        Some(AlterPartition { leader_epoch, partition_epoch: self.partition_epoch, isr, withdraws: false })
+        Some(AlterPartition {
+            leader_epoch,
+            partition_epoch: self.partition_epoch,
+            isr,
+            withdraws: false,
+            log: None,
+        })
     }
 
     /// Handles the result of `request`. The result is ignored if newer metadata has replaced the change.

@@ -26,6 +26,9 @@ const TAG_DISK_FULL: u32 = 10_002;
 /// Quorate's tag in a partition, without a value: see [`FetchPartition::is_throttled`].
 const TAG_THROTTLED: u32 = 10_003;
 
+/// Quorate's tag in a follower's partition: see [`FetchPartition::committed_end`].
+const TAG_COMMITTED_END: u32 = 10_004;
+
 /// Quorate's tag in a follower's request: the number of responses in flight.
 const TAG_IN_FLIGHT: u32 = 10_000;
 
@@ -114,6 +117,8 @@ pub struct FetchPartition {
     /// The follower has exceeded its replication quota, or its disk is full: it gets records only if the high watermark
     /// waits for it.
     pub is_throttled: bool,
+    /// The end of the records that the follower does not truncate.
+    pub committed_end: Option<EpochEndOffset>,
 }
 
 impl FetchPartition {
@@ -134,6 +139,7 @@ impl FetchPartition {
             cleaned_end: None,
             is_disk_full: false,
             is_throttled: false,
+            committed_end: None,
         }
     }
 }
@@ -266,6 +272,7 @@ fn read_partition(
                     Some(value.i64()?).filter(|hw| *hw != NO_HIGH_WATERMARK).map(Offset);
             }
             TAG_CLEANED_END => partition.cleaned_end = read_epoch_end(&mut value)?,
+            TAG_COMMITTED_END => partition.committed_end = read_epoch_end(&mut value)?,
             TAG_DISK_FULL => partition.is_disk_full = true,
             TAG_THROTTLED => partition.is_throttled = true,
             TAG_SYNCED_END => partition.synced_end = Some(Offset(value.i64()?)),
@@ -302,6 +309,7 @@ fn write_partition(buffer: &mut BytesMut, partition: &FetchPartition, version: i
         partition.cleaned_end.is_some(),
         partition.is_disk_full,
         partition.is_throttled,
+        partition.committed_end.is_some(),
     ];
     buffer.unsigned_varint(present.iter().map(|present| u32::from(*present)).sum());
     if let Some(directory) = directory {
@@ -321,6 +329,9 @@ fn write_partition(buffer: &mut BytesMut, partition: &FetchPartition, version: i
     }
     if partition.is_throttled {
         buffer.tag(TAG_THROTTLED, &[]);
+    }
+    if let Some(committed_end) = partition.committed_end {
+        write_epoch_end(buffer, TAG_COMMITTED_END, committed_end);
     }
 }
 #[cfg(test)]

@@ -39,6 +39,7 @@ fn request(version: i16) -> FetchRequest {
         partition.synced_end = Some(Offset(40));
         partition.is_disk_full = true;
         partition.is_throttled = true;
+        partition.committed_end = Some(EpochEndOffset { epoch: LeaderEpoch(2), end: Offset(5) });
         partition.cleaned_end = Some(EpochEndOffset { epoch: LeaderEpoch(5), end: Offset(90) });
     }
     if version >= 17 {

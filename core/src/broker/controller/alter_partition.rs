@@ -1,5 +1,6 @@
 //! AlterPartition (KIP-497): partition leaders change their ISRs.
 
+use prost::Message as _;
 use uuid::Uuid;
 
 use super::request::{
@@ -12,6 +13,7 @@ use crate::{
         Command, CommandOutput,
         command::{AlterPartitions, IsrChange, IsrMember},
         image::Partition,
+        longest_log::LogSummary,
     },
     protocol::{
         bodies::{
@@ -24,6 +26,8 @@ use crate::{
 
 /// Tagged field of a partition in the request: 1 if the sender's log of it is damaged, so that the sender leaves the ISR.
 pub(crate) const TAG_WITHDRAWS: i32 = 10_003;
+/// Tagged field of a partition in the request: the sender's [`LogSummary`], as in the metadata log.
+pub(crate) const TAG_LOG_SUMMARY: i32 = 10_004;
 
 pub(super) async fn serve(
     context: &RequestContext<'_>,
@@ -74,6 +78,10 @@ fn isr_change(topic: Uuid, partition: &alter_partition_request::PartitionData) -
         isr: without_epochs.chain(with_epochs).collect(),
         recovering: partition.leader_recovery_state == 1,
         withdraws: partition.unknown_tagged_fields.get(&TAG_WITHDRAWS).is_some_and(|set| **set == [1]),
+        log: partition
+            .unknown_tagged_fields
+            .get(&TAG_LOG_SUMMARY)
+            .and_then(|log| LogSummary::decode(&**log).ok()),
     }
 }
 

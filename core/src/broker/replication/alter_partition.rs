@@ -4,9 +4,13 @@
 use std::{collections::BTreeMap, ops::RangeInclusive, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use prost::Message as _;
 
 use crate::{
-    broker::{Broker, controller::alter_partition::TAG_WITHDRAWS},
+    broker::{
+        Broker,
+        controller::alter_partition::{TAG_LOG_SUMMARY, TAG_WITHDRAWS},
+    },
     ids::{BrokerEpoch, LeaderEpoch, LogIndex, NodeId, PartitionEpoch, PartitionId, TopicId},
     partition::{
         isr::{AlterPartition, AlterPartitionResult, FollowUp},
@@ -148,7 +152,21 @@ async fn catch_up(broker: &Broker, index: Option<LogIndex>, deadline: Moment) ->
 fn log_result(node: NodeId, replica: &Replica, change: &AlterPartition, result: &AlterPartitionResult) {
     let name = format!("{}-{}", replica.topic, replica.partition.index);
     let list = |nodes: &[NodeId]| nodes.iter().map(NodeId::to_string).collect::<Vec<_>>().join(",");
+    let is_readable = change.log.as_ref().is_some_and(|log| !log.is_damaged);
     match result {
+        _ if change.log.is_some() && !change.withdraws => {}
+        AlterPartitionResult::Accepted { .. } if is_readable => {
+            tracing::warn!(
+                "{name}: this replica may lack acknowledged records and has left ISR and ELR: another complete replica \
+                 leads, or the longest log"
+            );
+        }
+        AlterPartitionResult::Accepted { isr, .. } if change.withdraws && isr.is_empty() => {
+            tracing::error!(
+                "{name}: this damaged replica has left ISR and ELR, and the partition has no leader until a replica with all \
+                 records is available; the active controller logs what it waits for"
+            );
+        }
         AlterPartitionResult::Accepted { isr, .. } if change.withdraws && isr.contains(&node) => {
             tracing::warn!("{name}: this damaged replica is the only one: it is truncated and leads again");
         }
@@ -189,6 +207,7 @@ fn request(
             BrokerState::default().with_broker_id(BrokerId(node.0)).with_broker_epoch(epoch.0)
         };
         let withdraws = change.withdraws.then_some((TAG_WITHDRAWS, Bytes::from_static(&[1]))).into_iter();
+        let log = change.log.as_ref().map(|log| (TAG_LOG_SUMMARY, log.encode_to_vec().into()));
         let data = PartitionData::default()
             .with_partition_index(partition.index)
             .with_leader_epoch(change.leader_epoch.0)
@@ -196,7 +215,7 @@ fn request(
             // A leader sends its first change after its recovery from an unclean election (KIP-704).
             .with_leader_recovery_state(0)
             .with_new_isr_with_epochs(change.isr.iter().map(member).collect())
-            .with_unknown_tagged_fields(withdraws.collect());
+            .with_unknown_tagged_fields(withdraws.chain(log).collect());
         topics.entry(partition.topic).or_default().push(data);
     }
     let topic = |(id, partitions): (TopicId, Vec<PartitionData>)| {

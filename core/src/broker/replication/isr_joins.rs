@@ -18,12 +18,13 @@ const JOINING_MAX: usize = 2000;
 /// A replica stops counting for [`JOINING_MAX`] after this time, because it may have a large log to copy.
 pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns whether the replica of `node` has to run although it is unwritten: a follower fetches to join the ISR, and
-/// an uncleanly elected leader completes its recovery.
+/// Returns whether the replica of `node` has to run although it is unwritten: a follower fetches to join the ISR,
+/// an uncleanly elected leader completes its recovery, and a replica without a leader reports its log.
 pub(super) fn has_to_join(partition: &Partition, node: NodeId) -> bool {
     match partition.leader == node {
         true => partition.recovering,
-        false => partition.has_leader() && !partition.isr.contains(&node),
+        false if partition.has_leader() => !partition.isr.contains(&node),
+        false => partition.awaits_log_summary(node),
     }
 }
 

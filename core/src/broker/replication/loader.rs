@@ -204,24 +204,26 @@ impl Loader {
             }
         }
         let checkpoint = directory.checkpoints.get(topic, partition.index);
+        // The image has the registration of this process, so it is newer than every batch unless metadata was lost, and it has
+        // the losses of earlier processes.
+        let image = self.broker.image_arc();
+        let known = image.partition(partition);
         let options = RecoveryOptions {
             recovery_point: checkpoint.recovery_point,
             log_start: checkpoint.log_start,
             high_watermark: checkpoint.high_watermark,
             first_dirty: checkpoint.first_dirty,
             replayed_end,
-            // The image has the registration of this process, so it is newer than every batch, unless
-            // metadata was lost.
-            leader_epoch: self.broker.image_arc().partition(partition).map(|known| known.leader_epoch),
+            is_complete: known
+                .is_some_and(|known| known.is_complete(self.broker.node()) && !known.recovering),
+            leader_epoch: known.map(|known| known.leader_epoch),
             page_cache: self.dirs.previous.page_cache,
             rewrite: self.dirs.previous.rewrite,
         };
         let context = self.dirs.log_context(&directory);
-        let (log, _) = Log::open(&path(&directory, load), settings.log, &context, options)?;
+        let (log, report) = Log::open(&path(&directory, load), settings.log, &context, options)?;
         let replica = new_replica(&self.broker, load, log, &directory)?;
-        if let Some(high_watermark) = checkpoint.high_watermark {
-            replica.restore_high_watermark(high_watermark);
-        }
+        replica.restore(&report);
         directory.replayed.lock().remove(&partition);
         Ok(Loaded::Replica(replica))
     }

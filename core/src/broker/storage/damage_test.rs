@@ -40,7 +40,7 @@ impl SimulatedCluster {
     }
 
     /// The topic `orders` with one partition.
-    async fn with_replicas(replicas: i16, min_isr: &str) -> Self {
+    pub(super) async fn with_replicas(replicas: i16, min_isr: &str) -> Self {
         let cluster = Self::of_three().await;
         let minimum = CreatableTopicConfig::default()
             .with_name(text("min.insync.replicas".to_owned()))

@@ -23,6 +23,8 @@ mod wal;
 #[cfg(test)]
 mod damage_test;
 #[cfg(test)]
+mod lost_records_test;
+#[cfg(test)]
 mod missing_data_test;
 #[cfg(test)]
 mod wal_test;

@@ -141,7 +141,14 @@ impl Slot {
                 Fetcher::Consumer if self.route == Route::AnyReplica => Reader::ConsumerOfAnyReplica,
                 Fetcher::Consumer => Reader::Consumer,
                 Fetcher::Replica { node, broker_epoch } => {
-                    let FetchPartition { log_start, synced_end, cleaned_end, is_disk_full, .. } = *wanted;
+                    let FetchPartition {
+                        log_start,
+                        synced_end,
+                        cleaned_end,
+                        committed_end,
+                        is_disk_full,
+                        ..
+                    } = *wanted;
                     let last_request = last_request.clone();
                     Reader::Replica {
                         node,
@@ -149,6 +156,7 @@ impl Slot {
                         log_start,
                         synced_end,
                         cleaned_end,
+                        committed_end,
                         is_disk_full,
                         last_request,
                     }

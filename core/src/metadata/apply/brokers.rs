@@ -70,6 +70,9 @@ pub(super) fn register(draft: &mut Image, command: RegisterBroker) -> Result<Com
             true if version::of(image) == MetadataVersion::Initial => Some(Loss::Tail(node)),
             true => Some(Loss::Log(node)),
             false if is_outdated && !is_among(&up_to_date) => Some(Loss::Outdated(node)),
+            false if command.sync_failed && version::of(image) >= MetadataVersion::LongestLog => {
+                Some(Loss::Damage(node))
+            }
             false => {
                 (command.sync_failed || has_lost_unsynced(image, topic, &command)).then_some(Loss::Tail(node))
             }
@@ -158,13 +161,16 @@ pub(super) fn current(draft: &Image, node: NodeId, epoch: i64) -> Result<BrokerR
 fn leaves(partition: &Partition, node: NodeId, loss: Option<Loss>) -> Option<Wanted> {
     let is_recorded = match loss {
         Some(Loss::Outdated(_) | Loss::Log(_)) => partition.has_replica(node),
+        Some(Loss::Damage(_)) => partition.elr.contains(&node) || partition.last_leader == Some(node),
         Some(Loss::Tail(_)) => partition.elr.contains(&node),
         None => false,
     };
-    let is_changed = partition.leader == node || partition.isr.contains(&node) || is_recorded;
+    let is_awaited = partition.log_summaries.is_some() && partition.has_replica(node);
+    let is_changed = partition.leader == node || partition.isr.contains(&node) || is_recorded || is_awaited;
     is_changed.then(|| Wanted {
         isr: partition.isr.iter().copied().filter(|member| *member != node).collect(),
         loss,
+        leaving: Some(node),
     })
 }
 

@@ -9,6 +9,7 @@ use crate::{
         command::{AlterPartitions, ElectLeaders, Election, IsrChange, uuid},
         election::{self, Change, Exhausted, Loss, Rules},
         image::{Image, Nodes, Partition, Topic},
+        longest_log::LogSummary,
         settings,
         version::{self, MetadataVersion},
     },
@@ -18,6 +19,8 @@ use crate::{
 pub(super) struct Wanted {
     pub(super) isr: Nodes,
     pub(super) loss: Option<Loss>,
+    /// A replica whose log summary is dropped.
+    pub(super) leaving: Option<NodeId>,
 }
 
 /// Changes every partition for which `decide` wants something.
@@ -69,7 +72,7 @@ pub(super) fn elect_offline_partitions(
 
 /// The ISR that a partition has: for what else may follow from a changed rule.
 pub(super) fn unchanged(partition: &Partition) -> Wanted {
-    Wanted { isr: partition.isr.clone(), loss: None }
+    Wanted { isr: partition.isr.clone(), loss: None, leaving: None }
 }
 
 /// ISRs that a leader proposes, each with its own result (KIP-497, KIP-841, KIP-903).
@@ -147,11 +150,14 @@ fn alter_one(draft: &mut Image, sender: NodeId, change: &IsrChange) -> Result<Pa
     if change.withdraws {
         return withdraw(draft, id, sender, change);
     }
+    if let Some(log) = &change.log {
+        return report(draft, id, LogSummary { node: sender.0, ..log.clone() }, change);
+    }
     let (topic, partition) = find(draft, id).ok_or(AlterPartitionError::UnknownPartition)?;
     permit(draft, partition, sender, change)?;
     let isr: Nodes = change.isr.iter().map(|member| NodeId(member.node)).collect();
     let recovered = Partition { recovering: change.recovering, ..partition.clone() };
-    let wanted = Wanted { isr, loss: None };
+    let wanted = Wanted { isr, loss: None, leaving: None };
     let mut result = partition_change(draft, &topic, &recovered, &wanted)?;
     // With a second reference, each change of a request would copy a chunk of partitions.
     drop(topic);
@@ -165,13 +171,36 @@ fn alter_one(draft: &mut Image, sender: NodeId, change: &IsrChange) -> Result<Pa
     Ok(draft.partition(id).cloned().ok_or(AlterPartitionError::UnknownPartition)?)
 }
 
+/// Adds the summary of a log to a partition without a leader, and elects one if it was the last that was awaited.
+fn report(
+    draft: &mut Image,
+    id: PartitionId,
+    log: LogSummary,
+    change: &IsrChange,
+) -> Result<Partition, Refused> {
+    let (topic, partition) = find(draft, id).ok_or(AlterPartitionError::UnknownPartition)?;
+    permit_version(partition, change)?;
+    let mut reported = partition.without_log_summary(NodeId(log.node));
+    let is_valid = partition.has_replica(NodeId(log.node)) && log.epochs.len() <= LogSummary::EPOCHS_MAX;
+    let Some(summaries) = reported.log_summaries.as_mut().filter(|_| is_valid) else {
+        return Err(AlterPartitionError::Invalid("only a replica without a leader reports its log").into());
+    };
+    summaries.push(log);
+    let result = partition_change(draft, &topic, &reported, &unchanged(&reported))?;
+    drop(topic);
+    let after = result.after.clone();
+    replace(draft, id, result)?;
+    Ok(after)
+}
+
 /// Removes a replica with a damaged log from ISR and ELR, if another replica is complete. A new leader epoch begins even if
 /// the leader stays: the leader forgets the fetch position of the replica, which may truncate its log, and adds it to
 /// the ISR only after another fetch.
 ///
-/// Without another complete replica, an unclean election selects one of the others if it is enabled. The damaged replica
-/// does not lead while the partition has others, even if they are offline: they would truncate their logs to the
-/// readable part of its own. A sole replica leads with the records before the damage.
+/// Without another complete replica, the sender withdraws if the end of its log is known, so that the longest log can be
+/// compared with it, or if unclean elections are enabled. A damaged replica does not lead while the partition has others, even
+/// if they are offline: they would truncate their logs to the readable part of its own. A sole replica leads with the records
+/// before the damage.
 fn withdraw(
     draft: &mut Image,
     id: PartitionId,
@@ -193,10 +222,18 @@ fn withdraw(
     // An added replica without records must not replace the only one with some.
     let has_only_empty_others = draft.reassignments.contains_key(&id)
         && before.replicas.iter().all(|node| *node == sender || before.has_lost_log(*node));
-    let result = if has_successor || (has_others && permits_unclean && !has_only_empty_others) {
+    let log = change.log.as_ref().filter(|_| has_others && version::of(draft) >= MetadataVersion::LongestLog);
+    let loss = match log {
+        Some(log) if !log.is_damaged => Some(Loss::Damage(sender)),
+        _ if has_successor => Some(Loss::Log(sender)),
+        _ if !has_others || has_only_empty_others => None,
+        _ if permits_unclean => Some(Loss::Log(sender)),
+        _ => log.and_then(|log| log.written_end).map(|_| Loss::Damage(sender)),
+    };
+    let result = if loss.is_some() {
         let isr = before.isr.iter().copied().filter(|node| *node != sender).collect();
         let mut result =
-            partition_change(draft, &topic, &before, &Wanted { isr, loss: Some(Loss::Log(sender)) })?;
+            partition_change(draft, &topic, &before, &Wanted { isr, loss, leaving: Some(sender) })?;
         election::renew(&before, &mut result.after)?;
         result
     } else if !has_others && permits_unclean && draft.is_active(sender) {
@@ -302,7 +339,10 @@ fn partition_change(
     wanted: &Wanted,
 ) -> Result<Change, Exhausted> {
     let active = |node| image.is_active(node);
-    election::change(partition, &wanted.isr, wanted.loss, &Rules::of(image, topic, &active))
+    let leaving = wanted.leaving.filter(|_| partition.log_summaries.is_some());
+    let without_summary = leaving.map(|node| partition.without_log_summary(node));
+    let rules = Rules::of(image, topic, &active);
+    election::change(without_summary.as_ref().unwrap_or(partition), &wanted.isr, wanted.loss, &rules)
 }
 
 /// Stores a change, and completes a reassignment that has waited for it.

@@ -7,6 +7,7 @@ use crate::{
     metadata::{
         command::{ConfigEntry, FeatureRange, Id, ListenerEndpoint, uuid},
         image::{BrokerRegistration, Endpoint, Nodes, Partition, ProcessRoles},
+        longest_log::LogSummary,
     },
 };
 
@@ -188,6 +189,12 @@ pub(super) struct PartitionRecord {
     pub(super) lost_logs: Vec<i32>,
     #[prost(uint32, tag = "11")]
     pub(super) added_replicas: u32,
+    #[prost(int32, repeated, tag = "12")]
+    pub(super) consistent: Vec<i32>,
+    #[prost(bool, tag = "13")]
+    pub(super) has_log_summaries: bool,
+    #[prost(message, repeated, tag = "14")]
+    pub(super) log_summaries: Vec<LogSummary>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -225,6 +232,9 @@ impl From<&Partition> for PartitionRecord {
             last_leader: partition.last_leader.map(|node| node.0),
             lost_logs: numbers(&partition.lost_logs),
             added_replicas: partition.added_replicas.into(),
+            consistent: numbers(&partition.consistent),
+            has_log_summaries: partition.log_summaries.is_some(),
+            log_summaries: partition.log_summaries.clone().unwrap_or_default(),
         }
     }
 }
@@ -243,6 +253,8 @@ impl From<PartitionRecord> for Partition {
             last_known_elr: nodes(record.last_known_elr),
             last_leader: record.last_leader.map(NodeId),
             lost_logs: nodes(record.lost_logs),
+            consistent: nodes(record.consistent),
+            log_summaries: record.has_log_summaries.then_some(record.log_summaries),
             // The reader compares it with the reassignment.
             added_replicas: record.added_replicas.try_into().unwrap_or(u16::MAX),
         }

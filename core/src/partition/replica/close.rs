@@ -16,7 +16,7 @@ impl Replica {
             Role::Follower(_) => true,
             Role::None | Role::Removed => false,
         };
-        if !is_settled || state.log.unusable().is_some() {
+        if !is_settled || state.log.unusable().is_some() || state.damage_recovery.may_lack_records {
             return false;
         }
         state.closed_role = Some(std::mem::replace(&mut state.role, Role::Removed));

@@ -1,13 +1,16 @@
-//! Recovery of a replica with a damaged log. The replica is out of service and withdraws from ISR and ELR if another
-//! replica is complete. Once it is in neither, its log is truncated at the damage and fetched from the leader.
+//! Recovery of a replica with a damaged log. The replica is out of service and withdraws from ISR and ELR. Once it is in
+//! neither and another replica leads, its log is truncated at the damage and fetched from the leader.
+//!
+//! A replica whose log is readable but may lack acknowledged records withdraws too. While the partition has no leader, every
+//! replica reports its log, so that the longest one can be elected.
 
 use std::{io, sync::Arc};
 
 use parking_lot::MutexGuard;
 
 use crate::{
-    ids::{LeaderEpoch, PartitionEpoch},
-    log::Unusable,
+    ids::{LeaderEpoch, NodeId, Offset, PartitionEpoch},
+    log::{RecoveryReport, Unusable},
     metadata::image::Partition,
     partition::isr::{AlterPartition, AlterPartitionResult, FollowUp, awaits_metadata},
 };
@@ -26,12 +29,20 @@ pub(super) struct DamageRecovery {
     is_sole: bool,
     /// Leader epoch and partition epoch of the known metadata.
     version: Option<(LeaderEpoch, PartitionEpoch)>,
-    /// Epochs of the last request to leave ISR and ELR.
+    /// Epochs of the last request to leave ISR and ELR, or to report the log.
     requested: Option<(LeaderEpoch, PartitionEpoch)>,
     /// The replica was the only one in ISR and ELR when it left them.
     was_last_complete: bool,
     /// The replica is in neither ISR nor ELR, and its log cannot be opened or may be the only one with some records.
     is_replaceable: bool,
+    /// The end of a log that was damaged when it was opened, see [`RecoveryReport::written_end`].
+    written_end: Option<Offset>,
+    /// The log is readable and may lack acknowledged records. The replica does not lead before it has withdrawn.
+    pub(super) may_lack_records: bool,
+    /// See [`Partition::consistent`].
+    pub(super) is_consistent: bool,
+    /// See [`Partition::awaits_log_summary`].
+    is_summary_awaited: bool,
 }
 
 impl DamageRecovery {
@@ -47,6 +58,21 @@ impl DamageRecovery {
 }
 
 impl Replica {
+    /// Takes over the results of the log's recovery.
+    pub fn restore(&self, report: &RecoveryReport) {
+        self.restore_high_watermark(report.high_watermark);
+        let mut state = self.state.lock();
+        state.damage_recovery.may_lack_records = report.may_lack_records;
+        state.damage_recovery.written_end =
+            report.damage.as_ref().map(|_| report.written_end.unwrap_or(Offset(i64::MAX)));
+    }
+
+    /// Returns whether the log is readable, and the replica has to withdraw before it may lead.
+    #[must_use]
+    pub fn may_lack_records(&self) -> bool {
+        self.state.lock().damage_recovery.may_lack_records
+    }
+
     /// See [`Log::mark_inaccessible`](crate::log::Log::mark_inaccessible).
     pub fn mark_inaccessible(self: &Arc<Self>, error: &io::Error) {
         let mut guard = self.state.lock();
@@ -78,20 +104,13 @@ impl Replica {
     /// epoch, such a change is rejected, because it has the old broker epoch or leader epoch.
     pub(super) fn repair(&self, state: &mut State, partition: &Partition) {
         let (is_damaged, is_new_epoch) = (state.is_damaged(), partition.leader_epoch > state.leader_epoch());
+        state.apply_membership(self.node, partition);
+        let is_unopened = matches!(state.log.unusable(), Some(Unusable::Unopened(_) | Unusable::Diverged(_)));
         let recovery = &mut state.damage_recovery;
-        recovery.in_isr_or_elr = partition.isr.contains(&self.node) || partition.elr.contains(&self.node);
-        if recovery.in_isr_or_elr {
-            recovery.was_last_complete =
-                !partition.isr.iter().chain(&partition.elr).any(|node| *node != self.node);
-        }
-        let is_sole = partition.replicas.len() == 1;
-        let is_unopened = matches!(state.log.unusable(), Some(Unusable::Unopened(_)));
-        recovery.is_sole = is_sole;
-        recovery.version = Some((partition.leader_epoch, partition.partition_epoch));
         recovery.predates_epoch |= is_damaged && is_new_epoch;
         let can_refetch = recovery.predates_epoch && partition.can_refetch(self.node);
         let permits_unclean = self.settings.load().unclean_election;
-        let is_unclean_leader = is_sole
+        let is_unclean_leader = recovery.is_sole
             && !is_unopened
             && permits_unclean
             && is_new_epoch
@@ -101,14 +120,16 @@ impl Replica {
         if !is_damaged || is_inaccessible || !(can_refetch || is_unclean_leader) {
             return;
         }
-        if is_unopened || (can_refetch && recovery.was_last_complete) {
+        if is_unopened
+            || (can_refetch && (recovery.was_last_complete || partition.was_passed_over(self.node)))
+        {
             recovery.is_replaceable = true;
             return;
         }
         let truncated = state.log.truncate_at_damage();
         match truncated.map(|_| self.reload_producers(state)) {
             Ok(Ok(())) => {
-                state.damage_recovery.predates_epoch = false;
+                (state.damage_recovery.predates_epoch, state.damage_recovery.written_end) = (false, None);
                 state.high_watermark = state.high_watermark.min(state.log.end_offset());
                 let (topic, index, end) = (&self.topic, self.partition.index, state.log.end_offset());
                 if is_unclean_leader {
@@ -144,30 +165,59 @@ impl State {
         self.log.unusable().is_some_and(Unusable::is_damage)
     }
 
+    /// Records the place of the replica of `node` in the partition's state.
+    fn apply_membership(&mut self, node: NodeId, partition: &Partition) {
+        let recovery = &mut self.damage_recovery;
+        recovery.in_isr_or_elr = partition.is_complete(node);
+        if recovery.in_isr_or_elr {
+            recovery.was_last_complete =
+                !partition.isr.iter().chain(&partition.elr).any(|other| *other != node);
+        }
+        recovery.is_sole = partition.replicas.len() == 1;
+        recovery.is_consistent = partition.consistent.contains(&node);
+        recovery.is_summary_awaited = partition.awaits_log_summary(node);
+        recovery.version = Some((partition.leader_epoch, partition.partition_epoch));
+        // A partition has consistent replicas only if its metadata version can elect the longest log.
+        let has_to_withdraw =
+            recovery.in_isr_or_elr && recovery.is_consistent && !recovery.is_sole && !partition.recovering;
+        if recovery.may_lack_records && !has_to_withdraw {
+            recovery.may_lack_records = false;
+            self.log.unmark_incomplete();
+        }
+    }
+
+    /// Returns the log end offset before the damage; `None` if the log is intact, or its files are not available.
+    pub(super) fn written_end(&self) -> Option<Offset> {
+        matches!(self.log.unusable(), Some(Unusable::Damaged(_)))
+            .then(|| self.damage_recovery.written_end.unwrap_or(self.log.end_offset()))
+    }
+
     /// Returns whether the replica must withdraw: it is in ISR or ELR, or its leader knows a fetch from before the
-    /// damage. Once per partition epoch.
-    pub(super) fn must_withdraw(&self) -> bool {
-        let DamageRecovery { predates_epoch, in_isr_or_elr, is_sole, version, requested, .. } =
+    /// damage.
+    fn must_withdraw(&self) -> bool {
+        let DamageRecovery { predates_epoch, in_isr_or_elr, is_sole, may_lack_records, .. } =
             self.damage_recovery;
         // If no other replica can lead and the log is unreadable, there is nothing to recover.
         let can_recover = !is_sole || matches!(self.log.unusable(), Some(Unusable::Damaged(_)));
-        self.is_damaged()
-            && can_recover
-            && version.is_some()
-            && requested != version
-            && (in_isr_or_elr || !predates_epoch)
+        may_lack_records || (self.is_damaged() && can_recover && (in_isr_or_elr || !predates_epoch))
     }
 
-    /// Returns the request to withdraw, once.
-    pub(super) fn take_withdrawal(&mut self) -> Option<AlterPartition> {
-        let (leader_epoch, partition_epoch) =
-            self.damage_recovery.version.filter(|_| self.must_withdraw())?;
+    /// Returns whether the replica must withdraw or report its log. Once per partition epoch.
+    pub(super) fn has_report(&self) -> bool {
+        let DamageRecovery { version, requested, is_summary_awaited, .. } = self.damage_recovery;
+        version.is_some() && requested != version && (is_summary_awaited || self.must_withdraw())
+    }
+
+    /// Returns the request to withdraw or to report the log, once.
+    pub(super) fn take_report(&mut self, node: NodeId) -> Option<AlterPartition> {
+        let (leader_epoch, partition_epoch) = self.damage_recovery.version.filter(|_| self.has_report())?;
         self.damage_recovery.requested = self.damage_recovery.version;
-        Some(AlterPartition { leader_epoch, partition_epoch, isr: Vec::new(), withdraws: true })
+        let (withdraws, log) = (self.must_withdraw(), Some(self.summary(node)));
+        Some(AlterPartition { leader_epoch, partition_epoch, isr: Vec::new(), withdraws, log })
     }
 
-    /// Handles the result of a withdrawal. It takes effect with the next metadata image.
-    pub(super) fn complete_withdrawal(
+    /// Handles the result of a withdrawal or a report. It takes effect with the next metadata image.
+    pub(super) fn complete_report(
         &mut self,
         request: &AlterPartition,
         result: &AlterPartitionResult,

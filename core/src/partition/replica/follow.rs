@@ -31,6 +31,8 @@ pub struct Position {
     /// See [`removed_tombstones`](crate::partition::removed_tombstones).
     pub cleaned_end: Option<EpochEndOffset>,
     pub high_watermark: Offset,
+    /// The end of the records that this follower does not truncate.
+    pub committed_end: Option<EpochEndOffset>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -102,6 +104,7 @@ impl Replica {
             synced_end: state.log.synced_end(),
             cleaned_end: state.cleaned_end,
             high_watermark: state.high_watermark,
+            committed_end: state.committed_end(),
         })
     }
 

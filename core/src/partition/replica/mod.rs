@@ -3,6 +3,7 @@
 
 mod clean;
 mod close;
+mod committed;
 mod damage;
 mod delete_records;
 mod evict;
@@ -216,12 +217,11 @@ impl Replica {
         }))
     }
 
-    /// Restores the high watermark of the previous process, limited by the ack end offset. Consumers see the same
+    /// Restores the high watermark of the previous process, limited by the log end offset. Consumers see the same
     /// records at once; the log is never truncated to it.
     pub fn restore_high_watermark(&self, kept: Offset) {
         let mut state = self.state.lock();
-        let end = state.ack_end(&self.settings.load());
-        state.high_watermark = kept.min(end).max(state.log.start_offset());
+        state.high_watermark = kept.min(state.log.end_offset()).max(state.log.start_offset());
         self.publish(&state);
     }
 
@@ -277,6 +277,9 @@ impl Replica {
             Role::Leader(leader) if wanted.leader == self.node && leader.epoch() == wanted.leader_epoch => {
                 leader.apply_partition_state(wanted, now, active);
                 leader.check_positions(state.high_watermark);
+            }
+            _ if wanted.leader == self.node && state.damage_recovery.may_lack_records => {
+                state.decline_leadership(wanted.leader_epoch);
             }
             _ if wanted.leader == self.node => {
                 let start = state.log.end_offset();
@@ -386,10 +389,10 @@ impl Replica {
     pub fn take_alter_partition(&self) -> Option<AlterPartition> {
         self.in_alter_partition.store(false, Ordering::Release);
         let mut state = self.state.lock();
-        let withdrawal = state.take_withdrawal();
+        let report = state.take_report(self.node);
         match &mut state.role {
-            Role::Leader(leader) => withdrawal.or_else(|| leader.take_alter_partition()),
-            _ => withdrawal,
+            Role::Leader(leader) => report.or_else(|| leader.take_alter_partition()),
+            _ => report,
         }
     }
 
@@ -406,8 +409,8 @@ impl Replica {
         result: &AlterPartitionResult,
     ) -> FollowUp {
         let mut guard = self.state.lock();
-        if request.withdraws {
-            let follow_up = guard.complete_withdrawal(request, result);
+        if request.log.is_some() {
+            let follow_up = guard.complete_report(request, result);
             if follow_up != FollowUp::Retry {
                 self.advance_and_notify(guard, self.clock.now());
             }
@@ -437,7 +440,7 @@ impl Replica {
         let settings = self.settings.load();
         guard.advance(&settings, now);
         let has_alter_partition = matches!(&guard.role, Role::Leader(leader) if leader.has_alter_partition());
-        if has_alter_partition || guard.must_withdraw() {
+        if has_alter_partition || guard.has_report() {
             self.enqueue(&self.in_alter_partition, &self.queues.alter_partition);
         }
         self.request_sync(&guard, &settings);

@@ -10,6 +10,7 @@ use crate::{
     partition::{
         last_request::LastRequest,
         leader::{FollowerError, FollowerFetch, LeaderState},
+        settings::Settings,
     },
     protocol::{errors::ErrorCode, fetch_response::EpochEndOffset, outgoing::FileRegion},
     runtime::Moment,
@@ -63,6 +64,8 @@ pub enum Reader {
         synced_end: Option<Offset>,
         /// See [`removed_tombstones`](crate::partition::removed_tombstones).
         cleaned_end: Option<EpochEndOffset>,
+        /// The end of the records that the follower does not truncate.
+        committed_end: Option<EpochEndOffset>,
         is_disk_full: bool,
         /// The follower's fetch session.
         last_request: LastRequest,
@@ -183,6 +186,12 @@ impl Replica {
             cleaned_end: None,
         };
         if let Some(diverging) = state.divergence(query)? {
+            if let Reader::Replica { node, committed_end: Some(committed), .. } = query.reader
+                && state.must_yield_to(committed)
+            {
+                self.resign_as_incomplete(guard, node, committed.end);
+                return Err(NotServed::NotLeader.into());
+            }
             result.diverging = Some(diverging);
             return Ok(result);
         }
@@ -191,39 +200,9 @@ impl Replica {
             return Err(FetchError::OutOfRange { requested: query.from, start: log_start, end });
         }
         let mut below = state.high_watermark;
-        if let Reader::Replica {
-            node,
-            broker_epoch,
-            log_start,
-            synced_end,
-            cleaned_end,
-            is_disk_full,
-            last_request,
-        } = &query.reader
-        {
+        if matches!(query.reader, Reader::Replica { .. }) {
             let settings = self.settings.load();
-            let follower_end = if settings.is_synced() {
-                synced_end.unwrap_or_default().min(query.from)
-            } else {
-                query.from
-            };
-            let ack_end = state.ack_end(&settings);
-            let high_watermark = state.high_watermark;
-            if let Role::Leader(leader) = &mut state.role {
-                let (broker_epoch, last_request) = (*broker_epoch, last_request.clone());
-                let fetch = FollowerFetch {
-                    node: *node,
-                    broker_epoch,
-                    end: follower_end,
-                    log_start: *log_start,
-                    is_disk_full: *is_disk_full,
-                    last_request,
-                };
-                leader.fetched(fetch, ack_end, high_watermark, now)?;
-            }
-            let cleaned_end = state.follower_cleaned_end(*cleaned_end, query.from == *log_start);
-            result.removed_tombstones_end = state.check_tombstones(*node, query.from, cleaned_end, now)?;
-            result.cleaned_end = state.next_cleaned_end(query.from, cleaned_end);
+            state.record_fetch(query, &settings, now, &mut result)?;
             state.advance(&settings, now);
             result.high_watermark = state.high_watermark;
             below = end;
@@ -295,6 +274,48 @@ impl Replica {
 }
 
 impl State {
+    /// Records the position of a follower, and adds the state of its copy of a compacted log to `result`.
+    fn record_fetch(
+        &mut self,
+        query: &FetchQuery,
+        settings: &Settings,
+        now: Moment,
+        result: &mut LogReadResult,
+    ) -> Result<(), FetchError> {
+        let Reader::Replica {
+            node,
+            broker_epoch,
+            log_start,
+            synced_end,
+            cleaned_end,
+            is_disk_full,
+            ref last_request,
+            ..
+        } = query.reader
+        else {
+            return Ok(());
+        };
+        let follower_end =
+            if settings.is_synced() { synced_end.unwrap_or_default().min(query.from) } else { query.from };
+        let (ack_end, high_watermark) = (self.ack_end(settings), self.high_watermark);
+        if let Role::Leader(leader) = &mut self.role {
+            let last_request = last_request.clone();
+            let fetch = FollowerFetch {
+                node,
+                broker_epoch,
+                end: follower_end,
+                log_start,
+                is_disk_full,
+                last_request,
+            };
+            leader.fetched(fetch, ack_end, high_watermark, now)?;
+        }
+        let cleaned_end = self.follower_cleaned_end(cleaned_end, query.from == log_start);
+        result.removed_tombstones_end = self.check_tombstones(node, query.from, cleaned_end, now)?;
+        result.cleaned_end = self.next_cleaned_end(query.from, cleaned_end);
+        Ok(())
+    }
+
     fn check_reader(&self, query: &FetchQuery) -> Result<(), FetchError> {
         if !matches!(query.reader, Reader::ConsumerOfAnyReplica) {
             self.leading(query.leader_epoch)?;
@@ -417,16 +438,22 @@ impl State {
         }
         let (start, end) = (self.log.start_offset(), self.log.end_offset());
         let out_of_range = FetchError::OutOfRange { requested: query.from, start, end };
-        let Some(mut own) = self.log.end_offset_for_epoch(query.last_epoch) else { return Err(out_of_range) };
-        // Retention raises the start of the first epoch in the log. A position that has diverged must not match because of that.
-        if let Role::Leader(leader) = &self.role
-            && query.last_epoch < leader.epoch()
-        {
-            own.end = own.end.min(leader.epoch_start());
-        }
+        let Some(own) = self.common_end(query.last_epoch) else { return Err(out_of_range) };
         if query.from < start || self.is_unverifiable(query) {
             return Err(out_of_range);
         }
         Ok((own.epoch < query.last_epoch || own.end < query.from).then_some(own))
+    }
+
+    /// Returns the offset up to which a log with records of `epoch` can match this one.
+    pub(super) fn common_end(&self, epoch: LeaderEpoch) -> Option<EpochEndOffset> {
+        let mut own = self.log.end_offset_for_epoch(epoch)?;
+        // Retention raises the start of the first epoch in the log. A position that has diverged must not match because of that.
+        if let Role::Leader(leader) = &self.role
+            && epoch < leader.epoch()
+        {
+            own.end = own.end.min(leader.epoch_start());
+        }
+        Some(own)
     }
 }

@@ -124,6 +124,7 @@ impl Bench {
                 synced_end: self.settings.is_synced().then_some(position.synced_end),
                 is_disk_full: false,
                 cleaned_end: position.cleaned_end,
+                committed_end: position.committed_end,
                 last_request: LastRequest::new(self.clock.now()),
             },
             from: position.offset,
@@ -193,6 +194,7 @@ fn reader(node: NodeId, broker_epoch: BrokerEpoch) -> Reader {
         log_start,
         synced_end: None,
         cleaned_end: None,
+        committed_end: None,
         is_disk_full: false,
         last_request,
     }

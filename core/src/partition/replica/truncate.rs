@@ -7,7 +7,7 @@ use parking_lot::MutexGuard;
 use super::{FollowError, NotServed, Position, Replica, State};
 use crate::{
     ids::Offset,
-    log::{Log, producer_states::ProducerStates},
+    log::{Log, TruncateError, Unusable, producer_states::ProducerStates},
     partition::follower::truncation_point,
     protocol::fetch_response::EpochEndOffset,
 };
@@ -48,8 +48,8 @@ impl Replica {
         self.lock_unless_truncating().map(|state| inspect(&state.log, &state.producers))
     }
 
-    /// Truncates the log where it diverges from the leader's. Only after an unclean election, acknowledged records are
-    /// among the truncated ones; that is logged.
+    /// Truncates the log where it diverges from the leader's. Committed records are truncated only after an unclean
+    /// election; that is logged.
     ///
     /// # Errors
     /// [`FollowError`].
@@ -61,8 +61,11 @@ impl Replica {
         let mut guard = self.state.lock();
         let state = &mut *guard;
         state.check_following(position)?;
-        let truncating = Truncating::begin(self);
         let point = truncation_point(state.log.epochs(), state.log.end_offset(), leader);
+        if state.has_committed_from(point) {
+            return Err(self.keep_diverged_log(guard, point));
+        }
+        let truncating = Truncating::begin(self);
         // At the log end, only leader epochs without records are removed.
         if point < state.log.end_offset() {
             tracing::info!(
@@ -95,6 +98,10 @@ impl Replica {
         let mut guard = self.state.lock();
         let state = &mut *guard;
         state.check_following(position)?;
+        // The leader checks for tombstones only if it has all records of this log.
+        if !lacks_tombstones && state.has_committed_from(leader_start) {
+            return Err(self.keep_diverged_log(guard, leader_start));
+        }
         let truncating = Truncating::begin(self);
         tracing::info!(
             "{}-{}: truncated fully, the log starts at the leader's log start offset {leader_start}{}",
@@ -115,6 +122,20 @@ impl Replica {
         Ok(())
     }
 
+    /// Takes the log out of service instead of truncating it. An empty one replaces it, and its files are kept.
+    fn keep_diverged_log(self: &Arc<Self>, mut guard: MutexGuard<'_, State>, from: Offset) -> FollowError {
+        tracing::error!(
+            "{}-{}: the leader lacks the committed records from offset {from} to {} although it was elected cleanly, and has \
+             committed others. The files of this replica are kept as -stray: copy these records from them",
+            self.topic,
+            self.partition.index,
+            guard.high_watermark
+        );
+        guard.log.mark_diverged(from);
+        self.advance_and_notify(guard, self.clock.now());
+        TruncateError::from(Unusable::Diverged(from)).into()
+    }
+
     fn after_truncation(self: &Arc<Self>, state: &mut State) -> Result<(), FollowError> {
         self.reload_producers(state)?;
         let end = state.log.end_offset();
@@ -129,5 +150,11 @@ impl Replica {
         }
         self.enqueue(&self.in_fetch_updates, &self.queues.fetch_updates);
         Ok(())
+    }
+}
+
+impl State {
+    fn has_committed_from(&self, offset: Offset) -> bool {
+        self.committed_end().is_some_and(|committed| offset < committed.end)
     }
 }

@@ -336,7 +336,8 @@ impl PartitionState {
 
     /// True if the leader has this position. The high watermark alone is not sent, because it comes from the leader.
     fn is_sent(&self, position: &Position) -> bool {
-        let same = |sent: Position| Position { high_watermark: position.high_watermark, ..sent } == *position;
+        let Position { high_watermark, committed_end, .. } = *position;
+        let same = |sent: Position| Position { high_watermark, committed_end, ..sent } == *position;
         !self.must_resend && self.sent.is_some_and(same)
     }
 
@@ -386,6 +387,7 @@ fn fetch_partition(partition: PartitionId, position: &Position, limits: &Limits)
         high_watermark: Some(position.high_watermark),
         synced_end: Some(position.synced_end),
         cleaned_end: position.cleaned_end,
+        committed_end: position.committed_end,
         ..FetchPartition::new(topic, partition.index, position.offset, limits.partition_bytes_max)
     }
 }
