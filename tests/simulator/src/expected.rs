@@ -13,7 +13,7 @@ use quorate_consensus::{
 };
 use quorate_core::metadata::{
     Image, apply,
-    image::{Partition, Topic},
+    image::{DurabilityLevel, Partition, Topic},
     settings,
 };
 
@@ -25,7 +25,7 @@ pub(super) struct ExpectedMetadata {
     images: BTreeMap<LogIndex, Arc<Image>>,
     /// Leader of each partition by leader epoch.
     pub(super) leaders: BTreeMap<(PartitionId, LeaderEpoch), NodeId>,
-    /// Partitions with a permitted unclean election: records that clients know of may be lost.
+    /// Partitions with an unclean election for which [`may_lose_records`] holds: records that clients know of may be lost.
     unclean: BTreeSet<PartitionId>,
 }
 
@@ -62,8 +62,7 @@ impl ExpectedMetadata {
                 self.leaders.entry((id, partition.leader_epoch)).or_insert(partition.leader);
                 let before = image.partition(id);
                 if before.is_some_and(|before| {
-                    is_unclean_election(before, partition)
-                        && permits_unclean_election(&next, id, before, partition.leader)
+                    is_unclean_election(before, partition) && may_lose_records(&next, id, before)
                 }) {
                     self.unclean.insert(id);
                 }
@@ -91,18 +90,25 @@ pub(super) fn is_leader_reassigned(before: &Partition, after: &Partition) -> boo
     before.has_leader() && !after.has_replica(before.leader) && !after.recovering
 }
 
-/// Returns whether `leader` may lead although it may lack acknowledged records: it was the last leader, no replica has a
-/// log, or the topic permits it.
-pub(super) fn permits_unclean_election(
-    after: &Image,
-    id: PartitionId,
-    before: &Partition,
-    leader: NodeId,
-) -> bool {
-    let is_last_leader = before.elr.is_empty() && before.last_leader == Some(leader);
+/// Returns whether a replica outside of ISR and ELR may lead: none is in them, or [`may_lose_records`] holds.
+pub(super) fn permits_unclean_election(after: &Image, id: PartitionId, before: &Partition) -> bool {
+    has_only_former_members(before) || may_lose_records(after, id, before)
+}
+
+/// Returns whether an unclean election may lose acknowledged records: the topic permits it, no replica has a log, or all
+/// complete replicas of a `replicated` topic have lost records.
+fn may_lose_records(after: &Image, id: PartitionId, before: &Partition) -> bool {
     let is_lost = before.replicas.iter().all(|node| before.has_lost_log(*node));
-    let is_enabled = || topic_of(after, id).is_some_and(|topic| settings::unclean_election(after, topic));
-    is_last_leader || is_lost || is_enabled()
+    topic_of(after, id).is_some_and(|topic| {
+        let is_replicated = settings::durability(after, topic) == DurabilityLevel::Replicated;
+        is_lost
+            || settings::unclean_election(after, topic)
+            || (is_replicated && has_only_former_members(before))
+    })
+}
+
+fn has_only_former_members(partition: &Partition) -> bool {
+    partition.isr.is_empty() && partition.elr.is_empty() && !partition.last_known_elr.is_empty()
 }
 
 pub(super) fn partitions(image: &Image) -> impl Iterator<Item = (PartitionId, &Partition)> {

@@ -2,6 +2,7 @@
 //! complete, because replication survives no more.
 
 use std::{
+    ops::Range,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -14,13 +15,13 @@ use quorate_consensus::{
         simulated::{Crash, Fault, SimulatedDisk},
     },
 };
-use quorate_core::{log::ReadRequest, protocol::batch::Batches};
+use quorate_core::protocol::batch::Batches;
 
 use super::{
     Violation,
     cluster::SimulatedCluster,
     expected::partitions,
-    faults::{STEP, advance, start_node},
+    faults::start_node,
     invariants::{self, ensure},
     node::DataLoss,
 };
@@ -30,8 +31,8 @@ pub(super) const RECORDS: &str = "/data/records";
 
 const WAL_HEADER_BYTES: u64 = 44;
 
-/// Time in which a restarted node opens a log.
-const LOG_OPEN_TIME: Duration = Duration::from_secs(5);
+/// The bytes of a batch with its base offset and its leader epoch. No checksum covers them, so only the next batch shows damage.
+const UNCHECKED_BYTES: [Range<usize>; 2] = [0..8, 12..16];
 
 /// Maximum step of a wall clock in milliseconds. A timestamp may be an hour ahead of the broker's clock.
 const STEP_MS: u64 = 600_000;
@@ -70,9 +71,7 @@ pub(super) async fn inject(cluster: &mut SimulatedCluster, node: NodeId) -> Resu
             disk.inject(if cluster.rng.below(2) == 0 { ".log" } else { ".wal" }, Fault::FailSync, 1);
             "the next sync of records fails".to_owned()
         }
-        8 if !machine.may_have_torn_tail && is_fully_replicated(cluster)? => {
-            return corrupt_log(cluster, node, &disk).await;
-        }
+        8 if is_fully_replicated(cluster)? => return corrupt_log(cluster, node, &disk).await,
         7 if is_fully_replicated(cluster)? => {
             cluster.crash(node, Crash::Process).await;
             cluster.replace_disk(node);
@@ -113,84 +112,80 @@ fn is_fully_replicated(cluster: &SimulatedCluster) -> Result<bool, Violation> {
     Ok(true)
 }
 
-/// Restarts a process, and flips a bit in one of its logs before the start. The bit is not in the last batch: a damaged
-/// last batch looks like a torn tail, as does any batch that is not known to be synced after a power cut.
+/// Ends a process, or cuts the power of its node or of all nodes, and flips a bit in one of its logs.
 async fn corrupt_log(
     cluster: &mut SimulatedCluster,
     node: NodeId,
     disk: &SimulatedDisk,
 ) -> Result<(), Violation> {
-    let Some((id, path, position)) = position_before_last_batch(cluster, node) else { return Ok(()) };
-    cluster.crash(node, Crash::Process).await;
-    let bit = u8::try_from(cluster.rng.below(8)).unwrap_or(0);
-    let flip = || {
-        let flipped = disk.flip_bit(&path, position, bit);
-        flipped.map_err(|error| Violation::new(38, format!("{}: {error}", path.display())))
-    };
-    flip()?;
-    let content = || read_file(disk, &path, u64::MAX).ok();
-    let damaged = content();
+    let Some((id, dir)) = any_log(cluster, node) else { return Ok(()) };
+    match cluster.rng.below(3) {
+        0 => cluster.crash(node, Crash::Process).await,
+        _ => cut_power(cluster, node).await,
+    }
+    let Some((path, position)) = any_position(cluster, disk, &dir) else { return Ok(()) };
+    flip_bit(cluster, node, disk, (&path, position))?;
     cluster.checker.restarts.log_corrupted(node, id);
-    cluster.note(format!("node {node}: a bit flips at {position} in {}", path.display()));
-    start_node(cluster, node).await?;
-    // A power cut before the log is opened would make the damage look like a torn tail.
-    let deadline = cluster.shared.clock.now().plus(LOG_OPEN_TIME);
-    while !is_opened(cluster, node, id) && cluster.shared.clock.now() < deadline {
-        advance(cluster, STEP).await?;
-    }
-    // The topic may have been deleted, and created again.
-    if !is_opened(cluster, node, id) && content() == damaged {
-        cluster.note(format!("node {node}: the bit flips back"));
-        flip()?;
-    }
     Ok(())
 }
 
-/// Cuts the power of a node, and flips a bit in the header of one of its WAL files, which loses all of its entries.
+/// Cuts the power, and flips a bit in the header of a WAL file of the node, which loses all of its entries.
 async fn corrupt_wal(
     cluster: &mut SimulatedCluster,
     node: NodeId,
     disk: &SimulatedDisk,
 ) -> Result<(), Violation> {
-    cluster.crash(node, Crash::PowerLoss).await;
+    cut_power(cluster, node).await;
     let path = Path::new(RECORDS).join(format!("quorate.{}.wal", cluster.rng.below(2)));
-    let flipped = disk.flip_bit(&path, cluster.rng.below(WAL_HEADER_BYTES), 0);
-    flipped.map_err(|error| Violation::new(38, format!("{}: {error}", path.display())))?;
+    let position = cluster.rng.below(WAL_HEADER_BYTES);
+    flip_bit(cluster, node, disk, (&path, position))?;
     cluster.machines.entry(node).and_modify(|machine| machine.lost.any_record = true);
     cluster.checker.restarts.forget(node);
-    cluster.note(format!("node {node}: a bit flips in {}", path.display()));
-    start_node(cluster, node).await
+    Ok(())
 }
 
-fn is_opened(cluster: &SimulatedCluster, node: NodeId, id: PartitionId) -> bool {
-    let process = cluster.machines.get(&node).and_then(|machine| machine.process.as_ref());
-    process.is_some_and(|process| process.broker.partitions.get(id).is_some())
+/// Cuts the power of a node, or of all nodes.
+async fn cut_power(cluster: &mut SimulatedCluster, node: NodeId) {
+    match cluster.rng.below(3) {
+        0 => cluster.crash(node, Crash::PowerLoss).await,
+        _ => cluster.crash_all(Crash::PowerLoss).await,
+    }
 }
 
-/// Returns a random position in a log, before its last batch.
-fn position_before_last_batch(
-    cluster: &SimulatedCluster,
+fn flip_bit(
+    cluster: &mut SimulatedCluster,
     node: NodeId,
-) -> Option<(PartitionId, PathBuf, u64)> {
-    let process = cluster.machines.get(&node)?.process.as_ref()?;
-    let replicas = process.broker.partitions.all();
-    let at = usize::try_from(cluster.rng.below(replicas.len() as u64)).ok()?;
-    let replica = replicas.get(at)?;
-    let (folder, bytes) = replica.with_log(|log, _| {
-        let request = ReadRequest {
-            from: log.start_offset(),
-            below: log.end_offset(),
-            max_bytes: 1 << 30,
-            at_least_one: true,
-        };
-        Some((log.dir().to_owned(), log.read(request).ok()?.region?.read().ok()?))
-    })?;
-    let last = Batches::of(&bytes).map_while(Result::ok).last()?.header().size_bytes;
-    let most = bytes.len().checked_sub(last).filter(|most| *most > 0)?;
-    let names = cluster.machines.get(&node)?.disk.list(&folder).ok()?;
-    let first = names.into_iter().find(|name| name.ends_with(".log"))?;
-    let path = Path::new(RECORDS).join(folder).join(first);
-    Some((replica.partition, path, cluster.rng.below(most as u64)))
+    disk: &SimulatedDisk,
+    (path, position): (&Path, u64),
+) -> Result<(), Violation> {
+    let bit = u8::try_from(cluster.rng.below(8)).unwrap_or(0);
+    cluster.note(format!("node {node}: a bit flips at {position} in {}", path.display()));
+    let flipped = disk.flip_bit(path, position, bit);
+    flipped.map_err(|error| Violation::new(38, format!("{}: {error}", path.display())))
+}
+
+/// Returns a random replica of a node, and its directory.
+fn any_log(cluster: &SimulatedCluster, node: NodeId) -> Option<(PartitionId, PathBuf)> {
+    let replicas = cluster.machines.get(&node)?.process.as_ref()?.broker.partitions.all();
+    let replica = replicas.get(usize::try_from(cluster.rng.below(replicas.len() as u64)).ok()?)?;
+    Some((replica.partition, replica.with_log(|log, _| log.dir().to_owned())))
+}
+
+/// Returns a random position in a random segment.
+fn any_position(cluster: &SimulatedCluster, disk: &SimulatedDisk, dir: &Path) -> Option<(PathBuf, u64)> {
+    let below = |count: usize| usize::try_from(cluster.rng.below(count as u64)).ok();
+    let mut names = disk.list(dir).ok()?;
+    names.retain(|name| name.ends_with(".log"));
+    let path = dir.join(names.get(below(names.len())?)?);
+    let bytes = read_file(disk, &path, u64::MAX).ok()?;
+    let sizes: Vec<usize> =
+        Batches::of(&bytes).map_while(Result::ok).map(|batch| batch.header().size_bytes).collect();
+    let (last, before) = sizes.split_last()?;
+    let last_start: usize = before.iter().sum();
+    let position = below(last_start + last)?;
+    let in_last = position.checked_sub(last_start);
+    let is_unchecked = in_last.is_some_and(|at| UNCHECKED_BYTES.iter().any(|bytes| bytes.contains(&at)));
+    (!is_unchecked).then_some((path, position as u64))
 }
 
 /// Ends processes that have failed. The only reason for that is a failed sync.

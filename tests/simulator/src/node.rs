@@ -63,8 +63,6 @@ pub(super) struct Machine {
     disk_number: u64,
     /// The last process has shut down cleanly.
     clean_shutdown: bool,
-    /// The last batches of logs may be torn: the power was cut since the last clean shutdown.
-    pub(super) may_have_torn_tail: bool,
     /// Data lost since the last registration.
     pub(super) lost: DataLoss,
     /// Incarnation id of the last process.
@@ -123,7 +121,6 @@ impl Machine {
             directory,
             disk_number: 0,
             clean_shutdown: false,
-            may_have_torn_tail: false,
             lost: DataLoss::default(),
             incarnation: Uuid::nil(),
             failed_syncs: 0,
@@ -156,13 +153,11 @@ impl Machine {
         self.disk.crash(crash);
         let cut_off = crash != Crash::Process && !self.clean_shutdown && self.process_number > 0;
         self.lost.page_cache |= cut_off;
-        self.may_have_torn_tail |= cut_off;
     }
 
     /// Records how the process has stopped.
     pub(super) fn process_stopped(&mut self, is_clean: bool) {
         self.clean_shutdown = is_clean;
-        self.may_have_torn_tail &= !is_clean;
     }
 
     /// Starts a process. The error is the one that a server would print before it exits.

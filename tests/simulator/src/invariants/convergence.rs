@@ -99,15 +99,18 @@ fn partitions_not_converged(cluster: &SimulatedCluster) -> Option<String> {
     None
 }
 
-/// Makes the admin client enable unclean elections for partitions that only replicas with lost or damaged logs can
-/// lead. The last known leader of a partition leads without that.
+/// Makes the admin client enable unclean elections for partitions whose last complete replica has lost its disk, or is damaged
+/// and has had more records than the others. All other partitions get a leader without that.
 pub(crate) fn allow_unclean_elections(cluster: &SimulatedCluster) {
     let image = cluster.expected.newest();
     let without_complete_replica =
         partitions(&image).filter(|(id, partition)| match partition.has_leader() {
             false => {
-                let is_incomplete = cluster.checker.restarts.without_complete_replica.contains(id);
-                is_incomplete && partition.last_leader.is_none()
+                let is_known = |node: &NodeId| image.is_active(*node) && !partition.awaits_log_summary(*node);
+                let mut former = partition.last_known_elr.iter();
+                partition.elr.is_empty()
+                    && partition.replicas.iter().all(is_known)
+                    && (former.len() == 0 || former.any(|node| is_damaged(cluster, *id, *node)))
             }
             true => {
                 partition.isr.as_slice() == [partition.leader] && is_damaged(cluster, *id, partition.leader)

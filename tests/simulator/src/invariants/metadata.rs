@@ -115,7 +115,7 @@ fn check_elections(before: &Image, after: &Image) -> Result<(), Violation> {
             );
         }
         let Some(new) = after.partition(id).filter(|new| is_unclean_election(old, new)) else { continue };
-        let permitted = permits_unclean_election(after, id, old, new.leader);
+        let permitted = permits_unclean_election(after, id, old);
         ensure!(23, permitted, "{id}: {old:?} became {new:?}, though unclean elections are disabled");
         unclean += 1;
     }

@@ -268,6 +268,10 @@ fn check_completeness<'a>(
         );
     }
     for &member in partition.isr.iter().chain(&partition.elr) {
+        // Such a replica does not lead before it has left ISR and ELR.
+        if find(member).is_some_and(|one| one.replica.may_lack_records()) {
+            continue;
+        }
         let dormant = || cluster.is_dormant(member, id).then_some(Offset(0));
         let Some(end) = find(member).map(|one| one.progress.log_end).or_else(dormant) else { continue };
         ensure!(

@@ -28,8 +28,6 @@ pub(crate) struct Observed {
     /// Replicas in whose logs a bit was flipped. They are truncated once they are neither in the ISR nor in the ELR of
     /// the metadata; the leader may apply that change later.
     corrupted: BTreeSet<(NodeId, PartitionId)>,
-    /// Partitions of which every complete replica has lost records, so that none can be elected cleanly.
-    pub(super) without_complete_replica: BTreeSet<PartitionId>,
     /// Content of each log when its process ended.
     stopped: BTreeMap<(NodeId, PartitionId), StoppedLog>,
 }
@@ -170,9 +168,6 @@ fn check_registration(
                 "{id}: {node} has registered with {lost:?}, and is still in ISR or ELR: {partition:?}"
             );
             cluster.checker.restarts.incomplete.insert((node, id));
-            if partition.isr.is_empty() && partition.elr.is_empty() {
-                cluster.checker.restarts.without_complete_replica.insert(id);
-            }
         }
     }
     Ok(())
