@@ -70,7 +70,9 @@ pub(super) fn begin(
         partitions: SmallVec::new(),
         waiting: SmallVec::new(),
         acks,
-        connection: ProducingSince::default(),
+        connection: *context
+            .producing_since
+            .get_or_init(|| ProducingSince(handlers.broker.runtime.clock.now())),
         deadline: handlers.deadline(requested.timeout_ms),
     };
     for partition in requested.partitions {

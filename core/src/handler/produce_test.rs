@@ -320,3 +320,18 @@ async fn no_retry_passes_a_first_batch_that_this_leader_has_rejected() {
         assert_eq!(peer.produce_sequence(&bench, 0, sequence).await, result);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_producer_without_state_continues_with_a_retry_that_is_not_a_late_request() {
+    let bench = Bench::new(DurabilityLevel::Replicated, &[1]);
+    let connect = || Peer::connect(&bench.handlers, "PLAINTEXT");
+    let pause = || bench.handlers.broker.runtime.clock.sleep(Duration::from_secs(1));
+    let (mut abandoned, mut current) = (connect(), connect());
+    abandoned.produce(&request(&bench, VERSION, 0, batch(1)), VERSION).await;
+    pause().await;
+    assert_eq!(current.produce_sequence(&bench, 0, 5).await, RETRY);
+    assert_eq!(abandoned.produce_sequence(&bench, 0, 5).await, RETRY);
+    pause().await;
+    assert_eq!(connect().produce_sequence(&bench, 0, 5).await, Ok(1));
+    assert_eq!(current.produce_sequence(&bench, 0, 6).await, Ok(2));
+}

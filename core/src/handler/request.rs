@@ -40,6 +40,7 @@ pub struct ConnectionContext {
     pub software: OnceLock<(String, String)>,
     /// The start of the first client id, for the log.
     client_id: OnceLock<String>,
+    pub(super) producing_since: OnceLock<crate::partition::unknown_producers::ProducingSince>,
     pub(super) redirects: parking_lot::Mutex<super::fetch::Redirects>,
 }
 
@@ -59,6 +60,7 @@ impl ConnectionContext {
             hello: OnceLock::new(),
             software: OnceLock::new(),
             client_id: OnceLock::new(),
+            producing_since: OnceLock::new(),
             redirects: parking_lot::Mutex::default(),
         }
     }
