@@ -5,11 +5,16 @@
 
 use std::collections::BTreeMap;
 
+use super::follower_contacts::FollowerContacts;
 use crate::{ids::PartitionId, runtime::watch};
 
 /// Replicas add and remove their partitions, and fetch sessions watch for additions.
 #[derive(Default)]
-pub struct FirstRecords(watch::Sender<Uncommitted>);
+pub struct FirstRecords {
+    uncommitted: watch::Sender<Uncommitted>,
+    /// The lag of dormant followers begins with these.
+    pub contacts: FollowerContacts,
+}
 
 /// The partitions, numbered in the order of their addition.
 #[derive(Default)]
@@ -22,7 +27,7 @@ pub struct Uncommitted {
 impl FirstRecords {
     /// Adds or removes a partition.
     pub fn set(&self, partition: PartitionId, is_uncommitted: bool) {
-        self.0.send_if_modified(|all| {
+        self.uncommitted.send_if_modified(|all| {
             if let Some(number) = all.numbers.remove(&partition) {
                 all.partitions.remove(&number);
             }
@@ -37,7 +42,7 @@ impl FirstRecords {
 
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<Uncommitted> {
-        self.0.subscribe()
+        self.uncommitted.subscribe()
     }
 }
 

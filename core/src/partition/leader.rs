@@ -273,21 +273,22 @@ impl LeaderState {
     /// connection while the partition was idle.
     ///
     /// The session does not count for followers outside of the ISR, because the high watermark would wait for them.
-    ///
-    /// The lag of a member starts with the first record of the log, because a dormant follower has not fetched before.
     pub fn appended(&mut self, end_before: Offset, end: Offset, now: Moment) {
         for follower in &mut self.followers {
-            if !self.in_sync.may_contain(follower.node) {
-                continue;
-            }
-            if end_before == Offset(0) {
-                follower.caught_up_at = Some(now);
-            } else if follower.end.is_some_and(|end| end >= end_before) {
+            if self.in_sync.may_contain(follower.node) && follower.end.is_some_and(|end| end >= end_before) {
                 let last_request = follower.last_request.as_ref().map(LastRequest::arrived_at);
                 follower.caught_up_at = follower.caught_up_at.max(last_request);
             }
         }
         self.shrink(end, now);
+    }
+
+    /// Precedes [`Self::appended`] for the first records of the log. A dormant member of the ISR has not fetched the partition,
+    /// and was caught up at the `last_contact` of its broker.
+    pub fn first_records_appended(&mut self, last_contact: impl Fn(NodeId) -> Moment) {
+        for follower in self.followers.iter_mut().filter(|follower| self.in_sync.may_contain(follower.node)) {
+            follower.caught_up_at = Some(last_contact(follower.node));
+        }
     }
 
     /// Called when a fetch session does not cover this partition any more: later requests of the session do not count.

@@ -13,6 +13,7 @@
 
 pub mod first_records;
 pub mod follower;
+pub mod follower_contacts;
 pub mod isr;
 pub mod last_request;
 pub mod leader;

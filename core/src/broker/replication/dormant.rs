@@ -19,8 +19,11 @@ use crate::{
         Broker,
         storage::{log_directory::LogDirectory, partition_dirs::PartitionDirs},
     },
-    ids::{PartitionId, TopicId},
-    metadata::Image,
+    ids::{NodeId, PartitionId, TopicId},
+    metadata::{
+        Image,
+        version::{self, MetadataVersion},
+    },
     partition::{replica::Replica, settings::Settings},
 };
 
@@ -37,6 +40,12 @@ pub(super) struct DormantReplicas {
     topics: BTreeMap<TopicId, Vec<Option<Arc<LogDirectory>>>>,
     /// Partitions that their leader has announced before the reconciler has added them.
     pub(super) announced: BTreeSet<PartitionId>,
+}
+
+/// Returns whether `leader` may lead partitions with dormant replicas. Every other broker keeps a fetch session with it then, in
+/// which it announces their first records.
+pub(super) fn may_announce(image: &Image, leader: NodeId) -> bool {
+    version::of(image) >= MetadataVersion::DormantReplicas && image.is_active(leader)
 }
 
 impl DormantReplicas {
@@ -94,6 +103,13 @@ impl Broker {
     #[must_use]
     pub fn replica(&self, partition: PartitionId) -> Option<Arc<Replica>> {
         self.partitions.get(partition).or_else(|| self.partitions.dormant.lock().activate(self, partition))
+    }
+
+    /// Updates the brokers whose last Fetch request shows whether their dormant followers are reachable.
+    pub(super) fn expect_fetch_sessions(&self, image: &Image) {
+        let announces = may_announce(image, self.node());
+        let brokers = image.brokers.keys().copied().filter(|node| announces && image.is_active(*node));
+        self.partitions.first_records.contacts.set_brokers(brokers, self.runtime.clock.now());
     }
 
     /// Activates a replica that its leader has announced, now or when the reconciler adds it.

@@ -128,12 +128,30 @@ async fn an_unreachable_dormant_follower_delays_the_commit_until_it_has_left_the
 
 #[tokio::test(start_paused = true)]
 async fn a_new_session_gets_the_announcements() {
-    let cluster = SimulatedCluster::with_dormant_orders().await;
+    let cluster = SimulatedCluster::configured(|config| {
+        config.file.insert("replica.socket.timeout.ms".to_owned(), "5000".to_owned());
+    })
+    .await;
+    cluster.until_dormant().await;
     cluster.cut_replication(cluster.follower());
-    cluster.clock.sleep(IDLE_TIME).await;
+    // The connection times out, and the follower stays in the ISR.
+    cluster.clock.sleep(Duration::from_secs(10)).await;
     cluster.append_uncommitted().await;
     cluster.network.heal_all();
     cluster.assert_replicates(Duration::from_secs(10)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_first_record_does_not_wait_for_a_follower_that_has_long_been_unreachable() {
+    let cluster = SimulatedCluster::with_dormant_orders().await;
+    let follower = cluster.follower();
+    cluster.cut_replication(follower);
+    cluster.clock.sleep(IDLE_TIME).await;
+    let begun = cluster.clock.now();
+    cluster.write("first").await;
+    assert!(cluster.clock.now().since(begun) < Duration::from_secs(1));
+    let isr = cluster.current().isr;
+    assert!(isr.len() == 2 && !isr.contains(&NodeId(follower)), "{isr:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -112,6 +112,7 @@ impl Reconciler {
         }
         let before = std::mem::replace(&mut self.applied, image.clone());
         if !Arc::ptr_eq(&before, image) {
+            self.broker.expect_fetch_sessions(image);
             self.broker.partitions.dormant.lock().set_image(image, &self.loader.dirs);
             self.apply_changes(&before, image);
             self.publish(&before, image);

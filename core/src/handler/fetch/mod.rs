@@ -82,6 +82,9 @@ pub(super) fn begin(
         Ok(fetcher) => fetcher,
         Err(error) => return Ok(PendingResponse::Ready(refused(&request, &requested, error))),
     };
+    if let Fetcher::Replica { node, .. } = fetcher {
+        handlers.broker.partitions.first_records.contacts.record(node, handlers.broker.runtime.clock.now());
+    }
     let mut session = match handlers.sessions.open(&mut requested, fetcher, request.version, handlers) {
         Ok(session) => session,
         Err(SessionError(error)) => return Ok(PendingResponse::Ready(failed(&request, error))),

@@ -202,6 +202,11 @@ impl Replica {
         }
         if let Role::Leader(leader) = &mut guard.role {
             leader.unknown_producers_mut().remove(produced.header.producer_id);
+            if end_before == Offset(0) {
+                leader.first_records_appended(|node| {
+                    self.queues.first_records.contacts.last(node).unwrap_or(now)
+                });
+            }
             leader.appended(end_before, written.end, now);
         }
         written.is_throttled = guard.throttle(now);

@@ -13,7 +13,6 @@ use std::{collections::BTreeMap, sync::Arc};
 use crate::{
     broker::Broker,
     ids::{BrokerEpoch, NodeId, PartitionId},
-    metadata::version::{self, MetadataVersion},
     partition::{replica::Replica, work_queue::WorkQueue},
 };
 
@@ -55,13 +54,10 @@ pub(crate) async fn run(broker: Arc<Broker>) {
     }
 }
 
-/// Returns whether `leader` may lead partitions whose replicas are dormant here. It announces their first records in the
-/// fetch session, which therefore stays open without partitions.
+/// Returns whether the fetch session with `leader` stays open without partitions.
 fn may_announce(broker: &Broker, leader: NodeId) -> bool {
-    let image = broker.image();
-    version::of(&image) >= MetadataVersion::DormantReplicas
+    super::dormant::may_announce(&broker.image(), leader)
         && leader != broker.node()
-        && image.is_active(leader)
         && broker.broker_epoch() != BrokerEpoch::NONE
 }
 
