@@ -11,6 +11,7 @@
 //! the high watermark, for joining the ISR, and for the lag), replicas use the *ack end offset*: the synced end in a
 //! `synced` topic, the log end in a `replicated` one.
 
+pub mod durable_metadata;
 pub mod first_records;
 pub mod follower;
 pub mod follower_contacts;

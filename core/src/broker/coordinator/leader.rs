@@ -11,8 +11,8 @@ use super::{
 use crate::{
     broker::Broker,
     coordinator::{Context, Output, Record, RequestId, Shard},
-    ids::{LeaderEpoch, Offset},
-    metadata::Image,
+    ids::{LeaderEpoch, LogIndex, Offset},
+    metadata::{Image, diff},
     protocol::errors::ErrorCode,
     runtime::Moment,
 };
@@ -50,6 +50,9 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
         let mut applied = self.broker.applied();
         self.image = self.broker.image_arc();
         self.decide(epoch, S::become_leader);
+        // An image that lacks topics of which the shard may have state.
+        let mut deletion = Some(self.image.index);
+        let durable = self.broker.partitions.durable_metadata.clone();
         let mut unconfirmed_since = None;
         while self.leads(epoch) {
             self.respond_to_committed(epoch);
@@ -79,7 +82,13 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
                     if changed.is_err() {
                         break;
                     }
-                    self.update_image(epoch);
+                    deletion = self.update_image(epoch).or(deletion);
+                }
+                () = durable.wait_for(deletion.unwrap_or_default()), if deletion.is_some() => {
+                    deletion = self.update_image(epoch);
+                    if deletion.is_none() {
+                        self.decide(epoch, S::remove_deleted_topics);
+                    }
                 }
                 message = self.messages.recv() => match message {
                     Some(message) => {
@@ -117,10 +126,13 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
         Some(deadline?.since(self.clock.now()).max(TIMER_RESOLUTION))
     }
 
-    fn update_image(&mut self, epoch: LeaderEpoch) {
+    /// Returns the index of the new image if topics were deleted.
+    fn update_image(&mut self, epoch: LeaderEpoch) -> Option<LogIndex> {
         let image = self.broker.image_arc();
         let before = std::mem::replace(&mut self.image, image);
         self.decide(epoch, |shard, context| shard.image_changed(&before, context));
+        let is_deleted = |change| matches!(change, diff::TopicChange::Deleted(_));
+        diff::topics(&before, &self.image).any(is_deleted).then_some(self.image.index)
     }
 
     fn decide(

@@ -7,12 +7,15 @@ use futures_util::StreamExt as _;
 use quorate_consensus::{Committed, CompactError, ConsensusHandle, LogId, Snapshot};
 use tokio::sync::mpsc;
 
-use super::image_file;
+use super::{
+    durable_image::{self, NotWritten},
+    image_file,
+};
 use crate::{
     broker::Broker,
     ids::{Epoch, LogIndex},
     metadata::{ApplyResult, Image, apply, command::request_of, snapshot::Reader},
-    runtime::{Moment, is_out_of_descriptors, is_out_of_space},
+    runtime::Moment,
 };
 
 /// Entries after which a snapshot is written and the log compacted.
@@ -96,38 +99,26 @@ pub(crate) async fn store(
     consensus: Arc<dyn ConsensusHandle>,
     mut images: mpsc::Receiver<ToStore>,
 ) {
+    broker.runtime.tasks.here().spawn(durable_image::write_on_request(broker.clone(), consensus.clone()));
     loop {
         let image = tokio::select! { biased;
             () = broker.runtime.tasks.stopping() => return,
             image = images.recv() => image,
         };
         let Some(ToStore { image, reason }) = image else { return };
-        let dir = &broker.config.metadata_dir;
-        let lock = broker.image_file_lock.lock().await;
         if reason == Reason::BackendFailed {
+            let (dir, _lock) = (&broker.config.metadata_dir, broker.image_file_lock.lock().await);
             let stored = image_file::store_if_missing(&broker.runtime, dir, &image, &broker.fsyncs).await;
             if let Err(error) = stored {
                 tracing::error!(%error, "the last metadata image was not written");
             }
             return;
         }
-        let meta = match image_file::store(&broker.runtime, dir, &image, &broker.fsyncs).await {
+        let meta = match durable_image::write(&broker, &image).await {
             Ok(meta) => meta,
-            Err(error) if is_out_of_space(&error) => {
-                tracing::error!(%error, "disk full: the metadata image was not written; the next change tries again");
-                continue;
-            }
-            Err(error) if is_out_of_descriptors(&error) => {
-                let failed = format!("the metadata image in {}: {error}", dir.display());
-                broker.fd_exhaustion.log(broker.runtime.clock.now(), &failed);
-                continue;
-            }
-            Err(error) => {
-                let dir = dir.display();
-                return broker.fail_sync(&format!("the metadata image in {dir} cannot be written: {error}"));
-            }
+            Err(NotWritten::DiskFull | NotWritten::OutOfDescriptors) => continue,
+            Err(NotWritten::NodeFailed) => return,
         };
-        drop(lock);
         if reason == Reason::Changes {
             continue;
         }

@@ -3,6 +3,7 @@
 mod admin_logging;
 pub(crate) mod applier;
 pub(crate) mod apply_results;
+mod durable_image;
 pub(crate) mod image_file;
 pub mod observer_client;
 pub mod observer_server;

@@ -15,6 +15,8 @@ pub(crate) mod reconciler;
 #[cfg(test)]
 mod dormant_test;
 #[cfg(test)]
+mod durable_metadata_test;
+#[cfg(test)]
 mod follower_fetch_test;
 #[cfg(test)]
 mod reassignment_test;

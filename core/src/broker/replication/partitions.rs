@@ -16,7 +16,8 @@ use crate::{
     ids::{LogIndex, NodeId, PartitionId, TopicId},
     metadata::image::Partition,
     partition::{
-        first_records::FirstRecords, replica::Replica, traffic::TrafficCounts, work_queue::WorkQueue,
+        durable_metadata::DurableMetadata, first_records::FirstRecords, replica::Replica,
+        traffic::TrafficCounts, work_queue::WorkQueue,
     },
     runtime::{Moment, watch},
 };
@@ -32,6 +33,7 @@ pub struct Partitions {
     /// Replicas that the reconciler evicts if they are unwritten and unused.
     pub(crate) evictions: WorkQueue<Vec<PartitionId>>,
     pub(crate) first_records: Arc<FirstRecords>,
+    pub(crate) durable_metadata: Arc<DurableMetadata>,
     /// Leader replicas with an AlterPartition request to send.
     pub(crate) alter_partition: Arc<WorkQueue<Arc<Replica>>>,
     /// Followers with a new fetch position or another leader.

@@ -30,7 +30,7 @@ pub(super) async fn call<R: RequestBody>(cluster: &SimulatedCluster, request: R)
     cluster.broker(1).forward(&request, &client_identity(), deadline).await.unwrap()
 }
 
-async fn reassign(cluster: &SimulatedCluster, target: &[i32]) {
+pub(super) async fn reassign(cluster: &SimulatedCluster, target: &[i32]) {
     let partition =
         ReassignablePartition::default().with_replicas(Some(target.iter().copied().map(BrokerId).collect()));
     let topic = ReassignableTopic::default().with_name(topic_name("orders")).with_partitions(vec![partition]);

@@ -43,9 +43,16 @@ pub(crate) async fn remove_logs(broker: Arc<Broker>, dirs: Arc<PartitionDirs>, q
             requested = queues.requested.take() => requested,
             () = broker.runtime.clock.sleep(RETRY_INTERVAL), if !pending.is_empty() => Vec::new(),
         };
+        let released = async {
+            if !requested.is_empty() {
+                let index = broker.image().index;
+                broker.partitions.durable_metadata.wait_for(index).await;
+            }
+            release_wal_entries(&dirs, &requested).await;
+        };
         tokio::select! { biased;
             () = broker.runtime.tasks.stopping() => return,
-            () = release_wal_entries(&dirs, &requested) => {}
+            () = released => {}
         }
         pending.extend(requested.into_iter().map(|removal| (removal.name, removal.disposal)));
         match remove(&broker, &dirs, &pending) {

@@ -41,7 +41,7 @@ use self::{
 use super::{Context, InvalidRecord, Output, Record, RequestId, Shard, timers::Timers};
 use crate::{
     ids::{Offset, PartitionId},
-    metadata::{Image, diff, internal_topics::CONSUMER_OFFSETS},
+    metadata::{Image, internal_topics::CONSUMER_OFFSETS},
     protocol::errors::ErrorCode,
     runtime::Moment,
 };
@@ -201,7 +201,7 @@ impl Shard for GroupShard {
             .collect();
         let next = context.now.plus(self.config.offsets_retention_check_interval);
         self.timers.schedule(next, Timeout::OffsetsRetention);
-        let mut output = self.remove_offsets_of_deleted_topics(context.image);
+        let mut output = Output { may_split: true, ..Output::default() };
         self.restore_consumers(context, &mut output);
         output
     }
@@ -277,12 +277,11 @@ impl Shard for GroupShard {
 
     fn image_changed(&mut self, before: &Image, context: &Context<'_>) -> Output<Response> {
         self.schedule_topics_update(before, context);
-        let is_deleted = |change| matches!(change, diff::TopicChange::Deleted(_));
-        if diff::topics(before, context.image).any(is_deleted) {
-            self.remove_offsets_of_deleted_topics(context.image)
-        } else {
-            Output::default()
-        }
+        Output::default()
+    }
+
+    fn remove_deleted_topics(&mut self, context: &Context<'_>) -> Output<Response> {
+        self.remove_offsets_of_deleted_topics(context.image)
     }
 
     fn next_deadline(&self) -> Option<Moment> {

@@ -84,8 +84,9 @@ impl GroupShard {
         let mut committed = self.offsets.committed(&request.group);
         let waits = request.require_stable && committed.include_in_flight();
         let find = |topic: &str, partition: i32| -> Option<OffsetAndMetadata> {
-            let topic_id = context.image.names.get(topic).copied();
-            committed.get(topic, topic_id, partition)
+            // The offsets of a deleted topic are removed later.
+            let topic_id = *context.image.names.get(topic)?;
+            committed.get(topic, Some(topic_id), partition)
         };
         let topics = match &request.topics {
             Some(topics) => {

@@ -43,6 +43,7 @@ pub(super) async fn run(broker: Arc<Broker>, leader: NodeId, updates: Updates) {
         backoff,
         throttle: FollowerThrottle::default(),
         failures: 0,
+        unclean_elections: 0,
     };
     let stopping = fetcher.broker.runtime.tasks.clone();
     tokio::select! { biased;
@@ -60,6 +61,8 @@ struct Fetcher {
     throttle: FollowerThrottle,
     /// Connections since the last response.
     failures: u32,
+    /// The number of unclean elections in the cluster that are known to be durable on this node.
+    unclean_elections: u64,
 }
 
 /// A response, and the positions in its request.
@@ -202,6 +205,12 @@ impl Fetcher {
     async fn truncate(&mut self) {
         let (truncations, runtime) = (self.session.take_truncations(), &self.broker.runtime);
         if !truncations.is_empty() {
+            // Only an unclean election truncates committed records.
+            let image = self.broker.image_arc();
+            if image.unclean_elections > self.unclean_elections {
+                self.broker.partitions.durable_metadata.wait_for(image.index).await;
+                self.unclean_elections = image.unclean_elections;
+            }
             for (partition, result) in truncation::run_all(&runtime.tasks, truncations).await {
                 self.session.complete_truncation(partition, result, runtime.clock.now());
             }

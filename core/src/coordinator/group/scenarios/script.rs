@@ -74,6 +74,7 @@ impl Coordinator {
                 let id = self.image.names.remove(*topic).unwrap();
                 self.image.topics.remove(&id);
                 self.decide(|shard, context| shard.image_changed(&before, context));
+                self.decide(GroupShard::remove_deleted_topics);
             }
             ["the", "group", "is", "deleted"] => {
                 self.send("admin", Request::DeleteGroup(DeleteGroup { group: GROUP.into() }));
