@@ -17,6 +17,7 @@
         - [old producer epoch, {producer: 900, epoch: 0, sequence: 1}]
         - [new epoch with a gap, {producer: 900, epoch: 2, sequence: 1}]
         - [unknown producer, {producer: 901, epoch: 0, sequence: 7}]
+        - ["unknown producer, retry", {producer: 901, epoch: 0, sequence: 7}]
         - [no timestamp, {timestamps: [-1]}]
     acks $1:
       _each: [[1, {}], [2, {}], [-2, {}]]
