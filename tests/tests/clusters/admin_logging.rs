@@ -1,7 +1,14 @@
-//! The log lines for changes that clients request.
+//! The log lines for changes that clients request, and text of clients in the log and in the output of commands.
 
 use std::{fs, time::Duration};
 
+use quorate_consensus::runtime::Runtime;
+use quorate_core::protocol::{
+    bodies::{
+        FindCoordinatorRequest, GroupId, JoinGroupRequest, join_group_request::JoinGroupRequestProtocol, text,
+    },
+    client::Client,
+};
 use quorate_tests::{
     clients::kafka_tool,
     cluster::{Backend, Cluster, quorate, wait_for},
@@ -51,4 +58,38 @@ fn the_log_names_each_change_of_a_topic_and_a_group() {
     wait_for("the rejection", TIMEOUT, || {
         cluster.logs().contains(r#"not created topic="odd""#).then_some(())
     });
+}
+
+#[test]
+fn text_of_a_client_begins_no_line_and_changes_no_terminal() {
+    const NAME: &str = "a\nFORGED\r\x1b[2J\n";
+    let configs = "group.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=1\n\
+        offsets.topic.replication.factor=1\n";
+    let mut cluster = Cluster::start_with(1, &Backend::Raftrs, configs);
+    cluster.wait_ready();
+    let address = cluster.bootstrap();
+    let join = JoinGroupRequest::default()
+        .with_group_id(GroupId(text(NAME)))
+        .with_group_instance_id(Some(text(NAME)))
+        .with_session_timeout_ms(300_000)
+        .with_rebalance_timeout_ms(300_000)
+        .with_protocol_type(text(NAME))
+        .with_protocols(vec![JoinGroupRequestProtocol::default().with_name(text(NAME))]);
+    let attempt = async || {
+        let client = Client::connect(&Runtime::real(), &address, NAME, TIMEOUT).await.ok()?;
+        let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![text(NAME)]);
+        client.call(&find, TIMEOUT).await.ok()?;
+        client.call(&join, TIMEOUT).await.ok().filter(|joined| joined.error_code == 0)
+    };
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    wait_for("a member", TIMEOUT, || runtime.block_on(attempt()));
+    let commands =
+        [&["list"][..], &["list", "--details"], &["describe", NAME], &["delete", NAME]].map(|arguments| {
+            let output = quorate(&[&["group"], arguments, &["-b", &address]].concat(), "");
+            output.stdout + &output.stderr
+        });
+    for output in commands.into_iter().chain([cluster.node(1).log_tail()]) {
+        assert!(output.contains(r"a\nFORGED\r"), "{output}");
+        assert!(!output.contains("\nFORGED") && !output.contains(['\r', '\x1b']), "{output}");
+    }
 }

@@ -13,7 +13,9 @@ use quorate_core::protocol::{
     bodies::{IncrementalAlterConfigsRequest, StrBytes, incremental_alter_configs_request},
     client::Client,
 };
-use quorate_tests::cluster::{Backend, Background, Cluster, api_versions, binary, http_get, wait_for};
+use quorate_tests::cluster::{
+    Backend, Background, Cluster, api_versions, binary, http_get, quorate, wait_for,
+};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -117,5 +119,26 @@ fn a_connection_that_the_node_closes_is_logged_with_peer_client_id_and_cause() {
             node.log_tail().lines().find(|line| line.ends_with(&fields)).map(str::to_owned)
         });
         assert!(line.contains(cause), "{line}");
+    }
+}
+
+#[test]
+fn produce_strips_line_ends_splits_batches_and_stops_at_a_line_above_a_limit() {
+    let configs = "socket.request.max.bytes=20000\nmessage.max.bytes=15000\n";
+    let mut cluster = Cluster::start_with(1, &Backend::Raftrs, configs);
+    cluster.wait_ready();
+    let run = |command, topic, input: &str| quorate(&[command, topic, "-b", &cluster.bootstrap()], input);
+    // Together the lines exceed both limits.
+    let lines = format!("{}\n", "a".repeat(1000)).repeat(50);
+    for (topic, size, limit) in [
+        ("batch", 16_000, "max.message.bytes"),
+        ("request", 19_990, "socket.request.max.bytes"),
+        ("line", 300_000, "socket.request.max.bytes"),
+    ] {
+        let input = format!("{}{}\r\nlast\r\n", lines.replace('\n', "\r\n"), "x".repeat(size));
+        let error = run("produce", topic, &input).stderr;
+        let parts = [limit, &format!("has {size} bytes"), "acknowledged up to line 50"];
+        assert!(parts.iter().all(|part| error.contains(part)), "{error}");
+        assert!(run("consume", topic, "").stdout == lines, "{topic}");
     }
 }
