@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 use crate::{
     cli::ServerArgs,
     config::{
-        self, ServerConfig, check,
+        self, ServerConfig, check, properties,
         settings::{Settings, Sources},
     },
     exit::Failure,
@@ -53,8 +53,8 @@ pub(crate) fn load(
     overrides: &[String],
     environment: Vec<(String, String)>,
 ) -> Result<(Settings, ServerConfig), Failure> {
-    let read = |path: &Path| fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()));
-    let text = path.map(read).transpose().map_err(Failure::Config)?;
+    let read = |path: &Path| fs::read(path).map_err(|error| format!("{}: {error}", path.display()));
+    let text = path.map(read).transpose().map_err(Failure::Config)?.map(|bytes| properties::decode(&bytes));
     let sources = Sources { file: path.zip(text.as_deref()), environment, overrides };
     let settings = Settings::gather(&sources).map_err(Failure::config)?;
     let config = ServerConfig::from_settings(&settings).map_err(Failure::config)?;

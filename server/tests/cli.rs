@@ -82,7 +82,7 @@ fn check_shows_every_effective_value_with_its_origin() {
 
 #[test]
 fn an_invalid_configuration_exits_with_78_and_reports_each_error_with_its_line() {
-    let dir = dir_with_properties("node.id=one\nlisteneres=PLAINTEXT://:9092\n");
+    let dir = dir_with_properties("node.id=one\nlog.dris=/data\n");
     for check in [&["--check"][..], &[]] {
         let mut command = quorate();
         command.current_dir(dir.path()).args(["server", "server.properties"]).args(check);
@@ -90,7 +90,7 @@ fn an_invalid_configuration_exits_with_78_and_reports_each_error_with_its_line()
         assert_eq!(output.status.code(), Some(78));
         let text = stderr(&output);
         assert!(text.contains("server.properties:1: invalid value 'one' for config 'node.id'"), "{text}");
-        assert!(text.contains("unknown key 'listeneres'; did you mean 'listeners'?"), "{text}");
+        assert!(text.contains("unknown key 'log.dris'; did you mean 'log.dir"), "{text}");
     }
     let output = run(quorate().args(["server", "/nowhere/server.properties"]));
     assert_eq!(output.status.code(), Some(78));

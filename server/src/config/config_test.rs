@@ -139,22 +139,14 @@ fn missing_and_contradictory_values_are_errors_that_name_the_key() {
             "controller.quorum.bootstrap.servers: is not supported without the ids",
         ),
         ("process.roles=broker\nlistener.security.protocol.map=CONTROLLER:SSL", "CONTROLLER uses SSL"),
-        (
-            "quorate.durability=replicated\nlog.flush.interval.ms=5",
-            "log.flush.interval.ms=5 is not supported",
-        ),
         ("node.id=1\nlog.dirs=", "f:2: log.dirs: is empty"),
-        (
-            "node.id=1\nbroker.heartbeat.interval.ms=900\nbroker.session.timeout.ms=1000",
-            "must be at most half of broker.session.timeout.ms",
-        ),
         ("node.id=1\nquorate.foo=1", "unknown key 'quorate.foo'"),
         ("node.id=1\nconsensus.prefix=/a", "unknown key 'consensus.prefix'"),
-        ("node.id=1\nlog.retention=5", "unknown key 'log.retention'; did you mean 'log.retention."),
+        ("node.id=1\nmin.in.sync.replicas=2", "did you mean 'min.insync.replicas'"),
         ("node.id=1\nadvertised.listeners=X://h:1", "X is not among the listeners"),
         ("node.id=1\nadvertised.listeners=PLAINTEXT://0.0.0.0:9092", "needs a host"),
         ("node.id=1\ninter.broker.listener.name=CONTROLLER", "is a controller listener"),
-        ("node.id=1\nlog.dirs=/a,/a", "contains a directory twice"),
+        ("node.id=1\nlog.dirs=/a,/a/", "contains a directory twice"),
         ("node.id=1\nmax.connections.per.ip=0", "f:2: max.connections.per.ip: 0 rejects every client"),
         (
             "node.id=1\nmax.connections.per.ip.overrides=a",
@@ -213,7 +205,7 @@ fn numbers_around(kind: Kind) -> Vec<String> {
 }
 
 #[test]
-fn a_number_is_accepted_in_the_file_if_and_only_if_a_request_may_set_it() {
+fn a_number_is_used_from_the_file_if_and_only_if_a_request_may_set_it() {
     let (image, file) = (Image::default(), Configs::new());
     let state = ConfigPlanner { image: &image, node: NodeId(0), file: &file };
     let accepts_request = |key: &str, value: &str| {
@@ -222,26 +214,27 @@ fn a_number_is_accepted_in_the_file_if_and_only_if_a_request_may_set_it() {
             ConfigPlan { resource_type: 4, resource_name: String::new(), changes, deletes_others: false };
         plan_configs(state, &[plan]).all(|planned| planned.is_ok())
     };
+    let is_used = |key: &str, value: &str| {
+        config(&format!("node.id=0\n{key}={value}"))
+            .is_ok_and(|config| config.file.get(key).is_some_and(|used| used == value))
+    };
     let mut compared = 0;
     for key in broker_keys() {
         let name = key.name;
         let numbers = numbers_around(key.kind);
         if let Some(below) = numbers.first() {
-            rejected(&format!("node.id=0\n{name}={below}"));
+            assert!(!is_used(name, below), "{name}={below}");
         }
         if matches!(key.scope, ConfigScope::ReadOnly | ConfigScope::PerBroker) {
             continue;
         }
         for number in numbers {
-            let accepts_file = config(&format!("node.id=0\n{name}={number}")).is_ok();
-            assert_eq!(accepts_file, accepts_request(name, &number), "{name}={number}");
+            assert_eq!(is_used(name, &number), accepts_request(name, &number), "{name}={number}");
             compared += 1;
         }
     }
     assert!(compared > 100, "{compared}");
-    for line in
-        ["log.retention.ms=0", "log.retention.hours=0", "log.retention.minutes=0", "max.connections=0"]
-    {
+    for line in ["log.retention.ms=0", "log.retention.hours=0", "log.retention.minutes=0"] {
         assert!(rejected(&format!("node.id=0\n{line}")).contains("from 1 to"), "{line}");
     }
 }

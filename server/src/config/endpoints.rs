@@ -1,6 +1,6 @@
 //! Parses the addresses of listeners, voters and servers: `NAME://host:port`, `id@host:port`, `host:port`.
 
-use std::{collections::BTreeMap, fmt};
+use std::{collections::BTreeMap, fmt, net::Ipv6Addr};
 
 use quorate_consensus::ids::NodeId;
 
@@ -33,6 +33,16 @@ impl Endpoint {
         Ok(Self { host, port })
     }
 
+    /// Like [`Endpoint::parse`], for Kafka's keys, in which the brackets are optional.
+    fn parse_kafka(text: &str) -> Result<Self, String> {
+        match text.rsplit_once(':') {
+            Some((host, port)) if host.parse::<Ipv6Addr>().is_ok() => {
+                Self::parse(&format!("[{host}]:{port}"))
+            }
+            _ => Self::parse(text),
+        }
+    }
+
     /// Returns true if it binds all interfaces.
     pub(crate) fn is_wildcard(&self) -> bool {
         matches!(self.host.as_str(), "" | "0.0.0.0" | "::")
@@ -59,18 +69,29 @@ pub(crate) fn parse_listeners(text: &str) -> Result<Vec<(String, Endpoint)>, Str
         let (name, rest) =
             item.split_once("://").ok_or_else(|| format!("'{item}' is not NAME://host:port"))?;
         let name = name.to_uppercase();
-        if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-') {
-            return Err(format!("'{name}' is not a listener name: use letters, digits, '_' and '-'"));
+        if name.is_empty() || name.contains([' ', ':', '"', '\'']) {
+            return Err(format!("'{name}' is not a listener name: use letters, digits, '.', '_' and '-'"));
         }
-        let endpoint = Endpoint::parse(rest)?;
+        let endpoint = Endpoint::parse_kafka(rest)?;
         if listeners.iter().any(|(other, _)| *other == name) {
             return Err(format!("duplicate listener {name}"));
         }
-        let same_port = |other: &Endpoint| other.port != 0 && *other == endpoint;
-        if let Some((other, _)) = listeners.iter().find(|(_, other)| same_port(other)) {
+        listeners.push((name, endpoint));
+    }
+    Ok(listeners)
+}
+
+/// Like [`parse_listeners`], for addresses that are bound. Advertised ones may be equal.
+///
+/// # Errors
+/// Also names two listeners with one address.
+pub(crate) fn parse_bound_listeners(text: &str) -> Result<Vec<(String, Endpoint)>, String> {
+    let listeners = parse_listeners(text)?;
+    let mut names = BTreeMap::new();
+    for (name, endpoint) in listeners.iter().filter(|(_, endpoint)| endpoint.port != 0) {
+        if let Some(other) = names.insert(endpoint, name) {
             return Err(format!("the listeners {other} and {name} have the same address {endpoint}"));
         }
-        listeners.push((name, endpoint));
     }
     Ok(listeners)
 }
@@ -133,10 +154,15 @@ pub(crate) fn items(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
+/// Parses the address of another node. As in Kafka, a listener's name before it is ignored, and a connection to all
+/// interfaces goes to this host.
 fn peer(text: &str) -> Result<Endpoint, String> {
-    let endpoint = Endpoint::parse(text)?;
-    if endpoint.is_wildcard() || endpoint.port == 0 {
-        return Err(format!("'{text}' cannot be connected to: it needs a host and a port above 0"));
+    let mut endpoint = Endpoint::parse_kafka(text.split_once("://").map_or(text, |(_, address)| address))?;
+    if endpoint.port == 0 {
+        return Err(format!("'{text}' cannot be connected to: it needs a port above 0"));
+    }
+    if endpoint.is_wildcard() {
+        "127.0.0.1".clone_into(&mut endpoint.host);
     }
     Ok(endpoint)
 }
@@ -163,12 +189,12 @@ mod tests {
             ("h:1", "NAME://host:port"),
             ("A://h", "host:port"),
             ("A://h:70000", "not a port"),
-            ("A://::1:9", "brackets"),
+            ("A://a:b:9", "brackets"),
             ("A://h:1,a://g:2", "duplicate listener A"),
             ("A://h:1,B://h:1", "same address h:1"),
             ("://h:1", "listener name"),
         ] {
-            let error = parse_listeners(text).unwrap_err();
+            let error = parse_bound_listeners(text).unwrap_err();
             assert!(error.contains(reason), "{text}: {error}");
         }
     }
@@ -177,7 +203,7 @@ mod tests {
     fn voters_need_an_id_and_an_address_of_their_own() {
         let voters = parse_voters("1@a:1,0@b:2").unwrap();
         assert_eq!(voters[&NodeId(0)], at("b", 2));
-        for text in ["a:1", "x@a:1", "-1@a:1", "1@a:1,1@b:1", "1@a:1,2@a:1", "1@:9", "1@a:0"] {
+        for text in ["a:1", "x@a:1", "-1@a:1", "1@a:1,1@b:1", "1@a:1,2@a:1", "1@a:0"] {
             assert!(parse_voters(text).is_err(), "{text}");
         }
     }

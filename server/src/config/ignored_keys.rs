@@ -24,7 +24,9 @@ const REMOVED: &str = "
     control.plane.listener.name host.name inter.broker.protocol.version leader.imbalance.per.broker.percentage
     log.message.downconversion.enable log.message.format.version log.message.timestamp.difference.max.ms
     message.format.version port replica.fetch.max.wait.ms reserved.broker.max.id controlled.shutdown.max.retries
-    controlled.shutdown.retry.backoff.ms group.coordinator.new.enable transaction.state.log.load.threads";
+    controlled.shutdown.retry.backoff.ms group.coordinator.new.enable transaction.state.log.load.threads
+    controller.message.queue.size delegation.token.master.key log.cleanup.interval.mins log.max.id.map.snapshots
+    offsets.commit.required.acks quota.consumer.default quota.producer.default replica.lag.max.messages";
 
 /// Prefixes of keys, with the reason for ignoring them.
 const PREFIXES: &[(&str, &str)] = &[
@@ -35,6 +37,7 @@ const PREFIXES: &[(&str, &str)] = &[
     ("confluent.", PLUG_IN_CONFIG),
     ("cruise.control.", PLUG_IN_CONFIG),
     ("kafka.csv.", PLUG_IN_CONFIG),
+    ("metrics.jmx.", PLUG_IN_CONFIG),
     ("opa.authorizer.", PLUG_IN_CONFIG),
     ("rlmm.config.", PLUG_IN_CONFIG),
     ("rsm.config.", PLUG_IN_CONFIG),

@@ -40,9 +40,33 @@ pub(crate) fn unknown(name: &str) -> String {
     format!("unknown key '{name}'{}", hint.unwrap_or_default())
 }
 
+/// Returns true if ignoring an unknown key could put records at risk: it is a misspelling of one that protects them and is not
+/// set, or has a prefix of Quorate's own keys.
+pub(crate) fn is_unsafe_to_ignore(name: &str, is_set: impl Fn(&str) -> bool) -> bool {
+    const PROTECTIONS: [&str; 9] = [
+        "authorizer.class.name",
+        "consensus",
+        "controller.quorum.voters",
+        "default.replication.factor",
+        "listener.security.protocol.map",
+        "log.dirs",
+        "metadata.log.dir",
+        "min.insync.replicas",
+        "offsets.topic.replication.factor",
+    ];
+    let name = normalized(name);
+    let is_missing = |key: &&str| !(is_set(key) || *key == "log.dirs" && is_set("log.dir"));
+    [BACKEND_PREFIX, "quorate."].iter().any(|prefix| name.starts_with(prefix))
+        || configs::nearest(&name, 0, PROTECTIONS.into_iter().filter(is_missing)).is_some()
+}
+
+fn normalized(name: &str) -> String {
+    name.to_lowercase().replace(['_', '-'], ".")
+}
+
 /// Ignores case and the kind of separators. A missing unit, as in `log.retention`, is the smallest difference.
 fn nearest(name: &str) -> Option<&'static str> {
-    let name = name.to_lowercase().replace(['_', '-'], ".");
+    let name = normalized(name);
     let names = || all().map(|key| key.name);
     let adds_unit = |known: &&str| matches!(known.strip_prefix(name.as_str()), Some(".ms" | ".bytes"));
     names().find(adds_unit).or_else(|| configs::nearest(&name, name.len() / 3, names()))

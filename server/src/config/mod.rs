@@ -4,6 +4,7 @@ mod broker;
 pub(crate) mod check;
 mod consensus_keys;
 pub(crate) mod endpoints;
+mod former_keys;
 mod ignored_keys;
 mod keys;
 mod origin;
@@ -11,6 +12,7 @@ pub(crate) mod properties;
 mod providers;
 mod server_config;
 pub(crate) mod settings;
+mod values;
 pub(crate) mod variables;
 
 pub(crate) use server_config::{ListenerConfig, ServerConfig};
@@ -24,5 +26,7 @@ pub(crate) fn environment() -> Vec<(String, String)> {
 
 #[cfg(test)]
 mod config_test;
+#[cfg(test)]
+mod kafka_test;
 #[cfg(test)]
 mod reference_test;

@@ -1,6 +1,6 @@
 //! Parses Java's `.properties` format, which Kafka's configuration uses, with line numbers.
 //!
-//! The rules are those of `java.util.Properties.load`, in UTF-8. Trailing blanks of a value are removed, as in Kafka.
+//! The rules are those of `java.util.Properties.load`. Blanks around a value are removed, as in Kafka.
 
 use thiserror::Error;
 
@@ -20,6 +20,30 @@ pub(crate) struct SyntaxError {
     escape: String,
 }
 
+/// Converts the bytes of a file to text, without byte order marks. A line is UTF-8 if it is valid as such, and otherwise
+/// ISO-8859-1, as every line is for Kafka. UTF-16 needs its mark.
+pub(crate) fn decode(bytes: &[u8]) -> String {
+    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
+        let units = rest.chunks(2).map(|pair| pair.try_into().map_or(0xfffd, unit));
+        String::from_utf16_lossy(&units.collect::<Vec<_>>())
+    };
+    match bytes {
+        [0xff, 0xfe, rest @ ..] => return utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => return utf16(rest, u16::from_be_bytes),
+        _ => {}
+    }
+    let mut text = String::with_capacity(bytes.len());
+    for line in bytes.split_inclusive(|byte| matches!(byte, b'\n' | b'\r')) {
+        // Files that were concatenated have a mark in the middle.
+        let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
+        match str::from_utf8(line) {
+            Ok(line) => text.push_str(line),
+            Err(_) => text.extend(line.iter().copied().map(char::from)),
+        }
+    }
+    text
+}
+
 /// Parses all properties in order. A key may occur more than once.
 ///
 /// # Errors
@@ -29,22 +53,21 @@ pub(crate) fn read(text: &str) -> Result<Vec<Property>, SyntaxError> {
     for (line, logical) in logical_lines(text) {
         let (key, value) = split(&logical);
         let unescaped = |raw: &str| unescape(raw).map_err(|escape| SyntaxError { line, escape });
-        let value = unescaped(value)?.trim_end().to_owned();
+        let value = unescaped(value)?.trim_matches(|c| c <= ' ').to_owned();
         properties.push(Property { key: unescaped(key)?, value, line });
     }
     Ok(properties)
 }
 
-/// Escapes a value so that [`read`] returns it unchanged.
+/// Escapes a value so that [`read`] returns it unchanged, except for blanks at its ends.
 pub(crate) fn escape_value(value: &str) -> String {
     let mut escaped = String::with_capacity(value.len());
-    for (at, c) in value.chars().enumerate() {
+    for c in value.chars() {
         match c {
             '\\' => escaped.push_str("\\\\"),
             '\n' => escaped.push_str("\\n"),
             '\r' => escaped.push_str("\\r"),
             '\t' => escaped.push_str("\\t"),
-            ' ' if at == 0 => escaped.push_str("\\ "),
             _ => escaped.push(c),
         }
     }
@@ -59,6 +82,8 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
     for (at, natural) in text.split('\n').enumerate() {
         let content = natural.trim_start_matches([' ', '\t', '\x0c']);
         let comment = content.is_empty() || content.starts_with(['#', '!']);
+        // A line with only a backslash continues nothing.
+        open.take_if(|(_, line)| line.is_empty());
         if open.is_none() && comment {
             continue;
         }
@@ -90,29 +115,29 @@ fn split(line: &str) -> (&str, &str) {
     (key, rest.trim_start_matches([' ', '\t', '\x0c']))
 }
 
+/// Resolves escapes. `\u` stands for a unit of UTF-16, so a character may take two.
 fn unescape(raw: &str) -> Result<String, String> {
-    let mut text = String::with_capacity(raw.len());
+    let mut units = Vec::with_capacity(raw.len());
     let mut chars = raw.chars();
     while let Some(c) = chars.next() {
-        if c != '\\' {
-            text.push(c);
-            continue;
-        }
-        match chars.next() {
-            Some('t') => text.push('\t'),
-            Some('n') => text.push('\n'),
-            Some('r') => text.push('\r'),
-            Some('f') => text.push('\x0c'),
-            Some('u') => {
+        let c = match (c, (c == '\\').then(|| chars.next()).flatten()) {
+            ('\\', None) => break,
+            (_, Some('u')) => {
                 let digits: String = chars.by_ref().take(4).collect();
-                let code = u32::from_str_radix(&digits, 16).ok().filter(|_| digits.len() == 4);
-                text.push(code.and_then(char::from_u32).ok_or_else(|| format!("\\u{digits}"))?);
+                let is_valid = digits.chars().filter(char::is_ascii_hexdigit).count() == 4;
+                let unit = u16::from_str_radix(&digits, 16).ok().filter(|_| is_valid);
+                units.push(unit.ok_or_else(|| format!("\\u{digits}"))?);
+                continue;
             }
-            Some(other) => text.push(other),
-            None => {}
-        }
+            (_, Some('t')) => '\t',
+            (_, Some('n')) => '\n',
+            (_, Some('r')) => '\r',
+            (_, Some('f')) => '\x0c',
+            (_, Some(plain)) | (plain, None) => plain,
+        };
+        units.extend_from_slice(c.encode_utf16(&mut [0; 2]));
     }
-    Ok(text)
+    Ok(String::from_utf16_lossy(&units))
 }
 
 #[cfg(test)]
@@ -163,8 +188,24 @@ mod tests {
 
     #[test]
     fn an_escaped_value_reads_back() {
-        for value in ["", " x", "a\\b", "two\nlines", "C:\\dir=é"] {
+        for value in ["", "x y", "a\\b", "two\nlines", "C:\\dir=é"] {
             assert_eq!(pairs(&format!("k={}", escape_value(value))), one("k", value, 1));
         }
+    }
+
+    #[test]
+    fn every_encoding_gives_the_same_text() {
+        let text = "# ä\r\nk=ü";
+        let utf16 =
+            |bytes: fn(u16) -> [u8; 2]| format!("\u{feff}{text}").encode_utf16().flat_map(bytes).collect();
+        let files: [Vec<u8>; 6] = [
+            text.into(),
+            b"# \xe4\r\nk=\xfc".into(),
+            b"# \xe4\r\nk=\xc3\xbc".into(),
+            "\u{feff}# ä\r\n\u{feff}k=ü".into(),
+            utf16(u16::to_le_bytes),
+            utf16(u16::to_be_bytes),
+        ];
+        assert_eq!(files.map(|file| decode(&file)), [text; 6]);
     }
 }

@@ -11,10 +11,7 @@ use std::{
 use quorate_core::metadata::configs::items;
 use regex::Regex;
 
-use super::{
-    origin::{Assignment, ConfigError},
-    properties,
-};
+use super::{origin::Assignment, properties};
 
 const PROVIDERS: &str = "config.providers";
 const CLASSES: &str = "org.apache.kafka.common.config.provider.";
@@ -22,7 +19,8 @@ const CLASSES: &str = "org.apache.kafka.common.config.provider.";
 /// The declared providers.
 #[derive(Debug, Default)]
 pub(super) struct Providers<'a> {
-    named: BTreeMap<String, Provider>,
+    /// An invalid provider is an error only if a value needs it.
+    named: BTreeMap<String, Result<Provider, String>>,
     environment: BTreeMap<&'a str, &'a str>,
 }
 
@@ -38,11 +36,7 @@ enum Provider {
 
 impl<'a> Providers<'a> {
     /// Reads `config.providers` and the keys of each provider. The last of equal keys wins.
-    pub(super) fn declared(
-        assignments: &[Assignment],
-        environment: &'a [(String, String)],
-        errors: &mut Vec<ConfigError>,
-    ) -> Self {
+    pub(super) fn declared(assignments: &[Assignment], environment: &'a [(String, String)]) -> Self {
         let find = |key: &str| assignments.iter().rev().find(|assignment| assignment.key == key);
         let mut named = BTreeMap::new();
         let Some(declared) = find(PROVIDERS) else { return Self::default() };
@@ -51,13 +45,10 @@ impl<'a> Providers<'a> {
                 find(&format!("{PROVIDERS}.{name}.param.{key}")).map(|found| found.value.as_str())
             };
             let class = find(&format!("{PROVIDERS}.{name}.class"));
-            match Provider::new(class.map_or("", |class| class.value.trim()), parameter) {
-                Ok(provider) => drop(named.insert(name.to_owned(), provider)),
-                Err(problem) => errors.push(ConfigError {
-                    origin: class.unwrap_or(declared).origin.clone(),
-                    problem: format!("{PROVIDERS}.{name}.{problem}"),
-                }),
-            }
+            named.insert(
+                name.to_owned(),
+                Provider::new(class.map_or("", |class| class.value.trim()), parameter),
+            );
         }
         let environment = environment.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
         Self { named, environment }
@@ -81,7 +72,8 @@ impl<'a> Providers<'a> {
                 continue;
             };
             let found = match self.named.get(name) {
-                Some(provider) => provider.get(variable, &self.environment),
+                Some(Ok(provider)) => provider.get(variable, &self.environment),
+                Some(Err(problem)) => Err(format!("{PROVIDERS}.{name}.{problem}")),
                 None => Err(format!("unknown config provider '{name}': declare it in {PROVIDERS}")),
             };
             resolved.push_str(&found.map_err(|problem| format!("${{{name}:{variable}}}: {problem}"))?);
@@ -147,5 +139,5 @@ fn read(path: &Path, allowed: &[PathBuf]) -> Result<String, String> {
     if !allowed.is_empty() && !allowed.iter().any(is_below) {
         return Err(format!("allowed.paths does not allow {}", real.display()));
     }
-    fs::read_to_string(&real).map_err(system)
+    fs::read(&real).map(|bytes| properties::decode(&bytes)).map_err(system)
 }

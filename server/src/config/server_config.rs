@@ -9,8 +9,8 @@ use quorate_consensus::ids::NodeId;
 use quorate_core::{
     broker::config::ListenerPurpose,
     metadata::{
-        configs::{self, AddressLimits},
-        image::{Configs, DurabilityLevel, ProcessRoles},
+        configs::AddressLimits,
+        image::{Configs, ProcessRoles},
     },
 };
 
@@ -174,7 +174,7 @@ impl Reader<'_> {
 
     fn listeners(&mut self, roles: ProcessRoles) -> (Vec<ListenerConfig>, String) {
         let ProcessRoles { broker, controller } = roles;
-        let mut endpoints_by_name = self.parsed("listeners", endpoints::parse_listeners);
+        let mut endpoints_by_name = self.parsed("listeners", endpoints::parse_bound_listeners);
         let advertised = self.parsed("advertised.listeners", endpoints::parse_listeners);
         let controllers: Vec<String> = items(&self.text("controller.listener.names").unwrap_or_default())
             .map(str::to_uppercase)
@@ -183,9 +183,12 @@ impl Reader<'_> {
             endpoints_by_name
                 .retain(|(name, _)| if controllers.contains(name) { controller } else { broker });
         }
-        // A broker connects to the controller listeners, though it has none itself.
-        self.reject_protocols(endpoints_by_name.iter().map(|(name, _)| name).chain(&controllers).collect());
-        for (name, endpoint) in &advertised {
+        // A broker connects to the first controller listener, though it has none itself.
+        self.reject_protocols(
+            endpoints_by_name.iter().map(|(name, _)| name).chain(controllers.first()).collect(),
+        );
+        // A file for nodes of both roles advertises listeners that this node does not have.
+        for (name, endpoint) in advertised.iter().filter(|(name, _)| broker && !controllers.contains(name)) {
             if endpoint.is_wildcard() && !endpoint.host.is_empty() {
                 self.fail("advertised.listeners", format!("{name} needs a host that clients can connect to"));
             }
@@ -340,23 +343,13 @@ impl Reader<'_> {
         }
     }
 
-    fn file(&mut self) -> Configs {
+    fn file(&self) -> Configs {
         let own = self.settings.all_set().filter(|(key, _)| !key.starts_with(keys::BACKEND_PREFIX));
         let mut file: Configs = own.map(|(key, setting)| (key.to_owned(), setting.value.clone())).collect();
-        if let Some(problem) = configs::flush_conflict(&file, DurabilityLevel::Synced) {
-            self.fail("quorate.durability", problem);
-        }
         if let Some(id) = self.text("node.id").or_else(|| self.text("broker.id")) {
             file.extend(["node.id", "broker.id"].map(|key| (key.to_owned(), id.clone())));
         }
-        self.check_heartbeat_interval();
         file
-    }
-
-    fn check_heartbeat_interval(&mut self) {
-        if let Some(problem) = self.settings.heartbeat_conflict() {
-            self.fail(super::settings::HEARTBEAT_INTERVAL, problem);
-        }
     }
 
     fn http(&mut self) -> Option<Endpoint> {

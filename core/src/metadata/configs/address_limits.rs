@@ -32,10 +32,11 @@ impl AddressLimits {
     }
 }
 
-/// Parses `host:count,…`. The count follows the last colon, so that an IPv6 address needs no brackets.
+/// Parses `host:count,…`. The count follows the last colon, so that an IPv6 address needs no brackets. The last count of
+/// a host applies, as in Kafka.
 ///
 /// # Errors
-/// The first malformed or repeated host.
+/// The first malformed item.
 fn parse_counts(text: &str) -> Result<BTreeMap<String, usize>, String> {
     let mut counts = BTreeMap::new();
     for item in items(text) {
@@ -46,9 +47,7 @@ fn parse_counts(text: &str) -> Result<BTreeMap<String, usize>, String> {
         if host.is_empty() {
             return Err(format!("the host is missing in '{item}'"));
         }
-        if counts.insert(host.to_owned(), usize::try_from(count).unwrap_or(usize::MAX)).is_some() {
-            return Err(format!("duplicate host {host}"));
-        }
+        counts.insert(host.to_owned(), usize::try_from(count).unwrap_or(usize::MAX));
     }
     Ok(counts)
 }
@@ -59,7 +58,7 @@ mod tests {
 
     #[test]
     fn overrides_are_parsed_for_host_names_and_addresses() {
-        let counts = parse_counts("a.b:5, 10.0.0.1:0,::1:7,[::2]:8").unwrap();
+        let counts = parse_counts("a.b:4,a.b:5, 10.0.0.1:0,::1:7,[::2]:8").unwrap();
         let expected = [("a.b", 5), ("10.0.0.1", 0), ("::1", 7), ("::2", 8)];
         assert_eq!(counts, expected.map(|(host, count)| (host.to_owned(), count)).into());
         for (text, reason) in [
@@ -67,7 +66,6 @@ mod tests {
             ("a:x", "invalid count"),
             ("a:-1", "invalid count"),
             (":1", "host is missing"),
-            ("a:1,a:2", "duplicate"),
         ] {
             let error = parse_counts(text).unwrap_err();
             assert!(error.contains(reason), "{text}: {error}");
