@@ -82,7 +82,7 @@ fn parallel(args: &ConformanceArgs) -> usize {
 }
 
 fn finish(args: &ConformanceArgs, report: &SuiteReport, work_dir: WorkDir) -> Result<(), Failure> {
-    output!("{}", report.text(std::io::stdout().is_terminal()));
+    crate::output::write_unescaped(report.text(std::io::stdout().is_terminal()));
     if let Some(path) = &args.json {
         let text = format!("{:#}\n", report.json());
         fs::write(path, text).map_err(|error| Failure::Failed(format!("{}: {error}", path.display())))?;
@@ -243,7 +243,7 @@ impl Progress {
 
     fn clear(&self) {
         if self.terminal {
-            crate::output::write_error(format_args!("\r\x1b[K"));
+            let _ = write!(std::io::stderr(), "\r\x1b[K");
         }
     }
 }
