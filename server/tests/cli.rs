@@ -453,3 +453,16 @@ fn open_connections_leave_enough_file_descriptors_for_writing() {
     kill_process(pid(node.id()), Signal::TERM).unwrap();
     assert_eq!(node.wait().unwrap().code(), Some(0));
 }
+
+#[test]
+fn files_may_begin_with_a_byte_order_mark() {
+    let dir = dir_with_properties("\u{feff}node.id=7\r\n");
+    let output = run(quorate().current_dir(dir.path()).args(["server", "--check", "server.properties"]));
+    assert!(output.status.success(), "{}", stderr(&output));
+    if cfg!(feature = "conformance") {
+        std::fs::write(dir.path().join("backend.json"), "\u{feff}{}").unwrap();
+        let arguments = "conformance --consensus raftrs --config backend.json --case no-such-case".split(' ');
+        let output = run(quorate().current_dir(dir.path()).args(arguments));
+        assert!(stderr(&output).contains("no-such-case"), "{}", stderr(&output));
+    }
+}

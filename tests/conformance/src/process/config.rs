@@ -74,7 +74,9 @@ impl ProcessConfig {
     pub fn read(path: &Path) -> Result<Self, ConfigError> {
         let name = path.display().to_string();
         let text = fs::read(path).map_err(|error| ConfigError::Unreadable(name.clone(), error))?;
-        let config: Self = serde_json::from_slice(&text).map_err(|error| ConfigError::Wrong(name, error))?;
+        // Editors on Windows write a byte order mark.
+        let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
+        let config: Self = serde_json::from_slice(text).map_err(|error| ConfigError::Wrong(name, error))?;
         config.check()?;
         Ok(config)
     }
