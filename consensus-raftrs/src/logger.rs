@@ -32,6 +32,8 @@ impl Drain for Tracing {
         let line = line.0;
         match record.level() {
             Level::Critical | Level::Error => tracing::error!(target: "raft", "{line}"),
+            // Every stop of a whole cluster has this line. A node that stays without a quorum warns that it is not ready.
+            Level::Warning if line.contains("quorum is not active") => tracing::info!("{line}"),
             Level::Warning => tracing::warn!(target: "raft", "{line}"),
             Level::Info => tracing::debug!(target: "raft", "{line}"),
             Level::Debug | Level::Trace => tracing::trace!(target: "raft", "{line}"),
