@@ -460,7 +460,7 @@ fn files_may_begin_with_a_byte_order_mark() {
     let output = run(quorate().current_dir(dir.path()).args(["server", "--check", "server.properties"]));
     assert!(output.status.success(), "{}", stderr(&output));
     if cfg!(feature = "conformance") {
-        std::fs::write(dir.path().join("backend.json"), "\u{feff}{}").unwrap();
+        fs::write(dir.path().join("backend.json"), "\u{feff}{}").unwrap();
         let arguments = "conformance --consensus raftrs --config backend.json --case no-such-case".split(' ');
         let output = run(quorate().current_dir(dir.path()).args(arguments));
         assert!(stderr(&output).contains("no-such-case"), "{}", stderr(&output));
