@@ -472,16 +472,6 @@ async fn a_controller_without_heartbeats_steps_down_once_and_fences_no_broker() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_disk_that_hangs_stops_the_heartbeats() {
-    let cluster = SimulatedCluster::of_three().await;
-    let broker = cluster.broker(2);
-    let hung = broker.fsyncs.begin("/data".as_ref(), 0, cluster.clock.now());
-    cluster.until("it is fenced", |image| image.brokers[&NodeId(2)].fenced).await;
-    drop(hung);
-    cluster.until("it is let in", |image| live(image) == 3).await;
-}
-
-#[tokio::test(start_paused = true)]
 async fn without_a_leader_requests_wait_and_report_that_there_is_no_controller() {
     let mut cluster = SimulatedCluster::of_three().await;
     cluster.kill(2);

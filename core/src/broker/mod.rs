@@ -7,7 +7,9 @@ pub mod config;
 pub mod controller;
 mod controller_client;
 mod coordinator;
+mod disk_policy;
 pub mod metadata_log;
+pub(crate) mod monitored_disk;
 mod replication;
 mod shutdown_state;
 pub mod start;
@@ -47,6 +49,7 @@ use self::{
     controller_client::{channel::ControllerChannel, producer_ids::ProducerIds},
     coordinator::GroupCoordinators,
     metadata_log::{apply_results::ApplyResults, request_ids::RequestIds, snapshot_chunks::SnapshotChunks},
+    monitored_disk::MonitoredDisk,
     replication::{moves::Moves, quota::ReplicationQuota},
     shutdown_state::ShutdownState,
     storage::{
@@ -63,7 +66,7 @@ use crate::{
     },
     metrics::HistogramSnapshot,
     partition::replica::Replica,
-    runtime::{Elapsed, Moment, Runtime, watch},
+    runtime::{Elapsed, ErrorClass, Moment, Runtime, watch},
 };
 
 /// The shared state of one node.
@@ -82,6 +85,9 @@ pub struct Broker {
     /// The fsyncs in flight. All fsyncs of new records are registered here, because a hanging disk must suppress heartbeats.
     fsyncs: Fsyncs,
     fd_exhaustion: FdExhaustion,
+    /// The disk of `runtime`.
+    disk: Arc<MonitoredDisk>,
+    hanging_disk: watch::Sender<Option<PathBuf>>,
     log_cleaner: LogCleaner,
     image: ArcSwap<Image>,
     applied: watch::Sender<ApplyProgress>,
@@ -176,7 +182,10 @@ pub struct BoundListeners {
 impl Broker {
     /// Creates the state of a node with an empty image, without access to disk or network.
     #[must_use]
-    pub fn new(config: BrokerConfig, runtime: Runtime) -> Arc<Self> {
+    pub fn new(config: BrokerConfig, mut runtime: Runtime) -> Arc<Self> {
+        let disk =
+            Arc::new(MonitoredDisk::new(runtime.disk, config.log_dirs.iter().chain([&config.metadata_dir])));
+        runtime.disk = disk.clone();
         let incarnation = runtime.rng.uuid();
         let log_cleaner = LogCleaner::new(&runtime);
         Arc::new(Self {
@@ -189,6 +198,8 @@ impl Broker {
             follower_quota: ReplicationQuota::of_followers(),
             fsyncs: Fsyncs::default(),
             fd_exhaustion: FdExhaustion::default(),
+            disk,
+            hanging_disk: watch::Sender::default(),
             log_cleaner,
             image: ArcSwap::default(),
             applied: watch::Sender::new(ApplyProgress::default()),
@@ -331,6 +342,12 @@ impl Broker {
             .collect()
     }
 
+    /// Subscribes to the directory whose disk hangs, if any. Meanwhile, only the controller listener may have connections.
+    #[must_use]
+    pub fn hanging_disk(&self) -> watch::Receiver<Option<PathBuf>> {
+        self.hanging_disk.subscribe()
+    }
+
     /// The durations of the syncs of new records in each log directory, since the start.
     #[must_use]
     pub fn sync_latencies(&self) -> Vec<(PathBuf, HistogramSnapshot)> {
@@ -391,6 +408,16 @@ impl Broker {
             "{operation} failed: {error}. The state of the disk is unknown: the process exits and must be restarted; other \
              replicas take over"
         ));
+    }
+
+    /// Returns true if the node continues after an error of `operation`. Otherwise calls [`Broker::fail_disk`], so that no
+    /// later step relies on lost writes.
+    fn survives(&self, operation: &str, error: &std::io::Error) -> bool {
+        let has_failed = ErrorClass::of(error) == ErrorClass::Failed;
+        if has_failed {
+            self.fail_disk(operation, error);
+        }
+        !has_failed
     }
 
     /// Starts a thread that waits for a disk, or fails this node.

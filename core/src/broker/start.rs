@@ -22,7 +22,7 @@ use crate::{
         BoundListeners, Broker, BrokerConfig, BrokerState, ControllerLocation, StorageState,
         controller::driver,
         controller_client::{heartbeat, producer_id_blocks},
-        coordinator,
+        coordinator, disk_policy,
         metadata_log::{applier, image_file},
         replication::{alter_partition, durability_changes, fetcher, reconciler},
         shutdown_state::ShutdownState,
@@ -297,6 +297,7 @@ impl Started {
 
 fn spawn(broker: &Arc<Broker>, consensus: &Arc<dyn ConsensusHandle>, storage: Option<Storage>) {
     let tasks = &broker.runtime.tasks;
+    broker.spawn_disk_thread("disk-policy", disk_policy::run(broker.clone()));
     // One image is written at a time; a newer one waits in the applier.
     let (store, images) = mpsc::channel(1);
     tasks.spawn_thread("image", applier::store(broker.clone(), consensus.clone(), images));

@@ -20,14 +20,14 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{FutureExt as _, future::BoxFuture};
+use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 
 use super::{
     Handlers, controller,
     request::{CloseReason, ConnectionContext, PendingResponse, Response},
 };
 use crate::{
-    broker::config::ListenerConfig,
+    broker::config::{ListenerConfig, ListenerPurpose},
     protocol::{
         apis::ApiKey,
         frame::{Frame, FrameError, FrameReader},
@@ -56,7 +56,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(600);
 /// The timeout of writes if the connection's next request holds memory that other connections wait for.
 const CONTENDED_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Serves a connection until the peer closes it or violates the protocol, or until `tasks` stop.
+/// Serves a connection until the peer closes it or violates the protocol, a disk hangs, or `tasks` stop.
 ///
 /// The future is boxed so that its code is compiled with this crate's optimization level, not with the caller's.
 pub fn serve(
@@ -98,6 +98,12 @@ async fn serve_connection(
     let memory = handlers.memory(listener).clone();
     let input = FrameReader::new(read, limits.request_bytes, Some(memory.clone()));
     let clock = handlers.broker.runtime.clock.clone();
+    let mut hanging_disk = handlers.broker.hanging_disk();
+    // The set polls its future only after that is woken, and not with each request.
+    let mut suspended = FuturesUnordered::from_iter(
+        (listener.purpose != ListenerPurpose::Controller)
+            .then_some(async move { hanging_disk.wait_for(Option::is_some).await.is_ok() }),
+    );
     let mut connection_loop = ConnectionLoop {
         handlers,
         context,
@@ -111,6 +117,7 @@ async fn serve_connection(
     };
     let ended = tokio::select! { biased;
         () = tasks.stopping() => Ok(()),
+        Some(true) = suspended.next() => Err(CloseReason("a disk of this node hangs".to_owned())),
         ended = connection_loop.run(limits.idle) => ended,
     };
     controller::connection_closed(&connection_loop.handlers, &connection_loop.context);

@@ -75,17 +75,6 @@ impl Log {
     /// # Errors
     /// [`AppendError`]. The log may have been rolled.
     pub fn append(&mut self, batches: &[BatchHeader], pieces: &[&[u8]]) -> Result<AppendInfo, AppendError> {
-        let round = self.shared.health.begin_operation();
-        let appended = self.append_batches(batches, pieces);
-        self.shared.health.complete_operation(round);
-        appended
-    }
-
-    fn append_batches(
-        &mut self,
-        batches: &[BatchHeader],
-        pieces: &[&[u8]],
-    ) -> Result<AppendInfo, AppendError> {
         self.check_usable()?;
         let extent = self.check_batches(batches, pieces)?;
         self.create_dir().map_err(|error| self.failure(error))?;

@@ -2,7 +2,6 @@
 
 use std::{io, sync::Arc};
 
-use super::sync::in_doubt;
 use crate::runtime::DiskFile;
 
 /// Fewer logs are synced file by file, which does not wait for the writes of other logs and processes.
@@ -28,6 +27,6 @@ impl FileSystemSync {
     /// # Errors
     /// The disk failed: do not retry.
     pub async fn sync(&self) -> io::Result<()> {
-        self.0.sync_file_system().await.map_err(in_doubt)
+        self.0.sync_file_system().await
     }
 }

@@ -1,4 +1,4 @@
-//! The state of the disk under a log directory, updated by failed reads and writes of its logs.
+//! The state of the disk under a log directory, as the node's `MonitoredDisk` records it.
 
 use std::{
     io,
@@ -9,9 +9,7 @@ use std::{
     },
 };
 
-use tokio::sync::Notify;
-
-use crate::runtime::{is_out_of_descriptors, is_path_error};
+use crate::runtime::ErrorClass;
 
 /// The state of one log directory's disk, shared by its logs.
 #[derive(Debug, Default)]
@@ -21,12 +19,28 @@ pub struct DiskHealth {
     /// True if the failure may have been a failed sync.
     in_doubt: AtomicBool,
     failure: OnceLock<String>,
-    failed: Notify,
-    /// Operations are appends and long waits for the mutex of a replica. They are counted by the round in which they begin. A round
-    /// starts when the one before the last has no operation left.
+    /// Calls are counted by the round in which they begin. A round starts when the one before the last has no call left.
     round: AtomicU64,
-    even_round_operations: AtomicU64,
-    odd_round_operations: AtomicU64,
+    even_round_calls: AtomicU64,
+    odd_round_calls: AtomicU64,
+    begun_bytes: AtomicU64,
+    completed_bytes: AtomicU64,
+}
+
+/// A call of the disk. It counts as complete when this is dropped.
+pub(crate) struct Call<'a> {
+    health: &'a DiskHealth,
+    round: u64,
+    synced_bytes: u64,
+}
+
+impl Drop for Call<'_> {
+    fn drop(&mut self) {
+        self.health.calls_of(self.round).fetch_sub(1, Ordering::Relaxed);
+        if self.synced_bytes > 0 {
+            self.health.completed_bytes.fetch_add(self.synced_bytes, Ordering::Relaxed);
+        }
+    }
 }
 
 impl DiskHealth {
@@ -52,32 +66,38 @@ impl DiskHealth {
         self.full_for_internal_topics.swap(full, Ordering::Relaxed) != full
     }
 
-    /// Returns the round for [`DiskHealth::complete_operation`].
-    pub(crate) fn begin_operation(&self) -> u64 {
-        let round = self.round.load(Ordering::SeqCst);
-        self.operations_of(round).fetch_add(1, Ordering::SeqCst);
-        round
+    pub(crate) fn begin_call(&self) -> Call<'_> {
+        let round = self.round.load(Ordering::Relaxed);
+        self.calls_of(round).fetch_add(1, Ordering::Relaxed);
+        Call { health: self, round, synced_bytes: 0 }
     }
 
-    pub(crate) fn complete_operation(&self, round: u64) {
-        self.operations_of(round).fetch_sub(1, Ordering::SeqCst);
+    pub(crate) fn begin_sync(&self, bytes: u64) -> Call<'_> {
+        self.begun_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let mut call = self.begin_call();
+        call.synced_bytes = bytes;
+        call
     }
 
-    /// Returns a number while an operation is in progress. If it stays the same between calls, the disk blocks one, whatever
-    /// happens to later ones. One task calls this.
-    #[must_use]
-    pub fn oldest_operation(&self) -> Option<u64> {
-        let is_pending = |round: u64| self.operations_of(round).load(Ordering::SeqCst) > 0;
-        let round = self.round.load(Ordering::SeqCst);
+    /// The bytes of all syncs that have begun, and of those that have completed.
+    pub(crate) fn synced_bytes(&self) -> (u64, u64) {
+        (self.begun_bytes.load(Ordering::Relaxed), self.completed_bytes.load(Ordering::Relaxed))
+    }
+
+    /// Returns a number while a call is in progress. As long as it stays the same, the disk blocks one call, whatever happens
+    /// to later ones. One task calls this.
+    pub(crate) fn oldest_round(&self) -> Option<u64> {
+        let is_pending = |round: u64| self.calls_of(round).load(Ordering::Relaxed) > 0;
+        let round = self.round.load(Ordering::Relaxed);
         if let Some(previous) = round.checked_sub(1).filter(|previous| is_pending(*previous)) {
             return Some(previous);
         }
-        self.round.store(round + 1, Ordering::SeqCst);
+        self.round.store(round + 1, Ordering::Relaxed);
         is_pending(round).then_some(round)
     }
 
-    fn operations_of(&self, round: u64) -> &AtomicU64 {
-        if round.is_multiple_of(2) { &self.even_round_operations } else { &self.odd_round_operations }
+    fn calls_of(&self, round: u64) -> &AtomicU64 {
+        if round.is_multiple_of(2) { &self.even_round_calls } else { &self.odd_round_calls }
     }
 
     /// The first failure other than a full disk.
@@ -92,37 +112,34 @@ impl DiskHealth {
         self.in_doubt.load(Ordering::Relaxed)
     }
 
-    /// Waits for a failure.
-    pub async fn failed(&self) -> &str {
-        loop {
-            let failed = self.failed.notified();
-            if let Some(failure) = self.failure() {
-                return failure;
-            }
-            failed.await;
-        }
-    }
-
-    /// Records an I/O error. A full disk recovers. A missing or short file may belong to a partition that is being
-    /// deleted, and a lack of file descriptors is not a disk failure: both are ignored.
-    pub(super) fn record_error(&self, path: &Path, error: &io::Error) {
-        use rustix::io::Errno;
-        let code = Errno::from_io_error(error);
-        match (error.kind(), code) {
-            (io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded, _) => {
+    /// Records the error of a call other than a sync. Those that concern one file are left to the caller.
+    pub(crate) fn record_error(&self, path: &Path, error: &io::Error) {
+        match ErrorClass::of(error) {
+            ErrorClass::NoSpace => {
                 self.set_full_for_internal_topics(true);
                 if self.set_full(true) {
                     tracing::error!(
-                        "{}: {error}: disk full, produce requests are rejected until there is free space; delete topics \
-                         or reduce retention.ms or retention.bytes",
+                        "{}: {error}: disk full; in a log directory, produce requests are rejected until there is free space; \
+                         delete topics or reduce retention.ms or retention.bytes",
                         path.display()
                     );
                 }
             }
-            (io::ErrorKind::NotFound, _) | (_, None | Some(Errno::NOMEM)) => {}
-            _ if is_out_of_descriptors(error) => {}
-            _ => self.set_failure(path, error),
+            // Without the path, so that the line counts as repeated.
+            ErrorClass::NoDescriptors => tracing::error!(
+                "too many open files: retrying until file descriptors are free. Raise the limit of this process \
+                 (LimitNOFILE= of its service, or ulimit -n), or lower max.connections"
+            ),
+            ErrorClass::Failed if ErrorClass::is_from_disk(error) => self.set_failure(path, error),
+            ErrorClass::Failed | ErrorClass::Path | ErrorClass::Unreadable => {}
         }
+    }
+
+    /// Records a failed sync, and returns its error as [`ErrorClass::Failed`]: pages are lost, also for a lack of space.
+    pub(crate) fn record_failed_sync(&self, path: &Path, error: io::Error) -> io::Error {
+        let error = io::Error::other(format!("fsync failed: {error}"));
+        self.set_failure(path, &error);
+        error
     }
 
     /// Records an error that interrupted a change of several files. Files and memory differ until the log is opened
@@ -134,57 +151,54 @@ impl DiskHealth {
     }
 
     fn set_failure(&self, path: &Path, error: &io::Error) {
-        if !is_path_error(error) {
+        if ErrorClass::of(error) != ErrorClass::Path {
             self.in_doubt.store(true, Ordering::Relaxed);
         }
-        if self.failure.set(format!("{}: {error}", path.display())).is_ok() {
-            self.failed.notify_waiters();
-        }
+        self.failure.get_or_init(|| format!("{}: {error}", path.display()));
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use rustix::io::Errno;
+
     use super::*;
 
     #[test]
-    fn a_blocked_append_stays_the_oldest_while_others_complete() {
+    fn a_blocked_call_stays_the_oldest_while_others_complete() {
         let health = DiskHealth::default();
-        assert_eq!(health.oldest_operation(), None);
-        let blocked = health.begin_operation();
-        let oldest = health.oldest_operation();
-        health.complete_operation(health.begin_operation());
-        let next = health.begin_operation();
-        assert!(oldest.is_some() && health.oldest_operation() == oldest);
-        health.complete_operation(blocked);
-        assert!(health.oldest_operation().is_some_and(|round| Some(round) != oldest));
-        health.complete_operation(next);
-        assert_eq!(health.oldest_operation(), None);
+        assert_eq!(health.oldest_round(), None);
+        let blocked = health.begin_call();
+        let oldest = health.oldest_round();
+        drop(health.begin_call());
+        let next = health.begin_call();
+        assert!(oldest.is_some() && health.oldest_round() == oldest);
+        drop(blocked);
+        assert!(health.oldest_round().is_some_and(|round| Some(round) != oldest));
+        drop(next);
+        assert_eq!(health.oldest_round(), None);
     }
 
-    #[tokio::test]
-    async fn a_full_disk_recovers_and_a_failure_is_permanent() {
+    #[test]
+    fn a_full_disk_recovers_and_a_failure_is_permanent() {
         let health = DiskHealth::default();
-        let record_error =
-            |code: rustix::io::Errno| health.record_error("/data/orders-0".as_ref(), &code.into());
-        record_error(rustix::io::Errno::NOSPC);
+        let record_error = |code: Errno| health.record_error("/data/orders-0".as_ref(), &code.into());
+        record_error(Errno::NOSPC);
         assert!(health.is_full() && health.is_full_for_internal_topics());
         assert!(health.set_full(false));
-        record_error(rustix::io::Errno::MFILE);
-        health.record_error("/data".as_ref(), &io::ErrorKind::NotFound.into());
+        [Errno::MFILE, Errno::NOENT, Errno::ACCESS, Errno::BUSY, Errno::NOMEM]
+            .into_iter()
+            .for_each(record_error);
         assert_eq!(health.failure(), None);
-        let partial = DiskHealth::default();
-        partial.record_partial_change("/data/orders-0".as_ref(), &rustix::io::Errno::MFILE.into());
-        assert!(partial.failure().is_some() && partial.may_have_lost_writes());
-        let denied = DiskHealth::default();
-        denied.record_error("/data/orders-0".as_ref(), &rustix::io::Errno::ACCESS.into());
-        assert!(
-            denied.failure().is_some() && !denied.may_have_lost_writes(),
-            "a denied path is not a failed sync"
-        );
-        record_error(rustix::io::Errno::IO);
-        record_error(rustix::io::Errno::ROFS);
-        assert!(health.failed().await.starts_with("/data/orders-0: "));
-        assert!(!health.is_full());
+        for (code, may_have_lost_writes) in [(Errno::MFILE, true), (Errno::ISDIR, false)] {
+            let partial = DiskHealth::default();
+            partial.record_partial_change("/data/orders-0".as_ref(), &code.into());
+            assert!(partial.failure().is_some());
+            assert_eq!(partial.may_have_lost_writes(), may_have_lost_writes);
+        }
+        record_error(Errno::ROFS);
+        record_error(Errno::IO);
+        assert!(health.failure().unwrap().starts_with("/data/orders-0: Read-only"));
+        assert!(health.may_have_lost_writes() && !health.is_full());
     }
 }

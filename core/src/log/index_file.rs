@@ -5,7 +5,7 @@ use std::{io, io::IoSlice};
 use super::{file_names::FileKind, files::Files};
 use crate::{
     ids::Offset,
-    runtime::{DiskFile, is_out_of_descriptors, is_out_of_space},
+    runtime::{DiskFile, ErrorClass},
 };
 
 /// Entries that are buffered before they are written. Recovery rebuilds an index above the recovery point, so the file
@@ -56,7 +56,7 @@ impl<const N: usize> IndexFile<N> {
         }
         match self.write(files, base) {
             // The entries stay buffered; the next push retries.
-            Err(error) if is_out_of_descriptors(&error) || is_out_of_space(&error) => Ok(()),
+            Err(error) if ErrorClass::of(&error).is_retriable() => Ok(()),
             written => written,
         }
     }

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     ids::Offset,
-    runtime::{Disk, DiskFile, Open, is_out_of_descriptors, is_out_of_space, is_path_error},
+    runtime::{Disk, DiskFile, Open, is_out_of_descriptors, is_path_error},
 };
 
 /// A job keeps as many files open. It opens further ones by name, one at a time.
@@ -57,7 +57,6 @@ pub enum SyncScope {
 #[must_use = "the job syncs nothing until it runs"]
 pub struct SyncJob {
     point: SyncPoint,
-    bytes: u64,
     scope: SyncScope,
     dir: PathBuf,
     disk: Arc<dyn Disk>,
@@ -85,26 +84,12 @@ impl SyncJob {
         self.point.end
     }
 
-    /// The size of the unsynced batches.
-    #[must_use]
-    pub fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
     /// Syncs the files. On a real disk this blocks the polling thread.
     ///
     /// # Errors
     /// The disk failed. Every write since the last sync may be lost: do not retry.
     pub async fn run(&self) -> Result<(), DiskFailure> {
-        self.run_with_progress(|| {}).await
-    }
-
-    /// As [`SyncJob::run`], and calls `progress` after each file. A job may have thousands.
-    ///
-    /// # Errors
-    /// As [`SyncJob::run`].
-    pub async fn run_with_progress(&self, progress: impl FnMut()) -> Result<(), DiskFailure> {
-        self.sync(progress).await.map_err(|source| self.failure(source))
+        self.sync().await.map_err(|source| self.failure(source))
     }
 
     /// Replaces [`SyncJob::run`] for many logs at once: call this, sync the file system, call
@@ -125,24 +110,22 @@ impl SyncJob {
         self.rename_epochs().map_err(|source| self.failure(source))
     }
 
-    async fn sync(&self, mut progress: impl FnMut()) -> io::Result<()> {
+    async fn sync(&self) -> io::Result<()> {
         for path in &self.files.closed {
             match self.disk.open(path, Open::Read) {
                 // Retention or a truncation has removed the segment.
                 Err(error) if error.kind() == io::ErrorKind::NotFound && self.disk.exists(&self.dir)? => {}
-                file => self.wal.segment_syncs.sync(&*file?).await.map_err(in_doubt)?,
+                file => self.wal.segment_syncs.sync(&*file?).await?,
             }
-            progress();
         }
         for file in self.files.open.iter().chain(&self.write_epochs()?) {
-            self.wal.segment_syncs.sync(&**file).await.map_err(in_doubt)?;
-            progress();
+            self.wal.segment_syncs.sync(&**file).await?;
         }
         if self.rename_epochs()? || self.syncs_directory {
-            self.disk.sync_dir(&self.dir).map_err(in_doubt)?;
+            self.disk.sync_dir(&self.dir)?;
         }
         if self.is_new_dir {
-            sync_new_dir(&*self.disk, &self.dir).map_err(in_doubt)?;
+            sync_new_dir(&*self.disk, &self.dir)?;
         }
         Ok(())
     }
@@ -179,11 +162,6 @@ impl SyncJob {
     fn failure(&self, source: io::Error) -> DiskFailure {
         DiskFailure { path: self.dir.clone(), source }
     }
-}
-
-/// A write without space on the disk can be retried; a sync that fails for lack of space has lost data.
-pub(super) fn in_doubt(error: io::Error) -> io::Error {
-    if is_out_of_space(&error) { io::Error::other(error) } else { error }
 }
 
 impl std::fmt::Debug for SyncJob {
@@ -229,7 +207,6 @@ impl Log {
         }
         Ok(Some(SyncJob {
             point: self.sync_point(),
-            bytes: self.unsynced_bytes(),
             is_new_dir: self.dir_state == DirState::Unsynced,
             scope,
             dir: self.files.dir.clone(),

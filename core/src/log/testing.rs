@@ -3,10 +3,11 @@
 use std::{path::PathBuf, sync::Arc};
 
 use super::{
-    AppendError, AppendInfo, FileCache, Log, LogConfig, LogContext, PageCache, ReadRequest, RecoveryOptions,
-    RecoveryReport, SyncScope,
+    AppendError, AppendInfo, FileCache, Log, LogConfig, LogContext, LogDirState, PageCache, ReadRequest,
+    RecoveryOptions, RecoveryReport, SyncScope,
 };
 use crate::{
+    broker::monitored_disk::MonitoredDisk,
     ids::Offset,
     protocol::batch::{BatchError, BatchHeader, Batches, checksum},
     runtime::{
@@ -57,12 +58,7 @@ impl Bench {
         let disk = SimulatedDisk::new(clock.clone(), Rng::seeded(seed));
         let dir = PathBuf::from("/data/orders-0");
         disk.mount(&dir).unwrap();
-        let context = LogContext {
-            disk: Arc::new(disk.clone()),
-            file_cache: FileCache::new(64),
-            clock,
-            shared: Arc::default(),
-        };
+        let context = monitored_context(&disk, clock);
         Self { disk, context, dir, config: small() }
     }
 
@@ -83,6 +79,14 @@ impl Bench {
         options.page_cache = if crash == Crash::Process { PageCache::Kept } else { PageCache::Lost };
         self.open(options)
     }
+}
+
+fn monitored_context(disk: &SimulatedDisk, clock: Clock) -> LogContext {
+    let dir = PathBuf::from("/data");
+    let disk = MonitoredDisk::new(Arc::new(disk.clone()), [&dir]);
+    let shared =
+        Arc::new(LogDirState { health: disk.health_of(&dir).unwrap().clone(), ..LogDirState::default() });
+    LogContext { disk: Arc::new(disk), file_cache: FileCache::new(64), clock, shared }
 }
 
 /// Opens a log on the real disk.

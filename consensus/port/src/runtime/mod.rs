@@ -8,6 +8,7 @@ mod clock;
 mod connect;
 mod descriptors;
 mod disk;
+mod error_class;
 mod network;
 mod resolver;
 mod rng;
@@ -21,6 +22,7 @@ pub use disk::{
     Disk, DiskFile, Open, RealDisk, create_dir_durably, is_out_of_space, is_path_error, read_file,
     replace_file,
 };
+pub use error_class::ErrorClass;
 pub use network::{Connection, Listener, Network, ReadHalf, RealNetwork, USER_TIMEOUT, WriteHalf};
 pub use rng::Rng;
 pub use tasks::TaskScope;

@@ -66,6 +66,7 @@ fn start_progress(broker: &Broker) -> (bool, BrokerEpoch, bool) {
     (image.bootstrap.is_some(), broker.broker_epoch(), image.is_active(broker.node()))
 }
 
+#[cfg(test)]
 impl Broker {
     /// Ends the leaderships that the controller has moved. The reconciler may be waiting for a replica on a hanging disk.
     pub(crate) fn resign_lost_leaderships(&self) {
@@ -76,19 +77,6 @@ impl Broker {
                 replica.resign_before(lost.leader_epoch);
             }
         }
-    }
-
-    /// Describes a disk that hangs, for the operator.
-    #[must_use]
-    pub fn hanging_disk_warning(&self) -> Option<String> {
-        let timeout = self.config.timings.session * 2;
-        let dir = self.fsyncs.hanging(timeout, self.runtime.clock.now())?;
-        Some(format!(
-            "a write or fsync in {} takes more than {} s: check the disk. Heartbeats are suppressed until it ends; the \
-             controller fences this broker after `broker.session.timeout.ms`",
-            dir.display(),
-            timeout.as_secs_f64()
-        ))
     }
 }
 
@@ -189,7 +177,6 @@ impl BrokerSession {
         let session = broker.config.timings.session;
         if let Some(warning) = broker.hanging_disk_warning() {
             tracing::warn!("{warning}");
-            broker.resign_lost_leaderships();
             return Some(interval);
         }
         let wants_shutdown = *broker.wants_shutdown.borrow();

@@ -7,11 +7,12 @@ use std::{
 
 use futures_util::future::join_all;
 
-use super::{fsyncs::UNKNOWN_BYTES, is_retriable, log_directory::LogDirectory, partition_dirs::with_path};
+use super::{log_directory::LogDirectory, partition_dirs::with_path};
 use crate::{
     broker::Broker,
     log::{DiskFailure, SyncScope},
     partition::replica::Replica,
+    runtime::ErrorClass,
 };
 
 /// Syncs replicas of one log directory: many of them together, few by `concurrency` requests at a time. Returns the errors
@@ -25,7 +26,7 @@ pub(super) async fn sync_replicas(
     let has_unpinned_writes =
         !replicas.is_empty() && directory.shared.has_unpinned_writes.swap(false, Ordering::Relaxed);
     if directory.file_system.is_preferred_for(replicas.len(), has_unpinned_writes) {
-        return sync_together(broker, directory, replicas).await.unwrap_or_else(|error| {
+        return sync_together(directory, replicas).await.unwrap_or_else(|error| {
             broker.fail_disk(&format!("the sync of {}", directory.path.display()), &error);
             vec![error]
         });
@@ -49,11 +50,7 @@ async fn sync_replica(broker: &Broker, replica: &Arc<Replica>) -> io::Result<()>
 }
 
 /// Needs at most two syncs of the file system. The replicas' own syncs continue meanwhile.
-async fn sync_together(
-    broker: &Broker,
-    directory: &LogDirectory,
-    replicas: &[Arc<Replica>],
-) -> io::Result<Vec<io::Error>> {
+async fn sync_together(directory: &LogDirectory, replicas: &[Arc<Replica>]) -> io::Result<Vec<io::Error>> {
     let (mut jobs, mut errors) = (Vec::new(), Vec::new());
     // The directory of a partition may be deleted at any time.
     let mut failed = |replica: &Arc<Replica>, failure: DiskFailure| {
@@ -71,7 +68,7 @@ async fn sync_together(
             Err(failure) => failed(replica, failure),
         }
     }
-    sync_file_system(broker, directory).await?;
+    directory.file_system.sync().await?;
     let mut has_renamed = false;
     jobs.retain(|(replica, job)| {
         let renamed = job.rename_files().map_err(|failure| failed(replica, failure));
@@ -79,17 +76,12 @@ async fn sync_together(
         renamed.is_ok()
     });
     if has_renamed {
-        sync_file_system(broker, directory).await?;
+        directory.file_system.sync().await?;
     }
     jobs.into_iter().for_each(|(replica, job)| replica.finish_sync(job));
-    let retriable = |failure: DiskFailure| match is_retriable(&failure.source) || failure.is_inaccessible() {
-        true => Ok(with_path(&failure.path, failure.source)),
-        false => Err(io::Error::other(failure)),
+    let survivable = |failure: DiskFailure| match ErrorClass::of(&failure.source) {
+        ErrorClass::Failed => Err(io::Error::other(failure)),
+        _ => Ok(with_path(&failure.path, failure.source)),
     };
-    errors.into_iter().map(retriable).collect()
-}
-
-async fn sync_file_system(broker: &Broker, directory: &LogDirectory) -> io::Result<()> {
-    let _in_flight = broker.fsyncs.begin(&directory.path, UNKNOWN_BYTES, broker.runtime.clock.now());
-    directory.file_system.sync().await
+    errors.into_iter().map(survivable).collect()
 }

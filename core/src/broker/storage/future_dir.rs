@@ -20,13 +20,12 @@ use uuid::Uuid;
 
 use super::{
     checkpoints::{Checkpoint, PartitionName},
-    is_retriable,
     log_directory::{DELETED, LogDirectory},
     partition_dirs::PartitionDirs,
 };
 use crate::{
     log::{parse_renamed_dir_name, partition_dir_name, renamed_dir_name},
-    runtime::{Disk, is_path_error},
+    runtime::{Disk, ErrorClass},
 };
 
 /// Kafka's suffix of a copy in progress.
@@ -136,7 +135,7 @@ impl FutureDir {
     fn remove_checkpoints(&self, directories: &[Arc<LogDirectory>], owner: &LogDirectory) -> io::Result<()> {
         for directory in directories.iter().filter(|directory| directory.path != owner.path) {
             match directory.checkpoints.remove_durably([&self.name]) {
-                Err(error) if is_retriable(&error) || is_path_error(&error) => {}
+                Err(error) if ErrorClass::of(&error) != ErrorClass::Failed => {}
                 removed => removed?,
             }
         }

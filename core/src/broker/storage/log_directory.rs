@@ -17,7 +17,7 @@ use super::{
 use crate::{
     ids::{DirectoryId, PartitionId},
     log::{
-        FileSystemSync, LogDirState, PageCache, is_renamed_dir_name, parse_partition_dir_name,
+        DiskHealth, FileSystemSync, LogDirState, PageCache, is_renamed_dir_name, parse_partition_dir_name,
         wal::{Replayed, Wal, WalError, WalOptions, WalWriter, WriteBack},
     },
     metrics::Histogram,
@@ -87,6 +87,7 @@ impl LogDirectory {
         id: DirectoryId,
         previous: PreviousRun,
         wal_bytes: u64,
+        health: Arc<DiskHealth>,
     ) -> Result<OpenedDirectory, WalError> {
         let disk = &runtime.disk;
         create_dir_durably(&**disk, path)?;
@@ -104,7 +105,7 @@ impl LogDirectory {
             is_expected: previous.had_wal,
             is_checkpointed: &|topic, index| checkpoints.contains(topic, index),
         })?;
-        let shared = Arc::new(LogDirState { wal: wal.releases, ..LogDirState::default() });
+        let shared = Arc::new(LogDirState { health, wal: wal.releases, ..LogDirState::default() });
         let mut stored = Vec::new();
         let names = disk.list(path)?;
         for name in &names {

@@ -19,7 +19,7 @@ use crate::{
     broker::Broker,
     log::{DeletedSegments, Log, SyncScope},
     partition::replica::Replica,
-    runtime::{Disk, is_out_of_descriptors, is_out_of_space, is_path_error, replace_file, watch},
+    runtime::{Disk, is_out_of_descriptors, is_path_error, replace_file, watch},
 };
 
 /// Bounds the age of the high watermarks that consumers see after a restart.
@@ -154,19 +154,11 @@ async fn write_once(
     }
     match collect_and_write(directory, changed).and_then(|written| unsynced.map_or(Ok(written), Err)) {
         Ok(written) => written,
-        Err(error) if is_out_of_space(&error) || is_path_error(&error) => {
+        Err(error) if broker.survives(&format!("checkpoints of {}", directory.path.display()), &error) => {
             tracing::warn!("{}: checkpoints are incomplete: {error}", directory.path.display());
             CheckpointResult::Postponed
         }
-        Err(error) if is_out_of_descriptors(&error) => {
-            let failed = format!("{}: {error}", directory.path.display());
-            broker.fd_exhaustion.log(broker.runtime.clock.now(), &failed);
-            CheckpointResult::Postponed
-        }
-        Err(error) => {
-            broker.fail_disk(&format!("checkpoints of {}", directory.path.display()), &error);
-            CheckpointResult::NodeFailed
-        }
+        Err(_) => CheckpointResult::NodeFailed,
     }
 }
 
@@ -310,26 +302,17 @@ pub(super) fn delete_old_segments(replica: &Arc<Replica>) -> Option<i64> {
     held_by_timestamp
 }
 
-/// Monitors the free space and the health of a directory's disk until the node stops. While the disk is full, produce
-/// requests are rejected; any other failure ends the process, so that other replicas take over.
+/// Reads the free space of a directory until the node stops: while the disk is full, produce requests are rejected. These
+/// calls also let the [`disk_policy`](crate::broker::disk_policy) detect an idle disk that hangs.
 pub(crate) async fn monitor_disk(broker: Arc<Broker>, directory: Arc<LogDirectory>) {
     let reserve: u64 = broker.numeric_setting("quorate.log.reserve.bytes").unwrap_or_default();
     let path = directory.path.display();
-    let begin_operation = || broker.fsyncs.begin(&directory.path, 0, broker.runtime.clock.now());
-    let mut blocked = None;
     let has_properties = || broker.runtime.disk.exists(&directory.path.join(meta_properties::NAME)).ok();
     let had_properties = has_properties();
     loop {
-        // A disk may hang before any fsync begins: other operations and the probe count like one.
-        let oldest = directory.shared.health.oldest_operation();
-        if blocked.as_ref().map(|(round, _)| *round) != oldest {
-            blocked = oldest.map(|round| (round, begin_operation()));
-        }
-        let probe = begin_operation();
         let _ = broker.runtime.disk.remove_file(&directory.path.join(PROBE));
         let free = broker.runtime.disk.free_bytes(&directory.path);
         let is_emptied = had_properties == Some(true) && has_properties() == Some(false);
-        drop(probe);
         // New partitions would be created without the identity of the log directory, and be rejected at the next start.
         if is_emptied {
             return broker.fail(&format!(
@@ -346,15 +329,6 @@ pub(crate) async fn monitor_disk(broker: Arc<Broker>, directory: Arc<LogDirector
         let interval = if is_nearly_full { NEARLY_FULL_CHECK_INTERVAL } else { DISK_CHECK_INTERVAL };
         tokio::select! { biased;
             () = broker.runtime.tasks.stopping() => return,
-            failure = directory.shared.health.failed() => {
-                let reason = format!(
-                    "the log directory {path} failed: {failure}. The process exits; other replicas take over. Check the disk \
-                     before the restart"
-                );
-                // Truncation syncs, too.
-                let may_have_lost_writes = directory.shared.health.may_have_lost_writes();
-                return if may_have_lost_writes { broker.fail_sync(&reason) } else { broker.fail(&reason) };
-            }
             () = broker.runtime.clock.sleep(interval) => {}
         }
     }

@@ -56,8 +56,15 @@ impl TestDirectory {
         let broker = Broker::new(config, runtime);
         let previous =
             PreviousRun { page_cache: PageCache::Kept, rewrite: false, was_clean: false, had_wal: false };
-        let opened =
-            LogDirectory::open(&broker.runtime, "/data".as_ref(), DirectoryId::default(), previous, 0);
+        let health = broker.disk.health_of("/data".as_ref()).unwrap().clone();
+        let opened = LogDirectory::open(
+            &broker.runtime,
+            "/data".as_ref(),
+            DirectoryId::default(),
+            previous,
+            0,
+            health,
+        );
         let directory = opened.unwrap().directory;
         let dirs = PartitionDirs::new(&broker.runtime, vec![directory.clone()], previous);
         let id = PartitionId { topic: TopicId(Uuid::from_u128(7)), index: 0 };

@@ -45,7 +45,8 @@ impl Storage {
         let wal_bytes = broker.numeric_setting("quorate.log.wal.bytes").unwrap_or_default();
         let directories = broker.config.log_dirs.iter().enumerate().map(|(at, path)| {
             let id = ids.get(at).copied().unwrap_or_default();
-            LogDirectory::open(&broker.runtime, path, id, previous, wal_bytes)
+            let health = broker.disk.health_of(path).cloned().unwrap_or_default();
+            LogDirectory::open(&broker.runtime, path, id, previous, wal_bytes, health)
                 .map_err(|error| LogDirectoryError { dir: path.display().to_string(), error })
         });
         let mut storage = Self { directories: directories.collect::<Result<_, _>>()?, previous };

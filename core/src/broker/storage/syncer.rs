@@ -121,11 +121,9 @@ impl Syncer {
             && !replica.can_ignore(&failure)
         {
             is_out_of_fds = is_out_of_descriptors(&failure.source);
-            if is_out_of_fds {
-                self.broker.fd_exhaustion.log(self.broker.runtime.clock.now(), &failure);
-            } else if failure.is_inaccessible() {
+            if failure.is_inaccessible() {
                 replica.mark_inaccessible(&failure.source);
-            } else {
+            } else if !is_out_of_fds {
                 self.broker
                     .fail_disk(&format!("fsync of {}-{}", replica.topic, replica.partition.index), &failure);
                 return Err(NodeFailed);
@@ -146,10 +144,8 @@ impl Syncer {
     async fn try_sync(&self, replica: &Arc<Replica>, scope: SyncScope) -> Result<(), DiskFailure> {
         let Some(job) = replica.begin_sync(scope)? else { return Ok(()) };
         let begun = self.broker.runtime.clock.now();
-        let mut in_flight = self.broker.fsyncs.begin(&self.directory.path, job.bytes(), begun);
-        let synced = job.run_with_progress(|| in_flight.restart(self.broker.runtime.clock.now())).await;
+        let synced = job.run().await;
         self.directory.sync_latency.record(self.broker.runtime.clock.now().since(begun));
-        drop(in_flight);
         synced?;
         replica.finish_sync(job);
         Ok(())

@@ -62,9 +62,8 @@ async fn commit_block(
     }
     let begun = broker.runtime.clock.now();
     *directory.last_wal_commit.lock() = Some(begun);
-    let in_flight = broker.fsyncs.begin(&directory.path, writer.block_bytes() as u64, begun);
     let committed = writer.commit().await;
-    drop((in_flight, writer));
+    drop(writer);
     directory.sync_latency.record(broker.runtime.clock.now().since(begun));
     match committed {
         Ok(()) => added.iter().for_each(|(replica, point)| replica.finish_wal_append(*point)),
@@ -93,10 +92,7 @@ pub(crate) async fn write_back(
         };
         let pause = match written {
             Ok(()) => WRITE_BACK_INTERVAL,
-            Err(error) if is_out_of_descriptors(&error) => {
-                broker.fd_exhaustion.log(clock.now(), &error);
-                RETRY_INTERVAL
-            }
+            Err(error) if is_out_of_descriptors(&error) => RETRY_INTERVAL,
             Err(error) => {
                 let failed = format!("the write-back of the write-ahead log in {}", directory.path.display());
                 return broker.fail_disk(&failed, &error);

@@ -228,13 +228,3 @@ async fn deleted_records_do_not_return_after_a_power_cut() {
     cut_power(&mut cluster).await;
     assert_eq!(leaders(&cluster, "orders", 1).await[0].progress().log_start, Offset(1));
 }
-
-#[tokio::test(start_paused = true)]
-async fn an_append_that_hangs_fences_the_broker() {
-    let cluster = SimulatedCluster::of_three().await;
-    let health = &cluster.broker(2).log_directories.get().unwrap()[0].shared.health;
-    let round = health.begin_operation();
-    cluster.until("it is fenced", |image| image.brokers[&NodeId(2)].fenced).await;
-    health.complete_operation(round);
-    cluster.until("it is unfenced", |image| live(image) == 3).await;
-}

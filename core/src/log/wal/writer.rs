@@ -13,7 +13,7 @@ use super::{
 use crate::{
     ids::{Offset, PartitionId},
     log::{SyncPoint, partition_dir_name},
-    runtime::DiskFile,
+    runtime::{DiskFile, ErrorClass},
 };
 
 /// Limits the buffer, and the time that the first entry of a block waits for the others.
@@ -71,9 +71,11 @@ pub enum CommitError {
 
 impl ActiveFile {
     fn write(&self, bytes: &[u8], position: u64) -> Result<(), CommitError> {
-        self.file.write_at(&mut [IoSlice::new(bytes)], position).map_err(|error| match error.kind() {
-            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => CommitError::NoSpace,
-            _ => CommitError::Failed(error),
+        self.file.write_at(&mut [IoSlice::new(bytes)], position).map_err(|error| {
+            match ErrorClass::of(&error) {
+                ErrorClass::NoSpace => CommitError::NoSpace,
+                _ => CommitError::Failed(error),
+            }
         })
     }
 }
@@ -95,12 +97,6 @@ impl WalWriter {
     #[must_use]
     pub fn number(&self) -> Option<WalNumber> {
         self.active.as_ref().filter(|active| active.position < self.file_bytes_max).map(|_| self.number)
-    }
-
-    /// The size of the block so far.
-    #[must_use]
-    pub fn block_bytes(&self) -> usize {
-        self.block.len()
     }
 
     /// Returns whether the block should be committed before further entries are added.

@@ -162,13 +162,13 @@ impl FutureLog {
         Ok(self.log.write_producer_snapshot(&producers, source_end)?)
     }
 
-    /// Raises the recovery point to the end of the copy. Calls `progress` after each file.
+    /// Raises the recovery point to the end of the copy.
     ///
     /// # Errors
     /// As [`SyncJob::run`](crate::log::SyncJob::run).
-    pub async fn sync(&mut self, progress: impl FnMut()) -> Result<(), DiskFailure> {
+    pub async fn sync(&mut self) -> Result<(), DiskFailure> {
         if let Some(job) = self.log.begin_sync(SyncScope::Full)? {
-            job.run_with_progress(progress).await?;
+            job.run().await?;
             self.log.finish_sync(job);
         }
         Ok(())

@@ -41,10 +41,8 @@ impl<T, const GRACE_MS: u64> StateLock<T, GRACE_MS> {
     }
 
     fn lock_monitored(&self) -> MutexGuard<'_, T> {
-        let round = self.directory.health.begin_operation();
-        let guard = self.mutex.lock();
-        self.directory.health.complete_operation(round);
-        guard
+        let _call = self.directory.health.begin_call();
+        self.mutex.lock()
     }
 }
 
@@ -62,12 +60,12 @@ mod tests {
                 let _held = lock.lock();
                 scope
                     .spawn(|| drop(if may_give_up { lock.lock_unless(|| false) } else { Some(lock.lock()) }));
-                while lock.directory.health.oldest_operation().is_none() {
+                while lock.directory.health.oldest_round().is_none() {
                     assert!(clock.now() < deadline, "the wait is not counted");
                     std::thread::yield_now();
                 }
             });
-            assert_eq!(lock.directory.health.oldest_operation(), None);
+            assert_eq!(lock.directory.health.oldest_round(), None);
         }
     }
 }

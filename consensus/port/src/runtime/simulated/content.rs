@@ -24,6 +24,8 @@ pub(super) struct Content {
     flushed: u64,
     /// The length in the last request for a write-back, which changes nothing else.
     pub(super) write_back_len: u32,
+    /// A sector that cannot be read until it is truncated.
+    unreadable: Option<usize>,
 }
 
 /// The changes that a running sync will make durable.
@@ -47,6 +49,15 @@ impl Content {
         count
     }
 
+    pub(super) fn break_sector(&mut self, offset: usize) {
+        self.unreadable = Some(offset / SECTOR);
+    }
+
+    pub(super) fn is_readable(&self, offset: usize, len: usize) -> bool {
+        let sectors = offset / SECTOR..(offset + len).min(self.len()).div_ceil(SECTOR);
+        len == 0 || self.unreadable.is_none_or(|sector| !sectors.contains(&sector))
+    }
+
     pub(super) fn write(&mut self, bytes: &[u8], offset: usize) {
         if bytes.is_empty() {
             return;
@@ -65,6 +76,7 @@ impl Content {
     pub(super) fn set_len(&mut self, len: usize) {
         let old_len = self.cached.len();
         self.cached.resize(len, 0);
+        self.unreadable = self.unreadable.filter(|sector| sector * SECTOR < len);
         if len < old_len {
             self.writes += 1;
             self.cuts.push((self.writes, len));

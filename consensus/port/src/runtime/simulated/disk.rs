@@ -209,12 +209,20 @@ impl SimulatedDisk {
         Ok(())
     }
 
+    /// Makes reads of the sector at `offset` of a file fail with EIO, until the file is truncated before that sector.
+    ///
+    /// # Errors
+    /// The file does not exist.
+    pub fn break_sector(&self, path: &Path, offset: usize) -> io::Result<()> {
+        self.with_content(path, |content| content.break_sector(offset))
+    }
+
     /// Returns true if every byte of a file is durable. Its name may not be.
     ///
     /// # Errors
     /// The file does not exist.
     pub fn is_clean(&self, path: &Path) -> io::Result<bool> {
-        self.with_content(path, Content::is_clean)
+        self.with_content(path, |content| content.is_clean())
     }
 
     /// Returns the length in the last [`DiskFile::start_write_back`] of a file; 0 without one.
@@ -225,9 +233,9 @@ impl SimulatedDisk {
         self.with_content(path, |content| content.write_back_len)
     }
 
-    fn with_content<T>(&self, path: &Path, read: impl FnOnce(&Content) -> T) -> io::Result<T> {
+    fn with_content<T>(&self, path: &Path, read: impl FnOnce(&mut Content) -> T) -> io::Result<T> {
         match self.0.state.lock().names.find(path)? {
-            Node::File(content) => Ok(read(&content.lock())),
+            Node::File(content) => Ok(read(&mut content.lock())),
             Node::Directory(_) => Err(io::ErrorKind::IsADirectory.into()),
         }
     }
@@ -445,10 +453,11 @@ impl DiskFile for SimulatedFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut state = self.disk.0.state.lock();
         self.check_boot(&state)?;
-        if state.take_fault(&self.path, Fault::FailRead) {
+        let (content, offset) = (self.content.lock(), index(offset)?);
+        if state.take_fault(&self.path, Fault::FailRead) || !content.is_readable(offset, buffer.len()) {
             return Err(eio());
         }
-        Ok(self.content.lock().read(buffer, index(offset)?))
+        Ok(content.read(buffer, offset))
     }
 
     fn write_at(&self, slices: &mut [IoSlice<'_>], offset: u64) -> io::Result<()> {

@@ -10,13 +10,11 @@ use crate::{
     broker::{
         Broker,
         replication::quota::ReplicationQuota,
-        storage::{
-            checkpoints::Checkpoint, future_dir::FutureDir, is_retriable, partition_dirs::PartitionDirs,
-        },
+        storage::{checkpoints::Checkpoint, future_dir::FutureDir, partition_dirs::PartitionDirs},
     },
     log::{Log, partition_dir_name, wal::WalNumber},
     partition::replica::{CopyError, FutureLog},
-    runtime::is_path_error,
+    runtime::ErrorClass,
 };
 
 /// The pause while a move waits for its quota, the log cleaner, an ISR change or file descriptors.
@@ -190,7 +188,7 @@ impl<'a> Mover<'a> {
             let is_in_source = self.dir.is_partition_in(disk, &self.request.source);
             match is_in_destination.and_then(|is_in_destination| Ok(is_in_destination && !is_in_source?)) {
                 Ok(is_moved) => return Ok(is_moved),
-                Err(error) if is_retriable(&error) => {
+                Err(error) if ErrorClass::of(&error).is_retriable() => {
                     let path = self.dir.path();
                     tracing::warn!(
                         "{}: {error}; the replica is closed until that is corrected",
@@ -212,15 +210,12 @@ impl<'a> Mover<'a> {
     }
 
     async fn sync(&mut self) -> Result<(), MoveError> {
-        let (bytes, now) = (self.copy.log().unsynced_bytes(), self.broker.runtime.clock.now());
-        let mut in_flight = self.broker.fsyncs.begin(&self.request.destination.path, bytes, now);
-        let synced = self.copy.sync(|| in_flight.restart(self.broker.runtime.clock.now())).await;
-        synced.map_err(|failure| self.sync_error(failure.source))
+        self.copy.sync().await.map_err(|failure| self.sync_error(failure.source))
     }
 
     /// Fails the node if an fsync may have failed.
     fn sync_error(&self, error: io::Error) -> MoveError {
-        if is_retriable(&error) || is_path_error(&error) { error.into() } else { self.fail_node(&error) }
+        if ErrorClass::of(&error) == ErrorClass::Failed { self.fail_node(&error) } else { error.into() }
     }
 
     fn fail_node(&self, error: &io::Error) -> MoveError {

@@ -1,0 +1,239 @@
+//! The disk of a node. It counts every call in the [`DiskHealth`] of its directory, and classifies every error.
+//!
+//! A call costs two additions to an atomic counter. It takes no lock and reads no clock.
+
+use std::{
+    io::{self, IoSlice},
+    os::fd::BorrowedFd,
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use async_trait::async_trait;
+
+use crate::{
+    log::DiskHealth,
+    runtime::{Disk, DiskFile, ErrorClass, Open},
+};
+
+/// The suffix of a segment that is being deleted.
+const DELETED: &str = ".deleted";
+
+/// Limits the estimate for a file that was written through another descriptor: a log has no more unsynced bytes.
+const UNSYNCED_BYTES_MAX: u64 = 128 << 20;
+
+/// The estimate for a sync of a whole file system, which includes the writes of other processes.
+const FILE_SYSTEM_BYTES: u64 = 1 << 30;
+
+/// A [`Disk`] with one [`DiskHealth`] for each of some directories. Calls for other paths pass unchanged.
+pub(crate) struct MonitoredDisk {
+    inner: Arc<dyn Disk>,
+    /// The longest path first, so that a directory inside of another one has its own calls.
+    directories: Vec<(PathBuf, Arc<DiskHealth>)>,
+}
+
+impl MonitoredDisk {
+    pub(crate) fn new<'a>(inner: Arc<dyn Disk>, directories: impl IntoIterator<Item = &'a PathBuf>) -> Self {
+        let mut paths: Vec<&PathBuf> = directories.into_iter().collect();
+        paths.sort_by_key(|path| (std::cmp::Reverse(path.components().count()), *path));
+        paths.dedup();
+        Self { inner, directories: paths.into_iter().map(|path| (path.clone(), Arc::default())).collect() }
+    }
+
+    /// The monitored directories.
+    pub(crate) fn directories(&self) -> impl Iterator<Item = (&Path, &DiskHealth)> {
+        self.directories.iter().map(|(path, health)| (path.as_path(), &**health))
+    }
+
+    /// The state of the monitored directory that contains `path`.
+    pub(crate) fn health_of(&self, path: &Path) -> Option<&Arc<DiskHealth>> {
+        self.directories.iter().find(|(dir, _)| path.starts_with(dir)).map(|(_, health)| health)
+    }
+
+    fn begin_call(&self, path: &Path) -> Option<impl Drop> {
+        self.health_of(path).map(|health| health.begin_call())
+    }
+
+    fn call<T>(&self, path: &Path, call: impl FnOnce(&dyn Disk) -> io::Result<T>) -> io::Result<T> {
+        let _call = self.begin_call(path);
+        self.record(path, call(&*self.inner))
+    }
+
+    fn record<T>(&self, path: &Path, result: io::Result<T>) -> io::Result<T> {
+        if let Err(error) = &result
+            && let Some(health) = self.health_of(path)
+        {
+            health.record_error(path, error);
+        }
+        result
+    }
+}
+
+impl Disk for MonitoredDisk {
+    fn open(&self, path: &Path, open: Open) -> io::Result<Arc<dyn DiskFile>> {
+        let inner = self.call(path, |disk| disk.open(path, open))?;
+        let Some(health) = self.health_of(path).cloned() else { return Ok(inner) };
+        Ok(Arc::new(MonitoredFile { inner, health, path: path.into(), unsynced_bytes: AtomicU64::new(0) }))
+    }
+
+    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
+        self.call(path, |disk| disk.create_dir_all(path))
+    }
+
+    fn list(&self, path: &Path) -> io::Result<Vec<String>> {
+        self.call(path, |disk| disk.list(path))
+    }
+
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        self.call(path, |disk| disk.exists(path))
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.call(from, |disk| disk.rename(from, to))
+    }
+
+    /// The deletion of a renamed segment has no time limit, as in [`Self::remove_dir_all`].
+    fn remove_file(&self, path: &Path) -> io::Result<()> {
+        if path.as_os_str().as_encoded_bytes().ends_with(DELETED.as_bytes()) {
+            return self.record(path, self.inner.remove_file(path));
+        }
+        self.call(path, |disk| disk.remove_file(path))
+    }
+
+    /// Has no time limit: a working disk needs minutes for a large partition, and no request waits for it.
+    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+        self.record(path, self.inner.remove_dir_all(path))
+    }
+
+    fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        let Some(health) = self.health_of(path) else { return self.inner.sync_dir(path) };
+        self.call(path, |disk| {
+            disk.sync_dir(path).map_err(|error| match ErrorClass::of(&error) {
+                // The directory was not opened.
+                ErrorClass::NoDescriptors | ErrorClass::Path => error,
+                _ => health.record_failed_sync(path, error),
+            })
+        })
+    }
+
+    fn boot_id(&self) -> io::Result<String> {
+        self.inner.boot_id()
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>> {
+        self.inner.lock(path)
+    }
+
+    /// An error does not fail the directory: some file systems do not report their size.
+    fn free_bytes(&self, path: &Path) -> io::Result<u64> {
+        let _call = self.begin_call(path);
+        self.inner.free_bytes(path)
+    }
+
+    fn total_bytes(&self, path: &Path) -> io::Result<u64> {
+        let _call = self.begin_call(path);
+        self.inner.total_bytes(path)
+    }
+
+    fn descriptors_max(&self) -> usize {
+        self.inner.descriptors_max()
+    }
+
+    fn is_same_file_system(&self, one: &Path, other: &Path) -> io::Result<bool> {
+        self.call(one, |disk| disk.is_same_file_system(one, other))
+    }
+}
+
+struct MonitoredFile {
+    inner: Arc<dyn DiskFile>,
+    health: Arc<DiskHealth>,
+    path: Box<Path>,
+    /// Written through this descriptor since its last sync.
+    unsynced_bytes: AtomicU64,
+}
+
+impl MonitoredFile {
+    fn call<T>(&self, call: impl FnOnce(&dyn DiskFile) -> io::Result<T>) -> io::Result<T> {
+        let _call = self.health.begin_call();
+        call(&*self.inner).inspect_err(|error| self.health.record_error(&self.path, error))
+    }
+
+    /// Estimates the bytes that the next sync writes.
+    fn take_unsynced_bytes(&self) -> u64 {
+        match self.unsynced_bytes.swap(0, Ordering::Relaxed) {
+            0 => self.len().map_or(0, |len| len.min(UNSYNCED_BYTES_MAX)),
+            bytes => bytes,
+        }
+    }
+
+    fn synced(&self, result: io::Result<()>) -> io::Result<()> {
+        result.map_err(|error| self.health.record_failed_sync(&self.path, error))
+    }
+}
+
+#[async_trait]
+impl DiskFile for MonitoredFile {
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        self.call(|file| file.read_at(buffer, offset).map_err(ErrorClass::mark_read))
+    }
+
+    fn write_at(&self, slices: &mut [IoSlice<'_>], offset: u64) -> io::Result<()> {
+        let bytes = slices.iter().map(|slice| slice.len() as u64).sum();
+        self.unsynced_bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.call(|file| file.write_at(slices, offset))
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        self.call(|file| file.len())
+    }
+
+    fn modified_ms(&self) -> Option<i64> {
+        let _call = self.health.begin_call();
+        self.inner.modified_ms()
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.call(|file| file.set_len(len))
+    }
+
+    async fn sync(&self) -> io::Result<()> {
+        let _call = self.health.begin_sync(self.take_unsynced_bytes());
+        self.synced(self.inner.sync().await)
+    }
+
+    fn sync_now(&self) -> io::Result<()> {
+        let _call = self.health.begin_sync(self.take_unsynced_bytes());
+        self.synced(self.inner.sync_now())
+    }
+
+    fn can_sync_file_system(&self) -> bool {
+        let _call = self.health.begin_call();
+        self.inner.can_sync_file_system()
+    }
+
+    async fn sync_file_system(&self) -> io::Result<()> {
+        let _call = self.health.begin_sync(FILE_SYSTEM_BYTES);
+        self.synced(self.inner.sync_file_system().await)
+    }
+
+    fn read_ahead(&self, offset: u64, len: u64) {
+        let _call = self.health.begin_call();
+        self.inner.read_ahead(offset, len);
+    }
+
+    fn start_write_back(&self, len: u32) {
+        let _call = self.health.begin_call();
+        self.inner.start_write_back(len);
+    }
+
+    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
+        self.inner.descriptor()
+    }
+}
+
+#[cfg(test)]
+#[path = "monitored_disk_test.rs"]
+mod tests;
