@@ -40,3 +40,24 @@ pub fn trim_heap() {
         libc::malloc_trim(0);
     }
 }
+
+/// Returns a new descriptor for the socket that has the number `descriptor` at present; `None` if there is none. Its owner may
+/// close it at any time, so the caller has to check which socket it has got.
+#[must_use]
+pub fn duplicate_socket(descriptor: std::os::fd::RawFd) -> Option<std::os::fd::OwnedFd> {
+    use std::os::fd::{FromRawFd as _, OwnedFd};
+    let (mut kind, mut len): (libc::c_int, _) = (0, size_of::<libc::c_int>() as libc::socklen_t);
+    // SAFETY: both calls fail for a number that is not open, and change nothing for its owner. `kind` has `len` bytes. The new
+    // descriptor has no other owner.
+    #[expect(unsafe_code, reason = "the safe wrappers take only descriptors that stay open")]
+    unsafe {
+        // Files are not duplicated, because closing one may wait for its disk.
+        if libc::getsockopt(descriptor, libc::SOL_SOCKET, libc::SO_TYPE, (&raw mut kind).cast(), &raw mut len)
+            != 0
+        {
+            return None;
+        }
+        let duplicate = libc::fcntl(descriptor, libc::F_DUPFD_CLOEXEC, 0);
+        (duplicate >= 0).then(|| OwnedFd::from_raw_fd(duplicate))
+    }
+}

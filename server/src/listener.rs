@@ -53,6 +53,7 @@ pub(crate) struct Bound {
     pub(crate) advertised: Endpoint,
     /// The bound address.
     pub(crate) address: SocketAddr,
+    pub(crate) backlog: i32,
     pub(crate) socket: StdListener,
 }
 
@@ -61,7 +62,8 @@ pub(crate) struct Bound {
 /// # Errors
 /// [`BindError`] with the listener's name and address.
 pub(crate) fn bind(config: &ListenerConfig, backlog: Option<i32>) -> Result<Bound, BindError> {
-    let socket = bind_with(&config.name, &config.bind, backlog.unwrap_or(BACKLOG_DEFAULT))?;
+    let backlog = backlog.unwrap_or(BACKLOG_DEFAULT);
+    let socket = bind_with(&config.name, &config.bind, backlog)?;
     let system =
         |error| BindError::System { name: config.name.clone(), endpoint: config.bind.clone(), error };
     let address = socket.local_addr().map_err(system)?;
@@ -69,7 +71,7 @@ pub(crate) fn bind(config: &ListenerConfig, backlog: Option<i32>) -> Result<Boun
     if advertised.port == 0 {
         advertised.port = address.port();
     }
-    Ok(Bound { name: config.name.clone(), purpose: config.purpose, advertised, address, socket })
+    Ok(Bound { name: config.name.clone(), purpose: config.purpose, advertised, address, backlog, socket })
 }
 
 /// Binds `endpoint`. The error contains `name`.
@@ -106,7 +108,7 @@ fn listen(endpoint: &Endpoint, backlog: i32) -> io::Result<StdListener> {
     listen_at(*first, backlog)
 }
 
-fn listen_at(address: SocketAddr, backlog: i32) -> io::Result<StdListener> {
+pub(crate) fn listen_at(address: SocketAddr, backlog: i32) -> io::Result<StdListener> {
     let domain = socket2::Domain::for_address(address);
     let socket = socket2::Socket::new(domain, socket2::Type::STREAM, Some(socket2::Protocol::TCP))?;
     socket.set_reuse_address(true)?;
@@ -178,37 +180,46 @@ pub(crate) fn accept(
     limits: Arc<ConnectionLimits>,
     scope: &TaskScope,
 ) {
-    let (threads, tasks) = (threads.clone(), scope.clone());
-    scope.on(threads.next()).spawn(async move {
-        let listener = match TcpListener::from_std(socket) {
-            Ok(listener) => listener,
-            Err(error) => return warn!(listener = name, %error, "cannot accept connections"),
+    scope.on(threads.next()).spawn(accept_here(name, socket, serve, threads.clone(), limits, scope.clone()));
+}
+
+/// As [`accept`], on the current thread. The socket is closed when the future is dropped.
+pub(crate) async fn accept_here(
+    name: String,
+    socket: StdListener,
+    serve: Arc<dyn Serve>,
+    threads: Arc<NetworkThreads>,
+    limits: Arc<ConnectionLimits>,
+    tasks: TaskScope,
+) {
+    let listener = match TcpListener::from_std(socket) {
+        Ok(listener) => listener,
+        Err(error) => return warn!(listener = name, %error, "cannot accept connections"),
+    };
+    loop {
+        let permit = tokio::select! { biased;
+            () = tasks.stopping() => return,
+            permit = limits.acquire() => permit,
         };
-        loop {
-            let permit = tokio::select! { biased;
-                () = tasks.stopping() => return,
-                permit = limits.acquire() => permit,
-            };
-            let accepted = tokio::select! { biased;
-                () = tasks.stopping() => return,
-                accepted = listener.accept() => accepted.and_then(|(stream, peer)| Ok((stream.into_std()?, peer))),
-            };
-            match accepted {
-                Ok((stream, peer)) => {
-                    let Some(admitted) = limits.admit(peer, permit) else { continue };
-                    let serve = serve.clone();
-                    tasks.on(threads.next()).spawn(async move {
-                        serve_one(stream, &admitted.peer, serve).await;
-                        drop(admitted);
-                    });
-                }
-                Err(error) => {
-                    warn!(listener = name, %error, "accepting a connection failed");
-                    Clock::system().sleep(ACCEPT_RETRY_BACKOFF).await;
-                }
+        let accepted = tokio::select! { biased;
+            () = tasks.stopping() => return,
+            accepted = listener.accept() => accepted.and_then(|(stream, peer)| Ok((stream.into_std()?, peer))),
+        };
+        match accepted {
+            Ok((stream, peer)) => {
+                let Some(admitted) = limits.admit(peer, permit) else { continue };
+                let serve = serve.clone();
+                tasks.on(threads.next()).spawn(async move {
+                    serve_one(stream, &admitted.peer, serve).await;
+                    drop(admitted);
+                });
+            }
+            Err(error) => {
+                warn!(listener = name, %error, "accepting a connection failed");
+                Clock::system().sleep(ACCEPT_RETRY_BACKOFF).await;
             }
         }
-    });
+    }
 }
 
 async fn serve_one(stream: StdStream, peer: &Arc<Peer>, serve: Arc<dyn Serve>) {

@@ -37,6 +37,7 @@ mod readiness;
 mod readiness_log;
 mod server;
 mod signals;
+mod suspension;
 mod user;
 mod version;
 mod warnings;

@@ -45,7 +45,7 @@ use crate::{
     readiness::{Progress, Readiness, readiness},
     readiness_log,
     signals::{ProcessSignal, Signals},
-    user, warnings,
+    suspension, user, warnings,
 };
 
 /// Constructs the consensus backend without starting it, to validate its configuration.
@@ -258,14 +258,19 @@ impl NodeIo {
                 ListenerPurpose::Controller => internal(&bound.name, InternalListener::Controller),
                 _ => internal(&bound.name, InternalListener::InterBroker),
             };
-            let mut threads = threads.clone();
-            // An append to a hanging disk blocks a network thread: heartbeats and consensus must not wait for it.
-            if bound.purpose == ListenerPurpose::Controller && broker.config.roles.broker {
-                let count = config.network_thread_count().min(CONTROLLER_THREADS_MAX);
-                threads = Arc::new(NetworkThreads::start("controller", count)?);
-                all_threads.push(threads.clone());
+            let serve: Arc<dyn Serve> = Arc::new(serve);
+            if bound.purpose == ListenerPurpose::Controller {
+                let mut threads = threads.clone();
+                // The disk of a broker can block its network threads: heartbeats and consensus must not wait for it.
+                if broker.config.roles.broker {
+                    let count = config.network_thread_count().min(CONTROLLER_THREADS_MAX);
+                    threads = Arc::new(NetworkThreads::start("controller", count)?);
+                    all_threads.push(threads.clone());
+                }
+                listener::accept(bound.name, bound.socket, serve, &threads, limits, &connections);
+                continue;
             }
-            listener::accept(bound.name, bound.socket, Arc::new(serve), &threads, limits, &connections);
+            suspension::accept(bound, serve, threads.clone(), limits, &connections, broker);
         }
         let status = Arc::new(NodeStatus::new(broker.clone(), exporter));
         if let Some(socket) = sockets.http {
@@ -456,21 +461,21 @@ impl StatusSource for NodeStatus {
         let leader = self.leader.now();
         let applied = *broker.applied().borrow();
         let state = *broker.state().borrow();
-        // The state is that of the last heartbeat, and a hanging disk suppresses heartbeats.
-        let is_fenced = broker.hanging_disk_warning().is_some() && !broker.image().is_active(broker.node());
+        let hanging_disk = broker.hanging_disk_warning();
         let progress = Progress {
             cluster: broker.image().bootstrap.map(|bootstrap| bootstrap.cluster),
             status: broker.consensus().map(|consensus| consensus.status()),
             leader,
             is_caught_up: applied.controller.is_some_and(|(epoch, _)| epoch == leader.epoch),
-            is_unfenced: !broker.config.roles.broker || (state == BrokerState::Running && !is_fenced),
+            is_unfenced: !broker.config.roles.broker
+                || (state == BrokerState::Running && hanging_disk.is_none()),
             is_stopping: self.is_stopping.is_cancelled(),
             fatal: broker.fatal().borrow().clone(),
             full_dirs: broker.full_directories(),
             warnings: self
                 .partition_warnings()
                 .into_iter()
-                .chain(broker.hanging_disk_warning())
+                .chain(hanging_disk)
                 .chain(warnings::out_of_service_replicas(broker))
                 .chain(warnings::unlisted_voters(broker))
                 .chain(warnings::missing_vote(broker))

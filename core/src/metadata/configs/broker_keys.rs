@@ -232,6 +232,13 @@ pub(super) const BROKER_KEYS: &[Key] = &[
         doc: "Log directory, used if log.dirs is not set.",
     },
     Key {
+        name: "log.dir.failure.timeout.ms",
+        kind: Kind::Long(1, i64::MAX),
+        default: Some("30000"),
+        scope: ConfigScope::ReadOnly,
+        doc: "Time for which a node waits for a hanging disk before it exits, in milliseconds.",
+    },
+    Key {
         name: "log.dirs",
         kind: Kind::List(&[]),
         default: None,

@@ -15,7 +15,6 @@ const CONNECTING: &str = "socket.connection.setup.timeout.ms applies to every at
 const CONNECTION_RATE: &str = "the rate of new connections is not limited yet";
 const CONTROLLER_TIMEOUT: &str = "request.timeout.ms limits requests to the controller";
 const CORDONS: &str = "log directories cannot be cordoned yet";
-const DIRECTORY_FAILURE: &str = "a broker whose log directory fails stops at once";
 const ELECTIONS: &str = "a leader is elected as soon as a replica may lead";
 const FETCHERS: &str = "one replica fetcher per broker pipelines its requests";
 const INTERNAL: &str = "it is for Kafka's own tests";
@@ -59,7 +58,6 @@ pub(super) const KEYS: &[Key] = &[
     key("internal.metadata.max.batch.size.in.bytes", ANY_INT, Some("8388608"), ReadOnly, INTERNAL),
     key("kafka.metrics.polling.interval.secs", Int(1, MAX), Some("10"), ReadOnly, METRICS),
     key("kafka.metrics.reporters", List(&[]), Some(""), ReadOnly, METRICS),
-    key("log.dir.failure.timeout.ms", Long(1, i64::MAX), Some("30000"), ReadOnly, DIRECTORY_FAILURE),
     key("log.flush.interval.messages", Long(1, i64::MAX), UNLIMITED, ClusterWide, FLUSHING),
     key("log.flush.interval.ms", Long(0, i64::MAX), None, ClusterWide, FLUSHING),
     key("log.flush.offset.checkpoint.interval.ms", Int(0, MAX), Some("60000"), ReadOnly, CHECKPOINTS),
