@@ -25,7 +25,7 @@ use super::{
 use crate::{
     ids::{LeaderEpoch, Offset},
     protocol::fetch_response::EpochEndOffset,
-    runtime::{Clock, Disk, Moment},
+    runtime::{Clock, Disk, ErrorClass, Moment},
 };
 
 /// Dependencies that the logs of a node share.
@@ -290,10 +290,6 @@ impl Log {
         &self.shared.health
     }
 
-    pub(crate) fn log_dir_state(&self) -> &Arc<LogDirState> {
-        &self.shared
-    }
-
     /// Bytes appended since the recovery point was raised: the maximum that recovery has to check after a crash.
     #[must_use]
     pub fn bytes_past_recovery_point(&self) -> u64 {
@@ -311,13 +307,15 @@ impl Log {
         }
     }
 
+    /// Takes the log out of service if its files are the cause. The disk has recorded any other one.
     pub(super) fn failure(&mut self, source: io::Error) -> DiskFailure {
-        let is_dir_removed =
-            || self.has_dir() && matches!(self.files.disk.exists(&self.files.dir), Ok(false));
-        match source.kind() {
-            io::ErrorKind::NotFound if is_dir_removed() => self.mark_inaccessible(&source),
-            io::ErrorKind::PermissionDenied => self.mark_inaccessible(&source),
-            _ => self.shared.health.record_error(&self.files.dir, &source),
+        let is_inaccessible = match source.kind() {
+            io::ErrorKind::NotFound => self.has_dir() && matches!(self.files.disk.exists(&self.files.dir), Ok(false)),
+            io::ErrorKind::PermissionDenied => true,
+            _ => ErrorClass::of(&source) == ErrorClass::Path && source.raw_os_error().is_some(),
+        };
+        if is_inaccessible {
+            self.mark_inaccessible(&source);
         }
         DiskFailure { path: self.files.dir.clone(), source }
     }

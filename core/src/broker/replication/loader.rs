@@ -18,7 +18,7 @@ use crate::{
         replica::{Replica, WorkQueues},
         work_queue::WorkQueue,
     },
-    runtime::{is_out_of_descriptors, is_out_of_space, is_path_error},
+    runtime::ErrorClass,
 };
 
 /// Limits `num.recovery.threads.per.data.dir`.
@@ -29,12 +29,9 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Error)]
 enum OpenReplicaError {
-    /// Retriable: the disk is full.
+    /// See [`ErrorClass::is_retriable`].
     #[error("{0}")]
-    DiskFull(String),
-    /// Retriable: too many open files.
-    #[error("{0}")]
-    OutOfDescriptors(String),
+    Retriable(String),
     /// The partition's directory or one of its files is damaged or denied. Other partitions of the disk are not
     /// affected.
     #[error("{reason}")]
@@ -50,12 +47,11 @@ enum OpenReplicaError {
 impl OpenReplicaError {
     /// `cause` is the IO error, if there is one.
     fn new(error: &dyn std::fmt::Display, cause: Option<&io::Error>) -> Self {
-        match cause {
-            Some(cause) if is_out_of_space(cause) => Self::DiskFull(error.to_string()),
-            Some(cause) if is_out_of_descriptors(cause) => Self::OutOfDescriptors(error.to_string()),
-            Some(cause) if is_path_error(cause) => Self::OutOfService {
+        match cause.map(|cause| (ErrorClass::of(cause), cause.kind())) {
+            Some((ErrorClass::NoSpace | ErrorClass::NoDescriptors, _)) => Self::Retriable(error.to_string()),
+            Some((ErrorClass::Path | ErrorClass::Unreadable, kind)) => Self::OutOfService {
                 reason: error.to_string(),
-                is_denied: cause.kind() == io::ErrorKind::PermissionDenied,
+                is_denied: kind == io::ErrorKind::PermissionDenied,
             },
             _ => Self::Fatal(error.to_string()),
         }
@@ -148,14 +144,8 @@ impl Loader {
                 Err(OpenReplicaError::OutOfService { reason, is_denied }) => {
                     self.completed.push((load, Loaded::OutOfService { reason, is_denied }));
                 }
-                Err(OpenReplicaError::DiskFull(reason)) => {
-                    tracing::error!(
-                        "{name}: disk full: the replica cannot be opened: {reason}; free space in the log directory"
-                    );
-                    self.retry(load);
-                }
-                Err(OpenReplicaError::OutOfDescriptors(reason)) => {
-                    broker.fd_exhaustion.log(broker.runtime.clock.now(), &format!("{name}: {reason}"));
+                Err(OpenReplicaError::Retriable(reason)) => {
+                    tracing::error!("{name}: the replica cannot be opened yet: {reason}");
                     self.retry(load);
                 }
                 // Recovery syncs its changes, and the error may come from that fsync.

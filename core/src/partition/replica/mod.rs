@@ -16,7 +16,6 @@ mod produce;
 mod producers;
 mod read;
 mod retention;
-mod state_lock;
 mod sync;
 mod truncate;
 
@@ -27,7 +26,7 @@ use std::sync::{
 
 use crate::runtime::watch;
 use arc_swap::ArcSwap;
-use parking_lot::MutexGuard;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
     ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionEpoch, PartitionId},
@@ -45,7 +44,6 @@ pub use list_offsets::{FoundOffset, ListError, OffsetSpec};
 pub use local_read::LocalRead;
 pub use produce::{AckError, Acks, AppendedBatch, ProduceError};
 pub use read::{FetchError, FetchQuery, LogReadResult, NotServed, Reader};
-use state_lock::StateLock;
 pub use sync::FullSync;
 use sync::SyncBacklog;
 
@@ -66,7 +64,7 @@ pub struct Replica {
     queues: WorkQueues,
     settings: ArcSwap<Settings>,
     pub traffic: Traffic,
-    state: StateLock<State>,
+    state: Mutex<State>,
     progress: watch::Sender<Progress>,
     /// The replica does not lead in lower leader epochs, see [`Replica::resign_before`].
     resigned_before: AtomicI32,
@@ -206,7 +204,7 @@ impl Replica {
             queues,
             settings: ArcSwap::new(settings),
             traffic: Traffic::default(),
-            state: StateLock::new(state.log.log_dir_state().clone(), state),
+            state: Mutex::new(state),
             progress,
             resigned_before: AtomicI32::new(LeaderEpoch::NONE.0),
             is_syncing: AtomicBool::new(false),

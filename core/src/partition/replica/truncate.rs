@@ -37,7 +37,13 @@ impl Replica {
 
     /// Takes the lock. A former leader truncates just when clients with old metadata still send to it.
     pub(super) fn lock_unless_truncating(&self) -> Result<MutexGuard<'_, State>, NotServed> {
-        self.state.lock_unless(|| self.is_truncating()).ok_or(NotServed::NotLeader)
+        const RECHECK_INTERVAL: std::time::Duration = std::time::Duration::from_millis(2);
+        while !self.is_truncating() {
+            if let Some(guard) = self.state.try_lock_for(RECHECK_INTERVAL) {
+                return Ok(guard);
+            }
+        }
+        Err(NotServed::NotLeader)
     }
 
     /// As [`Replica::with_log`], for network threads.
