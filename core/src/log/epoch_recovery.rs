@@ -8,7 +8,10 @@ use super::{
     recovery::{LoadError, LogLoader},
     scan::{BatchScanner, LOOKUP_BYTES, SCAN_BYTES, ScanError},
 };
-use crate::{ids::Offset, runtime::read_file};
+use crate::{
+    ids::Offset,
+    runtime::{ErrorClass, read_file},
+};
 
 /// The maximum size of the leader epoch checkpoint: half a million epochs.
 const EPOCH_BYTES_MAX: u64 = 16 << 20;
@@ -25,7 +28,10 @@ impl LogLoader {
         let files = &self.log.files;
         let text = match read_file(&*files.disk, &files.dir.join(EPOCH_FILE), EPOCH_BYTES_MAX) {
             Ok(content) => String::from_utf8(content).ok(),
-            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::FileTooLarge) => {
+            Err(error)
+                if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::FileTooLarge)
+                    || ErrorClass::of(&error) == ErrorClass::Unreadable =>
+            {
                 None
             }
             Err(error) => return Err(error.into()),

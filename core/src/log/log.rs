@@ -310,7 +310,9 @@ impl Log {
     /// Takes the log out of service if its files are the cause. The disk has recorded any other one.
     pub(super) fn failure(&mut self, source: io::Error) -> DiskFailure {
         let is_inaccessible = match source.kind() {
-            io::ErrorKind::NotFound => self.has_dir() && matches!(self.files.disk.exists(&self.files.dir), Ok(false)),
+            io::ErrorKind::NotFound => {
+                self.has_dir() && matches!(self.files.disk.exists(&self.files.dir), Ok(false))
+            }
             io::ErrorKind::PermissionDenied => true,
             _ => ErrorClass::of(&source) == ErrorClass::Path && source.raw_os_error().is_some(),
         };
@@ -352,8 +354,20 @@ impl Log {
         self
     }
 
-    /// Converts a failed scan of segment `at`. An invalid batch takes the log out of service.
+    /// Converts a failed scan of segment `at`. An invalid or unreadable batch takes the log out of service. An unreadable index
+    /// is rebuilt for the next attempt.
     pub(super) fn handle_scan_error(&mut self, at: usize, error: ScanError) -> SegmentError {
+        let error = match (error, self.segments.get_mut(at)) {
+            (ScanError::Io(source), Some(segment)) if ErrorClass::of(&source) == ErrorClass::Unreadable => {
+                tracing::warn!(
+                    "{}: rebuilding the indexes of segment {}: {source}",
+                    self.files.dir.display(),
+                    segment.base()
+                );
+                segment.rebuild_indexes(&self.files, &self.config).err().unwrap_or(ScanError::Io(source))
+            }
+            (error, _) => error,
+        };
         let (position, reason) = match error {
             ScanError::Io(source)
                 if source.kind() == io::ErrorKind::UnexpectedEof
@@ -402,7 +416,10 @@ impl Log {
         let mut end = (0, segment.base());
         let Ok(file) = segment.file(&self.files) else { return end };
         let mut scan = BatchScanner::new(&*file, 0, position, SCAN_BYTES);
-        while let Ok(Some((found, header))) = scan.next() {
+        // A truncation and the next append read the page at which the file ends.
+        while let Ok(Some((found, header))) = scan.next()
+            && scan.is_end_readable()
+        {
             end = (found + header.size_bytes as u32, header.next_offset());
         }
         end

@@ -57,6 +57,8 @@ mod sync;
 #[cfg(test)]
 mod testing;
 mod truncate;
+#[cfg(test)]
+mod unreadable_test;
 mod verified_ranges;
 pub mod wal;
 

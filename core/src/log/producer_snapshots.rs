@@ -190,7 +190,7 @@ impl Log {
                     position: u64::from(position),
                     length: header.size_bytes,
                 };
-                apply_marker(producers, &region.read()?);
+                apply_marker(producers, &region.read().map_err(|error| ScanError::of_read(position, error))?);
             } else {
                 producers.apply_data(&header);
             }

@@ -4,10 +4,10 @@
 //!  | sealed, trusted | sealed, trusted | ....... R --- checked ---> | torn |
 //!                                              ^ recovery point       ^ truncated here
 //! ```
-//! Below R an invalid batch is damage, since it was synced. Above R the log is the longest valid prefix. Four cases
+//! Below R an invalid batch is damage, since it was synced. Above R the log is the longest valid prefix. Five cases
 //! above R are damage as well: a batch below the checkpointed high watermark of a complete replica; a valid batch after the
 //! invalid one although the page cache survived, since a crashed process tears only its last write; a valid checksum with a
-//! leader epoch beyond the metadata; and a log that was marked as damaged before.
+//! leader epoch beyond the metadata; a batch that the disk cannot read; and a log that was marked as damaged before.
 //!
 //! Any other invalid batch is truncated. Unless the log just ends inside of it, it may have been acknowledged after the last
 //! checkpoint: see [`RecoveryReport::may_lack_records`].
@@ -297,17 +297,14 @@ impl LogLoader {
                 Err(ScanError::Io(error)) => return Err(error.into()),
                 Err(ScanError::Corrupt { position, reason }) => (position, reason),
             };
-            let has_valid_checksum = matches!(reason, BatchError::FutureEpoch { .. });
+            let is_never_torn = matches!(reason, BatchError::FutureEpoch { .. } | BatchError::Unreadable);
             let reason = reason.to_string();
             match self.finish_rebuild(*base, trusted) {
                 Err(ScanError::Io(error)) => return Err(error.into()),
                 Ok(()) | Err(ScanError::Corrupt { .. }) => {}
             }
-            let behind = self.has_batches_after(found, at, position)?;
-            if !has_valid_checksum
-                && self.log.end >= trusted.max(self.expected_end)
-                && self.may_be_torn(behind)
-            {
+            let behind = !is_never_torn && self.has_batches_after(found, at, position)?;
+            if !is_never_torn && self.log.end >= trusted.max(self.expected_end) && self.may_be_torn(behind) {
                 self.cut(found, at, position, reason, behind)?;
                 return Ok(true);
             }

@@ -7,7 +7,7 @@ use thiserror::Error;
 use crate::{
     ids::Offset,
     protocol::batch::{BatchError, BatchHeader, HEADER_BYTES},
-    runtime::DiskFile,
+    runtime::{DiskFile, ErrorClass},
 };
 
 /// The read size of a lookup: about the distance between two index entries.
@@ -26,6 +26,32 @@ pub(super) enum ScanError {
     /// The bytes at `position` are not a valid batch.
     #[error("byte {position}: {reason}")]
     Corrupt { position: u32, reason: BatchError },
+}
+
+impl ScanError {
+    /// Converts the error of a read in the batch at `position`. An unreadable sector is damage, like a wrong checksum.
+    pub(super) fn of_read(position: u32, error: io::Error) -> Self {
+        if ErrorClass::of(&error) == ErrorClass::Unreadable {
+            Self::Corrupt { position, reason: BatchError::Unreadable }
+        } else {
+            Self::Io(error)
+        }
+    }
+}
+
+/// Fills `buffer`, or only its first `needed` bytes if a later sector is unreadable: that is damage of a later batch.
+pub(super) fn read_ahead(
+    file: &dyn DiskFile,
+    buffer: &mut [u8],
+    needed: usize,
+    at: u64,
+) -> io::Result<usize> {
+    match file.read_at(buffer, at) {
+        Err(error) if needed < buffer.len() && ErrorClass::of(&error) == ErrorClass::Unreadable => {
+            file.read_at(buffer.get_mut(..needed).unwrap_or_default(), at)
+        }
+        read => read,
+    }
 }
 
 /// Iterates from `position` to `end`, both at batch boundaries.
@@ -49,7 +75,9 @@ impl<'a> BatchScanner<'a> {
         let Some(left) = self.end.checked_sub(position).filter(|left| *left > 0) else { return Ok(None) };
         let left = left as usize;
         let corrupt = |reason| ScanError::Corrupt { position, reason };
-        let bytes = self.bytes(u64::from(position), left.min(HEADER_BYTES))?;
+        let bytes = self
+            .bytes(u64::from(position), left.min(HEADER_BYTES))
+            .map_err(|error| ScanError::of_read(position, error))?;
         let header = BatchHeader::parse(bytes).map_err(corrupt)?;
         if header.size_bytes > left {
             return Err(corrupt(BatchError::Incomplete { have: left, need: header.size_bytes }));
@@ -85,9 +113,15 @@ impl<'a> BatchScanner<'a> {
         }
     }
 
+    /// Returns true if the last byte of the batch that [`BatchScanner::next`] returned last can be read.
+    pub(super) fn is_end_readable(&mut self) -> bool {
+        self.bytes(u64::from(self.position.saturating_sub(1)), 1).is_ok()
+    }
+
     /// Verifies the checksum of a batch.
     pub(super) fn check(&mut self, position: u32, header: &BatchHeader) -> Result<(), ScanError> {
-        let computed = self.checksum(position, header)?;
+        let computed =
+            self.checksum(position, header).map_err(|error| ScanError::of_read(position, error))?;
         if computed == header.crc {
             return Ok(());
         }
@@ -123,9 +157,13 @@ impl<'a> BatchScanner<'a> {
         if !(have.contains(&at) && at + len as u64 <= have.end) {
             let wanted = u64::from(self.end).saturating_sub(at).min(self.buffer_bytes.max(len) as u64);
             self.buffer.resize(wanted as usize, 0);
-            let read = self.file.read_at(&mut self.buffer, at)?;
-            self.buffer.truncate(read);
+            let read = read_ahead(self.file, &mut self.buffer, len, at);
+            self.buffer.truncate(read.as_ref().map_or(0, |read| *read));
             self.buffer_at = at;
+            // Each attempt at an unreadable sector may take seconds.
+            if (read? as u64) < wanted {
+                self.buffer_bytes = self.buffer_bytes.min(LOOKUP_BYTES);
+            }
         }
         let start = (at - self.buffer_at) as usize;
         self.buffer

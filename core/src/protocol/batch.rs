@@ -67,6 +67,9 @@ pub enum BatchError {
     /// A stored batch has a leader epoch that its partition has not reached.
     #[error("the batch has leader epoch {found}, but the partition has only reached {current}")]
     FutureEpoch { found: LeaderEpoch, current: LeaderEpoch },
+    /// The disk has returned an error for the bytes of a stored batch.
+    #[error("the disk cannot read the batch")]
+    Unreadable,
 }
 
 /// The attributes of a batch (KIP-98).

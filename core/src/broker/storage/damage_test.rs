@@ -318,3 +318,23 @@ async fn a_new_topic_whose_directories_were_not_created_gets_a_leader() {
     cluster.write("first").await;
     assert_eq!(values(&cluster.leader().await.1), ["first"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_with_an_unreadable_sector_keeps_running_and_fetches_the_records_again() {
+    let cluster = SimulatedCluster::with_replicas(3, "2").await;
+    let expected: Vec<String> = (0..20).map(|number| format!("{number:0100}")).collect();
+    for value in &expected {
+        cluster.write(value).await;
+    }
+    let (node, replica) = cluster.leader().await;
+    cluster.clock.sleep(Duration::from_secs(61)).await;
+    let segment = replica.with_log(|log, _| log.dir().join("00000000000000000000.log"));
+    cluster.disks[&node].break_sector(&segment, 2000).unwrap();
+    let target = crate::log::PrefetchTarget::Batches { from: Offset(0), max_bytes: 1 << 20 };
+    replica.prefetch(target, crate::log::ReadPace::Full);
+    assert!(read_all(&replica).is_err());
+    cluster.until("another replica leads", |image| cluster.state(image).leader != NodeId(node)).await;
+    cluster.until("it is in sync again", |image| cluster.state(image).isr.len() == 3).await;
+    assert_eq!(values(&cluster.replica(node).unwrap()), expected);
+    assert_eq!(*cluster.broker(node).fatal().borrow(), None);
+}

@@ -5,7 +5,10 @@ use std::sync::Arc;
 use super::segment_groups::SourceSegment;
 use crate::{
     ids::Offset,
-    log::{leader_epoch_cache::LeaderEpochCache, scan::ScanError},
+    log::{
+        leader_epoch_cache::LeaderEpochCache,
+        scan::{ScanError, read_ahead},
+    },
     protocol::batch::{Batch, BatchError, BatchHeader},
     runtime::DiskFile,
 };
@@ -107,7 +110,9 @@ impl BatchReader {
         (self.buffer_at, self.next) = (position, 0);
         self.buffer.resize(need.max(CHUNK_BYTES).min(left), 0);
         let read_at = u64::from(position) + have as u64;
-        let read = self.file.read_at(self.buffer.get_mut(have..).unwrap_or_default(), read_at)?;
+        let read =
+            read_ahead(&*self.file, self.buffer.get_mut(have..).unwrap_or_default(), need - have, read_at);
+        let read = read.map_err(|error| ScanError::of_read(position, error))?;
         self.buffer.truncate(have + read);
         // A segment that was truncated in the meantime is shorter.
         if self.buffer.len() < need { Err(ScanError::Corrupt { position, reason }) } else { Ok(()) }

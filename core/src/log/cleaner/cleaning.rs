@@ -401,7 +401,6 @@ impl Cleaning {
         if source.kind() == io::ErrorKind::NotFound {
             return CleanError::Outdated;
         }
-        // Only the pass fails: a broken sector among old records must not end the process.
         DiskFailure { path: self.files.dir.clone(), source }.into()
     }
 }

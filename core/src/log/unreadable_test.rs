@@ -1,0 +1,80 @@
+//! Logs with a sector that the disk cannot read.
+
+use super::{
+    Log, ReadError, ReadRequest, RecoveryOptions, SyncScope, Unusable,
+    testing::{Bench, append, batch, known, read_all, sync},
+};
+use crate::{
+    ids::Offset,
+    runtime::{Disk as _, simulated::Crash},
+};
+
+const BATCHES: i64 = 60;
+const BATCH_BYTES: usize = 300;
+
+fn fill(log: &mut Log) {
+    for base in log.end_offset().0..BATCHES {
+        append(log, &[&batch(base, 1, 1, 1000 + base, BATCH_BYTES - 61)]).unwrap();
+    }
+}
+
+/// A synced log in segments of 20 batches, and its bytes.
+async fn written() -> (Bench, Log, Vec<u8>) {
+    let mut bench = Bench::new(1);
+    (bench.config.segment_bytes, bench.config.index_bytes_max) = (20 * BATCH_BYTES as u32, 4000);
+    let (mut log, _) = bench.open(RecoveryOptions::unknown());
+    fill(&mut log);
+    sync(&mut log, SyncScope::Full).await;
+    let bytes = read_all(&mut log, 0, BATCHES);
+    (bench, log, bytes)
+}
+
+fn read(log: &mut Log, from: i64) -> Result<(), ReadError> {
+    let request =
+        ReadRequest { from: Offset(from), below: Offset(BATCHES), max_bytes: 1, at_least_one: true };
+    log.read(request).map(drop)
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unreadable_batch_is_damage_that_a_truncation_removes() {
+    for position in (0..20 * BATCH_BYTES).step_by(512) {
+        let (mut bench, log, bytes) = written().await;
+        let (mut log, _) = bench.crash(log, Crash::Process, known(BATCHES));
+        bench.disk.break_sector(&bench.dir.join("00000000000000000020.log"), position).unwrap();
+        let first = 20 + (position / BATCH_BYTES) as i64;
+        // The last batch that has a part in the sector.
+        let error = read(&mut log, (20 + (position + 511) / BATCH_BYTES).min(39) as i64).unwrap_err();
+        assert!(matches!(error, ReadError::Unusable(Unusable::Damaged(_))), "byte {position}: {error}");
+        assert_eq!(log.truncate_at_damage().unwrap(), Offset(first), "byte {position}");
+        fill(&mut log);
+        assert_eq!(read_all(&mut log, 0, BATCHES), bytes);
+        assert_eq!(log.health().failure(), None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_files_that_are_unreadable_are_rebuilt() {
+    for name in ["00000000000000000020.index", "00000000000000000020.timeindex", "leader-epoch-checkpoint"] {
+        let (mut bench, log, bytes) = written().await;
+        bench.disk.break_sector(&bench.dir.join(name), 0).unwrap();
+        let (mut log, _) = bench.crash(log, Crash::Process, known(BATCHES));
+        let found = log.first_batch_since(1030).or_else(|_| log.first_batch_since(1030));
+        assert_eq!(found.unwrap().unwrap().header.base_offset, Offset(30), "{name}");
+        assert_eq!(read_all(&mut log, 0, BATCHES), bytes);
+        assert_eq!((log.unusable(), log.health().failure()), (None, None));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn recovery_does_not_take_an_unreadable_batch_for_a_torn_tail() {
+    let (bench, log, _) = written().await;
+    let last = bench.dir.join("00000000000000000040.log");
+    drop(log);
+    bench.disk.crash(Crash::PowerLoss);
+    bench.disk.break_sector(&last, 19 * BATCH_BYTES + 299).unwrap();
+    let options = RecoveryOptions { page_cache: super::PageCache::Lost, ..known(40) };
+    let (log, _) = bench.open(options);
+    assert!(matches!(log.unusable(), Some(Unusable::Damaged(damage)) if damage.offset == Offset(58)));
+    let bytes = bench.disk.open(&last, crate::runtime::Open::Read).unwrap().len().unwrap();
+    assert_eq!((bytes, bench.context.shared.health.failure()), (20 * BATCH_BYTES as u64, None));
+}
