@@ -52,9 +52,7 @@ use self::{
     monitored_disk::MonitoredDisk,
     replication::{moves::Moves, quota::ReplicationQuota},
     shutdown_state::ShutdownState,
-    storage::{
-        fd_exhaustion::FdExhaustion, fsyncs::Fsyncs, log_cleaner::LogCleaner, log_directory::LogDirectory,
-    },
+    storage::{log_cleaner::LogCleaner, log_directory::LogDirectory},
 };
 use crate::{
     controller::MissingDirectories,
@@ -82,9 +80,6 @@ pub struct Broker {
     pub(crate) moves: Moves,
     pub(crate) leader_quota: ReplicationQuota,
     follower_quota: ReplicationQuota,
-    /// The fsyncs in flight. All fsyncs of new records are registered here, because a hanging disk must suppress heartbeats.
-    fsyncs: Fsyncs,
-    fd_exhaustion: FdExhaustion,
     /// The disk of `runtime`.
     disk: Arc<MonitoredDisk>,
     hanging_disk: watch::Sender<Option<PathBuf>>,
@@ -196,8 +191,6 @@ impl Broker {
             moves: Moves::default(),
             leader_quota: ReplicationQuota::of_leaders(),
             follower_quota: ReplicationQuota::of_followers(),
-            fsyncs: Fsyncs::default(),
-            fd_exhaustion: FdExhaustion::default(),
             disk,
             hanging_disk: watch::Sender::default(),
             log_cleaner,

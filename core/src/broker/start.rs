@@ -252,7 +252,7 @@ impl Started {
             return;
         }
         let _lock = broker.image_file_lock.lock().await;
-        if let Err(error) = image_file::store_if_missing(&broker.runtime, dir, &image, &broker.fsyncs).await {
+        if let Err(error) = image_file::store_if_missing(&broker.runtime, dir, &image).await {
             tracing::warn!(%error, "the metadata image was not written: the next start reads the log instead");
         }
     }

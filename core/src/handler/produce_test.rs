@@ -276,9 +276,6 @@ async fn a_lost_leadership_ends_without_the_reconciler() {
         next.produce(&requested(), VERSION).await.partitions[0].error,
         ErrorCode::NOT_LEADER_OR_FOLLOWER
     );
-    bench.replica.with_log(|_, _| bench.handlers.broker.resign_lost_leaderships());
-    bench.replica.tick();
-    assert_eq!(waiting.produced(VERSION).await.partitions[0].error, ErrorCode::NOT_LEADER_OR_FOLLOWER);
 }
 
 impl Peer {

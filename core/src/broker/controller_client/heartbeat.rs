@@ -66,20 +66,6 @@ fn start_progress(broker: &Broker) -> (bool, BrokerEpoch, bool) {
     (image.bootstrap.is_some(), broker.broker_epoch(), image.is_active(broker.node()))
 }
 
-#[cfg(test)]
-impl Broker {
-    /// Ends the leaderships that the controller has moved. The reconciler may be waiting for a replica on a hanging disk.
-    pub(crate) fn resign_lost_leaderships(&self) {
-        let image = self.image_arc();
-        for replica in self.partitions.all().iter().filter(|replica| replica.progress().leads) {
-            if let Some(lost) = image.partition(replica.partition).filter(|state| state.leader != self.node())
-            {
-                replica.resign_before(lost.leader_epoch);
-            }
-        }
-    }
-}
-
 struct BrokerSession {
     broker: Arc<Broker>,
     channel: ControllerChannel,

@@ -108,7 +108,7 @@ pub(crate) async fn store(
         let Some(ToStore { image, reason }) = image else { return };
         if reason == Reason::BackendFailed {
             let (dir, _lock) = (&broker.config.metadata_dir, broker.image_file_lock.lock().await);
-            let stored = image_file::store_if_missing(&broker.runtime, dir, &image, &broker.fsyncs).await;
+            let stored = image_file::store_if_missing(&broker.runtime, dir, &image).await;
             if let Err(error) = stored {
                 tracing::error!(%error, "the last metadata image was not written");
             }

@@ -24,7 +24,7 @@ pub(super) enum NotWritten {
 /// Writes an image durably. Blocks the thread.
 pub(super) async fn write(broker: &Broker, image: &Arc<Image>) -> Result<SnapshotMeta, NotWritten> {
     let (dir, _lock) = (&broker.config.metadata_dir, broker.image_file_lock.lock().await);
-    match image_file::store(&broker.runtime, dir, image, &broker.fsyncs).await {
+    match image_file::store(&broker.runtime, dir, image).await {
         Ok(meta) => {
             broker.partitions.durable_metadata.advance(image.index);
             Ok(meta)
@@ -33,11 +33,7 @@ pub(super) async fn write(broker: &Broker, image: &Arc<Image>) -> Result<Snapsho
             tracing::error!(%error, "disk full: the metadata image was not written; the next change tries again");
             Err(NotWritten::DiskFull)
         }
-        Err(error) if is_out_of_descriptors(&error) => {
-            let failed = format!("the metadata image in {}: {error}", dir.display());
-            broker.fd_exhaustion.log(broker.runtime.clock.now(), &failed);
-            Err(NotWritten::OutOfDescriptors)
-        }
+        Err(error) if is_out_of_descriptors(&error) => Err(NotWritten::OutOfDescriptors),
         Err(error) => {
             broker.fail_sync(&format!("the metadata image in {} cannot be written: {error}", dir.display()));
             Err(NotWritten::NodeFailed)

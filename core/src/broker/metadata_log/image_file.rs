@@ -12,7 +12,6 @@ use quorate_consensus::{SNAPSHOT_CHUNK_BYTES, Snapshot, SnapshotMeta};
 use thiserror::Error;
 
 use crate::{
-    broker::storage::fsyncs::Fsyncs,
     metadata::{
         Image,
         snapshot::{Chunks, DecodeError, Reader},
@@ -54,12 +53,7 @@ pub(crate) fn load(disk: &dyn Disk, dir: &Path) -> io::Result<Image> {
 ///
 /// # Errors
 /// IO errors. After a failed fsync the state of the disk is unknown.
-pub(crate) async fn store(
-    runtime: &Runtime,
-    dir: &Path,
-    image: &Arc<Image>,
-    fsyncs: &Fsyncs,
-) -> io::Result<SnapshotMeta> {
+pub(crate) async fn store(runtime: &Runtime, dir: &Path, image: &Arc<Image>) -> io::Result<SnapshotMeta> {
     let disk = runtime.disk.as_ref();
     let (path, temporary) = (path(dir, image), dir.join("image.tmp"));
     if disk.exists(&temporary)? {
@@ -71,13 +65,9 @@ pub(crate) async fn store(
         file.write_at(&mut [IoSlice::new(&chunk)], bytes)?;
         bytes += chunk.len() as u64;
     }
-    {
-        let _in_flight = fsyncs.begin(dir, bytes, runtime.clock.now());
-        // An fsync that fails on a full disk must not count as a lack of space: pages are lost.
-        file.sync().await.map_err(io::Error::other)?;
-        disk.rename(&temporary, &path)?;
-        disk.sync_dir(dir)?;
-    }
+    file.sync().await?;
+    disk.rename(&temporary, &path)?;
+    disk.sync_dir(dir)?;
     let names = names(disk, dir)?;
     let old = names.len().saturating_sub(IMAGES_KEPT);
     for name in names.iter().take(old) {
@@ -90,16 +80,11 @@ pub(crate) async fn store(
 ///
 /// # Errors
 /// IO errors.
-pub(crate) async fn store_if_missing(
-    runtime: &Runtime,
-    dir: &Path,
-    image: &Arc<Image>,
-    fsyncs: &Fsyncs,
-) -> io::Result<()> {
+pub(crate) async fn store_if_missing(runtime: &Runtime, dir: &Path, image: &Arc<Image>) -> io::Result<()> {
     if image.bootstrap.is_none() || runtime.disk.exists(&path(dir, image))? {
         return Ok(());
     }
-    store(runtime, dir, image, fsyncs).await.map(drop)
+    store(runtime, dir, image).await.map(drop)
 }
 
 /// The image as a snapshot of the metadata log.
@@ -150,11 +135,11 @@ mod tests {
     #[tokio::test]
     async fn the_newest_valid_image_is_loaded_and_old_ones_are_removed() {
         let dir = tempfile::tempdir().unwrap();
-        let (runtime, fsyncs) = (Runtime::real(), Fsyncs::default());
+        let runtime = Runtime::real();
         let disk = runtime.disk.clone();
         assert_eq!(load(disk.as_ref(), &dir.path().join("none")).unwrap(), Image::default());
         for index in [5, 20, 100] {
-            let meta = store(&runtime, dir.path(), &image(index), &fsyncs).await.unwrap();
+            let meta = store(&runtime, dir.path(), &image(index)).await.unwrap();
             assert_eq!(meta.index, LogIndex(index));
         }
         assert_eq!(disk.list(dir.path()).unwrap().len(), 2);

@@ -5,7 +5,6 @@ use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
 use super::{
     checkpoints::PartitionName,
-    is_retriable,
     log_directory::{DELETED, LogDirectory},
     partition_dirs::{Disposal, PartitionDirs},
 };
@@ -13,7 +12,7 @@ use crate::{
     broker::Broker,
     log::wal::{WalEntries, WalNumber},
     partition::work_queue::WorkQueue,
-    runtime::{is_out_of_descriptors, is_path_error},
+    runtime::ErrorClass,
 };
 
 /// Pause before a removal is repeated after the disk was full or file descriptors were exhausted.
@@ -62,13 +61,13 @@ pub(crate) async fn remove_logs(broker: Arc<Broker>, dirs: Arc<PartitionDirs>, q
                     queues.completed.push((name, result));
                 }
             }
-            Err(error) if is_path_error(&error) => {
+            Err(error) if !broker.survives("the deletion of partitions", &error) => return,
+            Err(error) if ErrorClass::of(&error).is_retriable() => log_retry(&error),
+            Err(error) => {
                 let reason = format!("a file in the log directory cannot be replaced: {error}");
                 let names = std::mem::take(&mut pending).into_keys();
                 names.for_each(|name| queues.completed.push((name, Err(reason.clone()))));
             }
-            Err(error) if is_retriable(&error) => log_retry(&error),
-            Err(error) => return broker.fail_disk("the deletion of partitions", &error),
         }
     }
 }
@@ -99,14 +98,14 @@ fn remove(
     let mut result = Ok(());
     for directory in &dirs.directories {
         match directory.checkpoints.remove_durably(names.keys()) {
-            Err(error) if is_retriable(&error) => log_retry(&error),
+            Err(error) if ErrorClass::of(&error).is_retriable() => log_retry(&error),
             removed => result = result.and(removed),
         }
     }
     let (mut results, mut deleted) = (Vec::new(), Vec::new());
     for (name, disposal) in names {
         match dirs.rename(name, *disposal, &image, &mut deleted) {
-            Err(error) if is_retriable(&error) => log_retry(&error),
+            Err(error) if ErrorClass::of(&error).is_retriable() => log_retry(&error),
             _ if dirs.directories.iter().any(|one| one.checkpoints.is_written(name)) => {}
             renamed => results.push((name.clone(), renamed.map_err(|error| error.to_string()))),
         }
@@ -132,7 +131,7 @@ pub(crate) async fn delete_files(broker: Arc<Broker>, directory: Arc<LogDirector
         };
         let is_dir = path.to_string_lossy().ends_with(DELETED);
         match if is_dir { disk.remove_dir_all(&path) } else { disk.remove_file(&path) } {
-            Err(error) if is_out_of_descriptors(&error) => {
+            Err(error) if ErrorClass::of(&error) == ErrorClass::NoDescriptors => {
                 directory.shared.deleted_files.push(path);
                 broker.runtime.clock.sleep(RETRY_INTERVAL).await;
             }

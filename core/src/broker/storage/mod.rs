@@ -5,8 +5,6 @@ pub(crate) mod broker_epoch_file;
 pub(crate) mod checkpoints;
 pub(crate) mod cold_reads;
 pub mod directory_lock;
-pub(crate) mod fd_exhaustion;
-pub mod fsyncs;
 mod full_sync;
 pub(crate) mod future_dir;
 pub(crate) mod log_cleaner;
@@ -28,8 +26,3 @@ mod lost_records_test;
 mod missing_data_test;
 #[cfg(test)]
 mod wal_test;
-
-/// Returns true for a full disk and a lack of file descriptors. Both pass, and neither loses data.
-pub(super) fn is_retriable(error: &std::io::Error) -> bool {
-    crate::runtime::is_out_of_space(error) || crate::runtime::is_out_of_descriptors(error)
-}

@@ -21,7 +21,7 @@ mod truncate;
 
 use std::sync::{
     Arc,
-    atomic::{AtomicBool, AtomicI32, Ordering},
+    atomic::{AtomicBool, Ordering},
 };
 
 use crate::runtime::watch;
@@ -66,8 +66,6 @@ pub struct Replica {
     pub traffic: Traffic,
     state: Mutex<State>,
     progress: watch::Sender<Progress>,
-    /// The replica does not lead in lower leader epochs, see [`Replica::resign_before`].
-    resigned_before: AtomicI32,
     /// Set from the request of a sync to its end, so that one sync runs at a time.
     is_syncing: AtomicBool,
     /// Set while a follower waits for the disk with its lock held, see [`Replica::lock_unless_truncating`].
@@ -206,7 +204,6 @@ impl Replica {
             traffic: Traffic::default(),
             state: Mutex::new(state),
             progress,
-            resigned_before: AtomicI32::new(LeaderEpoch::NONE.0),
             is_syncing: AtomicBool::new(false),
             is_truncating: AtomicBool::new(false),
             in_alter_partition: AtomicBool::new(false),
@@ -302,13 +299,6 @@ impl Replica {
             self.enqueue(&self.in_fetch_updates, &self.queues.fetch_updates);
         }
         self.advance_and_notify(guard, now);
-    }
-
-    /// Ends a leadership of a leader epoch below `epoch` without the lock, which a hanging disk may hold. Waiting requests fail,
-    /// so that their clients find the new leader.
-    pub fn resign_before(&self, epoch: LeaderEpoch) {
-        self.resigned_before.fetch_max(epoch.0, Ordering::AcqRel);
-        self.progress.send_if_modified(|progress| self.replace_progress(progress, *progress));
     }
 
     /// Updates the brokers that may be in an ISR, and requests the positions of followers that may join now: they send
@@ -458,15 +448,12 @@ impl Replica {
     fn publish(&self, state: &State) -> bool {
         state.validate();
         let now = state.progress();
-        self.progress.send_if_modified(|before| self.replace_progress(before, now))
-    }
-
-    fn replace_progress(&self, before: &mut Progress, mut now: Progress) -> bool {
-        now.leads &= now.leader_epoch.0 >= self.resigned_before.load(Ordering::Acquire);
-        if before.has_first_records() != now.has_first_records() {
-            self.queues.first_records.set(self.partition, now.has_first_records());
-        }
-        std::mem::replace(before, now) != now
+        self.progress.send_if_modified(|before| {
+            if before.has_first_records() != now.has_first_records() {
+                self.queues.first_records.set(self.partition, now.has_first_records());
+            }
+            std::mem::replace(before, now) != now
+        })
     }
 }
 
