@@ -286,8 +286,9 @@ impl Started {
         };
         tokio::select! { biased;
             _ = stopped => tracing::info!("controlled shutdown complete"),
-            () = self.quorum_lost() => tracing::warn!("controlled shutdown skipped: no contact with a quorum"),
-            () = no_controller => tracing::warn!("controlled shutdown skipped: no active controller"),
+            // These are expected for the last nodes of a cluster that is stopped.
+            () = self.quorum_lost() => tracing::info!("controlled shutdown skipped: no contact with a quorum"),
+            () = no_controller => tracing::info!("controlled shutdown skipped: no active controller"),
             () = clock.sleep(timings.controlled_shutdown) => {
                 tracing::warn!("controlled shutdown timed out after {:?}", timings.controlled_shutdown);
             }

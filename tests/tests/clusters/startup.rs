@@ -1,4 +1,4 @@
-//! The start of a cluster: in every order of nodes, and with any node missing.
+//! The start of a cluster, in every order of nodes and with any node missing, and its stop.
 #![expect(clippy::indexing_slicing, reason = "a panic here is a failed test")]
 
 use std::{fs, net::TcpListener, time::Duration};
@@ -180,4 +180,18 @@ fn a_node_without_an_active_controller_returns_retriable_errors_and_is_not_ready
             threads.spawn(move || check_node_without_controller(&backend));
         }
     });
+}
+
+#[test]
+fn the_stop_of_a_healthy_cluster_logs_no_warning() {
+    // A loaded machine must not cause warnings about timeouts.
+    let mut cluster = Cluster::start_with(3, &Backend::Raftrs, "broker.session.timeout.ms=9000\n");
+    cluster.wait_ready();
+    cluster.create_topic("t", 3, 3);
+    for id in cluster.ids() {
+        assert_eq!(cluster.node(id).terminate(), Some(0));
+        let log = cluster.node(id).log_tail();
+        let stop = log.rsplit("controlled shutdown started").next().expect("a part");
+        assert!(stop.ends_with("stopped") && !stop.contains(" WARN ") && !stop.contains(" ERROR "), "{log}");
+    }
 }
