@@ -43,7 +43,7 @@ again() {
 system_packages() {
     missing=
     for pair in kcat:kcat mvn:maven javac:default-jdk-headless cc:gcc make:make strace:strace openssl:openssl \
-        ip:iproute2 faketime:faketime; do
+        ip:iproute2 faketime:faketime xz:xz-utils; do
         command -v "${pair%%:*}" >/dev/null 2>&1 || missing="$missing ${pair##*:}"
     done
     # Debian's Python comes without what makes a virtual environment.

@@ -1,8 +1,168 @@
-//! Upgrades in place, from the log directories of earlier releases in `tests/releases`.
+//! Upgrades in place, from the data of earlier releases in `tests/releases`. `record.py` there writes it.
+#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic here is a failed test")]
 
-use std::{path::Path, process::Command, time::Duration};
+use std::{
+    fs,
+    io::{Read as _, Write as _},
+    net::TcpStream,
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
 
-use quorate_tests::cluster::{Backend, Cluster, quorate, run};
+use bytes::BufMut as _;
+use quorate_tests::{
+    clients::{CODECS, Client},
+    cluster::{Backend, Cluster, quorate, run, wait_for},
+    etcd::EtcdServer,
+};
+
+/// The archives are older than any retention.
+const KEYS: &str = "offsets.retention.minutes=2147483647\n";
+
+#[test]
+fn the_data_of_0bdf069_opens_on_raftrs() {
+    check_records_and_configs(&mut open("0bdf069", "raftrs").0);
+}
+
+#[test]
+fn the_data_of_0bdf069_opens_on_openraft() {
+    check_records_and_configs(&mut open("0bdf069", "openraft").0);
+}
+
+#[test]
+fn the_data_of_0bdf069_opens_on_etcd() {
+    check_records_and_configs(&mut open("0bdf069", "etcd").0);
+}
+
+#[test]
+fn the_data_of_17e99db_opens_on_raftrs() {
+    check_groups_and_all_else(&mut open("17e99db", "raftrs").0);
+}
+
+#[test]
+fn the_data_of_17e99db_opens_on_openraft() {
+    check_groups_and_all_else(&mut open("17e99db", "openraft").0);
+}
+
+#[test]
+fn the_data_of_17e99db_opens_on_etcd() {
+    check_groups_and_all_else(&mut open("17e99db", "etcd").0);
+}
+
+/// Starts the nodes on an archive. Node 3 has lost its metadata image, so that it reads what the backend has stored.
+fn open(release: &str, backend: &str) -> (Cluster, Option<EtcdServer>) {
+    let mut etcd = (backend == "etcd").then(EtcdServer::start);
+    let configured = match &etcd {
+        Some(etcd) => {
+            Backend::Etcd { url: format!("http://{}", etcd.address()), prefix: "/quorate/default".to_owned() }
+        }
+        None if backend == "raftrs" => Backend::Raftrs,
+        None => Backend::Openraft,
+    };
+    let mut cluster = Cluster::prepare_with(3, &configured, KEYS);
+    extract(&format!("{release}-{backend}.tar.xz"), &cluster);
+    if let Some(etcd) = &mut etcd {
+        etcd.restore(&cluster.directory().join("etcd.db"));
+    }
+    let images = files(&cluster.node(3).data(), |name| name.starts_with("image-"));
+    assert!(!images.is_empty());
+    images.iter().for_each(|image| fs::remove_file(image).unwrap());
+    start(&mut cluster);
+    (cluster, etcd)
+}
+
+fn check_groups_and_all_else(cluster: &mut Cluster) {
+    let records = Client::Kcat.consume(&cluster.bootstrap(), "compacted", 0, 4).into_iter();
+    let records = records.map(|record| format!("{:?} {:?} {:?}", record.offset, record.key, record.value));
+    let cleaned = [(2, "c", Some("kept")), (3, "a", Some("new")), (4, "b", None), (5, "d", Some("last"))];
+    let cleaned = cleaned.map(|(offset, key, value)| format!("{:?} {:?} {value:?}", Some(offset), Some(key)));
+    assert_eq!(Vec::from_iter(records), cleaned);
+    for (group, next) in [("classic", "snappy-0-"), ("consumer", "lz4-0-")] {
+        let read = client(cluster, &format!("consume batches --group {group} --max 1 --follow"), "");
+        assert!(read.starts_with(next), "{group}: {read}");
+    }
+    check_records_and_configs(cluster);
+}
+
+fn check_records_and_configs(cluster: &mut Cluster) {
+    let values = CODECS
+        .iter()
+        .flat_map(|codec| (0..10).map(move |number| format!("{codec}-{number}-{}", "x".repeat(40))));
+    let values = Vec::from_iter(values).join(" ");
+    assert_eq!(client(cluster, "consume batches --max 50 --follow", ""), values);
+    // In an archive with write-ahead logs, this record is in no segment.
+    assert_eq!(client(cluster, "consume latest --max 1 --follow", ""), "acknowledged");
+
+    // Each producer repeats its batch, and gets the offset that the batch has.
+    let segment = fs::read(cluster.node(1).data().join("batches-0/00000000000000000000.log")).unwrap();
+    let (mut rest, mut codecs) = (segment.as_slice(), Vec::new());
+    while !rest.is_empty() {
+        let batch;
+        (batch, rest) = rest.split_at(12 + u32::from_be_bytes(rest[8..12].try_into().unwrap()) as usize);
+        let offset = wait_for("a leader", Duration::from_mins(1), || {
+            cluster.ids().into_iter().find_map(|id| produce(cluster.node(id).port(), batch))
+        });
+        assert_eq!(offset.to_be_bytes(), batch[..8]);
+        codecs.push(batch[22] & 7);
+    }
+    // librdkafka does not use lz4 with a broker without groups, such as 0bdf069.
+    assert!(matches!(codecs[..], [0, 1, 2, 0 | 3, 4]), "{codecs:?}");
+
+    // The topic's limit is in the metadata snapshot, the cluster's in an entry after it.
+    for (topic, limit) in [("batches", 2000), ("empty", 5000)] {
+        let arguments = ["produce", topic, "--timeout", "45", "-b", &cluster.bootstrap()];
+        let refused = quorate(&arguments, &"y".repeat(limit));
+        assert!(!refused.ok && refused.stderr.contains("max.message.bytes"), "{refused:?}");
+    }
+    let large = "z".repeat(3000);
+    client(cluster, "produce empty", &large);
+    client(cluster, "produce batches", "new");
+    client(cluster, "topic create new", "");
+
+    cluster.ids().into_iter().for_each(|id| cluster.node(id).kill());
+    start(cluster);
+    assert_eq!(client(cluster, "consume batches --max 51 --follow", ""), values + " new");
+    assert_eq!(client(cluster, "consume empty --max 1 --follow", ""), large);
+}
+
+/// Sends a batch to the topic `batches` in Produce v7. Returns its offset, or `None` for an error code.
+fn produce(port: u16, batch: &[u8]) -> Option<i64> {
+    const TOPIC: &[u8] = b"\0\x07batches";
+    let mut request = Vec::new();
+    // API key, version, correlation id in two halves, no client id, no transactional id, acks=all.
+    [0, 7, 0, 0, -1, -1, -1].into_iter().for_each(|field| request.put_i16(field));
+    // Timeout, number of topics.
+    [30_000, 1].into_iter().for_each(|field| request.put_i32(field));
+    request.put_slice(TOPIC);
+    // Number of partitions, partition, size of the batch.
+    [1, 0, batch.len() as i32].into_iter().for_each(|field| request.put_i32(field));
+    // A producer's batch has the base offset 0.
+    request.put_i64(0);
+    request.put_slice(&batch[8..]);
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    stream.write_all(&[&(request.len() as i32).to_be_bytes(), request.as_slice()].concat()).unwrap();
+    let mut response = [0; 30 + TOPIC.len()];
+    stream.read_exact(&mut response).unwrap();
+    let (error, offset) = response[20 + TOPIC.len()..].split_at(2);
+    (error == [0, 0]).then(|| i64::from_be_bytes(offset.try_into().unwrap()))
+}
+
+fn files(directory: &Path, is_wanted: impl Fn(&str) -> bool) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).unwrap().map(Result::unwrap);
+    entries
+        .filter(|entry| is_wanted(&entry.file_name().to_string_lossy()))
+        .map(|entry| entry.path())
+        .collect()
+}
+
+fn extract(archive: &str, cluster: &Cluster) {
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("releases").join(archive);
+    let mut tar = Command::new("tar");
+    let extracted =
+        run(tar.arg("-xf").arg(archive).current_dir(cluster.directory()), "", Duration::from_mins(1));
+    assert!(extracted.ok, "{extracted:?}");
+}
 
 #[test]
 fn a_cluster_from_before_the_write_ahead_log_keeps_its_records_and_offsets() {
@@ -15,12 +175,8 @@ fn a_cluster_with_entries_in_its_write_ahead_logs_keeps_its_records_and_offsets(
 }
 
 fn upgrade(release: &str) {
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("releases/{release}.tar.gz"));
-    let mut cluster = Cluster::prepare_with(3, &Backend::Raftrs, "offsets.retention.minutes=2147483647\n");
-    let mut tar = Command::new("tar");
-    let extracted =
-        run(tar.arg("-xf").arg(archive).current_dir(cluster.directory()), "", Duration::from_mins(1));
-    assert!(extracted.ok, "{extracted:?}");
+    let mut cluster = Cluster::prepare_with(3, &Backend::Raftrs, KEYS);
+    extract(&format!("{release}.tar.gz"), &cluster);
 
     start(&mut cluster);
     client(&cluster, "produce written", "11");

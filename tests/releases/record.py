@@ -1,0 +1,254 @@
+"""Records the data of a release for tests/tests/clusters/upgrade.rs, which states what each archive must contain.
+
+  .deps/python/bin/python tests/releases/record.py BINARY NAME [BACKEND...]
+
+Writes NAME-BACKEND.tar.xz: the log directories of three nodes after a power cut, and a backup of their etcd.
+The cluster uses 35 ports from PORT, by default 9592.
+"""
+
+import lzma
+import os
+import re
+import socket
+import struct
+import subprocess
+import sys
+import tarfile
+import tempfile
+import time
+import urllib.request
+from collections.abc import Callable
+from pathlib import Path
+
+from confluent_kafka import Consumer, Producer
+
+HERE = Path(__file__).resolve().parent
+DEPS = HERE.parent.parent / ".deps"
+PORT = int(os.environ.get("PORT", "9592"))
+NODES = {node: PORT + 10 * (node - 1) for node in (1, 2, 3)}
+BOOTSTRAP = ",".join(f"127.0.0.1:{port}" for port in NODES.values())
+ETCD, ETCD_PEER = f"http://127.0.0.1:{PORT + 30}", f"http://127.0.0.1:{PORT + 31}"
+CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
+# A node takes a snapshot of the metadata log after so many bytes of entries.
+SNAPSHOT_BYTES = 64 << 20
+TOPIC, BROKER, GROUP = 2, 4, 32
+
+
+def wait_for(name: str, condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + 180
+    while not condition():
+        if time.monotonic() > deadline:
+            sys.exit(f"timeout waiting for {name}")
+        time.sleep(0.2)
+
+
+def get(url: str) -> str:
+    try:
+        with urllib.request.urlopen(url, timeout=5) as response:
+            return response.read().decode()
+    except OSError:
+        return ""
+
+
+class Cluster:
+    def __init__(self, binary: Path, backend: str, root: Path) -> None:
+        self.binary, self.backend, self.root = binary, backend, root
+        self.processes: list[subprocess.Popen[bytes]] = []
+
+    def start(self) -> None:
+        voters = ",".join(f"{node}@127.0.0.1:{port + 1}" for node, port in NODES.items())
+        for node, port in NODES.items():
+            keys = {
+                "node.id": node,
+                "process.roles": "broker,controller",
+                "listeners": f"PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{port + 1}",
+                "controller.listener.names": "CONTROLLER",
+                "controller.quorum.voters": voters,
+                "quorate.http.listener": f"127.0.0.1:{port + 2}",
+                "log.dirs": self.root / f"node-{node}/data",
+                "default.replication.factor": 3,
+                "min.insync.replicas": 2,
+                "offsets.topic.num.partitions": 1,
+                "log.cleaner.backoff.ms": 100,
+                "consensus": self.backend,
+            }
+            if self.backend == "etcd":
+                keys["consensus.etcd.endpoints"] = ETCD
+            properties = self.root / f"{node}.properties"
+            properties.write_text("".join(f"{key}={value}\n" for key, value in keys.items()))
+            environment = {"RUST_LOG": "error"}
+            self.processes.append(subprocess.Popen([self.binary, "server", properties], env=environment))
+        self.wait_ready()
+
+    def wait_ready(self) -> None:
+        for port in NODES.values():
+            wait_for("a ready node", lambda port=port: '"warnings":[]' in get(f"http://127.0.0.1:{port + 2}/readyz"))
+
+    def stop(self, signal: Callable[[subprocess.Popen[bytes]], None]) -> None:
+        for process in self.processes:
+            signal(process)
+        for process in self.processes:
+            process.wait()
+        self.processes = []
+
+    def client(self, *arguments: str) -> str:
+        command = [self.binary, *arguments, "--timeout", "60", "-b", BOOTSTRAP.split(",")[0]]
+        return subprocess.check_output(command, text=True)
+
+    def create(self, topic: str, *configs: str) -> None:
+        self.client("topic", "create", topic, *(f"--config={config}" for config in ("retention.ms=-1", *configs)))
+
+    def files(self, pattern: str) -> list[Path]:
+        return sorted(self.root.glob(f"node-*/data/{pattern}"))
+
+
+def set_config(resource_type: int, name: str, key: str, values: list[str]) -> None:
+    """Sends IncrementalAlterConfigs for each value. librdkafka cannot address the defaults of all brokers."""
+
+    def text(value: str) -> bytes:
+        return struct.pack(">h", len(value)) + value.encode()
+
+    with socket.create_connection(("127.0.0.1", PORT)) as connection, connection.makefile("rb") as responses:
+        for value in values:
+            request = struct.pack(">hhihib", 44, 0, 0, -1, 1, resource_type) + text(name)
+            request += struct.pack(">i", 1) + text(key) + b"\0" + text(value) + b"\0"
+
+            def is_accepted(request: bytes = request) -> bool:
+                connection.sendall(struct.pack(">i", len(request)) + request)
+                return responses.read(int.from_bytes(responses.read(4)))[12:14] == b"\0\0"
+
+            wait_for(f"a change of {key}", is_accepted)
+
+
+def produce(topic: str, records: list[tuple[str, str | None]], codec: str = "none") -> None:
+    """Writes one batch of a new idempotent producer."""
+    producer = Producer(
+        {"bootstrap.servers": BOOTSTRAP, "enable.idempotence": True, "compression.type": codec, "linger.ms": 500}
+    )
+    producer.list_topics(topic, timeout=60)
+    errors = []
+    for key, value in records:
+        producer.produce(topic, key=key, value=value, on_delivery=lambda error, _: errors.append(error))
+    producer.flush(120)
+    assert errors == [None] * len(records), errors
+
+
+def commit(group: str, protocol: str, count: int) -> Consumer:
+    """Commits the first records of `batches`, and returns the member."""
+    settings = {"group.id": group, "group.protocol": protocol, "auto.offset.reset": "earliest", "enable.auto.commit": False}
+    consumer = Consumer({"bootstrap.servers": BOOTSTRAP, **settings})
+    consumer.subscribe(["batches"])
+    records = consumer.consume(count, timeout=120)
+    assert [record.offset() for record in records] == list(range(count))
+    consumer.commit(records[-1], asynchronous=False)
+    return consumer
+
+
+def write_before_restart(cluster: Cluster) -> None:
+    cluster.create("batches", "max.message.bytes=2000")
+    cluster.create("empty")
+    for codec in CODECS:
+        produce("batches", [(codec, f"{codec}-{number}-{'x' * 40}") for number in range(10)], codec)
+    # Padded values reach a snapshot in few entries, which compress well.
+    padded = [f"0.{1 + number % 2}{'0' * 32_000}" for number in range(SNAPSHOT_BYTES // 32_000)]
+    cluster.create("changed")
+    set_config(TOPIC, "changed", "min.cleanable.dirty.ratio", [*padded, "0.5"])
+    if cluster.backend == "etcd":
+        wait_for("a snapshot", lambda: "/snap" in etcdctl("get", "--prefix", "--keys-only", "/"))
+    else:
+        wait_for("the snapshots", lambda: len(cluster.files("consensus/*/snapshots/*")) >= len(NODES))
+
+
+def write_groups_and_compaction(cluster: Cluster) -> None:
+    commit("classic", "classic", 20).close()
+    commit("consumer", "consumer", 30).close()
+    set_config(GROUP, "consumer", "consumer.session.timeout.ms", ["50000"])
+    configs = ["cleanup.policy=compact", "segment.ms=200", "min.cleanable.dirty.ratio=0.01", f"delete.retention.ms={2**50}"]
+    cluster.create("compacted", *configs)
+    for records in [("a", "old"), ("b", "old"), ("c", "kept")], [("a", "new"), ("b", None)], [("d", "last")]:
+        produce("compacted", records)
+        time.sleep(0.5)
+
+
+def write_after_restart(cluster: Cluster) -> None:
+    """Appends to the metadata log behind its snapshot, and to the write-ahead logs."""
+    set_config(BROKER, "", "message.max.bytes", ["5000"])
+    if cluster.files("quorate.0.wal"):
+        wait_for("the log cleaner", lambda: all(b"old" not in log.read_bytes() for log in cluster.files("compacted-0/*.log")))
+    cluster.create("latest")
+    produce("latest", [("key", "acknowledged")])
+    cluster.wait_ready()
+
+
+def cut_power(cluster: Cluster) -> None:
+    """Kills the nodes, and changes their files as a power cut can."""
+    cluster.stop(subprocess.Popen.kill)
+    for state in cluster.files("quorate.life"):
+        state.write_text(re.sub(r"(?m)(?<=^boot=).*", lambda boot: re.sub(r"\w", "0", boot[0]), state.read_text()))
+    if cluster.files("quorate.0.wal"):
+        for log in cluster.files("latest-0/*.log"):
+            log.write_bytes(b"")
+
+
+def etcdctl(*arguments: str) -> str:
+    command = [DEPS / "etcd-floor/usr/bin/etcdctl", "--endpoints", ETCD, "--command-timeout=60s", *arguments]
+    return subprocess.check_output(command, text=True, env={"ETCDCTL_API": "3"})
+
+
+def start_etcd(root: Path) -> subprocess.Popen[bytes]:
+    urls = [f"--{option}-client-urls={ETCD}" for option in ("listen", "advertise")] + [f"--listen-peer-urls={ETCD_PEER}"]
+    urls += [f"--initial-advertise-peer-urls={ETCD_PEER}", f"--initial-cluster=default={ETCD_PEER}"]
+    return subprocess.Popen([DEPS / "bin/etcd", "--log-level=fatal", f"--data-dir={root / 'etcd'}", *urls])
+
+
+def back_up_etcd(file: Path) -> None:
+    etcdctl("compact", "--physical", re.findall(r'"revision":(\d+)', etcdctl("get", "/", "-w", "json"))[0])
+    etcdctl("defrag")
+    etcdctl("snapshot", "save", str(file))
+
+
+def without_owner(entry: tarfile.TarInfo) -> tarfile.TarInfo:
+    entry.uid, entry.gid, entry.uname, entry.gname = 0, 0, "", ""
+    return entry
+
+
+def pack(root: Path, archive: Path) -> None:
+    """Files of the same name are neighbours, so that the replicas of a log take the space of one."""
+    paths = sorted([*root.glob("node-*/data/**/*"), *root.glob("etcd.db")], key=lambda path: (path.is_file(), path.name, path))
+    filters = [{"id": lzma.FILTER_LZMA2, "preset": 3, "dict_size": 32 << 20}]
+    with lzma.open(archive, "w", filters=filters) as file, tarfile.open(mode="w", fileobj=file, format=tarfile.GNU_FORMAT) as tar:
+        for path in paths:
+            tar.add(path, path.relative_to(root), recursive=False, filter=without_owner)
+    print(f"{archive.name}: {archive.stat().st_size} bytes")
+
+
+def record(cluster: Cluster, archive: Path) -> None:
+    root = cluster.root
+    etcd = start_etcd(root) if cluster.backend == "etcd" else None
+    try:
+        cluster.start()
+        write_before_restart(cluster)
+        if "\n  group " in subprocess.check_output([cluster.binary, "--help"], text=True):
+            write_groups_and_compaction(cluster)
+        cluster.stop(subprocess.Popen.terminate)
+        cluster.start()
+        write_after_restart(cluster)
+        cut_power(cluster)
+        if etcd:
+            back_up_etcd(root / "etcd.db")
+    finally:
+        cluster.stop(subprocess.Popen.kill)
+        if etcd:
+            etcd.kill()
+            etcd.wait()
+    pack(root, archive)
+
+
+def main(binary: str, name: str, *backends: str) -> None:
+    for backend in backends or ("raftrs", "openraft", "etcd"):
+        with tempfile.TemporaryDirectory() as root:
+            record(Cluster(Path(binary).resolve(), backend, Path(root)), HERE / f"{name}-{backend}.tar.xz")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
