@@ -7,46 +7,81 @@ use super::{
     files::Files,
     scan::{BatchScanner, SCAN_BYTES, ScanError, find_batch},
 };
-use crate::{ids::Offset, protocol::batch::BatchError, runtime::DiskFile};
+use crate::{
+    ids::Offset,
+    protocol::{
+        batch::{BatchError, BatchHeader, HEADER_BYTES},
+        fetch_response::EpochEndOffset,
+    },
+    runtime::DiskFile,
+};
 
-/// Returns whether the file ends inside of the batch at `position`, as after an interrupted write. A whole batch with a damaged
-/// length has a valid checksum.
+/// Returns whether the written part of the file ends inside of the batch at `position`, as after an interrupted write. A whole
+/// batch with a damaged length has a valid checksum.
 pub(super) fn ends_inside_batch(file: &dyn DiskFile, position: u32, size: u32) -> io::Result<bool> {
-    let mut scan = BatchScanner::new(file, position, size, SCAN_BYTES);
+    let zeros = trailing_zeros(file, position, size)?;
+    // The last record of a batch ends with a few zeros.
+    let is_unwritten = zeros as usize >= HEADER_BYTES || zeros == size - position;
+    let mut scan =
+        BatchScanner::new(file, position, if is_unwritten { size - zeros } else { size }, SCAN_BYTES);
     match scan.next() {
+        Ok(None) => Ok(true),
         Err(ScanError::Corrupt { reason: BatchError::Incomplete { .. }, .. }) => {
             scan.is_rest_a_batch(position).map(|is_whole| !is_whole)
         }
         Err(ScanError::Io(error)) => Err(error),
-        Ok(_) | Err(ScanError::Corrupt { .. }) => Ok(false),
+        Ok(Some(_)) | Err(ScanError::Corrupt { .. }) => Ok(false),
     }
 }
 
-/// Returns the offset after the last valid batch of a log that is damaged at `position` of the segment `base`, which is offset
-/// `readable_end`.
+/// Counts the zeros at the end of a file, down to `position`. A file system may store the size of a file before its content.
+fn trailing_zeros(file: &dyn DiskFile, position: u32, size: u32) -> io::Result<u32> {
+    let mut end = size;
+    while end > position {
+        let start = end.saturating_sub(SCAN_BYTES as u32).max(position);
+        let mut bytes = vec![0; (end - start) as usize];
+        file.read_at(&mut bytes, u64::from(start))?;
+        match bytes.iter().rposition(|byte| *byte != 0) {
+            Some(last) => return Ok(size - start - last as u32 - 1),
+            None => end = start,
+        }
+    }
+    Ok(size - end)
+}
+
+/// Returns the end of the last batch of a log that is damaged at `position` of the segment `base`, which is offset
+/// `readable_end`. `None` if no header shows it.
 pub(super) fn written_end(
     files: &Files,
     base: Offset,
     position: u32,
     readable_end: Offset,
-) -> io::Result<Offset> {
+) -> io::Result<Option<EpochEndOffset>> {
     let names = files.disk.list(&files.dir)?;
     let segments = names.iter().filter_map(|name| parse_file_name(name));
     let last = segments.filter(|(_, kind)| *kind == FileKind::Log).map(|(base, _)| base).max();
-    let Some(last) = last else { return Ok(readable_end) };
+    let Some(last) = last else { return Ok(None) };
     let file = files.open(last, FileKind::Log)?;
     let size = u32::try_from(file.len()?).unwrap_or(u32::MAX);
-    let (mut from, mut end) = (if last == base { position } else { 0 }, readable_end.max(last));
-    while let Some((found, _)) = find_batch(&*file, from, size, end)? {
+    let end_of =
+        |header: BatchHeader| EpochEndOffset { epoch: header.leader_epoch, end: header.next_offset() };
+    let (mut from, mut written) = (0, None);
+    if last == base {
+        let mut header = [0; HEADER_BYTES];
+        file.read_at(&mut header, u64::from(position))?;
+        let damaged = BatchHeader::parse(&header).ok().filter(|header| header.base_offset == readable_end);
+        (from, written) = (position, damaged.map(end_of));
+    }
+    while let Some((found, _)) = find_batch(&*file, from, size, readable_end.max(last))? {
         let mut scan = BatchScanner::new(&*file, found, size, SCAN_BYTES);
         from = loop {
             match scan.next() {
-                Ok(Some((_, header))) => end = end.max(header.next_offset()),
-                Ok(None) => return Ok(end),
+                Ok(Some((_, header))) => written = Some(end_of(header)),
+                Ok(None) => return Ok(written),
                 Err(ScanError::Corrupt { position, .. }) => break position.saturating_add(1),
                 Err(ScanError::Io(error)) => return Err(error),
             }
         };
     }
-    Ok(end)
+    Ok(written)
 }

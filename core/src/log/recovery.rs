@@ -498,9 +498,9 @@ impl LogLoader {
         tracing::error!("the log is damaged, and this replica is out of service: {damage}");
         self.log.files.mark_damaged();
         let known = self.expected_end.max(self.log.checkpointed_max).max(self.log.end.plus(1));
-        let written = written_end(&self.log.files, base, position, self.log.end).ok();
-        (self.report.written_end, self.report.high_watermark) =
-            (written.map(|end| end.max(known)), Offset::default());
+        let written = written_end(&self.log.files, base, position, self.log.end).ok().flatten();
+        self.report.written_end = written.filter(|written| written.end >= known);
+        self.report.high_watermark = Offset::default();
         // Only in memory: a damaged log is not synced, so the checkpoint still fits a segment that is restored.
         self.log.epochs.truncate_to(self.log.end);
         self.log.unusable = Some(Unusable::Damaged(damage.clone()));

@@ -5,7 +5,10 @@ use std::path::PathBuf;
 use thiserror::Error;
 
 use super::log::{Damage, DiskFailure};
-use crate::ids::{LeaderEpoch, Offset};
+use crate::{
+    ids::{LeaderEpoch, Offset},
+    protocol::fetch_response::EpochEndOffset,
+};
 
 /// The state of unsynced writes when a log is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,8 +87,8 @@ pub struct RecoveryReport {
     pub torn_tail: Option<TornTail>,
     /// An invalid batch that is not a torn tail. The log is [`super::Unusable::Damaged`].
     pub damage: Option<Damage>,
-    /// With `damage`: the log had records up to this offset. `None` if that is unknown.
-    pub written_end: Option<Offset>,
+    /// With `damage`: the end of the last batch that the log had. `None` if that is unknown.
+    pub written_end: Option<EpochEndOffset>,
     /// The torn tail of a complete log may also have been damage of acknowledged batches. Only other replicas can show that.
     pub may_lack_records: bool,
     /// The records below are known to be committed.

@@ -1,7 +1,7 @@
 //! The election of the longest log, if no complete replica is available (unclean recovery of KIP-966).
 //!
 //! Each replica of a partition without a leader sends a [`LogSummary`], which the image keeps until a leader is elected. The
-//! logs do not change meanwhile. A summary is dropped when its broker registers again, or its replica withdraws.
+//! logs do not change meanwhile. A summary is dropped when its broker is fenced or registers again, or its replica withdraws.
 
 use std::cmp::Reverse;
 
@@ -25,12 +25,15 @@ pub struct LogSummary {
     /// that record.
     #[prost(message, optional, tag = "4")]
     pub committed: Option<EpochEnd>,
-    /// The log is out of service, and cannot lead.
+    /// The log is out of service.
     #[prost(bool, tag = "5")]
     pub is_damaged: bool,
-    /// The log end offset before the damage; absent if it is unknown.
-    #[prost(int64, optional, tag = "6")]
-    pub written_end: Option<i64>,
+    /// The end of the log before the damage; absent if it is unknown.
+    #[prost(message, optional, tag = "6")]
+    pub written_end: Option<EpochEnd>,
+    /// The damaged log can lead with the records before the damage.
+    #[prost(bool, tag = "7")]
+    pub can_be_truncated: bool,
 }
 
 /// The offset after a record, and the leader epoch of that record.
@@ -69,9 +72,17 @@ pub(super) fn elect(
     let summaries = partition.log_summaries.as_deref().unwrap_or_default();
     let replicas = || partition.replicas.iter().copied();
     let with_log = || replicas().filter(|node| !partition.has_lost_log(*node));
-    let intact = || summaries.iter().filter(|one| is_active(NodeId(one.node)) && !one.is_damaged);
-    let longest = intact().max_by_key(|one| {
-        (rank(partition, summaries, one), eligible == Some(NodeId(one.node)), Reverse(one.node))
+    let live = || summaries.iter().filter(|one| is_active(NodeId(one.node)));
+    let intact = || live().filter(|one| !one.is_damaged);
+    let may_lead =
+        |one: &&LogSummary| !one.is_damaged || (one.can_be_truncated && unclean == UncleanElections::Enabled);
+    let longest = live().filter(may_lead).max_by_key(|one| {
+        (
+            !one.is_damaged,
+            rank(partition, summaries, one),
+            eligible == Some(NodeId(one.node)),
+            Reverse(one.node),
+        )
     });
     let leader = longest.map(|longest| NodeId(longest.node));
     if unclean == UncleanElections::Requested {
@@ -94,9 +105,9 @@ pub(super) fn elect(
         _ => {
             let has_former_members = partition.elr.is_empty() && !partition.last_known_elr.is_empty();
             let mut damaged = summaries.iter().filter(was_complete).filter(|one| one.is_damaged);
-            let end = longest.map(LogSummary::end);
+            let is_elsewhere = |end: EpochEnd| longest.is_some_and(|longest| longest.contains(end));
             (eligible.is_some() || (has_all_logs && has_former_members))
-                && damaged.all(|one| one.written_end.is_some() && one.written_end <= end)
+                && damaged.all(|one| one.written_end.is_some_and(is_elsewhere))
         }
     };
     leader.filter(|_| is_permitted)

@@ -19,6 +19,7 @@ fn log(epochs: &[(i32, i64)]) -> LogSummary {
 }
 
 fn damaged(readable_end: i64, written_end: Option<i64>) -> LogSummary {
+    let written_end = written_end.map(|end| EpochEnd { epoch: 1, end });
     LogSummary { is_damaged: true, written_end, ..log(&[(0, readable_end)]) }
 }
 
@@ -110,10 +111,10 @@ fn uncommitted_records_of_a_later_epoch_do_not_make_a_log_the_longest() {
 
 #[test]
 fn a_damaged_last_replica_is_replaced_only_by_one_with_as_many_records() {
-    for (other_end, leader) in [(51, 2), (50, -1)] {
+    for (other, leader) in [(&[(0, 1), (1, 51)][..], 2), (&[(0, 1), (1, 50)], -1), (&[(0, 200)], -1)] {
         let mut metadata = with_one_complete_replica(&[]);
         metadata.send_log(1, (topic_id("t"), 0), damaged(1, Some(51)), true);
-        let logs = [(1, damaged(1, Some(51))), (2, log(&[(0, other_end)])), (3, log(&[(0, 7)]))];
+        let logs = [(1, damaged(1, Some(51))), (2, log(other)), (3, log(&[(0, 7)]))];
         assert_eq!(report(&mut metadata, &logs), leader);
         if leader == -1 {
             assert!(waits_for(&metadata).starts_with("(needs unclean"), "{}", waits_for(&metadata));

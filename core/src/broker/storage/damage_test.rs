@@ -57,7 +57,7 @@ impl SimulatedCluster {
         cluster
     }
 
-    async fn permit_unclean_elections(&self) {
+    pub(super) async fn permit_unclean_elections(&self) {
         let enable = AlterableConfig::default()
             .with_name(text("unclean.leader.election.enable"))
             .with_value(Some(text("true")));

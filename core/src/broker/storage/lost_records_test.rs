@@ -7,7 +7,7 @@ use crate::{
         cluster_test::{SimulatedCluster, live},
         replication::replication_test::values,
     },
-    ids::Offset,
+    ids::{NodeId, Offset},
     protocol::batch::Batches,
     runtime::{Disk as _, Open, read_file, simulated::Crash},
 };
@@ -122,20 +122,60 @@ async fn a_truncated_tail_stays_in_doubt_across_a_restart() {
 
 #[tokio::test(start_paused = true)]
 async fn an_interrupted_write_does_not_delay_the_election() {
-    let (mut cluster, Nodes { leader, voter, .. }) = SimulatedCluster::with_values("1", Duration::ZERO).await;
-    cluster.release_wal(leader).await;
+    // The file system may have stored the size of the file without its content.
+    for (written, zeros) in [(64, 0), (0, 4096), (20, 4096)] {
+        let (mut cluster, Nodes { leader, voter, .. }) =
+            SimulatedCluster::with_values("1", Duration::ZERO).await;
+        cluster.release_wal(leader).await;
+        cluster.cut_all_power();
+        let (disk, end) = (&cluster.disks[&leader], cluster.position(leader, VALUES.len()));
+        let tail =
+            [&read_file(disk, SEGMENT.as_ref(), 1 << 20).unwrap()[..written], &vec![0; zeros]].concat();
+        disk.open(SEGMENT.as_ref(), Open::Write).unwrap().write_at(&mut [IoSlice::new(&tail)], end).unwrap();
+        cluster.start(leader).await;
+        cluster.start(voter).await;
+        cluster.until("the topic is known", |image| image.topic("orders").is_some()).await;
+        assert_eq!(cluster.write("e").await, Offset(4));
+        assert_eq!(cluster.broker(leader).image().unclean_elections, 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_reports_its_log_again_after_its_broker_was_fenced() {
+    let (mut cluster, Nodes { leader, follower, voter }) =
+        SimulatedCluster::with_values("1", Duration::ZERO).await;
     cluster.cut_all_power();
-    let (disk, end) = (&cluster.disks[&leader], cluster.position(leader, VALUES.len()));
-    let first = read_file(disk, SEGMENT.as_ref(), 1 << 20).unwrap();
-    disk.open(SEGMENT.as_ref(), Open::Write)
-        .unwrap()
-        .write_at(&mut [IoSlice::new(&first[..64])], end)
-        .unwrap();
-    cluster.start(leader).await;
+    cluster.disks[&leader].flip_bit("/data/quorate.0.wal".as_ref(), 30, 0).unwrap();
     cluster.start(voter).await;
-    cluster.until("the topic is known", |image| image.topic("orders").is_some()).await;
-    assert_eq!(cluster.write("e").await, Offset(4));
-    assert_eq!(cluster.broker(leader).image().unclean_elections, 0);
+    cluster.start(leader).await;
+    let has_reported = |image: &_| cluster.state(image).log_summaries.is_some_and(|logs| !logs.is_empty());
+    cluster.until("the leader has reported", has_reported).await;
+    cluster.consensus.elect(NodeId(voter));
+    cluster.cut(leader);
+    cluster.until("it is fenced", |image| !image.is_active(NodeId(leader))).await;
+    cluster.network.heal_all();
+    cluster.start(follower).await;
+    cluster.assert_all_replicas_have(&VALUES, "").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unclean_election_among_damaged_logs_keeps_the_longest_readable_part() {
+    let (mut cluster, Nodes { leader, follower, voter }) =
+        SimulatedCluster::with_values("1", CHECKPOINT_TIME).await;
+    cluster.start(follower).await;
+    cluster.until("both are in sync", |image| cluster.state(image).isr.len() == 2).await;
+    cluster.release_wal(leader).await;
+    cluster.release_wal(follower).await;
+    (1..=3).for_each(|node| cluster.kill(node));
+    for (node, offset) in [(leader, 2), (follower, 3)] {
+        // Recovery checks the batches from the recovery point on.
+        cluster.disks[&node].remove_file("/data/recovery-point-offset-checkpoint".as_ref()).unwrap();
+        cluster.disks[&node].flip_bit(SEGMENT.as_ref(), cluster.position(node, offset) + 65, 0).unwrap();
+    }
+    cluster.start_in_order(voter, leader, follower).await;
+    cluster.clock.sleep(Duration::from_secs(5)).await;
+    cluster.permit_unclean_elections().await;
+    cluster.assert_all_replicas_have(&VALUES[..3], "").await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -339,10 +339,17 @@ fn partition_change(
     wanted: &Wanted,
 ) -> Result<Change, Exhausted> {
     let active = |node| image.is_active(node);
-    let leaving = wanted.leaving.filter(|_| partition.log_summaries.is_some());
-    let without_summary = leaving.map(|node| partition.without_log_summary(node));
     let rules = Rules::of(image, topic, &active);
-    election::change(without_summary.as_ref().unwrap_or(partition), &wanted.isr, wanted.loss, &rules)
+    let has_reported =
+        |node: &NodeId| partition.log_summaries.is_some() && !partition.awaits_log_summary(*node);
+    let Some(leaving) = wanted.leaving.filter(has_reported) else {
+        return election::change(partition, &wanted.isr, wanted.loss, &rules);
+    };
+    let mut change =
+        election::change(&partition.without_log_summary(leaving), &wanted.isr, wanted.loss, &rules)?;
+    // A replica reports once in each partition epoch.
+    change.after.partition_epoch.0 = partition.partition_epoch.0.checked_add(1).ok_or(Exhausted)?;
+    Ok(change)
 }
 
 /// Stores a change, and completes a reassignment that has waited for it.

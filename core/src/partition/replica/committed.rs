@@ -11,6 +11,7 @@ use parking_lot::MutexGuard;
 use super::{Following, Replica, Role, State};
 use crate::{
     ids::{LeaderEpoch, NodeId, Offset},
+    log::Unusable,
     metadata::longest_log::{EpochEnd, LogSummary},
     protocol::fetch_response::EpochEndOffset,
 };
@@ -45,11 +46,13 @@ impl State {
     /// Returns the high watermark with the leader epoch of the record before it; `None` if there is no such record, or an
     /// unclean election may have discarded it.
     pub(super) fn committed_end(&self) -> Option<EpochEndOffset> {
-        let end = self.high_watermark;
-        if !self.damage_recovery.is_consistent || end <= self.log.start_offset() {
-            return None;
-        }
-        Some(EpochEndOffset { epoch: self.log.epochs().epoch_for_offset(Offset(end.0 - 1))?, end })
+        self.damage_recovery.is_consistent.then(|| self.with_epoch(self.high_watermark))?
+    }
+
+    /// Adds the leader epoch of the record before `end`; `None` if the log has no such record.
+    pub(super) fn with_epoch(&self, end: Offset) -> Option<EpochEndOffset> {
+        let last = Some(Offset(end.0 - 1)).filter(|last| *last >= self.log.start_offset())?;
+        Some(EpochEndOffset { epoch: self.log.epochs().epoch_for_offset(last)?, end })
     }
 
     /// Returns whether this leader lacks committed records of a follower, and has committed no others in their place.
@@ -74,7 +77,8 @@ impl State {
             epochs: newest.iter().zip(ends).map(|(entry, end)| epoch_end(entry.epoch, end)).collect(),
             committed: self.committed_end().map(|committed| epoch_end(committed.epoch, committed.end)),
             is_damaged: self.log.unusable().is_some(),
-            written_end: self.written_end().map(|end| end.0),
+            written_end: self.written_end().map(|written| epoch_end(written.epoch, written.end)),
+            can_be_truncated: matches!(self.log.unusable(), Some(Unusable::Damaged(_))),
         }
     }
 }

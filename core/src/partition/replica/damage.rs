@@ -9,10 +9,11 @@ use std::{io, sync::Arc};
 use parking_lot::MutexGuard;
 
 use crate::{
-    ids::{LeaderEpoch, NodeId, Offset, PartitionEpoch},
+    ids::{LeaderEpoch, NodeId, PartitionEpoch},
     log::{RecoveryReport, Unusable},
     metadata::image::Partition,
     partition::isr::{AlterPartition, AlterPartitionResult, FollowUp, awaits_metadata},
+    protocol::fetch_response::EpochEndOffset,
 };
 
 use super::{Replica, State};
@@ -35,8 +36,8 @@ pub(super) struct DamageRecovery {
     was_last_complete: bool,
     /// The replica is in neither ISR nor ELR, and its log cannot be opened or may be the only one with some records.
     is_replaceable: bool,
-    /// The end of a log that was damaged when it was opened, see [`RecoveryReport::written_end`].
-    written_end: Option<Offset>,
+    /// Set if the log was damaged when it was opened: [`RecoveryReport::written_end`].
+    recovered_end: Option<Option<EpochEndOffset>>,
     /// The log is readable and may lack acknowledged records. The replica does not lead before it has withdrawn.
     pub(super) may_lack_records: bool,
     /// See [`Partition::consistent`].
@@ -63,8 +64,7 @@ impl Replica {
         self.restore_high_watermark(report.high_watermark);
         let mut state = self.state.lock();
         state.damage_recovery.may_lack_records = report.may_lack_records;
-        state.damage_recovery.written_end =
-            report.damage.as_ref().map(|_| report.written_end.unwrap_or(Offset(i64::MAX)));
+        state.damage_recovery.recovered_end = report.damage.as_ref().map(|_| report.written_end);
     }
 
     /// Returns whether the log is readable, and the replica has to withdraw before it may lead.
@@ -95,7 +95,7 @@ impl Replica {
     }
 
     /// Truncates a damaged log at the damage if no record is lost by that: the replica is in neither ISR nor ELR, and
-    /// follows a leader that has the records. The sole replica of a partition is truncated too, when an unclean
+    /// follows a leader that has the records. It is truncated too if no replica is intact, and an unclean
     /// election makes it the leader with the readable records. A log that cannot be opened, or that was the last
     /// complete one, is not truncated but replaced.
     ///
@@ -110,7 +110,7 @@ impl Replica {
         recovery.predates_epoch |= is_damaged && is_new_epoch;
         let can_refetch = recovery.predates_epoch && partition.can_refetch(self.node);
         let permits_unclean = self.settings.load().unclean_election;
-        let is_unclean_leader = recovery.is_sole
+        let is_unclean_leader = (recovery.is_sole || recovery.is_consistent)
             && !is_unopened
             && permits_unclean
             && is_new_epoch
@@ -129,7 +129,7 @@ impl Replica {
         let truncated = state.log.truncate_at_damage();
         match truncated.map(|_| self.reload_producers(state)) {
             Ok(Ok(())) => {
-                (state.damage_recovery.predates_epoch, state.damage_recovery.written_end) = (false, None);
+                (state.damage_recovery.predates_epoch, state.damage_recovery.recovered_end) = (false, None);
                 state.high_watermark = state.high_watermark.min(state.log.end_offset());
                 let (topic, index, end) = (&self.topic, self.partition.index, state.log.end_offset());
                 if is_unclean_leader {
@@ -186,10 +186,11 @@ impl State {
         }
     }
 
-    /// Returns the log end offset before the damage; `None` if the log is intact, or its files are not available.
-    pub(super) fn written_end(&self) -> Option<Offset> {
-        matches!(self.log.unusable(), Some(Unusable::Damaged(_)))
-            .then(|| self.damage_recovery.written_end.unwrap_or(self.log.end_offset()))
+    /// Returns the end of the log before the damage; `None` if the log is intact, or that is unknown.
+    pub(super) fn written_end(&self) -> Option<EpochEndOffset> {
+        let is_damaged = matches!(self.log.unusable(), Some(Unusable::Damaged(_)));
+        let known = || self.with_epoch(self.log.end_offset());
+        self.damage_recovery.recovered_end.unwrap_or_else(known).filter(|_| is_damaged)
     }
 
     /// Returns whether the replica must withdraw: it is in ISR or ELR, or its leader knows a fetch from before the
