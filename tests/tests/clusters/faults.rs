@@ -1,7 +1,14 @@
 //! Wrong log directories, damaged files, full and failing disks, and shutdowns: each has a clear error and exit code, and no
 //! acknowledged record is lost.
 
-use std::{fs, path::Path, process::Command, time::Duration};
+use std::{
+    fs,
+    io::{ErrorKind, Read as _},
+    net::TcpStream,
+    path::Path,
+    process::Command,
+    time::Duration,
+};
 
 use quorate_core::protocol::bodies::ApiVersionsRequest;
 use quorate_tests::{
@@ -236,7 +243,7 @@ fn a_failed_fsync_stops_the_node_and_the_others_continue() {
 }
 
 #[test]
-fn the_controller_listener_responds_while_an_append_hangs() {
+fn only_the_controller_listener_has_connections_while_an_append_hangs() {
     let mut cluster = Cluster::start_with(1, &Backend::Raftrs, "quorate.shards=1\n");
     cluster.wait_ready();
     cluster.create_topic("slow", 1, 1);
@@ -266,15 +273,29 @@ fn the_controller_listener_responds_while_an_append_hangs() {
     let timeout = Duration::from_secs(20);
     let has = |file: &Path, text| fs::read_to_string(file).is_ok_and(|content| content.contains(text));
     wait_for("strace", timeout, || has(&log, "attached").then_some(()));
+    let earlier = TcpStream::connect(&address).unwrap();
     std::thread::scope(|scope| {
         scope.spawn(produce);
         wait_for("the append", timeout, || has(&trace, "pwritev(").then_some(()));
+        // The only network thread is blocked, and never takes the later connection.
+        let connections = [Ok(earlier), TcpStream::connect(&address)].into_iter().flatten();
+        let is_open = |mut connection: TcpStream| {
+            connection.set_read_timeout(Some(timeout)).unwrap();
+            connection.read(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+        };
+        let open = connections.map(is_open).filter(|is_open| *is_open).count();
+        let (refused, ready) = (TcpStream::connect(&address), http_get(node.http_port(), "/readyz"));
         let controller = format!("127.0.0.1:{}", node.port() + 1);
         let response = super::group_failover::send(&controller, &ApiVersionsRequest::default());
         strace.kill().unwrap();
         strace.wait().unwrap();
         assert!(response.is_some());
+        assert_eq!((open, refused.err().map(|error| error.kind())), (0, Some(ErrorKind::ConnectionRefused)));
+        let (status, body) = ready.unwrap();
+        assert!(status == 503 && body.contains("check the disk"), "{status}: {body}");
     });
+    node.wait_ready();
+    produce();
 }
 
 #[test]
