@@ -3,7 +3,7 @@
 use ::regex::bytes::Regex;
 
 use crate::{
-    metadata::{Image, internal_topics::is_internal},
+    metadata::Image,
     protocol::{errors::ErrorCode, re2},
 };
 
@@ -28,17 +28,9 @@ impl TopicRegex {
         re2::compile_valid(regex).map(Self)
     }
 
-    /// The names of all matching topics. Internal ones match only an expression that begins with `__`, because a program that
-    /// processes every topic would process its own offsets.
+    /// The names of all matching topics, also of internal ones, as in Kafka.
     pub(super) fn matching<'i>(&self, image: &'i Image) -> impl Iterator<Item = &'i std::sync::Arc<str>> {
-        let matches_internal = self
-            .0
-            .as_str()
-            .trim_start_matches(r"\A")
-            .trim_start_matches(['(', '?', ':', '^'])
-            .starts_with("__");
-        let names = image.names.keys().filter(move |name| matches_internal || !is_internal(name));
-        names.filter(|name| self.0.is_match(name.as_bytes()))
+        image.names.keys().filter(|name| self.0.is_match(name.as_bytes()))
     }
 }
 
@@ -84,11 +76,11 @@ mod tests {
     }
 
     #[test]
-    fn internal_topics_match_only_expressions_that_begin_with_their_prefix() {
+    fn internal_topics_match_like_any_other() {
         let mut image = Image::default();
         image.names.insert("__consumer_offsets".into(), crate::ids::TopicId::default());
         let count = |regex| TopicRegex::compile(regex).unwrap().matching(&image).count();
-        assert_eq!([".*", "__cons.*", "(^__cons.*)"].map(count), [0, 1, 1]);
+        assert_eq!([".*", "a|__cons.*", ".*(?:(?:__consumer_offsets)).*", "[^_].*"].map(count), [1, 1, 1, 0]);
     }
 
     #[test]
