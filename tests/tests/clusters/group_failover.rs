@@ -129,6 +129,17 @@ fn a_stopping_coordinator_redirects_its_members_for_two_seconds() {
 }
 
 #[test]
+fn a_stopping_coordinator_stays_for_members_that_have_only_joined() {
+    let mut cluster = Cluster::start_with(3, &Backend::Raftrs, EXTRA);
+    cluster.wait_ready();
+    let stopping = coordinator(&cluster);
+    classic_member(&cluster, 60_000);
+    let signalled = Instant::now();
+    assert_eq!(cluster.node(stopping).terminate(), Some(0));
+    assert!(signalled.elapsed() > Duration::from_secs(2));
+}
+
+#[test]
 fn a_stopping_coordinator_does_not_count_as_running_in_a_plan() {
     let (mut cluster, stopping, _) = cluster_with_member();
     cluster.node(stopping).signal(Signal::TERM);

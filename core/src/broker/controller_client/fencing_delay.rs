@@ -1,10 +1,11 @@
 //! Keeps a broker unfenced during its controlled shutdown, so that the members of its groups get NOT_COORDINATOR before their
-//! connections close. Otherwise sarama ends its session.
+//! connections close. Otherwise sarama ends its session, and so does franz-go if a JoinGroup waits on a new connection.
 
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use crate::{
     broker::Broker,
+    coordinator::group::partition_of_group,
     metadata::{image::Partition, internal_topics::CONSUMER_OFFSETS},
     runtime::Moment,
 };
@@ -20,6 +21,15 @@ impl Broker {
     /// Records that this broker has accepted the heartbeat of a group member.
     pub(crate) fn record_member_heartbeat(&self) {
         self.has_members_until.store(self.runtime.clock.now().plus(MEMBER_HEARTBEAT_AGE_MAX).0, Relaxed);
+    }
+
+    /// Records a JoinGroup like a heartbeat, if this broker coordinates the group. Joining members send no heartbeats.
+    pub(crate) fn record_member_join(&self, group: &str) {
+        let image = self.image();
+        let partition = partition_of_group(&image, group).and_then(|partition| image.partition(partition));
+        if partition.is_some_and(|partition| partition.leader == self.node()) {
+            self.record_member_heartbeat();
+        }
     }
 
     /// True if a controlled shutdown that began at `requested` must not fence this broker yet.

@@ -33,6 +33,10 @@ pub(in crate::handler) fn begin(
                 handlers.broker.record_member_heartbeat();
                 ErrorCode::NONE
             }
+            Err(ErrorCode::REBALANCE_IN_PROGRESS) => {
+                handlers.broker.record_member_heartbeat();
+                ErrorCode::REBALANCE_IN_PROGRESS
+            }
             Err(error) => error,
         };
         request.respond(&HeartbeatResponse::default().with_error_code(error.0))

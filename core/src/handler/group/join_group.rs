@@ -39,6 +39,7 @@ pub(in crate::handler) fn begin(
         return Ok(PendingResponse::Ready(request.respond(&response(failed, request.version))));
     }
     let join = join_group(&requested, context, &request);
+    handlers.broker.record_member_join(&join.group);
     // The request may wait for minutes, and needs none of the frame.
     drop(requested);
     let request = request.without_body();
