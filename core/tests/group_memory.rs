@@ -196,7 +196,7 @@ fn metadata_of_1_mib_is_rejected_in_offsets_and_limited_in_groups() {
 
     let protocols = vec![Protocol { name: "range".into(), metadata: metadata.into() }];
     let request = Request::JoinGroup(JoinGroup { protocols, ..join(&group, 0) });
-    for _ in 0..15 {
+    for _ in 0..99 {
         assert_eq!(coordinator.send(request.clone()), []);
     }
     let full = JoinedGroup::failed("".into(), ErrorCode::GROUP_MAX_SIZE_REACHED);

@@ -116,6 +116,10 @@ impl Broker {
             session_timeout_min: milliseconds("group.min.session.timeout.ms", default.session_timeout_min),
             session_timeout_max: milliseconds("group.max.session.timeout.ms", default.session_timeout_max),
             members_max: self.numeric_setting("group.max.size").unwrap_or(default.members_max),
+            metadata_bytes_max: self
+                .numeric_setting("offsets.topic.segment.bytes")
+                .unwrap_or(0)
+                .max(default.metadata_bytes_max),
             initial_rebalance_delay: milliseconds(
                 "group.initial.rebalance.delay.ms",
                 default.initial_rebalance_delay,

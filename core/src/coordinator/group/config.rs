@@ -14,6 +14,9 @@ pub struct GroupConfig {
     pub session_timeout_max: Duration,
     /// `group.max.size`: the maximum number of members.
     pub members_max: usize,
+    /// The maximum size of the metadata of a classic group's members together. The group's record must fit into a segment:
+    /// `offsets.topic.segment.bytes`, but at least its default.
+    pub metadata_bytes_max: usize,
     /// `group.initial.rebalance.delay.ms`: the time that an empty group waits for further members.
     pub initial_rebalance_delay: Duration,
     /// `offset.metadata.max.bytes`, for the metadata of one offset.
@@ -107,6 +110,7 @@ impl Default for GroupConfig {
             session_timeout_min: Duration::from_secs(6),
             session_timeout_max: Duration::from_mins(30),
             members_max: i32::MAX as usize,
+            metadata_bytes_max: 100 << 20,
             initial_rebalance_delay: Duration::from_secs(3),
             offset_metadata_bytes_max: 4096,
             offsets_retention_ms: 7 * 24 * 3_600_000,

@@ -9,7 +9,7 @@ use super::{
     record::{ConsumerRecord, GroupRecord},
     request::{
         CommitOffsets, ConsumerGroupHeartbeat, DescribedConsumerGroup, FetchOffsets, GroupId, Heartbeat,
-        JoinGroup, LeaveGroup, Request, Response, SyncGroup,
+        JoinGroup, LeaveGroup, Request, Response, SyncGroup, UpgradeRefusal,
     },
 };
 use crate::{
@@ -135,17 +135,25 @@ impl GroupShard {
         context: &Context<'_>,
     ) -> Output<Response> {
         let group = &request.group;
-        let heartbeat =
-            |group: &mut GroupUpdate<'_, '_>| group.heartbeat(request).map(Response::ConsumerGroupHeartbeat);
+        let heartbeat = |group: &mut GroupUpdate<'_, '_>| {
+            group.heartbeat(request).map(Ok).map(Response::ConsumerGroupHeartbeat)
+        };
         if self.consumer_groups.contains_key(group) {
             return self.request_consumer(id, group, context, heartbeat);
         }
+        // An unknown group has no members, and so not the sender.
+        if request.epoch != 0 {
+            return Output { responses: vec![(id, Err(ErrorCode::UNKNOWN_MEMBER_ID))], ..Output::default() };
+        }
         let upgrade = match self.upgrade(request, context.image) {
             Ok(upgrade) => upgrade,
-            Err(error) => {
-                let mut output = Output::default();
-                output.fail(id, error);
-                return output;
+            Err(refusal) => {
+                tracing::warn!(
+                    group = &**group,
+                    "the classic group cannot change to the consumer protocol: {refusal}"
+                );
+                let response = Response::ConsumerGroupHeartbeat(Err(refusal));
+                return Output { responses: vec![(id, Ok(response))], ..Output::default() };
             }
         };
         let classic = self.logged_classic_groups.contains_key(group);
@@ -171,21 +179,18 @@ impl GroupShard {
         output
     }
 
-    /// The records that give a classic group the consumer protocol. An unknown group has no members, and so not the sender.
+    /// The records that give a classic group the consumer protocol.
     fn upgrade(
         &self,
         request: &ConsumerGroupHeartbeat,
         image: &Image,
-    ) -> Result<Vec<ConsumerRecord>, ErrorCode> {
-        if request.epoch != 0 {
-            return Err(ErrorCode::UNKNOWN_MEMBER_ID);
-        }
+    ) -> Result<Vec<ConsumerRecord>, UpgradeRefusal> {
         let Some(classic) = self.active_classic_groups.get(&request.group).filter(|group| !group.is_empty())
         else {
             return Ok(Vec::new());
         };
         if !self.config.consumer.migration_policy.permits_upgrade() {
-            return Err(ErrorCode::GROUP_ID_NOT_FOUND);
+            return Err(UpgradeRefusal::Policy);
         }
         let records = classic.consumer_records(image)?;
         tracing::info!(group = &*request.group, "the group changes to the consumer protocol");

@@ -1,11 +1,12 @@
 //! Dispatches requests to the groups of a shard.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use super::{
     GroupScope, GroupShard,
     classic::{CONSUMER, ClassicGroup},
     consumer::ConsumerGroup,
+    partition_of_group,
     record::{GroupRecord, OffsetCommitKey},
     request::{DescribedGroup, GroupId, JoinGroup, JoinedGroup, ListedGroup, Request, Response},
 };
@@ -17,6 +18,9 @@ use crate::{
 /// The state and type of a group that has offsets alone.
 const EMPTY: &str = "Empty";
 const CLASSIC: &str = "classic";
+
+/// The time after a failover in which the members that waited at the former coordinator join again.
+const REJOIN_AFTER_FAILOVER_MAX: Duration = Duration::from_secs(5);
 
 impl GroupShard {
     pub(super) fn handle_request(
@@ -89,6 +93,7 @@ impl GroupShard {
         // An empty consumer group makes way for a classic one.
         let has_replaced = self.consumer_groups.contains_key(&request.group);
         let replaced = if has_replaced { self.group_tombstones(&request.group) } else { Vec::new() };
+        let follows_failover = self.follows_failover(&request.group, context);
         self.decide(context, |groups, scope| {
             let fail = |scope: &mut GroupScope<'_>, error| {
                 let response = JoinedGroup::failed(request.member.clone(), error);
@@ -104,7 +109,19 @@ impl GroupShard {
             let group = groups.entry(request.group.clone());
             let group = group.or_insert_with(|| ClassicGroup::new(request.group.clone(), context.wall_ms));
             group.join(id, request, scope);
+            // The members have gathered at the former coordinator. With two delays at each one, the group may not form during
+            // a rolling restart.
+            if follows_failover {
+                group.limit_initial_delay();
+            }
         })
+    }
+
+    /// Returns whether this coordinator has just taken over the group's partition.
+    fn follows_failover(&self, group: &GroupId, context: &Context<'_>) -> bool {
+        let partition = partition_of_group(context.image, group).and_then(|id| context.image.partition(id));
+        context.now.since(self.leader_since) < REJOIN_AFTER_FAILOVER_MAX
+            && partition.is_some_and(|partition| partition.leader_epoch.0 > 0)
     }
 
     fn describe(&self, id: &GroupId) -> Result<DescribedGroup, ErrorCode> {

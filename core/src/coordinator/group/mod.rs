@@ -3,8 +3,8 @@
 //! [`GroupShard::logged_classic_groups`], [`GroupShard::consumer_groups`] and the offsets are replicated: only
 //! [`Shard::apply`] changes them. [`GroupShard::active_classic_groups`] and [`GroupShard::sessions`] exist only on the leader.
 //!
-//! Classic groups are in two maps, because the log has only their state after each rebalance. Joining members, sessions and
-//! waiting requests are in the active group alone. If an append fails, the active group is restored from the logged one.
+//! Classic groups are in two maps, because the log has only their members, generations and assignments. New members, sessions
+//! and waiting requests are in the active group alone. If an append fails, the active group is restored from the logged one.
 
 mod assignor;
 mod classic;
@@ -73,7 +73,7 @@ fn most_preferred<'a>(names: impl Iterator<Item = &'a Arc<str>>) -> Option<&'a A
 #[derive(Debug)]
 pub struct GroupShard {
     config: GroupConfig,
-    /// The classic groups in the log, with the state after their last rebalance.
+    /// The classic groups in the log.
     logged_classic_groups: BTreeMap<GroupId, GroupMetadata>,
     /// The consumer groups in the log (KIP-848).
     consumer_groups: BTreeMap<GroupId, ConsumerGroup>,
@@ -87,6 +87,8 @@ pub struct GroupShard {
     /// The consumer groups that wait for this update.
     outdated_groups: BTreeSet<GroupId>,
     timers: Timers<Timeout>,
+    /// The time at which this node last became the coordinator.
+    leader_since: Moment,
     /// The ends of the groups' records above the high watermark, offsets excluded.
     uncommitted: BTreeMap<GroupId, Offset>,
     /// Records that could not be read, for metrics.
@@ -135,6 +137,7 @@ impl GroupShard {
             is_topics_update_due: false,
             outdated_groups: BTreeSet::new(),
             timers: Timers::default(),
+            leader_since: Moment::default(),
             uncommitted: BTreeMap::new(),
             skipped_records: 0,
             new_assignments: 0,
@@ -191,6 +194,7 @@ impl Shard for GroupShard {
     }
 
     fn become_leader(&mut self, context: &Context<'_>) -> Output<Response> {
+        self.leader_since = context.now;
         let groups = &self.logged_classic_groups;
         let mut output = Output::default();
         let mut scope =

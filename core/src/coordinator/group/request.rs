@@ -91,7 +91,7 @@ requests! {
     DescribeGroup -> DescribedGroup,
     ListGroups -> Vec<ListedGroup>,
     DeleteGroup -> (),
-    ConsumerGroupHeartbeat -> HeartbeatAssignment,
+    ConsumerGroupHeartbeat -> Result<HeartbeatAssignment, UpgradeRefusal>,
     DescribeConsumerGroup -> DescribedConsumerGroup,
     ReadMetrics -> ShardMetrics,
 }
@@ -344,6 +344,25 @@ pub struct HeartbeatAssignment {
     pub heartbeat_interval: Duration,
     /// The partitions that the client may consume. `None` if the client has them already.
     pub partitions: Option<BTreeSet<PartitionId>>,
+}
+
+/// The reason why a classic group with members cannot change to the consumer protocol, and the remedy.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UpgradeRefusal {
+    #[error(
+        "group.consumer.migration.policy does not permit an upgrade while the group has members. Change this broker config, or stop all members first: the offsets stay."
+    )]
+    Policy,
+    #[error("its members are not consumers: their protocol type is {0}. Use another group id.")]
+    ProtocolType(Arc<str>),
+    #[error(
+        "its members use the assignor {0}, whose assignments have user data. Switch them to an assignor without user data, such as range, or stop all of them first: the offsets stay."
+    )]
+    UserData(Arc<str>),
+    #[error(
+        "its members use the assignor {0}, and a subscription or assignment is malformed. Stop all members first: the offsets stay."
+    )]
+    Malformed(Arc<str>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

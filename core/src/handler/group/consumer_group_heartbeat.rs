@@ -49,9 +49,13 @@ pub(in crate::handler) fn begin(
         let group = heartbeat.group.clone();
         let requested = heartbeat.clone();
         let response = match handlers.broker.call_group(&group, heartbeat).await {
-            Ok(assignment) => {
+            Ok(Ok(assignment)) => {
                 handlers.broker.record_member_heartbeat();
                 response(assignment)
+            }
+            Ok(Err(refusal)) => {
+                let message = format!("Cannot upgrade classic group {group} to a consumer group: {refusal}");
+                failed(ErrorCode::GROUP_ID_NOT_FOUND, Some(message))
             }
             Err(error) => failed(error, message(error, &requested)),
         };
@@ -171,9 +175,6 @@ fn message(error: ErrorCode, requested: &ConsumerGroupHeartbeat) -> Option<Strin
         }
         ErrorCode::FENCED_MEMBER_EPOCH | ErrorCode::UNKNOWN_MEMBER_ID => {
             Some("The member must abandon its partitions and join again.".to_owned())
-        }
-        ErrorCode::GROUP_ID_NOT_FOUND => {
-            Some("The group is not a consumer group and cannot become one. Use another group id.".to_owned())
         }
         _ => None,
     }

@@ -12,11 +12,11 @@ use crate::{
             ConsumerGroupMetadata, ConsumerGroupTargetAssignmentMember,
             ConsumerGroupTargetAssignmentMetadata, ConsumerRecord, GroupMetadata, GroupRecord, MemberState,
         },
-        request::GroupId,
+        request::{GroupId, UpgradeRefusal},
     },
     ids::PartitionId,
     metadata::Image,
-    protocol::{consumer_protocol::Subscription, errors::ErrorCode},
+    protocol::consumer_protocol::Subscription,
 };
 
 impl ClassicGroup {
@@ -24,23 +24,24 @@ impl ClassicGroup {
     /// rebalance may be in progress: partitions that a member has still to revoke stay with it until then.
     ///
     /// # Errors
-    /// GROUP_ID_NOT_FOUND, as in Kafka, if the members are not consumers or use an assignor that the coordinator cannot replace.
+    /// The members are not consumers, or use an assignor that the coordinator cannot replace.
     pub(in crate::coordinator::group) fn consumer_records(
         &self,
         image: &Image,
-    ) -> Result<Vec<ConsumerRecord>, ErrorCode> {
-        let unsupported = ErrorCode::GROUP_ID_NOT_FOUND;
+    ) -> Result<Vec<ConsumerRecord>, UpgradeRefusal> {
+        let assignor = || self.protocol.clone().unwrap_or_default();
+        let malformed = || UpgradeRefusal::Malformed(assignor());
         if self.protocol_type.as_deref() != Some(CONSUMER) {
-            return Err(unsupported);
+            return Err(UpgradeRefusal::ProtocolType(self.protocol_type()));
         }
         let mut held: BTreeSet<PartitionId> = BTreeSet::new();
         let mut members = Vec::with_capacity(self.members.len());
         // New members have no partitions, and join again.
         for (id, member) in self.members.iter().filter(|(_, member)| !member.is_new) {
-            let protocol = member.protocols.first().ok_or(unsupported)?;
-            let subscription = Subscription::decode(&protocol.metadata).map_err(|_| unsupported)?;
-            let assigned = decode_assignment(&member.assignment, image).map_err(|_| unsupported)?;
-            let assigned = assigned.ok_or(unsupported)?;
+            let protocol = member.protocols.first().ok_or_else(malformed)?;
+            let subscription = Subscription::decode(&protocol.metadata).map_err(|_| malformed())?;
+            let assigned = decode_assignment(&member.assignment, image).map_err(|_| malformed())?;
+            let assigned = assigned.ok_or_else(|| UpgradeRefusal::UserData(assignor()))?;
             let assigned: BTreeSet<PartitionId> =
                 assigned.into_iter().filter(|partition| held.insert(*partition)).collect();
             members.push((id, member, subscription, assigned));

@@ -9,7 +9,7 @@ use crate::{
     coordinator::{
         RequestId,
         group::{
-            GroupScope, Timeout,
+            GroupConfig, GroupScope, Timeout,
             request::{JoinGroup, JoinedGroup, MemberId, MemberIdentity, Response},
         },
     },
@@ -28,16 +28,12 @@ const PENDING_MEMBER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The minimum time that a rebalance waits for static members, whose rebalance timeout may be 0.
 const STATIC_MEMBERS_WAIT_MIN: Duration = Duration::from_secs(1);
 
-/// The maximum size of the metadata of a group's members together: 10,000 members with 1.6 KB each. The leader gets all of it
-/// in a response, and the log in a record.
-const METADATA_BYTES_MAX: usize = 16 << 20;
-
 impl ClassicGroup {
     pub(in super::super) fn join(&mut self, id: RequestId, request: &JoinGroup, scope: &mut GroupScope<'_>) {
         let fail = |scope: &mut GroupScope<'_>, member: &str, error| {
             scope.output.respond(id, Response::JoinGroup(JoinedGroup::failed(member.into(), error)));
         };
-        if !self.has_capacity_for(request, scope.config.members_max) {
+        if !self.has_capacity_for(request, scope.config) {
             self.pending.remove(&request.member);
             if self.members.contains_key(&request.member) {
                 self.remove(&request.member, scope);
@@ -65,10 +61,15 @@ impl ClassicGroup {
 
     /// Returns whether the group can have one more member, or has this one. During a rebalance, the members that have
     /// joined count, because the others may be removed.
-    fn has_capacity_for(&self, request: &JoinGroup, members_max: usize) -> bool {
+    fn has_capacity_for(&self, request: &JoinGroup, config: &GroupConfig) -> bool {
+        let GroupConfig { members_max, metadata_bytes_max, .. } = *config;
         let known = self.members.get(&request.member);
         let before = known.map_or(0, |member| bytes_of(&member.protocols));
-        if self.metadata_bytes - before + bytes_of(&request.protocols) > METADATA_BYTES_MAX {
+        if self.metadata_bytes - before + bytes_of(&request.protocols) > metadata_bytes_max {
+            tracing::warn!(
+                group = &*self.id,
+                "JoinGroup rejected with GROUP_MAX_SIZE_REACHED: the subscriptions of the members would exceed {metadata_bytes_max} bytes. Use group.protocol=consumer, list fewer assignors, or raise offsets.topic.segment.bytes and segment.bytes of __consumer_offsets"
+            );
             return false;
         }
         match self.state {
@@ -198,6 +199,13 @@ impl ClassicGroup {
         self.complete_join_if_ready(scope);
     }
 
+    /// Keeps further members from extending the delay of the first rebalance.
+    pub(in super::super) fn limit_initial_delay(&mut self) {
+        if let State::PreparingRebalance { initial: Some(initial), .. } = &mut self.state {
+            initial.remaining = Duration::ZERO;
+        }
+    }
+
     /// Completes the join phase if no member is awaited. The first rebalance of an empty group always waits for its
     /// deadline.
     pub(super) fn complete_join_if_ready(&mut self, scope: &mut GroupScope<'_>) {
@@ -249,6 +257,7 @@ impl ClassicGroup {
                 let wait = self.rebalance_timeout().max(STATIC_MEMBERS_WAIT_MIN);
                 let deadline = scope.context.now.plus(wait);
                 self.state = State::PreparingRebalance { deadline, initial: None };
+                self.log_removals(scope);
                 return self.schedule_check(scope);
             };
             self.leader = Some(first);
@@ -266,6 +275,7 @@ impl ClassicGroup {
             }
             self.renew_session(&id, scope);
         }
+        self.log_state(scope);
         self.begin_sync(scope);
     }
 
@@ -275,6 +285,6 @@ impl ClassicGroup {
         self.state_time_ms = scope.context.wall_ms;
         (self.protocol, self.leader) = (None, None);
         tracing::info!(group = &*self.id, "the group is empty in generation {}", self.generation);
-        scope.output.records.push(self.record().encode());
+        self.log_state(scope);
     }
 }

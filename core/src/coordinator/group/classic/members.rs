@@ -31,7 +31,9 @@ impl ClassicGroup {
 
     /// Removes a member. Its waiting requests get UNKNOWN_MEMBER_ID, so that a client that is still there joins again.
     pub(super) fn remove(&mut self, id: &MemberId, scope: &mut GroupScope<'_>) -> Option<Member> {
-        self.remove_with(id, ErrorCode::UNKNOWN_MEMBER_ID, scope)
+        let member = self.remove_with(id, ErrorCode::UNKNOWN_MEMBER_ID, scope)?;
+        self.has_unlogged_removal |= !member.is_new;
+        Some(member)
     }
 
     pub(super) fn remove_with(

@@ -5,12 +5,13 @@
 //!              ▲  JoinGroup            SyncGroup          │
 //!              └──────────────────────────────────────────┘
 //! ```
-//! The log has the state after each rebalance ([`GroupMetadata`]). Everything else ends with the coordinator: after an
-//! election, the group is stable or empty as in the log, and all sessions begin again.
+//! The log has the members and the generation before a client learns of them, and the assignments after each rebalance: see
+//! [`persistence`]. Sessions and waiting requests end with the coordinator.
 
 mod conversion;
 mod join;
 mod members;
+mod persistence;
 mod sessions;
 mod static_members;
 mod sync;
@@ -25,7 +26,6 @@ use bytes::Bytes;
 
 use super::{
     GroupScope, Timeout,
-    record::{GroupMetadata, GroupMetadataMember, GroupRecord},
     request::{
         DescribedGroup, DescribedMember, GroupId, InstanceId, JoinedMember, MemberId, MemberIdentity,
         Protocol,
@@ -65,6 +65,10 @@ pub(super) struct ClassicGroup {
     sync_deadline: Option<Moment>,
     /// The time at which the group became stable or empty, in ms since the Unix epoch.
     state_time_ms: i64,
+    /// The log has a member that was removed since.
+    has_unlogged_removal: bool,
+    /// The time at which the records of removed members are within their rate again.
+    removals_paced_until: Moment,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -140,68 +144,9 @@ impl ClassicGroup {
             deadline_check: None,
             sync_deadline: None,
             state_time_ms: wall_ms,
+            has_unlogged_removal: false,
+            removals_paced_until: Moment::default(),
         }
-    }
-
-    /// Restores a group from the log. The members' sessions begin now.
-    pub(super) fn restore(id: GroupId, logged: &GroupMetadata, scope: &mut GroupScope<'_>) -> Self {
-        let mut group = Self::new(id, logged.state_time_ms);
-        group.generation = logged.generation;
-        group.protocol_type = Some(logged.protocol_type.clone()).filter(|name| !name.is_empty());
-        group.protocol.clone_from(&logged.protocol);
-        group.leader.clone_from(&logged.leader);
-        for member in &logged.members {
-            let name = logged.protocol.clone().unwrap_or_default();
-            let restored = Member {
-                instance: member.instance.clone(),
-                client_id: member.client_id.clone(),
-                client_host: member.client_host.clone(),
-                session_timeout: member.session_timeout,
-                rebalance_timeout: member.rebalance_timeout,
-                protocols: vec![Protocol { name, metadata: member.subscription.clone() }],
-                assignment: member.assignment.clone(),
-                session_end: Moment::default(),
-                session_check: None,
-                join: None,
-                sync: None,
-                must_sync: false,
-                is_new: false,
-            };
-            group.insert(member.member.clone(), restored);
-            group.renew_session(&member.member, scope);
-        }
-        if !group.members.is_empty() {
-            group.state = State::Stable;
-            // Only the record of a downgrade has no leader. It lacks the partitions of the member that left.
-            if logged.leader.is_none() {
-                group.rebalance("the last member of the consumer protocol left", scope);
-            }
-        }
-        group
-    }
-
-    /// The record with the group's state and its assignments.
-    fn record(&self) -> GroupRecord {
-        let protocol = self.protocol.as_deref().unwrap_or_default();
-        let members = self.members.iter().map(|(id, member)| GroupMetadataMember {
-            member: id.clone(),
-            instance: member.instance.clone(),
-            client_id: member.client_id.clone(),
-            client_host: member.client_host.clone(),
-            rebalance_timeout: member.rebalance_timeout,
-            session_timeout: member.session_timeout,
-            subscription: member.metadata(protocol),
-            assignment: member.assignment.clone(),
-        });
-        let metadata = GroupMetadata {
-            protocol_type: self.protocol_type.clone().unwrap_or_default(),
-            generation: self.generation,
-            protocol: self.protocol.clone(),
-            leader: self.leader.clone(),
-            state_time_ms: self.state_time_ms,
-            members: members.collect(),
-        };
-        GroupRecord::GroupMetadata(self.id.clone(), Some(metadata))
     }
 
     /// Fails all waiting requests, because the group continues with the state in the log.
@@ -320,12 +265,14 @@ impl ClassicGroup {
         self.members.values().map(|member| member.rebalance_timeout).max().unwrap_or_default()
     }
 
-    /// The next time after `now` at which the join or sync phase may end.
+    /// The next time after `now` at which the join or sync phase may end, or removed members are logged.
     fn next_deadline(&self, now: Moment) -> Option<Moment> {
         let awaited = self.pending.values().map(|pending| pending.awaited_until).filter(|until| *until > now);
         match self.state {
             State::Empty => None,
-            State::PreparingRebalance { deadline, .. } => awaited.chain([deadline]).min(),
+            State::PreparingRebalance { deadline, .. } => {
+                awaited.chain([deadline]).chain(self.removals_due()).min()
+            }
             State::CompletingRebalance | State::Stable => self.sync_deadline,
         }
     }
@@ -347,6 +294,7 @@ impl ClassicGroup {
         }
         self.deadline_check = None;
         self.rebalance_timed_out(scope);
+        self.log_removals(scope);
         self.schedule_check(scope);
     }
 

@@ -84,6 +84,7 @@ impl ClassicGroup {
             State::PreparingRebalance { .. } => self.complete_join_if_ready(scope),
             State::CompletingRebalance | State::Stable => self.rebalance(reason, scope),
         }
+        self.log_removals(scope);
     }
 
     /// Handles the scheduled check of a session.

@@ -39,7 +39,7 @@ impl ClassicGroup {
         match self.state {
             State::Stable if self.select_protocol() == self.protocol => {
                 self.take_join(&member);
-                scope.output.records.push(self.record().encode());
+                self.log_state(scope);
                 let mut response = self.joined(&member);
                 if request.supports_skip_assignment {
                     response.skip_assignment = is_leader;

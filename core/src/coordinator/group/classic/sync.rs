@@ -76,7 +76,7 @@ impl ClassicGroup {
             self.generation,
             self.members.len()
         );
-        scope.output.records.push(self.record().encode());
+        self.log_state(scope);
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
             let request = self.members.get_mut(&id).and_then(|member| member.sync.take());
             if let Some(request) = request {
@@ -116,7 +116,7 @@ impl ClassicGroup {
             tracing::info!(group = &*self.id, "member {member} removed: it has not sent SyncGroup");
             self.remove(member, scope);
         }
-        self.rebalance("members have not sent SyncGroup", scope);
+        self.member_left("members have not sent SyncGroup", scope);
     }
 
     /// Ends the sync phase without an assignment: the members must join again.

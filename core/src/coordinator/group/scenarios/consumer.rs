@@ -129,7 +129,7 @@ impl Coordinator {
         let number = u8::try_from(self.image.topics.len()).unwrap() + 1;
         let known = self.image.names.get(name).copied();
         let id = known.unwrap_or(TopicId(Uuid::from_bytes([number; 16])));
-        let partitions = std::iter::repeat_n(crate::metadata::image::Partition::default(), count).collect();
+        let partitions = std::iter::repeat_n(Partition::default(), count).collect();
         let topic = Topic { id, name: name.into(), partitions, configs: Arc::default(), synced_since: None };
         self.image.names.insert(name.into(), id);
         self.image.topics.insert(id, Arc::new(topic));
@@ -145,6 +145,7 @@ impl Coordinator {
         let owned = encode_assignment(0, owned, &self.image);
         // An assignment contains the same list between its version and its data.
         metadata.extend_from_slice(&owned[2..owned.len() - 4]);
+        metadata.resize(metadata.len() + client.padding, 0);
         metadata.into()
     }
 
@@ -159,7 +160,9 @@ impl Coordinator {
 
     /// Takes the partitions of a SyncGroup response.
     pub(super) fn accept_classic(&mut self, name: &str, assignment: &Bytes) -> String {
-        let partitions = decode_assignment(assignment, &self.image).unwrap().unwrap();
+        let Some(partitions) = decode_assignment(assignment, &self.image).unwrap() else {
+            return "assigned user data".to_owned();
+        };
         let line = format!("assigned [{}]", self.names(&partitions));
         self.clients.get_mut(name).unwrap().owned = partitions;
         line

@@ -18,10 +18,11 @@ use uuid::Uuid;
 use super::{GroupConfig, GroupShard, offsets::OffsetAndMetadata, request::*};
 use crate::{
     coordinator::{Context, Output, Record, RequestId, Shard as _},
-    ids::{Offset, PartitionId, TopicId},
+    ids::{LeaderEpoch, Offset, PartitionId, TopicId},
     metadata::{
         Image,
-        image::{Partitions, Topic},
+        image::{Partition, Partitions, Topic},
+        internal_topics::CONSUMER_OFFSETS,
     },
     protocol::errors::ErrorCode,
     runtime::{Moment, Rng},
@@ -55,10 +56,13 @@ struct Client {
     /// The member id before a restart.
     former: Option<MemberId>,
     instance: Option<InstanceId>,
+    protocol_type: Option<&'static str>,
     protocols: Vec<String>,
     /// The generation, or the member epoch of the consumer protocol.
     generation: i32,
     is_old: bool,
+    /// Bytes that follow the subscription of a classic client.
+    padding: usize,
     /// The partitions of a client of the consumer protocol.
     owned: BTreeSet<PartitionId>,
     topics: BTreeSet<Arc<str>>,
@@ -188,7 +192,17 @@ impl Coordinator {
         self.log.truncate(self.high_watermark);
         self.shard = self.replayed();
         self.is_replicating = true;
+        self.elect_another_leader();
         self.decide(GroupShard::become_leader);
+    }
+
+    fn elect_another_leader(&mut self) {
+        let (id, name): (_, Arc<str>) = (TopicId(Uuid::from_bytes([255; 16])), CONSUMER_OFFSETS.into());
+        let partitions =
+            [Partition { leader_epoch: LeaderEpoch(1), ..Partition::default() }].into_iter().collect();
+        self.image.names.insert(name.clone(), id);
+        let topic = Topic { id, name, partitions, configs: Arc::default(), synced_since: None };
+        self.image.topics.insert(id, Arc::new(topic));
     }
 
     fn replayed(&self) -> GroupShard {

@@ -3,6 +3,7 @@
 use std::{fmt::Write as _, time::Duration};
 
 use super::*;
+use crate::coordinator::group::MigrationPolicy;
 
 /// Plays a script, and returns it with the responses that were given.
 pub(super) fn play(text: &str) -> String {
@@ -46,6 +47,15 @@ impl Coordinator {
                     }
                     self.lines.retain(|line| !line.ends_with(": ok"));
                 }
+            }
+            ["migration", "policy", name] => {
+                self.config.consumer.migration_policy = MigrationPolicy::find(name).unwrap();
+                self.shard = GroupShard::new(self.config.clone());
+                self.decide(GroupShard::become_leader);
+            }
+            ["the", "stored", "members", "are", "counted"] => {
+                let count = self.shard.logged_classic_groups[GROUP].members.len();
+                self.lines.push(format!("log: {count}"));
             }
             ["replication", "stops"] => self.is_replicating = false,
             ["replication", "continues"] => {
@@ -103,7 +113,9 @@ impl Coordinator {
         match words {
             ["is", "static"] => client.instance = Some(name.into()),
             ["is", "old"] => client.is_old = true,
+            ["has", count, "KB", "of", "metadata"] => client.padding = 1000 * count.parse::<usize>().unwrap(),
             ["restarts"] => client.former = client.member.take(),
+            ["is", "a", "worker"] => client.protocol_type = Some("connect"),
             ["supports", protocols @ ..] => {
                 client.protocols = protocols.iter().map(|protocol| (*protocol).to_owned()).collect();
             }
@@ -179,7 +191,7 @@ impl Coordinator {
             client_host: "/127.0.0.1".into(),
             session_timeout: Duration::from_secs(10),
             rebalance_timeout: Duration::from_secs(60),
-            protocol_type: "consumer".into(),
+            protocol_type: client.protocol_type.unwrap_or("consumer").into(),
             protocols: protocols.collect(),
             requires_member_id: !client.is_old,
             supports_skip_assignment: !client.is_old,
@@ -190,7 +202,10 @@ impl Coordinator {
     fn sync(&mut self, name: &str, assignments: &[&str]) {
         let assignments = assignments.iter().map(|assignment| {
             let (member, partitions) = assignment.split_once('=').unwrap();
-            let partitions = self.encoded(partitions).unwrap_or_else(|| bytes(partitions));
+            let partitions = match partitions {
+                "user-data" => bytes("\0\0\0\0\0\0\0\0\0\x01?"),
+                _ => self.encoded(partitions).unwrap_or_else(|| bytes(partitions)),
+            };
             (self.clients[member].member.clone().unwrap(), partitions)
         });
         let assignments = assignments.collect();
@@ -225,7 +240,8 @@ impl Coordinator {
         let line = match response {
             Err(error) => error.to_string(),
             Ok(Response::JoinGroup(joined)) => return self.show_joined(name, joined),
-            Ok(Response::ConsumerGroupHeartbeat(assignment)) => self.accept(name, assignment),
+            Ok(Response::ConsumerGroupHeartbeat(Ok(assignment))) => self.accept(name, assignment),
+            Ok(Response::ConsumerGroupHeartbeat(Err(refusal))) => format!("no upgrade: {refusal}"),
             Ok(Response::DescribeConsumerGroup(group)) => self.format_consumer_group(group),
             Ok(Response::SyncGroup(synced)) if synced.assignment.starts_with(&[0]) => {
                 self.accept_classic(name, &synced.assignment)
