@@ -38,6 +38,8 @@ pub struct Settings {
     pub unclean_election: bool,
     /// `producer.id.expiration.ms`.
     pub producer_expiration: Duration,
+    /// False until the configs are [on this node's disk](super::durable_metadata). Retention and compaction wait for that.
+    pub is_durable: bool,
 }
 
 impl Default for Settings {
@@ -53,6 +55,7 @@ impl Default for Settings {
             batch_bytes_max: 1_048_588,
             unclean_election: false,
             producer_expiration: Duration::from_hours(24),
+            is_durable: true,
         }
     }
 }
@@ -85,6 +88,7 @@ impl Settings {
                 .broker("producer.id.expiration.ms")
                 .and_then(|text| text.parse().ok())
                 .map_or(default.producer_expiration, Duration::from_millis),
+            is_durable: true,
         }
     }
 

@@ -2,7 +2,10 @@
 
 use std::{path::Path, time::Duration};
 
-use super::{reassignment_test::reassign, replication_test::delete};
+use super::{
+    reassignment_test::reassign,
+    replication_test::{delete, values},
+};
 use crate::{
     broker::{
         cluster_test::{SimulatedCluster, client_identity, live},
@@ -15,7 +18,8 @@ use crate::{
     },
     ids::{NodeId, Offset},
     metadata::{Image, configs::resource_type::TOPIC, internal_topics::CONSUMER_OFFSETS},
-    protocol::{bodies::FindCoordinatorRequest, client::Client},
+    partition::replica::Acks,
+    protocol::{bodies::FindCoordinatorRequest, builder::BatchBuilder, client::Client, compression::Codec},
     runtime::{Disk as _, simulated::Fault},
 };
 
@@ -143,4 +147,28 @@ async fn the_offsets_of_a_deleted_topic_are_hidden_and_stay_in_the_log() {
     assert_eq!(coordinator.call_group("group", fetch).await.unwrap().len(), 0);
     let stored = cluster.assert_waits_for_image(node, || log.progress().log_end > end).await;
     assert!(stored.topic("orders").is_none() && stored.topic(CONSUMER_OFFSETS).is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn retention_and_compaction_wait_for_their_configs() {
+    for (key, value) in [("retention.bytes", "1"), ("cleanup.policy", "compact")] {
+        let cluster = SimulatedCluster::configured(|config| {
+            for (key, value) in [("log.retention.check.interval.ms", "1000"), ("log.roll.ms", "1")] {
+                config.file.insert(key.to_owned(), value.to_owned());
+            }
+        })
+        .await;
+        let (node, leader) = cluster.leader().await;
+        for (later_ms, value) in [(0, "old"), (10, "new"), (20, "active")] {
+            let (batch, timestamp) =
+                (BatchBuilder::new(Codec::None.into()), cluster.clock.wall_ms() + later_ms);
+            let batch = batch.simple(timestamp, Some(b"key"), Some(value.as_bytes())).build().unwrap();
+            let written = leader.append_as_leader(&batch, Acks::All).unwrap();
+            leader.acknowledged(&written, Acks::All).await.unwrap();
+        }
+        cluster.block_images();
+        cluster.set_config((TOPIC, "orders"), key, value).await;
+        let stored = cluster.assert_waits_for_image(node, || values(&leader)[0] != "old").await;
+        assert_eq!(stored.topic("orders").unwrap().configs[key], value);
+    }
 }

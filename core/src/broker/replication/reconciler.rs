@@ -23,7 +23,7 @@ use crate::{
             partition_dirs::{Disposal, PartitionDirs},
         },
     },
-    ids::{BrokerEpoch, NodeId, PartitionId, TopicId},
+    ids::{BrokerEpoch, LogIndex, NodeId, PartitionId, TopicId},
     log::wal::WalEntries,
     metadata::{
         Image,
@@ -49,6 +49,8 @@ pub(crate) async fn run(broker: Arc<Broker>, dirs: Arc<PartitionDirs>, stored: V
         removals: removals.clone(),
         applied: Arc::default(),
         settings: BTreeMap::new(),
+        configs_index: LogIndex(0),
+        not_durable: BTreeSet::new(),
         stored: stored.into_iter().collect(),
         in_progress: BTreeSet::new(),
         denied: BTreeSet::new(),
@@ -72,6 +74,8 @@ pub(crate) async fn run(broker: Arc<Broker>, dirs: Arc<PartitionDirs>, stored: V
             evictions = broker.partitions.evictions.take() => {
                 evictions.into_iter().flatten().for_each(|partition| reconciler.evict(partition));
             }
+            () = broker.partitions.durable_metadata.wait_for(reconciler.configs_index),
+                if !reconciler.not_durable.is_empty() => reconciler.apply_durable_configs(),
             () = broker.runtime.clock.sleep(JOIN_TIMEOUT), if reconciler.joins.has_waiting() => {}
             changed = applied.changed() => if changed.is_err() { return },
         }
@@ -86,6 +90,10 @@ struct Reconciler {
     applied: Arc<Image>,
     /// The settings that the replicas of each topic share.
     settings: BTreeMap<TopicId, Arc<Settings>>,
+    /// The last image that has changed configs. The first one counts, because they may have changed while this node was down.
+    configs_index: LogIndex,
+    /// Topics whose settings were made before that image was durable.
+    not_durable: BTreeSet<TopicId>,
     /// Names that are in use on the disks, without a replica or a job.
     stored: BTreeSet<PartitionName>,
     /// Names whose log is being loaded or removed, or is closed for a move.
@@ -147,9 +155,11 @@ impl Reconciler {
         // Configs before ISRs: min.insync.replicas decides whether a replica that leaves an ISR stays eligible. With
         // an older, lower minimum, the leader would advance the high watermark past an eligible replica.
         let node = self.broker.node();
-        if before.cluster_configs != image.cluster_configs
+        if before.bootstrap.is_none()
+            || before.cluster_configs != image.cluster_configs
             || before.broker_configs.get(&node) != image.broker_configs.get(&node)
         {
+            self.configs_index = image.index;
             image.topics.values().for_each(|topic| self.reconfigure(topic));
         }
         // Deletions first: a topic that was created again uses the directory names of the deleted one.
@@ -168,6 +178,7 @@ impl Reconciler {
                 }
                 TopicChange::Changed { before, after } => {
                     if before.configs != after.configs {
+                        self.configs_index = image.index;
                         self.reconfigure(after);
                     }
                     for (index, _, wanted) in diff::partitions(before, after) {
@@ -434,13 +445,22 @@ impl Reconciler {
         }
     }
 
+    fn apply_durable_configs(&mut self) {
+        let (image, topics) = (self.applied.clone(), std::mem::take(&mut self.not_durable));
+        topics.iter().filter_map(|id| image.topics.get(id)).for_each(|topic| self.reconfigure(topic));
+    }
+
     fn load_of(&mut self, topic: &Topic, partition: PartitionId) -> Load {
         Load { partition, topic: topic.name.clone(), settings: self.settings(topic) }
     }
 
     fn settings(&mut self, topic: &Topic) -> Arc<Settings> {
-        let of_topic =
-            || Arc::new(Settings::of(&self.applied, topic, self.broker.node(), &self.broker.config.file));
+        let of_topic = || {
+            let settings = Settings::of(&self.applied, topic, self.broker.node(), &self.broker.config.file);
+            let is_durable = self.broker.partitions.durable_metadata.request(self.configs_index);
+            self.not_durable.extend((!is_durable).then_some(topic.id));
+            Arc::new(Settings { is_durable, ..settings })
+        };
         self.settings.entry(topic.id).or_insert_with(of_topic).clone()
     }
 }

@@ -76,6 +76,7 @@ impl Replica {
         let lag_max = self.settings.load().leader.lag_max;
         let unfetched_tombstones = match &state.role {
             Role::Removed => return Ok(None),
+            _ if !self.settings.load().is_durable => return Ok(None),
             Role::Leader(leader) => leader.tombstone_followers().unfetched(self.clock.now(), lag_max),
             Role::Follower(_) | Role::None => Offset(i64::MAX),
         };

@@ -21,7 +21,7 @@ impl Replica {
             self.prefetch(PrefetchTarget::MaxTimestamps(now_ms.saturating_sub(retention_ms)), ReadPace::Full);
         }
         let mut guard = self.state.lock();
-        let expired = delete_expired(&mut guard, now_ms);
+        let expired = delete_expired(&mut guard, now_ms, || self.settings.load().is_durable);
         // A follower's high watermark may lie before what its leader has removed.
         guard.high_watermark = guard.high_watermark.max(guard.log.start_offset());
         self.advance_and_notify(guard, self.clock.now());
@@ -29,7 +29,11 @@ impl Replica {
     }
 }
 
-fn delete_expired(state: &mut MutexGuard<'_, State>, now_ms: i64) -> Result<DeletedSegments, ReadError> {
+fn delete_expired(
+    state: &mut MutexGuard<'_, State>,
+    now_ms: i64,
+    has_durable_settings: impl Fn() -> bool,
+) -> Result<DeletedSegments, ReadError> {
     // The directory of a removed replica may belong to a new topic with the same name.
     let is_removed = |state: &State| matches!(state.role, Role::Removed);
     let before = state.high_watermark;
@@ -43,7 +47,8 @@ fn delete_expired(state: &mut MutexGuard<'_, State>, now_ms: i64) -> Result<Dele
     }
     let mut total = DeletedSegments::default();
     let mut has_progress = true;
-    while !is_removed(state) {
+    // The settings may change between the steps.
+    while !is_removed(state) && has_durable_settings() {
         let limit = before.min(state.high_watermark);
         let step = state.log.end_of_oldest(SEGMENTS_PER_STEP).filter(|end| has_progress && *end < limit);
         let deleted = state.log.delete_old_segments(now_ms, step.unwrap_or(limit))?;
