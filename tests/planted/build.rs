@@ -173,9 +173,13 @@ fn list(bugs: &[Bug<'_>]) -> String {
 fn root(core: &Path) -> io::Result<String> {
     let text = fs::read_to_string(core.join("lib.rs"))?;
     let items = text.lines().filter(|line| !line.starts_with("#!") && !line.starts_with("//"));
+    let file_of = |module: &str| match core.join(module).with_extension("rs") {
+        file if file.exists() => file,
+        _ => core.join(module).join("mod.rs"),
+    };
     let items =
         items.map(|line| match line.strip_prefix("pub mod ").and_then(|name| name.strip_suffix(';')) {
-            Some(module) => format!("#[path = {:?}]\n{line}\n", core.join(module).join("mod.rs")),
+            Some(module) => format!("#[path = {:?}]\n{line}\n", file_of(module)),
             None => format!("{line}\n"),
         });
     Ok(items.collect())
