@@ -15,7 +15,7 @@ use quorate_tests::{
 };
 
 /// The duration of the load, which must outlast the five restarts.
-const SECONDS: u64 = 60;
+const SECONDS: u64 = 120;
 const TIMEOUT: Duration = Duration::from_mins(2);
 
 #[test]
