@@ -19,8 +19,9 @@ build: ## the release binary
 package: ## stripped binary, Debian package, static tarball, SBOMs and checksums in target/dist
 	packaging/build.sh
 
-package-test: ## installs and starts the packages without changing this machine; needs root
-	packaging/test.sh
+package-test: ## installs and starts the packages without changing this machine, and installs from git; uses sudo
+	$(if $(filter 0,$(shell id -u)),,sudo) packaging/test.sh
+	packaging/test-install.sh
 
 book: ## renders docs/ to target/book
 	@command -v mdbook >/dev/null || { echo "run 'cargo install --locked mdbook@0.5.2' first" >&2; exit 1; }
@@ -39,6 +40,7 @@ check: format lint lint-others docs tidy ## formatting, lints, documentation, ti
 
 format:
 	$(CARGO) fmt --all --check
+	rustfmt --check --edition 2024 consensus/protoc/*/lib.rs
 
 lint:
 	$(CARGO) clippy --release --locked --workspace --all-targets --test ecosystem --test rolling_upgrade -- -D warnings

@@ -8,7 +8,7 @@ tools=.deps/lint
 excluded=tests/lint/excluded.txt
 # Only files of this release may be excluded. The number is lowered whenever a file leaves the list.
 release=17e99db
-excluded_count=39
+excluded_count=38
 status=0
 
 fail() {

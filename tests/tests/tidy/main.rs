@@ -219,8 +219,9 @@ fn files_stay_small() {
 #[test]
 fn every_crate_of_the_workspace_inherits_the_lints() {
     for (name, text) in tracked(&["Cargo.toml"]) {
-        // Examples must also compile outside of the workspace.
-        let is_standalone = name.starts_with("tests/clients/") || name.starts_with("examples/");
+        // Examples must also compile outside of the workspace, and the others are no members of it.
+        let standalone = ["consensus/protoc/", "examples/", "tests/clients/"];
+        let is_standalone = standalone.iter().any(|directory| name.starts_with(directory));
         if name != "Cargo.toml" && !is_standalone {
             assert!(
                 text.contains("[lints]\nworkspace = true"),

@@ -1,0 +1,28 @@
+#!/bin/sh
+# Usage: packaging/test-install.sh [OPTION…]
+# Installs the last commit from its git URL as the README does, and writes and reads a record on three nodes. The options
+# go to `cargo install`. The nodes use 30 ports from PORT, by default 9692.
+set -eu
+
+fail() {
+    echo "packaging/test-install.sh: $*" >&2
+    exit 1
+}
+
+root=$(cd "$(dirname "$0")/.." && pwd)
+port=${PORT:-9692}
+scratch=$(mktemp -d)
+cluster=
+trap '[ -z "$cluster" ] || { kill "$cluster"; wait; }; rm -rf "$scratch"' EXIT
+cd "$scratch"
+
+# Hides a protoc that this machine may have.
+mkdir path
+ln -s /bin/false path/protoc
+env -u PROTOC PATH="$scratch/path:$PATH" "${CARGO:-cargo}" install --locked --git "file://$root" --root "$scratch" "$@" quorate
+
+bin/quorate dev --nodes 3 --port "$port" >log 2>&1 &
+cluster=$!
+bin/quorate produce installed --value record --timeout 120 -b "127.0.0.1:$port" || fail "the nodes have logged: $(cat log)"
+[ "$(bin/quorate consume installed --timeout 120 -b "127.0.0.1:$port")" = record ] || fail "the record is missing"
+echo "ok: cargo install --git"
