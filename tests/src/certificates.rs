@@ -68,10 +68,30 @@ impl Certificates {
         );
         Signed { cert: directory.join(format!("{name}.pem")), key: directory.join(format!("{name}.key")) }
     }
+
+    /// As [`Certificates::sign`], without extensions and in X.509 version 1.
+    ///
+    /// # Panics
+    /// If `openssl` fails or writes another version.
+    #[must_use]
+    pub fn sign_version_1(&self, name: &str) -> Signed {
+        let (signed, directory) = (self.sign(name), self.directory.path());
+        let signing = format!("-in {name}.csr -CA ca.pem -CAkey ca.key -days 2 -out {name}.pem");
+        let is_version_1 =
+            || openssl(directory, &format!("x509 -in {name}.pem -text")).contains("Version: 1 ");
+        openssl(directory, &format!("x509 -req {signing}"));
+        if !is_version_1() {
+            // OpenSSL 3.2 and later.
+            openssl(directory, &format!("req -x509v1 -config /dev/null {signing}"));
+        }
+        assert!(is_version_1(), "openssl has written another version");
+        signed
+    }
 }
 
-fn openssl(directory: &Path, arguments: &str) {
+fn openssl(directory: &Path, arguments: &str) -> String {
     let output = Command::new("openssl").args(arguments.split_whitespace()).current_dir(directory).output();
     let output = output.expect("openssl is missing; run tests/install.sh");
     assert!(output.status.success(), "openssl {arguments}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).into_owned()
 }

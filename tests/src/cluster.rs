@@ -38,6 +38,8 @@ pub struct Node {
     log_start: usize,
     /// The network namespace of the process.
     namespace: Option<String>,
+    /// `LD_PRELOAD` of the process.
+    preloaded: Option<PathBuf>,
     child: Option<Child>,
 }
 
@@ -114,6 +116,7 @@ impl Cluster {
                 log: at.join("quorate.log"),
                 log_start: 0,
                 namespace: None,
+                preloaded: None,
                 child: None,
             };
             let text = node.properties_text(&at, &voters.join(","), brokers, backend) + extra;
@@ -279,6 +282,7 @@ impl Node {
             None => Command::new(binary),
         };
         let child = command
+            .envs(self.preloaded.iter().map(|library| ("LD_PRELOAD", library)))
             .arg("server")
             .arg(&self.properties)
             .stdin(Stdio::null())
@@ -287,6 +291,11 @@ impl Node {
             .spawn()
             .expect("the process");
         self.child = Some(child);
+    }
+
+    /// Preloads a shared library at the next starts of the process.
+    pub fn preload(&mut self, library: &Path) {
+        self.preloaded = Some(library.to_owned());
     }
 
     /// Sets the network namespace for the next starts of the process.

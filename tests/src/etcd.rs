@@ -117,6 +117,21 @@ impl EtcdServer {
         ports.into_iter().enumerate().map(server).collect()
     }
 
+    /// A member that joins this one's cluster. It must be added to the cluster before its start.
+    #[must_use]
+    pub fn next_member(&self) -> Self {
+        let mut next = Self::stopped(self.release, &["--initial-cluster-state", "existing"]);
+        next.name = format!("after-{}", self.name);
+        next.members = format!("{},{}=http://{}", self.members, next.name, next.peer_address());
+        next
+    }
+
+    /// The port of `/metrics` and `/health`.
+    #[must_use]
+    pub fn metrics_port(&self) -> u16 {
+        self.port + 2
+    }
+
     /// The address for clients, `host:port`.
     #[must_use]
     pub fn address(&self) -> String {
@@ -138,7 +153,11 @@ impl EtcdServer {
         self.wait_healthy();
     }
 
-    fn spawn(&mut self) {
+    /// Starts the server without waiting for it.
+    ///
+    /// # Panics
+    /// If it is running.
+    pub fn spawn(&mut self) {
         assert!(self.child.is_none(), "the server runs");
         let scheme =
             if self.arguments.iter().any(|argument| argument == "--cert-file") { "https" } else { "http" };
@@ -154,7 +173,7 @@ impl EtcdServer {
             .arg(self.data())
             .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
             .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
-            .args(["--listen-metrics-urls", &format!("http://127.0.0.1:{}", self.port + 2)])
+            .args(["--listen-metrics-urls", &format!("http://127.0.0.1:{}", self.metrics_port())])
             .args(["--initial-cluster", &self.members])
             .args(&self.arguments)
             .stdin(Stdio::null())
@@ -178,7 +197,7 @@ impl EtcdServer {
 
     fn is_healthy(&self) -> bool {
         let request = || -> std::io::Result<String> {
-            let mut stream = TcpStream::connect(("127.0.0.1", self.port + 2))?;
+            let mut stream = TcpStream::connect(("127.0.0.1", self.metrics_port()))?;
             stream.set_read_timeout(Some(Duration::from_secs(2)))?;
             stream.write_all(b"GET /health HTTP/1.1\r\nHost: etcd\r\nConnection: close\r\n\r\n")?;
             let mut response = String::new();

@@ -167,6 +167,14 @@ fn a_long_heartbeat_interval_fits_the_session_timeout_of_every_controller() {
 }
 
 #[test]
+fn the_setup_timeout_of_connections_can_be_raised() {
+    for (value, expected_ms) in [("10000", 10_000), ("0", 500), ("-1", 500)] {
+        let config = config(&format!("node.id=1\nsocket.connection.setup.timeout.ms={value}")).unwrap();
+        assert_eq!(config.broker_config().timings.connect, Duration::from_millis(expected_ms));
+    }
+}
+
+#[test]
 fn an_advertised_listener_without_a_host_has_the_host_name() {
     let config = config("node.id=1\nadvertised.listeners=PLAINTEXT://:9092").unwrap();
     assert!(config.listeners.iter().all(|listener| !listener.advertised.is_wildcard()));

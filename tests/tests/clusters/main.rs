@@ -29,6 +29,7 @@ mod rack_awareness;
 mod reassignment;
 mod roles;
 mod silence;
+mod slow_lookups;
 mod startup;
 mod topic_commands;
 mod upgrade;
