@@ -18,6 +18,7 @@ mod group_configs;
 mod group_failover;
 mod group_histories;
 mod histories;
+mod interface;
 mod kafka_configuration;
 mod limits;
 mod matrix;
