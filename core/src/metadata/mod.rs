@@ -12,6 +12,7 @@ pub mod diff;
 mod election;
 pub mod image;
 pub mod internal_topics;
+mod isr_change;
 pub mod longest_log;
 pub mod offline;
 mod partitions;
