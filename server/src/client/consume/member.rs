@@ -105,12 +105,12 @@ impl Member {
         Ok(Some(assignment.partitions.get(&self.topic).into_iter().flatten().copied().collect()))
     }
 
-    /// Fails if SyncGroup has failed for `--timeout`. Without enough replicas, every rebalance succeeds up to that request.
+    /// Fails if no rebalance could be stored for `--timeout`. Without enough replicas, each one begins and then fails.
     fn check_sync_timeout(&mut self, cluster: &ClusterClient, error: ErrorCode) -> Result<(), AttemptError> {
         let now = cluster.runtime.clock.now();
         match error {
             ErrorCode::NONE => self.sync_failing_since = None,
-            // The coordinator removes the members of an assignment that it cannot store.
+            // The coordinator removes the new members of a rebalance that it cannot store.
             ErrorCode::COORDINATOR_NOT_AVAILABLE | ErrorCode::UNKNOWN_MEMBER_ID
                 if now.since(*self.sync_failing_since.get_or_insert(now)) > cluster.timeout =>
             {
@@ -152,9 +152,11 @@ impl Member {
             {
                 return Ok(None);
             }
-            // A new id is also lost if the coordinator cannot store the assignment of other members.
-            if has_new_id && ErrorCode(joined.error_code) == ErrorCode::UNKNOWN_MEMBER_ID {
-                self.check_sync_timeout(cluster, ErrorCode::UNKNOWN_MEMBER_ID)?;
+            // A new id is also lost if the coordinator cannot store the rebalance of other members.
+            let error = ErrorCode(joined.error_code);
+            let has_lost_id = has_new_id && error == ErrorCode::UNKNOWN_MEMBER_ID;
+            if has_lost_id || error == ErrorCode::COORDINATOR_NOT_AVAILABLE {
+                self.check_sync_timeout(cluster, error)?;
             }
             if !self.check(joined.error_code)? {
                 return Ok(None);
