@@ -17,6 +17,7 @@ mod group_commands;
 mod group_configs;
 mod group_failover;
 mod group_histories;
+mod group_restarts;
 mod histories;
 mod interface;
 mod kafka_configuration;
