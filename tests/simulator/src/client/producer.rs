@@ -1,6 +1,6 @@
-//! An idempotent producer with acks=all, as Kafka's default producer is. It retries each batch until its outcome is
-//! known, or until a timeout. After a timeout, and sometimes without a reason, it continues with a higher producer
-//! epoch. A batch of the previous epoch must be fenced then.
+//! An idempotent producer with acks=all, as Kafka's default producer is. It pipelines batches, and retries them in order
+//! until their outcome is known, or until a timeout. After a timeout, and sometimes without a reason, it continues with a
+//! higher producer epoch or a new producer id. A batch of the previous epoch must be fenced then.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -12,11 +12,13 @@ use quorate_consensus::{
 use quorate_core::protocol::{
     bodies::InitProducerIdRequest,
     builder::BatchBuilder,
+    client::Client,
     compression::{Codec, Compression},
     errors::ErrorCode,
     produce::{ProducePartition, ProduceRequest, ProducedPartition},
     topics::TopicRef,
 };
+use tokio::sync::oneshot;
 
 use super::{ClusterClient, SharedHistory};
 use crate::topics::{self, ORDERS, SPARSE, SPARSE_INTERVAL, Topic};
@@ -26,6 +28,15 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Time in which an old leader may serve requests.
 const STALE_LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The most batches in flight.
+const IN_FLIGHT_MAX: u64 = 3;
+
+/// The longest pause between pipelined requests, in which the state of a broker may change.
+const REQUEST_GAP_MAX_MS: u64 = 120;
+
+/// The leader epoch in the client's metadata with the response, or the reason why there is no response.
+type Response = Result<(LeaderEpoch, ProducedPartition), String>;
 
 /// Producer id and epoch.
 type Identity = (ProducerId, i16);
@@ -57,7 +68,8 @@ struct ProducedBatch {
 /// Outcome of a batch.
 enum Delivery {
     Acked(i64),
-    Retry,
+    /// With the reason.
+    Retry(String),
     Unknown(String),
 }
 
@@ -81,13 +93,21 @@ impl Producer {
             let topic = self.any_topic();
             let Some(metadata) = self.client.metadata(&topic).await else { continue };
             let id = PartitionId { topic: metadata.topic, index: self.any_partition(&topic) };
-            let batch = self.next_batch(topic, id, identity);
-            self.history.lock().in_flight += 1;
-            let delivery = self.deliver(&batch).await;
-            self.record_outcome(&batch, &delivery);
-            self.history.lock().in_flight -= 1;
-            if matches!(delivery, Delivery::Acked(_)) {
-                self.check_fencing(&batch).await;
+            let count = 1 + self.client.rng.below(IN_FLIGHT_MAX);
+            let batches: Vec<_> = (0..count).map(|_| self.next_batch(topic, id, identity)).collect();
+            self.history.lock().in_flight += count;
+            let deliveries = self.deliver(&batches).await;
+            batches
+                .iter()
+                .zip(&deliveries)
+                .for_each(|(batch, delivery)| self.record_outcome(batch, delivery));
+            self.history.lock().in_flight -= count;
+            let Some(last) = batches.last() else { continue };
+            if deliveries.iter().all(|delivery| matches!(delivery, Delivery::Acked(_))) {
+                self.check_fencing(last).await;
+            } else {
+                // The next batch would be out of order if one of these is not in the log.
+                self.restart_sequences(last);
             }
         }
     }
@@ -144,39 +164,90 @@ impl Producer {
         batch.build().unwrap_or_default()
     }
 
-    /// Sends a batch until its outcome is known.
-    async fn deliver(&mut self, batch: &ProducedBatch) -> Delivery {
-        let deadline = batch.invoked.plus(DELIVERY_TIMEOUT);
+    /// Sends consecutive batches of a partition until their outcomes are known.
+    async fn deliver(&mut self, batches: &[ProducedBatch]) -> Vec<Delivery> {
+        let mut deliveries = Vec::new();
+        let mut is_retry = false;
         loop {
-            let last = match self.send_once(batch).await {
-                Ok(Some((epoch, produced))) => match self.evaluate(batch, epoch, &produced) {
-                    Delivery::Retry => produced.error.to_string(),
-                    settled => return settled,
-                },
-                Ok(None) => return Delivery::Unknown("the topic was deleted".to_owned()),
-                Err(reason) => reason,
+            let unsettled = batches.get(deliveries.len()..).unwrap_or_default();
+            let Some(responses) = self.send_pipelined(unsettled, is_retry).await else {
+                deliveries
+                    .resize_with(batches.len(), || Delivery::Unknown("the topic was deleted".to_owned()));
+                return deliveries;
             };
-            if self.client.clock.now() >= deadline {
-                return Delivery::Unknown(last);
+            // A response counts once the batches before it are settled. Otherwise its batch is sent again.
+            for (batch, response) in unsettled.iter().zip(responses) {
+                let is_late = self.client.clock.now() >= batch.invoked.plus(DELIVERY_TIMEOUT);
+                let evaluate = |(epoch, produced)| self.evaluate(batch, epoch, &produced);
+                match response.map_or_else(Delivery::Retry, evaluate) {
+                    acked @ Delivery::Acked(_) => deliveries.push(acked),
+                    Delivery::Retry(_) if !is_late => {
+                        self.client.invalidate(&batch.topic);
+                        break;
+                    }
+                    Delivery::Retry(reason) | Delivery::Unknown(reason) => {
+                        deliveries.resize_with(batches.len(), || Delivery::Unknown(reason.clone()));
+                        break;
+                    }
+                }
             }
-            self.client.invalidate(&batch.topic);
+            if deliveries.len() == batches.len() {
+                return deliveries;
+            }
+            is_retry = true;
             self.client.pause().await;
         }
     }
 
-    /// Sends a batch once. Returns `Ok(None)` if the topic's name belongs to another topic.
-    async fn send_once(
-        &mut self,
-        batch: &ProducedBatch,
-    ) -> Result<Option<(LeaderEpoch, ProducedPartition)>, String> {
+    /// Sends each batch once, without waiting for the responses to the earlier ones. As in the Java client, a new batch may go
+    /// to a new leader while the previous one is in flight to the old one. Retries share a connection.
+    ///
+    /// Returns `None` if the topic's name belongs to another topic.
+    async fn send_pipelined(&mut self, batches: &[ProducedBatch], is_retry: bool) -> Option<Vec<Response>> {
+        let mut leader = self.leader(batches.first()?).await.transpose()?;
+        let mut in_flight = Vec::new();
+        for batch in batches {
+            if !in_flight.is_empty() && self.client.rng.below(4) > 0 {
+                let gap = self.client.rng.below(REQUEST_GAP_MAX_MS);
+                self.client.clock.sleep(Duration::from_millis(gap)).await;
+                if !is_retry && self.client.rng.below(2) == 0 {
+                    self.client.invalidate(&batch.topic);
+                    leader = self.leader(batch).await.transpose()?;
+                }
+            }
+            in_flight.push(leader.clone().map(|leader| self.send(batch, leader)));
+        }
+        let mut responses = Vec::new();
+        for sent in in_flight {
+            responses.push(match sent {
+                Ok((endpoint, response)) => {
+                    let response = response.await.unwrap_or_else(|error| Err(error.to_string()));
+                    response.inspect_err(|_| self.client.disconnect(&endpoint))
+                }
+                Err(reason) => Err(reason),
+            });
+        }
+        Some(responses)
+    }
+
+    /// Connects to the leader of a batch. Returns `Ok(None)` if the topic's name belongs to another topic.
+    async fn leader(&mut self, batch: &ProducedBatch) -> Result<Option<(Client, LeaderEpoch)>, String> {
         let metadata = self.client.metadata(&batch.topic).await.ok_or("no metadata")?;
         if metadata.topic != batch.id.topic {
             return Ok(None);
         }
-        let (endpoint, epoch) = metadata.leaders.get(&batch.id.index).ok_or("no leader")?.clone();
-        let client = self.client.connection(&endpoint).await.ok_or("no connection")?;
+        let (endpoint, epoch) = metadata.leaders.get(&batch.id.index).ok_or("no leader")?;
+        Ok(Some((self.client.connection(endpoint).await.ok_or("no connection")?, *epoch)))
+    }
+
+    /// Sends a batch in the background. Returns the endpoint, and the receiver of the response.
+    fn send(
+        &self,
+        batch: &ProducedBatch,
+        (client, epoch): (Client, LeaderEpoch),
+    ) -> (String, oneshot::Receiver<Response>) {
         let partition = ProducePartition {
-            topic: TopicRef::Id(metadata.topic),
+            topic: TopicRef::Id(batch.id.topic),
             index: batch.id.index,
             records: Some(batch.bytes.clone().into()),
         };
@@ -186,18 +257,19 @@ impl Producer {
             timeout_ms: 1000,
             partitions: [partition].into_iter().collect(),
         };
-        match client.produce(&request, super::REQUEST_TIMEOUT).await {
-            Ok(response) => {
-                let produced = response.partitions.into_iter().next();
-                produced.map(|produced| Some((epoch, produced))).ok_or_else(|| "an empty response".to_owned())
-            }
-            Err(error) => {
-                self.client.disconnect(&endpoint);
-                Err(error.to_string())
-            }
-        }
+        let (endpoint, (respond, response)) = (client.endpoint().to_owned(), oneshot::channel());
+        self.client.runtime.tasks.spawn(async move {
+            let response = client.produce(&request, super::REQUEST_TIMEOUT).await;
+            let response = response.map_err(|error| error.to_string()).and_then(|response| {
+                let produced = response.partitions.into_iter().next().ok_or("an empty response")?;
+                Ok((epoch, produced))
+            });
+            let _ = respond.send(response);
+        });
+        (endpoint, response)
     }
 
+    /// Evaluates the response to the oldest batch without an outcome.
     fn evaluate(&self, batch: &ProducedBatch, epoch: LeaderEpoch, produced: &ProducedPartition) -> Delivery {
         match produced.error {
             ErrorCode::NONE => Delivery::Acked(produced.base_offset.0),
@@ -213,14 +285,19 @@ impl Producer {
                 self.history.lock().suspect((batch.id, epoch), 27, what);
                 // A leader that has been replaced, and has no newer metadata, may lack batches.
                 let may_be_stale = self.client.clock.now().since(batch.invoked) < STALE_LEADER_TIMEOUT;
-                if may_be_stale { Delivery::Retry } else { Delivery::Unknown(error.to_string()) }
+                let reason = error.to_string();
+                if may_be_stale { Delivery::Retry(reason) } else { Delivery::Unknown(reason) }
             }
-            _ => Delivery::Retry,
+            error => Delivery::Retry(error.to_string()),
         }
     }
 
-    /// Continues with the next producer epoch.
-    fn bump_epoch(&mut self, batch: &ProducedBatch) {
+    /// Continues with a new producer id, or with the next producer epoch.
+    fn restart_sequences(&mut self, batch: &ProducedBatch) {
+        if self.client.rng.below(2) == 0 {
+            self.identity = None;
+            return;
+        }
         let (id, epoch) = batch.identity;
         let sequence = self.sequences.get(&batch.id).copied().unwrap_or(0);
         self.previous = Some((batch.id, batch.identity, sequence));
@@ -232,8 +309,8 @@ impl Producer {
     /// one. In topics that delete or lose records, the producer state may be lost too.
     async fn check_fencing(&mut self, acked: &ProducedBatch) {
         let Some((id, identity, sequence)) = self.previous.filter(|(id, ..)| *id == acked.id) else {
-            if self.client.rng.below(8) == 0 {
-                self.bump_epoch(acked);
+            if self.client.rng.below(3) == 0 {
+                self.restart_sequences(acked);
             }
             return;
         };
@@ -254,31 +331,22 @@ impl Producer {
             numbers: Vec::new(),
             invoked,
         };
-        if let Ok(Some((epoch, produced))) = self.send_once(&late).await
+        if let Some([Ok((epoch, produced))]) = self.send_pipelined(&[late], false).await.as_deref()
             && produced.error.is_none()
         {
             let what = format!(
                 "a batch of epoch {} of producer {} is accepted after one of a higher epoch",
                 identity.1, identity.0
             );
-            self.history.lock().suspect((id, epoch), 28, what);
+            self.history.lock().suspect((id, *epoch), 28, what);
         }
     }
 
-    fn record_outcome(&mut self, batch: &ProducedBatch, delivery: &Delivery) {
+    fn record_outcome(&self, batch: &ProducedBatch, delivery: &Delivery) {
         let nanos = |moment: Moment| i64::try_from(moment.0).unwrap_or(i64::MAX);
         let (offset, error) = match delivery {
             Delivery::Acked(offset) => (*offset, None),
-            Delivery::Retry => (-1, Some("no response".to_owned())),
-            Delivery::Unknown(reason) => {
-                // The next batch would be out of order if this one is not in the log.
-                if self.client.rng.below(2) == 0 {
-                    self.identity = None;
-                } else {
-                    self.bump_epoch(batch);
-                }
-                (-1, Some(reason.clone()))
-            }
+            Delivery::Retry(reason) | Delivery::Unknown(reason) => (-1, Some(reason.clone())),
         };
         let mut history = self.history.lock();
         let outcomes = history.outcomes.entry(batch.id.topic).or_default();

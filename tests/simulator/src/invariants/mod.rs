@@ -31,7 +31,7 @@
 //! | 24 | a reassignment removes replicas only when its target has caught up, or is cancelled | `reassignment` | `CompletesEarly` |
 //! | 25 | topics are identified by id, not by name | `scan`, consumers | `FindsByName` |
 //! | 26 | assignment of replicas to log directories | not applicable: nodes have one log directory here; 12 and 14 cover its loss | |
-//! | 27 | batches of a producer are in sequence; a duplicate gets the offset of the first | `scan`, producers, `convergence` | `ForgetsProducers` |
+//! | 27 | batches of a producer are in sequence; a duplicate gets the offset of the first | `scan`, producers, `convergence` | `ForgetsProducers`, `TrustsNewProducers` |
 //! | 28 | batches of an old producer epoch are rejected | producers, `scan` | `TakesOldEpochs` |
 //! | 29–32 | transactions | not supported yet | |
 //! | 33 | a partition has one owner in a generation of a group; an acknowledged commit is never lost | group members | `RespondsToUncommitted`, `KeepsGeneration`, `SkipsLoading` |
