@@ -4,6 +4,7 @@
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic here is a failed test")]
 
 mod drivers;
+mod expiration;
 mod failover;
 mod groups;
 mod process;
@@ -139,20 +140,27 @@ fn row(driver: &Driver, features: &[Feature]) -> String {
     row
 }
 
-#[test]
-fn each_client_works_with_each_of_its_features() {
-    #[expect(clippy::disallowed_methods, reason = "an environment variable selects the clients")]
-    let selection = std::env::var("CLIENTS").ok();
-    let is_selected = |driver: &&Driver| match &selection {
+#[expect(clippy::disallowed_methods, reason = "an environment variable selects the clients")]
+fn selection() -> Option<String> {
+    std::env::var("CLIENTS").ok()
+}
+
+fn selected_drivers() -> Vec<&'static Driver> {
+    let is_selected = |driver: &&Driver| match selection() {
         Some(names) => names.split(' ').any(|name| name == "all" || name == driver.name),
         None => driver.is_always_installed,
     };
+    DRIVERS.iter().filter(is_selected).collect()
+}
+
+#[test]
+fn each_client_works_with_each_of_its_features() {
+    let (selection, drivers) = (selection(), selected_drivers());
     let mut features = FEATURES.to_vec();
     if selection.is_none() {
         // The tests of `clients` have every codec.
         features.retain(|feature| !matches!(feature, Feature::Codec(_)));
     }
-    let drivers: Vec<_> = DRIVERS.iter().filter(is_selected).collect();
     let test = |drivers: &[&Driver]| drivers.iter().map(|driver| row(driver, &features)).collect::<String>();
     let rows: String = std::thread::scope(|scope| {
         let threads: Vec<_> =
