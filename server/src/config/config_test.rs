@@ -181,6 +181,24 @@ fn an_advertised_listener_without_a_host_has_the_host_name() {
 }
 
 #[test]
+fn a_misspelled_protection_is_an_error_in_a_file_and_in_the_environment() {
+    for key in ["log.retention.hour", "log.cleanup.polcy", "delete.topics.enable"] {
+        assert!(rejected(&format!("node.id=1\n{key}=1")).contains("did you mean"), "{key}");
+    }
+    config("node.id=1\nlog.retention.hour=1\nlog.retention.ms=5").unwrap();
+    let with = |variables: &[&str]| {
+        let environment = variables.iter().map(|name| ((*name).to_owned(), "1".to_owned())).collect();
+        Settings::gather(&Sources { environment, ..Sources::default() }).map(drop)
+    };
+    for variable in
+        ["KAFKA_LISTENERS_SECURITY_PROTOCOL_MAP", "KAFKA_MIN_INSYNC_REPLICA", "KAFKA_CFG_LOG_DIRS"]
+    {
+        assert!(with(&[variable]).unwrap_err().to_string().contains(variable));
+    }
+    with(&["KAFKA_CFG_LOG_DIRS", "KAFKA_LOG_DIRS", "KAFKA_HEAP_OPTS", "KAFKA_CFG_NUM_PARTITIONS"]).unwrap();
+}
+
+#[test]
 fn all_errors_are_reported_at_once() {
     let error = rejected("process.roles=\nlog.dirs=,\nquorate.http.listener=y");
     assert_eq!(error.lines().count(), 4, "{error}");

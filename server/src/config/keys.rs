@@ -40,24 +40,36 @@ pub(crate) fn unknown(name: &str) -> String {
     format!("unknown key '{name}'{}", hint.unwrap_or_default())
 }
 
+/// Keys whose absence puts records at risk. Each of a group can take the place of the others.
+const PROTECTIONS: [&[&str]; 12] = [
+    &["authorizer.class.name"],
+    &["consensus"],
+    &["controller.quorum.voters"],
+    &["default.replication.factor"],
+    &["delete.topic.enable"],
+    &["listener.security.protocol.map"],
+    &["log.cleanup.policy"],
+    &["log.dirs", "log.dir"],
+    &["log.retention.hours", "log.retention.minutes", "log.retention.ms"],
+    &["metadata.log.dir"],
+    &["min.insync.replicas"],
+    &["offsets.topic.replication.factor"],
+];
+
 /// Returns true if ignoring an unknown key could put records at risk: it is a misspelling of one that protects them and is not
 /// set, or has a prefix of Quorate's own keys.
 pub(crate) fn is_unsafe_to_ignore(name: &str, is_set: impl Fn(&str) -> bool) -> bool {
-    const PROTECTIONS: [&str; 9] = [
-        "authorizer.class.name",
-        "consensus",
-        "controller.quorum.voters",
-        "default.replication.factor",
-        "listener.security.protocol.map",
-        "log.dirs",
-        "metadata.log.dir",
-        "min.insync.replicas",
-        "offsets.topic.replication.factor",
-    ];
+    [BACKEND_PREFIX, "quorate."].iter().any(|prefix| normalized(name).starts_with(prefix))
+        || misspells_protection(name, is_set)
+}
+
+/// Returns true if an unknown key resembles one of [`PROTECTIONS`] that is not set.
+pub(super) fn misspells_protection(name: &str, is_set: impl Fn(&str) -> bool) -> bool {
     let name = normalized(name);
-    let is_missing = |key: &&str| !(is_set(key) || *key == "log.dirs" && is_set("log.dir"));
-    [BACKEND_PREFIX, "quorate."].iter().any(|prefix| name.starts_with(prefix))
-        || configs::nearest(&name, 0, PROTECTIONS.into_iter().filter(is_missing)).is_some()
+    // Some container images have variables such as `KAFKA_CFG_LOG_DIRS`.
+    let name = name.strip_prefix("cfg.").unwrap_or(&name);
+    let missing = PROTECTIONS.into_iter().filter(|keys| !keys.iter().any(|key| is_set(key)));
+    configs::nearest(name, 0, missing.flatten().copied()).is_some()
 }
 
 fn normalized(name: &str) -> String {

@@ -304,7 +304,8 @@ impl Reader<'_> {
             // Kafka takes the initial voters from its format step, which does not exist here.
             (_, Some(_)) => {
                 let problem = format!(
-                    "is not supported without the ids of the controllers: set {VOTERS}=id@host:port,… instead"
+                    "is not supported without the ids of the controllers: set {VOTERS}=id@host:port,… instead. A single \
+                     controller may name itself, by the address of its controller listener in advertised.listeners"
                 );
                 self.fail(SERVERS, problem);
                 BTreeMap::new()

@@ -10,7 +10,8 @@ pub(crate) const KAFKA_PREFIX: &str = "KAFKA_";
 /// The prefixes of the variables. A later one overrides an earlier one.
 pub(crate) const PREFIXES: [&str; 2] = [KAFKA_PREFIX, "QUORATE_"];
 
-/// Returns the configs in the environment. Unknown keys are added to `notes`: other programs use the prefixes too.
+/// Returns the configs in the environment. Unknown keys are added to `notes`, because other programs use the prefixes too.
+/// Those that resemble a key which protects records are returned, and judged like the keys of a file.
 pub(super) fn read(environment: &[(String, String)], notes: &mut Vec<String>) -> Vec<Assignment> {
     let mut assignments = Vec::new();
     for prefix in PREFIXES {
@@ -21,6 +22,9 @@ pub(super) fn read(environment: &[(String, String)], notes: &mut Vec<String>) ->
             match [key_of(name), key_of(variable)].into_iter().find(|key| keys::find(key).is_some()) {
                 Some(key) => assignments.push(Assignment { key, value: value.clone(), origin }),
                 None if is_service_variable(name) => {}
+                None if keys::misspells_protection(&key_of(name), |_| false) => {
+                    assignments.push(Assignment { key: key_of(name), value: value.clone(), origin });
+                }
                 None => notes.push(format!("{origin}: {}; ignored", ignored_reason(name))),
             }
         }
