@@ -238,8 +238,8 @@ impl ConnectionLimits {
                 peer = %oldest.ip(),
                 client_id = oldest.context.get().and_then(|context| context.client_id()),
                 limit,
-                "connection closed: it is the oldest of too many on this listener; close unused ones, or raise the \
-                 limit of open files"
+                "connection closed: it is the oldest of too many on this listener; close unused ones, see \
+                 docs/limits.md"
             );
         }
         Some(AdmittedConnection { permit, number, peer })
