@@ -501,7 +501,7 @@ pub(super) const BROKER_KEYS: &[Key] = &[
         default: Some("500"),
         scope: ConfigScope::ReadOnly,
         doc: "Timeout of an attempt to connect to another node or etcd, without the lookup of its name, in milliseconds. \
-              Below 500 it counts as 500; consensus backends wait up to 2 s in any case.",
+              Below 500 it counts as 500; consensus backends wait at least 2 s.",
     },
     Key {
         name: "socket.listen.backlog.size",
