@@ -86,6 +86,12 @@ impl Coordinator {
                 self.decide(|shard, context| shard.image_changed(&before, context));
                 self.decide(GroupShard::remove_deleted_topics);
             }
+            words => self.run_request(words),
+        }
+    }
+
+    fn run_request(&mut self, words: &[&str]) {
+        match words {
             ["the", "group", "is", "deleted"] => {
                 self.send("admin", Request::DeleteGroup(DeleteGroup { group: GROUP.into() }));
             }
