@@ -10,14 +10,20 @@ use super::{Clock, resolver::Resolved};
 /// The time after which the next address of a host is tried as well (RFC 8305).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
-/// Connects to the first address that accepts. The error is that of the last attempt.
+/// Connects to the first address that accepts. The error is that of the last attempt. Callers take a refusal for the end of the
+/// host's service, so that of an address which may be outdated is not reported as one.
 pub(super) async fn connect(resolved: Resolved) -> io::Result<TcpStream> {
-    let Resolved { addresses, lookup_error } = resolved;
-    first_success(addresses, TcpStream::connect).await.map_err(|error| match lookup_error {
-        Some(lookup) => {
-            io::Error::new(error.kind(), format!("{error}, at the host's last address ({lookup})"))
+    let Resolved { addresses, lookup_error, may_be_outdated } = resolved;
+    first_success(addresses, TcpStream::connect).await.map_err(|error| {
+        if !may_be_outdated && lookup_error.is_none() {
+            return error;
         }
-        None => error,
+        let kind = match error.kind() {
+            io::ErrorKind::ConnectionRefused if may_be_outdated => io::ErrorKind::HostUnreachable,
+            kind => kind,
+        };
+        let lookup = lookup_error.as_deref().unwrap_or("its lookup is in progress");
+        io::Error::new(kind, format!("{error}, at the host's last address ({lookup})"))
     })
 }
 

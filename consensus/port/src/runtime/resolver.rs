@@ -19,6 +19,8 @@ use super::{Clock, Moment};
 const REFRESH_WAIT: Duration = Duration::from_millis(50);
 /// The longest wait for the first addresses of a host: glibc tries three name servers twice, for 5 s each.
 const FIRST_LOOKUP_WAIT: Duration = Duration::from_secs(30);
+/// The time after a successful lookup for which its addresses count as those of the host.
+const CONFIRMED_FOR: Duration = Duration::from_secs(1);
 /// A lookup of this duration is logged.
 const SLOW_LOOKUP: Duration = Duration::from_millis(500);
 /// Far more than the nodes of a cluster. Beyond it, the host with the oldest lookup is removed.
@@ -36,6 +38,8 @@ pub(super) struct Resolver {
 struct Host {
     /// The result of the last successful lookup.
     addresses: Vec<SocketAddr>,
+    /// The end of that lookup.
+    confirmed_at: Moment,
     /// The error of the last lookup.
     error: Option<(io::ErrorKind, String)>,
     /// The start of the newest lookup.
@@ -50,6 +54,8 @@ pub(super) struct Resolved {
     pub(super) addresses: Vec<SocketAddr>,
     /// The error of the last lookup, if the addresses are those of an earlier one.
     pub(super) lookup_error: Option<String>,
+    /// No lookup has just returned the addresses: the host may have moved.
+    pub(super) may_be_outdated: bool,
 }
 
 impl Resolver {
@@ -68,7 +74,7 @@ impl Resolver {
     pub(super) async fn resolve(&self, endpoint: &str) -> io::Result<Resolved> {
         let (name, port) = match parse(endpoint)? {
             Endpoint::Address(address) => {
-                return Ok(Resolved { addresses: vec![address], lookup_error: None });
+                return Ok(Resolved { addresses: vec![address], lookup_error: None, may_be_outdated: false });
             }
             Endpoint::Name(name, port) => (name, port),
         };
@@ -91,7 +97,12 @@ impl Resolver {
         }
         let mut addresses = host.addresses.clone();
         addresses.iter_mut().for_each(|address| address.set_port(port));
-        Ok(Resolved { addresses, lookup_error: host.error.as_ref().map(|(_, error)| error.clone()) })
+        let lookup_error = host.error.as_ref().map(|(_, error)| error.clone());
+        Ok(Resolved {
+            addresses,
+            lookup_error,
+            may_be_outdated: clock.now().since(host.confirmed_at) > CONFIRMED_FOR,
+        })
     }
 
     /// Starts the lookup of the host of `host:port` without waiting for it.
@@ -158,7 +169,9 @@ fn record(host: &watch::Sender<Host>, name: &str, result: io::Result<Vec<SocketA
     host.send_modify(|host| {
         (host.is_in_progress, host.was_slow) = (false, duration >= SLOW_LOOKUP);
         match result {
-            Ok(addresses) => (host.addresses, host.error) = (addresses, None),
+            Ok(addresses) => {
+                (host.addresses, host.confirmed_at, host.error) = (addresses, Clock::system().now(), None)
+            }
             Err(error) => host.error = Some((error.kind(), error.to_string())),
         }
     });
@@ -246,6 +259,23 @@ mod tests {
         );
         server.respond(Ok("127.0.0.3")).await;
         assert_eq!(server.resolve("node:1").await, ("127.0.0.3:1".to_owned(), None));
+    }
+
+    #[tokio::test]
+    async fn a_refusal_at_an_old_address_is_no_refusal_of_the_host() {
+        let server = NameServer::new();
+        server.respond(Ok("127.0.0.1")).await;
+        // A bound socket that does not listen refuses connections.
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();
+        let endpoint = format!("node:{}", socket.local_addr().unwrap().port());
+        let error = async |resolved| crate::runtime::connect::connect(resolved).await.unwrap_err().kind();
+        Clock::system().sleep(CONFIRMED_FOR + REFRESH_WAIT).await;
+        let old = server.resolver.resolve(&endpoint).await.unwrap();
+        assert_eq!(error(old).await, io::ErrorKind::HostUnreachable);
+        server.respond(Ok("127.0.0.1")).await;
+        let confirmed = server.resolver.resolve(&endpoint).await.unwrap();
+        assert_eq!(error(confirmed).await, io::ErrorKind::ConnectionRefused);
     }
 
     #[tokio::test]
