@@ -2,7 +2,7 @@
 //!
 //! Client listeners share `max.connections` and `max.connections.per.ip`, as with Kafka's `ConnectionQuotas`: at the limit,
 //! new connections wait. Each other listener has a limit of its own, so that clients cannot interrupt replication or
-//! probes: a new connection evicts the oldest one that is not of another node.
+//! probes: a new connection evicts the one that has been unused longest. Connections of other nodes do not count.
 
 use std::{
     collections::BTreeMap,
@@ -12,7 +12,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use quorate_consensus::runtime::TaskScope;
+use quorate_consensus::runtime::{Clock, Moment, TaskScope};
 use quorate_core::{
     broker::Broker,
     handler::ConnectionContext,
@@ -87,6 +87,7 @@ pub(crate) struct Peer {
     pub(crate) context: OnceLock<Arc<ConnectionContext>>,
     /// Cancelled to close the connection.
     pub(crate) evicted: CancellationToken,
+    admitted_at: Moment,
 }
 
 impl Peer {
@@ -97,6 +98,16 @@ impl Peer {
 
     fn is_node(&self) -> bool {
         self.context.get().is_some_and(|context| context.hello.get().is_some())
+    }
+
+    fn last_use(&self) -> Moment {
+        self.context.get().map(|context| context.last_request()).unwrap_or_default().max(self.admitted_at)
+    }
+}
+
+impl State {
+    fn nodes(&self) -> usize {
+        self.open.values().filter(|peer| peer.is_node()).count()
     }
 }
 
@@ -191,11 +202,12 @@ impl ConnectionLimits {
             let limit = {
                 let mut state = self.state.lock();
                 // The connection that evicts another one exceeds the limit until that is closed.
-                if state.permits < state.limits.total.saturating_add(usize::from(evicts)) {
+                let total = state.limits.total;
+                if state.permits < total || (evicts && state.permits <= total + state.nodes()) {
                     state.permits += 1;
                     return Permit(self.clone());
                 }
-                state.limits.total
+                total
             };
             if !evicts {
                 warn!(
@@ -209,7 +221,8 @@ impl ConnectionLimits {
 
     /// Admits a connection from `address`; `None` if the address has reached its limit.
     pub(crate) fn admit(&self, address: SocketAddr, permit: Permit) -> Option<AdmittedConnection> {
-        let peer = Arc::new(Peer { address, context: OnceLock::new(), evicted: CancellationToken::new() });
+        let (evicted, admitted_at) = (CancellationToken::new(), Clock::system().now());
+        let peer = Arc::new(Peer { address, context: OnceLock::new(), evicted, admitted_at });
         let (ip, mut state) = (peer.ip(), self.state.lock());
         let limit = state.limits.overrides.get(&ip).copied().unwrap_or(state.limits.per_ip);
         if state.addresses.get(&ip).copied().unwrap_or(0) >= limit {
@@ -228,9 +241,12 @@ impl ConnectionLimits {
         state.admitted += 1;
         let (number, limit) = (state.admitted, state.limits.total);
         state.open.insert(number, peer.clone());
-        if let Some(listener) = self.evicting_listener.as_ref().filter(|_| state.open.len() > limit) {
-            // This is the new connection if all others are of nodes.
-            let oldest = state.open.values().find(|peer| !peer.is_node()).unwrap_or(&peer).clone();
+        if let Some(listener) = &self.evicting_listener
+            && state.open.len() > limit
+            && state.open.len() > limit + state.nodes()
+        {
+            let others = state.open.values().filter(|peer| !peer.is_node());
+            let oldest = others.min_by_key(|peer| peer.last_use()).unwrap_or(&peer).clone();
             drop(state);
             oldest.evicted.cancel();
             warn!(
@@ -238,7 +254,7 @@ impl ConnectionLimits {
                 peer = %oldest.ip(),
                 client_id = oldest.context.get().and_then(|context| context.client_id()),
                 limit,
-                "connection closed: it is the oldest of too many on this listener; close unused ones, see \
+                "connection closed: it is the least recently used of too many on this listener; close unused ones, see \
                  docs/limits.md"
             );
         }
@@ -397,7 +413,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_new_connection_evicts_the_oldest_that_is_not_of_a_node() {
+    async fn a_new_connection_evicts_the_least_recently_used_and_nodes_do_not_count() {
         let connections = ConnectionLimits::evicting("INTERNAL", 3);
         let mut open = Vec::new();
         for _ in 0..3 {
@@ -420,10 +436,14 @@ mod tests {
         context.hello.set(hello).unwrap();
         open[0].peer.context.set(Arc::new(context)).unwrap();
         open.push(connect(&connections, "10.0.0.1").await.unwrap());
+        let busy = ConnectionContext::new(&listener, open[1].peer.address);
+        busy.record_request(Clock::system().now().plus(Duration::from_secs(1)));
+        open[1].peer.context.set(Arc::new(busy)).unwrap();
+        open.push(connect(&connections, "10.0.0.1").await.unwrap());
         let evicted: Vec<bool> = open.iter().map(|admitted| admitted.peer.evicted.is_cancelled()).collect();
-        assert_eq!(evicted, [false, true, false, false]);
+        assert_eq!(evicted, [false, false, true, false, false]);
         assert!(connections.acquire().now_or_never().is_none(), "the evicted connection is still open");
-        open.remove(1);
+        open.remove(2);
         assert!(connections.acquire().now_or_never().is_some());
     }
 }

@@ -304,6 +304,7 @@ impl ConnectionLoop {
         match frame {
             Ok(Some(frame)) => {
                 self.context.record_client_id(&frame.bytes);
+                self.context.record_request(self.clock.now());
                 self.pending_max =
                     (WAITING_BYTES_MAX / frame.bytes.len().max(1)).clamp(2, WAITING_PRODUCE_MAX);
                 self.pending.push_back(self.handlers.begin(&self.context, frame));

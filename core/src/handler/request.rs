@@ -2,7 +2,10 @@
 
 use std::{
     net::SocketAddr,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use bytes::{Bytes, BytesMut};
@@ -23,6 +26,7 @@ use crate::{
         primitives::Malformed,
         response_errors::ResponseErrors,
     },
+    runtime::Moment,
 };
 
 /// A connection's listener and peer.
@@ -40,6 +44,8 @@ pub struct ConnectionContext {
     pub software: OnceLock<(String, String)>,
     /// The start of the first client id, for the log.
     client_id: OnceLock<String>,
+    /// See [`ConnectionContext::last_request`].
+    last_request: AtomicU64,
     pub(super) producing_since: OnceLock<crate::partition::unknown_producers::ProducingSince>,
     pub(super) redirects: parking_lot::Mutex<super::fetch::Redirects>,
 }
@@ -60,9 +66,21 @@ impl ConnectionContext {
             hello: OnceLock::new(),
             software: OnceLock::new(),
             client_id: OnceLock::new(),
+            last_request: AtomicU64::new(0),
             producing_since: OnceLock::new(),
             redirects: parking_lot::Mutex::default(),
         }
+    }
+
+    /// The arrival of the last request; the origin of the clock before the first.
+    #[must_use]
+    pub fn last_request(&self) -> Moment {
+        Moment(self.last_request.load(Ordering::Relaxed))
+    }
+
+    /// Sets [`ConnectionContext::last_request`].
+    pub fn record_request(&self, now: Moment) {
+        self.last_request.store(now.0, Ordering::Relaxed);
     }
 
     /// The client id of the first request that had one, cut to a length that fits a log line.
