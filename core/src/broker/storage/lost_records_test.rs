@@ -166,7 +166,10 @@ async fn an_unclean_election_among_damaged_logs_keeps_the_longest_readable_part(
     cluster.until("both are in sync", |image| cluster.state(image).isr.len() == 2).await;
     cluster.release_wal(leader).await;
     cluster.release_wal(follower).await;
-    (1..=3).for_each(|node| cluster.kill(node));
+    cluster.kill(follower);
+    cluster.until("the leader is alone", |image| cluster.state(image).isr.len() == 1).await;
+    cluster.kill(leader);
+    cluster.kill(voter);
     for (node, offset) in [(leader, 2), (follower, 3)] {
         // Recovery checks the batches from the recovery point on.
         cluster.disks[&node].remove_file("/data/recovery-point-offset-checkpoint".as_ref()).unwrap();
