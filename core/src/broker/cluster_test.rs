@@ -413,6 +413,18 @@ async fn a_controlled_shutdown_moves_all_leaderships_first() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_shutdown_is_not_clean_after_a_failed_sync_that_nobody_has_handled() {
+    let mut cluster = SimulatedCluster::of_three().await;
+    let node = cluster.nodes.remove(&2).unwrap();
+    let broker = node.started.broker().clone();
+    broker.runtime.tasks.stop().await;
+    cluster.disks[&2].inject("/data", crate::runtime::simulated::Fault::FailSync, 1);
+    broker.runtime.disk.sync_dir("/data".as_ref()).unwrap_err();
+    assert!(!node.started.stop().await);
+    assert!(broker.shutdown_state.lock().as_ref().unwrap().sync_failed);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_single_node_bootstraps_and_shuts_down_cleanly() {
     let mut cluster = SimulatedCluster::new(1);
     cluster.start(1).await;

@@ -9,7 +9,12 @@
 
 use std::{path::Path, sync::Arc, time::Duration};
 
-use crate::{broker::Broker, log::DiskHealth};
+use futures_util::future::select_all;
+
+use crate::{
+    broker::Broker,
+    log::{CallKind, DiskHealth},
+};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -19,7 +24,10 @@ const BYTES_PER_SECOND_MIN: f64 = 10e6;
 /// Limits the time that the bytes add to the timeout: Kafka's default of `request.timeout.ms`.
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Times the calls of one directory. It counts checks instead of reading the clock, so that a paused process does not take
+/// While other calls complete, a background call may take this multiple of the timeout.
+const BACKGROUND_TIMEOUT_FACTOR: u32 = 20;
+
+/// Times one kind of calls of one directory. It counts checks instead of reading the clock, so that a paused process does not take
 /// its disk for hanging.
 #[derive(Debug, Default)]
 struct CallTimer {
@@ -28,6 +36,8 @@ struct CallTimer {
     /// The bytes of the syncs that had completed when `round` became the oldest.
     completed_bytes: u64,
     waited: Duration,
+    /// The part of `waited` since the last call of the directory has ended.
+    stalled: Duration,
     /// The part of `waited` after the timeout.
     overdue: Option<Duration>,
     /// From an overdue round until one completes in time.
@@ -36,8 +46,8 @@ struct CallTimer {
 
 impl CallTimer {
     /// A call may take `timeout` longer than a slow disk needs for the bytes of all syncs that overlap with it.
-    fn check(&mut self, health: &DiskHealth, timeout: Duration) {
-        let (round, (begun_bytes, completed_bytes)) = (health.oldest_round(), health.synced_bytes());
+    fn check(&mut self, health: &DiskHealth, kind: CallKind, has_progress: bool, timeout: Duration) {
+        let (round, (begun_bytes, completed_bytes)) = (health.oldest_round(kind), health.synced_bytes());
         if round.is_none() || round != self.round {
             let is_hanging = round.is_some() && self.overdue.is_some();
             *self = Self { round, completed_bytes, is_hanging, ..Self::default() };
@@ -46,11 +56,41 @@ impl CallTimer {
         let seconds = begun_bytes.saturating_sub(self.completed_bytes) as f64 / BYTES_PER_SECOND_MIN;
         let transfer = Duration::from_secs_f64(seconds).min(TRANSFER_TIME_MAX);
         self.waited += CHECK_INTERVAL;
+        self.stalled = if has_progress { Duration::ZERO } else { self.stalled + CHECK_INTERVAL };
+        let limit = match kind {
+            CallKind::Foreground => timeout,
+            CallKind::Background => timeout * BACKGROUND_TIMEOUT_FACTOR,
+        };
+        let is_late = self.waited >= limit + transfer || self.stalled >= timeout + transfer;
         self.overdue = match self.overdue {
             Some(overdue) => Some(overdue + CHECK_INTERVAL),
-            None => (self.waited >= timeout + transfer).then_some(Duration::ZERO),
+            None => is_late.then_some(Duration::ZERO),
         };
         self.is_hanging |= self.overdue.is_some();
+    }
+}
+
+#[derive(Debug, Default)]
+struct DirectoryTimer {
+    foreground: CallTimer,
+    background: CallTimer,
+}
+
+impl DirectoryTimer {
+    fn check(&mut self, health: &DiskHealth, timeout: Duration) {
+        let has_progress = health.take_progress();
+        self.foreground.check(health, CallKind::Foreground, has_progress, timeout);
+        self.background.check(health, CallKind::Background, has_progress, timeout);
+    }
+
+    fn is_hanging(&self) -> bool {
+        self.foreground.is_hanging || self.background.is_hanging
+    }
+
+    /// The age of a call that has been overdue for at least `time`.
+    fn overdue_for(&self, time: Duration) -> Option<Duration> {
+        let is_overdue = |timer: &&CallTimer| timer.overdue.is_some_and(|overdue| overdue >= time);
+        [&self.foreground, &self.background].into_iter().find(is_overdue).map(|timer| timer.waited)
     }
 }
 
@@ -59,29 +99,31 @@ pub(crate) async fn run(broker: Arc<Broker>) {
     let timeout = call_timeout(&broker);
     let exit_timeout =
         Duration::from_millis(broker.numeric_setting("log.dir.failure.timeout.ms").unwrap_or(30_000));
-    let mut timers: Vec<_> = broker.disk.directories().map(|dir| (dir, CallTimer::default())).collect();
+    let mut timers: Vec<_> = broker.disk.directories().map(|dir| (dir, DirectoryTimer::default())).collect();
     let mut has_failed = false;
     while broker.fatal.borrow().is_none() {
         tokio::select! { biased;
             () = broker.runtime.tasks.stopping() => return,
+            _ = select_all(broker.disk.directories().map(|(_, health)| Box::pin(health.failed()))), if !has_failed => {
+                has_failed = true;
+                // On another thread, because the record of lost writes may block.
+                let failed = broker.clone();
+                broker.spawn_disk_thread("disk-failure", async move { fail_if_disk_failed(&failed) });
+            }
             () = broker.runtime.clock.sleep(CHECK_INTERVAL) => {}
         }
         for ((dir, health), timer) in &mut timers {
-            if !has_failed && let Some(failure) = health.failure() {
-                has_failed = true;
-                fail(&broker, dir, failure, health.may_have_lost_writes());
-            }
             timer.check(health, timeout);
-            if timer.overdue.is_some_and(|overdue| overdue >= exit_timeout) {
+            if let Some(waited) = timer.overdue_for(exit_timeout) {
                 return broker.fail(&format!(
                     "the disk of {} has not responded for {} s (log.dir.failure.timeout.ms). The process exits; other \
                      replicas take over. Check the disk before the restart",
                     dir.display(),
-                    timer.waited.as_secs()
+                    waited.as_secs()
                 ));
             }
         }
-        let hanging = timers.iter().find(|(_, timer)| timer.is_hanging).map(|((dir, _), _)| *dir);
+        let hanging = timers.iter().find(|(_, timer)| timer.is_hanging()).map(|((dir, _), _)| *dir);
         let is_changed = broker.hanging_disk.borrow().as_deref() != hanging;
         // The heartbeat thread logs a hang, because the node's log may be on that disk.
         if is_changed
@@ -97,18 +139,21 @@ fn call_timeout(broker: &Broker) -> Duration {
     broker.config.timings.session * 2
 }
 
-/// Another thread records lost writes on the disk, which may block.
-fn fail(broker: &Arc<Broker>, dir: &Path, failure: &str, may_have_lost_writes: bool) {
-    let reason = format!(
-        "the log directory {} failed: {failure}. The process exits; other replicas take over. Check the disk before the \
-         restart",
-        dir.display()
-    );
-    if !may_have_lost_writes {
-        return broker.fail(&reason);
+/// Fails the node if one of its directories has failed. Blocks while it records lost writes.
+pub(super) fn fail_if_disk_failed(broker: &Broker) {
+    for (dir, health) in broker.disk.directories() {
+        let Some(failure) = health.failure() else { continue };
+        let reason = format!(
+            "the log directory {} failed: {failure}. The process exits; other replicas take over. Check the disk before \
+             the restart",
+            dir.display()
+        );
+        if health.may_have_lost_writes() {
+            broker.fail_sync(&reason);
+        } else {
+            broker.fail(&reason);
+        }
     }
-    let failed = broker.clone();
-    broker.spawn_disk_thread("disk-failure", async move { failed.fail_sync(&reason) });
 }
 
 impl Broker {

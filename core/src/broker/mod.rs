@@ -387,7 +387,7 @@ impl Broker {
     /// Fails this node after a failed fsync, which leaves the state of the disk unknown. The next start reports it to the
     /// controller. Blocks: call it on the thread of the fsync.
     pub fn fail_sync(&self, reason: &str) {
-        let disk = self.runtime.disk.as_ref();
+        let disk = self.disk.unmonitored();
         let written = self.shutdown_state.lock().as_mut().map_or(Ok(()), |state| state.sync_failed(disk));
         if let Err(error) = written {
             tracing::error!(%error, "the failed fsync was not recorded: reboot the machine before the node starts again");

@@ -1,6 +1,6 @@
 //! The disk of a node. It counts every call in the [`DiskHealth`] of its directory, and classifies every error.
 //!
-//! A call costs two additions to an atomic counter. It takes no lock and reads no clock.
+//! A call costs two additions to an atomic counter and a store. It takes no lock and reads no clock.
 
 use std::{
     io::{self, IoSlice},
@@ -15,12 +15,15 @@ use std::{
 use async_trait::async_trait;
 
 use crate::{
-    log::DiskHealth,
+    log::{CallKind, DiskHealth},
     runtime::{Disk, DiskFile, ErrorClass, Open},
 };
 
 /// The suffix of a segment that is being deleted.
 const DELETED: &str = ".deleted";
+
+/// A file that never exists. The attempt to remove it writes nothing, and blocks on a frozen file system.
+pub(super) const PROBE: &str = ".quorate-probe";
 
 /// Limits the estimate for a file that was written through another descriptor: a log has no more unsynced bytes.
 const UNSYNCED_BYTES_MAX: u64 = 128 << 20;
@@ -53,12 +56,17 @@ impl MonitoredDisk {
         self.directories.iter().find(|(dir, _)| path.starts_with(dir)).map(|(_, health)| health)
     }
 
-    fn begin_call(&self, path: &Path) -> Option<impl Drop> {
-        self.health_of(path).map(|health| health.begin_call())
+    /// The disk without monitoring, on which a failure is recorded: a failed directory refuses every sync.
+    pub(crate) fn unmonitored(&self) -> &dyn Disk {
+        &*self.inner
+    }
+
+    fn begin_call(&self, path: &Path, kind: CallKind) -> Option<impl Drop> {
+        self.health_of(path).map(|health| health.begin_call(kind))
     }
 
     fn call<T>(&self, path: &Path, call: impl FnOnce(&dyn Disk) -> io::Result<T>) -> io::Result<T> {
-        let _call = self.begin_call(path);
+        let _call = self.begin_call(path, CallKind::Background);
         self.record(path, call(&*self.inner))
     }
 
@@ -100,7 +108,9 @@ impl Disk for MonitoredDisk {
         if path.as_os_str().as_encoded_bytes().ends_with(DELETED.as_bytes()) {
             return self.record(path, self.inner.remove_file(path));
         }
-        self.call(path, |disk| disk.remove_file(path))
+        let kind = if path.ends_with(PROBE) { CallKind::Foreground } else { CallKind::Background };
+        let _call = self.begin_call(path, kind);
+        self.record(path, self.inner.remove_file(path))
     }
 
     /// Has no time limit: a working disk needs minutes for a large partition, and no request waits for it.
@@ -116,7 +126,8 @@ impl Disk for MonitoredDisk {
                 ErrorClass::NoDescriptors | ErrorClass::Path => error,
                 _ => health.record_failed_sync(path, error),
             })
-        })
+        })?;
+        health.check_no_lost_writes()
     }
 
     fn boot_id(&self) -> io::Result<String> {
@@ -129,12 +140,12 @@ impl Disk for MonitoredDisk {
 
     /// An error does not fail the directory: some file systems do not report their size.
     fn free_bytes(&self, path: &Path) -> io::Result<u64> {
-        let _call = self.begin_call(path);
+        let _call = self.begin_call(path, CallKind::Foreground);
         self.inner.free_bytes(path)
     }
 
     fn total_bytes(&self, path: &Path) -> io::Result<u64> {
-        let _call = self.begin_call(path);
+        let _call = self.begin_call(path, CallKind::Background);
         self.inner.total_bytes(path)
     }
 
@@ -156,8 +167,8 @@ struct MonitoredFile {
 }
 
 impl MonitoredFile {
-    fn call<T>(&self, call: impl FnOnce(&dyn DiskFile) -> io::Result<T>) -> io::Result<T> {
-        let _call = self.health.begin_call();
+    fn call<T>(&self, kind: CallKind, call: impl FnOnce(&dyn DiskFile) -> io::Result<T>) -> io::Result<T> {
+        let _call = self.health.begin_call(kind);
         call(&*self.inner).inspect_err(|error| self.health.record_error(&self.path, error))
     }
 
@@ -170,33 +181,34 @@ impl MonitoredFile {
     }
 
     fn synced(&self, result: io::Result<()>) -> io::Result<()> {
-        result.map_err(|error| self.health.record_failed_sync(&self.path, error))
+        result.map_err(|error| self.health.record_failed_sync(&self.path, error))?;
+        self.health.check_no_lost_writes()
     }
 }
 
 #[async_trait]
 impl DiskFile for MonitoredFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.call(|file| file.read_at(buffer, offset).map_err(ErrorClass::mark_read))
+        self.call(CallKind::Background, |file| file.read_at(buffer, offset).map_err(ErrorClass::mark_read))
     }
 
     fn write_at(&self, slices: &mut [IoSlice<'_>], offset: u64) -> io::Result<()> {
         let bytes = slices.iter().map(|slice| slice.len() as u64).sum();
         self.unsynced_bytes.fetch_add(bytes, Ordering::Relaxed);
-        self.call(|file| file.write_at(slices, offset))
+        self.call(CallKind::Foreground, |file| file.write_at(slices, offset))
     }
 
     fn len(&self) -> io::Result<u64> {
-        self.call(|file| file.len())
+        self.call(CallKind::Background, |file| file.len())
     }
 
     fn modified_ms(&self) -> Option<i64> {
-        let _call = self.health.begin_call();
+        let _call = self.health.begin_call(CallKind::Background);
         self.inner.modified_ms()
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.call(|file| file.set_len(len))
+        self.call(CallKind::Background, |file| file.set_len(len))
     }
 
     async fn sync(&self) -> io::Result<()> {
@@ -210,22 +222,23 @@ impl DiskFile for MonitoredFile {
     }
 
     fn can_sync_file_system(&self) -> bool {
-        let _call = self.health.begin_call();
+        let _call = self.health.begin_call(CallKind::Background);
         self.inner.can_sync_file_system()
     }
 
+    /// Has no time limit: it waits for the writes of other processes, and no acknowledgement waits for it.
     async fn sync_file_system(&self) -> io::Result<()> {
-        let _call = self.health.begin_sync(FILE_SYSTEM_BYTES);
+        let _call = self.health.begin_untimed_sync(FILE_SYSTEM_BYTES);
         self.synced(self.inner.sync_file_system().await)
     }
 
     fn read_ahead(&self, offset: u64, len: u64) {
-        let _call = self.health.begin_call();
+        let _call = self.health.begin_call(CallKind::Background);
         self.inner.read_ahead(offset, len);
     }
 
     fn start_write_back(&self, len: u32) {
-        let _call = self.health.begin_call();
+        let _call = self.health.begin_call(CallKind::Background);
         self.inner.start_write_back(len);
     }
 

@@ -69,7 +69,8 @@ fn a_sync_without_space_is_not_retriable() {
 async fn a_call_counts_for_the_innermost_directory_until_it_is_cancelled() {
     let (disk, monitored) = monitored();
     let busy = || {
-        let busy = monitored.directories().filter(|(_, health)| health.oldest_round().is_some());
+        let busy =
+            monitored.directories().filter(|(_, health)| health.oldest_round(CallKind::Foreground).is_some());
         busy.map(|(dir, health)| (dir.to_str().unwrap(), health.synced_bytes())).collect::<Vec<_>>()
     };
     let file = monitored.open("/a/metadata/file".as_ref(), Open::Write).unwrap();
@@ -81,4 +82,27 @@ async fn a_call_counts_for_the_innermost_directory_until_it_is_cancelled() {
     assert_eq!(busy(), [("/a/metadata", (100, 0))]);
     drop(sync);
     assert_eq!(busy(), []);
+}
+
+#[tokio::test]
+async fn a_sync_of_the_file_system_has_no_time_limit() {
+    let (disk, monitored) = monitored();
+    let file = monitored.open("/a/file".as_ref(), Open::Write).unwrap();
+    disk.inject("file", Fault::HangSync, 1);
+    let mut sync = file.sync_file_system();
+    assert!((&mut sync).now_or_never().is_none());
+    let health = monitored.health_of("/a".as_ref()).unwrap();
+    assert_eq!([CallKind::Foreground, CallKind::Background].map(|kind| health.oldest_round(kind)), [None; 2]);
+}
+
+#[tokio::test]
+async fn every_sync_of_a_directory_fails_after_the_first() {
+    let (disk, monitored) = monitored();
+    let file = monitored.open("/a/file".as_ref(), Open::Write).unwrap();
+    disk.inject("/a", Fault::FailSync, 1);
+    for _ in 0..2 {
+        assert_eq!(ErrorClass::of(&monitored.sync_dir("/a".as_ref()).unwrap_err()), ErrorClass::Failed);
+    }
+    assert!(file.sync_now().is_err() && file.sync().await.is_err() && file.sync_file_system().await.is_err());
+    monitored.sync_dir("/ab".as_ref()).unwrap();
 }

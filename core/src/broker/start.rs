@@ -209,11 +209,11 @@ impl Started {
         }
         self.consensus.shutdown().await;
         self.broker.runtime.tasks.stop().await;
-        if self.broker.fatal.borrow().is_some() {
+        if self.has_failed() {
             return false;
         }
         self.write_image().await;
-        if self.broker.moves.is_switching() {
+        if self.has_failed() || self.broker.moves.is_switching() {
             return false;
         }
         // After a crash, a log that was not loaded is neither recovered nor synced.
@@ -227,6 +227,12 @@ impl Started {
             tracing::error!(%error, "the clean shutdown was not recorded: the next start recovers all logs");
         }
         written.is_ok()
+    }
+
+    /// Includes a failure of a disk to which the disk policy has not reacted before it stopped.
+    fn has_failed(&self) -> bool {
+        disk_policy::fail_if_disk_failed(&self.broker);
+        self.broker.fatal.borrow().is_some()
     }
 
     /// Returns once the backend has had no contact with a quorum for [`NO_QUORUM_TIMEOUT`]: the controlled shutdown

@@ -36,7 +36,7 @@ pub struct BrokerSession {
     pub delays_fencing: bool,
     /// A log directory of the broker is full.
     pub is_disk_full: bool,
-    /// The broker's listener has refused a connection: its process has exited.
+    /// The broker's listener has refused a connection: its process has exited, or its disk hangs.
     pub connection_refused: bool,
     /// Applied index at which the broker had no leaderships left.
     pub controlled_shutdown_index: Option<LogIndex>,
@@ -138,7 +138,7 @@ impl Liveness {
         }
     }
 
-    /// Records that the broker's listener refused a connection: its process has exited.
+    /// Records that the broker's listener refused a connection: its process has exited, or its disk hangs.
     pub fn connection_refused(&mut self, node: NodeId, epoch: BrokerEpoch) {
         let last = self.last_heartbeat(node, epoch);
         let fresh = BrokerSession { last, ..BrokerSession::without_heartbeat(epoch) };

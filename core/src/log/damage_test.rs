@@ -247,6 +247,7 @@ fn restore(bench: &Bench, files: &[(PathBuf, Vec<u8>)]) {
 /// Opens the log and calls all of its functions. `read_all` verifies every checksum.
 fn probe(bench: &Bench, page_cache: PageCache) {
     let options = RecoveryOptions { page_cache, ..known(75) };
+    bench.context.shared.health.forget_lost_writes();
     let Ok((mut log, _)) = Log::open(&bench.dir, bench.config, &bench.context, options) else { return };
     let _ = log.load_producer_states();
     let _ = log.first_batch_since(1040);

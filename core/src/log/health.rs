@@ -9,6 +9,8 @@ use std::{
     },
 };
 
+use tokio::sync::Notify;
+
 use crate::runtime::ErrorClass;
 
 /// The state of one log directory's disk, shared by its logs.
@@ -19,24 +21,52 @@ pub struct DiskHealth {
     /// True if the failure may have been a failed sync.
     in_doubt: AtomicBool,
     failure: OnceLock<String>,
-    /// Calls are counted by the round in which they begin. A round starts when the one before the last has no call left.
-    round: AtomicU64,
-    even_round_calls: AtomicU64,
-    odd_round_calls: AtomicU64,
+    failed: Notify,
+    foreground: Rounds,
+    background: Rounds,
+    /// Set by the end of any call.
+    has_progress: AtomicBool,
     begun_bytes: AtomicU64,
     completed_bytes: AtomicU64,
+}
+
+/// Determines the time that a call may take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CallKind {
+    /// Writes and syncs of files, for which acknowledgements wait, and the probe of an idle disk.
+    Foreground,
+    /// Any other call. It may be slow on a disk that serves producers well.
+    Background,
+}
+
+/// Calls are counted by the round in which they begin. A round starts when the one before the last has no call left.
+#[derive(Debug, Default)]
+struct Rounds {
+    round: AtomicU64,
+    even_calls: AtomicU64,
+    odd_calls: AtomicU64,
+}
+
+impl Rounds {
+    fn calls_of(&self, round: u64) -> &AtomicU64 {
+        if round.is_multiple_of(2) { &self.even_calls } else { &self.odd_calls }
+    }
 }
 
 /// A call of the disk. It counts as complete when this is dropped.
 pub(crate) struct Call<'a> {
     health: &'a DiskHealth,
-    round: u64,
+    /// The calls of its round; `None` if it has no time limit.
+    calls: Option<&'a AtomicU64>,
     synced_bytes: u64,
 }
 
 impl Drop for Call<'_> {
     fn drop(&mut self) {
-        self.health.calls_of(self.round).fetch_sub(1, Ordering::Relaxed);
+        if let Some(calls) = self.calls {
+            calls.fetch_sub(1, Ordering::Relaxed);
+        }
+        self.health.has_progress.store(true, Ordering::Relaxed);
         if self.synced_bytes > 0 {
             self.health.completed_bytes.fetch_add(self.synced_bytes, Ordering::Relaxed);
         }
@@ -66,17 +96,29 @@ impl DiskHealth {
         self.full_for_internal_topics.swap(full, Ordering::Relaxed) != full
     }
 
-    pub(crate) fn begin_call(&self) -> Call<'_> {
-        let round = self.round.load(Ordering::Relaxed);
-        self.calls_of(round).fetch_add(1, Ordering::Relaxed);
-        Call { health: self, round, synced_bytes: 0 }
+    pub(crate) fn begin_call(&self, kind: CallKind) -> Call<'_> {
+        let rounds = self.rounds(kind);
+        let calls = rounds.calls_of(rounds.round.load(Ordering::Relaxed));
+        calls.fetch_add(1, Ordering::Relaxed);
+        Call { health: self, calls: Some(calls), synced_bytes: 0 }
     }
 
     pub(crate) fn begin_sync(&self, bytes: u64) -> Call<'_> {
         self.begun_bytes.fetch_add(bytes, Ordering::Relaxed);
-        let mut call = self.begin_call();
+        let mut call = self.begin_call(CallKind::Foreground);
         call.synced_bytes = bytes;
         call
+    }
+
+    /// Begins a sync without a time limit. Its bytes extend the limit of the calls that it delays.
+    pub(crate) fn begin_untimed_sync(&self, bytes: u64) -> Call<'_> {
+        self.begun_bytes.fetch_add(bytes, Ordering::Relaxed);
+        Call { health: self, calls: None, synced_bytes: bytes }
+    }
+
+    /// Returns whether a call has ended since the last time. One task calls this.
+    pub(crate) fn take_progress(&self) -> bool {
+        self.has_progress.swap(false, Ordering::Relaxed)
     }
 
     /// The bytes of all syncs that have begun, and of those that have completed.
@@ -86,18 +128,43 @@ impl DiskHealth {
 
     /// Returns a number while a call is in progress. As long as it stays the same, the disk blocks one call, whatever happens
     /// to later ones. One task calls this.
-    pub(crate) fn oldest_round(&self) -> Option<u64> {
-        let is_pending = |round: u64| self.calls_of(round).load(Ordering::Relaxed) > 0;
-        let round = self.round.load(Ordering::Relaxed);
+    pub(crate) fn oldest_round(&self, kind: CallKind) -> Option<u64> {
+        let rounds = self.rounds(kind);
+        let is_pending = |round: u64| rounds.calls_of(round).load(Ordering::Relaxed) > 0;
+        let round = rounds.round.load(Ordering::Relaxed);
         if let Some(previous) = round.checked_sub(1).filter(|previous| is_pending(*previous)) {
             return Some(previous);
         }
-        self.round.store(round + 1, Ordering::Relaxed);
+        rounds.round.store(round + 1, Ordering::Relaxed);
         is_pending(round).then_some(round)
     }
 
-    fn calls_of(&self, round: u64) -> &AtomicU64 {
-        if round.is_multiple_of(2) { &self.even_round_calls } else { &self.odd_round_calls }
+    fn rounds(&self, kind: CallKind) -> &Rounds {
+        match kind {
+            CallKind::Foreground => &self.foreground,
+            CallKind::Background => &self.background,
+        }
+    }
+
+    /// Returns when there is a [`DiskHealth::failure`]. One task calls this.
+    pub(crate) async fn failed(&self) {
+        if self.failure().is_none() {
+            self.failed.notified().await;
+        }
+    }
+
+    /// Fails if writes may be lost: the kernel reports that once, and later syncs succeed without them.
+    pub(crate) fn check_no_lost_writes(&self) -> io::Result<()> {
+        if !self.may_have_lost_writes() {
+            return Ok(());
+        }
+        Err(io::Error::other(format!("the disk failed before: {}", self.failure().unwrap_or_default())))
+    }
+
+    /// Lets syncs succeed again, as in a new process.
+    #[cfg(test)]
+    pub(super) fn forget_lost_writes(&self) {
+        self.in_doubt.store(false, Ordering::Relaxed);
     }
 
     /// The first failure other than a full disk.
@@ -155,6 +222,7 @@ impl DiskHealth {
             self.in_doubt.store(true, Ordering::Relaxed);
         }
         self.failure.get_or_init(|| format!("{}: {error}", path.display()));
+        self.failed.notify_one();
     }
 }
 
@@ -167,16 +235,16 @@ mod tests {
     #[test]
     fn a_blocked_call_stays_the_oldest_while_others_complete() {
         let health = DiskHealth::default();
-        assert_eq!(health.oldest_round(), None);
-        let blocked = health.begin_call();
-        let oldest = health.oldest_round();
-        drop(health.begin_call());
-        let next = health.begin_call();
-        assert!(oldest.is_some() && health.oldest_round() == oldest);
+        assert_eq!(health.oldest_round(CallKind::Foreground), None);
+        let blocked = health.begin_call(CallKind::Foreground);
+        let oldest = health.oldest_round(CallKind::Foreground);
+        drop(health.begin_call(CallKind::Foreground));
+        let next = health.begin_call(CallKind::Foreground);
+        assert!(oldest.is_some() && health.oldest_round(CallKind::Foreground) == oldest);
         drop(blocked);
-        assert!(health.oldest_round().is_some_and(|round| Some(round) != oldest));
+        assert!(health.oldest_round(CallKind::Foreground).is_some_and(|round| Some(round) != oldest));
         drop(next);
-        assert_eq!(health.oldest_round(), None);
+        assert_eq!(health.oldest_round(CallKind::Foreground), None);
     }
 
     #[test]

@@ -20,6 +20,7 @@ use super::{
     recent_batches::RecentBatches,
     scan::{BatchScanner, SCAN_BYTES, ScanError},
     segment::Segment,
+    unreadable::FailedRead,
     wal::{WalNumber, WalReleases},
 };
 use crate::{
@@ -122,6 +123,8 @@ pub struct Log {
     /// The last write that created, renamed or deleted a file and is not synced; 0 if there is none.
     pub(super) unsynced_dir_write: u64,
     pub(super) unusable: Option<Unusable>,
+    /// Set if a failed read has made the log unusable.
+    pub(super) failed_read: Option<FailedRead>,
     pub(super) shared: Arc<LogDirState>,
     pub(super) dir_state: DirState,
     /// Bytes that were appended, or recovered above the recovery point, since the log was opened.
@@ -368,6 +371,9 @@ impl Log {
             }
             (error, _) => error,
         };
+        if error.is_unreadable() {
+            self.failed_read = Some(FailedRead::Change);
+        }
         let (position, reason) = match error {
             ScanError::Io(source)
                 if source.kind() == io::ErrorKind::UnexpectedEof

@@ -57,6 +57,7 @@ mod sync;
 #[cfg(test)]
 mod testing;
 mod truncate;
+mod unreadable;
 #[cfg(test)]
 mod unreadable_test;
 mod verified_ranges;
@@ -71,6 +72,7 @@ pub use file_names::{
     renamed_dir_name,
 };
 pub use file_system_sync::FileSystemSync;
+pub(crate) use health::CallKind;
 pub use health::DiskHealth;
 pub use leader_epoch_cache::{EpochCheckpointError, EpochEntry, LeaderEpochCache};
 pub use log::{Damage, DiskFailure, Log, LogContext, LogDirState, Unusable};

@@ -199,6 +199,7 @@ impl Model {
         let bytes = batch(self.end, 1, self.epoch, 0, 90);
         self.bench.disk.inject(".log", Fault::FailWrite, 1);
         assert!(matches!(append(self.log(), &[&bytes]), Err(AppendError::Disk(_))));
+        self.log().health().forget_lost_writes();
     }
 
     async fn sync_overtaken(&mut self, scope: SyncScope, cut: &prop::sample::Index) {

@@ -250,7 +250,7 @@ impl Log {
         let Some(segment) = self.segments.get_mut(at) else {
             return Err(SegmentError::Disk(self.failure(io::Error::other("no such segment"))));
         };
-        work(segment, &self.files, &self.config).map_err(|error| self.handle_scan_error(at, error))
+        work(segment, &self.files, &self.config).map_err(|error| self.handle_lookup_error(at, error))
     }
 
     /// Returns position and size of the first batch in a segment that ends after `offset`.
@@ -318,7 +318,7 @@ impl Log {
         };
         let verified = segment.verify(&self.files, range, limit, &self.epochs);
         let file = verified.and_then(|()| Ok(segment.file(&self.files)?));
-        let file = file.map_err(|error| self.handle_scan_error(at, error))?;
+        let file = file.map_err(|error| self.handle_lookup_error(at, error))?;
         Ok(FileRegion { file, position: u64::from(position), length: len as usize })
     }
 }

@@ -30,6 +30,7 @@ use super::{
     scan::{BatchScanner, SCAN_BYTES, ScanError, find_batch},
     segment::{SEGMENT_BYTES_MAX, Segment},
     truncate::{MARKER, OFFSET_FILE_BYTES_MAX, parse_offset_file},
+    unreadable::FailedRead,
     wal::{WalNumber, read_wal_epoch},
 };
 use crate::{
@@ -104,6 +105,7 @@ impl Log {
             write_count: 1,
             unsynced_dir_write: 1,
             unusable: None,
+            failed_read: None,
             shared: context.shared.clone(),
             dir_state: if options.recovery_point.is_some() { DirState::Synced } else { DirState::Unsynced },
             appended_bytes: 0,
@@ -192,6 +194,8 @@ impl LogLoader {
         let whole = known && self.check_all(&found, resume, trusted)?;
         self.finish(resume, trusted, whole)?;
         self.rebuild_missing_indexes(&unindexed);
+        // The producers of a log that is opened out of service are not loaded.
+        self.log.failed_read = self.log.failed_read.and(Some(FailedRead::Change));
         if self.log.unusable.is_none() {
             self.log.files.unmark_damaged();
         }
@@ -297,6 +301,7 @@ impl LogLoader {
                 Err(ScanError::Io(error)) => return Err(error.into()),
                 Err(ScanError::Corrupt { position, reason }) => (position, reason),
             };
+            self.log.failed_read = (reason == BatchError::Unreadable).then_some(FailedRead::Change);
             let is_never_torn = matches!(reason, BatchError::FutureEpoch { .. } | BatchError::Unreadable);
             let reason = reason.to_string();
             match self.finish_rebuild(*base, trusted) {
@@ -478,6 +483,7 @@ impl LogLoader {
         size: u32,
         error: ScanError,
     ) -> Result<(), LoadError> {
+        self.log.failed_read = error.is_unreadable().then_some(FailedRead::Change);
         let (position, reason) = match error {
             ScanError::Io(error) => return Err(error.into()),
             ScanError::Corrupt { position, reason } => (position, reason.to_string()),

@@ -29,13 +29,17 @@ pub(super) enum ScanError {
 }
 
 impl ScanError {
-    /// Converts the error of a read in the batch at `position`. An unreadable sector is damage, like a wrong checksum.
+    /// Converts the error of a read in the batch at `position`. See [`Log::is_unreadable`](super::Log::is_unreadable).
     pub(super) fn of_read(position: u32, error: io::Error) -> Self {
         if ErrorClass::of(&error) == ErrorClass::Unreadable {
             Self::Corrupt { position, reason: BatchError::Unreadable }
         } else {
             Self::Io(error)
         }
+    }
+
+    pub(super) fn is_unreadable(&self) -> bool {
+        matches!(self, Self::Corrupt { reason: BatchError::Unreadable, .. })
     }
 }
 

@@ -34,7 +34,7 @@ impl Segment {
             Ok(Some(found)) => return Ok(found),
             Ok(None) => {}
             Err(ScanError::Io(error)) => return Err(error.into()),
-            Err(error) if start == 0 => return Err(error),
+            Err(error) if start == 0 || error.is_unreadable() => return Err(error),
             Err(ScanError::Corrupt { .. }) => {}
         }
         self.rebuild_indexes(files, config)?;

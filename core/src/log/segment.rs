@@ -375,6 +375,10 @@ impl Segment {
             }
         };
         self.size = size;
+        if rebuilt.as_ref().is_err_and(ScanError::is_unreadable) {
+            // The log may return to service: the next use starts again.
+            (self.indexes, self.max_timestamp) = (None, None);
+        }
         rebuilt
     }
 

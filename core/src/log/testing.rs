@@ -63,6 +63,7 @@ impl Bench {
     }
 
     pub(super) fn open(&self, options: RecoveryOptions) -> (Log, RecoveryReport) {
+        self.context.shared.health.forget_lost_writes();
         Log::open(&self.dir, self.config, &self.context, options).unwrap()
     }
 

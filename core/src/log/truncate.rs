@@ -89,9 +89,12 @@ impl Log {
     /// after them are lost.
     ///
     /// # Errors
-    /// [`TruncateError::Disk`].
+    /// [`TruncateError::Disk`], or [`TruncateError::Unusable`] if the log [is unreadable](Log::is_unreadable).
     pub fn truncate_at_damage(&mut self) -> Result<Offset, TruncateError> {
         let Some(Unusable::Damaged(damage)) = self.unusable.clone() else { return Ok(self.end) };
+        if self.is_unreadable() {
+            return Err(Unusable::Damaged(damage).into());
+        }
         let at = self
             .segments
             .iter()

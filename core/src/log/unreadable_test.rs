@@ -6,7 +6,10 @@ use super::{
 };
 use crate::{
     ids::Offset,
-    runtime::{Disk as _, simulated::Crash},
+    runtime::{
+        Disk as _,
+        simulated::{Crash, Fault},
+    },
 };
 
 const BATCHES: i64 = 60;
@@ -36,20 +39,30 @@ fn read(log: &mut Log, from: i64) -> Result<(), ReadError> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unreadable_batch_is_damage_that_a_truncation_removes() {
+async fn an_unreadable_batch_is_not_truncated_and_the_others_can_be_read() {
     for position in (0..20 * BATCH_BYTES).step_by(512) {
-        let (mut bench, log, bytes) = written().await;
+        let (mut bench, log, _) = written().await;
         let (mut log, _) = bench.crash(log, Crash::Process, known(BATCHES));
         bench.disk.break_sector(&bench.dir.join("00000000000000000020.log"), position).unwrap();
-        let first = 20 + (position / BATCH_BYTES) as i64;
         // The last batch that has a part in the sector.
         let error = read(&mut log, (20 + (position + 511) / BATCH_BYTES).min(39) as i64).unwrap_err();
         assert!(matches!(error, ReadError::Unusable(Unusable::Damaged(_))), "byte {position}: {error}");
-        assert_eq!(log.truncate_at_damage().unwrap(), Offset(first), "byte {position}");
-        fill(&mut log);
-        assert_eq!(read_all(&mut log, 0, BATCHES), bytes);
-        assert_eq!(log.health().failure(), None);
+        assert!(log.truncate_at_damage().is_err() && log.resume_reads(), "byte {position}");
+        read(&mut log, 40).unwrap();
+        assert_eq!((log.end_offset(), log.health().failure()), (Offset(BATCHES), None));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rebuild_of_indexes_starts_again_after_a_read_error() {
+    let (mut bench, log, bytes) = written().await;
+    let (mut log, _) = bench.crash(log, Crash::Process, known(BATCHES));
+    let (segment, files, config) = (&mut log.segments[1], &log.files, &log.config);
+    bench.disk.inject("20.log", Fault::FailRead, u32::MAX);
+    assert!(segment.rebuild_indexes(files, config).unwrap_err().is_unreadable());
+    bench.disk.heal();
+    assert_eq!(log.first_batch_since(1030).unwrap().unwrap().header.base_offset, Offset(30));
+    assert_eq!(read_all(&mut log, 0, BATCHES), bytes);
 }
 
 #[tokio::test(start_paused = true)]
@@ -73,7 +86,8 @@ async fn recovery_does_not_take_an_unreadable_batch_for_a_torn_tail() {
     bench.disk.crash(Crash::PowerLoss);
     bench.disk.break_sector(&last, 19 * BATCH_BYTES + 299).unwrap();
     let options = RecoveryOptions { page_cache: super::PageCache::Lost, ..known(40) };
-    let (log, _) = bench.open(options);
+    let (mut log, _) = bench.open(options);
+    assert!(!log.resume_reads() && log.truncate_at_damage().is_err());
     assert!(matches!(log.unusable(), Some(Unusable::Damaged(damage)) if damage.offset == Offset(58)));
     let bytes = bench.disk.open(&last, crate::runtime::Open::Read).unwrap().len().unwrap();
     assert_eq!((bytes, bench.context.shared.health.failure()), (20 * BATCH_BYTES as u64, None));

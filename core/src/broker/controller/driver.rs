@@ -225,8 +225,8 @@ async fn wait(
     }
 }
 
-/// Connects to each of the brokers. A refused connection proves that the process has exited, so that the broker is fenced
-/// before its session times out; any other result proves nothing.
+/// Connects to each of the brokers. A refused connection proves that the broker does not serve: its process has exited, or
+/// its disk hangs. It is then fenced before its session times out; any other result proves nothing.
 fn probe_all(broker: &Arc<Broker>, controller: &Arc<ActiveController>, image: &Image, nodes: &[NodeId]) {
     for node in nodes {
         let Some(target) = image.brokers.get(node) else { continue };
@@ -264,7 +264,7 @@ fn probe(
             clock.sleep(Duration::from_millis(delay)).await;
             let Ok(connected) = broker.runtime.connect(&address, timeout).await else { return };
             if connected.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused) {
-                tracing::info!(%node, %address, "connection refused: broker process exited");
+                tracing::info!(%node, %address, "connection refused: the broker has exited, or its disk hangs");
                 controller.liveness.lock().connection_refused(node, epoch);
                 controller.wake.notify_one();
                 return;

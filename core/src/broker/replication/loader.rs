@@ -14,11 +14,12 @@ use crate::{
         },
     },
     log::{Log, OpenError, ReadError, RecoveryOptions, partition_dir_name, wal::Replayed},
+    metadata::image::Partition,
     partition::{
         replica::{Replica, WorkQueues},
         work_queue::WorkQueue,
     },
-    runtime::ErrorClass,
+    runtime::{ErrorClass, Moment},
 };
 
 /// Limits `num.recovery.threads.per.data.dir`.
@@ -26,6 +27,9 @@ const THREADS_PER_DIRECTORY_MAX: usize = 64;
 
 /// Pause before a replica is opened again after the disk was full or file descriptors were exhausted.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// See [`Loader::reads_again`]. Counts from the start of the node.
+const READ_RETRY_TIME: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Error)]
 enum OpenReplicaError {
@@ -99,6 +103,7 @@ pub(super) struct Loader {
     broker: Arc<Broker>,
     pub(super) dirs: Arc<PartitionDirs>,
     pub(super) completed: WorkQueue<(Load, Loaded)>,
+    started: Moment,
 }
 
 impl Loader {
@@ -106,7 +111,9 @@ impl Loader {
     pub(super) fn start(broker: &Arc<Broker>, dirs: Arc<PartitionDirs>) -> Arc<Self> {
         let per_directory = broker.numeric_setting("num.recovery.threads.per.data.dir").unwrap_or(1);
         let threads = THREADS_PER_DIRECTORY_MAX.min(per_directory) * dirs.directories.len();
-        let loader = Arc::new(Self { broker: broker.clone(), dirs, completed: WorkQueue::default() });
+        let started = broker.runtime.clock.now();
+        let loader =
+            Arc::new(Self { broker: broker.clone(), dirs, completed: WorkQueue::default(), started });
         for number in 0..threads {
             broker.spawn_disk_thread(&format!("log-loader-{number}"), loader.clone().run());
         }
@@ -154,6 +161,12 @@ impl Loader {
                 }
             }
         }
+    }
+
+    /// Returns whether an unreadable log is opened again: the error may pass, and no other replica can take over.
+    fn reads_again(&self, partition: &Partition) -> bool {
+        partition.isr.iter().all(|node| *node == self.broker.node())
+            && self.broker.runtime.clock.now().since(self.started) < READ_RETRY_TIME
     }
 
     fn retry(&self, load: Load) {
@@ -213,6 +226,11 @@ impl Loader {
         let context = self.dirs.log_context(&directory);
         let (log, report) = Log::open(&path(&directory, load), settings.log, &context, options)?;
         let replica = new_replica(&self.broker, load, log, &directory)?;
+        if replica.with_log(|log, _| log.is_unreadable())
+            && known.is_some_and(|known| self.reads_again(known))
+        {
+            return Err(OpenReplicaError::Retriable("the disk cannot read its log".to_owned()));
+        }
         replica.restore(&report);
         directory.replayed.lock().remove(&partition);
         Ok(Loaded::Replica(replica))

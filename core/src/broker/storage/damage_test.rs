@@ -16,7 +16,7 @@ use crate::{
         incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
         text, topic_name,
     },
-    runtime::{Disk as _, Open, read_file},
+    runtime::{Disk as _, Open, read_file, simulated::Fault::FailRead},
 };
 
 /// Destination of partition directories that a test moves away.
@@ -333,8 +333,55 @@ async fn a_leader_with_an_unreadable_sector_keeps_running_and_fetches_the_record
     let target = crate::log::PrefetchTarget::Batches { from: Offset(0), max_bytes: 1 << 20 };
     replica.prefetch(target, crate::log::ReadPace::Full);
     assert!(read_all(&replica).is_err());
+    cluster.clock.sleep(Duration::from_secs(5)).await;
+    assert!(read_all(&replica).is_err());
     cluster.until("another replica leads", |image| cluster.state(image).leader != NodeId(node)).await;
     cluster.until("it is in sync again", |image| cluster.state(image).isr.len() == 3).await;
     assert_eq!(values(&cluster.replica(node).unwrap()), expected);
     assert_eq!(*cluster.broker(node).fatal().borrow(), None);
+    assert!(cluster.disks[&node].list("/data".as_ref()).unwrap().iter().any(|name| name.ends_with("-stray")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn read_errors_on_all_replicas_pass_without_a_loss() {
+    for (replicas, seconds) in [(1, 4), (1, 40), (3, 4), (3, 40)] {
+        let cluster = SimulatedCluster::with_replicas(replicas, "1").await;
+        cluster.permit_unclean_elections().await;
+        cluster.write("first").await;
+        cluster.clock.sleep(Duration::from_secs(61)).await;
+        let before = cluster.state(&cluster.broker(1).image());
+        cluster.disks.values().for_each(|disk| disk.inject("orders-0/0", FailRead, u32::MAX));
+        for _ in 0..seconds {
+            let (_, leader) = cluster.leader().await;
+            let target = crate::log::PrefetchTarget::Batches { from: Offset(0), max_bytes: 1 << 20 };
+            leader.prefetch(target, crate::log::ReadPace::Full);
+            assert!(read_all(&leader).is_err());
+            cluster.clock.sleep(Duration::from_secs(1)).await;
+        }
+        cluster.disks.values().for_each(|disk| disk.heal());
+        cluster.until("all are in sync", |image| cluster.state(image).isr.len() == before.isr.len()).await;
+        cluster.write("second").await;
+        assert_eq!(
+            values(&cluster.leader().await.1),
+            ["first", "second"],
+            "{replicas} replicas, {seconds} s"
+        );
+        let is_same_epoch = cluster.state(&cluster.broker(1).image()).leader_epoch == before.leader_epoch;
+        assert_eq!(is_same_epoch, replicas == 1 || seconds == 4);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sole_replica_is_opened_again_after_read_errors_at_the_start() {
+    let mut cluster = SimulatedCluster::with_replicas(1, "1").await;
+    cluster.permit_unclean_elections().await;
+    cluster.write("first").await;
+    let (node, _) = cluster.leader().await;
+    cluster.kill_after_write_back(node).await;
+    cluster.disks[&node].inject("orders-0/00000000000000000000.log", FailRead, u32::MAX);
+    cluster.start(node).await;
+    cluster.clock.sleep(Duration::from_secs(10)).await;
+    cluster.disks[&node].heal();
+    cluster.write("second").await;
+    assert_eq!(values(&cluster.leader().await.1), ["first", "second"]);
 }

@@ -16,7 +16,7 @@ use super::{
     meta_properties,
 };
 use crate::{
-    broker::Broker,
+    broker::{Broker, monitored_disk::PROBE},
     log::{DeletedSegments, Log, SyncScope},
     partition::replica::Replica,
     runtime::{Disk, is_out_of_descriptors, is_path_error, replace_file, watch},
@@ -42,9 +42,6 @@ const NEARLY_FULL_BYTES: u64 = 2 << 30;
 
 /// Internal topics leave a quarter of the reserve for metadata and checkpoints, but not more than this.
 const METADATA_RESERVE_BYTES_MAX: u64 = 64 << 20;
-
-/// A file that never exists. The attempt to remove it writes nothing, and blocks on a frozen file system.
-const PROBE: &str = ".quorate-probe";
 
 /// Kafka's marker file of a clean shutdown.
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";

@@ -160,7 +160,7 @@ impl Log {
     pub fn report_corrupt(&mut self, cleaning: &Cleaning, base: Offset, position: u32, reason: BatchError) {
         let at = self.segments.iter().position(|segment| segment.base() == base);
         if let Some(at) = at.filter(|_| self.unusable.is_none() && cleaning.truncations == self.truncations) {
-            self.handle_scan_error(at, ScanError::Corrupt { position, reason });
+            self.handle_lookup_error(at, ScanError::Corrupt { position, reason });
         }
     }
 

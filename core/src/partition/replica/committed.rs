@@ -11,7 +11,6 @@ use parking_lot::MutexGuard;
 use super::{Following, Replica, Role, State};
 use crate::{
     ids::{LeaderEpoch, NodeId, Offset},
-    log::Unusable,
     metadata::longest_log::{EpochEnd, LogSummary},
     protocol::fetch_response::EpochEndOffset,
 };
@@ -78,7 +77,7 @@ impl State {
             committed: self.committed_end().map(|committed| epoch_end(committed.epoch, committed.end)),
             is_damaged: self.log.unusable().is_some(),
             written_end: self.written_end().map(|written| epoch_end(written.epoch, written.end)),
-            can_be_truncated: matches!(self.log.unusable(), Some(Unusable::Damaged(_))),
+            can_be_truncated: self.can_be_truncated(),
         }
     }
 }

@@ -3,8 +3,11 @@
 //!
 //! A replica whose log is readable but may lack acknowledged records withdraws too. While the partition has no leader, every
 //! replica reports its log, so that the longest one can be elected.
+//!
+//! A read error may pass, and may hit all replicas at once. A replica gives up for it only while another one is in the ISR, and
+//! its log is then replaced instead of truncated.
 
-use std::{io, sync::Arc};
+use std::{io, sync::Arc, time::Duration};
 
 use parking_lot::MutexGuard;
 
@@ -14,9 +17,16 @@ use crate::{
     metadata::image::Partition,
     partition::isr::{AlterPartition, AlterPartitionResult, FollowUp, awaits_metadata},
     protocol::fetch_response::EpochEndOffset,
+    runtime::Moment,
 };
 
-use super::{Replica, State};
+use super::{Replica, Role, State};
+
+/// A leader withdraws when its reads have failed for this time.
+const READ_RETRY_TIME: Duration = Duration::from_secs(5);
+
+/// A failed read that follows the last one later than this starts a new series.
+const READ_FAILURE_GAP_MAX: Duration = Duration::from_secs(60);
 
 /// Progress of the recovery.
 #[derive(Clone, Copy, Debug, Default)]
@@ -28,6 +38,10 @@ pub(super) struct DamageRecovery {
     in_isr_or_elr: bool,
     /// The partition has no other replica.
     is_sole: bool,
+    /// Another replica is in the ISR.
+    has_in_sync_peer: bool,
+    /// The first and the last of a series of failed reads.
+    failed_reads: Option<(Moment, Moment)>,
     /// Leader epoch and partition epoch of the known metadata.
     version: Option<(LeaderEpoch, PartitionEpoch)>,
     /// Epochs of the last request to leave ISR and ELR, or to report the log.
@@ -96,16 +110,20 @@ impl Replica {
 
     /// Truncates a damaged log at the damage if no record is lost by that: the replica is in neither ISR nor ELR, and
     /// follows a leader that has the records. It is truncated too if no replica is intact, and an unclean
-    /// election makes it the leader with the readable records. A log that cannot be opened, or that was the last
+    /// election makes it the leader with the readable records. A log that cannot be opened or read, or that was the last
     /// complete one, is not truncated but replaced.
     ///
     /// The damage must be older than the process or the leader epoch. Otherwise the leader may be adding the replica to
     /// the ISR because of an earlier fetch, and this node's image does not show that yet. After a restart or in a new
     /// epoch, such a change is rejected, because it has the old broker epoch or leader epoch.
     pub(super) fn repair(&self, state: &mut State, partition: &Partition) {
-        let (is_damaged, is_new_epoch) = (state.is_damaged(), partition.leader_epoch > state.leader_epoch());
         state.apply_membership(self.node, partition);
-        let is_unopened = matches!(state.log.unusable(), Some(Unusable::Unopened(_) | Unusable::Diverged(_)));
+        if !state.damage_recovery.has_in_sync_peer {
+            state.resume_reads();
+        }
+        let (is_damaged, is_new_epoch) = (state.is_damaged(), partition.leader_epoch > state.leader_epoch());
+        let is_unopened = state.log.is_unreadable()
+            || matches!(state.log.unusable(), Some(Unusable::Unopened(_) | Unusable::Diverged(_)));
         let recovery = &mut state.damage_recovery;
         recovery.predates_epoch |= is_damaged && is_new_epoch;
         let can_refetch = recovery.predates_epoch && partition.can_refetch(self.node);
@@ -165,6 +183,32 @@ impl State {
         self.log.unusable().is_some_and(Unusable::is_damage)
     }
 
+    /// Returns whether a truncation would return the log to service.
+    pub(super) fn can_be_truncated(&self) -> bool {
+        matches!(self.log.unusable(), Some(Unusable::Damaged(_))) && !self.log.is_unreadable()
+    }
+
+    /// Returns an unreadable log to service if no other replica is in the ISR, or if it leads and the error may still pass.
+    pub(super) fn tolerate_failed_read(&mut self, now: Moment) {
+        if !self.log.is_unreadable() {
+            return;
+        }
+        let recovery = &mut self.damage_recovery;
+        let series = recovery.failed_reads.filter(|(_, last)| now.since(*last) <= READ_FAILURE_GAP_MAX);
+        let first = series.map_or(now, |(first, _)| first);
+        recovery.failed_reads = Some((first, now));
+        let may_pass = matches!(self.role, Role::Leader(_)) && now.since(first) < READ_RETRY_TIME;
+        if may_pass || !recovery.has_in_sync_peer {
+            self.resume_reads();
+        }
+    }
+
+    fn resume_reads(&mut self) {
+        if self.log.resume_reads() {
+            self.damage_recovery.predates_epoch = false;
+        }
+    }
+
     /// Records the place of the replica of `node` in the partition's state.
     fn apply_membership(&mut self, node: NodeId, partition: &Partition) {
         let recovery = &mut self.damage_recovery;
@@ -173,6 +217,7 @@ impl State {
             recovery.was_last_complete =
                 !partition.isr.iter().chain(&partition.elr).any(|other| *other != node);
         }
+        recovery.has_in_sync_peer = partition.isr.iter().any(|other| *other != node);
         recovery.is_sole = partition.replicas.len() == 1;
         recovery.is_consistent = partition.consistent.contains(&node);
         recovery.is_summary_awaited = partition.awaits_log_summary(node);
@@ -199,7 +244,7 @@ impl State {
         let DamageRecovery { predates_epoch, in_isr_or_elr, is_sole, may_lack_records, .. } =
             self.damage_recovery;
         // If no other replica can lead and the log is unreadable, there is nothing to recover.
-        let can_recover = !is_sole || matches!(self.log.unusable(), Some(Unusable::Damaged(_)));
+        let can_recover = !is_sole || self.can_be_truncated();
         may_lack_records || (self.is_damaged() && can_recover && (in_isr_or_elr || !predates_epoch))
     }
 

@@ -426,6 +426,7 @@ impl Replica {
     /// and wakes watchers.
     fn advance_and_notify(self: &Arc<Self>, mut guard: MutexGuard<'_, State>, now: Moment) {
         let settings = self.settings.load();
+        guard.tolerate_failed_read(now);
         guard.advance(&settings, now);
         let has_alter_partition = matches!(&guard.role, Role::Leader(leader) if leader.has_alter_partition());
         if has_alter_partition || guard.has_report() {
