@@ -360,7 +360,13 @@ impl Log {
     /// Converts a failed scan of segment `at`. An invalid or unreadable batch takes the log out of service. An unreadable index
     /// is rebuilt for the next attempt.
     pub(super) fn handle_scan_error(&mut self, at: usize, error: ScanError) -> SegmentError {
-        let error = match (error, self.segments.get_mut(at)) {
+        let error = self.rebuild_unreadable_indexes(at, error);
+        self.record_scan_error(at, error)
+    }
+
+    /// Rebuilds the indexes of segment `at` if `error` is a failed read of them. Returns the error of the rebuild, else `error`.
+    pub(super) fn rebuild_unreadable_indexes(&mut self, at: usize, error: ScanError) -> ScanError {
+        match (error, self.segments.get_mut(at)) {
             (ScanError::Io(source), Some(segment)) if ErrorClass::of(&source) == ErrorClass::Unreadable => {
                 tracing::warn!(
                     "{}: rebuilding the indexes of segment {}: {source}",
@@ -370,7 +376,11 @@ impl Log {
                 segment.rebuild_indexes(&self.files, &self.config).err().unwrap_or(ScanError::Io(source))
             }
             (error, _) => error,
-        };
+        }
+    }
+
+    /// As [`Log::handle_scan_error`], without the rebuild.
+    pub(super) fn record_scan_error(&mut self, at: usize, error: ScanError) -> SegmentError {
         if error.is_unreadable() {
             self.failed_read = Some(FailedRead::Change);
         }

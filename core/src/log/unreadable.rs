@@ -32,6 +32,7 @@ impl Log {
 
     /// As [`Log::handle_scan_error`], for a scan of segment `at` that has not changed the log.
     pub(super) fn handle_lookup_error(&mut self, at: usize, error: ScanError) -> SegmentError {
+        let error = self.rebuild_unreadable_indexes(at, error);
         let is_resumable = error.is_unreadable() && self.unusable.is_none();
         match error {
             ScanError::Corrupt { position, reason } if is_resumable => {
@@ -43,7 +44,7 @@ impl Log {
                 self.unusable = Some(Unusable::Damaged(damage.clone()));
                 SegmentError::Damaged(damage)
             }
-            error => self.handle_scan_error(at, error),
+            error => self.record_scan_error(at, error),
         }
     }
 }

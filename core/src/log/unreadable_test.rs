@@ -66,6 +66,17 @@ async fn a_rebuild_of_indexes_starts_again_after_a_read_error() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_log_returns_to_service_after_read_errors_in_indexes_and_segments() {
+    let (mut bench, log, bytes) = written().await;
+    let (mut log, _) = bench.crash(log, Crash::Process, known(BATCHES));
+    bench.disk.inject("00000000000000000020.", Fault::FailRead, u32::MAX);
+    read(&mut log, 30).unwrap_err();
+    bench.disk.heal();
+    assert!(log.resume_reads());
+    assert_eq!(read_all(&mut log, 0, BATCHES), bytes);
+}
+
+#[tokio::test(start_paused = true)]
 async fn other_files_that_are_unreadable_are_rebuilt() {
     for name in ["00000000000000000020.index", "00000000000000000020.timeindex", "leader-epoch-checkpoint"] {
         let (mut bench, log, bytes) = written().await;

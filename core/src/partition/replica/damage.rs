@@ -25,8 +25,8 @@ use super::{Replica, Role, State};
 /// A leader withdraws when its reads have failed for this time.
 const READ_RETRY_TIME: Duration = Duration::from_secs(5);
 
-/// A failed read that follows the last one later than this starts a new series.
-const READ_FAILURE_GAP_MAX: Duration = Duration::from_secs(60);
+/// A failed read that follows the last one later than this starts a new series. Clients retry sooner.
+const READ_FAILURE_GAP_MAX: Duration = Duration::from_millis(4500);
 
 /// Progress of the recovery.
 #[derive(Clone, Copy, Debug, Default)]
