@@ -186,6 +186,7 @@ fn a_misspelled_protection_is_an_error_in_a_file_and_in_the_environment() {
         assert!(rejected(&format!("node.id=1\n{key}=1")).contains("did you mean"), "{key}");
     }
     config("node.id=1\nlog.retention.hour=1\nlog.retention.ms=5").unwrap();
+    assert!(rejected("node.id=1\nlog.retention.m=-1\nlog.retention.hours=168").contains("did you mean"));
     let with = |variables: &[&str]| {
         let environment = variables.iter().map(|name| ((*name).to_owned(), "1".to_owned())).collect();
         Settings::gather(&Sources { environment, ..Sources::default() }).map(drop)

@@ -40,8 +40,8 @@ pub(crate) fn unknown(name: &str) -> String {
     format!("unknown key '{name}'{}", hint.unwrap_or_default())
 }
 
-/// Keys whose absence puts records at risk. Each of a group can take the place of the others.
-const PROTECTIONS: [&[&str]; 12] = [
+/// Keys whose absence puts records at risk. Each is followed by the keys that can take its place.
+const PROTECTIONS: [&[&str]; 14] = [
     &["authorizer.class.name"],
     &["consensus"],
     &["controller.quorum.voters"],
@@ -51,6 +51,8 @@ const PROTECTIONS: [&[&str]; 12] = [
     &["log.cleanup.policy"],
     &["log.dirs", "log.dir"],
     &["log.retention.hours", "log.retention.minutes", "log.retention.ms"],
+    &["log.retention.minutes", "log.retention.ms"],
+    &["log.retention.ms"],
     &["metadata.log.dir"],
     &["min.insync.replicas"],
     &["offsets.topic.replication.factor"],
@@ -69,7 +71,7 @@ pub(super) fn misspells_protection(name: &str, is_set: impl Fn(&str) -> bool) ->
     // Some container images have variables such as `KAFKA_CFG_LOG_DIRS`.
     let name = name.strip_prefix("cfg.").unwrap_or(&name);
     let missing = PROTECTIONS.into_iter().filter(|keys| !keys.iter().any(|key| is_set(key)));
-    configs::nearest(name, 0, missing.flatten().copied()).is_some()
+    configs::nearest(name, 0, missing.filter_map(|keys| keys.first().copied())).is_some()
 }
 
 fn normalized(name: &str) -> String {

@@ -166,7 +166,7 @@ fn log_result(node: NodeId, replica: &Replica, change: &AlterPartition, result: 
                 "{name}: this damaged replica has left ISR and ELR, and the partition has no leader until a replica with all \
                  records is available. Start the other replicas. If none has all records, either stop this node and replace the \
                  partition's directory with a complete copy, or set unclean.leader.election.enable=true for the topic: then \
-                 the records that the longest intact log lacks are lost, and the files of this replica are kept as -stray"
+                 the records that the longest intact log lacks are lost. Copy this directory first: it is truncated if no log is intact"
             );
         }
         AlterPartitionResult::Accepted { isr, .. } if change.withdraws && isr.contains(&node) => {
