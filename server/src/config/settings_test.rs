@@ -221,8 +221,8 @@ fn environment_variables_need_the_prefix_only_once() {
     let settings = gather("", &environment, &[]).unwrap();
     assert_eq!(settings.get("quorate.http.listener").unwrap().value, "none");
     assert!(settings.notes.is_empty(), "{:?}", settings.notes);
-    let settings = gather("", &[("QUORATE_LOG_DIR_S", "x")], &[]).unwrap();
-    assert!(settings.notes[0].contains("did you mean 'log.dirs'"), "{:?}", settings.notes);
+    let settings = gather("", &[("QUORATE_NUM_PARTITION", "1")], &[]).unwrap();
+    assert!(settings.notes[0].contains("did you mean 'num.partitions'"), "{:?}", settings.notes);
 }
 
 #[test]

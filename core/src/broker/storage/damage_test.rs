@@ -332,9 +332,10 @@ async fn a_leader_with_an_unreadable_sector_keeps_running_and_fetches_the_record
     cluster.disks[&node].break_sector(&segment, 2000).unwrap();
     let target = crate::log::PrefetchTarget::Batches { from: Offset(0), max_bytes: 1 << 20 };
     replica.prefetch(target, crate::log::ReadPace::Full);
-    assert!(read_all(&replica).is_err());
-    cluster.clock.sleep(Duration::from_secs(5)).await;
-    assert!(read_all(&replica).is_err());
+    for _ in 0..6 {
+        assert!(read_all(&replica).is_err());
+        cluster.clock.sleep(Duration::from_secs(1)).await;
+    }
     cluster.until("another replica leads", |image| cluster.state(image).leader != NodeId(node)).await;
     cluster.until("it is in sync again", |image| cluster.state(image).isr.len() == 3).await;
     assert_eq!(values(&cluster.replica(node).unwrap()), expected);
