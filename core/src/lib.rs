@@ -9,15 +9,15 @@
 pub mod broker;
 #[deprecated(since = "0.2.0", note = "use the crate `quorate_consensus`")]
 pub mod consensus;
-pub mod controller;
-pub mod coordinator;
 #[warn(missing_docs)]
 pub mod handler;
 pub mod log;
-pub mod metadata;
-pub mod metrics;
 pub mod partition;
-pub mod protocol;
-pub mod telemetry;
 
 pub use quorate_consensus::{ids, runtime};
+pub use quorate_controller as controller;
+pub use quorate_coordinator as coordinator;
+pub use quorate_metadata as metadata;
+pub use quorate_metrics as metrics;
+pub use quorate_protocol as protocol;
+pub use quorate_telemetry as telemetry;

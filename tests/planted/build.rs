@@ -9,7 +9,9 @@ use std::{
 };
 
 const BUGS: &str = "bugs.diff";
-const SOURCE: &str = "../../core/src";
+const CORE: &str = "../../core";
+/// The crates below `core` that have a bug or depend on one that has. Each becomes the module as which the broker exports it.
+const CRATES: [&str; 4] = ["controller", "coordinator", "metadata", "telemetry"];
 const ANY: &str = "ANY";
 
 struct Bug<'a> {
@@ -39,16 +41,19 @@ type Edits = BTreeMap<PathBuf, BTreeMap<usize, Edit>>;
 
 fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed={BUGS}");
-    println!("cargo::rerun-if-changed={SOURCE}");
+    println!("cargo::rerun-if-changed={CORE}");
     let text = fs::read_to_string(BUGS)?;
     let bugs = parse(&text);
     let mut edits = Edits::new();
     let problems: Vec<String> = bugs.iter().flat_map(|bug| plan(bug, &mut edits)).collect();
     assert!(problems.is_empty(), "{BUGS}: {}", problems.join("\n"));
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets it"));
-    copy(Path::new(SOURCE), &out.join("core"), &edits)?;
+    copy(&Path::new(CORE).join("src"), &out.join("core"), "crate::", &edits)?;
+    for name in CRATES {
+        copy(&Path::new(CORE).join(name).join("src"), &out.join(name), &format!("crate::{name}::"), &edits)?;
+    }
     fs::write(out.join("bugs.rs"), list(&bugs))?;
-    fs::write(out.join("core.rs"), root(&out.join("core"))?)
+    fs::write(out.join("core.rs"), root(&out)?)
 }
 
 fn parse(text: &str) -> Vec<Bug<'_>> {
@@ -76,7 +81,7 @@ fn parse(text: &str) -> Vec<Bug<'_>> {
 fn plan(bug: &Bug<'_>, edits: &mut Edits) -> Vec<String> {
     let mut problems = Vec::new();
     for Change { file, lines } in &bug.changes {
-        let path = Path::new(SOURCE).join(file);
+        let path = Path::new(CORE).join(file);
         let text = fs::read_to_string(&path).unwrap_or_default();
         let source: Vec<&str> = text.lines().map(str::trim).collect();
         let old: Vec<&str> =
@@ -84,7 +89,7 @@ fn plan(bug: &Bug<'_>, edits: &mut Edits) -> Vec<String> {
         let mut places = source.windows(old.len()).enumerate().filter(|(_, here)| *here == old);
         let (Some((at, _)), None) = (places.next(), places.next()) else {
             problems.push(format!(
-                "core/src/{file} must have these lines of {} once; if they were changed there, change them here too: \
+                "core/{file} must have these lines of {} once; if they were changed there, change them here too: \
                  {old:#?}",
                 bug.name
             ));
@@ -115,8 +120,8 @@ fn insert(bug: &str, mut at: usize, lines: &[(char, &str)], edits: &mut BTreeMap
 }
 
 /// Copies a folder with the edits, and removes what the copy has beyond it. Unchanged files keep their modification time, so
-/// that cargo does not compile them again.
-fn copy(from: &Path, to: &Path, edits: &Edits) -> io::Result<()> {
+/// that cargo does not compile them again. `prefix` replaces `crate::`.
+fn copy(from: &Path, to: &Path, prefix: &str, edits: &Edits) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(to)? {
         let entry = entry?;
@@ -130,17 +135,27 @@ fn copy(from: &Path, to: &Path, edits: &Edits) -> io::Result<()> {
         let entry = entry?;
         let (source, target) = (entry.path(), to.join(entry.file_name()));
         if source.is_dir() {
-            copy(&source, &target, edits)?;
+            copy(&source, &target, prefix, edits)?;
             continue;
         }
-        // The tests of the broker stay where they are.
-        let text = fs::read_to_string(&source)?.replace("#[cfg(test)]", "#[cfg(any())]");
+        let text = as_module(&fs::read_to_string(&source)?, prefix);
         let text = edits.get(&source).map_or(text.clone(), |edits| edited(&text, edits));
         if fs::read_to_string(&target).ok().as_ref() != Some(&text) {
             fs::write(&target, text)?;
         }
     }
     Ok(())
+}
+
+/// Rewrites the paths of a file for the copy, and turns its tests off. Lines keep their numbers.
+fn as_module(text: &str, prefix: &str) -> String {
+    let text = text
+        .replace("#[cfg(test)]", "#[cfg(any())]")
+        .replace(r#"#[cfg(any(test, feature = "testing"))]"#, "#[cfg(any())]")
+        .replace("crate::", prefix);
+    CRATES
+        .iter()
+        .fold(text, |text, name| text.replace(&format!("quorate_{name}::"), &format!("crate::{name}::")))
 }
 
 fn edited(text: &str, edits: &BTreeMap<usize, Edit>) -> String {
@@ -170,11 +185,15 @@ fn list(bugs: &[Bug<'_>]) -> String {
 }
 
 /// The broker's `lib.rs`, its modules by path.
-fn root(core: &Path) -> io::Result<String> {
-    let text = fs::read_to_string(core.join("lib.rs"))?;
+fn root(out: &Path) -> io::Result<String> {
+    let core = out.join("core");
+    let text = CRATES.iter().fold(fs::read_to_string(core.join("lib.rs"))?, |text, name| {
+        text.replace(&format!("pub use quorate_{name} as {name};"), &format!("pub mod {name};"))
+    });
     let items = text.lines().filter(|line| !line.starts_with("#!") && !line.starts_with("//"));
     let file_of = |module: &str| match core.join(module).with_extension("rs") {
         file if file.exists() => file,
+        _ if CRATES.contains(&module) => out.join(module).join("lib.rs"),
         _ => core.join(module).join("mod.rs"),
     };
     let items =

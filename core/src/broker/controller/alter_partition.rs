@@ -62,7 +62,10 @@ async fn alter(
     });
     let (index, accepted) = context.commit(&command, |_| None).await?;
     let CommandOutput::Altered(results) = accepted else { return Err(unexpected_result()) };
-    Ok((index, results.into_iter().map(|result| result.map_err(ErrorCode::from)).collect()))
+    Ok((
+        index,
+        results.into_iter().map(|result| result.map_err(crate::controller::alter_partition_code)).collect(),
+    ))
 }
 
 fn isr_change(topic: Uuid, partition: &alter_partition_request::PartitionData) -> IsrChange {

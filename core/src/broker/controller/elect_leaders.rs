@@ -87,7 +87,9 @@ async fn elect(
     let (index, output, _) = client.apply_for_output(part, plan(&client.context.image), plan).await?;
     let CommandOutput::Elected(results) = output else { return Err(unexpected_result()) };
     let error = |result: Result<(), ElectionError>| {
-        result.err().map(|error| RequestError::new(error.into(), error.to_string()))
+        result
+            .err()
+            .map(|error| RequestError::new(crate::controller::election_code(error), error.to_string()))
     };
     Ok((index, results.into_iter().map(error).collect()))
 }

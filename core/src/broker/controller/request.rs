@@ -7,6 +7,7 @@ use quorate_consensus::ProposeError;
 use thiserror::Error;
 use uuid::Uuid;
 
+pub(crate) use crate::controller::not_controller;
 use crate::{
     broker::{Broker, controller::active_controller::ActiveController, metadata_log::propose::propose},
     controller::RequestError,
@@ -132,29 +133,6 @@ impl RequestContext<'_> {
             Ok(Err(_)) | Err(_) => None,
         }
     }
-}
-
-impl From<ProposeError> for RequestError {
-    fn from(error: ProposeError) -> Self {
-        match error {
-            ProposeError::NotLeader { .. } | ProposeError::Stopped => not_controller(),
-            ProposeError::TooLarge => {
-                let message = "The request exceeds the size limit of an entry of the metadata log: split it.";
-                Self::new(ErrorCode::POLICY_VIOLATION, message)
-            }
-            ProposeError::Busy => Self::new(
-                ErrorCode::REQUEST_TIMED_OUT,
-                "The consensus backend is overloaded or rejects writes: run 'quorate consensus status'.",
-            ),
-            ProposeError::Unknown => {
-                Self::new(ErrorCode::REQUEST_TIMED_OUT, "The change may or may not have been applied.")
-            }
-        }
-    }
-}
-
-pub(crate) fn not_controller() -> RequestError {
-    RequestError::new(ErrorCode::NOT_CONTROLLER, "This node is no longer the active controller.")
 }
 
 /// The error of a broker that sends a request in the name of another one.

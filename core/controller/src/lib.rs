@@ -1,0 +1,36 @@
+//! Decisions of the active controller: pure functions of the image, of the brokers' heartbeats, and of the time. They
+//! do not wait and read no clock; `broker` performs them.
+#![forbid(unsafe_code)]
+
+mod client_metrics;
+mod configs;
+mod decide;
+mod duplicates;
+mod elections;
+mod liveness;
+mod placement;
+mod registration;
+mod request_error;
+mod topics;
+mod upgrade;
+
+#[cfg(test)]
+mod configs_test;
+#[cfg(test)]
+mod decide_test;
+#[cfg(test)]
+mod topics_test;
+
+pub use configs::{ConfigPlan, ConfigPlanner, plan_configs};
+pub use decide::{Decision, PRODUCER_ID_BLOCK, controller_up, decide};
+pub use duplicates::{distinct, duplicates};
+pub use elections::{RequestedElection, needed_elections, plan_elections};
+pub use liveness::{BrokerSession, Heartbeat, HeartbeatResponse, Liveness};
+pub use placement::{PlacementError, place};
+pub use registration::{DirectoryEpoch, MissingDirectories, RegistrationPlan, plan_registration};
+pub use request_error::{RequestError, alter_partition_code, election_code, not_controller};
+pub use topics::{
+    METADATA_TOPIC, PartitionsRequest, PlannedTopic, TopicPlanner, TopicRequest, check_added_partitions,
+    plan_deletion, plan_partitions, plan_topics,
+};
+pub use upgrade::{UpgradeStep, next_upgrade_step};

@@ -1,0 +1,82 @@
+//! Decides when the metadata version rises: after the last node of a rolling upgrade runs a release that supports more.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_consensus::ids::NodeId;
+use quorate_metadata::{
+    Command, Image,
+    command::{FeatureLevel, UpdateFeatures},
+    version::{self, MetadataVersion},
+};
+
+/// Next step of an upgrade.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum UpgradeStep {
+    /// The cluster has the latest metadata version of this build.
+    Complete,
+    /// These nodes do not support a higher version.
+    WaitFor(BTreeSet<NodeId>),
+    /// All nodes support a higher version.
+    Finalize(Box<Command>),
+}
+
+/// Returns the next step. `controllers` has the highest supported level of each controller that is not a broker.
+#[must_use]
+pub fn next_upgrade_step(image: &Image, controllers: &BTreeMap<NodeId, u32>) -> UpgradeStep {
+    let (finalized, latest) = (version::of(image).level(), MetadataVersion::LATEST.level());
+    if finalized >= latest {
+        return UpgradeStep::Complete;
+    }
+    let brokers = image.brokers.values().map(|broker| (broker, version::supported_level(&broker.features)));
+    let brokers = brokers
+        .filter(|(broker, level)| *level > finalized || !image.may_be_removed(broker))
+        .map(|(broker, level)| (broker.node, level));
+    let supported: Vec<(NodeId, u32)> =
+        controllers.iter().map(|(node, level)| (*node, *level)).chain(brokers).collect();
+    let old: BTreeSet<NodeId> =
+        supported.iter().filter(|(_, level)| *level <= finalized).map(|(node, _)| *node).collect();
+    if !old.is_empty() {
+        return UpgradeStep::WaitFor(old);
+    }
+    let level = supported.iter().map(|(_, level)| *level).fold(latest, u32::min);
+    let feature = |(name, level): (&str, u32)| FeatureLevel { name: name.to_owned(), level };
+    let mut features = vec![feature((version::FEATURE, level))];
+    if supports_groups(image) {
+        features.push(feature(version::GROUP_VERSION));
+    }
+    UpgradeStep::Finalize(Box::new(Command::UpdateFeatures(UpdateFeatures { features })))
+}
+
+/// Returns whether the consumer protocol can be finalized in a cluster that is older than consumer groups.
+fn supports_groups(image: &Image) -> bool {
+    let (name, level) = version::GROUP_VERSION;
+    let mut brokers = image.brokers.values();
+    brokers.all(|broker| broker.features.get(name).is_some_and(|(_, max)| *max >= level))
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_metadata::testing::TestMetadata;
+
+    use super::*;
+
+    #[test]
+    fn the_version_rises_after_the_last_broker_and_controller_are_upgraded() {
+        let mut metadata = TestMetadata::of_initial_version(2, &[]);
+        let controller = |level| BTreeMap::from([(NodeId(9), level)]);
+        let latest = MetadataVersion::LATEST.level();
+        metadata.supported = MetadataVersion::LATEST;
+        metadata.register(1, 2);
+        let step = next_upgrade_step(&metadata.image, &controller(latest));
+        assert_eq!(step, UpgradeStep::WaitFor([NodeId(2)].into()));
+        metadata.register(2, 2);
+        let step = next_upgrade_step(&metadata.image, &controller(0));
+        assert_eq!(step, UpgradeStep::WaitFor([NodeId(9)].into()));
+        let UpgradeStep::Finalize(command) = next_upgrade_step(&metadata.image, &controller(latest)) else {
+            panic!("all nodes support the latest version");
+        };
+        metadata.accept(*command);
+        assert_eq!(metadata.image.features.get("group.version"), Some(&1), "an upgraded cluster has groups");
+        assert_eq!(next_upgrade_step(&metadata.image, &controller(0)), UpgradeStep::Complete);
+    }
+}

@@ -1,0 +1,239 @@
+//! Commits, reads, deletes and expires offsets.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use quorate_metadata::Image;
+use quorate_protocol::errors::ErrorCode;
+
+use super::{
+    GroupShard,
+    classic::{CONSUMER, ClassicGroup},
+    consumer::ConsumerGroup,
+    offsets::{GroupOffsets, OffsetAndMetadata},
+    record::{GroupRecord, OffsetCommitKey, OffsetCommitValue},
+    request::{CommitOffsets, DeleteOffsets, FetchOffsets, FetchedTopic, GroupId, Response},
+    topic_offsets::TopicOffsets,
+};
+use crate::{Context, Output, RequestId};
+
+impl GroupShard {
+    pub(super) fn commit_offsets(
+        &mut self,
+        id: RequestId,
+        request: CommitOffsets,
+        context: &Context<'_>,
+    ) -> Output<Response> {
+        let metadata_max = self.config.offset_metadata_bytes_max;
+        let consumer = self.consumer_groups.get(&request.group).map(|group| group.validate_commit(&request));
+        self.decide(context, |groups, scope| {
+            let mut errors = Vec::new();
+            if let Some(checked) = consumer {
+                match checked {
+                    Ok(checked) => errors = checked,
+                    Err(error) => return scope.output.fail(id, error),
+                }
+            } else if let Some(group) = groups.get_mut(&request.group) {
+                if let Err(error) = group.validate_commit(&request.identity, request.generation) {
+                    return scope.output.fail(id, error);
+                }
+                group.renew_session_after_commit(&request.identity, scope);
+            } else if request.generation >= 0 {
+                let error = if request.supports_group_id_not_found {
+                    ErrorCode::GROUP_ID_NOT_FOUND
+                } else {
+                    ErrorCode::ILLEGAL_GENERATION
+                };
+                return scope.output.fail(id, error);
+            }
+            let mut results = Vec::with_capacity(request.offsets.len());
+            let errors = errors.into_iter().chain(std::iter::repeat(ErrorCode::NONE));
+            for (commit, error) in request.offsets.into_iter().zip(errors) {
+                if !error.is_none() {
+                    results.push(error);
+                    continue;
+                }
+                // Despite the name of the config, Kafka counts the characters of a Java string.
+                if commit.value.metadata.encode_utf16().count() > metadata_max {
+                    results.push(ErrorCode::OFFSET_METADATA_TOO_LARGE);
+                    continue;
+                }
+                results.push(ErrorCode::NONE);
+                let group = request.group.clone();
+                let key = OffsetCommitKey { group, topic: commit.topic, partition: commit.partition };
+                let value = OffsetCommitValue { offset: commit.value, topic_id: commit.topic_id };
+                scope.output.records.push(GroupRecord::OffsetCommit(key, Some(value)).encode());
+            }
+            scope.output.respond(id, Response::CommitOffsets(results));
+        })
+    }
+
+    pub(super) fn fetch_offsets(
+        &self,
+        id: RequestId,
+        request: &FetchOffsets,
+        context: &Context<'_>,
+    ) -> Output<Response> {
+        if let Some(group) = self.consumer_groups.get(&request.group)
+            && let Err(error) = group.validate_fetch(request, context.image)
+        {
+            let mut output = Output::default();
+            output.fail(id, error);
+            return output;
+        }
+        let mut committed = self.offsets.committed(&request.group);
+        let waits = request.require_stable && committed.include_in_flight();
+        let find = |topic: &str, partition: i32| -> Option<OffsetAndMetadata> {
+            // The offsets of a deleted topic are removed later.
+            let topic_id = *context.image.names.get(topic)?;
+            committed.get(topic, Some(topic_id), partition)
+        };
+        let topics = match &request.topics {
+            Some(topics) => {
+                let topics = topics.iter().map(|(topic, partitions)| FetchedTopic {
+                    topic: topic.clone(),
+                    partitions: partitions.iter().map(|index| (*index, find(topic, *index))).collect(),
+                });
+                topics.collect()
+            }
+            None => {
+                let topics = committed.partitions().into_iter().map(|(topic, partitions)| FetchedTopic {
+                    topic: topic.into(),
+                    partitions: partitions
+                        .into_iter()
+                        .filter_map(|index| Some((index, Some(find(topic, index)?))))
+                        .collect(),
+                });
+                topics.filter(|topic| !topic.partitions.is_empty()).collect()
+            }
+        };
+        let mut output = Output::default();
+        let responses = if waits { &mut output.responses } else { &mut output.reads };
+        responses.push((id, Ok(Response::FetchOffsets(topics))));
+        output
+    }
+
+    pub(super) fn delete_offsets(&self, id: RequestId, request: &DeleteOffsets) -> Output<Response> {
+        let mut output = Output::default();
+        let group = self.active_classic_groups.get(&request.group);
+        let consumer = self.consumer_groups.get(&request.group);
+        let offsets = self.offsets.group(&request.group);
+        if group.is_none() && consumer.is_none() && offsets.is_none() {
+            output.fail(id, ErrorCode::GROUP_ID_NOT_FOUND);
+            return output;
+        }
+        let group = group.filter(|group| !group.is_empty());
+        if group.is_some_and(|group| &*group.protocol_type() != CONSUMER) {
+            output.fail(id, ErrorCode::NON_EMPTY_GROUP);
+            return output;
+        }
+        let subscribed = group.map(ClassicGroup::subscribed_topics);
+        let mut results = Vec::with_capacity(request.partitions.len());
+        for (topic, partition) in &request.partitions {
+            let is_in_use = subscribed.as_ref().is_some_and(|topics| may_contain(topics.as_ref(), topic))
+                || consumer.is_some_and(|group| group.subscribes_to(topic));
+            if is_in_use {
+                results.push(ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC);
+                continue;
+            }
+            results.push(ErrorCode::NONE);
+            let known = offsets.and_then(|offsets| offsets.get(topic));
+            if known.is_some_and(|partitions| partitions.get(*partition).is_some()) {
+                output.records.push(tombstone(&request.group, topic, *partition).encode());
+            }
+        }
+        if !output.records.is_empty() {
+            let partitions = output.records.len();
+            tracing::info!(target: crate::LOGGER, group = &*request.group, partitions, "deleting offsets on request");
+        }
+        output.respond(id, Response::DeleteOffsets(results));
+        output
+    }
+
+    /// Deletes the offsets that have exceeded their retention, and empty groups without offsets.
+    pub(super) fn expire_offsets(&mut self, context: &Context<'_>) -> Output<Response> {
+        let mut output = Output { may_split: true, ..Output::default() };
+        let with_offsets = self.offsets.groups().map(|(id, _)| id);
+        let logged = self.logged_classic_groups.keys().chain(self.consumer_groups.keys());
+        let groups: BTreeSet<GroupId> =
+            with_offsets.chain(logged).chain(self.active_classic_groups.keys()).cloned().collect();
+        for id in groups {
+            let none = GroupOffsets::new();
+            let offsets = self.offsets.group(&id).unwrap_or(&none);
+            let expired = self.expired(&id, offsets, context.wall_ms);
+            let count: usize = offsets.values().map(TopicOffsets::len).sum();
+            if !expired.is_empty() {
+                let partitions = expired.len();
+                tracing::info!(target: crate::LOGGER, group = &*id, partitions, "deleting offsets after offsets.retention.minutes");
+            }
+            output
+                .records
+                .extend(expired.iter().map(|(topic, partition)| tombstone(&id, topic, *partition).encode()));
+            let is_unused = self.active_classic_groups.get(&id).is_none_or(ClassicGroup::is_unused)
+                && self.consumer_groups.get(&id).is_none_or(ConsumerGroup::is_empty);
+            if expired.len() == count && is_unused {
+                output.records.extend(self.group_tombstones(&id));
+                self.active_classic_groups.remove(&id);
+            }
+        }
+        output
+    }
+
+    /// Returns the partitions of a group whose offsets have expired (KIP-211).
+    fn expired(&self, id: &GroupId, offsets: &GroupOffsets, now_ms: i64) -> Vec<(Arc<str>, i32)> {
+        let group = self.active_classic_groups.get(id);
+        let is_in_use = group.is_some_and(|group| !group.is_empty());
+        if is_in_use
+            && group.is_some_and(|group| group.is_rebalancing() || &*group.protocol_type() != CONSUMER)
+        {
+            return Vec::new();
+        }
+        // An empty group's offsets expire after it became empty, all others after their commit.
+        let consumer = self.consumer_groups.get(id);
+        let empty_since = group.filter(|group| group.is_empty() && !group.protocol_type().is_empty());
+        let empty_since = empty_since.map(ClassicGroup::state_time_ms).filter(|time| *time >= 0);
+        let empty_since = empty_since.or_else(|| consumer?.empty_since_ms());
+        let has_expired = |offset: &OffsetAndMetadata| match offset.expire_time_ms {
+            Some(expire_time_ms) => now_ms >= expire_time_ms,
+            None => {
+                let since = empty_since.unwrap_or(offset.commit_time_ms).max(offset.commit_time_ms);
+                now_ms.saturating_sub(since) >= self.config.offsets_retention_ms
+            }
+        };
+        let mut expired = Vec::new();
+        let subscribed = group.filter(|_| is_in_use).map(ClassicGroup::subscribed_topics);
+        for (topic, offsets) in offsets {
+            if subscribed.as_ref().is_some_and(|topics| may_contain(topics.as_ref(), topic))
+                || consumer.is_some_and(|group| group.subscribes_to(topic))
+            {
+                continue;
+            }
+            let partitions = offsets.iter().filter(|(_, value)| has_expired(&value.offset));
+            expired.extend(partitions.map(|(partition, _)| (topic.clone(), partition)));
+        }
+        expired
+    }
+
+    /// Deletes the offsets of topics that do not exist any more. A topic with the same name and another id is another topic.
+    pub(super) fn remove_offsets_of_deleted_topics(&self, image: &Image) -> Output<Response> {
+        let mut output = Output { may_split: true, ..Output::default() };
+        for (group, offsets) in self.offsets.groups() {
+            for (topic, offsets) in offsets {
+                let id = image.names.get(topic).copied();
+                let is_stale = |value: &OffsetCommitValue| id.is_none() || !value.belongs_to(id);
+                let stale = offsets.iter().filter(|(_, value)| is_stale(value));
+                output.records.extend(stale.map(|(index, _)| tombstone(group, topic, index).encode()));
+            }
+        }
+        output
+    }
+}
+
+/// Returns whether the topic may be in use. Without readable subscriptions, each may be.
+fn may_contain(subscribed: Option<&BTreeSet<Arc<str>>>, topic: &str) -> bool {
+    subscribed.is_none_or(|topics| topics.contains(topic))
+}
+
+fn tombstone(group: &GroupId, topic: &Arc<str>, partition: i32) -> GroupRecord {
+    let key = OffsetCommitKey { group: group.clone(), topic: topic.clone(), partition };
+    GroupRecord::OffsetCommit(key, None)
+}

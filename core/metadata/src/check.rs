@@ -1,0 +1,87 @@
+//! Invariants of every image. Debug builds check them after each entry; tests check them too.
+
+use quorate_consensus::ids::{NodeId, PartitionId};
+
+use super::{
+    image::{Image, Partition, Topic},
+    reassignment::Reassignment,
+    settings,
+    version::{self, MetadataVersion},
+};
+
+/// Returns the first violated invariant; `None` if all hold.
+#[must_use]
+pub fn violation(image: &Image) -> Option<String> {
+    if image.names.len() != image.topics.len() {
+        return Some("the numbers of topics and of topic names differ".to_owned());
+    }
+    if image.group_configs.values().any(|configs| configs.is_empty()) {
+        return Some("a group without configs has an entry".to_owned());
+    }
+    if version::of(image) < MetadataVersion::GroupConfigs && !image.group_configs.is_empty() {
+        return Some("groups have configs before the metadata version permits it".to_owned());
+    }
+    if let Some(id) = image.reassignments.keys().find(|id| image.partition(**id).is_none()) {
+        return Some(format!("the unknown partition {id} has a reassignment"));
+    }
+    for topic in image.topics.values() {
+        if image.names.get(&topic.name) != Some(&topic.id) {
+            return Some(format!("the name of topic '{}' does not map to its id", topic.name));
+        }
+        for (index, partition) in (0..).zip(&topic.partitions) {
+            let reassignment = image.reassignments.get(&PartitionId { topic: topic.id, index });
+            if let Some(violation) = partition_violation(image, topic, partition, reassignment) {
+                return Some(format!("{}-{index}: {violation}: {partition:?}", topic.name));
+            }
+        }
+    }
+    None
+}
+
+fn partition_violation(
+    image: &Image,
+    topic: &Topic,
+    partition: &Partition,
+    reassignment: Option<&Reassignment>,
+) -> Option<&'static str> {
+    let Partition { leader, replicas, isr, elr, last_leader, lost_logs, .. } = partition;
+    let matches_reassignment =
+        reassignment.map_or(partition.added_replicas == 0, |Reassignment { original, target }| {
+            replicas.starts_with(target)
+                && original.iter().all(|node| replicas.contains(node))
+                && original.len() == partition.replication_factor()
+        });
+    let rules = [
+        (matches_reassignment, "the replicas are those of the reassignment"),
+        (*leader == NodeId::NONE || isr.contains(leader), "the leader is in the ISR"),
+        (*leader != NodeId::NONE || isr.is_empty(), "a partition without a leader has an empty ISR"),
+        (isr.iter().all(|node| replicas.contains(node)), "members of the ISR are replicas"),
+        (elr.iter().all(|node| replicas.contains(node)), "members of the ELR are replicas"),
+        (!isr.iter().any(|node| elr.contains(node)), "ISR and ELR are disjoint"),
+        (
+            elr.is_empty() || isr.len() < settings::min_isr(image, topic).min(partition.replication_factor()),
+            "the ELR is empty unless the ISR is below its minimum",
+        ),
+        (isr.iter().all(|node| image.is_active(*node)), "members of the ISR are unfenced"),
+        (!partition.recovering || isr.len() <= 1, "a leader in recovery is alone in the ISR"),
+        (
+            last_leader.is_none() || *leader == NodeId::NONE,
+            "the last known leader is that of a partition without a leader",
+        ),
+        (!last_leader.is_some_and(|node| lost_logs.contains(&node)), "the last known leader has its log"),
+        (lost_logs.iter().all(|node| replicas.contains(node)), "lost logs are those of replicas"),
+        (
+            partition.consistent.iter().all(|node| replicas.contains(node) && !lost_logs.contains(node)),
+            "consistent replicas have their logs",
+        ),
+        (
+            partition.log_summaries.is_none() || *leader == NodeId::NONE,
+            "log summaries are those of a partition without a leader",
+        ),
+        (
+            !lost_logs.iter().any(|node| isr.contains(node) || elr.contains(node)),
+            "a replica that has lost its log is in neither ISR nor ELR",
+        ),
+    ];
+    rules.into_iter().find(|(holds, _)| !holds).map(|(_, rule)| rule)
+}

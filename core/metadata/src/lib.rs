@@ -1,0 +1,46 @@
+//! Metadata of the cluster: a replicated log of commands, and the image that results from them.
+//!
+//! [`command`] defines the entries of the log, [`image`] the state, and [`mod@apply`] is the only code that changes an
+//! image. It is a pure function: it does not wait, reads no clock, and does not depend on the order of a hash map.
+//! Nodes that have applied the same log hold the same image, byte for byte ([`snapshot`]).
+#![forbid(unsafe_code)]
+
+pub mod apply;
+pub mod check;
+pub mod command;
+pub mod configs;
+pub mod diff;
+mod election;
+pub mod image;
+pub mod internal_topics;
+mod isr_change;
+pub mod longest_log;
+pub mod offline;
+mod partitions;
+pub mod reassignment;
+mod replica_bitmap;
+pub mod restore;
+pub mod settings;
+pub mod snapshot;
+pub mod version;
+
+#[cfg(test)]
+mod apply_test;
+#[cfg(test)]
+mod command_test;
+#[cfg(test)]
+mod election_test;
+#[cfg(test)]
+mod longest_log_test;
+#[cfg(test)]
+mod random_test;
+#[cfg(test)]
+mod reassignment_test;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+#[cfg(test)]
+mod version_test;
+
+pub use apply::{ApplyError, ApplyResult, CommandOutput, Rejection, apply};
+pub use command::Command;
+pub use image::Image;

@@ -1,0 +1,74 @@
+//! Configs that change the result of `apply`. They are read from the image alone: the topic's value, else the
+//! cluster's, else a constant. A broker's config file is not read, because every node must compute the same image.
+
+use super::image::{Configs, DurabilityLevel, Image, Topic};
+
+pub const MIN_ISR: &str = "min.insync.replicas";
+const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
+const FLUSH_MESSAGES: &str = "flush.messages";
+const DURABILITY: &str = "quorate.durability";
+
+/// Returns `min.insync.replicas` of a topic, which is at least 1. If it is larger than the number of replicas, all
+/// replicas are meant.
+#[must_use]
+pub fn min_isr(image: &Image, topic: &Topic) -> usize {
+    let value = value(image, topic, MIN_ISR).and_then(|text| text.parse::<usize>().ok());
+    value.unwrap_or(1).max(1)
+}
+
+/// Returns `unclean.leader.election.enable` of a topic: a replica that may lack acknowledged records leads if no other
+/// can.
+#[must_use]
+pub fn unclean_election(image: &Image, topic: &Topic) -> bool {
+    value(image, topic, UNCLEAN_ELECTION).is_some_and(|text| text.eq_ignore_ascii_case("true"))
+}
+
+/// Returns the durability of a topic: its `flush.messages`, of which the largest value means [`Replicated`] and any
+/// other [`Synced`]; else that of the cluster.
+///
+/// [`Replicated`]: DurabilityLevel::Replicated
+/// [`Synced`]: DurabilityLevel::Synced
+#[must_use]
+pub fn durability(image: &Image, topic: &Topic) -> DurabilityLevel {
+    own_durability(&topic.configs).unwrap_or_else(|| cluster_durability(image))
+}
+
+/// Returns whether a topic acknowledges records before they are synced.
+pub(crate) fn is_replicated(image: &Image, topic: &Topic) -> bool {
+    durability(image, topic) == DurabilityLevel::Replicated
+}
+
+/// Returns the durability of topics that do not set one: the dynamic config, else the level of the bootstrap.
+#[must_use]
+pub fn cluster_durability(image: &Image) -> DurabilityLevel {
+    cluster_durability_with(image, &image.cluster_configs)
+}
+
+/// As [`cluster_durability`], with other cluster-wide configs than those of the image.
+pub fn cluster_durability_with(image: &Image, configs: &Configs) -> DurabilityLevel {
+    let initial = image.bootstrap.map_or(DurabilityLevel::Synced, |bootstrap| bootstrap.durability);
+    own_durability(configs).unwrap_or(initial)
+}
+
+/// Returns the durability that the configs of a topic or of brokers set.
+pub fn own_durability(configs: &Configs) -> Option<DurabilityLevel> {
+    if let Some(text) = configs.get(FLUSH_MESSAGES) {
+        let unlimited = text.parse::<i64>().is_ok_and(|messages| messages == i64::MAX);
+        return Some(if unlimited { DurabilityLevel::Replicated } else { DurabilityLevel::Synced });
+    }
+    match configs.get(DURABILITY)?.as_str() {
+        "replicated" => Some(DurabilityLevel::Replicated),
+        "synced" => Some(DurabilityLevel::Synced),
+        _ => None,
+    }
+}
+
+/// Returns whether this config of the cluster affects leaders or the ELR.
+pub(super) fn affects_elections(name: &str) -> bool {
+    name == MIN_ISR || name == UNCLEAN_ELECTION
+}
+
+fn value<'a>(image: &'a Image, topic: &'a Topic, name: &str) -> Option<&'a String> {
+    let find = |configs: &'a Configs| configs.get(name);
+    find(&topic.configs).or_else(|| find(&image.cluster_configs))
+}

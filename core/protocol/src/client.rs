@@ -1,0 +1,337 @@
+//! A Kafka client over one connection, for brokers and the command line. Requests are pipelined; responses arrive in
+//! order.
+
+use std::{collections::VecDeque, io, sync::Arc, time::Duration};
+
+use bytes::{Buf as _, Bytes, BytesMut};
+use parking_lot::Mutex;
+use quorate_consensus::runtime::{Clock, Connection, ReadHalf, Runtime, TaskScope, WriteHalf, watch};
+use thiserror::Error;
+use tokio::{
+    io::AsyncWriteExt as _,
+    sync::{mpsc, oneshot},
+};
+
+use super::{
+    apis::{self, Api, ApiKey},
+    bodies::{self, EncodeError, RequestBody},
+    errors::ErrorCode,
+    fetch::FetchRequest,
+    fetch_response::FetchResponse,
+    frame::FrameReader,
+    header::{self, InternalFields, RequestHeader},
+    internal::{HelloRequest, HelloResponse},
+    offset_commit::{OffsetCommitRequest, OffsetCommitResponse},
+    offset_fetch::{self, OffsetFetchRequest, OffsetFetchResponse},
+    primitives::Malformed,
+    produce::{ProduceRequest, ProduceResponse},
+};
+
+/// Queued requests that are not written yet. A full queue blocks the next request.
+const QUEUE_MAX: usize = 64;
+
+/// The maximum response size, 256 MiB: more than any sensible `fetch.max.bytes`.
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
+
+#[derive(Debug, Error)]
+pub enum ClientError {
+    #[error("cannot connect to {endpoint}: {reason}")]
+    Connect { endpoint: String, reason: io::Error },
+    /// The connection ended before the response. The request may have been executed.
+    #[error("connection to {0} closed before the response")]
+    Closed(String),
+    /// No response within the timeout. The request may have been executed.
+    #[error("request to {0} timed out")]
+    Timeout(String),
+    #[error(transparent)]
+    Encode(#[from] EncodeError),
+    #[error("invalid response: {0}")]
+    Malformed(#[from] Malformed),
+    /// The receiver rejected the [`HelloRequest`].
+    #[error("{endpoint} rejected the connection: {error}{}", .message.as_ref().map(|m| format!(": {m}")).unwrap_or_default())]
+    Refused { endpoint: String, error: ErrorCode, message: Option<String> },
+}
+
+/// A connection to a broker. Clones share it; dropping the last one closes it.
+#[derive(Clone, Debug)]
+pub struct Client(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    endpoint: String,
+    client_id: String,
+    clock: Clock,
+    requests: mpsc::Sender<QueuedRequest>,
+    in_flight: InFlightRequests,
+    /// Dropped with the last clone. This ends both tasks.
+    _alive: watch::Sender<()>,
+}
+
+/// A request that waits to be written. `frame` lacks its length and its correlation id.
+struct QueuedRequest {
+    frame: BytesMut,
+    flexible: bool,
+    response: oneshot::Sender<(InternalFields, Bytes)>,
+}
+
+/// Requests without a response, oldest first: correlation id, flexible response header, and the receiver. `None` once
+/// the connection has failed.
+type InFlightRequests = Arc<Mutex<Option<VecDeque<(i32, bool, oneshot::Sender<(InternalFields, Bytes)>)>>>>;
+
+impl Client {
+    /// Connects to `host:port`. `timeout` does not include the lookup of the host name.
+    ///
+    /// # Errors
+    /// [`ClientError::Connect`], [`ClientError::Timeout`].
+    pub async fn connect(
+        runtime: &Runtime,
+        endpoint: &str,
+        client_id: &str,
+        timeout: Duration,
+    ) -> Result<Self, ClientError> {
+        let connecting = runtime.connect(endpoint, timeout).await;
+        let connected = connecting.map_err(|_| ClientError::Timeout(endpoint.to_owned()))?;
+        let connection =
+            connected.map_err(|reason| ClientError::Connect { endpoint: endpoint.to_owned(), reason })?;
+        Ok(Self::over(connection, &runtime.tasks, runtime.clock.clone(), (endpoint, client_id)))
+    }
+
+    /// Creates a client for an open connection. `names` are the endpoint, for error messages, and the client id.
+    #[must_use]
+    pub fn over(connection: Connection, tasks: &TaskScope, clock: Clock, names: (&str, &str)) -> Self {
+        let (read, write) = connection.into_split();
+        let (requests, queue) = mpsc::channel(QUEUE_MAX);
+        let (alive, dropped) = watch::channel(());
+        let in_flight: InFlightRequests = Arc::new(Mutex::new(Some(VecDeque::new())));
+        tasks.spawn(until_stopping(
+            tasks.clone(),
+            send_all(write, queue, in_flight.clone()),
+            in_flight.clone(),
+        ));
+        tasks.spawn(until_stopping(
+            tasks.clone(),
+            receive_all(read, dropped, in_flight.clone()),
+            in_flight.clone(),
+        ));
+        let (endpoint, client_id) = (names.0.to_owned(), names.1.to_owned());
+        Self(Arc::new(Inner { endpoint, client_id, clock, requests, in_flight, _alive: alive }))
+    }
+
+    /// The broker's `host:port`.
+    #[must_use]
+    pub fn endpoint(&self) -> &str {
+        &self.0.endpoint
+    }
+
+    /// Returns whether both are clones of one client.
+    #[must_use]
+    pub fn is_same_connection(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.0.in_flight.lock().is_none()
+    }
+
+    /// Sends a request in its newest version and waits for the response.
+    pub async fn call<R: RequestBody>(
+        &self,
+        request: &R,
+        timeout: Duration,
+    ) -> Result<R::Response, ClientError> {
+        Ok(self.call_with(request, InternalFields::default(), timeout).await?.0)
+    }
+
+    /// Like [`Client::call`], with the header fields between brokers.
+    pub async fn call_with<R: RequestBody>(
+        &self,
+        request: &R,
+        internal_fields: InternalFields,
+        timeout: Duration,
+    ) -> Result<(R::Response, InternalFields), ClientError> {
+        let (api, version) = served(ApiKey(R::KEY))?;
+        // `kafka_protocol` may lack the newest version.
+        let version = version.min(R::VERSIONS.max);
+        let write = |buffer: &mut BytesMut| bodies::encode(buffer, request, api.key, version);
+        let (internal_fields, body) = self.exchange(api, version, internal_fields, write, timeout).await?;
+        Ok((bodies::decode_response::<R>(body, version)?, internal_fields))
+    }
+
+    /// Sends a Fetch request.
+    pub async fn fetch(
+        &self,
+        request: &FetchRequest,
+        timeout: Duration,
+    ) -> Result<FetchResponse, ClientError> {
+        let (api, version) = served(ApiKey::FETCH)?;
+        let write = |buffer: &mut BytesMut| {
+            request.encode(buffer, version);
+            Ok(())
+        };
+        let (_, body) = self.exchange(api, version, InternalFields::default(), write, timeout).await?;
+        Ok(FetchResponse::decode(&body, version)?)
+    }
+
+    /// Sends a Produce request. `acks` must not be 0, which has no response.
+    pub async fn produce(
+        &self,
+        request: &ProduceRequest,
+        timeout: Duration,
+    ) -> Result<ProduceResponse, ClientError> {
+        let (api, version) = served(ApiKey::PRODUCE)?;
+        let write = |buffer: &mut BytesMut| {
+            request.encode(buffer, version);
+            Ok(())
+        };
+        let (_, body) = self.exchange(api, version, InternalFields::default(), write, timeout).await?;
+        Ok(ProduceResponse::decode(&body, version)?)
+    }
+
+    /// Sends an OffsetCommit request. Its topics need their ids.
+    pub async fn commit_offsets(
+        &self,
+        request: &OffsetCommitRequest,
+        timeout: Duration,
+    ) -> Result<OffsetCommitResponse, ClientError> {
+        let (api, version) = served(ApiKey::OFFSET_COMMIT)?;
+        let write = |buffer: &mut BytesMut| {
+            request.encode(buffer, version);
+            Ok(())
+        };
+        let (_, body) = self.exchange(api, version, InternalFields::default(), write, timeout).await?;
+        Ok(OffsetCommitResponse::decode(&body, version)?)
+    }
+
+    /// Sends an OffsetFetch request in the newest version with topic names, which also exist for deleted topics.
+    pub async fn fetch_offsets(
+        &self,
+        request: &OffsetFetchRequest,
+        timeout: Duration,
+    ) -> Result<OffsetFetchResponse, ClientError> {
+        let (api, newest) = served(ApiKey::OFFSET_FETCH)?;
+        let version = newest.min(offset_fetch::TOPIC_NAMES_MAX);
+        let write = |buffer: &mut BytesMut| {
+            request.encode(buffer, version);
+            Ok(())
+        };
+        let (_, body) = self.exchange(api, version, InternalFields::default(), write, timeout).await?;
+        Ok(OffsetFetchResponse::decode(&body, version)?)
+    }
+
+    /// Sends the first request of a connection between brokers.
+    ///
+    /// # Errors
+    /// [`ClientError::Refused`] if the receiver rejects it.
+    pub async fn hello(&self, hello: &HelloRequest, timeout: Duration) -> Result<HelloResponse, ClientError> {
+        let (api, version) = served(ApiKey::HELLO)?;
+        let write = |buffer: &mut BytesMut| {
+            hello.encode(buffer);
+            Ok(())
+        };
+        let (_, body) = self.exchange(api, version, InternalFields::default(), write, timeout).await?;
+        let response = HelloResponse::decode(&body)?;
+        if response.error.is_none() {
+            return Ok(response);
+        }
+        let (endpoint, error, message) = (self.0.endpoint.clone(), response.error, response.message);
+        Err(ClientError::Refused { endpoint, error, message })
+    }
+
+    /// Sends a request whose body `write` appends. Returns the response's internal fields and body. Requests are sent
+    /// in the order of the first polls. Dropping the future does not cancel a request.
+    pub async fn exchange(
+        &self,
+        api: &Api,
+        version: i16,
+        internal_fields: InternalFields,
+        write: impl FnOnce(&mut BytesMut) -> Result<(), EncodeError>,
+        timeout: Duration,
+    ) -> Result<(InternalFields, Bytes), ClientError> {
+        let client_id = Some(self.0.client_id.as_bytes());
+        let header = RequestHeader { key: api.key, version, correlation_id: 0, client_id, internal_fields };
+        let mut frame = BytesMut::zeroed(4);
+        header::write_request(&mut frame, &header, api.is_flexible(version));
+        write(&mut frame)?;
+        let (response, received) = oneshot::channel();
+        let queued = QueuedRequest { frame, flexible: api.has_flexible_response_header(version), response };
+        let exchanged = self.0.clock.timeout(timeout, async {
+            self.0.requests.send(queued).await.map_err(|_| ())?;
+            received.await.map_err(|_| ())
+        });
+        let exchanged = exchanged.await.map_err(|_| ClientError::Timeout(self.0.endpoint.clone()))?;
+        exchanged.map_err(|()| ClientError::Closed(self.0.endpoint.clone()))
+    }
+}
+
+fn served(key: ApiKey) -> Result<(&'static Api, i16), Malformed> {
+    apis::find(key).map(|api| (api, api.max)).ok_or(Malformed::Version)
+}
+
+/// Ends `work` at shutdown, even if a clone of the client still exists.
+async fn until_stopping(tasks: TaskScope, work: impl Future<Output = ()>, in_flight: InFlightRequests) {
+    tokio::select! { biased;
+        () = tasks.stopping() => {
+            in_flight.lock().take();
+        }
+        () = work => {}
+    }
+}
+
+/// Assigns correlation ids and writes requests until the client is dropped or the connection fails.
+async fn send_all(
+    mut output: WriteHalf,
+    mut queue: mpsc::Receiver<QueuedRequest>,
+    in_flight: InFlightRequests,
+) {
+    let mut correlation_id = 0i32;
+    while let Some(QueuedRequest { mut frame, flexible, response }) = queue.recv().await {
+        let length = i32::try_from(frame.len().saturating_sub(4)).unwrap_or(i32::MAX);
+        // The length, and the correlation id after API key and version.
+        for (at, number) in [(0, length), (8, correlation_id)] {
+            if let Some(place) = frame.get_mut(at..at + 4) {
+                place.copy_from_slice(&number.to_be_bytes());
+            }
+        }
+        match in_flight.lock().as_mut() {
+            Some(in_flight) => in_flight.push_back((correlation_id, flexible, response)),
+            None => break,
+        }
+        correlation_id = correlation_id.wrapping_add(1);
+        while frame.has_remaining() {
+            match output.write_buf(&mut frame).await {
+                Ok(count) if count > 0 => {}
+                _ => {
+                    in_flight.lock().take();
+                    return;
+                }
+            }
+        }
+    }
+}
+
+/// Reads responses until the client is dropped or the connection fails. All waiting requests fail then.
+async fn receive_all(input: ReadHalf, mut dropped: watch::Receiver<()>, in_flight: InFlightRequests) {
+    let mut frames = FrameReader::new(input, RESPONSE_BYTES_MAX, None);
+    loop {
+        let frame = tokio::select! { biased;
+            _ = dropped.changed() => break,
+            frame = frames.next() => frame,
+        };
+        let Ok(Some(frame)) = frame else { break };
+        let next = in_flight.lock().as_mut().and_then(VecDeque::pop_front);
+        let Some((correlation_id, flexible, response)) = next else { break };
+        match header::read_response(frame.bytes.freeze(), flexible) {
+            Ok((read, internal_fields, body)) if read == correlation_id => {
+                // The caller may have timed out.
+                let _ = response.send((internal_fields, body));
+            }
+            _ => break,
+        }
+    }
+    in_flight.lock().take();
+}
+
+#[cfg(test)]
+#[path = "client_test.rs"]
+mod tests;

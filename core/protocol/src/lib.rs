@@ -1,0 +1,34 @@
+//! The Kafka protocol and record format: frames, requests, responses and record batches. Other modules see no protocol
+//! versions.
+#![forbid(unsafe_code)]
+
+pub mod apis;
+pub mod batch;
+pub mod bodies;
+pub mod builder;
+pub mod client;
+pub mod compression;
+pub mod consumer_protocol;
+pub mod current_leader;
+pub mod errors;
+pub mod fetch;
+pub mod fetch_response;
+pub mod frame;
+pub mod header;
+pub mod internal;
+pub mod memory_pool;
+pub mod newer_bodies;
+pub mod observe;
+pub mod offset_commit;
+pub mod offset_fetch;
+pub mod outgoing;
+pub mod primitives;
+pub mod produce;
+pub mod re2;
+pub mod record_filter;
+pub mod records;
+pub mod response_errors;
+pub mod schema;
+pub mod schemas;
+pub mod topics;
+pub mod validate;
