@@ -3,6 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::Range,
     sync::Arc,
 };
 
@@ -15,6 +16,14 @@ const VERSION_MAX: i16 = 3;
 
 /// Partitions by the name of their topic.
 pub type TopicPartitions = BTreeMap<String, Vec<i32>>;
+
+/// Divides the partitions of a topic among its subscribers as the assignor `range` does. The first ones get one partition
+/// more if the number is not divisible.
+pub fn ranges(partitions: i32, subscribers: usize) -> impl Iterator<Item = Range<i32>> {
+    let count = i32::try_from(subscribers).unwrap_or(0);
+    let start = move |number: i32| partitions / count * number + number.min(partitions % count);
+    (0..count).map(move |number| start(number)..start(number + 1))
+}
 
 /// The subscription of a consumer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -9,6 +9,7 @@ use super::{
     metadata::{self, Reachable},
     request::{CloseReason, ConnectionContext, PendingResponse, Request},
 };
+pub use crate::protocol::tags::TAG_SHUTTING_DOWN;
 use crate::{
     ids::{NodeId, base64_id},
     metadata::Image,
@@ -22,10 +23,6 @@ use crate::{
 /// Kafka's endpoint types.
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
-
-/// Tagged field of a broker, without content: it is in its controlled shutdown, and not fenced yet. Sent only to clients that
-/// request fenced brokers.
-pub const TAG_SHUTTING_DOWN: i32 = 10_000;
 
 pub(super) fn begin(
     handlers: &Handlers,

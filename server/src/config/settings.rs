@@ -20,15 +20,6 @@ use super::{
 const HEARTBEAT_INTERVAL: &str = "broker.heartbeat.interval.ms";
 const SESSION_TIMEOUT: &str = "broker.session.timeout.ms";
 
-const ONLY_AUTOMATIC: &str = "applies only to topics that this broker creates automatically";
-
-/// The keys of which the active controller's value applies, each with its effect on a node that is no controller.
-pub(crate) const CONTROLLER_KEYS: [(&str, &str); 3] = [
-    ("default.replication.factor", ONLY_AUTOMATIC),
-    ("num.partitions", ONLY_AUTOMATIC),
-    ("delete.topic.enable", "has no effect without the controller role"),
-];
-
 /// One effective value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Setting {
@@ -137,7 +128,7 @@ impl Settings {
         if self.is_controller() {
             return;
         }
-        for (key, effect) in CONTROLLER_KEYS {
+        for (key, effect) in configs::CONTROLLER_KEYS {
             let default = keys::find(key).and_then(|key| key.default);
             if let Some(Setting { origin, .. }) = self.set.get(key).filter(|set| Some(&*set.value) != default)
             {

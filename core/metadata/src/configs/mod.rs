@@ -4,6 +4,7 @@
 mod address_limits;
 mod broker_keys;
 pub mod client_metrics_keys;
+mod controller_keys;
 mod coordinator_keys;
 mod flush;
 mod group_keys;
@@ -20,6 +21,7 @@ use std::{collections::BTreeMap, sync::LazyLock};
 
 pub use address_limits::AddressLimits;
 use broker_keys::BROKER_KEYS;
+pub use controller_keys::CONTROLLER_KEYS;
 use coordinator_keys::COORDINATOR_KEYS;
 pub use flush::{affects_flushes, flush_conflict};
 use group_keys::GROUP_KEYS;

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use quorate_consensus::Status;
 use uuid::Uuid;
 
+pub use crate::protocol::tags::{TAG_CHANGE, TAG_PROBLEM, TAG_WARNING};
 use crate::{
     broker::{Broker, ControllerLocation},
     controller::METADATA_TOPIC,
@@ -27,13 +28,6 @@ use crate::{
 const LISTENER: &str = "CONTROLLER";
 /// A replica that lacks more entries is not caught up. Fewer may be in flight.
 const LAG_MAX: u64 = 100;
-
-/// Tagged field of the response: the change of the voters that is in progress, as text. Kafka's tools ignore it.
-pub const TAG_CHANGE: i32 = 10_000;
-/// Tagged field of the response: a warning about the external store or the number of voters, as text.
-pub const TAG_WARNING: i32 = 10_001;
-/// Tagged field of a replica state: the reason why the replica does not take part, as text.
-pub const TAG_PROBLEM: i32 = 10_000;
 
 /// Describes the quorum with the fields of the newest version. Nodes with an endpoint that are not voters are learners.
 #[must_use]

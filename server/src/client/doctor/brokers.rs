@@ -3,12 +3,15 @@
 use std::{collections::BTreeMap, io::ErrorKind, str::FromStr};
 
 use quorate_consensus::runtime::Runtime;
-use quorate_core::protocol::{
-    apis::{self, ApiKey},
-    bodies::{self, ApiVersionsRequest, ApiVersionsResponse, MetadataResponse},
-    client::{Client, ClientError},
-    header::InternalFields,
-    primitives::Malformed,
+use quorate_core::{
+    metadata::configs::CONTROLLER_KEYS,
+    protocol::{
+        apis::{self, ApiKey},
+        bodies::{self, ApiVersionsRequest, ApiVersionsResponse, MetadataResponse},
+        client::{Client, ClientError},
+        header::InternalFields,
+        primitives::Malformed,
+    },
 };
 
 use super::report::{Checked, Passed, Problem};
@@ -18,7 +21,6 @@ use crate::{
         cluster_client::{CLIENT_ID, REQUEST_TIMEOUT, endpoint, topics_request},
         describe_quorum::describe_request,
     },
-    config::settings::CONTROLLER_KEYS,
     plural::plural,
 };
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_core::{
     broker::TAG_WARNING,
-    metadata::configs::resource_type::TOPIC,
+    metadata::configs::{CONTROLLER_KEYS, resource_type::TOPIC},
     protocol::{
         bodies::{
             DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource,
@@ -27,7 +27,6 @@ use crate::{
         list_offsets::{EARLIEST, list_offsets},
         reassign::{adding_replicas, running_brokers, stopped_brokers},
     },
-    config::settings::CONTROLLER_KEYS,
     plural::plural,
 };
 

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use quorate_consensus::ids::PartitionId;
+use quorate_protocol::consumer_protocol::ranges;
 
 use super::{Subscriber, Topics};
 
-/// Divides each topic into adjacent ranges, in the order of the subscribers. The first ones get one partition more if the
-/// number is not divisible.
+/// Divides each topic into adjacent ranges, in the order of the subscribers.
 pub(super) fn assign(topics: &Topics, subscribers: &[Subscriber<'_>]) -> Vec<BTreeSet<PartitionId>> {
     let mut assignments = vec![BTreeSet::new(); subscribers.len()];
     for (topic, count) in topics {
@@ -16,12 +16,8 @@ pub(super) fn assign(topics: &Topics, subscribers: &[Subscriber<'_>]) -> Vec<BTr
             .filter(|(subscriber, _)| subscriber.topics.contains(topic))
             .map(|(_, assignment)| assignment)
             .collect();
-        let Some(members) = i32::try_from(own.len()).ok().filter(|members| *members > 0) else { continue };
-        let mut start = 0;
-        for (number, assignment) in (0..members).zip(own) {
-            let end = start + count / members + i32::from(number < count % members);
-            assignment.extend((start..end).map(|index| PartitionId { topic: *topic, index }));
-            start = end;
+        for (range, assignment) in ranges(*count, own.len()).zip(own) {
+            assignment.extend(range.map(|index| PartitionId { topic: *topic, index }));
         }
     }
     assignments

@@ -1,0 +1,11 @@
+//! The tagged fields that Quorate adds to Kafka's responses. Kafka's tools ignore them.
+
+/// In the response to DescribeQuorum: the change of the voters that is in progress, as text.
+pub const TAG_CHANGE: i32 = 10_000;
+/// In the response to DescribeQuorum: a warning about the external store or the number of voters, as text.
+pub const TAG_WARNING: i32 = 10_001;
+/// In a replica state of DescribeQuorum: the reason why the replica does not take part, as text.
+pub const TAG_PROBLEM: i32 = 10_000;
+/// In a broker of DescribeCluster, without content: it is in its controlled shutdown, and not fenced yet. Sent only to
+/// clients that request fenced brokers.
+pub const TAG_SHUTTING_DOWN: i32 = 10_000;
