@@ -108,6 +108,12 @@ pub fn encode<B: Encodable>(
     encoded.map_err(|error| EncodeError { key, version, reason: error.to_string() })
 }
 
+/// The newest version of a request that has both a schema and a codec.
+#[must_use]
+pub fn newest_version<R: Request>() -> i16 {
+    apis::find(ApiKey(R::KEY)).map_or(R::VERSIONS.max, |api| api.max.min(R::VERSIONS.max))
+}
+
 /// Returns an error for a version that is not served.
 fn is_flexible(key: ApiKey, version: i16) -> Result<bool, Malformed> {
     let api = apis::find(key).filter(|api| api.serves(version));

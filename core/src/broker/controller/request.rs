@@ -70,6 +70,13 @@ impl From<bodies::EncodeError> for ServeError {
 }
 
 impl ControllerRequest {
+    /// Encodes a request in the newest version.
+    pub(crate) fn encode<R: RequestBody>(request: &R) -> Result<Self, bodies::EncodeError> {
+        let (key, version, mut body) = (ApiKey(R::KEY), bodies::newest_version::<R>(), BytesMut::new());
+        bodies::encode(&mut body, request, key, version)?;
+        Ok(Self { key, version, body: body.freeze() })
+    }
+
     pub(crate) fn decode<R: RequestBody>(&self) -> Result<R, Malformed> {
         bodies::decode_request(self.body.clone(), self.version)
     }

@@ -6,10 +6,10 @@ use bytes::{Bytes, BytesMut};
 
 use super::channel::ForwardError;
 use crate::{
-    broker::{Broker, metadata_log::request_ids::RequestTag},
+    broker::{Broker, controller::service::ControllerRequest, metadata_log::request_ids::RequestTag},
     ids::LogIndex,
     protocol::{
-        apis::{self, ApiKey},
+        apis,
         bodies::{self, EnvelopeRequest, EnvelopeResponse, RequestBody},
         errors::ErrorCode,
         header::{self, InternalFields, RequestHeader},
@@ -38,8 +38,19 @@ impl Broker {
         client: &ClientIdentity,
         deadline: Moment,
     ) -> Result<R::Response, ForwardError> {
-        let api = apis::find(ApiKey(R::KEY)).ok_or(Malformed::Version)?;
-        let version = api.max.min(R::VERSIONS.max);
+        let request = ControllerRequest::encode(request)?;
+        let body = self.forward_encoded(&request, client, deadline).await?;
+        Ok(bodies::decode_response::<R>(body, request.version)?)
+    }
+
+    /// Like [`Broker::forward`], with the encoded bodies of request and response.
+    pub(crate) async fn forward_encoded(
+        self: &Arc<Self>,
+        request: &ControllerRequest,
+        client: &ClientIdentity,
+        deadline: Moment,
+    ) -> Result<Bytes, ForwardError> {
+        let (api, version) = (apis::find(request.key).ok_or(Malformed::Version)?, request.version);
         let header = RequestHeader {
             key: api.key,
             version,
@@ -49,7 +60,7 @@ impl Broker {
         };
         let mut inner = BytesMut::new();
         header::write_request(&mut inner, &header, api.is_flexible(version));
-        bodies::encode(&mut inner, request, api.key, version)?;
+        inner.extend_from_slice(&request.body);
         let address = match client.address {
             IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
             IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
@@ -64,13 +75,12 @@ impl Broker {
             return Err(ForwardError::Unknown(code.to_string()));
         };
         let (_, _, body) = header::read_response(data, api.has_flexible_response_header(version))?;
-        let response = bodies::decode_response::<R>(body, version)?;
         if let Some(index) = index
             && self.image_at(index, deadline).await.is_err()
         {
             tracing::debug!(%index, "responding before this node's image contains the changes");
         }
-        Ok(response)
+        Ok(body)
     }
 
     /// Sends an Envelope until a controller has served it. Each attempt has the same request id, by which the
