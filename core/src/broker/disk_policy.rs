@@ -96,7 +96,7 @@ impl DirectoryTimer {
 
 /// Applies the policy until the node stops or fails.
 pub(crate) async fn run(broker: Arc<Broker>) {
-    let timeout = call_timeout(&broker);
+    let timeout = broker.disk_call_timeout();
     let exit_timeout =
         Duration::from_millis(broker.numeric_setting("log.dir.failure.timeout.ms").unwrap_or(30_000));
     let mut timers: Vec<_> = broker.disk.directories().map(|dir| (dir, DirectoryTimer::default())).collect();
@@ -135,10 +135,6 @@ pub(crate) async fn run(broker: Arc<Broker>) {
     }
 }
 
-fn call_timeout(broker: &Broker) -> Duration {
-    broker.config.timings.session * 2
-}
-
 /// Fails the node if one of its directories has failed. Blocks while it records lost writes.
 pub(super) fn fail_if_disk_failed(broker: &Broker) {
     for (dir, health) in broker.disk.directories() {
@@ -153,20 +149,6 @@ pub(super) fn fail_if_disk_failed(broker: &Broker) {
         } else {
             broker.fail(&reason);
         }
-    }
-}
-
-impl Broker {
-    /// Describes a disk that hangs, for the operator.
-    #[must_use]
-    pub fn hanging_disk_warning(&self) -> Option<String> {
-        let dir = self.hanging_disk.borrow().clone()?;
-        Some(format!(
-            "a read, write or fsync in {} takes more than {} s: check the disk. Until it ends, this node sends no heartbeats \
-             and refuses clients; it exits after log.dir.failure.timeout.ms",
-            dir.display(),
-            call_timeout(self).as_secs_f64()
-        ))
     }
 }
 

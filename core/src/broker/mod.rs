@@ -10,6 +10,7 @@ mod coordinator;
 mod disk_policy;
 pub mod metadata_log;
 pub(crate) mod monitored_disk;
+mod node;
 mod replication;
 mod shutdown_state;
 pub mod start;
@@ -19,27 +20,25 @@ pub mod storage;
 pub(crate) mod cluster_test;
 
 use std::{
+    ops::Deref,
     path::PathBuf,
-    str::FromStr,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicU64, Ordering},
     },
 };
 
-use arc_swap::{ArcSwap, ArcSwapOption, Guard};
+use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
-use quorate_consensus::{ConsensusHandle, activation::ApplyProgress};
+use quorate_consensus::ConsensusHandle;
 use uuid::Uuid;
 
 pub use config::BrokerConfig;
 pub use controller::describe_quorum::{TAG_CHANGE, TAG_PROBLEM, TAG_WARNING, describe_quorum, store_warning};
-pub use controller_client::{
-    channel::{ControllerLocation, ForwardError},
-    forwarding::ClientIdentity,
-};
+pub use controller_client::{channel::ForwardError, forwarding::ClientIdentity};
 pub use coordinator::GroupMetrics;
 pub use metadata_log::observer_server::observe;
+pub use node::{ControllerLocation, NodeContext};
 pub use replication::partitions::{Partitions, ReplicaMetrics};
 pub(crate) use storage::cold_reads::ColdRead;
 pub use storage::log_cleaner::CleanerStatus;
@@ -49,45 +48,28 @@ use self::{
     controller_client::{channel::ControllerChannel, producer_ids::ProducerIds},
     coordinator::GroupCoordinators,
     metadata_log::{apply_results::ApplyResults, request_ids::RequestIds, snapshot_chunks::SnapshotChunks},
-    monitored_disk::MonitoredDisk,
     replication::{moves::Moves, quota::ReplicationQuota},
     shutdown_state::ShutdownState,
     storage::{log_cleaner::LogCleaner, log_directory::LogDirectory},
 };
 use crate::{
     controller::MissingDirectories,
-    ids::{BrokerEpoch, DirectoryId, LogIndex, NodeId},
-    metadata::{
-        Image,
-        configs::{broker_key, broker_setting},
-        image::Endpoint,
-    },
+    ids::{DirectoryId, LogIndex, NodeId},
+    metadata::image::Endpoint,
     metrics::HistogramSnapshot,
     partition::replica::Replica,
-    runtime::{Elapsed, ErrorClass, Moment, Runtime, watch},
+    runtime::{ErrorClass, Moment, Runtime, watch},
 };
 
 /// The shared state of one node.
 pub struct Broker {
-    /// The static configuration. [`Broker::setting`] includes dynamic configs.
-    pub config: BrokerConfig,
-    /// The only access to clock, randomness, disk, network and tasks.
-    pub runtime: Runtime,
-    /// The incarnation id of this process: new at each start.
-    pub incarnation: Uuid,
+    node: Arc<NodeContext>,
     /// The replicas on this node.
     pub partitions: Partitions,
     pub(crate) moves: Moves,
     pub(crate) leader_quota: ReplicationQuota,
     follower_quota: ReplicationQuota,
-    /// The disk of `runtime`.
-    disk: Arc<MonitoredDisk>,
-    hanging_disk: watch::Sender<Option<PathBuf>>,
     log_cleaner: LogCleaner,
-    image: ArcSwap<Image>,
-    applied: watch::Sender<ApplyProgress>,
-    image_loaded_at: OnceLock<Moment>,
-    was_unfenced: AtomicBool,
     consensus: OnceLock<Arc<dyn ConsensusHandle>>,
     bound: OnceLock<BoundListeners>,
     storage_state: OnceLock<StorageState>,
@@ -100,7 +82,6 @@ pub struct Broker {
     image_file_lock: tokio::sync::Mutex<()>,
     /// Set while this node is the active controller.
     active_controller: ArcSwapOption<ActiveController>,
-    controller_location: watch::Sender<ControllerLocation>,
     controller_channel: ControllerChannel,
     /// The time at which the last heartbeat was sent that the controller has accepted from an unfenced broker.
     last_heartbeat: AtomicU64,
@@ -108,7 +89,6 @@ pub struct Broker {
     /// The time until which this broker counts as a coordinator of members, by their last heartbeat.
     has_members_until: AtomicU64,
     state: watch::Sender<BrokerState>,
-    fatal: watch::Sender<Option<String>>,
     /// The snapshot that observers are fetching.
     observer_snapshot: Mutex<Option<Arc<SnapshotChunks>>>,
     shutdown_state: Mutex<Option<ShutdownState>>,
@@ -174,30 +154,27 @@ pub struct BoundListeners {
     pub controller: Option<(String, u16)>,
 }
 
+impl Deref for Broker {
+    type Target = NodeContext;
+
+    fn deref(&self) -> &NodeContext {
+        &self.node
+    }
+}
+
 impl Broker {
     /// Creates the state of a node with an empty image, without access to disk or network.
     #[must_use]
-    pub fn new(config: BrokerConfig, mut runtime: Runtime) -> Arc<Self> {
-        let disk =
-            Arc::new(MonitoredDisk::new(runtime.disk, config.log_dirs.iter().chain([&config.metadata_dir])));
-        runtime.disk = disk.clone();
-        let incarnation = runtime.rng.uuid();
-        let log_cleaner = LogCleaner::new(&runtime);
+    pub fn new(config: BrokerConfig, runtime: Runtime) -> Arc<Self> {
+        let node = NodeContext::new(config, runtime);
+        let log_cleaner = LogCleaner::new(&node.runtime);
         Arc::new(Self {
-            config,
-            runtime,
-            incarnation,
+            node,
             partitions: Partitions::default(),
             moves: Moves::default(),
             leader_quota: ReplicationQuota::of_leaders(),
             follower_quota: ReplicationQuota::of_followers(),
-            disk,
-            hanging_disk: watch::Sender::default(),
             log_cleaner,
-            image: ArcSwap::default(),
-            applied: watch::Sender::new(ApplyProgress::default()),
-            image_loaded_at: OnceLock::new(),
-            was_unfenced: AtomicBool::default(),
             consensus: OnceLock::new(),
             bound: OnceLock::new(),
             storage_state: OnceLock::new(),
@@ -208,13 +185,11 @@ impl Broker {
             groups: GroupCoordinators::groups(),
             image_file_lock: tokio::sync::Mutex::default(),
             active_controller: ArcSwapOption::empty(),
-            controller_location: watch::Sender::default(),
             controller_channel: ControllerChannel::default(),
             last_heartbeat: AtomicU64::default(),
             wants_shutdown: watch::Sender::new(false),
             has_members_until: AtomicU64::default(),
             state: watch::Sender::default(),
-            fatal: watch::Sender::default(),
             observer_snapshot: Mutex::default(),
             shutdown_state: Mutex::default(),
         })
@@ -224,55 +199,6 @@ impl Broker {
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.config.node
-    }
-
-    /// The current metadata image, for a short read. Use [`Broker::image_arc`] to hold it across an await.
-    #[must_use]
-    pub fn image(&self) -> Guard<Arc<Image>> {
-        self.image.load()
-    }
-
-    /// The current metadata image, to keep.
-    #[must_use]
-    pub fn image_arc(&self) -> Arc<Image> {
-        self.image.load_full()
-    }
-
-    /// False until the cluster is bootstrapped and this node has read its state from the disk or the log: the topics are
-    /// unknown until then.
-    #[must_use]
-    pub fn is_image_loaded(&self) -> bool {
-        self.image().bootstrap.is_some()
-    }
-
-    /// The time since which [`Broker::is_image_loaded`] is true.
-    pub(crate) fn image_loaded_at(&self) -> Option<Moment> {
-        self.image_loaded_at.get().copied()
-    }
-
-    /// True from the first image in which this process is an unfenced broker. Earlier images may be as old as the last stop.
-    pub(crate) fn was_unfenced(&self) -> bool {
-        self.was_unfenced.load(Ordering::Acquire)
-    }
-
-    /// The last applied entry. [`Broker::image`] is at least as new.
-    #[must_use]
-    pub fn applied(&self) -> watch::Receiver<ApplyProgress> {
-        self.applied.subscribe()
-    }
-
-    /// Waits until this node's image contains the entry.
-    ///
-    /// # Errors
-    /// [`Elapsed`] at `deadline`.
-    pub async fn image_at(&self, index: LogIndex, deadline: Moment) -> Result<Arc<Image>, Elapsed> {
-        let mut applied = self.applied();
-        let left = deadline.since(self.runtime.clock.now());
-        let reached = applied.wait_for(|applied| applied.index >= index);
-        match self.runtime.clock.timeout(left, reached).await? {
-            Ok(_) => Ok(self.image_arc()),
-            Err(_) => Err(Elapsed),
-        }
     }
 
     /// The consensus backend, once it is started.
@@ -285,14 +211,6 @@ impl Broker {
     #[must_use]
     pub fn bound(&self) -> Option<&BoundListeners> {
         self.bound.get()
-    }
-
-    /// The broker epoch of this process; [`BrokerEpoch::NONE`] while it is not registered.
-    #[must_use]
-    pub fn broker_epoch(&self) -> BrokerEpoch {
-        let image = self.image();
-        let own = image.brokers.get(&self.node()).filter(|broker| broker.incarnation == self.incarnation);
-        own.map_or(BrokerEpoch::NONE, |broker| broker.epoch)
     }
 
     /// The state of the node's directories, once they are read.
@@ -335,12 +253,6 @@ impl Broker {
             .collect()
     }
 
-    /// Subscribes to the directory whose disk hangs, if any. Meanwhile, only the controller listener may have connections.
-    #[must_use]
-    pub fn hanging_disk(&self) -> watch::Receiver<Option<PathBuf>> {
-        self.hanging_disk.subscribe()
-    }
-
     /// The durations of the syncs of new records in each log directory, since the start.
     #[must_use]
     pub fn sync_latencies(&self) -> Vec<(PathBuf, HistogramSnapshot)> {
@@ -354,34 +266,10 @@ impl Broker {
         self.log_cleaner.status(self.runtime.clock.now())
     }
 
-    /// Subscribes to changes of the active controller.
-    #[must_use]
-    pub fn controller_location(&self) -> watch::Receiver<ControllerLocation> {
-        self.controller_location.subscribe()
-    }
-
     /// Subscribes to the state of this broker's registration.
     #[must_use]
     pub fn state(&self) -> watch::Receiver<BrokerState> {
         self.state.subscribe()
-    }
-
-    /// The reason why this node has failed; `None` while it runs. The process must exit with an error once it is set.
-    #[must_use]
-    pub fn fatal(&self) -> watch::Receiver<Option<String>> {
-        self.fatal.subscribe()
-    }
-
-    /// Fails this node. The first reason is kept.
-    pub fn fail(&self, reason: &str) {
-        let is_first = self.fatal.send_if_modified(|fatal| {
-            let is_first = fatal.is_none();
-            fatal.get_or_insert_with(|| reason.to_owned());
-            is_first
-        });
-        if is_first {
-            tracing::error!(%reason, "fatal error: this node stops");
-        }
     }
 
     /// Fails this node after a failed fsync, which leaves the state of the disk unknown. The next start reports it to the
@@ -413,24 +301,6 @@ impl Broker {
         !has_failed
     }
 
-    /// Starts a thread that waits for a disk, or fails this node.
-    fn spawn_disk_thread(&self, name: &str, task: impl Future<Output = ()> + Send + 'static) {
-        if let Err(error) = self.runtime.tasks.spawn_disk_thread(name, task) {
-            self.fail(&format!("the thread '{name}' cannot be started: {error}"));
-        }
-    }
-
-    /// The effective value of a broker config: dynamic for this broker or the cluster, from its file, or the default.
-    #[must_use]
-    pub fn setting(&self, name: &str) -> Option<String> {
-        broker_setting(&self.image(), self.node(), &self.config.file, broker_key(name).ok()?).value
-    }
-
-    /// The effective value of a numeric broker config.
-    pub(crate) fn numeric_setting<T: FromStr>(&self, name: &str) -> Option<T> {
-        self.setting(name)?.parse().ok()
-    }
-
     /// The time at which the last heartbeat was sent that the controller has accepted from an unfenced broker.
     fn last_heartbeat(&self) -> Moment {
         Moment(self.last_heartbeat.load(Ordering::Relaxed))
@@ -438,18 +308,5 @@ impl Broker {
 
     fn set_state(&self, state: BrokerState) {
         self.state.send_if_modified(|current| std::mem::replace(current, state) != state);
-    }
-
-    /// Publishes a newer image. Waiting tasks are woken once it is visible.
-    pub(crate) fn publish(&self, image: Arc<Image>) {
-        let applied = image.applied();
-        let registered = image.brokers.get(&self.node());
-        let is_unfenced = registered.is_some_and(|own| own.incarnation == self.incarnation && !own.fenced);
-        self.image.store(image);
-        self.was_unfenced.fetch_or(is_unfenced, Ordering::Release);
-        if self.is_image_loaded() {
-            self.image_loaded_at.get_or_init(|| self.runtime.clock.now());
-        }
-        self.applied.send_replace(applied);
     }
 }

@@ -4,31 +4,9 @@ use parking_lot::Mutex;
 use thiserror::Error;
 
 use crate::{
-    ids::{Epoch, NodeId},
+    ids::Epoch,
     protocol::{bodies, client::Client, errors::ErrorCode, primitives::Malformed},
 };
-
-/// The location of the active controller, as far as this node knows it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum ControllerLocation {
-    /// No controller is active, or its epoch is not in the image yet.
-    #[default]
-    Unknown,
-    /// This node is the active controller.
-    Local {
-        /// The controller epoch.
-        epoch: Epoch,
-    },
-    /// Another node is the active controller.
-    Remote {
-        /// The controller epoch.
-        epoch: Epoch,
-        /// The `node.id` of the controller.
-        node: NodeId,
-        /// Its controller listener, `host:port`.
-        endpoint: String,
-    },
-}
 
 /// A request to the controller has no response.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]

@@ -8,14 +8,12 @@ use std::{
 
 use bytes::Bytes;
 
-use super::{
-    channel::{ControllerChannel, ControllerLocation},
-    registration::register,
-};
+use super::{channel::ControllerChannel, registration::register};
 use crate::{
     broker::{
         Broker, BrokerState,
         controller::broker_heartbeat::{TAG_DELAYS_FENCING, TAG_DISK_FULL},
+        node::ControllerLocation,
         storage::broker_epoch_file,
     },
     ids::BrokerEpoch,

@@ -5,11 +5,12 @@ use std::{sync::Arc, time::Duration};
 use bytes::{Bytes, BytesMut};
 use uuid::Uuid;
 
-use super::channel::{ControllerChannel, ControllerLocation, ForwardError};
+use super::channel::{ControllerChannel, ForwardError};
 use crate::{
     broker::{
         Broker,
         controller::service::{self, ControllerRequest, Peer, ServeError},
+        node::ControllerLocation,
     },
     ids::{DirectoryId, Epoch, LogIndex, NodeId},
     protocol::{

@@ -1,0 +1,232 @@
+//! The context that all parts of a node share. It exists before them, so that listeners can read it and subscribe to it.
+
+use std::{
+    path::PathBuf,
+    str::FromStr,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use arc_swap::{ArcSwap, Guard};
+use quorate_consensus::activation::ApplyProgress;
+use uuid::Uuid;
+
+use super::{config::BrokerConfig, monitored_disk::MonitoredDisk};
+use crate::{
+    ids::{BrokerEpoch, Epoch, LogIndex, NodeId},
+    metadata::{
+        Image,
+        configs::{broker_key, broker_setting},
+    },
+    runtime::{Elapsed, Moment, Runtime, watch},
+};
+
+/// The logger of failures that concern the whole node.
+pub(super) const LOGGER: &str = "quorate_core::broker";
+
+/// The identity of a node, its view of the cluster, and its health.
+pub struct NodeContext {
+    /// The static configuration. [`Self::setting`] includes dynamic configs.
+    pub config: BrokerConfig,
+    /// The only access to clock, randomness, disk, network and tasks.
+    pub runtime: Runtime,
+    /// The incarnation id of this process: new at each start.
+    pub incarnation: Uuid,
+    image: PublishedImage,
+    pub(super) controller_location: watch::Sender<ControllerLocation>,
+    /// The disk of `runtime`.
+    pub(super) disk: Arc<MonitoredDisk>,
+    pub(super) hanging_disk: watch::Sender<Option<PathBuf>>,
+    pub(super) fatal: watch::Sender<Option<String>>,
+}
+
+/// Written only by [`NodeContext::publish`].
+#[derive(Default)]
+struct PublishedImage {
+    current: ArcSwap<Image>,
+    applied: watch::Sender<ApplyProgress>,
+    loaded_at: OnceLock<Moment>,
+    was_unfenced: AtomicBool,
+}
+
+/// The location of the active controller, as far as this node knows it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum ControllerLocation {
+    /// No controller is active, or its epoch is not in the image yet.
+    #[default]
+    Unknown,
+    /// This node is the active controller.
+    Local {
+        /// The controller epoch.
+        epoch: Epoch,
+    },
+    /// Another node is the active controller.
+    Remote {
+        /// The controller epoch.
+        epoch: Epoch,
+        /// The `node.id` of the controller.
+        node: NodeId,
+        /// Its controller listener, `host:port`.
+        endpoint: String,
+    },
+}
+
+impl NodeContext {
+    pub(super) fn new(config: BrokerConfig, mut runtime: Runtime) -> Arc<Self> {
+        let disk =
+            Arc::new(MonitoredDisk::new(runtime.disk, config.log_dirs.iter().chain([&config.metadata_dir])));
+        runtime.disk = disk.clone();
+        Arc::new(Self {
+            config,
+            incarnation: runtime.rng.uuid(),
+            runtime,
+            image: PublishedImage::default(),
+            controller_location: watch::Sender::default(),
+            disk,
+            hanging_disk: watch::Sender::default(),
+            fatal: watch::Sender::default(),
+        })
+    }
+
+    pub(crate) fn id(&self) -> NodeId {
+        self.config.node
+    }
+
+    /// The current metadata image, for a short read. Use [`Self::image_arc`] to hold it across an await.
+    #[must_use]
+    pub fn image(&self) -> Guard<Arc<Image>> {
+        self.image.current.load()
+    }
+
+    /// The current metadata image, to keep.
+    #[must_use]
+    pub fn image_arc(&self) -> Arc<Image> {
+        self.image.current.load_full()
+    }
+
+    /// False until the cluster is bootstrapped and this node has read its state from the disk or the log: the topics are
+    /// unknown until then.
+    #[must_use]
+    pub fn is_image_loaded(&self) -> bool {
+        self.image().bootstrap.is_some()
+    }
+
+    /// The time since which [`Self::is_image_loaded`] is true.
+    pub(crate) fn image_loaded_at(&self) -> Option<Moment> {
+        self.image.loaded_at.get().copied()
+    }
+
+    /// True from the first image in which this process is an unfenced broker. Earlier images may be as old as the last stop.
+    pub(crate) fn was_unfenced(&self) -> bool {
+        self.image.was_unfenced.load(Ordering::Acquire)
+    }
+
+    /// The last applied entry. [`Self::image`] is at least as new.
+    #[must_use]
+    pub fn applied(&self) -> watch::Receiver<ApplyProgress> {
+        self.image.applied.subscribe()
+    }
+
+    /// Waits until this node's image contains the entry.
+    ///
+    /// # Errors
+    /// [`Elapsed`] at `deadline`.
+    pub async fn image_at(&self, index: LogIndex, deadline: Moment) -> Result<Arc<Image>, Elapsed> {
+        let mut applied = self.applied();
+        let left = deadline.since(self.runtime.clock.now());
+        let reached = applied.wait_for(|applied| applied.index >= index);
+        match self.runtime.clock.timeout(left, reached).await? {
+            Ok(_) => Ok(self.image_arc()),
+            Err(_) => Err(Elapsed),
+        }
+    }
+
+    /// Publishes a newer image. Waiting tasks are woken once it is visible.
+    pub(crate) fn publish(&self, image: Arc<Image>) {
+        let applied = image.applied();
+        let registered = image.brokers.get(&self.id());
+        let is_unfenced = registered.is_some_and(|own| own.incarnation == self.incarnation && !own.fenced);
+        self.image.current.store(image);
+        self.image.was_unfenced.fetch_or(is_unfenced, Ordering::Release);
+        if self.is_image_loaded() {
+            self.image.loaded_at.get_or_init(|| self.runtime.clock.now());
+        }
+        self.image.applied.send_replace(applied);
+    }
+
+    /// The broker epoch of this process; [`BrokerEpoch::NONE`] while it is not registered.
+    #[must_use]
+    pub fn broker_epoch(&self) -> BrokerEpoch {
+        let image = self.image();
+        let own = image.brokers.get(&self.id()).filter(|broker| broker.incarnation == self.incarnation);
+        own.map_or(BrokerEpoch::NONE, |broker| broker.epoch)
+    }
+
+    /// The effective value of a broker config: dynamic for this broker or the cluster, from its file, or the default.
+    #[must_use]
+    pub fn setting(&self, name: &str) -> Option<String> {
+        broker_setting(&self.image(), self.id(), &self.config.file, broker_key(name).ok()?).value
+    }
+
+    /// The effective value of a numeric broker config.
+    pub(crate) fn numeric_setting<T: FromStr>(&self, name: &str) -> Option<T> {
+        self.setting(name)?.parse().ok()
+    }
+
+    /// Subscribes to changes of the active controller.
+    #[must_use]
+    pub fn controller_location(&self) -> watch::Receiver<ControllerLocation> {
+        self.controller_location.subscribe()
+    }
+
+    /// Subscribes to the directory whose disk hangs, if any. Meanwhile, only the controller listener may have connections.
+    #[must_use]
+    pub fn hanging_disk(&self) -> watch::Receiver<Option<PathBuf>> {
+        self.hanging_disk.subscribe()
+    }
+
+    /// Describes a disk that hangs, for the operator.
+    #[must_use]
+    pub fn hanging_disk_warning(&self) -> Option<String> {
+        let dir = self.hanging_disk.borrow().clone()?;
+        Some(format!(
+            "a read, write or fsync in {} takes more than {} s: check the disk. Until it ends, this node sends no heartbeats \
+             and refuses clients; it exits after log.dir.failure.timeout.ms",
+            dir.display(),
+            self.disk_call_timeout().as_secs_f64()
+        ))
+    }
+
+    /// The time after which a call counts as a hanging disk.
+    pub(super) fn disk_call_timeout(&self) -> Duration {
+        self.config.timings.session * 2
+    }
+
+    /// The reason why this node has failed; `None` while it runs. The process must exit with an error once it is set.
+    #[must_use]
+    pub fn fatal(&self) -> watch::Receiver<Option<String>> {
+        self.fatal.subscribe()
+    }
+
+    /// Fails this node. The first reason is kept.
+    pub fn fail(&self, reason: &str) {
+        let is_first = self.fatal.send_if_modified(|fatal| {
+            let is_first = fatal.is_none();
+            fatal.get_or_insert_with(|| reason.to_owned());
+            is_first
+        });
+        if is_first {
+            tracing::error!(target: LOGGER, %reason, "fatal error: this node stops");
+        }
+    }
+
+    /// Starts a thread that waits for a disk, or fails this node.
+    pub(super) fn spawn_disk_thread(&self, name: &str, task: impl Future<Output = ()> + Send + 'static) {
+        if let Err(error) = self.runtime.tasks.spawn_disk_thread(name, task) {
+            self.fail(&format!("the thread '{name}' cannot be started: {error}"));
+        }
+    }
+}
