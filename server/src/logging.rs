@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, io::IsTerminal as _};
 
+use quorate_client::terminal::escape::Escaping;
 use quorate_core::handler::{Loggers, ROOT_LOGGER};
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::{
@@ -14,7 +15,7 @@ use tracing_subscriber::{
     util::SubscriberInitExt as _,
 };
 
-use crate::{duplicate_filter::DuplicateFilter, escape::Escaping, exit::Failure};
+use crate::{duplicate_filter::DuplicateFilter, exit::Failure};
 
 /// The default of `RUST_LOG`. openraft is off because it logs an error for each message to a node that is down; Quorate's
 /// backend logs such a node once.

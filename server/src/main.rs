@@ -3,11 +3,10 @@
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
 #[macro_use]
-mod output;
+extern crate quorate_client;
 
 mod backend;
 mod cli;
-mod client;
 mod config;
 #[cfg(feature = "conformance")]
 mod conformance;
@@ -16,7 +15,6 @@ mod consensus;
 mod descriptors;
 mod dev;
 mod duplicate_filter;
-mod escape;
 mod exec_child;
 mod exit;
 mod heap;
@@ -32,11 +30,9 @@ mod parent_death;
 mod peers;
 #[cfg(feature = "plugin")]
 mod plugin;
-mod plural;
 mod readiness;
 mod readiness_log;
 mod server;
-mod signals;
 mod suspension;
 mod user;
 mod version;
@@ -45,6 +41,7 @@ mod warnings;
 use std::process::ExitCode;
 
 use clap::Parser as _;
+use quorate_client::terminal::output;
 
 use cli::{Cli, Command};
 
@@ -57,13 +54,7 @@ fn main() -> ExitCode {
     let outcome = match Cli::parse().command {
         Command::Dev(args) => dev::run(&args),
         Command::Server(args) => server::run(&args),
-        Command::Topic(command) => client::topic(&command),
-        Command::Produce(args) => client::produce(&args),
-        Command::Consume(args) => client::consume(&args),
-        Command::Group(command) => client::group(&command),
-        Command::Broker(command) => client::broker(&command),
-        Command::Rebalance(args) => client::rebalance(&args),
-        Command::Doctor(args) => client::doctor(&args),
+        Command::Client(command) => quorate_client::commands::run(&command).map_err(exit::Failure::Failed),
         Command::Consensus(command) => consensus::run(&command),
         Command::LogDirs(command) => log_dirs::run(&command),
         Command::Version(args) => {

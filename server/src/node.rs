@@ -6,6 +6,7 @@ use std::{future::Future, io, net::TcpListener, pin::Pin, sync::Arc};
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use quorate_client::terminal::signals::{ProcessSignal, Signals};
 use quorate_consensus::{
     ids::{DirectoryId, LogIndex},
     runtime::{Clock, Connection, Descriptors, Disk as _, RealDisk, Runtime, TaskScope},
@@ -43,9 +44,7 @@ use crate::{
     metrics::{ConnectionCounter, Exporter, Format},
     peers,
     readiness::{Progress, Readiness, readiness},
-    readiness_log,
-    signals::{ProcessSignal, Signals},
-    suspension, user, warnings,
+    readiness_log, suspension, user, warnings,
 };
 
 /// Constructs the consensus backend without starting it, to validate its configuration.

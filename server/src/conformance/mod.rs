@@ -13,6 +13,7 @@ use std::{
     },
 };
 
+use quorate_client::terminal::plural::plural;
 use quorate_conformance::{
     Backend, CASES, NotPassed,
     process::{ProcessBackend, ProcessConfig, Program, Violations},
@@ -21,7 +22,7 @@ use quorate_conformance::{
 };
 use quorate_consensus::runtime::{Clock, Rng};
 
-use crate::{cli::ConformanceArgs, exit::Failure, plural::plural};
+use crate::{cli::ConformanceArgs, exit::Failure};
 
 pub(crate) use node::run as run_node;
 
@@ -82,7 +83,7 @@ fn parallel(args: &ConformanceArgs) -> usize {
 }
 
 fn finish(args: &ConformanceArgs, report: &SuiteReport, work_dir: WorkDir) -> Result<(), Failure> {
-    crate::output::write_unescaped(report.text(std::io::stdout().is_terminal()));
+    quorate_client::terminal::output::write_unescaped(report.text(std::io::stdout().is_terminal()));
     if let Some(path) = &args.json {
         let text = format!("{:#}\n", report.json());
         fs::write(path, text).map_err(|error| Failure::Failed(format!("{}: {error}", path.display())))?;

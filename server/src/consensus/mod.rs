@@ -3,7 +3,7 @@
 #[cfg(feature = "etcd")]
 mod accept_restore;
 
-use crate::{cli::ConsensusCommand, client, exit::Failure};
+use crate::{cli::ConsensusCommand, exit::Failure};
 
 /// Runs the command.
 ///
@@ -11,9 +11,9 @@ use crate::{cli::ConsensusCommand, client, exit::Failure};
 /// If the command fails. The error contains the remedy.
 pub(crate) fn run(command: &ConsensusCommand) -> Result<(), Failure> {
     match command {
-        ConsensusCommand::AddVoter(args) => client::add_voter(args),
-        ConsensusCommand::RemoveVoter(args) => client::remove_voter(args),
-        ConsensusCommand::Status(cluster) => client::consensus_status(cluster),
+        ConsensusCommand::Quorum(command) => {
+            quorate_client::commands::run_quorum(command).map_err(Failure::Failed)
+        }
         #[cfg(feature = "etcd")]
         ConsensusCommand::AcceptRestore(args) => accept_restore::run(args),
         #[cfg(not(feature = "etcd"))]

@@ -2,11 +2,12 @@
 
 use std::{fmt::Write as _, path::Path, time::Duration};
 
+use quorate_client::terminal::plural::plural;
+
 use super::{
     children::ProcessRole,
     plan::{NodePlan, Plan},
 };
-use crate::plural::plural;
 
 /// The message after the processes were started.
 pub(crate) fn started(plan: &Plan, program: &Path, pid: impl Fn(ProcessRole) -> Option<u32>) -> String {

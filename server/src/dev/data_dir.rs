@@ -5,10 +5,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use quorate_client::terminal::plural::plural;
 use rustix::fs::{FlockOperation, flock};
 use thiserror::Error;
 
-use crate::{config::properties, plural::plural};
+use crate::config::properties;
 
 const DESCRIPTION: &str = "dev.properties";
 const LOCK: &str = "dev.lock";

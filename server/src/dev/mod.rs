@@ -14,7 +14,12 @@ use std::{
     time::Duration,
 };
 
+use children::{Children, ExitedChild, ProcessRole, STOPPED};
+use cluster_events::ClusterMonitor;
+use data_dir::{DataDir, RequestedSpec};
 use futures_util::future::join_all;
+use plan::Plan;
+use quorate_client::terminal::signals::Signals;
 use quorate_consensus::runtime::{Clock, Moment};
 
 use crate::{
@@ -29,12 +34,7 @@ use crate::{
     http_client::get,
     listener,
     readiness::Readiness,
-    signals::Signals,
 };
-use children::{Children, ExitedChild, ProcessRole, STOPPED};
-use cluster_events::ClusterMonitor;
-use data_dir::{DataDir, RequestedSpec};
-use plan::Plan;
 
 /// The interval of requests to `/readyz` of all nodes.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -1,0 +1,460 @@
+//! The connections of a command to a cluster: selects a broker, finds partition leaders, and retries until a timeout.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use futures_util::{StreamExt as _, future::join_all, stream::FuturesOrdered};
+use quorate_consensus::runtime::Runtime;
+use quorate_metadata::configs::items;
+use quorate_protocol::{
+    bodies::{MetadataRequest, MetadataResponse, RequestBody},
+    client::{Client, ClientError},
+    errors::ErrorCode,
+};
+
+use super::{
+    describe_quorum,
+    error::{ADD_LISTENER, AttemptError, LACKS_LISTENER, error_text},
+    metadata::{TopicDescription, describe, topics_request},
+};
+
+pub(crate) const CLIENT_ID: &str = "quorate-cli";
+/// Shorter than [`REQUEST_TIMEOUT`], as there may be more brokers to try.
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Includes the time that a broker waits for records.
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout for the active controller, below that of the request, so that its response arrives in time.
+pub(crate) const CONTROLLER_TIMEOUT_MS: i32 = 8000;
+/// For asking a broker why it has not responded.
+const REASON_TIMEOUT: Duration = Duration::from_millis(500);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+
+#[derive(Debug, thiserror::Error)]
+enum OpenError {
+    #[error(transparent)]
+    Connect(#[from] ClientError),
+    /// The broker has accepted the connection, but has not confirmed the cluster id.
+    #[error("{0}")]
+    Unverified(String),
+}
+
+/// The connections to the brokers of one cluster.
+pub struct ClusterClient {
+    pub(crate) runtime: Runtime,
+    bootstrap_servers: Vec<String>,
+    /// The number of failed attempts. Each attempt starts with the next broker.
+    failed_attempts: usize,
+    pub(crate) timeout: Duration,
+    /// The number of requests that may have taken effect: without a response, or with REQUEST_TIMED_OUT.
+    pub(crate) unknown_outcomes: usize,
+    /// The total time spent waiting for other members of a group, which does not count against `timeout`.
+    pub(crate) rebalance_wait: Duration,
+    connections: BTreeMap<String, Client>,
+    /// The brokers in the last response to Metadata.
+    endpoints: BTreeMap<i32, String>,
+    /// The cluster id in that response.
+    cluster_id: Option<String>,
+    /// The topics that this command has requested by name and found.
+    described_topics: BTreeSet<String>,
+    /// The broker for all requests that any broker can answer, until an attempt fails.
+    selected: Option<SelectedBroker>,
+}
+
+#[derive(Clone)]
+struct SelectedBroker {
+    client: Client,
+    /// The reason why this broker does not know the active controller. Set only if no other broker knows it either.
+    problem: Option<String>,
+    /// False if it has accepted the connection and sent no response.
+    responds: bool,
+}
+
+impl ClusterClient {
+    /// `bootstrap_servers` is a comma-separated list of `host:port`, and `timeout` limits each [`ClusterClient::retry`].
+    /// Connections are opened by the first request.
+    pub fn new(bootstrap_servers: &str, timeout: Duration, runtime: Runtime) -> Self {
+        Self {
+            runtime,
+            bootstrap_servers: items(bootstrap_servers).into_iter().map(str::to_owned).collect(),
+            failed_attempts: 0,
+            unknown_outcomes: 0,
+            rebalance_wait: Duration::ZERO,
+            timeout,
+            connections: BTreeMap::new(),
+            endpoints: BTreeMap::new(),
+            cluster_id: None,
+            described_topics: BTreeSet::new(),
+            selected: None,
+        }
+    }
+
+    /// Repeats `attempt` until it succeeds, fails with a fatal error, or the timeout has passed. Each attempt starts with
+    /// another broker, as the previous one may be cut off from the cluster.
+    ///
+    /// # Errors
+    /// The message of the last attempt.
+    pub async fn retry<T>(
+        &mut self,
+        mut attempt: impl AsyncFnMut(&mut Self) -> Result<T, AttemptError>,
+    ) -> Result<T, String> {
+        let (begun, waited_before) = (self.runtime.clock.now(), self.rebalance_wait);
+        loop {
+            let result = attempt(self).await;
+            let deadline = begun.plus(self.timeout).plus(self.rebalance_wait.saturating_sub(waited_before));
+            match result {
+                Ok(value) => return Ok(value),
+                Err(AttemptError::Fatal(problem)) => return Err(problem),
+                Err(AttemptError::Retriable(problem)) if self.runtime.clock.now() >= deadline => {
+                    return Err(problem);
+                }
+                Err(AttemptError::Retriable(_)) => {
+                    self.selected = None;
+                    self.failed_attempts += 1;
+                    self.runtime.clock.sleep(RETRY_BACKOFF).await;
+                }
+            }
+        }
+    }
+
+    /// Sends a request to a broker that knows the active controller, or to any broker if none does: others may have stale
+    /// metadata.
+    ///
+    /// # Errors
+    /// [`AttemptError`].
+    pub async fn send<R: RequestBody>(&mut self, request: &R) -> Result<R::Response, AttemptError> {
+        let client = self.select_broker().await?.client;
+        let result = client.call(request, REQUEST_TIMEOUT).await;
+        self.check_result(&client, result)
+    }
+
+    /// Sends a request that changes the metadata. Fails without sending it if no broker knows the active controller: a broker
+    /// would hold the request until it times out.
+    ///
+    /// # Errors
+    /// [`AttemptError`].
+    pub async fn send_to_controller<R: RequestBody>(
+        &mut self,
+        request: &R,
+    ) -> Result<R::Response, AttemptError> {
+        match self.select_broker().await?.problem {
+            Some(problem) => Err(AttemptError::Retriable(format!("no active controller: {problem}"))),
+            None => self.send(request).await,
+        }
+    }
+
+    /// Returns true if the selected broker knows the active controller.
+    pub(crate) fn has_controller(&self) -> bool {
+        self.selected.as_ref().is_some_and(|selected| selected.problem.is_none())
+    }
+
+    /// Connects to a broker of the last response to Metadata.
+    ///
+    /// # Errors
+    /// [`AttemptError`].
+    pub async fn broker(&mut self, node: i32) -> Result<Client, AttemptError> {
+        let Some(endpoint) = self.endpoints.get(&node).cloned() else {
+            return Err(AttemptError::Retriable(format!("broker {node} is fenced or not registered")));
+        };
+        self.connect(&endpoint).await
+    }
+
+    /// Classifies the error of a request, and discards the connection.
+    ///
+    /// # Errors
+    /// [`AttemptError`] if `result` is an error.
+    pub fn check_result<T>(
+        &mut self,
+        client: &Client,
+        result: Result<T, ClientError>,
+    ) -> Result<T, AttemptError> {
+        result.map_err(|error| {
+            self.unknown_outcomes += 1;
+            self.connections.remove(client.endpoint());
+            self.selected = None;
+            match error {
+                ClientError::Encode(_) | ClientError::Malformed(_) | ClientError::Refused { .. } => {
+                    AttemptError::Fatal(error.to_string())
+                }
+                _ => AttemptError::Retriable(error.to_string()),
+            }
+        })
+    }
+
+    /// As [`AttemptError::new`], for the result of a change of the metadata.
+    pub(crate) fn change_failed(
+        &mut self,
+        error: ErrorCode,
+        subject: &str,
+        message: Option<&str>,
+    ) -> AttemptError {
+        self.unknown_outcomes += usize::from(error == ErrorCode::REQUEST_TIMED_OUT);
+        AttemptError::new(error, subject, message)
+    }
+
+    /// Learns the cluster id, with which all later connections are checked.
+    ///
+    /// # Errors
+    /// [`AttemptError`].
+    pub(crate) async fn identify_cluster(&mut self) -> Result<(), AttemptError> {
+        if self.cluster_id.is_none() {
+            self.brokers().await?;
+        }
+        Ok(())
+    }
+
+    /// Connects to a broker of this cluster at `host:port`, or returns the open connection.
+    ///
+    /// # Errors
+    /// [`AttemptError::Retriable`].
+    pub(crate) async fn connect(&mut self, endpoint: &str) -> Result<Client, AttemptError> {
+        let client = self.open(endpoint).await.map_err(|error| AttemptError::Retriable(error.to_string()))?;
+        self.connections.insert(endpoint.to_owned(), client.clone());
+        Ok(client)
+    }
+
+    /// Checks the cluster id of a new connection, as an advertised address such as `localhost` may lead to another cluster.
+    async fn open(&self, endpoint: &str) -> Result<Client, OpenError> {
+        if let Some(client) = self.connections.get(endpoint).filter(|client| !client.is_closed()) {
+            return Ok(client.clone());
+        }
+        let connect = || Client::connect(&self.runtime, endpoint, CLIENT_ID, CONNECT_TIMEOUT);
+        // Limits the lookup of the host name.
+        let connected = self.runtime.clock.timeout(self.timeout.max(CONNECT_TIMEOUT), connect()).await;
+        let client = connected.map_err(|_| ClientError::Timeout(endpoint.to_owned()))??;
+        if self.cluster_id.is_none() {
+            return Ok(client);
+        }
+        let problem = match client.call(&topics_request(Some(Vec::new())), CONNECT_TIMEOUT).await {
+            Ok(response) if response.cluster_id.as_deref() == self.cluster_id.as_deref() => {
+                return Ok(client);
+            }
+            Ok(_) => format!(
+                "a broker of another cluster responds at {endpoint}: the cluster was created again, or advertised.listeners \
+                 or --bootstrap-server is wrong"
+            ),
+            // A new broker holds back Metadata, and with it all later responses on that connection.
+            Err(error) => {
+                let reason =
+                    async { describe_quorum::missing_controller(&connect().await.ok()?).await.ok()? };
+                match self.runtime.clock.timeout(REASON_TIMEOUT, reason).await {
+                    Ok(Some(reason)) => format!("{error}; {reason}"),
+                    _ => error.to_string(),
+                }
+            }
+        };
+        Err(OpenError::Unverified(problem))
+    }
+
+    /// Returns the selected broker, or selects one.
+    async fn select_broker(&mut self) -> Result<SelectedBroker, AttemptError> {
+        if let Some(selected) = self.selected.as_ref().filter(|selected| !selected.client.is_closed()) {
+            return Ok(selected.clone());
+        }
+        let selected = self.find_broker().await?;
+        self.connections.insert(selected.client.endpoint().to_owned(), selected.client.clone());
+        Ok(self.selected.insert(selected).clone())
+    }
+
+    /// Returns the first broker that knows the active controller, or else the first that responds or accepts a connection.
+    async fn find_broker(&self) -> Result<SelectedBroker, AttemptError> {
+        let advertised =
+            self.endpoints.values().filter(|endpoint| !self.bootstrap_servers.contains(endpoint));
+        let mut brokers: Vec<&String> = self.bootstrap_servers.iter().chain(advertised).collect();
+        let first = self.failed_attempts % brokers.len().max(1);
+        brokers.rotate_left(first);
+        // The first one usually suffices. The others are probed concurrently, as each one that hangs takes seconds.
+        let mut probes = brokers.into_iter().map(|endpoint| self.probe(endpoint));
+        let first: FuturesOrdered<_> = probes.next().into_iter().collect();
+        let mut results = first.chain(probes.collect::<FuturesOrdered<_>>());
+        let (mut problems, mut without_controller) = (Vec::new(), Vec::new());
+        while let Some(result) = results.next().await {
+            match result {
+                Ok(broker) if broker.problem.is_none() => return Ok(broker),
+                Ok(broker) => without_controller.push(broker),
+                Err(problem) => problems.push(problem),
+            }
+        }
+        without_controller.into_iter().min_by_key(|broker| !broker.responds).ok_or_else(|| {
+            let text = problems.iter().map(OpenError::to_string).collect::<Vec<_>>().join("; ");
+            if problems.iter().any(|problem| matches!(problem, OpenError::Unverified(_))) {
+                return AttemptError::Retriable(text);
+            }
+            AttemptError::Retriable(format!(
+                "cannot connect to any broker: {text}; start the cluster, or set its addresses with --bootstrap-server"
+            ))
+        })
+    }
+
+    async fn probe(&self, endpoint: &str) -> Result<SelectedBroker, OpenError> {
+        let client = self.open(endpoint).await?;
+        let (problem, responds) = match describe_quorum::missing_controller(&client).await {
+            Ok(problem) => (problem, true),
+            Err(error) => (Some(error.to_string()), false),
+        };
+        Ok(SelectedBroker { client, problem, responds })
+    }
+
+    /// Describes the named topics, or all topics. With `auto_create`, the broker creates a missing one if
+    /// `auto.create.topics.enable` is set. Waits while the brokers disagree on whether a topic exists.
+    ///
+    /// # Errors
+    /// [`AttemptError`], also for the error of a single topic.
+    pub async fn topics(
+        &mut self,
+        names: Option<&[String]>,
+        auto_create: bool,
+    ) -> Result<Vec<TopicDescription>, AttemptError> {
+        let request =
+            topics_request(names.map(<[String]>::to_vec)).with_allow_auto_topic_creation(auto_create);
+        let deadline = self.runtime.clock.now().plus(self.timeout);
+        loop {
+            let topics = self.metadata(&request).await?.into_iter();
+            let (name, error) =
+                match topics.map(|(name, topic)| topic.map_err(|error| (name, error))).collect() {
+                    Ok(topics) => {
+                        self.described_topics.extend(names.into_iter().flatten().cloned());
+                        return Ok(topics);
+                    }
+                    Err(failed) => failed,
+                };
+            let subject = format!("topic '{name}'");
+            if error != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION || auto_create {
+                return Err(AttemptError::new(error, &subject, None));
+            }
+            if !self.any_broker_has_topic(&name).await {
+                return Err(AttemptError::Fatal(error_text(error, &subject, None)));
+            }
+            let problem = format!(
+                "only some brokers have {subject}: check that a majority of the controllers is running, and that all \
+                 brokers reach them"
+            );
+            if self.described_topics.contains(&name) {
+                return Err(AttemptError::Retriable(problem));
+            }
+            if self.runtime.clock.now() >= deadline {
+                return Err(AttemptError::Fatal(problem));
+            }
+            // Another broker may only lack the deletion, so this is no failed attempt that moves on to the next one.
+            self.selected = None;
+            self.runtime.clock.sleep(RETRY_BACKOFF).await;
+        }
+    }
+
+    /// Asks all brokers of the last response to Metadata, and ignores those that do not respond in time.
+    async fn any_broker_has_topic(&self, name: &str) -> bool {
+        const TIMEOUT: Duration = Duration::from_secs(1);
+        let request = topics_request(Some(vec![name.to_owned()]));
+        let responses = self.endpoints.values().map(async |endpoint| {
+            let client = Client::connect(&self.runtime, endpoint, CLIENT_ID, TIMEOUT).await?;
+            client.call(&request, TIMEOUT).await
+        });
+        let responses = join_all(responses).await.into_iter().flatten();
+        let own = responses.filter(|response| response.cluster_id.as_deref() == self.cluster_id.as_deref());
+        own.flat_map(|response| response.topics).any(|topic| topic.error_code == ErrorCode::NONE.0)
+    }
+
+    /// As [`ClusterClient::topics`], without the topics that do not exist.
+    ///
+    /// # Errors
+    /// [`AttemptError`].
+    pub async fn existing_topics<'n>(
+        &mut self,
+        names: impl IntoIterator<Item = &'n String>,
+    ) -> Result<Vec<TopicDescription>, AttemptError> {
+        let request = topics_request(Some(names.into_iter().cloned().collect()));
+        let mut descriptions = Vec::new();
+        for (name, described) in self.metadata(&request).await? {
+            match described {
+                Ok(topic) => descriptions.push(topic),
+                Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {}
+                Err(error) => return Err(AttemptError::new(error, &format!("topic '{name}'"), None)),
+            }
+        }
+        Ok(descriptions)
+    }
+
+    /// The ids of all brokers that are not fenced.
+    ///
+    /// # Errors
+    /// [`AttemptError`].
+    pub async fn brokers(&mut self) -> Result<Vec<i32>, AttemptError> {
+        self.metadata(&topics_request(Some(Vec::new()))).await?;
+        Ok(self.endpoints.keys().copied().collect())
+    }
+
+    /// Returns a running broker that the last response, with `topics`, omits because it lacks the listener of this connection.
+    /// The ISR of a partition with a leader has only running brokers.
+    pub(crate) fn broker_without_listener(&self, topics: &[TopicDescription]) -> Option<i32> {
+        let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+        let led = partitions.filter(|partition| partition.leader >= 0 || partition.lacks_listener);
+        led.flat_map(|partition| &partition.isr).copied().find(|node| !self.endpoints.contains_key(node))
+    }
+
+    /// Fails if there is a [`ClusterClient::broker_without_listener`], for commands that need to know all brokers.
+    ///
+    /// # Errors
+    /// [`AttemptError::Fatal`].
+    pub(crate) fn check_listeners(&self, topics: &[TopicDescription]) -> Result<(), AttemptError> {
+        match self.broker_without_listener(topics) {
+            Some(node) => Err(AttemptError::Fatal(format!("broker {node} {LACKS_LISTENER}: {ADD_LISTENER}"))),
+            None => Ok(()),
+        }
+    }
+
+    /// Requests metadata. Returns the description or the error of each topic, with its name.
+    async fn metadata(
+        &mut self,
+        request: &MetadataRequest,
+    ) -> Result<Vec<(String, Result<TopicDescription, ErrorCode>)>, AttemptError> {
+        let mut response = self.request_metadata(request).await?;
+        if self.endpoints.is_empty() && !self.has_controller() {
+            // The bootstrap servers may be cut off, and a broker that they name up to date.
+            self.update_endpoints(&response);
+            self.selected = None;
+            response = self.request_metadata(request).await?;
+        }
+        self.update_endpoints(&response);
+        Ok(response.topics.into_iter().map(describe).collect())
+    }
+
+    async fn request_metadata(
+        &mut self,
+        request: &MetadataRequest,
+    ) -> Result<MetadataResponse, AttemptError> {
+        let problem = self.select_broker().await?.problem;
+        self.send(request).await.map_err(|error| match (error, problem) {
+            // A new broker holds back Metadata, and its response to DescribeQuorum has the reason.
+            (AttemptError::Retriable(error), Some(problem)) if problem != error => {
+                AttemptError::Retriable(format!("{error}; {problem}"))
+            }
+            (error, _) => error,
+        })
+    }
+
+    /// As [`ClusterClient::topics`], for one topic.
+    ///
+    /// # Errors
+    /// [`AttemptError`].
+    pub async fn topic(&mut self, name: &str, auto_create: bool) -> Result<TopicDescription, AttemptError> {
+        let found = self.topics(Some(&[name.to_owned()]), auto_create).await?;
+        let missing =
+            || AttemptError::Retriable(format!("the response to Metadata does not contain topic '{name}'"));
+        found.into_iter().next().ok_or_else(missing)
+    }
+
+    fn update_endpoints(&mut self, response: &MetadataResponse) {
+        self.cluster_id = response.cluster_id.as_deref().map(str::to_owned);
+        self.endpoints = response
+            .brokers
+            .iter()
+            .map(|broker| (broker.node_id.0, endpoint(&broker.host, broker.port)))
+            .collect();
+    }
+}
+
+/// Formats `host:port`, with brackets around an IPv6 address.
+pub(crate) fn endpoint(host: &str, port: i32) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}

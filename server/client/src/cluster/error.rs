@@ -1,0 +1,96 @@
+//! Classifies Kafka's error codes, and describes them for the user.
+
+use quorate_protocol::errors::ErrorCode;
+
+pub(crate) const LACKS_LISTENER: &str = "has no listener with the name of the one that this command uses";
+pub(crate) const ADD_LISTENER: &str =
+    "add that name to listeners and advertised.listeners of every broker, or use another listener";
+
+/// The error of one attempt, with the message for the user.
+#[derive(Debug)]
+pub enum AttemptError {
+    /// Another attempt may succeed.
+    Retriable(String),
+    Fatal(String),
+}
+
+impl AttemptError {
+    /// As [`AttemptError::new`], for a code that may be a success.
+    pub fn check(code: ErrorCode, subject: &str, message: Option<&str>) -> Result<(), Self> {
+        if code.is_none() { Ok(()) } else { Err(Self::new(code, subject, message)) }
+    }
+
+    /// Classifies an error code about `subject` as Kafka's clients do.
+    pub fn new(error: ErrorCode, subject: &str, message: Option<&str>) -> Self {
+        let text = error_text(error, subject, message);
+        if error.is_retriable() { Self::Retriable(text) } else { Self::Fatal(text) }
+    }
+}
+
+/// Describes an error about `subject`, such as a topic or a group, with the remedy if there is one. `message` is the one in the
+/// broker's response.
+pub(crate) fn error_text(error: ErrorCode, subject: &str, message: Option<&str>) -> String {
+    let message = message.filter(|message| !message.is_empty());
+    let known = match error {
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC_ID => {
+            format!("unknown {subject}; 'quorate topic list' lists all topics")
+        }
+        ErrorCode::TOPIC_ALREADY_EXISTS => format!("{subject} already exists"),
+        ErrorCode::INVALID_TOPIC_EXCEPTION if message.is_none() => format!(
+            "{subject}: invalid topic name: use 1 to 249 letters, digits, '.', '_' or '-', but not '.' or '..'"
+        ),
+        ErrorCode::LEADER_NOT_AVAILABLE | ErrorCode::NOT_LEADER_OR_FOLLOWER => {
+            format!("{subject} has no leader: check that enough brokers are running")
+        }
+        ErrorCode::LISTENER_NOT_FOUND => format!("the leader of {subject} {LACKS_LISTENER}: {ADD_LISTENER}"),
+        ErrorCode::NOT_ENOUGH_REPLICAS | ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND => format!(
+            "{subject}: fewer in-sync replicas than min.insync.replicas: check that all brokers are running and have \
+             free disk space; 'quorate doctor' names the cause"
+        ),
+        ErrorCode::KAFKA_STORAGE_ERROR => {
+            format!("{subject}: the leader's disk is full or has failed; 'quorate doctor' names it")
+        }
+        ErrorCode::REQUEST_TIMED_OUT => format!("{subject}: the request timed out"),
+        ErrorCode::NOT_CONTROLLER if message.is_none() => {
+            format!("{subject}: no active controller: check that a majority of the controllers is running")
+        }
+        ErrorCode::OFFSET_OUT_OF_RANGE => format!("{subject}: offset out of range"),
+        ErrorCode::GROUP_ID_NOT_FOUND => format!("unknown {subject}; 'quorate group list' lists all groups"),
+        ErrorCode::NON_EMPTY_GROUP => {
+            format!("{subject} has members: stop them first; 'quorate group describe' lists them")
+        }
+        ErrorCode::COORDINATOR_NOT_AVAILABLE | ErrorCode::NOT_COORDINATOR => format!(
+            "{subject} has no coordinator: check that enough brokers are running for the partitions of \
+             __consumer_offsets, and that they have the listener in use"
+        ),
+        ErrorCode::COORDINATOR_LOAD_IN_PROGRESS => format!("{subject}: its coordinator is loading"),
+        ErrorCode::INVALID_GROUP_ID => format!("{subject}: the group id is empty"),
+        ErrorCode::MESSAGE_TOO_LARGE => format!("{subject}: a record exceeds max.message.bytes"),
+        ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER => format!(
+            "{subject} does not end with the last acknowledged record, for example after an unclean election: check with \
+             'quorate consume' which records it has"
+        ),
+        _ => String::new(),
+    };
+    match (known.is_empty(), message) {
+        (true, Some(message)) => format!("{subject}: {message}"),
+        (true, None) => format!("{subject}: {error}"),
+        (false, Some(message)) => format!("{known} ({message})"),
+        (false, None) => known,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_text_contains_the_subject_and_the_message_of_the_broker() {
+        let unknown = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+        assert!(error_text(unknown, "topic 'x'", None).starts_with("unknown topic 'x';"));
+        let invalid = ErrorCode::INVALID_REPLICATION_FACTOR;
+        assert_eq!(error_text(invalid, "topic 'x'", Some("3 of 1")), "topic 'x': 3 of 1");
+        assert_eq!(error_text(ErrorCode::NOT_CONTROLLER, "topic 'x'", Some("cause")), "topic 'x': cause");
+        assert!(error_text(ErrorCode(-77), "topic 'x'", None).contains("-77"));
+    }
+}

@@ -1,0 +1,69 @@
+//! Metadata: the request, and the topics in its response.
+
+use quorate_consensus::ids::TopicId;
+use quorate_protocol::{
+    bodies::{
+        BrokerId, MetadataRequest, metadata_request, metadata_response::MetadataResponseTopic, topic_name,
+    },
+    errors::ErrorCode,
+};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TopicDescription {
+    pub name: String,
+    pub id: TopicId,
+    pub partitions: Vec<PartitionDescription>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PartitionDescription {
+    pub index: i32,
+    /// -1 without a leader.
+    pub leader: i32,
+    /// The leader is running, and lacks the listener of this connection.
+    pub lacks_listener: bool,
+    pub epoch: i32,
+    pub replicas: Vec<i32>,
+    pub isr: Vec<i32>,
+    pub offline: Vec<i32>,
+}
+
+impl PartitionDescription {
+    /// Returns the leader, or the reason why none can be reached.
+    pub fn reachable_leader(&self) -> Result<i32, ErrorCode> {
+        match self.leader {
+            0.. => Ok(self.leader),
+            _ if self.lacks_listener => Err(ErrorCode::LISTENER_NOT_FOUND),
+            _ => Err(ErrorCode::LEADER_NOT_AVAILABLE),
+        }
+    }
+}
+
+/// A request for the metadata of the named topics, or of all topics.
+pub(crate) fn topics_request(names: Option<Vec<String>>) -> MetadataRequest {
+    let topic =
+        |name: String| metadata_request::MetadataRequestTopic::default().with_name(Some(topic_name(name)));
+    MetadataRequest::default()
+        .with_topics(names.map(|names| names.into_iter().map(topic).collect()))
+        .with_allow_auto_topic_creation(false)
+}
+
+pub(super) fn describe(topic: MetadataResponseTopic) -> (String, Result<TopicDescription, ErrorCode>) {
+    let name = topic.name.map(|name| name.0.to_string()).unwrap_or_default();
+    if topic.error_code != ErrorCode::NONE.0 {
+        return (name, Err(ErrorCode(topic.error_code)));
+    }
+    let ids = |nodes: &[BrokerId]| nodes.iter().map(|node| node.0).collect();
+    let partitions = topic.partitions.iter().map(|partition| PartitionDescription {
+        index: partition.partition_index,
+        leader: partition.leader_id.0,
+        lacks_listener: partition.error_code == ErrorCode::LISTENER_NOT_FOUND.0,
+        epoch: partition.leader_epoch,
+        replicas: ids(&partition.replica_nodes),
+        isr: ids(&partition.isr_nodes),
+        offline: ids(&partition.offline_replicas),
+    });
+    let mut partitions: Vec<PartitionDescription> = partitions.collect();
+    partitions.sort_by_key(|partition| partition.index);
+    (name.clone(), Ok(TopicDescription { name, id: TopicId(topic.topic_id), partitions }))
+}

@@ -1,0 +1,181 @@
+//! The arguments of the commands. Their doc comments are the help texts.
+
+mod cluster;
+mod group;
+mod reassign;
+
+use clap::{Args, Subcommand};
+use quorate_protocol::endpoint::Endpoint;
+
+pub use self::{
+    cluster::ClusterArgs,
+    group::{
+        GroupCommand, GroupDeleteArgs, GroupDescribeArgs, GroupListArgs, ResetOffsetsArgs, ResetScope,
+        ResetTarget, TopicPartitions,
+    },
+    reassign::{BrokerCommand, ReassignArgs, RebalanceArgs},
+};
+
+#[derive(Debug, Subcommand)]
+pub enum ClientCommand {
+    /// Create, list, describe and delete topics.
+    #[command(subcommand)]
+    Topic(TopicCommand),
+    /// Write records: one for each line of standard input, or the one of --value.
+    Produce(ProduceArgs),
+    /// Read records and print their values.
+    Consume(ConsumeArgs),
+    /// List, describe and delete consumer groups, and reset their offsets.
+    #[command(subcommand)]
+    Group(GroupCommand),
+    /// Empty a broker, and remove it from the cluster.
+    #[command(subcommand)]
+    Broker(BrokerCommand),
+    /// Spread replicas and preferred leaders evenly over racks and running brokers, and wait until they have moved.
+    Rebalance(RebalanceArgs),
+    /// Test a cluster as a client uses it, and print the first problem with its remedy.
+    Doctor(DoctorArgs),
+}
+
+#[derive(Debug, Subcommand)]
+pub enum QuorumCommand {
+    /// Add a running node to the voters once it has caught up. To replace a voter whose disk was lost, mount an empty one,
+    /// run `quorate log-dirs accept-loss` there, start the node, remove the voter, and add it.
+    AddVoter(AddVoterArgs),
+    /// Remove a voter, or cancel the addition of one.
+    RemoveVoter(RemoveVoterArgs),
+    /// Describe the controller quorum: leader, voters, learners, observers, and a membership change in progress.
+    Status(ClusterArgs),
+}
+
+#[derive(Args, Clone, Debug)]
+pub struct AddVoterArgs {
+    /// The node.id of the voter
+    #[arg(value_name = "NODE", value_parser = clap::value_parser!(i32).range(0..))]
+    pub(crate) node: i32,
+    /// The address of its controller listener
+    #[arg(value_name = "HOST:PORT")]
+    pub(crate) endpoint: String,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
+}
+
+#[derive(Args, Clone, Debug)]
+pub struct RemoveVoterArgs {
+    /// The node.id of the voter
+    #[arg(value_name = "NODE", value_parser = clap::value_parser!(i32).range(0..))]
+    pub(crate) node: i32,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
+}
+
+#[derive(Args, Debug)]
+pub struct DoctorArgs {
+    /// The address of a broker
+    #[arg(value_name = "HOST:PORT", default_value = "127.0.0.1:9092", value_parser = Endpoint::parse)]
+    pub(crate) broker: Endpoint,
+    /// The time for which a request is retried
+    #[arg(long, value_name = "SECONDS", default_value_t = 15)]
+    pub(crate) timeout: u64,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum TopicCommand {
+    /// Create a topic.
+    Create(TopicCreateArgs),
+    /// List all topics.
+    List(ClusterArgs),
+    /// Describe topics: partitions, leaders, replicas and ISR.
+    Describe(TopicDescribeArgs),
+    /// Delete a topic with all its records.
+    Delete(TopicDeleteArgs),
+}
+
+#[derive(Args, Debug)]
+pub struct TopicDeleteArgs {
+    /// The name of the topic
+    pub(crate) topic: String,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
+}
+
+#[derive(Args, Debug)]
+pub struct TopicCreateArgs {
+    /// The name of the topic
+    pub(crate) topic: String,
+    /// The number of partitions [default: num.partitions]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
+    pub(crate) partitions: Option<i32>,
+    /// The number of replicas of each partition [default: default.replication.factor]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
+    pub(crate) replication_factor: Option<i16>,
+    /// A topic config; may be repeated
+    #[arg(long = "config", value_name = "KEY=VALUE")]
+    pub(crate) configs: Vec<String>,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
+}
+
+#[derive(Args, Debug)]
+pub struct TopicDescribeArgs {
+    /// The topics [default: all]
+    pub(crate) topics: Vec<String>,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
+}
+
+#[derive(Args, Debug)]
+pub struct ProduceArgs {
+    /// The topic
+    pub(crate) topic: String,
+    /// The value of a single record, instead of the lines of standard input
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) value: Option<String>,
+    /// The key of each record
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) key: Option<String>,
+    /// A header of each record; may be repeated
+    #[arg(long = "header", value_name = "NAME=VALUE")]
+    pub(crate) headers: Vec<String>,
+    /// The partition [default: by the hash of the key, as Kafka's clients do, or round robin without a key]
+    #[arg(long, value_name = "P", value_parser = clap::value_parser!(i32).range(0..))]
+    pub(crate) partition: Option<i32>,
+    /// The acknowledgements to wait for: all in-sync replicas, or 1, the leader only; a retry may then duplicate records
+    #[arg(long, default_value = "all", value_parser = ["all", "1"])]
+    pub(crate) acks: String,
+    /// The compression codec
+    #[arg(long, default_value = "none", value_parser = ["none", "gzip", "snappy", "lz4", "zstd"])]
+    pub(crate) compression: String,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
+}
+
+#[derive(Args, Debug)]
+pub struct ConsumeArgs {
+    /// The topic
+    pub(crate) topic: String,
+    /// Read as a member of this consumer group: start at its committed offsets, commit the offsets of the printed records,
+    /// and share the partitions with the other members
+    #[arg(long, value_name = "GROUP")]
+    pub(crate) group: Option<String>,
+    /// The partition [default: all]
+    #[arg(long, value_name = "P", value_parser = clap::value_parser!(i32).range(0..), conflicts_with = "group")]
+    pub(crate) partition: Option<i32>,
+    /// The offset to start from, `beginning` or `end`; with --group, for partitions without a committed offset
+    #[arg(long, value_name = "OFFSET", default_value = "beginning")]
+    pub(crate) offset: String,
+    /// Same as --offset beginning, the default
+    #[arg(long, conflicts_with = "offset")]
+    pub(crate) from_beginning: bool,
+    /// Wait for new records at the end of the log
+    #[arg(long)]
+    pub(crate) follow: bool,
+    /// The maximum number of records to read before exiting
+    #[arg(long, value_name = "N")]
+    pub(crate) max: Option<u64>,
+    /// Print partition, offset, timestamp, headers and key before each value
+    #[arg(long)]
+    pub(crate) details: bool,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
+}

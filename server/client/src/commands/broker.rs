@@ -1,0 +1,33 @@
+//! `quorate broker`: drains and unregisters brokers.
+
+use quorate_consensus::runtime::Runtime;
+
+use super::{
+    args::BrokerCommand,
+    reassign::{self, Goal},
+};
+use crate::{brokers, cluster::ClusterClient, quorum, terminal::plural::plural};
+
+pub(super) async fn run(command: &BrokerCommand, runtime: Runtime) -> Result<(), String> {
+    match command {
+        BrokerCommand::Drain { nodes, args } => reassign::run(Goal::Drain(nodes), args, runtime).await,
+        BrokerCommand::Unregister { node, cluster } => unregister(*node, cluster.client(runtime)).await,
+    }
+}
+
+async fn unregister(node: i32, mut cluster: ClusterClient) -> Result<(), String> {
+    let topics = cluster.retry(async |cluster| cluster.topics(None, false).await).await?;
+    let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+    let replicas = partitions.filter(|partition| partition.replicas.contains(&node)).count();
+    brokers::unregister(&mut cluster, node).await?;
+    outputln!("unregistered broker {node}");
+    if replicas > 0 {
+        outputln!("it still has {}: run 'quorate broker drain {node}'", plural(replicas, "replica"));
+    }
+    if quorum::is_voter(&mut cluster, node).await {
+        outputln!(
+            "it is still a voter: with Raft, run 'quorate consensus remove-voter {node}' unless it returns"
+        );
+    }
+    Ok(())
+}

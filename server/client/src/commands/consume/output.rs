@@ -1,0 +1,53 @@
+//! The format of printed records.
+
+use quorate_protocol::records::Record;
+
+use crate::terminal::escape::escaped_bytes;
+
+/// Formats the value of a record. A file or a pipe gets its exact bytes.
+pub(super) fn plain_line(record: &Record<'_>, is_for_terminal: bool) -> Vec<u8> {
+    let value = record.value.unwrap_or_default();
+    let mut line = if is_for_terminal { escaped_bytes(value).into_bytes() } else { value.to_vec() };
+    line.push(b'\n');
+    line
+}
+
+/// Formats partition, offset, timestamp, headers, key and value, separated by tabs; `-` stands for null or none.
+pub(super) fn line(partition: i32, offset: i64, timestamp: i64, record: &Record<'_>) -> Vec<u8> {
+    let field = |bytes: Option<&[u8]>| escaped_bytes(bytes.unwrap_or(b"-"));
+    let headers =
+        record.headers.map(|header| format!("{}={}", escaped_bytes(header.name), field(header.value)));
+    let headers: Vec<String> = headers.collect();
+    let headers = if headers.is_empty() { field(None) } else { headers.join(",") };
+    let (key, value) = (field(record.key), field(record.value));
+    format!("partition {partition}\toffset {offset}\ttimestamp {timestamp}\t{headers}\t{key}\t{value}\n")
+        .into_bytes()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_protocol::{
+        batch::Batch,
+        builder::{BatchBuilder, NewRecord},
+        compression::Codec,
+        records::Records,
+    };
+
+    #[test]
+    fn a_record_is_printed_with_its_headers_key_and_value() {
+        let record = NewRecord {
+            timestamp: 7,
+            key: None,
+            value: Some(b"v\n\xff".to_vec()),
+            headers: vec![(b"h".to_vec(), Some(b"1\t".to_vec())), (b"h".to_vec(), None)],
+        };
+        let batch = BatchBuilder::new(Codec::None.into()).record(&record).build().unwrap();
+        let (batch, _) = Batch::split_first(&batch).unwrap();
+        let record = Records::of(batch.payload(), 1).next().unwrap().unwrap();
+        assert_eq!(plain_line(&record, false), b"v\n\xff\n");
+        assert_eq!(plain_line(&record, true), b"v\\n\\xff\n");
+        let text = String::from_utf8(line(2, 40, 7, &record)).unwrap();
+        assert_eq!(text, "partition 2\toffset 40\ttimestamp 7\th=1\\t,h=-\t-\tv\\n\\xff\n");
+    }
+}

@@ -1,0 +1,248 @@
+//! Fetches records from the leaders of a topic's partitions, and prints them.
+
+use std::{
+    collections::BTreeMap,
+    io::{IsTerminal as _, Write as _, stdout},
+};
+
+use bytes::Bytes;
+use quorate_consensus::ids::Offset;
+use quorate_protocol::{
+    batch::{Batch, BatchError},
+    compression::{Codec, Decompressor, STORED_BYTES_MAX},
+    errors::ErrorCode,
+    fetch::{FetchPartition, FetchRequest},
+    fetch_response::FetchedPartition,
+    records::Records,
+    topics::TopicRef,
+};
+
+use super::output::{line, plain_line};
+use crate::{
+    cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, TopicDescription},
+    commands::args::ConsumeArgs,
+    terminal::output::record_error,
+};
+
+/// The longest time that leaders wait for new records (`fetch.max.wait.ms`).
+const MAX_WAIT_MS: i32 = 500;
+/// The limit of a response, and of each partition in it. A larger first batch is returned whole.
+const MAX_BYTES: i32 = 4 << 20;
+
+/// The partitions of a topic that a command reads.
+pub(super) struct Reader {
+    /// The topic at the start of the command.
+    pub(super) topic: TopicDescription,
+    /// The number of partitions at the last fetch.
+    pub(super) partition_count: usize,
+    /// The offset of the next record of each partition.
+    positions: BTreeMap<i32, i64>,
+    /// The offsets at which the partitions are complete; empty with `--follow`.
+    ends: BTreeMap<i32, i64>,
+    follow: bool,
+    remaining: u64,
+    details: bool,
+    is_terminal: bool,
+    /// The number of fetches, which selects the next leader and partition.
+    fetches: usize,
+}
+
+impl Reader {
+    pub(super) fn new(topic: TopicDescription, args: &ConsumeArgs) -> Self {
+        Self {
+            partition_count: topic.partitions.len(),
+            topic,
+            positions: BTreeMap::new(),
+            ends: BTreeMap::new(),
+            follow: args.follow,
+            remaining: args.max.unwrap_or(u64::MAX),
+            details: args.details,
+            is_terminal: stdout().is_terminal(),
+            fetches: 0,
+        }
+    }
+
+    /// Continues with other partitions, each from its position up to its end, or without end with `--follow`.
+    pub(super) fn assign(&mut self, positions: BTreeMap<i32, i64>, ends: BTreeMap<i32, i64>) {
+        self.positions = positions;
+        self.ends = if self.follow { BTreeMap::new() } else { ends };
+    }
+
+    /// The offset of the next record of each partition. The records before are printed.
+    pub(super) fn positions(&self) -> &BTreeMap<i32, i64> {
+        &self.positions
+    }
+
+    /// Returns whether all records are printed, or as many as were requested.
+    pub(super) fn is_complete(&self) -> bool {
+        self.remaining == 0
+            || (!self.follow && self.positions.keys().all(|partition| self.is_read(*partition)))
+    }
+
+    fn is_read(&self, partition: i32) -> bool {
+        let at = self.positions.get(&partition);
+        self.ends.get(&partition).is_some_and(|end| at.is_none_or(|at| at >= end))
+    }
+
+    /// Fetches and prints the next records.
+    ///
+    /// # Errors
+    /// The message for the user, which is empty if the standard output is closed.
+    pub(super) async fn read(&mut self, cluster: &mut ClusterClient) -> Result<(), String> {
+        cluster.retry(async |cluster| self.fetch_from_next_leader(cluster).await).await?;
+        stdout().flush().map_err(record_error).map_err(|()| String::new())
+    }
+
+    /// Fetches from the next leader all selected partitions that it leads.
+    async fn fetch_from_next_leader(&mut self, cluster: &mut ClusterClient) -> Result<(), AttemptError> {
+        let description = cluster.topic(&self.topic.name, false).await?;
+        if description.id != self.topic.id {
+            return Err(AttemptError::Fatal(format!(
+                "topic '{}' was deleted and created again",
+                description.name
+            )));
+        }
+        self.partition_count = self.partition_count.max(description.partitions.len());
+        let mut led: BTreeMap<i32, Vec<FetchPartition>> = BTreeMap::new();
+        for partition in description.partitions.iter().filter(|partition| partition.leader >= 0) {
+            let at = self.positions.get(&partition.index).filter(|_| !self.is_read(partition.index));
+            if let Some(at) = at {
+                let fetch = FetchPartition::new(
+                    TopicRef::Id(description.id),
+                    partition.index,
+                    Offset(*at),
+                    MAX_BYTES,
+                );
+                led.entry(partition.leader).or_default().push(fetch);
+            }
+        }
+        self.fetches = self.fetches.wrapping_add(1);
+        let leaders = i32::try_from(led.len()).unwrap_or(i32::MAX);
+        let next = self.fetches.checked_rem(led.len()).unwrap_or(0);
+        let round = self.fetches.checked_div(led.len()).unwrap_or(0);
+        let Some((leader, mut partitions)) = led.into_iter().nth(next) else {
+            let subject = format!("topic '{}'", self.topic.name);
+            let error =
+                description.partitions.iter().find_map(|partition| partition.reachable_leader().err());
+            return Err(AttemptError::new(error.unwrap_or(ErrorCode::LEADER_NOT_AVAILABLE), &subject, None));
+        };
+        // The first partition may fill the response, so each round starts with another one.
+        let first = round.checked_rem(partitions.len()).unwrap_or(0);
+        partitions.rotate_left(first);
+        let client = cluster.broker(leader).await?;
+        // Without `--follow` all records exist already. With it, the leaders share the wait, as they are read in turn.
+        let max_wait_ms =
+            if self.follow { MAX_WAIT_MS.checked_div(leaders).unwrap_or(MAX_WAIT_MS) } else { 0 };
+        let request = FetchRequest {
+            max_wait_ms,
+            min_bytes: 1,
+            max_bytes: MAX_BYTES,
+            partitions,
+            ..FetchRequest::default()
+        };
+        let response = client.fetch(&request, REQUEST_TIMEOUT).await;
+        let response = cluster.check_result(&client, response)?;
+        if !response.error.is_none() {
+            return Err(AttemptError::new(response.error, &format!("topic '{}'", self.topic.name), None));
+        }
+        for partition in response.partitions {
+            self.print_partition(partition)?;
+        }
+        Ok(())
+    }
+
+    fn print_partition(&mut self, partition: FetchedPartition) -> Result<(), AttemptError> {
+        let subject = format!("partition {} of topic '{}'", partition.index, self.topic.name);
+        if partition.error == ErrorCode::OFFSET_OUT_OF_RANGE {
+            let at = self.positions.get(&partition.index).copied().unwrap_or_default();
+            return Err(AttemptError::Fatal(format!(
+                "{subject}: offset {at} is out of range; use --offset beginning to read from the log start offset"
+            )));
+        }
+        if !partition.error.is_none() {
+            return Err(AttemptError::new(partition.error, &subject, None));
+        }
+        let bytes =
+            partition.records.to_bytes().map_err(|error| AttemptError::Retriable(error.to_string()))?;
+        let damaged = |error: String| AttemptError::Fatal(format!("{subject}: invalid records: {error}"));
+        self.print_batches(partition.index, &bytes).map_err(|error| match error {
+            PrintError::Output => AttemptError::Fatal(String::new()),
+            PrintError::Records(problem) => damaged(problem),
+        })
+    }
+
+    fn print_batches(&mut self, partition: i32, bytes: &Bytes) -> Result<(), PrintError> {
+        let mut rest: &[u8] = bytes;
+        while !rest.is_empty() && self.remaining > 0 {
+            let (batch, after) = match Batch::split_first(rest) {
+                Ok(split) => split,
+                // The last batch may be truncated, and is fetched again.
+                Err(BatchError::Incomplete { .. }) => return Ok(()),
+                Err(error) => return Err(PrintError::Records(error.to_string())),
+            };
+            rest = after;
+            batch.check_crc().map_err(PrintError::records)?;
+            if !batch.header().attributes.is_control() {
+                self.print_batch(partition, &batch)?;
+            }
+            if self.remaining > 0 {
+                // Records beyond the end are not printed.
+                let end = self.ends.get(&partition).copied().unwrap_or(i64::MAX);
+                let next = batch.header().next_offset().0.min(end);
+                self.positions.entry(partition).and_modify(|at| *at = next.max(*at));
+            }
+        }
+        Ok(())
+    }
+
+    fn print_batch(&mut self, partition: i32, batch: &Batch<'_>) -> Result<(), PrintError> {
+        let header = batch.header();
+        let codec =
+            header.codec().ok_or_else(|| PrintError::Records("unknown compression codec".to_owned()))?;
+        let mut plain = Vec::new();
+        let payload = if codec == Codec::None {
+            batch.payload()
+        } else {
+            let mut stream =
+                Decompressor::new(codec, batch.payload(), STORED_BYTES_MAX).map_err(PrintError::records)?;
+            stream.read_to_end(&mut plain).map_err(PrintError::records)?;
+            &plain
+        };
+        let at = self.positions.get(&partition).copied().unwrap_or_default();
+        let end = self.ends.get(&partition).copied().unwrap_or(i64::MAX);
+        for record in Records::of(payload, header.count) {
+            let record = record.map_err(PrintError::records)?;
+            let offset = header.base_offset.0.saturating_add(i64::from(record.offset_delta));
+            if offset < at || offset >= end || self.remaining == 0 {
+                continue;
+            }
+            self.remaining -= 1;
+            let timestamp = if header.attributes.is_log_append_time() {
+                header.max_timestamp
+            } else {
+                header.base_timestamp.saturating_add(record.timestamp_delta)
+            };
+            let line = if self.details {
+                line(partition, offset, timestamp, &record)
+            } else {
+                plain_line(&record, self.is_terminal)
+            };
+            stdout().write_all(&line).map_err(record_error).map_err(|()| PrintError::Output)?;
+            self.positions.insert(partition, offset.saturating_add(1));
+        }
+        Ok(())
+    }
+}
+
+enum PrintError {
+    /// The standard output is closed.
+    Output,
+    /// The records are invalid.
+    Records(String),
+}
+
+impl PrintError {
+    fn records(error: impl std::fmt::Display) -> Self {
+        Self::Records(error.to_string())
+    }
+}

@@ -1,0 +1,200 @@
+//! The checks of a client's bootstrap: from the first connection to one with every broker.
+
+use std::{collections::BTreeMap, io::ErrorKind, str::FromStr};
+
+use quorate_consensus::runtime::Runtime;
+use quorate_metadata::configs::CONTROLLER_KEYS;
+use quorate_protocol::{
+    apis::{self, ApiKey},
+    bodies::{self, ApiVersionsRequest, ApiVersionsResponse, MetadataResponse},
+    client::{Client, ClientError},
+    header::InternalFields,
+    primitives::Malformed,
+};
+
+use super::report::{Checked, Passed, Problem};
+use crate::{
+    brokers::broker_configs,
+    cluster::{CLIENT_ID, REQUEST_TIMEOUT, describe_quorum::describe_request, endpoint, topics_request},
+    terminal::plural::plural,
+};
+
+pub(super) const MIN_ISR: &str = "min.insync.replicas";
+pub(super) const REPLICATION_FACTOR: &str = "default.replication.factor";
+
+/// The APIs of the checks. The client sends their newest versions.
+const USED_APIS: [ApiKey; 15] = [
+    ApiKey::METADATA,
+    ApiKey::PRODUCE,
+    ApiKey::FETCH,
+    ApiKey::DESCRIBE_CONFIGS,
+    ApiKey::DESCRIBE_QUORUM,
+    ApiKey::DESCRIBE_LOG_DIRS,
+    ApiKey::CREATE_TOPICS,
+    ApiKey::DELETE_TOPICS,
+    ApiKey::FIND_COORDINATOR,
+    ApiKey::JOIN_GROUP,
+    ApiKey::SYNC_GROUP,
+    ApiKey::LEAVE_GROUP,
+    ApiKey::OFFSET_COMMIT,
+    ApiKey::OFFSET_FETCH,
+    ApiKey::DELETE_GROUPS,
+];
+
+/// A broker that responds at its advertised address.
+pub(super) struct Broker {
+    pub(super) id: i32,
+    pub(super) client: Client,
+    configs: BTreeMap<String, String>,
+}
+
+impl Broker {
+    pub(super) fn config<T: FromStr>(&self, name: &str) -> Option<T> {
+        self.configs.get(name)?.parse().ok()
+    }
+}
+
+pub(super) async fn connect(runtime: &Runtime, address: &str) -> Checked<Client> {
+    let client = Client::connect(runtime, address, CLIENT_ID, REQUEST_TIMEOUT).await.map_err(|error| {
+        let remedy = match &error {
+            ClientError::Connect { reason, .. } if reason.kind() == ErrorKind::ConnectionRefused => {
+                "start the broker, or use an address of its config 'listeners'; in a container, publish the port"
+            }
+            _ => "check the host name, and that routes and firewalls permit connections from this host",
+        };
+        Problem::new(error, remedy)
+    })?;
+    Ok(Passed::ok(address).with(client))
+}
+
+pub(super) async fn api_versions(client: &Client) -> Checked {
+    const OTHER_PORT: &str = "use the port of a PLAINTEXT listener for clients, by default 9092";
+    let address = client.endpoint();
+    let response = request_api_versions(client).await.map_err(|error| {
+        let finding = format!("{address} does not respond in Kafka's protocol: {error}");
+        Problem::new(
+            finding,
+            format!("{OTHER_PORT}; if this is one, check max.connections and the broker's log"),
+        )
+    })?;
+    let served = |key: ApiKey| response.api_keys.iter().find(|api| api.api_key == key.0);
+    if served(ApiKey::PRODUCE).is_none() {
+        return Err(Problem::new(format!("{address} is a controller listener"), OTHER_PORT));
+    }
+    for api in USED_APIS.into_iter().filter_map(apis::find) {
+        let version = match api.key {
+            ApiKey::DESCRIBE_LOG_DIRS => codec_version::<bodies::DescribeLogDirsRequest>(),
+            ApiKey::DELETE_GROUPS => codec_version::<bodies::DeleteGroupsRequest>(),
+            _ => api.max,
+        };
+        if !served(api.key).is_some_and(|served| (served.min_version..=served.max_version).contains(&version))
+        {
+            return Err(Problem::new(
+                format!(
+                    "{address} does not support version {version} of {}, which this command uses",
+                    api.key
+                ),
+                "use the command of the broker's release; Apache Kafka is supported in version 4.4",
+            ));
+        }
+    }
+    Ok(Passed::ok(plural(response.api_keys.len(), "API")))
+}
+
+/// The version that the client sends if the generated codec lacks the newest one.
+fn codec_version<R: bodies::RequestBody>() -> i16 {
+    R::VERSIONS.max
+}
+
+/// Sends version 0, which every broker supports.
+async fn request_api_versions(client: &Client) -> Result<ApiVersionsResponse, ClientError> {
+    let api = apis::find(ApiKey::API_VERSIONS).ok_or(Malformed::Version)?;
+    let (_, body) = client.exchange(api, 0, InternalFields::default(), |_| Ok(()), REQUEST_TIMEOUT).await?;
+    Ok(bodies::decode_response::<ApiVersionsRequest>(body, 0)?)
+}
+
+pub(super) async fn metadata(runtime: &Runtime, client: &Client) -> Checked<MetadataResponse> {
+    let response = match request_metadata(client).await {
+        Ok(response) => response,
+        Err(ClientError::Timeout(_)) if responds_to_others(runtime, client.endpoint()).await => {
+            return Err(not_joined("the broker"));
+        }
+        Err(error) => {
+            return Err(Problem::new(
+                error,
+                "use a listener without SASL; if this is one, read the broker's log",
+            ));
+        }
+    };
+    match response.cluster_id.as_deref() {
+        Some(id) if !response.brokers.is_empty() => {
+            Ok(Passed::ok(format!("cluster {id}, {}", plural(response.brokers.len(), "broker")))
+                .with(response))
+        }
+        _ => Err(not_joined("the broker")),
+    }
+}
+
+/// Tells a broker that holds back Metadata, because it has none, from one that hangs.
+async fn responds_to_others(runtime: &Runtime, address: &str) -> bool {
+    let Ok(client) = Client::connect(runtime, address, CLIENT_ID, REQUEST_TIMEOUT).await else {
+        return false;
+    };
+    client.call(&describe_request(), REQUEST_TIMEOUT).await.is_ok()
+}
+
+fn not_joined(broker: &str) -> Problem {
+    Problem::new(
+        format!("{broker} has not joined a cluster"),
+        "start the nodes of controller.quorum.voters, and etcd with consensus=etcd; the broker's log names what it waits for",
+    )
+}
+
+async fn request_metadata(client: &Client) -> Result<MetadataResponse, ClientError> {
+    client.call(&topics_request(Some(Vec::new())), REQUEST_TIMEOUT).await
+}
+
+pub(super) async fn addresses(runtime: &Runtime, metadata: &MetadataResponse) -> Checked<Vec<Broker>> {
+    let mut brokers = Vec::new();
+    for advertised in &metadata.brokers {
+        let (id, address) = (advertised.node_id.0, endpoint(&advertised.host, advertised.port));
+        let error = match identify(runtime, metadata.cluster_id.as_deref(), id, &address).await {
+            Ok(broker) => {
+                brokers.push(broker);
+                continue;
+            }
+            Err(error) => error,
+        };
+        if matches!(error.downcast_ref(), Some(ClientError::Timeout(_)))
+            && responds_to_others(runtime, &address).await
+        {
+            return Err(not_joined(&format!("broker {id} at {address}")));
+        }
+        return Err(Problem::new(
+            format!("broker {id} advertises {address}: {error}"),
+            format!(
+                "start broker {id}; if it is running, set its advertised.listeners to an address that clients can reach, and check \
+                 that its connections are below max.connections"
+            ),
+        ));
+    }
+    brokers.sort_by_key(|broker| broker.id);
+    let list: Vec<_> =
+        brokers.iter().map(|broker| format!("{}@{}", broker.id, broker.client.endpoint())).collect();
+    Ok(Passed::ok(list.join(", ")).with(brokers))
+}
+
+/// Checks that the process at `address` is the broker `id` of `cluster`. A broker describes only its own configs.
+async fn identify(
+    runtime: &Runtime,
+    cluster: Option<&str>,
+    id: i32,
+    address: &str,
+) -> Result<Broker, Box<dyn std::error::Error>> {
+    let client = Client::connect(runtime, address, CLIENT_ID, REQUEST_TIMEOUT).await?;
+    if request_metadata(&client).await?.cluster_id.as_deref() != cluster {
+        return Err("a broker of another cluster responds there".into());
+    }
+    let keys = CONTROLLER_KEYS.into_iter().map(|(key, _)| key).chain([MIN_ISR]);
+    Ok(Broker { id, configs: broker_configs(&client, id, keys).await?, client })
+}

@@ -1,0 +1,239 @@
+//! The checks of a cluster's state: controller, disks, partitions, brokers and clocks.
+
+use std::collections::BTreeMap;
+
+use quorate_metadata::configs::{CONTROLLER_KEYS, resource_type::TOPIC};
+use quorate_protocol::{
+    bodies::{
+        DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource,
+        describe_quorum_response::PartitionData, text,
+    },
+    errors::ErrorCode,
+    tags::TAG_WARNING,
+};
+
+use super::{
+    brokers::{Broker, MIN_ISR},
+    report::{Checked, Passed, Problem},
+};
+use crate::{
+    cluster::{
+        ADD_LISTENER, AttemptError, ClusterClient, LACKS_LISTENER, PartitionDescription,
+        describe_quorum::{describe_request, is_missing, metadata_partition, tagged_text},
+    },
+    commands::reassign::stopped_brokers,
+    disks::{Disks, FREE_SPACE, MIB},
+    offsets::{EARLIEST, list_offsets},
+    reassign::{adding_replicas, running_brokers},
+    terminal::plural::plural,
+};
+
+/// A disk with less free space causes a warning.
+const FREE_PERCENT_MIN: i64 = 10;
+/// Far more than clocks with NTP differ.
+const SKEW_MS_MAX: u64 = 2000;
+/// Far below the limit of elements in a request.
+const PARTITIONS_PER_REQUEST: usize = 10_000;
+
+const START_CONTROLLERS: &str = "start a majority of the controllers, and etcd with consensus=etcd; check the network between them. If half \
+     of the voters of a Raft backend have lost their disks, restart no other node: see 'Loss of the majority' in docs/raft.md";
+
+/// The milliseconds by which the clock of each broker is ahead of this host's.
+pub(super) type ClockSkews = BTreeMap<i32, i64>;
+
+pub(super) async fn controller(cluster: &mut ClusterClient, brokers: &[Broker]) -> Checked {
+    let quorum = cluster.retry(async |cluster| {
+        let quorum = cluster.send_to_controller(&describe_request()).await?;
+        let partition = metadata_partition(&quorum).map_err(AttemptError::Retriable)?;
+        Ok((partition.clone(), tagged_text(&quorum.unknown_tagged_fields, TAG_WARNING)))
+    });
+    let (quorum, warning) = quorum.await.map_err(|error| Problem::new(error, START_CONTROLLERS))?;
+    let summary = format!("node {} is active", quorum.leader_id.0);
+    Ok(match (missing_voter(&quorum), warning.or_else(|| differing_key(&quorum, brokers))) {
+        (Some(voter), _) => Passed::warning(format!(
+            "{summary}, and has no contact with voter {voter}: start it; if it is running, check its log"
+        )),
+        (None, Some(warning)) => Passed::warning(format!("{summary}; {warning}")),
+        (None, None) => Passed::ok(summary),
+    })
+}
+
+/// Describes a key whose effect changes with the active controller. Only voters that are brokers can be asked.
+fn differing_key(quorum: &PartitionData, brokers: &[Broker]) -> Option<String> {
+    let is_voter =
+        |broker: &&Broker| quorum.current_voters.iter().any(|voter| voter.replica_id.0 == broker.id);
+    CONTROLLER_KEYS.into_iter().find_map(|(key, _)| {
+        let voters = brokers.iter().filter(is_voter);
+        let mut values = voters.filter_map(|voter| Some((voter.id, voter.config::<String>(key)?)));
+        let (first, value) = values.next()?;
+        let (other, other_value) = values.find(|(_, other)| *other != value)?;
+        Some(format!(
+            "{key} is {value} on node {first} and {other_value} on node {other}: set one value on all controllers"
+        ))
+    })
+}
+
+fn missing_voter(quorum: &PartitionData) -> Option<i32> {
+    // The time of the leader, because the clock of this host may differ.
+    let now_ms = quorum.current_voters.iter().map(|voter| voter.last_fetch_timestamp).max()?;
+    quorum.current_voters.iter().find(|voter| is_missing(voter, now_ms)).map(|voter| voter.replica_id.0)
+}
+
+pub(super) async fn brokers(cluster: &mut ClusterClient) -> Checked {
+    let stopped = cluster.retry(stopped_brokers).await.map_err(Problem::unexpected)?;
+    Ok(if stopped.is_empty() { Passed::ok("all are running") } else { Passed::warning(stopped.join(". ")) })
+}
+
+pub(super) async fn disks(brokers: &[Broker]) -> Checked {
+    let mut volumes = Vec::new();
+    for broker in brokers {
+        let disks = Disks::describe(&broker.client, broker.id).await.map_err(Problem::unexpected)?;
+        for directory in &disks.directories {
+            let name = disks.name(directory);
+            let (error, free) = (ErrorCode(directory.error_code), directory.usable_bytes);
+            if !error.is_none() {
+                let remedy = "mount or replace the disk, and restart the broker";
+                return Err(Problem::new(format!("{name} is offline: {error}"), remedy));
+            }
+            if disks.is_full(directory) {
+                let finding = format!(
+                    "{name} is full: {} MiB are free, {} MiB are required",
+                    free / MIB,
+                    disks.required_mib()
+                );
+                return Err(Problem::new(finding, FREE_SPACE));
+            }
+            if free >= 0 && directory.total_bytes > 0 {
+                volumes.push((free.saturating_mul(100) / directory.total_bytes, free / MIB, name));
+            }
+        }
+    }
+    let Some((percent, free_mib, name)) = volumes.into_iter().min() else {
+        return Ok(Passed::warning("no broker reports its free space"));
+    };
+    let summary = format!("the fullest has {percent} % free ({free_mib} MiB): {name}");
+    Ok(if percent < FREE_PERCENT_MIN {
+        Passed::warning(format!("{summary}; {FREE_SPACE}"))
+    } else {
+        Passed::ok(summary)
+    })
+}
+
+pub(super) async fn partitions(cluster: &mut ClusterClient) -> Checked {
+    let topics = cluster.retry(async |cluster| cluster.topics(None, false).await);
+    let mut topics = topics.await.map_err(Problem::unexpected)?;
+    if let Some(node) = cluster.broker_without_listener(&topics) {
+        return Err(Problem::new(format!("broker {node} {LACKS_LISTENER}"), ADD_LISTENER));
+    }
+    let adding =
+        cluster.retry(adding_replicas).await.map_err(|error| Problem::new(error, START_CONTROLLERS))?;
+    for topic in &mut topics {
+        for partition in &mut topic.partitions {
+            let adding = adding.get(&(topic.name.clone(), partition.index));
+            partition.replicas.retain(|node| adding.is_none_or(|adding| !adding.contains(node)));
+        }
+    }
+    let mut under_replicated = Vec::new();
+    for topic in &topics {
+        let is_degraded = |partition: &&PartitionDescription| {
+            partition.leader < 0 || partition.replicas.iter().any(|node| !partition.isr.contains(node))
+        };
+        let degraded: Vec<_> = topic.partitions.iter().filter(is_degraded).collect();
+        if degraded.is_empty() {
+            continue;
+        }
+        let min_isr = cluster.retry(async |cluster| min_isr(cluster, &topic.name).await);
+        let min_isr = min_isr.await.map_err(Problem::unexpected)?;
+        for partition in degraded {
+            let name = format!("{}-{}", topic.name, partition.index);
+            if partition.leader < 0 {
+                let running = cluster.retry(running_brokers).await.map_err(Problem::unexpected)?;
+                return Err(Problem::new(
+                    format!("{name} has no leader"),
+                    restore_leader(partition, &running),
+                ));
+            }
+            if partition.isr.len() < min_isr {
+                let isr = plural(partition.isr.len(), "in-sync replica");
+                let finding = format!("{name} rejects acks=all: it has {isr}, and {MIN_ISR} is {min_isr}");
+                return Err(Problem::new(finding, restore_replicas(partition)));
+            }
+            under_replicated.push((name, partition));
+        }
+    }
+    let remedy =
+        "the log of the leader names the cause and the remedy: its files may be damaged, denied or removed";
+    cluster.retry(read_sole_leaders).await.map_err(|error| Problem::new(error, remedy))?;
+    let total: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
+    let summary = format!("{} of {total} are under-replicated", under_replicated.len());
+    Ok(match under_replicated.first() {
+        Some((name, partition)) => {
+            Passed::warning(format!("{summary}; for {name}, {}", restore_replicas(partition)))
+        }
+        None => Passed::ok(summary),
+    })
+}
+
+/// Requests an offset of each partition whose ISR is only its leader: the metadata names that one even if its log is unreadable.
+async fn read_sole_leaders(cluster: &mut ClusterClient) -> Result<(), AttemptError> {
+    let topics = cluster.topics(None, false).await?;
+    let mut sole = Vec::new();
+    for topic in &topics {
+        let partitions = topic.partitions.iter().filter(|partition| partition.isr == [partition.leader]);
+        sole.extend(partitions.map(|partition| (topic.name.clone(), partition.index)));
+    }
+    for partitions in sole.chunks(PARTITIONS_PER_REQUEST) {
+        list_offsets(cluster, &topics, &partitions.iter().cloned().collect(), EARLIEST).await?;
+    }
+    Ok(())
+}
+
+fn restore_leader(partition: &PartitionDescription, running: &[i32]) -> String {
+    const SEE: &str = "see 'Partitions without a leader' in docs/operations.md";
+    // The replicas of a broker that is shutting down are not offline yet.
+    let is_stopped = |node: &&i32| partition.offline.contains(node) || !running.contains(node);
+    let stopped: Vec<String> = partition.replicas.iter().filter(is_stopped).map(i32::to_string).collect();
+    match stopped.as_slice() {
+        [] => format!("its brokers are running, but each may lack records: {SEE}"),
+        [node] => format!("start broker {node}; if it is running, check its log; if it is lost, {SEE}"),
+        _ => format!("start brokers {}; if they are lost, {SEE}", stopped.join(" and ")),
+    }
+}
+
+fn restore_replicas(partition: &PartitionDescription) -> String {
+    let missing = partition.replicas.iter().filter(|node| !partition.isr.contains(node));
+    format!(
+        "start broker {}; if it is running, check its log, and that it reaches the inter-broker listener of broker {}; if it is \
+         lost, run 'quorate broker drain'",
+        missing.map(i32::to_string).collect::<Vec<_>>().join(" or "),
+        partition.leader
+    )
+}
+
+async fn min_isr(cluster: &mut ClusterClient, topic: &str) -> Result<usize, AttemptError> {
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(TOPIC)
+        .with_resource_name(text(topic))
+        .with_configuration_keys(Some(vec![text(MIN_ISR)]));
+    let response = cluster.send(&DescribeConfigsRequest::default().with_resources(vec![resource])).await?;
+    let mut configs = response.results.iter().flat_map(|result| &result.configs);
+    configs.find_map(|config| config.value.as_ref()?.parse().ok()).ok_or_else(|| {
+        AttemptError::Retriable(format!("DescribeConfigs returns no {MIN_ISR} for topic '{topic}'"))
+    })
+}
+
+pub(super) fn clocks(skews: &ClockSkews) -> Checked {
+    match skews.iter().max_by_key(|(_, skew)| skew.unsigned_abs()) {
+        Some((broker, skew)) if skew.unsigned_abs() > SKEW_MS_MAX => {
+            let direction = if *skew > 0 { "ahead of" } else { "behind" };
+            let seconds = skew.unsigned_abs().div_ceil(1000);
+            Err(Problem::new(
+                format!("the clock of broker {broker} is {seconds} s {direction} the clock of this host"),
+                "synchronize both with NTP: retention and the validation of timestamps depend on them",
+            ))
+        }
+        _ => {
+            Ok(Passed::ok(format!("{} within {SKEW_MS_MAX} ms of this host", plural(skews.len(), "broker"))))
+        }
+    }
+}

@@ -1,0 +1,30 @@
+//! `quorate rebalance --cancel`.
+
+use quorate_consensus::runtime::Runtime;
+
+use super::report;
+use crate::{
+    commands::args::ReassignArgs,
+    reassign::{requests, throttle},
+    terminal::plural::plural,
+};
+
+pub(crate) async fn run(args: &ReassignArgs, runtime: Runtime) -> Result<(), String> {
+    let mut cluster = args.cluster.client(runtime);
+    let moves = cluster.retry(requests::ongoing).await?;
+    report::print_moves(&moves);
+    outputln!("{} to cancel", plural(moves.len(), "reassignment"));
+    if args.dry_run {
+        return Ok(());
+    }
+    requests::cancel(&mut cluster, &moves).await?;
+    if !moves.is_empty() {
+        outputln!("no reassignment is in progress; completed ones stay");
+    }
+    if !cluster.retry(throttle::throttled_topics).await?.is_empty() {
+        let brokers = cluster.retry(requests::brokers).await?;
+        throttle::remove(&mut cluster, &brokers).await?;
+        outputln!("removed the throttle");
+    }
+    Ok(())
+}

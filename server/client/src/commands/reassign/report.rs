@@ -1,0 +1,134 @@
+//! Prints a plan.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_metadata::internal_topics::is_internal;
+
+use crate::{
+    disks::FREE_SPACE,
+    reassign::{
+        Move,
+        planner::{Assignments, Brokers, MinIsrs, lacks_space},
+    },
+    terminal::{
+        plural::plural,
+        table::{list, table},
+    },
+};
+
+/// A difference between two brokers' preferred leaders of a topic that rounding explains.
+const LEADER_DIFFERENCE_MAX: usize = 2;
+
+/// Formats the replicas and preferred leaders of each broker before and after the plan.
+pub(super) fn loads_table(brokers: &Brokers, original: &Assignments, planned: &Assignments) -> String {
+    let change = |counts: &dyn Fn(&Vec<i32>) -> bool| {
+        let [before, after] =
+            [original, planned].map(|one| one.values().filter(|replicas| counts(replicas)).count());
+        if before == after { before.to_string() } else { format!("{before} -> {after}") }
+    };
+    let rows = brokers.iter().map(|(node, broker)| {
+        [
+            node.to_string(),
+            broker.rack.clone().unwrap_or_else(|| "-".to_owned()),
+            change(&|replicas| replicas.contains(node)),
+            change(&|replicas| replicas.first() == Some(node)),
+        ]
+    });
+    table(["BROKER", "RACK", "REPLICAS", "PREFERRED LEADERS"], &rows.collect::<Vec<_>>())
+}
+
+pub(super) fn print_moves(moves: &[Move]) {
+    let row = |one: &Move| [one.topic.clone(), one.index.to_string(), list(&one.from), list(&one.to)];
+    if !moves.is_empty() {
+        let rows: Vec<_> = moves.iter().map(row).collect();
+        output!("{}\n", table(["TOPIC", "PARTITION", "REPLICAS", "TARGET"], &rows));
+    }
+}
+
+pub(super) fn print_plan(moves: &[Move], loads: &str) {
+    print_moves(moves);
+    output!("{loads}\n");
+    let copies = moves.iter().flat_map(Move::adding).count();
+    outputln!("{} to reassign, {} to copy", plural(moves.len(), "partition"), plural(copies, "replica"));
+}
+
+/// Describes the brokers that are registered or have replicas, and are not running, each with its remedy.
+pub(super) fn stopped_brokers(brokers: &Brokers, assignments: &Assignments) -> Vec<String> {
+    let nodes: BTreeSet<&i32> = brokers.keys().chain(assignments.values().flatten()).collect();
+    let describe = |node| match brokers.get(node) {
+        Some(broker) if broker.is_running => None,
+        Some(_) => Some(format!("broker {node} is not running: start it, or drain and unregister it")),
+        None => Some(format!(
+            "broker {node} has replicas and is not registered: start it, or run 'quorate broker drain {node}'"
+        )),
+    };
+    nodes.into_iter().filter_map(describe).collect()
+}
+
+/// Prints what a rebalance leaves uneven, beyond the totals of [`loads_table`].
+pub(super) fn print_imbalances(brokers: &Brokers, planned: &Assignments) {
+    for broker in stopped_brokers(brokers, planned) {
+        outputln!("left out: {broker}");
+    }
+    if let Some((topic, fewest, most)) = most_uneven_topic(brokers, planned) {
+        outputln!(
+            "topic '{topic}' is the most uneven, with {fewest} to {most} preferred leaders on a broker: racks, full disks and \
+             the brokers' totals come first"
+        );
+    }
+}
+
+/// Describes the partitions that stay without enough replicas on brokers with free space. Internal topics use the reserve.
+pub(super) fn lack_of_space(brokers: &Brokers, min_isrs: &MinIsrs, planned: &Assignments) -> Option<String> {
+    let mut lacking = planned.iter().filter(|((topic, _), replicas)| {
+        !is_internal(topic) && lacks_space(brokers, min_isrs, topic, replicas)
+    });
+    let ((topic, index), _) = lacking.next()?;
+    Some(format!(
+        "the plan leaves {} with fewer than min.insync.replicas on running brokers with space, first {topic}-{index}: producers \
+         with acks=all are rejected there. If the moves do not free enough, {FREE_SPACE}; or add brokers, and rebalance or \
+         drain the full ones",
+        plural(lacking.count() + 1, "partition")
+    ))
+}
+
+/// Prints the next step for each drained broker. `lacks_space`: see [`lack_of_space`].
+pub(super) fn print_drained(brokers: &Brokers, nodes: &[i32], lacks_space: bool) {
+    for node in nodes {
+        let next = match brokers.get(node) {
+            Some(broker) if broker.is_running && lacks_space => {
+                ", but other brokers were full: 'quorate rebalance' moves replicas from them to this one"
+                    .to_owned()
+            }
+            Some(broker) if broker.is_disk_full => format!(
+                ": to keep it, enlarge its disk, add brokers or reduce the retention before 'quorate rebalance' gives it its share \
+                 again; to remove it, stop it, and run 'quorate broker unregister {node}'"
+            ),
+            Some(broker) if broker.is_running => {
+                format!(": stop it, and run 'quorate broker unregister {node}'")
+            }
+            Some(_) => format!(": run 'quorate broker unregister {node}'"),
+            None => ", and is not registered".to_owned(),
+        };
+        outputln!("broker {node} has no replicas{next}");
+    }
+}
+
+/// Returns a topic with the fewest and the most preferred leaders on a running broker.
+fn most_uneven_topic<'a>(brokers: &Brokers, planned: &'a Assignments) -> Option<(&'a str, usize, usize)> {
+    let running = || brokers.iter().filter(|(_, broker)| broker.is_running).map(|(node, _)| (*node, 0));
+    let mut topics: BTreeMap<&str, BTreeMap<i32, usize>> = BTreeMap::new();
+    for ((topic, _), leader) in planned.iter().filter_map(|(name, replicas)| Some((name, replicas.first()?)))
+    {
+        topics
+            .entry(topic)
+            .or_insert_with(|| running().collect())
+            .entry(*leader)
+            .and_modify(|count| *count += 1);
+    }
+    let ranges =
+        topics.iter().filter_map(|(topic, led)| Some((*topic, *led.values().min()?, *led.values().max()?)));
+    ranges
+        .filter(|(_, fewest, most)| most - fewest > LEADER_DIFFERENCE_MAX)
+        .max_by_key(|(_, fewest, most)| most - fewest)
+}

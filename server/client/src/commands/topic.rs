@@ -1,0 +1,145 @@
+//! `quorate topic`: creates, lists, describes and deletes topics.
+
+use quorate_consensus::runtime::Runtime;
+use quorate_protocol::{
+    bodies::{create_topics_request, text, topic_name},
+    errors::ErrorCode,
+};
+
+use super::args::{TopicCommand, TopicCreateArgs, TopicDescribeArgs};
+use crate::{
+    cluster::{ClusterClient, TopicDescription},
+    reassign::adding_replicas,
+    terminal::{plural::plural, table::list},
+    topics,
+};
+
+/// Runs the command.
+///
+/// # Errors
+/// The message for the user.
+pub(crate) async fn run(command: &TopicCommand, runtime: Runtime) -> Result<(), String> {
+    match command {
+        TopicCommand::Create(args) => create(args, args.cluster.client(runtime)).await,
+        TopicCommand::List(cluster) => {
+            let mut cluster = cluster.client(runtime);
+            let topics = cluster.retry(async |cluster| cluster.topics(None, false).await).await?;
+            let mut names: Vec<String> = topics.into_iter().map(|topic| topic.name).collect();
+            names.sort();
+            names.iter().for_each(|name| outputln!("{name}"));
+            Ok(())
+        }
+        TopicCommand::Delete(args) => {
+            topics::delete(&mut args.cluster.client(runtime), &args.topic).await?;
+            outputln!("deleted topic '{}'", args.topic);
+            Ok(())
+        }
+        TopicCommand::Describe(args) => describe(args, args.cluster.client(runtime)).await,
+    }
+}
+
+async fn create(args: &TopicCreateArgs, mut cluster: ClusterClient) -> Result<(), String> {
+    let mut configs = Vec::new();
+    for assignment in &args.configs {
+        let (key, value) =
+            assignment.split_once('=').ok_or_else(|| format!("--config '{assignment}' is not key=value"))?;
+        let config = create_topics_request::CreatableTopicConfig::default();
+        configs.push(config.with_name(text(key)).with_value(Some(text(value))));
+    }
+    let topic = create_topics_request::CreatableTopic::default()
+        .with_name(topic_name(args.topic.clone()))
+        .with_num_partitions(args.partitions.unwrap_or(-1))
+        .with_replication_factor(args.replication_factor.unwrap_or(-1))
+        .with_configs(configs);
+    let subject = format!("topic '{}'", args.topic);
+    match topics::create(&mut cluster, topic).await? {
+        Some((partitions, replication)) => {
+            let partitions = plural(partitions, "partition");
+            outputln!("created {subject}: {partitions}, replication factor {replication}");
+        }
+        None => outputln!("created {subject}"),
+    }
+    Ok(())
+}
+
+async fn describe(args: &TopicDescribeArgs, mut cluster: ClusterClient) -> Result<(), String> {
+    const REASSIGNMENTS_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(500);
+    let names = (!args.topics.is_empty()).then_some(args.topics.as_slice());
+    let mut topics = cluster.retry(async |cluster| cluster.topics(names, false).await).await?;
+    topics.sort_by(|a, b| a.name.cmp(&b.name));
+    // The reassignments need a controller, and the rest is useful without one.
+    let clock = cluster.runtime.clock.clone();
+    let adding = clock.timeout(REASSIGNMENTS_TIMEOUT, adding_replicas(&mut cluster)).await;
+    let adding = adding.ok().and_then(Result::ok).unwrap_or_default();
+    for topic in &topics {
+        let adding = |index| adding.get(&(topic.name.clone(), index)).cloned().unwrap_or_default();
+        output!("{}", description(topic, adding));
+    }
+    Ok(())
+}
+
+fn description(topic: &TopicDescription, adding: impl Fn(i32) -> Vec<i32>) -> String {
+    let replication = topic
+        .partitions
+        .first()
+        .map_or(0, |first| first.replicas.iter().filter(|node| !adding(first.index).contains(node)).count());
+    let mut text = format!(
+        "{}  id {}  {}  replication factor {replication}\n",
+        topic.name,
+        topic.id,
+        plural(topic.partitions.len(), "partition")
+    );
+    for partition in &topic.partitions {
+        let leader = match partition.reachable_leader() {
+            Ok(leader) => leader.to_string(),
+            Err(ErrorCode::LISTENER_NOT_FOUND) => "lacks this listener".to_owned(),
+            Err(_) => "none".to_owned(),
+        };
+        let optional = |name, nodes: &[i32]| {
+            if nodes.is_empty() { String::new() } else { format!("  {name} {}", list(nodes)) }
+        };
+        let others = optional("offline", &partition.offline) + &optional("adding", &adding(partition.index));
+        text += &format!(
+            "  partition {}  leader {leader} (epoch {})  replicas {}  isr {}{others}\n",
+            partition.index,
+            partition.epoch,
+            list(&partition.replicas),
+            list(&partition.isr)
+        );
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::PartitionDescription;
+    use quorate_consensus::ids::TopicId;
+
+    #[test]
+    fn a_description_contains_leaders_replicas_and_isr() {
+        let partition = |index, leader, offline: &[i32]| PartitionDescription {
+            index,
+            leader,
+            lacks_listener: false,
+            epoch: 4,
+            replicas: vec![1, 2],
+            isr: vec![2],
+            offline: offline.to_vec(),
+        };
+        let partitions = vec![partition(0, 2, &[]), partition(1, -1, &[1])];
+        let text = description(
+            &TopicDescription { name: "t".to_owned(), id: TopicId::default(), partitions },
+            |_| Vec::new(),
+        );
+        assert!(
+            text.starts_with("t  id AAAAAAAAAAAAAAAAAAAAAA  2 partitions  replication factor 2\n"),
+            "{text}"
+        );
+        assert!(text.contains("  partition 0  leader 2 (epoch 4)  replicas 1,2  isr 2\n"), "{text}");
+        assert!(
+            text.contains("  partition 1  leader none (epoch 4)  replicas 1,2  isr 2  offline 1\n"),
+            "{text}"
+        );
+    }
+}

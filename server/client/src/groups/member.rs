@@ -1,0 +1,295 @@
+//! The membership in a consumer group of the classic protocol.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use quorate_consensus::runtime::Moment;
+use quorate_protocol::{
+    bodies::{
+        GroupId, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
+        join_group_request::JoinGroupRequestProtocol, leave_group_request::MemberIdentity,
+        sync_group_request::SyncGroupRequestAssignment, text,
+    },
+    consumer_protocol::{Assignment, Subscription, TopicPartitions, ranges},
+    errors::ErrorCode,
+};
+
+use super::{
+    coordinator::{call_coordinator, call_coordinator_within, coordinator},
+    offsets::Membership,
+};
+use crate::{
+    brokers::broker_configs,
+    cluster::{AttemptError, ClusterClient},
+};
+
+/// The protocol type of consumers.
+const CONSUMER: &str = "consumer";
+
+/// The only assignor of this client.
+const ASSIGNOR: &str = "range";
+
+/// The default of Kafka's consumers (`session.timeout.ms`).
+const SESSION_TIMEOUT: Duration = Duration::from_secs(45);
+
+/// The time in which this member joins a rebalance. It does so with the next heartbeat, unless its output is blocked.
+const REBALANCE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The time that JoinGroup and SyncGroup wait for the other members: the default of `max.poll.interval.ms`, and some seconds.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(305);
+
+/// A member of a group that consumes one topic.
+pub(crate) struct Member {
+    pub(crate) group: String,
+    pub(crate) topic: String,
+    pub(crate) membership: Membership,
+    session_timeout_ms: i32,
+    /// The number of partitions that this member, as the leader, has assigned of each subscribed topic.
+    assigned_counts: BTreeMap<String, usize>,
+    /// The first time since the last assignment that the coordinator did not store one.
+    sync_failing_since: Option<Moment>,
+}
+
+impl Member {
+    pub(crate) fn new(group: &str, topic: &str) -> Self {
+        Self {
+            group: group.to_owned(),
+            topic: topic.to_owned(),
+            membership: Membership::none(),
+            session_timeout_ms: milliseconds(SESSION_TIMEOUT),
+            assigned_counts: BTreeMap::new(),
+            sync_failing_since: None,
+        }
+    }
+
+    /// Joins the group, or its next generation, and returns the assigned partitions.
+    ///
+    /// # Errors
+    /// The message for the user.
+    pub(crate) async fn join(&mut self, cluster: &mut ClusterClient) -> Result<BTreeSet<i32>, String> {
+        loop {
+            // Each rebalance has its own timeout.
+            if let Some(assigned) = cluster.retry(async |cluster| self.try_join(cluster).await).await? {
+                return Ok(assigned);
+            }
+        }
+    }
+
+    /// Takes part in a rebalance. Returns `None` if the group has begun another one meanwhile.
+    async fn try_join(&mut self, cluster: &mut ClusterClient) -> Result<Option<BTreeSet<i32>>, AttemptError> {
+        let Some(joined) = self.join_group(cluster).await? else { return Ok(None) };
+        self.membership.generation = joined.generation_id;
+        self.assigned_counts.clear();
+        let assignments = if joined.leader == joined.member_id {
+            assign(cluster, &joined, &mut self.assigned_counts).await?
+        } else {
+            Vec::new()
+        };
+        let request = SyncGroupRequest::default()
+            .with_group_id(self.group_id())
+            .with_generation_id(joined.generation_id)
+            .with_member_id(joined.member_id)
+            .with_protocol_type(joined.protocol_type)
+            .with_protocol_name(joined.protocol_name)
+            .with_assignments(assignments);
+        let synced = call_coordinator_within(cluster, &self.group, &request, JOIN_TIMEOUT).await?;
+        self.check_sync_timeout(cluster, ErrorCode(synced.error_code))?;
+        if !self.check(synced.error_code)? {
+            return Ok(None);
+        }
+        let assignment = Assignment::decode(&synced.assignment).map_err(|error| {
+            AttemptError::Fatal(format!("group '{}': invalid assignment: {error}", self.group))
+        })?;
+        Ok(Some(assignment.partitions.get(&self.topic).into_iter().flatten().copied().collect()))
+    }
+
+    /// Fails if no rebalance could be stored for `--timeout`. Without enough replicas, each one begins and then fails.
+    fn check_sync_timeout(&mut self, cluster: &ClusterClient, error: ErrorCode) -> Result<(), AttemptError> {
+        let now = cluster.runtime.clock.now();
+        match error {
+            ErrorCode::NONE => self.sync_failing_since = None,
+            // The coordinator removes the new members of a rebalance that it cannot store.
+            ErrorCode::COORDINATOR_NOT_AVAILABLE | ErrorCode::UNKNOWN_MEMBER_ID
+                if now.since(*self.sync_failing_since.get_or_insert(now)) > cluster.timeout =>
+            {
+                return Err(AttemptError::Fatal(format!(
+                    "group '{}': the coordinator cannot store the assignment: check that enough brokers are running for \
+                     min.insync.replicas of __consumer_offsets",
+                    self.group
+                )));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    async fn join_group(
+        &mut self,
+        cluster: &mut ClusterClient,
+    ) -> Result<Option<JoinGroupResponse>, AttemptError> {
+        let protocol = JoinGroupRequestProtocol::default()
+            .with_name(text(ASSIGNOR))
+            .with_metadata(Subscription::encode_topics(&[&self.topic]));
+        let request = JoinGroupRequest::default()
+            .with_group_id(self.group_id())
+            .with_session_timeout_ms(self.session_timeout_ms)
+            .with_rebalance_timeout_ms(milliseconds(REBALANCE_TIMEOUT))
+            .with_protocol_type(text(CONSUMER))
+            .with_protocols(vec![protocol]);
+        let mut has_new_id = false;
+        loop {
+            let request = request.clone().with_member_id(text(self.membership.member.clone()));
+            let joined = call_coordinator_within(cluster, &self.group, &request, JOIN_TIMEOUT).await?;
+            if ErrorCode(joined.error_code) == ErrorCode::MEMBER_ID_REQUIRED {
+                self.membership.member = joined.member_id.to_string();
+                has_new_id = true;
+                continue;
+            }
+            if ErrorCode(joined.error_code) == ErrorCode::INVALID_SESSION_TIMEOUT
+                && self.adapt_session_timeout(cluster).await?
+            {
+                return Ok(None);
+            }
+            // A new id is also lost if the coordinator cannot store the rebalance of other members.
+            let error = ErrorCode(joined.error_code);
+            let has_lost_id = has_new_id && error == ErrorCode::UNKNOWN_MEMBER_ID;
+            if has_lost_id || error == ErrorCode::COORDINATOR_NOT_AVAILABLE {
+                self.check_sync_timeout(cluster, error)?;
+            }
+            if !self.check(joined.error_code)? {
+                return Ok(None);
+            }
+            self.membership.member = joined.member_id.to_string();
+            return Ok(Some(joined));
+        }
+    }
+
+    /// Moves the session timeout into the limits of the coordinator. Returns true if it has changed.
+    async fn adapt_session_timeout(&mut self, cluster: &mut ClusterClient) -> Result<bool, AttemptError> {
+        const KEYS: [&str; 2] = ["group.min.session.timeout.ms", "group.max.session.timeout.ms"];
+        let found = coordinator(cluster, &self.group).await?;
+        let configs = broker_configs(&found.client, found.node, KEYS).await;
+        let configs = configs.map_err(|error| AttemptError::Retriable(error.to_string()))?;
+        let [min, max] = KEYS.map(|key| configs.get(key)?.parse::<i32>().ok());
+        let permitted = self.session_timeout_ms.max(min.unwrap_or(0)).min(max.unwrap_or(i32::MAX));
+        Ok(std::mem::replace(&mut self.session_timeout_ms, permitted) != permitted)
+    }
+
+    /// Renews the session. Returns false if this member must join again.
+    ///
+    /// # Errors
+    /// The message for the user.
+    pub(crate) async fn heartbeat(&mut self, cluster: &mut ClusterClient) -> Result<bool, String> {
+        let request = HeartbeatRequest::default()
+            .with_group_id(self.group_id())
+            .with_generation_id(self.membership.generation)
+            .with_member_id(text(self.membership.member.clone()));
+        let group = self.group.clone();
+        let response = cluster.retry(async |cluster| {
+            let response = call_coordinator(cluster, &group, &request).await?;
+            match ErrorCode(response.error_code) {
+                error if error.is_retriable() => {
+                    Err(AttemptError::new(error, &format!("group '{group}'"), None))
+                }
+                error => Ok(error),
+            }
+        });
+        let error = response.await?;
+        if error == ErrorCode::UNKNOWN_MEMBER_ID {
+            self.membership = Membership::none();
+        }
+        Ok(error.is_none())
+    }
+
+    /// Returns true if this member is the leader and must join again, because the group's topics have new partitions.
+    ///
+    /// # Errors
+    /// The message for the user.
+    pub(crate) async fn has_unassigned_partitions(
+        &self,
+        cluster: &mut ClusterClient,
+    ) -> Result<bool, String> {
+        if self.assigned_counts.is_empty() {
+            return Ok(false);
+        }
+        let topics =
+            cluster.retry(async |cluster| cluster.existing_topics(self.assigned_counts.keys()).await).await?;
+        Ok(topics.iter().any(|topic| self.assigned_counts.get(&topic.name) < Some(&topic.partitions.len())))
+    }
+
+    /// Leaves the group, so that the other members need not wait for the end of the session.
+    ///
+    /// # Errors
+    /// The message for the user.
+    pub(crate) async fn leave(&self, cluster: &mut ClusterClient) -> Result<(), String> {
+        if self.membership == Membership::none() {
+            return Ok(());
+        }
+        let member = MemberIdentity::default().with_member_id(text(self.membership.member.clone()));
+        let request = LeaveGroupRequest::default().with_group_id(self.group_id()).with_members(vec![member]);
+        cluster.retry(async |cluster| call_coordinator(cluster, &self.group, &request).await).await.map(drop)
+    }
+
+    /// Checks the result of JoinGroup or SyncGroup. Returns false if the group has changed, and this member must join again.
+    fn check(&mut self, code: i16) -> Result<bool, AttemptError> {
+        let error = ErrorCode(code);
+        let subject = format!("group '{}'", self.group);
+        match error {
+            ErrorCode::NONE => Ok(true),
+            ErrorCode::UNKNOWN_MEMBER_ID => {
+                self.membership = Membership::none();
+                Ok(false)
+            }
+            ErrorCode::REBALANCE_IN_PROGRESS | ErrorCode::ILLEGAL_GENERATION => Ok(false),
+            ErrorCode::INCONSISTENT_GROUP_PROTOCOL => Err(AttemptError::Fatal(format!(
+                "{subject} has members with another protocol: 'quorate consume' joins groups of the classic protocol whose \
+                 members support the assignor '{ASSIGNOR}'"
+            ))),
+            _ => Err(AttemptError::new(error, &subject, None)),
+        }
+    }
+
+    fn group_id(&self) -> GroupId {
+        GroupId(text(self.group.clone()))
+    }
+}
+
+/// Computes the assignments of all members. They may subscribe to further topics, whose sizes are added to `assigned_counts`.
+async fn assign(
+    cluster: &mut ClusterClient,
+    joined: &JoinGroupResponse,
+    assigned_counts: &mut BTreeMap<String, usize>,
+) -> Result<Vec<SyncGroupRequestAssignment>, AttemptError> {
+    let mut members = BTreeMap::new();
+    for member in &joined.members {
+        let topics = Subscription::decode_topics(&member.metadata).map_err(|error| {
+            AttemptError::Fatal(format!("member {}: invalid subscription: {error}", &*member.member_id))
+        })?;
+        members.insert(member.member_id.to_string(), (topics, TopicPartitions::new()));
+    }
+    let names: BTreeSet<String> =
+        members.values().flat_map(|(topics, _)| topics).map(ToString::to_string).collect();
+    let topics = cluster.existing_topics(&names).await?;
+    assigned_counts.extend(names.into_iter().map(|name| (name, 0)));
+    assigned_counts.extend(topics.iter().map(|topic| (topic.name.clone(), topic.partitions.len())));
+    for topic in &topics {
+        let subscribers: Vec<_> =
+            members.values_mut().filter(|(topics, _)| topics.contains(topic.name.as_str())).collect();
+        let ranges = ranges(i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX), subscribers.len());
+        for (range, (_, assigned)) in ranges.zip(subscribers).filter(|(range, _)| !range.is_empty()) {
+            assigned.insert(topic.name.clone(), range.collect());
+        }
+    }
+    let assignments = members.into_iter().map(|(member, (_, assigned))| {
+        SyncGroupRequestAssignment::default()
+            .with_member_id(text(member))
+            .with_assignment(Assignment::encode(0, &assigned))
+    });
+    Ok(assignments.collect())
+}
+
+fn milliseconds(duration: Duration) -> i32 {
+    i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
+}

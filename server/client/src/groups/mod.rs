@@ -1,0 +1,85 @@
+//! Consumer groups: their members, committed offsets and lag.
+
+mod coordinator;
+mod describe;
+mod lag;
+pub(crate) mod member;
+mod offsets;
+
+use std::collections::BTreeMap;
+
+use quorate_metadata::internal_topics::CONSUMER_OFFSETS;
+use quorate_protocol::{
+    bodies::{DeleteGroupsRequest, GroupId, ListGroupsRequest, list_groups_response::ListedGroup, text},
+    errors::ErrorCode,
+};
+
+use crate::cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT};
+
+pub(crate) use self::coordinator::{call_coordinator, coordinator};
+pub use self::{
+    describe::{Group, Member, describe_group},
+    lag::{LogEnd, PartitionLag},
+    offsets::{Membership, commit_offsets, committed_offsets},
+};
+
+/// The groups of a cluster.
+#[derive(Clone, Debug)]
+pub struct GroupList {
+    pub groups: BTreeMap<String, ListedGroup>,
+    /// False if a partition of `__consumer_offsets` has no leader, so that its groups are missing.
+    pub is_complete: bool,
+}
+
+/// Lists the groups of all brokers by name, as each broker lists those that it coordinates.
+pub async fn list(cluster: &mut ClusterClient) -> Result<GroupList, AttemptError> {
+    let offsets = cluster.existing_topics([&CONSUMER_OFFSETS.to_owned()]).await?;
+    cluster.check_listeners(&offsets)?;
+    let mut groups = BTreeMap::new();
+    for node in cluster.brokers().await? {
+        let client = cluster.broker(node).await?;
+        let response = client.call(&ListGroupsRequest::default(), REQUEST_TIMEOUT).await;
+        let response = cluster.check_result(&client, response)?;
+        match ErrorCode(response.error_code) {
+            ErrorCode::NONE => {}
+            error => return Err(AttemptError::new(error, &format!("the groups of broker {node}"), None)),
+        }
+        groups.extend(response.groups.into_iter().map(|group| (group.group_id.to_string(), group)));
+    }
+    let is_complete =
+        offsets.iter().flat_map(|topic| &topic.partitions).all(|partition| partition.leader >= 0);
+    Ok(GroupList { groups, is_complete })
+}
+
+/// Describes a group and all partitions of the topics that it consumes. An unknown group is an error.
+pub async fn describe_with_lag(
+    cluster: &mut ClusterClient,
+    name: &str,
+) -> Result<(Group, Vec<PartitionLag>), AttemptError> {
+    let unknown = || AttemptError::new(ErrorCode::GROUP_ID_NOT_FOUND, &format!("group '{name}'"), None);
+    let group = describe_group(cluster, name).await?.ok_or_else(unknown)?;
+    let partitions = lag::partitions(cluster, &group).await?;
+    Ok((group, partitions))
+}
+
+/// Deletes a group without members, with its committed offsets.
+pub async fn delete(cluster: &mut ClusterClient, name: &str) -> Result<(), String> {
+    let subject = format!("group '{name}'");
+    let request = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text(name))]);
+    let mut has_failed_attempt = false;
+    let deleted = cluster.retry(async |cluster| {
+        let client = coordinator(cluster, name).await?.client;
+        let response = client.call(&request, REQUEST_TIMEOUT).await;
+        // A request without a response may have deleted the group.
+        let may_have_deleted = has_failed_attempt;
+        has_failed_attempt |= response.is_err();
+        let result = cluster.check_result(&client, response)?.results.into_iter().next();
+        match result.map(|result| ErrorCode(result.error_code)) {
+            Some(ErrorCode::NONE) => Ok(()),
+            Some(ErrorCode::GROUP_ID_NOT_FOUND) if may_have_deleted => Ok(()),
+            Some(error) => Err(AttemptError::new(error, &subject, None)),
+            None => Err(AttemptError::Fatal(format!("{subject}: missing in the response"))),
+        }
+    });
+    deleted.await
+}

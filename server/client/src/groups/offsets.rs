@@ -1,0 +1,100 @@
+//! Reads and commits the offsets of a group.
+
+use std::collections::BTreeMap;
+
+use quorate_protocol::{
+    bodies::text,
+    errors::ErrorCode,
+    offset_commit::{OffsetCommitPartition, OffsetCommitRequest},
+    offset_fetch::{OffsetFetchGroup, OffsetFetchRequest},
+    topics::TopicRef,
+};
+
+use super::coordinator::coordinator;
+use crate::{
+    cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, TopicDescription},
+    offsets::TopicPartition,
+};
+
+/// The membership of a client that commits offsets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Membership {
+    pub member: String,
+    pub generation: i32,
+}
+
+impl Membership {
+    /// A client that is not a member. It can commit offsets while the group has no members.
+    pub fn none() -> Self {
+        Self { member: String::new(), generation: -1 }
+    }
+}
+
+/// Requests all committed offsets of a group.
+///
+/// # Errors
+/// [`AttemptError`].
+pub async fn committed_offsets(
+    cluster: &mut ClusterClient,
+    group: &str,
+) -> Result<BTreeMap<TopicPartition, i64>, AttemptError> {
+    let requested = OffsetFetchGroup { group: text(group), member: None, member_epoch: -1, topics: None };
+    // Offsets of open transactions are not committed yet.
+    let request = OffsetFetchRequest { groups: vec![requested], require_stable: false };
+    let client = coordinator(cluster, group).await?.client;
+    let response = client.fetch_offsets(&request, REQUEST_TIMEOUT).await;
+    let response = cluster.check_result(&client, response)?;
+    let mut committed = BTreeMap::new();
+    for found in response.groups {
+        if !found.error.is_none() {
+            return Err(AttemptError::new(found.error, &format!("group '{group}'"), None));
+        }
+        for (topic, partitions) in found.topics {
+            let TopicRef::Name(topic) = topic else { continue };
+            let partitions = partitions.into_iter().filter(|partition| partition.offset >= 0);
+            committed.extend(partitions.map(|found| ((topic.to_string(), found.index), found.offset)));
+        }
+    }
+    Ok(committed)
+}
+
+/// Commits offsets of partitions of `topics`. Returns the first error in the response that is not retriable, or
+/// [`ErrorCode::NONE`].
+///
+/// # Errors
+/// [`AttemptError`].
+pub async fn commit_offsets(
+    cluster: &mut ClusterClient,
+    (group, membership): (&str, &Membership),
+    topics: &[TopicDescription],
+    offsets: &BTreeMap<TopicPartition, i64>,
+) -> Result<ErrorCode, AttemptError> {
+    let committed = topics.iter().map(|topic| {
+        let own = offsets.iter().filter(|((name, _), _)| *name == topic.name);
+        let partitions = own.map(|((_, index), offset)| OffsetCommitPartition {
+            index: *index,
+            offset: *offset,
+            leader_epoch: -1,
+            metadata: None,
+        });
+        (TopicRef::Id(topic.id), partitions.collect::<Vec<_>>())
+    });
+    let request = OffsetCommitRequest {
+        group: text(group),
+        generation: membership.generation,
+        member: text(membership.member.clone()),
+        instance: None,
+        retention_ms: -1,
+        topics: committed.filter(|(_, partitions)| !partitions.is_empty()).collect(),
+    };
+    let client = coordinator(cluster, group).await?.client;
+    let response = client.commit_offsets(&request, REQUEST_TIMEOUT).await;
+    let response = cluster.check_result(&client, response)?;
+    let mut results = response.topics.iter().flat_map(|(_, partitions)| partitions).map(|(_, error)| *error);
+    match results.find(|error| !error.is_none()) {
+        Some(error) if error.is_retriable() => {
+            Err(AttemptError::new(error, &format!("group '{group}'"), None))
+        }
+        error => Ok(error.unwrap_or(ErrorCode::NONE)),
+    }
+}

@@ -1,0 +1,45 @@
+//! A client of a running cluster. It uses Kafka's protocol only, and links no broker.
+//!
+//! A [`ClusterClient`] holds the connections, describes topics, and sends any typed request of `quorate-protocol`. The
+//! functions in [`topics`], [`offsets`], [`groups`], [`brokers`], [`disks`], [`reassign`] and [`quorum`] return data and print
+//! nothing. [`commands`] is the command line on top of them.
+//!
+//! A function that fails with an [`AttemptError`] makes one attempt, so that several can be combined in one
+//! [`ClusterClient::retry`]. One that fails with a `String` has retried until the client's timeout. Both errors contain a
+//! sentence for the user. Names and messages may come from other clients, and are not escaped.
+//!
+//! ```no_run
+//! # async fn example() -> Result<(), String> {
+//! use std::time::Duration;
+//!
+//! use quorate_client::{ClusterClient, groups, quorum};
+//! use quorate_consensus::runtime::Runtime;
+//! use quorate_protocol::bodies::DescribeClusterRequest;
+//!
+//! let mut cluster = ClusterClient::new("localhost:9092", Duration::from_secs(15), Runtime::real());
+//! let topics = cluster.retry(async |cluster| cluster.topics(None, false).await).await?;
+//! let (group, lags) = cluster.retry(async |cluster| groups::describe_with_lag(cluster, "billing").await).await?;
+//! let leader = cluster.retry(quorum::status).await?.leader;
+//! let response = cluster.retry(async |cluster| cluster.send(&DescribeClusterRequest::default()).await).await?;
+//! # Ok(())
+//! # }
+//! ```
+#![forbid(unsafe_code)]
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
+pub mod brokers;
+mod cluster;
+pub mod disks;
+pub mod groups;
+pub mod offsets;
+pub mod quorum;
+pub mod reassign;
+pub mod topics;
+
+// The macros that print are in scope only for the modules below.
+#[macro_use]
+pub mod terminal;
+
+pub mod commands;
+
+pub use cluster::{AttemptError, ClusterClient, PartitionDescription, TopicDescription};

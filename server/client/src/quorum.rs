@@ -1,0 +1,181 @@
+//! Describes the controller quorum, and changes its voters.
+
+use std::collections::BTreeMap;
+
+use quorate_protocol::{
+    bodies::{
+        AddRaftVoterRequest, DescribeQuorumResponse, MetadataRequest, MetadataResponse,
+        RemoveRaftVoterRequest, add_raft_voter_request::Listener, describe_quorum_response::ReplicaState,
+        text,
+    },
+    errors::ErrorCode,
+    tags::{TAG_CHANGE, TAG_PROBLEM, TAG_WARNING},
+};
+
+use crate::cluster::{
+    AttemptError, CONTROLLER_TIMEOUT_MS, Change, ClusterClient,
+    describe_quorum::{describe_request, is_missing, metadata_partition, tagged_text},
+};
+
+/// The controller quorum as the active controller describes it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QuorumStatus {
+    pub leader: i32,
+    pub epoch: i32,
+    pub high_watermark: i64,
+    /// The voters, then learners and observers.
+    pub members: Vec<Member>,
+    /// The membership change in progress.
+    pub change: Option<String>,
+    /// Recommended actions, the most urgent first.
+    pub advice: Vec<String>,
+}
+
+/// A voter, learner or observer. A value that is not reported is `None`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Member {
+    pub node: i32,
+    pub role: Role,
+    pub endpoint: Option<String>,
+    /// The number of committed entries that it lacks.
+    pub lag: Option<i64>,
+    /// The time since its last contact with the leader.
+    pub last_contact_ms: Option<i64>,
+    /// The reason why it does not take part.
+    pub problem: Option<String>,
+    /// The leader has lost its contact with it.
+    pub is_missing: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    Leader,
+    Voter,
+    Learner,
+    Observer,
+}
+
+/// Requests the status of the quorum.
+pub async fn status(cluster: &mut ClusterClient) -> Result<QuorumStatus, AttemptError> {
+    let quorum = cluster.send(&describe_request()).await?;
+    // Without an active controller, the reason for that is the status.
+    let error = if cluster.has_controller() { AttemptError::Retriable } else { AttemptError::Fatal };
+    metadata_partition(&quorum).map_err(error)?;
+    let now_ms = cluster.runtime.clock.wall_ms();
+    // It adds only the addresses of observers, and a broker that has not joined sends no response.
+    let brokers = cluster.send(&MetadataRequest::default().with_topics(Some(Vec::new()))).await;
+    QuorumStatus::new(&quorum, &brokers.unwrap_or_default(), now_ms).map_err(error)
+}
+
+/// False if the controller does not respond.
+pub async fn is_voter(cluster: &mut ClusterClient, node: i32) -> bool {
+    let Ok(quorum) = cluster.send_to_controller(&describe_request()).await else { return false };
+    metadata_partition(&quorum)
+        .is_ok_and(|partition| partition.current_voters.iter().any(|voter| voter.replica_id.0 == node))
+}
+
+/// Adds a running node, whose controller listener is at `host` and `port`, to the voters.
+pub async fn add_voter(cluster: &mut ClusterClient, node: i32, host: &str, port: u16) -> Result<(), String> {
+    let listener = Listener::default().with_name(text("CONTROLLER")).with_host(text(host)).with_port(port);
+    let request = AddRaftVoterRequest::default()
+        .with_cluster_id(None)
+        .with_voter_id(node)
+        .with_timeout_ms(CONTROLLER_TIMEOUT_MS)
+        .with_listeners(vec![listener]);
+    let change = Change::new(cluster, format!("node {node}"), ErrorCode::DUPLICATE_VOTER);
+    change.send(cluster, &request, |response| (response.error_code, response.error_message)).await
+}
+
+/// Removes a voter, or cancels the addition of one.
+pub async fn remove_voter(cluster: &mut ClusterClient, node: i32) -> Result<(), String> {
+    let request = RemoveRaftVoterRequest::default().with_cluster_id(None).with_voter_id(node);
+    let change = Change::new(cluster, format!("node {node}"), ErrorCode::VOTER_NOT_FOUND);
+    change.send(cluster, &request, |response| (response.error_code, response.error_message)).await
+}
+
+impl QuorumStatus {
+    pub(crate) fn new(
+        quorum: &DescribeQuorumResponse,
+        brokers: &MetadataResponse,
+        now_ms: i64,
+    ) -> Result<Self, String> {
+        let partition = metadata_partition(quorum)?;
+        let listed = quorum.nodes.iter().filter_map(|node| {
+            let listener = node.listeners.first()?;
+            Some((node.node_id.0, format!("{}:{}", listener.host.as_str(), listener.port)))
+        });
+        let listed: BTreeMap<i32, String> = listed.collect();
+        let endpoint = |node: i32| {
+            let broker = brokers.brokers.iter().find(|broker| broker.node_id.0 == node);
+            let broker = broker.map(|broker| format!("{}:{}", broker.host.as_str(), broker.port));
+            listed.get(&node).cloned().or(broker)
+        };
+        let member = |role: Role, replica: &ReplicaState| Member {
+            node: replica.replica_id.0,
+            role,
+            endpoint: endpoint(replica.replica_id.0),
+            lag: (replica.log_end_offset >= 0)
+                .then(|| (partition.high_watermark - replica.log_end_offset).max(0)),
+            last_contact_ms: (replica.last_fetch_timestamp >= 0)
+                .then(|| (now_ms - replica.last_fetch_timestamp).max(0)),
+            problem: tagged_text(&replica.unknown_tagged_fields, TAG_PROBLEM),
+            is_missing: is_missing(replica, now_ms),
+        };
+        let voters = partition.current_voters.iter().map(|replica| {
+            member(
+                if replica.replica_id == partition.leader_id { Role::Leader } else { Role::Voter },
+                replica,
+            )
+        });
+        let others = partition.observers.iter().map(|replica| {
+            member(
+                if listed.contains_key(&replica.replica_id.0) { Role::Learner } else { Role::Observer },
+                replica,
+            )
+        });
+        let members: Vec<Member> = voters.chain(others).collect();
+        let change = tagged_text(&quorum.unknown_tagged_fields, TAG_CHANGE);
+        let mut advice = advice(&members, change.is_some());
+        advice.extend(tagged_text(&quorum.unknown_tagged_fields, TAG_WARNING));
+        let (leader, epoch) = (partition.leader_id.0, partition.leader_epoch);
+        Ok(Self { leader, epoch, high_watermark: partition.high_watermark, members, change, advice })
+    }
+}
+
+/// Recommends actions, the most urgent first.
+fn advice(members: &[Member], is_changing: bool) -> Vec<String> {
+    let is_voter = |member: &&Member| matches!(member.role, Role::Leader | Role::Voter);
+    let voters = members.iter().filter(is_voter).count();
+    let missing: Vec<&Member> =
+        members.iter().filter(|member| member.role == Role::Voter && member.is_missing).collect();
+    let mut advice: Vec<String> = missing
+        .iter()
+        .map(|member| {
+            format!(
+                "voter {0} does not respond, see PROBLEM: start it, repair its network, or mount its disk. If its disk is \
+                 lost, mount an empty one, run 'quorate log-dirs accept-loss FILE' there (FILE is its configuration), start \
+                 it, and replace the voter: quorate consensus remove-voter {0}; quorate consensus add-voter {0} {1}",
+                member.node, member.endpoint.as_deref().unwrap_or("-")
+            )
+        })
+        .collect();
+    if !missing.is_empty() && (voters - missing.len() - 1) * 2 <= voters {
+        advice.insert(
+            0,
+            format!(
+                "{} of {voters} voters do not respond: restore them soon, as the metadata cannot change after the failure \
+                 of one more",
+                missing.len()
+            ),
+        );
+    }
+    let learners = members.iter().filter(|member| member.role == Role::Learner && !is_changing);
+    advice.extend(learners.map(|member| {
+        format!(
+            "node {0} is a learner and does not vote. Make it a voter: quorate consensus add-voter {0} {1}; or cancel its \
+             addition: quorate consensus remove-voter {0}",
+            member.node, member.endpoint.as_deref().unwrap_or("-")
+        )
+    }));
+    advice
+}

@@ -1,0 +1,258 @@
+//! The requests that read and change replica assignments.
+
+use std::collections::BTreeMap;
+
+use quorate_metadata::configs::resource_type::TOPIC;
+use quorate_protocol::{
+    bodies::{
+        AlterPartitionReassignmentsRequest, BrokerId, DescribeClusterRequest, DescribeConfigsRequest,
+        ElectLeadersRequest, ListPartitionReassignmentsRequest,
+        alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
+        describe_configs_request::DescribeConfigsResource,
+        elect_leaders_request::TopicPartitions,
+        text, topic_name,
+    },
+    errors::ErrorCode,
+    tags::TAG_SHUTTING_DOWN,
+};
+
+use super::planner::{Assignments, Broker, Brokers, MinIsrs};
+use crate::{
+    cluster::{AttemptError, CONTROLLER_TIMEOUT_MS, ClusterClient},
+    offsets::TopicPartition,
+};
+
+/// Limits the time that the controller needs for a request.
+const PARTITIONS_PER_REQUEST: usize = 1000;
+
+const TOPICS_PER_REQUEST: usize = 100;
+
+/// The reassignment of one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Move {
+    pub topic: String,
+    pub index: i32,
+    pub from: Vec<i32>,
+    pub to: Vec<i32>,
+}
+
+impl Move {
+    /// The brokers that get a replica.
+    pub fn adding(&self) -> impl Iterator<Item = &i32> {
+        self.to.iter().filter(|node| !self.from.contains(node))
+    }
+}
+
+/// Classifies an error code. A topic that was deleted in the meantime needs no change.
+pub(crate) fn check(code: i16, subject: &str, message: Option<&str>) -> Result<(), AttemptError> {
+    match ErrorCode(code) {
+        ErrorCode::NONE
+        | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+        | ErrorCode::ELECTION_NOT_NEEDED
+        | ErrorCode::NO_REASSIGNMENT_IN_PROGRESS => Ok(()),
+        error => Err(AttemptError::new(error, subject, message)),
+    }
+}
+
+/// Groups moves that are sorted by topic.
+pub(crate) fn by_topic(moves: &[Move]) -> impl Iterator<Item = (&str, &[Move])> {
+    moves.chunk_by(|a, b| a.topic == b.topic).filter_map(|moves| Some((moves.first()?.topic.as_str(), moves)))
+}
+
+pub(crate) async fn brokers(cluster: &mut ClusterClient) -> Result<Brokers, AttemptError> {
+    let response = cluster.send(&DescribeClusterRequest::default().with_include_fenced_brokers(true)).await?;
+    check(response.error_code, "the brokers", response.error_message.as_deref())?;
+    let brokers = response.brokers.into_iter().map(|broker| {
+        let rack = broker.rack.map(|rack| rack.to_string());
+        let is_running = !broker.is_fenced && !broker.unknown_tagged_fields.contains_key(&TAG_SHUTTING_DOWN);
+        (broker.broker_id.0, Broker { rack, is_running, is_disk_full: false })
+    });
+    Ok(brokers.collect())
+}
+
+/// Returns the brokers that are neither fenced nor shutting down.
+pub async fn running_brokers(cluster: &mut ClusterClient) -> Result<Vec<i32>, AttemptError> {
+    let brokers = brokers(cluster).await?;
+    Ok(brokers.iter().filter(|(_, broker)| broker.is_running).map(|(node, _)| *node).collect())
+}
+
+/// Returns the values of some configs of all topics.
+pub(crate) async fn topic_configs(
+    cluster: &mut ClusterClient,
+    keys: &[String],
+) -> Result<BTreeMap<String, Vec<String>>, AttemptError> {
+    let mut values = BTreeMap::new();
+    for topics in cluster.topics(None, false).await?.chunks(TOPICS_PER_REQUEST) {
+        let resources = topics.iter().map(|topic| {
+            DescribeConfigsResource::default()
+                .with_resource_type(TOPIC)
+                .with_resource_name(text(topic.name.clone()))
+                .with_configuration_keys(Some(keys.iter().cloned().map(text).collect()))
+        });
+        let request = DescribeConfigsRequest::default().with_resources(resources.collect());
+        for result in cluster.send(&request).await?.results {
+            check(result.error_code, "the topic configs", result.error_message.as_deref())?;
+            let set = result.configs.iter().filter_map(|config| Some(config.value.as_ref()?.to_string()));
+            values.insert(result.resource_name.to_string(), set.collect());
+        }
+    }
+    Ok(values)
+}
+
+pub(crate) async fn min_isrs(cluster: &mut ClusterClient) -> Result<MinIsrs, AttemptError> {
+    let values = topic_configs(cluster, &["min.insync.replicas".to_owned()]).await?.into_iter();
+    Ok(values.filter_map(|(topic, values)| Some((topic, values.first()?.parse().ok()?))).collect())
+}
+
+/// Returns the reassignments in progress.
+pub async fn ongoing(cluster: &mut ClusterClient) -> Result<Vec<Move>, AttemptError> {
+    let request =
+        ListPartitionReassignmentsRequest::default().with_topics(None).with_timeout_ms(CONTROLLER_TIMEOUT_MS);
+    let response = cluster.send_to_controller(&request).await?;
+    check(response.error_code, "the reassignments", response.error_message.as_deref())?;
+    let mut moves = Vec::new();
+    for topic in response.topics {
+        for partition in topic.partitions {
+            let [from, to] = [&partition.adding_replicas, &partition.removing_replicas].map(|others| {
+                partition.replicas.iter().filter(|node| !others.contains(node)).map(|node| node.0).collect()
+            });
+            moves.push(Move { topic: topic.name.to_string(), index: partition.partition_index, from, to });
+        }
+    }
+    Ok(moves)
+}
+
+/// Returns the replicas that reassignments are adding, by partition.
+pub async fn adding_replicas(cluster: &mut ClusterClient) -> Result<Assignments, AttemptError> {
+    let adding = |Move { topic, index, from, mut to }| {
+        to.retain(|node| !from.contains(node));
+        ((topic, index), to)
+    };
+    Ok(ongoing(cluster).await?.into_iter().map(adding).collect())
+}
+
+/// Returns the replicas of all partitions before the reassignments in progress, and after them.
+pub(crate) async fn assignments(
+    cluster: &mut ClusterClient,
+) -> Result<(Assignments, Assignments), AttemptError> {
+    // The first list brings the broker's metadata up to date. The second has reassignments that have started since, whose
+    // replicas in the metadata are more than the replication factor.
+    let mut moves = ongoing(cluster).await?;
+    let mut original = Assignments::new();
+    let topics = cluster.topics(None, false).await?;
+    cluster.check_listeners(&topics)?;
+    for topic in topics {
+        original
+            .extend(topic.partitions.into_iter().map(|one| ((topic.name.clone(), one.index), one.replicas)));
+    }
+    moves.extend(ongoing(cluster).await?);
+    let mut targets = original.clone();
+    for Move { topic, index, from, to } in moves {
+        original.insert((topic.clone(), index), from);
+        targets.insert((topic, index), to);
+    }
+    Ok((original, targets))
+}
+
+pub(crate) async fn start(cluster: &mut ClusterClient, moves: &[Move]) -> Result<(), String> {
+    for request in reassignment_requests(moves, |one| Some(one.to.iter().copied().map(BrokerId).collect())) {
+        cluster.retry(async |cluster| send_reassignments(cluster, &request).await).await?;
+    }
+    Ok(())
+}
+
+/// Cancels as many of the moves as the controller permits, and fails with the first refusal.
+pub(crate) async fn cancel(cluster: &mut ClusterClient, moves: &[Move]) -> Result<(), String> {
+    let mut first_refusal = None;
+    for request in reassignment_requests(moves, |_| None) {
+        let refusal = cluster.retry(async |cluster| match send_reassignments(cluster, &request).await {
+            Err(AttemptError::Fatal(refusal)) => Ok(Some(refusal)),
+            sent => sent.map(|()| None),
+        });
+        first_refusal = first_refusal.or(refusal.await?);
+    }
+    first_refusal.map_or(Ok(()), |refusal| {
+        Err(format!(
+            "{refusal}; 'quorate rebalance --cancel --dry-run' lists the reassignments that continue"
+        ))
+    })
+}
+
+/// A `target` of `None` cancels a move.
+fn reassignment_requests(
+    moves: &[Move],
+    target: fn(&Move) -> Option<Vec<BrokerId>>,
+) -> impl Iterator<Item = AlterPartitionReassignmentsRequest> {
+    let partition = move |one: &Move| {
+        ReassignablePartition::default().with_partition_index(one.index).with_replicas(target(one))
+    };
+    moves.chunks(PARTITIONS_PER_REQUEST).map(move |moves| {
+        let topics = by_topic(moves).map(|(topic, moves)| {
+            ReassignableTopic::default()
+                .with_name(topic_name(topic))
+                .with_partitions(moves.iter().map(partition).collect())
+        });
+        AlterPartitionReassignmentsRequest::default()
+            .with_allow_replication_factor_change(false)
+            .with_topics(topics.collect())
+            .with_timeout_ms(CONTROLLER_TIMEOUT_MS)
+    })
+}
+
+async fn send_reassignments(
+    cluster: &mut ClusterClient,
+    request: &AlterPartitionReassignmentsRequest,
+) -> Result<(), AttemptError> {
+    let response = cluster.send_to_controller(request).await?;
+    for topic in &response.responses {
+        for result in &topic.partitions {
+            let subject = format!("{}-{}", topic.name.as_str(), result.partition_index);
+            check(result.error_code, &subject, result.error_message.as_deref())?;
+        }
+    }
+    check(response.error_code, "the reassignments", response.error_message.as_deref())
+}
+
+/// Returns the partitions that their first replica does not lead, grouped by topic.
+pub(crate) async fn displaced_leaders(
+    cluster: &mut ClusterClient,
+) -> Result<Vec<TopicPartition>, AttemptError> {
+    let mut displaced = Vec::new();
+    for topic in cluster.topics(None, false).await? {
+        let partitions = topic.partitions.iter().filter(|one| one.replicas.first() != Some(&one.leader));
+        displaced.extend(partitions.map(|one| (topic.name.clone(), one.index)));
+    }
+    Ok(displaced)
+}
+
+pub(crate) async fn elect_preferred_leaders(
+    cluster: &mut ClusterClient,
+    partitions: &[TopicPartition],
+) -> Result<(), String> {
+    for partitions in partitions.chunks(PARTITIONS_PER_REQUEST) {
+        let topics = partitions.chunk_by(|a, b| a.0 == b.0).filter_map(|partitions| {
+            let topic = TopicPartitions::default().with_topic(topic_name(&partitions.first()?.0));
+            Some(topic.with_partitions(partitions.iter().map(|(_, index)| *index).collect()))
+        });
+        let request = ElectLeadersRequest::default()
+            .with_topic_partitions(Some(topics.collect()))
+            .with_timeout_ms(CONTROLLER_TIMEOUT_MS);
+        cluster.retry(async |cluster| send_elections(cluster, &request).await).await?;
+    }
+    Ok(())
+}
+
+async fn send_elections(
+    cluster: &mut ClusterClient,
+    request: &ElectLeadersRequest,
+) -> Result<(), AttemptError> {
+    const SUBJECT: &str = "the election of preferred leaders";
+    let response = cluster.send_to_controller(request).await?;
+    for result in response.replica_election_results.iter().flat_map(|topic| &topic.partition_result) {
+        // The controller elects such a leader when it is in the ISR again.
+        if result.error_code != ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE.0 {
+            check(result.error_code, SUBJECT, result.error_message.as_deref())?;
+        }
+    }
+    check(response.error_code, SUBJECT, None)
+}

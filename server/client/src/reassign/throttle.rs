@@ -1,0 +1,96 @@
+//! Sets and removes the same configs as `kafka-reassign-partitions --throttle`.
+
+use quorate_metadata::{
+    command::ConfigOperation,
+    configs::resource_type::{BROKER, TOPIC},
+};
+use quorate_protocol::bodies::{
+    IncrementalAlterConfigsRequest,
+    incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+    text,
+};
+
+use super::{
+    planner::Brokers,
+    requests::{Move, by_topic, check, topic_configs},
+};
+use crate::cluster::{AttemptError, ClusterClient};
+
+/// Each resource is an entry of the metadata log.
+const RESOURCES_PER_REQUEST: usize = 100;
+
+/// A longer list may exceed the size of a config value: all replicas of its topic are throttled.
+const LISTED_REPLICAS_MAX: usize = 1500;
+
+const SIDES: [&str; 2] = ["leader", "follower"];
+
+pub(crate) async fn set(
+    cluster: &mut ClusterClient,
+    brokers: &Brokers,
+    moves: &[Move],
+    bytes_per_second: i64,
+) -> Result<(), String> {
+    let replicas = by_topic(moves).map(|(topic, moves)| {
+        // An added replica may become the leader while another one is still copying.
+        let lists = [list(moves, |one| one.from.iter().chain(one.adding())), list(moves, Move::adding)];
+        resource(TOPIC, topic, "replicas", lists.map(Some))
+    });
+    alter(cluster, rates(brokers, Some(bytes_per_second)).chain(replicas).collect()).await
+}
+
+/// Removes the throttle from all topics: the moves of an interrupted command may have completed, and be in no plan.
+pub(crate) async fn remove(cluster: &mut ClusterClient, brokers: &Brokers) -> Result<(), String> {
+    let topics = cluster.retry(throttled_topics).await?;
+    let replicas = topics.iter().map(|topic| resource(TOPIC, topic, "replicas", [None, None]));
+    alter(cluster, rates(brokers, None).chain(replicas).collect()).await
+}
+
+pub(crate) async fn throttled_topics(cluster: &mut ClusterClient) -> Result<Vec<String>, AttemptError> {
+    let mut lists = topic_configs(cluster, &SIDES.map(|side| config_name(side, "replicas"))).await?;
+    lists.retain(|_, lists| lists.iter().any(|list| !list.is_empty()));
+    Ok(lists.into_keys().collect())
+}
+
+fn rates(brokers: &Brokers, bytes_per_second: Option<i64>) -> impl Iterator<Item = AlterConfigsResource> {
+    let values = SIDES.map(|_| bytes_per_second.map(|rate| rate.to_string()));
+    brokers.keys().map(move |node| resource(BROKER, &node.to_string(), "rate", values.clone()))
+}
+
+fn config_name(side: &str, key: &str) -> String {
+    format!("{side}.replication.throttled.{key}")
+}
+
+async fn alter(cluster: &mut ClusterClient, resources: Vec<AlterConfigsResource>) -> Result<(), String> {
+    for resources in resources.chunks(RESOURCES_PER_REQUEST) {
+        let request = IncrementalAlterConfigsRequest::default().with_resources(resources.to_vec());
+        let altered = cluster.retry(async |cluster| {
+            let results = cluster.send_to_controller(&request).await?.responses;
+            results
+                .iter()
+                .try_for_each(|one| check(one.error_code, "the throttle", one.error_message.as_deref()))
+        });
+        altered.await?;
+    }
+    Ok(())
+}
+
+fn list<'a, I: Iterator<Item = &'a i32>>(moves: &'a [Move], nodes: impl Fn(&'a Move) -> I) -> String {
+    let replicas: Vec<String> =
+        moves.iter().flat_map(|one| nodes(one).map(|node| format!("{}:{node}", one.index))).collect();
+    if replicas.len() > LISTED_REPLICAS_MAX { "*".to_owned() } else { replicas.join(",") }
+}
+
+/// `values` are those of the leader's and of the follower's key; `None` deletes it.
+fn resource(kind: i8, name: &str, key: &str, values: [Option<String>; 2]) -> AlterConfigsResource {
+    let configs = SIDES.into_iter().zip(values).map(|(side, value)| {
+        let operation = if value.is_some() { ConfigOperation::Set } else { ConfigOperation::Delete };
+        AlterableConfig::default()
+            .with_name(text(config_name(side, key)))
+            .with_config_operation(operation as i8)
+            .with_value(value.map(text))
+    });
+    AlterConfigsResource::default()
+        .with_resource_type(kind)
+        .with_resource_name(text(name))
+        .with_configs(configs.collect())
+}

@@ -1,0 +1,8 @@
+//! Output and signals of a command. The server's own commands use them too.
+
+pub mod escape;
+#[macro_use]
+pub mod output;
+pub mod plural;
+pub mod signals;
+pub(crate) mod table;

@@ -1,0 +1,69 @@
+//! Creates and deletes topics. [`ClusterClient::topics`] describes them.
+
+use quorate_protocol::{
+    bodies::{
+        CreateTopicsRequest, DeleteTopicsRequest, create_topics_request::CreatableTopic,
+        delete_topics_request::DeleteTopicState,
+    },
+    errors::ErrorCode,
+};
+
+use crate::cluster::{AttemptError, CONTROLLER_TIMEOUT_MS, Change, ClusterClient};
+
+/// Creates a topic.
+///
+/// Returns the number of partitions and the replication factor; `None` if an attempt without a result has created the topic.
+pub async fn create(
+    cluster: &mut ClusterClient,
+    topic: CreatableTopic,
+) -> Result<Option<(i32, i16)>, String> {
+    let subject = format!("topic '{}'", topic.name.as_str());
+    let timeout_ms = i32::try_from(cluster.timeout.as_millis()).unwrap_or(i32::MAX);
+    let request = CreateTopicsRequest::default()
+        .with_topics(vec![topic])
+        .with_timeout_ms(timeout_ms.min(CONTROLLER_TIMEOUT_MS));
+    // Without this, a topic that exists after a timeout might be an older one.
+    send_creation(cluster, &request.clone().with_validate_only(true), &subject).await?;
+    send_creation(cluster, &request, &subject).await
+}
+
+async fn send_creation(
+    cluster: &mut ClusterClient,
+    request: &CreateTopicsRequest,
+    subject: &str,
+) -> Result<Option<(i32, i16)>, String> {
+    let change = Change::new(cluster, subject.to_owned(), ErrorCode::TOPIC_ALREADY_EXISTS);
+    let created = cluster.retry(async |cluster| {
+        let result = cluster.send_to_controller(request).await?.topics.pop();
+        let result =
+            result.ok_or_else(|| AttemptError::Fatal(format!("{subject}: missing in the response")))?;
+        match ErrorCode(result.error_code) {
+            ErrorCode::NONE => Ok(Some((result.num_partitions, result.replication_factor))),
+            error if !request.validate_only && change.was_applied(cluster, error) => Ok(None),
+            error => Err(cluster.change_failed(error, subject, result.error_message.as_deref())),
+        }
+    });
+    created.await
+}
+
+/// Deletes a topic by its id, so that a retry cannot delete a topic that was created again.
+pub async fn delete(cluster: &mut ClusterClient, name: &str) -> Result<(), String> {
+    let id = cluster.retry(async |cluster| cluster.topic(name, false).await).await?.id;
+    let topic = DeleteTopicState::default().with_name(None).with_topic_id(id.0);
+    let request =
+        DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(CONTROLLER_TIMEOUT_MS);
+    let subject = format!("topic '{name}'");
+    let change = Change::new(cluster, subject.clone(), ErrorCode::UNKNOWN_TOPIC_ID);
+    let deleted = cluster.retry(async |cluster| {
+        let response = cluster.send_to_controller(&request).await?;
+        response.responses.iter().try_for_each(|result| match ErrorCode(result.error_code) {
+            ErrorCode::NONE => Ok(()),
+            error if change.was_applied(cluster, error) => Ok(()),
+            ErrorCode::UNKNOWN_TOPIC_ID => Err(AttemptError::Fatal(format!(
+                "{subject} with the id {id} was already deleted; 'quorate topic describe' shows whether there is a newer one"
+            ))),
+            error => Err(cluster.change_failed(error, &subject, result.error_message.as_deref())),
+        })
+    });
+    deleted.await
+}

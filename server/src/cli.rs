@@ -1,0 +1,196 @@
+//! The command line. The commands for a running cluster are those of `quorate-client`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Parser, Subcommand};
+use quorate_client::commands::args::{ClientCommand, QuorumCommand};
+
+#[derive(Debug, Parser)]
+#[command(name = "quorate", version, about = "A Kafka-compatible broker cluster", after_help = crate::exit::CODES)]
+pub(crate) struct Cli {
+    #[command(subcommand)]
+    pub(crate) command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Run a local cluster for development, without configuration and on loopback only.
+    Dev(DevArgs),
+    /// Run a node from a configuration file, the environment, or both.
+    Server(ServerArgs),
+    #[command(flatten)]
+    Client(ClientCommand),
+    /// Manage the controller quorum and the metadata log.
+    #[command(subcommand)]
+    Consensus(ConsensusCommand),
+    /// Manage the log directories of a node that is not running.
+    #[command(subcommand)]
+    LogDirs(LogDirsCommand),
+    /// Print the versions of this build, its protocols and its on-disk format.
+    Version(VersionArgs),
+    /// Test a consensus backend: run the conformance suite on it, with a process for each node. Exit codes: 0 all cases
+    /// passed, 1 a case failed, 2 invalid arguments.
+    #[cfg(feature = "conformance")]
+    Conformance(ConformanceArgs),
+    /// Run a node of the conformance suite.
+    #[cfg(feature = "conformance")]
+    #[command(hide = true)]
+    ConformanceNode(ConformanceNodeArgs),
+    /// Execute a program that is killed when the parent process ends. `dev` starts etcd with it.
+    #[command(hide = true)]
+    ExecChild(ExecChildArgs),
+}
+
+#[derive(Args, Clone, Debug)]
+pub(crate) struct DevArgs {
+    /// The number of nodes, each in its own process [default: 1, or that of the data directory]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=15))]
+    pub(crate) nodes: Option<u16>,
+    /// The consensus backend: raftrs, openraft, etcd, or plugin:/path/to/library.so. Without consensus.etcd.endpoints
+    /// (--override or QUORATE_CONSENSUS_ETCD_ENDPOINTS), a private etcd is started
+    /// [default: raftrs, or that of the data directory]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) consensus: Option<String>,
+    /// The directory for all data of the cluster
+    #[arg(long, value_name = "DIR", default_value = "./quorate-data")]
+    pub(crate) data_dir: PathBuf,
+    /// The first port P. Node n listens on P+10(n-1) for clients, +1 for controllers, +2 for HTTP and +3 for brokers; a
+    /// private etcd on P+4 (clients) and P+5 (peers)
+    /// [default: 9092, or that of the data directory]
+    #[arg(long, value_name = "P", value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) port: Option<u16>,
+    /// The etcd binary to start [default: etcd from PATH]
+    #[arg(long, value_name = "PATH")]
+    pub(crate) etcd_binary: Option<PathBuf>,
+    /// A config for all nodes; may be repeated
+    #[arg(long = "override", value_name = "KEY=VALUE")]
+    pub(crate) overrides: Vec<String>,
+}
+
+#[derive(Args, Clone, Debug)]
+pub(crate) struct ServerArgs {
+    /// The configuration file, in the format of Kafka's server.properties [default: only the environment]
+    #[arg(value_name = "FILE")]
+    pub(crate) file: Option<PathBuf>,
+    /// A config that overrides the file and the environment (KAFKA_KEY or QUORATE_KEY, with underscores for dots);
+    /// may be repeated
+    #[arg(long = "override", value_name = "KEY=VALUE")]
+    pub(crate) overrides: Vec<String>,
+    /// The consensus backend: short for --override consensus=NAME
+    #[arg(long, value_name = "NAME")]
+    pub(crate) consensus: Option<String>,
+    /// Validate the configuration, print every effective value with its origin, and exit
+    #[arg(long)]
+    pub(crate) check: bool,
+    /// Kill this process when its parent process, which has this id, ends
+    #[arg(long, value_name = "PID", hide = true)]
+    pub(crate) parent: Option<u32>,
+}
+
+impl ServerArgs {
+    /// All overrides. `--consensus` has precedence.
+    pub(crate) fn all_overrides(&self) -> Vec<String> {
+        let consensus = self.consensus.iter().map(|name| format!("consensus={name}"));
+        self.overrides.iter().cloned().chain(consensus).collect()
+    }
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ConsensusCommand {
+    /// Recover the metadata after etcd was restored from an old backup: continue with the copy on this node, and accept the
+    /// loss of what it does not contain. Run it on all nodes before starting any; the most recent copy is used.
+    AcceptRestore(AcceptRestoreArgs),
+    #[command(flatten)]
+    Quorum(QuorumCommand),
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum LogDirsCommand {
+    /// Accept the loss of missing log directories, or their removal from log.dirs. Their replicas are restored from other
+    /// brokers. A partition without another replica restarts empty at offset 0.
+    AcceptLoss(AcceptLossArgs),
+}
+
+#[derive(Args, Clone, Debug)]
+pub(crate) struct AcceptLossArgs {
+    /// The configuration file of this node, which must not be running
+    #[arg(value_name = "FILE")]
+    pub(crate) file: PathBuf,
+    /// A config that overrides the file and the environment; may be repeated
+    #[arg(long = "override", value_name = "KEY=VALUE")]
+    pub(crate) overrides: Vec<String>,
+}
+
+#[derive(Args, Clone, Debug)]
+pub(crate) struct AcceptRestoreArgs {
+    /// The configuration file of this node, which must not be running
+    #[arg(value_name = "FILE")]
+    pub(crate) file: PathBuf,
+    /// A config that overrides the file and the environment; may be repeated
+    #[arg(long = "override", value_name = "KEY=VALUE")]
+    pub(crate) overrides: Vec<String>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct VersionArgs {
+    /// Print JSON
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+#[cfg(feature = "conformance")]
+#[derive(Args, Clone, Debug)]
+pub(crate) struct ConformanceArgs {
+    /// The plugin to test, a shared library
+    #[arg(long, value_name = "PATH", conflicts_with = "consensus", required_unless_present_any = ["consensus", "list"])]
+    pub(crate) plugin: Option<PathBuf>,
+    /// The built-in backend to test
+    #[arg(long, value_name = "NAME")]
+    pub(crate) consensus: Option<String>,
+    /// A JSON file that describes the backend: its options, and capabilities that it lacks
+    #[arg(long, value_name = "FILE")]
+    pub(crate) config: Option<PathBuf>,
+    /// The cluster sizes
+    #[arg(long, value_name = "N,…", value_delimiter = ',', default_value = "1,3,5")]
+    pub(crate) nodes: Vec<usize>,
+    /// The seed of all random choices [default: a random one, which is printed]
+    #[arg(long, value_name = "N")]
+    pub(crate) seed: Option<u64>,
+    /// Run every case on each of its cluster sizes, which takes minutes
+    #[arg(long)]
+    pub(crate) full: bool,
+    /// Write the results to this file as JSON
+    #[arg(long, value_name = "FILE")]
+    pub(crate) json: Option<PathBuf>,
+    /// Run only this case or group of cases; may be repeated
+    #[arg(long = "case", value_name = "NAME")]
+    pub(crate) cases: Vec<String>,
+    /// List the cases with their cluster sizes
+    #[arg(long)]
+    pub(crate) list: bool,
+    /// The directory for the nodes' files, of which those of failed cases are retained [default: the system's temporary directory]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) keep: Option<PathBuf>,
+    /// The number of cases to run in parallel [default: three for each core]
+    #[arg(long, value_name = "N")]
+    pub(crate) parallel: Option<usize>,
+}
+
+#[cfg(feature = "conformance")]
+#[derive(Args, Clone, Debug, Default)]
+pub(crate) struct ConformanceNodeArgs {
+    #[arg(long)]
+    pub(crate) consensus: Option<String>,
+    #[arg(long)]
+    pub(crate) plugin: Option<PathBuf>,
+    #[arg(long)]
+    pub(crate) parent: u32,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ExecChildArgs {
+    #[arg(long)]
+    pub(crate) parent: u32,
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true, required = true)]
+    pub(crate) command: Vec<std::ffi::OsString>,
+}
