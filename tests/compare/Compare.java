@@ -61,7 +61,7 @@ final class Compare {
             }
         }
         unlisted.forEach((difference, in) ->
-            fail("not listed: | `" + String.join("` | `", difference.columns()) + "` | versions " + in));
+            fail("not listed in " + Documented.FILE + ": " + difference + ", versions " + in));
     }
 
     private List<Difference> differences(Scenario scenario, short version) throws Exception {

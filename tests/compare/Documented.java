@@ -1,3 +1,6 @@
+import com.fasterxml.jackson.core.JsonParser;
+import com.fasterxml.jackson.databind.DeserializationFeature;
+import com.fasterxml.jackson.dataformat.yaml.YAMLMapper;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -9,17 +12,31 @@ import java.util.Objects;
 import java.util.Set;
 import java.util.regex.Pattern;
 import java.util.stream.IntStream;
+import java.util.stream.Stream;
 
-/** The tables of the page of differences. The code spans of a cell are alternatives, in which `*` matches any text. */
+/** The tolerated differences, each of which the manual must describe; see README.md. */
 final class Documented {
-    static final Path PAGE = Path.of("docs/differences.md");
-    private static final Pattern CODE_SPAN = Pattern.compile("`([^`]+)`");
-    /** The columns before the reason. */
-    private static final int COLUMNS = 4;
+    static final Path FILE = Path.of("tests/compare/differences.yaml");
+    private static final Path PAGE = Path.of("docs/differences.md");
 
-    private record Glob(int line, String text, Pattern pattern) {
-        Glob(int line, String text) {
-            this(line, text, Pattern.compile(Pattern.quote(text).replace("*", "\\E.*\\Q")));
+    private record Entry(String section, List<String> quote,
+            List<String> request, List<String> field, List<String> kafka, List<String> quorate) {
+        /** The patterns, in the order of {@link Difference#columns}. */
+        Stream<List<String>> columns() {
+            return Stream.of(request, field, kafka, quorate);
+        }
+
+        boolean isDescribedIn(String page) {
+            return !quote.isEmpty() && Arrays.stream(page.split("\n#+ "))
+                .filter(text -> text.startsWith(section + "\n"))
+                .map(text -> text.substring(section.length()).replaceAll("\\s+", " "))
+                .anyMatch(text -> quote.stream().allMatch(words -> !words.isBlank() && text.contains(words)));
+        }
+    }
+
+    private record Glob(Entry entry, String text, Pattern pattern) {
+        Glob(Entry entry, String text) {
+            this(entry, text, Pattern.compile(Pattern.quote(text).replace("*", "\\E.*\\Q")));
         }
     }
 
@@ -34,11 +51,18 @@ final class Documented {
     private final Set<Glob> unused = new LinkedHashSet<>();
 
     Documented() throws IOException {
-        List<String> lines = Files.readAllLines(PAGE);
-        for (int index = 0; index < lines.size(); index++) {
-            if (lines.get(index).startsWith("| `")) {
-                addRow(index + 1, lines.get(index).substring(1).split("\\|"));
+        YAMLMapper yaml = YAMLMapper.builder()
+            .enable(JsonParser.Feature.STRICT_DUPLICATE_DETECTION)
+            .enable(DeserializationFeature.ACCEPT_SINGLE_VALUE_AS_ARRAY)
+            .enable(DeserializationFeature.FAIL_ON_NULL_CREATOR_PROPERTIES)
+            .build();
+        String page = Files.readString(PAGE);
+        for (Entry entry : yaml.readValue(FILE.toFile(), Entry[].class)) {
+            if (!entry.isDescribedIn(page)) {
+                throw new IllegalArgumentException(
+                    FILE + ": " + entry.quote + " is not in the section '" + entry.section + "' of " + PAGE);
             }
+            rows.add(entry.columns().map(patterns -> cell(entry, patterns)).toList());
         }
     }
 
@@ -46,7 +70,7 @@ final class Documented {
     boolean accept(Difference difference) {
         List<String> values = difference.columns();
         for (List<Cell> row : rows) {
-            List<Glob> found = IntStream.range(0, COLUMNS).mapToObj(at -> row.get(at).find(values.get(at))).toList();
+            List<Glob> found = IntStream.range(0, row.size()).mapToObj(at -> row.get(at).find(values.get(at))).toList();
             if (found.stream().allMatch(Objects::nonNull)) {
                 found.forEach(unused::remove);
                 return true;
@@ -56,18 +80,11 @@ final class Documented {
     }
 
     List<String> unused() {
-        return unused.stream().map(glob -> PAGE + ":" + glob.line + ": " + glob.text).toList();
+        return unused.stream().map(glob -> FILE + ": " + glob.entry.quote + ": " + glob.text).toList();
     }
 
-    private void addRow(int line, String[] cells) {
-        if (cells.length != COLUMNS + 1 || cells[COLUMNS].isBlank()) {
-            throw new IllegalArgumentException(PAGE + ":" + line + ": a row needs four patterns and a reason");
-        }
-        rows.add(Arrays.stream(cells, 0, COLUMNS).map(text -> cell(line, text)).toList());
-    }
-
-    private Cell cell(int line, String text) {
-        List<Glob> alternatives = CODE_SPAN.matcher(text).results().map(span -> new Glob(line, span.group(1))).toList();
+    private Cell cell(Entry entry, List<String> patterns) {
+        List<Glob> alternatives = patterns.stream().map(text -> new Glob(entry, text)).toList();
         unused.addAll(alternatives);
         return new Cell(alternatives);
     }

@@ -1,0 +1,341 @@
+# The differences from Kafka that the test tolerates; see README.md.
+
+- section: Missing features
+  quote: [SASL, delegation tokens, client quotas]
+  request: "ApiVersions: *"
+  field: ["*/17", "*/36", "*/38", "*/39", "*/40", "*/41", "*/48", "*/49", "*/50", "*/51"]
+  kafka: present
+  quorate: absent
+
+- section: Missing features
+  quote: transactions
+  request: "ApiVersions*"
+  field: ["*/24", "*/25", "*/26", "*/27", "*/28", "*/65", "*/66", "*/transaction.version"]
+  kafka: present
+  quorate: absent
+
+- section: Missing features
+  quote: share groups
+  request: "ApiVersions*"
+  field:
+    - "*/76"
+    - "*/77"
+    - "*/78"
+    - "*/79"
+    - "*/83"
+    - "*/84"
+    - "*/85"
+    - "*/86"
+    - "*/87"
+    - "*/90"
+    - "*/91"
+    - "*/92"
+    - "*/share.version"
+  kafka: present
+  quorate: absent
+
+- section: Missing features
+  quote: streams groups
+  request: "ApiVersions*"
+  field: ["*/88", "*/89", "*/93", "*/streams.version"]
+  kafka: present
+  quorate: absent
+
+- section: ApiVersions, UpdateFeatures
+  quote: A controller advertises only
+  request: "ApiVersions on a controller: *"
+  field: "/apiKeys/*"
+  kafka: present
+  quorate: absent
+
+- section: FindCoordinator, InitProducerId
+  quote: A transactional id gets
+  request: "InitProducerId: transactional id 'a'"
+  field: /errorCode
+  kafka: NOT_COORDINATOR
+  quorate: COORDINATOR_NOT_AVAILABLE
+
+- section: Produce
+  quote: Every transactional batch
+  request: "Produce: invalid batch, transactional"
+  field: "*/errorCode"
+  kafka: TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+  quorate: INVALID_TXN_STATE
+
+- section: FindCoordinator, InitProducerId
+  quote: The key of a share group is not parsed
+  request: "FindCoordinator: key 'share' of type 2"
+  field: "*/errorCode"
+  kafka: INVALID_REQUEST
+  quorate: COORDINATOR_NOT_AVAILABLE
+
+- section: DescribeConfigs
+  quote: because there is no TLS
+  request: "IncrementalAlterConfigs: ssl.keystore.location=*"
+  field: "*/readOnly"
+  kafka: "false"
+  quorate: "true"
+
+- section: CreateTopics, CreatePartitions
+  quote: accept only their default
+  request: ["CreateTopics: preallocate=*", "CreateTopics: errors.deadletterqueue.*", "CreateTopics: max.decompressed.*"]
+  field: "*/errorCode"
+  kafka: NONE
+  quorate: INVALID_CONFIG
+
+- section: ApiVersions, UpdateFeatures
+  quote: A feature is never lowered
+  request: "UpdateFeatures: type 2 to 0"
+  field: /errorCode
+  kafka: NONE
+  quorate: INVALID_UPDATE_VERSION
+
+- section: ApiVersions, UpdateFeatures
+  quote: [selects the rules for metadata, the ELR is always enabled]
+  request: "ApiVersions*"
+  field: ["*/metadata.version/*", "*/quorate.metadata.version", "*/eligible.leader.replicas.version"]
+  kafka: "*"
+  quorate: "*"
+
+- section: DescribeQuorum, DescribeLogDirs
+  quote: The metadata log has other entries
+  request: "DescribeQuorum*"
+  field: ["*/highWatermark", "*/logEndOffset"]
+  kafka: "*"
+  quorate: "*"
+
+- section: UnregisterBroker, UnregisterController
+  quote: Controllers have no registrations
+  request: "UnregisterController*"
+  field: /errorCode
+  kafka: CONTROLLER_ID_NOT_REGISTERED
+  quorate: NONE
+
+- section: DescribeConfigs
+  quote: flush.messages
+  request: "*"
+  field: "*/configs/flush.messages/*"
+  kafka: "*"
+  quorate: "*"
+
+- section: DescribeConfigs
+  quote: Among the synonyms
+  request: ["DescribeConfigs: *", "IncrementalAlterConfigs: *"]
+  field: "*/synonyms"
+  kafka: "*"
+  quorate: "*"
+
+- section: DescribeConfigs
+  quote: Quorate's own keys
+  request: "DescribeConfigs: all keys of a broker"
+  field: ["*/quorate.*", "*/consensus*"]
+  kafka: absent
+  quorate: present
+
+- section: DescribeConfigs
+  quote: Some defaults and update modes differ
+  # The addresses and directories of the two nodes differ too.
+  request: "DescribeConfigs: all keys of a broker"
+  field: ["*/value", "*/configSource", "*/readOnly"]
+  kafka: "*"
+  quorate: "*"
+
+- section: DescribeConfigs
+  quote: stored in their canonical form
+  request: "CreateTopics: *=*"
+  field: "*/value"
+  kafka: ["*,*", "False", "*+5*"]
+  quorate: "*"
+
+- section: AlterConfigs, IncrementalAlterConfigs
+  quote: An unknown broker key
+  request: "IncrementalAlterConfigs: frobnicate=*"
+  field: ["*/errorCode", "*/frobnicate"]
+  kafka: [NONE, present]
+  quorate: [INVALID_CONFIG, absent]
+
+- section: AlterConfigs, IncrementalAlterConfigs
+  quote: A broker cannot have its own
+  request: "IncrementalAlterConfigs: unclean.leader.election.enable=*"
+  field: ["*/errorCode", "*/configSource"]
+  kafka: [NONE, "2"]
+  quorate: [INVALID_CONFIG, "3"]
+
+- section: AlterConfigs, IncrementalAlterConfigs
+  quote: The deletion of a value that is not set
+  request: "IncrementalAlterConfigs: min.insync.replicas=1, deleted"
+  field: /responses/1/errorCode
+  kafka: INVALID_CONFIG
+  quorate: NONE
+
+- section: AlterConfigs, IncrementalAlterConfigs
+  quote: An invalid value of a broker
+  request: "IncrementalAlterConfigs: compression.type=x, *"
+  field: "*/errorCode"
+  kafka: INVALID_REQUEST
+  quorate: INVALID_CONFIG
+
+- section: ConsumerGroupHeartbeat
+  quote: The first epoch of a group is 1
+  request: ["ConsumerGroup*", "*: subscribe"]
+  field: "*Epoch"
+  kafka: ["2", "3"]
+  quorate: ["1", "2"]
+
+- section: ConsumerGroupHeartbeat
+  quote: Small groups have a shorter heartbeat interval
+  request: ["ConsumerGroupHeartbeat: *", "*: subscribe"]
+  field: /heartbeatIntervalMs
+  kafka: "5000"
+  quorate: ["1000", "250"]
+
+- section: ConsumerGroupHeartbeat
+  quote: A member whose group was deleted
+  request: "ConsumerGroupHeartbeat: group *"
+  field: /errorCode
+  kafka: GROUP_ID_NOT_FOUND
+  quorate: UNKNOWN_MEMBER_ID
+
+- section: OffsetCommit, OffsetFetch, OffsetDelete
+  quote: ends with its last offset
+  request: "OffsetDelete: after the last offset"
+  field: /errorCode
+  kafka: NONE
+  quorate: GROUP_ID_NOT_FOUND
+
+- section: DescribeQuorum, DescribeLogDirs
+  quote: different numbers of records
+  request: "DescribeLogDirs: all topics"
+  field: "*/__consumer_offsets/*/partitionSize"
+  kafka: "*"
+  quorate: "*"
+
+- section: Fetch
+  quote: gets its offsets again
+  request: "Fetch: session at the end"
+  field: "*/partitions/0"
+  kafka: absent
+  quorate: NONE
+
+- section: Produce
+  quote: A producer without state in a partition
+  request: "Produce: unknown producer"
+  field: "*/errorCode"
+  kafka: NONE
+  quorate: NOT_ENOUGH_REPLICAS
+
+- section: Produce
+  quote: A retry gets the response of the first attempt
+  request: ["Produce: repeated sequence", "Produce: unknown producer, retry"]
+  field: "*/logAppendTimeMs"
+  kafka: set
+  quorate: "-1"
+
+- section: Errors
+  quote: More errors have a message
+  request:
+    - "Produce: *"
+    - "CreatePartitions: unknown"
+    - "AlterPartitionReassignments: replicas null"
+    - "DescribeConfigs: *'unknown'"
+    - "DescribeProducers: *"
+    - "FindCoordinator: key 'id'*"
+    - "FindCoordinator: key 'share'*"
+  field: "*/errorMessage"
+  kafka: ["null", empty]
+  quorate: set
+
+- section: Requests that a correct client does not send
+  quote: a partition twice
+  request: ["Produce: a partition twice", "DeleteRecords: a partition twice"]
+  field: ["*/errorCode", "*+"]
+  kafka: [NONE, absent]
+  quorate: [INVALID_REQUEST, NONE]
+
+- section: Requests that a correct client does not send
+  quote: the same item twice
+  request:
+    - "DescribeGroups: *twice"
+    - "ConsumerGroupDescribe: *twice"
+    - "OffsetFetch: *twice"
+    - "DescribeProducers: *twice"
+  field: "*+"
+  kafka: NONE
+  quorate: absent
+
+- section: Requests that a correct client does not send
+  quote: only a subscription
+  request: "ConsumerGroupHeartbeat: only a subscription"
+  field: /errorCode
+  kafka: INVALID_REQUEST
+  quorate: FENCED_MEMBER_EPOCH
+
+- section: Requests that a correct client does not send
+  quote: one topic by id and by name
+  request: "DeleteTopics: by id and by name"
+  field: "*"
+  kafka: "*"
+  quorate: "*"
+
+- section: Requests that a correct client does not send
+  quote: "some topics by id, others by name"
+  request: "Metadata: by id and name"
+  field: /topics/barrier
+  kafka: absent
+  quorate: NONE
+
+- section: Requests that a correct client does not send
+  quote: neither id nor name
+  request: "Metadata: neither id nor name"
+  field: "*"
+  kafka: "*"
+  quorate: "*"
+
+- section: Requests that a correct client does not send
+  quote: "some invalid batches, operations and topics"
+  request: ["Produce: invalid batch, *", "IncrementalAlterConfigs: operation 7 *", "DescribeTopicPartitions: topic *"]
+  field: "*/errorCode"
+  kafka: UNKNOWN_SERVER_ERROR
+  quorate: "INVALID_*"
+
+- section: Requests that a correct client does not send
+  quote: "a negative limit, or an unknown isolation level"
+  request: ["Fetch: negative limit", "Fetch: response limit -1", "*: isolation 7"]
+  field: "*/errorCode"
+  kafka: UNKNOWN_SERVER_ERROR
+  quorate: NONE
+
+- section: Errors
+  quote: have the log start offset
+  request: ["Produce: invalid batch, *", "Produce: compacted, without a key"]
+  field: "*/logStartOffset"
+  kafka: "0"
+  quorate: "-1"
+
+- section: Requests that a correct client does not send
+  quote: the content is not examined
+  request: "*Acls: unknown types"
+  field: /
+  kafka: closed
+  quorate: SECURITY_DISABLED
+
+- section: Requests that a correct client does not send
+  quote: an invalid resource and an invalid key
+  request: "IncrementalAlterConfigs: append *"
+  field: "*/errorCode"
+  kafka: INVALID_CONFIG
+  quorate: [UNKNOWN_TOPIC_OR_PARTITION, INVALID_REQUEST]
+
+- section: Requests that a correct client does not send
+  quote: an unknown type of election
+  request: "ElectLeaders: type 7"
+  field: "/replicaElectionResults/*"
+  kafka: INVALID_REQUEST
+  quorate: absent
+
+- section: Requests that a correct client does not send
+  quote: an empty error message
+  request: "AlterPartitionReassignments: no topics"
+  field: /errorMessage
+  kafka: empty
+  quorate: "null"
