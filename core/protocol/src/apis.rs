@@ -1,6 +1,6 @@
 //! The table of supported APIs. Dispatch and ApiVersions are both derived from it, so that they cannot differ.
 
-use std::fmt;
+use std::{fmt, ops::RangeInclusive};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ApiKey(pub i16);
@@ -104,6 +104,11 @@ impl ListenerPurposes {
     pub const INTER_BROKER: Self = Self(2);
     /// Requests of brokers to the controller, observers of the metadata log, and admin tools (KIP-919).
     pub const CONTROLLER: Self = Self(4);
+    /// The listeners of a broker.
+    pub const BROKER: Self = Self::CLIENTS.union(Self::INTER_BROKER);
+    /// The listeners to which other nodes connect.
+    pub const NODES: Self = Self::INTER_BROKER.union(Self::CONTROLLER);
+    pub const ALL: Self = Self::BROKER.union(Self::CONTROLLER);
 
     #[must_use]
     pub const fn union(self, other: Self) -> Self {
@@ -116,6 +121,63 @@ impl ListenerPurposes {
     }
 }
 
+/// Declares how a node serves an API. It stands beside the API's handler, of type `H`.
+///
+/// No field has a default, so that a new one must be decided for every API.
+#[derive(Clone, Debug)]
+pub struct Declaration<H> {
+    /// Also selects the schema of the messages.
+    pub key: ApiKey,
+    pub versions: RangeInclusive<i16>,
+    pub listeners: ListenerPurposes,
+    /// A request may begin while earlier requests of this pipeline wait.
+    pub pipelining: Pipelining,
+    pub startup: StartupWait,
+    pub handler: H,
+}
+
+impl<H> Declaration<H> {
+    /// The same API with another handler.
+    pub const fn with_handler<T>(&self, handler: T) -> Declaration<T> {
+        let Self { key, listeners, pipelining, startup, .. } = *self;
+        let versions = *self.versions.start()..=*self.versions.end();
+        Declaration { key, versions, listeners, pipelining, startup, handler }
+    }
+}
+
+/// The requests that may begin while an earlier one on the same connection has no response yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pipelining {
+    /// None. The next request may depend on the effects of this one.
+    None,
+    /// Produce: records are appended in order before the request waits for replicas.
+    Produce,
+    /// OffsetCommit: the coordinator has queued the offsets in order before the request waits for replicas.
+    OffsetCommit,
+    /// Requests to the active controller: their order has no meaning.
+    Controller,
+}
+
+impl Pipelining {
+    /// True if a request that is declared with `next` may begin while this one waits.
+    #[must_use]
+    pub fn permits(self, next: Self) -> bool {
+        self != Self::None && self == next
+    }
+}
+
+/// The state that a request waits for while the broker joins the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StartupWait {
+    None,
+    /// A current metadata image, because the response describes it.
+    Image,
+    /// The broker is unfenced, because the request is forwarded and places replicas. A new controller without unfenced
+    /// brokers would return an error that is not retriable.
+    Unfenced,
+}
+
+/// The versions and listeners of an API that is served.
 #[derive(Clone, Copy, Debug)]
 pub struct Api {
     pub key: ApiKey,
@@ -201,6 +263,16 @@ pub const APIS: &[Api] = &[
 /// The minimum version of Produce in ApiVersions. With a larger one, librdkafka before 2.11 assumes that the broker
 /// supports no compression (KAFKA-18659). A request below the supported minimum closes the connection.
 pub const PRODUCE_ADVERTISED_MIN: i16 = 0;
+
+/// The index of an API in [`APIS`].
+#[must_use]
+pub const fn position(key: ApiKey) -> usize {
+    let mut at = 0;
+    while APIS[at].key.0 != key.0 {
+        at += 1;
+    }
+    at
+}
 
 #[must_use]
 pub fn find(key: ApiKey) -> Option<&'static Api> {

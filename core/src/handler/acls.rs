@@ -1,7 +1,11 @@
 //! DescribeAcls, CreateAcls and DeleteAcls (KIP-140). There is no authorizer: the responses are those of Kafka without one.
 
-use super::request::{CloseReason, Request, Response};
+use super::{
+    handlers::{Handler, Handlers},
+    request::{CloseReason, ConnectionContext, Request, Response},
+};
 use crate::protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
     bodies::{
         CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse, DescribeAclsRequest,
         DescribeAclsResponse, StrBytes, create_acls_response::AclCreationResult,
@@ -10,26 +14,53 @@ use crate::protocol::{
     errors::ErrorCode,
 };
 
+pub(super) const DESCRIBE_API: Declaration<Handler> = Declaration {
+    key: ApiKey::DESCRIBE_ACLS,
+    versions: 1..=3,
+    listeners: ListenerPurposes::ALL,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: Handler::Immediate(describe),
+};
+
+pub(super) const CREATE_API: Declaration<Handler> = Declaration {
+    key: ApiKey::CREATE_ACLS,
+    versions: 1..=3,
+    listeners: ListenerPurposes::ALL,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: Handler::Immediate(create),
+};
+
+pub(super) const DELETE_API: Declaration<Handler> = Declaration {
+    key: ApiKey::DELETE_ACLS,
+    versions: 1..=3,
+    listeners: ListenerPurposes::ALL,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: Handler::Immediate(delete),
+};
+
 const DISABLED: i16 = ErrorCode::SECURITY_DISABLED.0;
 
 fn message() -> Option<StrBytes> {
     Some(StrBytes::from_static_str("No Authorizer is configured."))
 }
 
-pub(super) fn describe(request: &Request) -> Result<Response, CloseReason> {
+fn describe(_: &Handlers, _: &ConnectionContext, request: &Request) -> Result<Response, CloseReason> {
     request.decode::<DescribeAclsRequest>()?;
     let response = DescribeAclsResponse::default().with_error_code(DISABLED).with_error_message(message());
     Ok(request.respond(&response))
 }
 
-pub(super) fn create(request: &Request) -> Result<Response, CloseReason> {
+fn create(_: &Handlers, _: &ConnectionContext, request: &Request) -> Result<Response, CloseReason> {
     let requested: CreateAclsRequest = request.decode()?;
     let result = AclCreationResult::default().with_error_code(DISABLED).with_error_message(message());
     let results = vec![result; requested.creations.len()];
     Ok(request.respond(&CreateAclsResponse::default().with_results(results)))
 }
 
-pub(super) fn delete(request: &Request) -> Result<Response, CloseReason> {
+fn delete(_: &Handlers, _: &ConnectionContext, request: &Request) -> Result<Response, CloseReason> {
     let requested: DeleteAclsRequest = request.decode()?;
     let result = DeleteAclsFilterResult::default().with_error_code(DISABLED).with_error_message(message());
     let results = vec![result; requested.filters.len()];

@@ -3,10 +3,11 @@
 use std::{collections::BTreeMap, path::Path};
 
 use super::{
-    Handlers,
-    request::{CloseReason, Request, Response},
+    handlers::{Handler, Handlers},
+    request::{CloseReason, ConnectionContext, Request, Response},
 };
 use crate::protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
     bodies::{
         AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, TopicName,
         alter_replica_log_dirs_response::*,
@@ -14,7 +15,16 @@ use crate::protocol::{
     errors::ErrorCode,
 };
 
-pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, CloseReason> {
+pub(super) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::ALTER_REPLICA_LOG_DIRS,
+    versions: 1..=2,
+    listeners: ListenerPurposes::BROKER,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: Handler::Immediate(handle),
+};
+
+fn handle(handlers: &Handlers, _: &ConnectionContext, request: &Request) -> Result<Response, CloseReason> {
     let requested: AlterReplicaLogDirsRequest = request.decode()?;
     // As in Kafka, the last directory of a repeated partition counts.
     let mut topics: BTreeMap<&TopicName, BTreeMap<i32, &Path>> = BTreeMap::new();

@@ -1,20 +1,29 @@
 //! ApiVersions (KIP-35, KIP-511, KIP-584, KIP-1242): derived from the table that also dispatches requests.
 
 use super::{
-    Handlers,
+    handlers::{Handler, Handlers},
     request::{CloseReason, ConnectionContext, Request, Response},
 };
 use crate::{
     ids::{NodeId, base64_id},
     metadata::version::SUPPORTED_FEATURES,
     protocol::{
-        apis::{self, Api, ApiKey},
+        apis::{Api, ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{self, ApiVersionsResponse, api_versions_response::*, text},
         errors::ErrorCode,
         header::{self, InternalFields},
         outgoing::OutgoingFrame,
         primitives::{Malformed, Reader},
     },
+};
+
+pub(super) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::API_VERSIONS,
+    versions: 0..=5,
+    listeners: ListenerPurposes::ALL,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: Handler::Immediate(handle),
 };
 
 /// The newest version with its own response schema. Version 5 changed the request only.
@@ -24,8 +33,8 @@ const RESPONSE_MAX: i16 = 4;
 const SOFTWARE_BYTES_MAX: usize = 255;
 
 /// The response to an unsupported version: in version 0, with the supported range (KIP-511).
-pub(super) fn unsupported(correlation_id: i32) -> Response {
-    let own = apis::find(ApiKey::API_VERSIONS).into_iter().map(range).collect();
+pub(super) fn unsupported(api: &Api, correlation_id: i32) -> Response {
+    let own = vec![range(api)];
     let body =
         ApiVersionsResponse::default().with_error_code(ErrorCode::UNSUPPORTED_VERSION.0).with_api_keys(own);
     let mut frame = OutgoingFrame::new();
@@ -37,7 +46,7 @@ pub(super) fn unsupported(correlation_id: i32) -> Response {
 }
 
 /// The response to a supported version.
-pub(super) fn handle(
+fn handle(
     handlers: &Handlers,
     context: &ConnectionContext,
     request: &Request,
@@ -113,11 +122,11 @@ fn is_software_name(name: &str) -> bool {
 }
 
 fn response(handlers: &Handlers, context: &ConnectionContext, version: i16) -> ApiVersionsResponse {
-    let served = |api: &&Api| {
+    let is_served = |api: &&Api| {
         api.advertised && api.listeners.intersects(context.purposes) && !handlers.telemetry.hides(api.key)
     };
-    let mut response =
-        ApiVersionsResponse::default().with_api_keys(apis::APIS.iter().filter(served).map(range).collect());
+    let served = handlers.routes.iter().map(|route| &route.api).filter(is_served);
+    let mut response = ApiVersionsResponse::default().with_api_keys(served.map(range).collect());
     if version < 3 {
         return response;
     }

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{Handlers, forwarding, request::ConnectionContext};
+use super::{forwarding, handlers::Handlers, request::ConnectionContext};
 use crate::{
     metadata::internal_topics::{CONSUMER_OFFSETS, is_internal},
     protocol::{

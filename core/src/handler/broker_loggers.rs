@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tracing::level_filters::LevelFilter;
 
-use super::Handlers;
 use crate::protocol::{
     bodies::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
     errors::ErrorCode,
@@ -25,25 +24,14 @@ pub trait Loggers: Send + Sync {
     fn set_level(&self, logger: &str, level: Option<LevelFilter>);
 }
 
-type LoggerError = (ErrorCode, String);
-
-/// Returns the loggers of the broker with this id, which must be this one.
-pub(super) fn find<'a>(handlers: &'a Handlers, broker: &str) -> Result<&'a dyn Loggers, LoggerError> {
-    let node = handlers.broker.node();
-    if broker.parse() != Ok(node.0) {
-        return Err((ErrorCode::INVALID_REQUEST, format!("this is broker {node}, not broker '{broker}'")));
-    }
-    let loggers = handlers.loggers.get().map(Box::as_ref);
-    loggers.ok_or_else(|| (ErrorCode::INVALID_REQUEST, "this node has no loggers".to_owned()))
-}
+pub(super) type LoggerError = (ErrorCode, String);
 
 /// Applies all changes of a resource, or none.
 pub(super) fn alter(
-    handlers: &Handlers,
+    loggers: &dyn Loggers,
     resource: &AlterConfigsResource,
     validate_only: bool,
 ) -> Result<(), LoggerError> {
-    let loggers = find(handlers, &resource.resource_name)?;
     let known: BTreeSet<String> = loggers.levels().into_keys().collect();
     let mut changes = BTreeMap::new();
     for config in &resource.configs {

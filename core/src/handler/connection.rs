@@ -23,13 +23,14 @@ use std::{
 use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 
 use super::{
-    Handlers, controller,
+    controller, dispatch,
+    handlers::Handlers,
     request::{CloseReason, ConnectionContext, PendingResponse, Response},
 };
 use crate::{
     broker::config::{ListenerConfig, ListenerPurpose},
     protocol::{
-        apis::ApiKey,
+        apis::{ApiKey, Pipelining},
         frame::{Frame, FrameError, FrameReader},
         header,
         memory_pool::MemoryPool,
@@ -307,7 +308,7 @@ impl ConnectionLoop {
                 self.context.record_request(self.clock.now());
                 self.pending_max =
                     (WAITING_BYTES_MAX / frame.bytes.len().max(1)).clamp(2, WAITING_PRODUCE_MAX);
-                self.pending.push_back(self.handlers.begin(&self.context, frame));
+                self.pending.push_back(dispatch::begin(&self.handlers, &self.context, frame));
                 Ok(())
             }
             Err(error @ FrameError::Length { .. }) => {
@@ -345,10 +346,14 @@ impl ConnectionLoop {
 
     /// True if a request may begin while earlier ones wait. Its header must have been received.
     fn may_begin(&self, request: &[u8]) -> bool {
-        let Ok(peek) = header::read_prefix(request) else { return self.pending.is_empty() };
+        if self.pending.is_empty() {
+            return true;
+        }
+        let Ok(peek) = header::read_prefix(request) else { return false };
+        let next = self.handlers.route(peek.key).map_or(Pipelining::None, |route| route.declared.pipelining);
         let permits = |pending: &PendingResponse| match pending {
             PendingResponse::Ready(_) => true,
-            PendingResponse::Waiting { pipelining, .. } => pipelining.permits(peek.key),
+            PendingResponse::Waiting { pipelining, .. } => pipelining.permits(next),
         };
         self.pending.len() < self.pending_max && self.pending.iter().all(permits)
     }

@@ -5,14 +5,16 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::sync::oneshot;
 
 use super::{
-    Handlers,
-    request::{CloseReason, PendingResponse, Request},
+    handlers::{Handler, Handlers},
+    partitions::find_replica,
+    request::{CloseReason, ConnectionContext, PendingResponse, Request},
 };
 use crate::{
     ids::Offset,
     metadata::{Image, internal_topics},
     partition::replica::Progress,
     protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{
             DeleteRecordsRequest, DeleteRecordsResponse,
             delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult},
@@ -21,6 +23,15 @@ use crate::{
         topics::TopicRef,
     },
     runtime::{Moment, watch},
+};
+
+pub(super) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::DELETE_RECORDS,
+    versions: 0..=2,
+    listeners: ListenerPurposes::BROKER,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: Handler::Deferred(begin),
 };
 
 /// Stands for the high watermark in a request.
@@ -39,7 +50,11 @@ struct Deletion {
     checkpoint: oneshot::Receiver<()>,
 }
 
-pub(super) fn begin(handlers: &Arc<Handlers>, request: Request) -> Result<PendingResponse, CloseReason> {
+fn begin(
+    handlers: &Arc<Handlers>,
+    _: &Arc<ConnectionContext>,
+    request: Request,
+) -> Result<PendingResponse, CloseReason> {
     let requested: DeleteRecordsRequest = request.decode()?;
     let image = handlers.broker.image_arc();
     let mut seen = BTreeSet::new();
@@ -96,7 +111,7 @@ impl Handlers {
         if internal_topics::is_internal(topic) {
             return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
         }
-        let replica = self.find(image, &TopicRef::Name(topic.to_owned().into()), index)?;
+        let replica = find_replica(&self.broker, image, &TopicRef::Name(topic.to_owned().into()), index)?;
         let before = (before != HIGH_WATERMARK).then_some(Offset(before));
         let before = replica.delete_records(before).map_err(|error| {
             tracing::debug!("{topic}-{index}: no records were deleted: {error}");

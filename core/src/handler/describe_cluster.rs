@@ -5,28 +5,39 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{
-    Handlers, authorized_operations, describe_quorum, forwarding,
+    authorized_operations, describe_quorum, forwarding,
+    handlers::{Handler, Handlers},
     metadata::{self, Reachable},
     request::{CloseReason, ConnectionContext, PendingResponse, Request},
 };
-pub use crate::protocol::tags::TAG_SHUTTING_DOWN;
 use crate::{
     ids::{NodeId, base64_id},
     metadata::Image,
     protocol::{
-        apis::ListenerPurposes,
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{DescribeClusterRequest, DescribeClusterResponse, describe_cluster_response::*, text},
         errors::ErrorCode,
     },
+};
+
+pub use crate::protocol::tags::TAG_SHUTTING_DOWN;
+
+pub(super) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::DESCRIBE_CLUSTER,
+    versions: 0..=2,
+    listeners: ListenerPurposes::ALL,
+    pipelining: Pipelining::None,
+    startup: StartupWait::Image,
+    handler: Handler::Deferred(begin),
 };
 
 /// Kafka's endpoint types.
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-pub(super) fn begin(
-    handlers: &Handlers,
-    context: &ConnectionContext,
+fn begin(
+    handlers: &Arc<Handlers>,
+    context: &Arc<ConnectionContext>,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: DescribeClusterRequest = request.decode()?;

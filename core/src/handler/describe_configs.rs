@@ -3,8 +3,9 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
-    Handlers, broker_loggers, metadata,
-    request::{CloseReason, PendingResponse, Request, Response},
+    handlers::{Handler, Handlers},
+    metadata,
+    request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
 use crate::{
     controller::distinct,
@@ -20,13 +21,22 @@ use crate::{
         image::{Configs, Topic},
     },
     protocol::{
-        apis::ApiKey,
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{
             DescribeConfigsRequest, DescribeConfigsResponse, WithNulls as _,
             describe_configs_request::DescribeConfigsResource, describe_configs_response::*, text,
         },
         errors::ErrorCode,
     },
+};
+
+pub(super) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::DESCRIBE_CONFIGS,
+    versions: 1..=4,
+    listeners: ListenerPurposes::ALL,
+    pipelining: Pipelining::None,
+    startup: StartupWait::Image,
+    handler: Handler::Deferred(begin),
 };
 
 /// Limits the resources of a request besides one for each topic and each group with configs. Any group name
@@ -38,7 +48,11 @@ const BROKER_RESOURCES_MAX: usize = 100;
 /// A request with more resources is served by another thread. Tools describe all topics at once.
 const INLINE_RESOURCES_MAX: usize = 100;
 
-pub(super) fn begin(handlers: &Arc<Handlers>, request: Request) -> Result<PendingResponse, CloseReason> {
+fn begin(
+    handlers: &Arc<Handlers>,
+    _: &Arc<ConnectionContext>,
+    request: Request,
+) -> Result<PendingResponse, CloseReason> {
     let requested: DescribeConfigsRequest = request.decode()?;
     if requested.resources.len() <= INLINE_RESOURCES_MAX {
         return Ok(PendingResponse::Ready(respond(handlers, &request, requested)));
@@ -167,7 +181,7 @@ impl Describer<'_> {
     }
 
     fn loggers(&self, broker: &str) -> Result<Vec<DescribeConfigsResourceResult>, DescribeError> {
-        let levels = broker_loggers::find(self.handlers, broker)?.levels();
+        let levels = self.handlers.loggers_of(broker)?.levels();
         let described = levels.into_iter().map(|(name, level)| {
             DescribeConfigsResourceResult::default()
                 .with_name(text(name))

@@ -7,16 +7,25 @@ use std::{
 };
 
 use super::{
-    Handlers,
-    request::{CloseReason, PendingResponse, Request, Response},
+    handlers::{Handler, Handlers},
+    request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
 use crate::protocol::{
-    apis::ApiKey,
+    apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
     bodies::{
         DescribeLogDirsRequest, DescribeLogDirsResponse, describe_log_dirs_response::*, text, topic_name,
     },
     errors::ErrorCode,
     newer_bodies,
+};
+
+pub(super) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::DESCRIBE_LOG_DIRS,
+    versions: 1..=5,
+    listeners: ListenerPurposes::BROKER,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: Handler::Deferred(begin),
 };
 
 /// The size of a volume that is unknown.
@@ -26,7 +35,11 @@ const UNKNOWN_BYTES: i64 = -1;
 const GENERATED_MAX: i16 = 4;
 
 /// Every request visits all replicas of the node.
-pub(super) fn begin(handlers: &Arc<Handlers>, request: Request) -> Result<PendingResponse, CloseReason> {
+fn begin(
+    handlers: &Arc<Handlers>,
+    _: &Arc<ConnectionContext>,
+    request: Request,
+) -> Result<PendingResponse, CloseReason> {
     let requested: DescribeLogDirsRequest = request.decode_up_to(GENERATED_MAX)?;
     let describe = move |handlers: &Arc<Handlers>| respond(handlers, &request, &requested);
     Ok(PendingResponse::later(handlers.clone().on_other_thread(ApiKey::DESCRIBE_LOG_DIRS, describe)))

@@ -3,13 +3,16 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Handlers, metadata,
-    request::{CloseReason, Request, Response},
+    handlers::{Handler, Handlers},
+    metadata,
+    partitions::find_replica,
+    request::{CloseReason, ConnectionContext, Request, Response},
 };
 use crate::{
     ids::Offset,
     metadata::Image,
     protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{
             DescribeProducersRequest, DescribeProducersResponse, TopicName, WithNulls as _,
             describe_producers_response::{PartitionResponse, ProducerState, TopicResponse},
@@ -20,10 +23,19 @@ use crate::{
     },
 };
 
+pub(super) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::DESCRIBE_PRODUCERS,
+    versions: 0..=0,
+    listeners: ListenerPurposes::BROKER,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: Handler::Immediate(handle),
+};
+
 /// Stands for no open transaction.
 const NO_TRANSACTION: Offset = Offset(-1);
 
-pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, CloseReason> {
+fn handle(handlers: &Handlers, _: &ConnectionContext, request: &Request) -> Result<Response, CloseReason> {
     let requested: DescribeProducersRequest = request.decode()?;
     let image = handlers.broker.image_arc();
     let mut seen = BTreeSet::new();
@@ -54,7 +66,7 @@ fn producers(
     if !metadata::is_topic_name(topic) {
         return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
     }
-    let replica = handlers.find(image, &TopicRef::Name(topic.0.clone()), index)?;
+    let replica = find_replica(&handlers.broker, image, &TopicRef::Name(topic.0.clone()), index)?;
     let states = replica.inspect_log(|_, producers| {
         let described = producers.iter().map(|(id, state)| {
             ProducerState::default()

@@ -6,24 +6,31 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::{
-    Handlers, forwarding,
+    forwarding,
+    handlers::{Handler, Handlers},
     metadata::Reachable,
     request::{CloseReason, ConnectionContext, PendingResponse, Request},
 };
 use crate::{
-    broker::{Broker, ClientIdentity, ControllerLocation, describe_quorum},
+    broker::{Broker, ClientIdentity, ControllerLocation, controller, describe_quorum},
     controller::METADATA_TOPIC,
     ids::NodeId,
-    protocol::bodies::{
-        DescribeQuorumRequest, DescribeQuorumResponse,
-        describe_quorum_request::{PartitionData, TopicData},
-        topic_name,
+    protocol::{
+        apis::Declaration,
+        bodies::{
+            DescribeQuorumRequest, DescribeQuorumResponse,
+            describe_quorum_request::{PartitionData, TopicData},
+            topic_name,
+        },
     },
 };
 
-pub(super) fn begin(
+pub(super) const API: Declaration<Handler> =
+    controller::describe_quorum::API.with_handler(Handler::Deferred(begin));
+
+fn begin(
     handlers: &Arc<Handlers>,
-    context: &ConnectionContext,
+    context: &Arc<ConnectionContext>,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: DescribeQuorumRequest = request.decode()?;

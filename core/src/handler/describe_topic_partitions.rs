@@ -3,8 +3,10 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
-    Handlers, authorized_operations, metadata,
-    request::{CloseReason, Request, Response},
+    authorized_operations,
+    handlers::{Handler, Handlers},
+    metadata,
+    request::{CloseReason, ConnectionContext, Request, Response},
 };
 use crate::{
     ids::NodeId,
@@ -14,6 +16,7 @@ use crate::{
         internal_topics::is_internal,
     },
     protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{
             BrokerId, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, WithNulls as _,
             describe_topic_partitions_response::*, topic_name,
@@ -22,10 +25,19 @@ use crate::{
     },
 };
 
+pub(super) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::DESCRIBE_TOPIC_PARTITIONS,
+    versions: 0..=0,
+    listeners: ListenerPurposes::BROKER,
+    pipelining: Pipelining::None,
+    startup: StartupWait::Image,
+    handler: Handler::Immediate(handle),
+};
+
 /// Limits the partitions of a response: Kafka's `max.request.partition.size.limit`.
 const PARTITIONS_MAX: i32 = 2000;
 
-pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, CloseReason> {
+fn handle(handlers: &Handlers, _: &ConnectionContext, request: &Request) -> Result<Response, CloseReason> {
     let requested: DescribeTopicPartitionsRequest = request.decode()?;
     let image = handlers.broker.image_arc();
     let every = requested.topics.is_empty();

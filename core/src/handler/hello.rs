@@ -2,21 +2,30 @@
 //! only. There is no authentication yet: access to these listeners has to be restricted by the network.
 
 use super::{
-    Handlers,
+    handlers::{Handler, Handlers},
     request::{CloseReason, ConnectionContext, Request, Response},
 };
 use crate::{
     broker::controller::service,
     ids::{BrokerEpoch, NodeId},
     protocol::{
-        apis::ListenerPurposes,
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         errors::ErrorCode,
         internal::{ConnectionPurpose, HelloRequest},
     },
 };
 
+pub(super) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::HELLO,
+    versions: 0..=0,
+    listeners: ListenerPurposes::NODES,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: Handler::Immediate(handle),
+};
+
 /// Checks the peer's identity and stores it for the connection.
-pub(super) fn handle(
+fn handle(
     handlers: &Handlers,
     context: &ConnectionContext,
     request: &Request,

@@ -3,12 +3,15 @@
 use std::sync::Arc;
 
 use super::{
-    Handlers, broker_loggers, forwarding,
+    broker_loggers, forwarding,
+    handlers::{Handler, Handlers},
     request::{CloseReason, ConnectionContext, PendingResponse, Request},
 };
 use crate::{
+    broker::controller::{alter_configs, forwarded::Forwarded as _},
     metadata::configs::resource_type::BROKER_LOGGER,
     protocol::{
+        apis::Declaration,
         bodies::{
             IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, WithNulls as _,
             incremental_alter_configs_request::AlterConfigsResource,
@@ -18,15 +21,21 @@ use crate::{
     },
 };
 
-pub(super) fn begin(
+pub(super) const API: Declaration<Handler> =
+    alter_configs::INCREMENTAL_API.with_handler(Handler::Deferred(begin));
+
+fn begin(
     handlers: &Arc<Handlers>,
-    context: &ConnectionContext,
+    context: &Arc<ConnectionContext>,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let mut body: IncrementalAlterConfigsRequest = request.decode()?;
     let loggers: Vec<_> = body.resources.extract_if(.., |one| one.resource_type == BROKER_LOGGER).collect();
-    let alter = |resource| match loggers.len() {
-        1 => broker_loggers::alter(handlers, resource, body.validate_only),
+    let alter = |resource: &AlterConfigsResource| match loggers.len() {
+        1 => {
+            let loggers = handlers.loggers_of(&resource.resource_name)?;
+            broker_loggers::alter(loggers, resource, body.validate_only)
+        }
         _ => Err((ErrorCode::INVALID_REQUEST, "name the loggers of one broker, once".to_owned())),
     };
     let mut responses: Vec<_> = loggers.iter().map(|resource| response(resource, alter(resource))).collect();
@@ -34,13 +43,9 @@ pub(super) fn begin(
     let deadline = broker.runtime.clock.now().plus(broker.config.timings.request);
     Ok(PendingResponse::later(async move {
         if !body.resources.is_empty() {
-            match broker.forward(&body, &client, deadline).await {
-                Ok(forwarded) => responses.extend(forwarded.responses),
-                Err(error) => {
-                    let failed = |resource| response(resource, Err((error.code(), error.to_string())));
-                    responses.extend(body.resources.iter().map(failed));
-                }
-            }
+            let forwarded = broker.forward(&body, &client, deadline).await;
+            let failed = |error| body.error_response(&forwarding::request_error(&error));
+            responses.extend(forwarded.unwrap_or_else(failed).responses);
         }
         request.respond(&IncrementalAlterConfigsResponse::default().with_responses(responses))
     }))

@@ -3,18 +3,32 @@
 use std::sync::Arc;
 
 use super::{
-    Handlers,
-    request::{CloseReason, PendingResponse, Request},
+    handlers::{Handler, Handlers},
+    request::{CloseReason, ConnectionContext, PendingResponse, Request},
 };
 use crate::{
     ids::ProducerId,
     protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{InitProducerIdRequest, InitProducerIdResponse},
         errors::ErrorCode,
     },
 };
 
-pub(super) fn begin(handlers: &Arc<Handlers>, request: Request) -> Result<PendingResponse, CloseReason> {
+pub(super) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::INIT_PRODUCER_ID,
+    versions: 0..=5,
+    listeners: ListenerPurposes::BROKER,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: Handler::Deferred(begin),
+};
+
+fn begin(
+    handlers: &Arc<Handlers>,
+    _: &Arc<ConnectionContext>,
+    request: Request,
+) -> Result<PendingResponse, CloseReason> {
     let requested: InitProducerIdRequest = request.decode()?;
     let handlers = handlers.clone();
     Ok(PendingResponse::later(async move {

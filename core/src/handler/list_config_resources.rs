@@ -1,8 +1,8 @@
 //! ListConfigResources (KIP-1142): the resources that can have configs.
 
 use super::{
-    Handlers,
-    request::{CloseReason, Request, Response},
+    handlers::{Handler, Handlers},
+    request::{CloseReason, ConnectionContext, Request, Response},
 };
 use crate::{
     metadata::{
@@ -10,6 +10,7 @@ use crate::{
         configs::resource_type::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC},
     },
     protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{
             ListConfigResourcesRequest, ListConfigResourcesResponse,
             list_config_resources_response::ConfigResource, text,
@@ -18,9 +19,18 @@ use crate::{
     },
 };
 
+pub(super) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::LIST_CONFIG_RESOURCES,
+    versions: 0..=1,
+    listeners: ListenerPurposes::BROKER,
+    pipelining: Pipelining::None,
+    startup: StartupWait::Image,
+    handler: Handler::Immediate(handle),
+};
+
 const TYPES: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
 
-pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, CloseReason> {
+fn handle(handlers: &Handlers, _: &ConnectionContext, request: &Request) -> Result<Response, CloseReason> {
     let requested: ListConfigResourcesRequest = request.decode()?;
     let response = ListConfigResourcesResponse::default();
     let types = match request.version {

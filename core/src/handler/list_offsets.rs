@@ -3,9 +3,10 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
-    Handlers,
-    fetch::DEBUGGING_REPLICA,
-    request::{CloseReason, PendingResponse, Request, Response},
+    fetch::replica_selector::DEBUGGING_REPLICA,
+    handlers::{Handler, Handlers},
+    partitions::find_replica,
+    request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
 use crate::{
     broker::ColdRead,
@@ -15,7 +16,7 @@ use crate::{
     metadata::Image,
     partition::replica::{FoundOffset, OffsetSpec},
     protocol::{
-        apis::ApiKey,
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{
             ListOffsetsRequest, ListOffsetsResponse,
             list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
@@ -24,6 +25,15 @@ use crate::{
         errors::ErrorCode,
         topics::TopicRef,
     },
+};
+
+pub(super) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::LIST_OFFSETS,
+    versions: 1..=11,
+    listeners: ListenerPurposes::BROKER,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: Handler::Deferred(begin),
 };
 
 /// Kafka's special timestamps: the end of the log, its start, the record with the largest timestamp, the first offset
@@ -41,7 +51,11 @@ const SCHEMA_MAX: i16 = 10;
 /// A request with more searches by timestamp is served by another thread. Each may decompress a batch.
 const INLINE_SEARCHES_MAX: usize = 4;
 
-pub(super) fn begin(handlers: &Arc<Handlers>, request: Request) -> Result<PendingResponse, CloseReason> {
+fn begin(
+    handlers: &Arc<Handlers>,
+    _: &Arc<ConnectionContext>,
+    request: Request,
+) -> Result<PendingResponse, CloseReason> {
     let requested: ListOffsetsRequest = request.decode_up_to(SCHEMA_MAX)?;
     let cold = cold_reads(handlers, &requested);
     let partitions = requested.topics.iter().flat_map(|topic| &topic.partitions);
@@ -69,7 +83,7 @@ fn cold_reads(handlers: &Handlers, requested: &ListOffsetsRequest) -> Vec<ColdRe
             _ => return None,
         };
         let topic = TopicRef::Name(topic.name.0.clone());
-        let replica = handlers.find(&image, &topic, partition.partition_index).ok()?;
+        let replica = find_replica(&handlers.broker, &image, &topic, partition.partition_index).ok()?;
         let progress = replica.progress();
         (progress.log_start < progress.cached_start).then_some((replica, target))
     };
@@ -132,7 +146,7 @@ impl Lister<'_> {
             _ => return Err(ErrorCode::UNSUPPORTED_VERSION),
         };
         let topic = TopicRef::Name(topic.name.0.clone());
-        let replica = self.handlers.find(self.image, &topic, partition.partition_index)?;
+        let replica = find_replica(&self.handlers.broker, self.image, &topic, partition.partition_index)?;
         let Some(wanted) = wanted else { return Ok(None) };
         // Versions before 4 have no epoch; the codec sets -1.
         let epoch = LeaderEpoch(partition.current_leader_epoch);

@@ -4,7 +4,8 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
-    Handlers, authorized_operations,
+    authorized_operations,
+    handlers::{Handler, Handlers},
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
 use crate::{
@@ -16,7 +17,7 @@ use crate::{
         internal_topics::is_internal,
     },
     protocol::{
-        apis::ApiKey,
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{
             BrokerId, MetadataRequest, MetadataResponse, WithNulls as _, metadata_request::*,
             metadata_response::*, text, topic_name,
@@ -24,6 +25,15 @@ use crate::{
         errors::ErrorCode,
         topics::NAME_LENGTH_MAX,
     },
+};
+
+pub(super) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::METADATA,
+    versions: 0..=13,
+    listeners: ListenerPurposes::BROKER,
+    pipelining: Pipelining::None,
+    startup: StartupWait::Image,
+    handler: Handler::Deferred(begin),
 };
 
 /// With more partitions in the cluster, a request for all topics is served by another thread.
@@ -35,7 +45,7 @@ const AUTO_CREATION_VERSION_MIN: i16 = 4;
 /// The first version that can request a topic by its id. Versions 10 and 11 have the field, but no null name in the response.
 const TOPIC_ID_VERSION_MIN: i16 = 12;
 
-pub(super) fn begin(
+fn begin(
     handlers: &Arc<Handlers>,
     context: &Arc<ConnectionContext>,
     request: Request,

@@ -1,6 +1,6 @@
 //! The metrics of the request handlers.
 
-use super::Handlers;
+use super::handlers::Handlers;
 use crate::metrics::{ApiSnapshot, Usage};
 
 /// The state of the handlers at one time.

@@ -3,17 +3,30 @@
 use std::sync::Arc;
 
 use super::{
-    Handlers,
+    handlers::{Handler, Handlers},
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
 use crate::{
     broker,
-    protocol::{internal::ConnectionPurpose, observe::ObserveRequest},
+    protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        internal::ConnectionPurpose,
+        observe::ObserveRequest,
+    },
 };
 
-pub(super) fn begin(
+pub(super) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::OBSERVE,
+    versions: 0..=0,
+    listeners: ListenerPurposes::CONTROLLER,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: Handler::Deferred(begin),
+};
+
+fn begin(
     handlers: &Arc<Handlers>,
-    context: &ConnectionContext,
+    context: &Arc<ConnectionContext>,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let is_identified = context.hello.get().is_some_and(|hello| hello.purpose == ConnectionPurpose::Observe);

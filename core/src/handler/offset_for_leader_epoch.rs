@@ -1,13 +1,15 @@
 //! OffsetForLeaderEpoch (KIP-101, KIP-279, KIP-320): the end offset of a leader epoch in the leader's log.
 
 use super::{
-    Handlers,
-    request::{CloseReason, Request, Response},
+    handlers::{Handler, Handlers},
+    partitions::find_replica,
+    request::{CloseReason, ConnectionContext, Request, Response},
 };
 use crate::{
     ids::LeaderEpoch,
     metadata::Image,
     protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{
             OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, TopicName,
             offset_for_leader_epoch_request::OffsetForLeaderPartition, offset_for_leader_epoch_response::*,
@@ -18,7 +20,16 @@ use crate::{
     },
 };
 
-pub(super) fn handle(handlers: &Handlers, request: &Request) -> Result<Response, CloseReason> {
+pub(super) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::OFFSET_FOR_LEADER_EPOCH,
+    versions: 2..=4,
+    listeners: ListenerPurposes::BROKER,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: Handler::Immediate(handle),
+};
+
+fn handle(handlers: &Handlers, _: &ConnectionContext, request: &Request) -> Result<Response, CloseReason> {
     let requested: OffsetForLeaderEpochRequest = request.decode()?;
     let image = handlers.broker.image_arc();
     let topics = requested.topics.iter().map(|topic| {
@@ -46,7 +57,8 @@ fn find(
     topic: &TopicName,
     partition: &OffsetForLeaderPartition,
 ) -> Result<Option<fetch_response::EpochEndOffset>, ErrorCode> {
-    let replica = handlers.find(image, &TopicRef::Name(topic.0.clone()), partition.partition)?;
+    let replica =
+        find_replica(&handlers.broker, image, &TopicRef::Name(topic.0.clone()), partition.partition)?;
     let current = LeaderEpoch(partition.current_leader_epoch);
     let found = replica.epoch_end(current, LeaderEpoch(partition.leader_epoch));
     found.map_err(|reason| reason.error_code())

@@ -5,10 +5,6 @@ use std::{collections::BTreeMap, sync::Arc};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use super::{
-    Handlers,
-    request::{CloseReason, Response},
-};
 use crate::protocol::apis::ApiKey;
 
 /// Limits the threads and the memory of one API: DescribeConfigs takes about 20 kB for each topic.
@@ -19,29 +15,8 @@ const RESPONSES_MAX: usize = 2;
 pub(super) struct LargeResponses(Mutex<BTreeMap<ApiKey, Arc<Semaphore>>>);
 
 impl LargeResponses {
-    fn permits(&self, api: ApiKey) -> Arc<Semaphore> {
+    pub(super) fn permits(&self, api: ApiKey) -> Arc<Semaphore> {
         self.0.lock().entry(api).or_insert_with(|| Arc::new(Semaphore::new(RESPONSES_MAX))).clone()
-    }
-}
-
-impl Handlers {
-    /// Runs `respond` on another thread, when a permit of `api` is free.
-    pub(super) async fn on_other_thread(
-        self: Arc<Self>,
-        api: ApiKey,
-        respond: impl FnOnce(&Arc<Self>) -> Response + Send + 'static,
-    ) -> Response {
-        // The semaphore is never closed.
-        let permit = self.large_responses.permits(api).acquire_owned().await;
-        let tasks = self.broker.runtime.tasks.clone();
-        let work = move || {
-            let _permit = permit;
-            respond(&self)
-        };
-        tasks
-            .run_blocking(work)
-            .await
-            .unwrap_or_else(|| Response::Close(CloseReason("the node stops".into())))
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::Handlers;
 use crate::{
+    broker::Broker,
     ids::{NodeId, PartitionId},
     metadata::{
         Image,
@@ -26,37 +26,34 @@ pub(super) fn find_topic<'i>(image: &'i Image, topic: &TopicRef) -> Result<&'i T
     found.map(|topic| &**topic).ok_or(missing)
 }
 
-impl Handlers {
-    /// Returns the id and state of a requested partition.
-    pub(super) fn locate<'i>(
-        &self,
-        image: &'i Image,
-        topic: &TopicRef,
-        index: i32,
-    ) -> Result<(PartitionId, &'i Partition), ErrorCode> {
-        if image.bootstrap.is_none() {
-            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
-        }
-        let topic = find_topic(image, topic)?;
-        let partition = topic.partition(index).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
-        Ok((PartitionId { topic: topic.id, index }, partition))
+/// Returns the id and state of a requested partition.
+fn locate<'i>(
+    image: &'i Image,
+    topic: &TopicRef,
+    index: i32,
+) -> Result<(PartitionId, &'i Partition), ErrorCode> {
+    if image.bootstrap.is_none() {
+        return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
     }
+    let topic = find_topic(image, topic)?;
+    let partition = topic.partition(index).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+    Ok((PartitionId { topic: topic.id, index }, partition))
+}
 
-    /// Returns the replica for a request of a consumer or producer.
-    pub(super) fn find(
-        &self,
-        image: &Image,
-        topic: &TopicRef,
-        index: i32,
-    ) -> Result<Arc<Replica>, ErrorCode> {
-        let (id, state) = self.locate(image, topic, index)?;
-        // Until the reconciler has applied the image, the replica may still have the role of the leader.
-        let is_current = |replica: &Arc<Replica>| {
-            state.leader == self.broker.node() || replica.progress().leader_epoch >= state.leader_epoch
-        };
-        // The log may not be loaded yet. The error is retriable.
-        self.broker.replica(id).filter(is_current).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)
-    }
+/// Returns the replica for a request of a consumer or producer.
+pub(super) fn find_replica(
+    broker: &Broker,
+    image: &Image,
+    topic: &TopicRef,
+    index: i32,
+) -> Result<Arc<Replica>, ErrorCode> {
+    let (id, state) = locate(image, topic, index)?;
+    // Until the reconciler has applied the image, the replica may still have the role of the leader.
+    let is_current = |replica: &Arc<Replica>| {
+        state.leader == broker.node() || replica.progress().leader_epoch >= state.leader_epoch
+    };
+    // The log may not be loaded yet. The error is retriable.
+    broker.replica(id).filter(is_current).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)
 }
 
 /// The current leaders and their endpoints for one response (KIP-951).

@@ -6,9 +6,9 @@ use futures_util::{FutureExt as _, StreamExt as _, future::join_all, stream::Fut
 use smallvec::SmallVec;
 
 use super::{
-    Handlers,
-    partitions::CurrentLeaders,
-    request::{CloseReason, ConnectionContext, PendingResponse, Pipelining, Request, Response},
+    handlers::{Handler, Handlers},
+    partitions::{CurrentLeaders, find_replica},
+    request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
 use crate::{
     ids::Offset,
@@ -18,6 +18,7 @@ use crate::{
         unknown_producers::ProducingSince,
     },
     protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         batch::BatchHeader,
         bodies::{StrBytes, text},
         compression::Codec,
@@ -26,6 +27,15 @@ use crate::{
         topics::TopicRef,
     },
     runtime::Moment,
+};
+
+pub(super) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::PRODUCE,
+    versions: 3..=13,
+    listeners: ListenerPurposes::BROKER,
+    pipelining: Pipelining::Produce,
+    startup: StartupWait::None,
+    handler: Handler::Deferred(begin),
 };
 
 /// The first version that permits zstd (KIP-110).
@@ -49,7 +59,7 @@ struct Appended {
 }
 
 /// Appends the records before it returns, so that requests are appended in order. The response waits for replicas.
-pub(super) fn begin(
+fn begin(
     handlers: &Arc<Handlers>,
     context: &Arc<ConnectionContext>,
     request: Request,
@@ -170,7 +180,7 @@ impl Appended {
     fn append(&mut self, handlers: &Handlers, image: &Image, partition: ProducePartition, version: i16) {
         let ProducePartition { topic, index, records } = partition;
         let at = self.partitions.len();
-        let replica = match handlers.find(image, &topic, index) {
+        let replica = match find_replica(&handlers.broker, image, &topic, index) {
             Ok(replica) => replica,
             Err(error) => return self.partitions.push(ProducedPartition::failed(topic, index, error)),
         };

@@ -1,9 +1,10 @@
 //! Requests, their responses, and the connection that they belong to.
 
 use std::{
+    borrow::Cow,
     net::SocketAddr,
     sync::{
-        Arc, OnceLock,
+        OnceLock,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -12,19 +13,18 @@ use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
-use super::telemetry::is_telemetry;
 use crate::{
     broker::config::{ListenerConfig, ListenerPurpose},
     metrics::RequestTimer,
     protocol::{
-        apis::{Api, ApiKey, ListenerPurposes},
-        bodies::{self, Body, RequestBody},
-        header::{self, InternalFields, RequestHeader},
+        apis::{Api, ListenerPurposes, Pipelining},
+        bodies::{self, RequestBody},
+        header::{self, InternalFields},
         internal::HelloRequest,
         memory_pool::MemoryPermit,
         outgoing::OutgoingFrame,
         primitives::Malformed,
-        response_errors::ResponseErrors,
+        response_errors::{ResponseBody, ResponseErrors},
     },
     runtime::Moment,
 };
@@ -47,7 +47,7 @@ pub struct ConnectionContext {
     /// See [`ConnectionContext::last_request`].
     last_request: AtomicU64,
     pub(super) producing_since: OnceLock<crate::partition::unknown_producers::ProducingSince>,
-    pub(super) redirects: parking_lot::Mutex<super::fetch::Redirects>,
+    pub(super) redirects: parking_lot::Mutex<super::fetch::redirects::Redirects>,
 }
 
 impl ConnectionContext {
@@ -107,24 +107,15 @@ pub(super) struct Request {
     pub(super) api: &'static Api,
     pub(super) version: i16,
     pub(super) correlation_id: i32,
-    /// The client's name for itself, see [`client_id`].
-    pub(super) client_id: Option<Arc<str>>,
     pub(super) internal_fields: InternalFields,
+    /// Header and body.
+    pub(super) frame: Bytes,
     pub(super) body: Bytes,
     /// The permit for the frame's memory, released together with `body`.
     #[expect(dead_code, reason = "holds the memory until the request is dropped")]
     pub(super) memory: MemoryPermit,
     /// Counts the request as in progress until it is dropped.
     pub(super) timer: RequestTimer,
-}
-
-/// Copies the client id if the API needs it: descriptions of groups contain it, and subscriptions to metrics match it.
-pub(super) fn client_id(header: &RequestHeader<'_>) -> Option<Arc<str>> {
-    let registers = matches!(header.key, ApiKey::JOIN_GROUP | ApiKey::CONSUMER_GROUP_HEARTBEAT);
-    header
-        .client_id
-        .filter(|_| registers || is_telemetry(header.key))
-        .map(|id| String::from_utf8_lossy(id).into())
 }
 
 /// The outcome of a request.
@@ -145,46 +136,6 @@ impl From<Malformed> for CloseReason {
     fn from(malformed: Malformed) -> Self {
         Self(malformed.to_string())
     }
-}
-
-/// The requests that may begin while an earlier one on the same connection has no response yet.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Pipelining {
-    /// None. The next request may depend on the effects of this one.
-    None,
-    /// Produce: records are appended in order before the request waits for replicas.
-    Produce,
-    /// OffsetCommit: the coordinator has queued the offsets in order before the request waits for replicas.
-    OffsetCommit,
-    /// Requests to the active controller: their order has no meaning.
-    Controller,
-}
-
-impl Pipelining {
-    /// True if a request of this API may begin while the earlier one waits.
-    pub(super) fn permits(self, key: ApiKey) -> bool {
-        match self {
-            Self::None => false,
-            Self::Produce => key == ApiKey::PRODUCE,
-            // A member that commits often must not lose its session.
-            Self::OffsetCommit => {
-                matches!(key, ApiKey::OFFSET_COMMIT | ApiKey::HEARTBEAT | ApiKey::CONSUMER_GROUP_HEARTBEAT)
-            }
-            Self::Controller => is_for_controller(key),
-        }
-    }
-}
-
-/// True for requests that brokers send to the active controller.
-pub(super) fn is_for_controller(key: ApiKey) -> bool {
-    matches!(
-        key,
-        ApiKey::BROKER_REGISTRATION
-            | ApiKey::BROKER_HEARTBEAT
-            | ApiKey::ALTER_PARTITION
-            | ApiKey::ALLOCATE_PRODUCER_IDS
-            | ApiKey::ENVELOPE
-    )
 }
 
 /// A request that has begun, with its response or a future of it.
@@ -229,7 +180,12 @@ impl Request {
     /// Frees the frame of a request that waits for its response.
     #[must_use]
     pub(super) fn without_body(self) -> Self {
-        Self { body: Bytes::new(), memory: MemoryPermit::default(), ..self }
+        Self { frame: Bytes::new(), body: Bytes::new(), memory: MemoryPermit::default(), ..self }
+    }
+
+    /// The client's name for itself; empty if it has none, and after [`Request::without_body`].
+    pub(super) fn client_id(&self) -> Cow<'_, str> {
+        String::from_utf8_lossy(header::read_client_id(&self.frame).unwrap_or_default())
     }
 
     /// Decodes the body.
@@ -243,33 +199,29 @@ impl Request {
     }
 
     /// Encodes a response of a generated schema.
-    pub(super) fn respond<B: Body + ResponseErrors>(&self, body: &B) -> Response {
+    pub(super) fn respond(&self, body: &dyn ResponseBody) -> Response {
         self.respond_with(body, &InternalFields::default())
     }
 
     /// Encodes a response of a generated schema with the internal fields of brokers.
-    pub(super) fn respond_with<B: Body + ResponseErrors>(
-        &self,
-        body: &B,
-        internal_fields: &InternalFields,
-    ) -> Response {
+    pub(super) fn respond_with(&self, body: &dyn ResponseBody, internal_fields: &InternalFields) -> Response {
         self.encode_response(body, internal_fields, self.version)
     }
 
     /// Encodes the response of an API whose later versions have the fields of `newest`.
-    pub(super) fn respond_up_to<B: Body + ResponseErrors>(&self, body: &B, newest: i16) -> Response {
+    pub(super) fn respond_up_to(&self, body: &dyn ResponseBody, newest: i16) -> Response {
         self.encode_response(body, &InternalFields::default(), self.version.min(newest))
     }
 
-    fn encode_response<B: Body + ResponseErrors>(
+    fn encode_response(
         &self,
-        body: &B,
+        body: &dyn ResponseBody,
         internal_fields: &InternalFields,
         version: i16,
     ) -> Response {
-        self.timer.count_errors(body);
+        self.timer.count_errors(&body);
         let mut frame = self.begin_response(internal_fields);
-        match bodies::encode(frame.buffer(), body, self.api.key, version) {
+        match body.append_to(frame.buffer(), self.api.key, version) {
             Ok(()) => Response::Frame(frame),
             Err(error) => {
                 // The handler has set a field that the version does not have. This is a bug; only this connection is

@@ -4,32 +4,18 @@
 //! over too few partitions, and a consumer with a pattern would drop its subscription. If the broker cannot join, it describes
 //! its last image, so that its clients reach the other brokers during an outage of the consensus.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
-use super::{
-    Handlers,
-    request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
-};
-use crate::{
-    broker::Broker,
-    protocol::apis::{ApiKey, ListenerPurposes},
-};
+use super::request::{CloseReason, ConnectionContext};
+use crate::{broker::Broker, protocol::apis::ListenerPurposes};
 
 /// Without any image, the connection is closed after this time. It is below the request timeouts of most clients.
 const IMAGE_WAIT_MAX: Duration = Duration::from_secs(20);
 /// Counts from the first image. Enough for an election and the end of an earlier session; below the 5 s of kcat.
 const JOIN_WAIT_MAX: Duration = Duration::from_secs(4);
 
-pub(super) fn must_wait(broker: &Broker, context: &ConnectionContext, key: ApiKey) -> bool {
-    let describes_image = matches!(
-        key,
-        ApiKey::METADATA
-            | ApiKey::DESCRIBE_CLUSTER
-            | ApiKey::DESCRIBE_CONFIGS
-            | ApiKey::DESCRIBE_TOPIC_PARTITIONS
-            | ApiKey::LIST_CONFIG_RESOURCES
-    );
-    describes_image && join_wait(broker, context) != Some(Duration::ZERO)
+pub(super) fn must_wait(broker: &Broker, context: &ConnectionContext) -> bool {
+    join_wait(broker, context) != Some(Duration::ZERO)
 }
 
 /// Returns the rest of the wait for the broker to join; `None` without an image.
@@ -42,27 +28,15 @@ fn join_wait(broker: &Broker, context: &ConnectionContext) -> Option<Duration> {
     Some(JOIN_WAIT_MAX.saturating_sub(broker.runtime.clock.now().since(loaded_at)))
 }
 
-/// Handles the request after the wait.
-pub(super) fn wait(
-    handlers: Arc<Handlers>,
-    context: Arc<ConnectionContext>,
-    request: Request,
-) -> PendingResponse {
-    PendingResponse::cancellable(async move {
-        let (broker, mut applied) = (&handlers.broker, handlers.broker.applied());
-        let clock = &broker.runtime.clock;
-        // The state after the wait decides, not its result.
-        drop(clock.timeout(IMAGE_WAIT_MAX, applied.wait_for(|_| broker.image_loaded_at().is_some())).await);
-        let Some(left) = join_wait(broker, &context) else {
-            return Response::Close(CloseReason("the metadata image is not loaded".to_owned()));
-        };
-        wait_until_unfenced(broker, left).await;
-        match handlers.handle(&context, request) {
-            Ok(PendingResponse::Ready(response)) => response,
-            Ok(PendingResponse::Waiting { response, .. }) => response.await,
-            Err(reason) => Response::Close(reason),
-        }
-    })
+/// Returns when the broker may describe its image.
+pub(super) async fn wait(broker: &Broker, context: &ConnectionContext) -> Result<(), CloseReason> {
+    let (clock, mut applied) = (&broker.runtime.clock, broker.applied());
+    // The state after the wait decides, not its result.
+    drop(clock.timeout(IMAGE_WAIT_MAX, applied.wait_for(|_| broker.image_loaded_at().is_some())).await);
+    let left = join_wait(broker, context)
+        .ok_or_else(|| CloseReason("the metadata image is not loaded".to_owned()))?;
+    wait_until_unfenced(broker, left).await;
+    Ok(())
 }
 
 /// Returns when the broker is unfenced, or after `timeout`.

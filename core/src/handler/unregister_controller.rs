@@ -4,17 +4,31 @@
 use std::sync::Arc;
 
 use super::{
-    Handlers, describe_quorum, forwarding,
+    describe_quorum, forwarding,
+    handlers::{Handler, Handlers},
     request::{CloseReason, ConnectionContext, PendingResponse, Request},
 };
 use crate::{
     ids::NodeId,
-    protocol::{errors::ErrorCode, newer_bodies},
+    protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        errors::ErrorCode,
+        newer_bodies,
+    },
 };
 
-pub(super) fn begin(
+pub(super) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::UNREGISTER_CONTROLLER,
+    versions: 0..=0,
+    listeners: ListenerPurposes::ALL,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: Handler::Deferred(begin),
+};
+
+fn begin(
     handlers: &Arc<Handlers>,
-    context: &ConnectionContext,
+    context: &Arc<ConnectionContext>,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let node = newer_bodies::decode_unregister_controller(&request.body)?;

@@ -1,14 +1,16 @@
-//! IncrementalAlterConfigs (KIP-339) and AlterConfigs (KIP-133) on the active controller.
+//! IncrementalAlterConfigs (KIP-339) and AlterConfigs (KIP-133), forwarded to the active controller.
 
 use super::{
-    client_request::{ClientRequest, ClientResponse, Plan, run_parts},
-    request::{RequestContext, unexpected_result},
+    client_request::{ClientRequest, Plan, run_parts},
+    forwarded::{Forwarded, ForwardedHandler},
+    request::{ControllerResponse, RequestContext, unexpected_result},
 };
 use crate::{
     controller::{ConfigPlan, ConfigPlanner, RequestError, plan_configs},
     ids::LogIndex,
     metadata::{Image, command::ConfigOperation, configs::ignored_reason},
     protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{
             AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
             IncrementalAlterConfigsResponse, StrBytes, WithNulls as _, alter_configs_response,
@@ -18,29 +20,62 @@ use crate::{
     },
 };
 
+pub(super) const API: Declaration<ForwardedHandler> = Declaration {
+    key: ApiKey::ALTER_CONFIGS,
+    versions: 0..=2,
+    listeners: ListenerPurposes::BROKER,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: ForwardedHandler::of::<AlterConfigsRequest>(),
+};
+
+pub(crate) const INCREMENTAL_API: Declaration<ForwardedHandler> = Declaration {
+    key: ApiKey::INCREMENTAL_ALTER_CONFIGS,
+    versions: 0..=1,
+    listeners: ListenerPurposes::ALL,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: ForwardedHandler::of::<IncrementalAlterConfigsRequest>(),
+};
+
 /// The result of each resource in the order of the request.
 struct Altered {
     errors: Vec<Option<RequestError>>,
     index: Option<LogIndex>,
 }
 
-pub(super) async fn serve_incremental(
-    client: &ClientRequest<'_>,
-    request: &IncrementalAlterConfigsRequest,
-) -> ClientResponse<IncrementalAlterConfigsResponse> {
-    let wanted = request.resources.iter().map(|resource| {
-        let changes = resource.configs.iter().map(|config| {
-            (config.name.to_string(), config.config_operation, config.value.as_ref().map(ToString::to_string))
+impl Forwarded for IncrementalAlterConfigsRequest {
+    async fn serve(client: &ClientRequest<'_>, request: &Self) -> ControllerResponse<Self::Response> {
+        let wanted = request.resources.iter().map(|resource| {
+            let changes = resource.configs.iter().map(|config| {
+                (
+                    config.name.to_string(),
+                    config.config_operation,
+                    config.value.as_ref().map(ToString::to_string),
+                )
+            });
+            ConfigPlan {
+                resource_type: resource.resource_type,
+                resource_name: resource.resource_name.to_string(),
+                changes: changes.collect(),
+                deletes_others: false,
+            }
         });
-        ConfigPlan {
-            resource_type: resource.resource_type,
-            resource_name: resource.resource_name.to_string(),
-            changes: changes.collect(),
-            deletes_others: false,
-        }
-    });
-    let altered = alter(client, &wanted.collect::<Vec<_>>(), request.validate_only).await;
-    let responses = request.resources.iter().zip(&altered.errors).map(|(resource, error)| {
+        let Altered { errors, index } =
+            alter(client, &wanted.collect::<Vec<_>>(), request.validate_only).await;
+        ControllerResponse { body: incremental_response(request, &errors), index }
+    }
+
+    fn error_response(&self, error: &RequestError) -> Self::Response {
+        incremental_response(self, &vec![Some(error.clone()); self.resources.len()])
+    }
+}
+
+fn incremental_response(
+    request: &IncrementalAlterConfigsRequest,
+    errors: &[Option<RequestError>],
+) -> IncrementalAlterConfigsResponse {
+    let responses = request.resources.iter().zip(errors).map(|(resource, error)| {
         let (code, message) = code_and_message(error.as_ref());
         incremental_alter_configs_response::AlterConfigsResourceResponse::with_nulls()
             .with_resource_type(resource.resource_type)
@@ -48,28 +83,35 @@ pub(super) async fn serve_incremental(
             .with_error_code(code)
             .with_error_message(message)
     });
-    let body = IncrementalAlterConfigsResponse::default().with_responses(responses.collect());
-    altered.respond(body)
+    IncrementalAlterConfigsResponse::default().with_responses(responses.collect())
 }
 
-pub(super) async fn serve(
-    client: &ClientRequest<'_>,
-    request: &AlterConfigsRequest,
-) -> ClientResponse<AlterConfigsResponse> {
-    let set = i8::try_from(ConfigOperation::Set as i32).unwrap_or_default();
-    let wanted = request.resources.iter().map(|resource| {
-        let changes = resource.configs.iter();
-        let changes = changes
-            .map(|config| (config.name.to_string(), set, config.value.as_ref().map(ToString::to_string)));
-        ConfigPlan {
-            resource_type: resource.resource_type,
-            resource_name: resource.resource_name.to_string(),
-            changes: changes.collect(),
-            deletes_others: true,
-        }
-    });
-    let altered = alter(client, &wanted.collect::<Vec<_>>(), request.validate_only).await;
-    let responses = request.resources.iter().zip(&altered.errors).map(|(resource, error)| {
+impl Forwarded for AlterConfigsRequest {
+    async fn serve(client: &ClientRequest<'_>, request: &Self) -> ControllerResponse<Self::Response> {
+        let set = i8::try_from(ConfigOperation::Set as i32).unwrap_or_default();
+        let wanted = request.resources.iter().map(|resource| {
+            let changes = resource.configs.iter();
+            let changes = changes
+                .map(|config| (config.name.to_string(), set, config.value.as_ref().map(ToString::to_string)));
+            ConfigPlan {
+                resource_type: resource.resource_type,
+                resource_name: resource.resource_name.to_string(),
+                changes: changes.collect(),
+                deletes_others: true,
+            }
+        });
+        let Altered { errors, index } =
+            alter(client, &wanted.collect::<Vec<_>>(), request.validate_only).await;
+        ControllerResponse { body: response(request, &errors), index }
+    }
+
+    fn error_response(&self, error: &RequestError) -> Self::Response {
+        response(self, &vec![Some(error.clone()); self.resources.len()])
+    }
+}
+
+fn response(request: &AlterConfigsRequest, errors: &[Option<RequestError>]) -> AlterConfigsResponse {
+    let responses = request.resources.iter().zip(errors).map(|(resource, error)| {
         let (code, message) = code_and_message(error.as_ref());
         alter_configs_response::AlterConfigsResourceResponse::default()
             .with_resource_type(resource.resource_type)
@@ -77,19 +119,11 @@ pub(super) async fn serve(
             .with_error_code(code)
             .with_error_message(message)
     });
-    let body = AlterConfigsResponse::default().with_responses(responses.collect());
-    altered.respond(body)
+    AlterConfigsResponse::default().with_responses(responses.collect())
 }
 
 fn code_and_message(error: Option<&RequestError>) -> (i16, Option<StrBytes>) {
     error.map_or((0, None), |error| (error.code.0, Some(text(error.message.clone()))))
-}
-
-impl Altered {
-    fn respond<B>(self, body: B) -> ClientResponse<B> {
-        let errors = self.errors.iter().map(|error| code_and_message(error.as_ref()).0).collect();
-        ClientResponse { body, errors, index: self.index }
-    }
 }
 
 async fn alter(client: &ClientRequest<'_>, wanted: &[ConfigPlan], validate_only: bool) -> Altered {

@@ -3,8 +3,9 @@
 use prost::Message as _;
 use uuid::Uuid;
 
-use super::request::{
-    ControllerRequest, ControllerResponse, Peer, RequestContext, ServeError, not_sender, unexpected_result,
+use super::{
+    broker_request::{BrokerRequest, BrokerRequestHandler},
+    request::{ControllerResponse, Peer, RequestContext, ServeError, not_sender, unexpected_result},
 };
 use crate::{
     controller::RequestError,
@@ -16,6 +17,7 @@ use crate::{
         longest_log::LogSummary,
     },
     protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{
             AlterPartitionRequest, AlterPartitionResponse, BrokerId, alter_partition_request,
             alter_partition_response::{PartitionData, TopicData},
@@ -24,25 +26,37 @@ use crate::{
     },
 };
 
+pub(super) const API: Declaration<BrokerRequestHandler> = Declaration {
+    key: ApiKey::ALTER_PARTITION,
+    versions: 2..=3,
+    listeners: ListenerPurposes::CONTROLLER,
+    pipelining: Pipelining::Controller,
+    startup: StartupWait::None,
+    handler: BrokerRequestHandler::of::<AlterPartitionRequest>(),
+};
+
 /// Tagged field of a partition in the request: 1 if the sender's log of it is damaged, so that the sender leaves the ISR.
 pub(crate) const TAG_WITHDRAWS: i32 = 10_003;
 /// Tagged field of a partition in the request: the sender's [`LogSummary`], as in the metadata log.
 pub(crate) const TAG_LOG_SUMMARY: i32 = 10_004;
 
-pub(super) async fn serve(
-    context: &RequestContext<'_>,
-    peer: &Peer,
-    request: &ControllerRequest,
-) -> Result<ControllerResponse, ServeError> {
-    let body: AlterPartitionRequest = request.decode()?;
-    match alter(context, peer, &body).await {
-        Ok((index, partitions)) => request.respond(&response(&body, partitions), Some(index)),
-        Err(error) => request.respond(&error_response(error.code), None),
+impl BrokerRequest for AlterPartitionRequest {
+    async fn serve(
+        context: &RequestContext<'_>,
+        peer: &Peer,
+        request: Self,
+    ) -> Result<ControllerResponse<Self::Response>, ServeError> {
+        match alter(context, peer, &request).await {
+            Ok((index, partitions)) => {
+                Ok(ControllerResponse { body: response(&request, partitions), index: Some(index) })
+            }
+            Err(error) => Ok(Self::failed(error.code)),
+        }
     }
-}
 
-pub(super) fn error_response(error: ErrorCode) -> AlterPartitionResponse {
-    AlterPartitionResponse::default().with_error_code(error.0)
+    fn error_response(error: ErrorCode) -> Self::Response {
+        AlterPartitionResponse::default().with_error_code(error.0)
+    }
 }
 
 async fn alter(

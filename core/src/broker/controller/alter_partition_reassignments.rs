@@ -1,8 +1,9 @@
-//! AlterPartitionReassignments (KIP-455, KIP-860) on the active controller.
+//! AlterPartitionReassignments (KIP-455, KIP-860), forwarded to the active controller.
 
 use super::{
-    client_request::{ClientRequest, ClientResponse, Plan},
-    request::unexpected_result,
+    client_request::{ClientRequest, Plan},
+    forwarded::{Forwarded, ForwardedHandler},
+    request::{ControllerResponse, unexpected_result},
 };
 use crate::{
     controller::RequestError,
@@ -12,52 +13,74 @@ use crate::{
         command::{Assignment, ReassignPartitions, TargetAssignment},
         version::{self, MetadataVersion},
     },
-    protocol::bodies::{
-        AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, WithNulls as _,
-        alter_partition_reassignments_request::ReassignablePartition,
-        alter_partition_reassignments_response::{ReassignablePartitionResponse, ReassignableTopicResponse},
-        text,
+    protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        bodies::{
+            AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, WithNulls as _,
+            alter_partition_reassignments_request::ReassignablePartition,
+            alter_partition_reassignments_response::{
+                ReassignablePartitionResponse, ReassignableTopicResponse,
+            },
+            text,
+        },
     },
+};
+
+pub(super) const API: Declaration<ForwardedHandler> = Declaration {
+    key: ApiKey::ALTER_PARTITION_REASSIGNMENTS,
+    versions: 0..=1,
+    listeners: ListenerPurposes::ALL,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: ForwardedHandler::of::<AlterPartitionReassignmentsRequest>(),
 };
 
 /// The maximum number of partitions in an entry of the metadata log: about 40 bytes each.
 const PARTITIONS_PER_ENTRY: usize = 5000;
 
-pub(super) async fn serve(
-    client: &ClientRequest<'_>,
-    request: &AlterPartitionReassignmentsRequest,
-) -> ClientResponse<AlterPartitionReassignmentsResponse> {
-    let mut requested = Vec::new();
-    for topic in &request.topics {
-        requested.extend(topic.partitions.iter().map(|partition| (topic.name.as_str(), partition)));
-    }
-    let (mut results, mut index) = (Vec::new(), None);
-    for (part, requested) in requested.chunks(PARTITIONS_PER_ENTRY).enumerate() {
-        match reassign(client, part, requested, !request.allow_replication_factor_change).await {
-            Ok((entry, errors)) => {
-                index = Some(entry);
-                results.extend(errors);
-            }
-            Err(error) => results.extend(vec![Some(error); requested.len()]),
+impl Forwarded for AlterPartitionReassignmentsRequest {
+    async fn serve(client: &ClientRequest<'_>, request: &Self) -> ControllerResponse<Self::Response> {
+        let mut requested = Vec::new();
+        for topic in &request.topics {
+            requested.extend(topic.partitions.iter().map(|partition| (topic.name.as_str(), partition)));
         }
-    }
-    let errors = results.iter().flatten().map(|error| error.code.0).collect();
-    let mut results = results.into_iter();
-    let topics = request.topics.iter().map(|topic| {
-        let partitions = topic.partitions.iter().zip(&mut results).map(|(partition, error)| {
-            ReassignablePartitionResponse::default()
-                .with_partition_index(partition.partition_index)
-                .with_error_code(error.as_ref().map_or(0, |error| error.code.0))
-                .with_error_message(error.map(|error| text(error.message)))
+        let (mut results, mut index) = (Vec::new(), None);
+        for (part, requested) in requested.chunks(PARTITIONS_PER_ENTRY).enumerate() {
+            match reassign(client, part, requested, !request.allow_replication_factor_change).await {
+                Ok((entry, errors)) => {
+                    index = Some(entry);
+                    results.extend(errors);
+                }
+                Err(error) => results.extend(vec![Some(error); requested.len()]),
+            }
+        }
+        let mut results = results.into_iter();
+        let topics = request.topics.iter().map(|topic| {
+            let partitions = topic.partitions.iter().zip(&mut results).map(|(partition, error)| {
+                ReassignablePartitionResponse::default()
+                    .with_partition_index(partition.partition_index)
+                    .with_error_code(error.as_ref().map_or(0, |error| error.code.0))
+                    .with_error_message(error.map(|error| text(error.message)))
+            });
+            ReassignableTopicResponse::default()
+                .with_name(topic.name.clone())
+                .with_partitions(partitions.collect())
         });
-        ReassignableTopicResponse::default()
-            .with_name(topic.name.clone())
-            .with_partitions(partitions.collect())
-    });
-    let body = AlterPartitionReassignmentsResponse::with_nulls()
-        .with_allow_replication_factor_change(request.allow_replication_factor_change)
-        .with_responses(topics.collect());
-    ClientResponse { body, errors, index }
+        let body = AlterPartitionReassignmentsResponse::with_nulls()
+            .with_allow_replication_factor_change(request.allow_replication_factor_change)
+            .with_responses(topics.collect());
+        ControllerResponse { body, index }
+    }
+
+    fn error_response(&self, error: &RequestError) -> Self::Response {
+        AlterPartitionReassignmentsResponse::default()
+            .with_error_code(error.code.0)
+            .with_error_message(Some(text(&error.message)))
+    }
+
+    fn timeout_ms(&self) -> Option<i32> {
+        Some(self.timeout_ms)
+    }
 }
 
 /// Reassigns some partitions. Returns the entry, and the error of each partition.

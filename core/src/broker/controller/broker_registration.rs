@@ -3,8 +3,9 @@
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use uuid::Uuid;
 
-use super::request::{
-    ControllerRequest, ControllerResponse, Peer, RequestContext, ServeError, not_sender, unexpected_result,
+use super::{
+    broker_request::{BrokerRequest, BrokerRequestHandler},
+    request::{ControllerResponse, Peer, RequestContext, ServeError, not_sender, unexpected_result},
 };
 use crate::{
     controller::{DirectoryEpoch, MissingDirectories, RegistrationPlan, RequestError, plan_registration},
@@ -14,11 +15,21 @@ use crate::{
         image::{Endpoint, ProcessRoles},
     },
     protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{
             BrokerRegistrationRequest, BrokerRegistrationResponse, broker_registration_request::Listener,
         },
         errors::ErrorCode,
     },
+};
+
+pub(super) const API: Declaration<BrokerRequestHandler> = Declaration {
+    key: ApiKey::BROKER_REGISTRATION,
+    versions: 0..=4,
+    listeners: ListenerPurposes::CONTROLLER,
+    pipelining: Pipelining::Controller,
+    startup: StartupWait::None,
+    handler: BrokerRequestHandler::of::<BrokerRegistrationRequest>(),
 };
 
 /// Tagged field of the request: 1 if a power cut or a crash of the kernel has lost the page cache.
@@ -39,25 +50,27 @@ const LOST: u8 = 2;
 /// A topic id and a partition index.
 const PARTITION_BYTES: usize = 16 + 4;
 
-pub(super) async fn serve(
-    context: &RequestContext<'_>,
-    peer: &Peer,
-    request: &ControllerRequest,
-) -> Result<ControllerResponse, ServeError> {
-    match register(context, peer, &request.decode()?).await {
-        Ok((index, epoch)) => {
-            let response = BrokerRegistrationResponse::default().with_broker_epoch(epoch.0);
-            request.respond(&response, Some(index))
-        }
-        Err(error) => {
-            tracing::warn!(node = %peer.node, reason = %error.message, "broker registration rejected");
-            request.respond(&error_response(error.code), None)
+impl BrokerRequest for BrokerRegistrationRequest {
+    async fn serve(
+        context: &RequestContext<'_>,
+        peer: &Peer,
+        request: Self,
+    ) -> Result<ControllerResponse<Self::Response>, ServeError> {
+        match register(context, peer, &request).await {
+            Ok((index, epoch)) => {
+                let response = BrokerRegistrationResponse::default().with_broker_epoch(epoch.0);
+                Ok(ControllerResponse { body: response, index: Some(index) })
+            }
+            Err(error) => {
+                tracing::warn!(node = %peer.node, reason = %error.message, "broker registration rejected");
+                Ok(Self::failed(error.code))
+            }
         }
     }
-}
 
-pub(super) fn error_response(error: ErrorCode) -> BrokerRegistrationResponse {
-    BrokerRegistrationResponse::default().with_error_code(error.0).with_broker_epoch(-1)
+    fn error_response(error: ErrorCode) -> Self::Response {
+        BrokerRegistrationResponse::default().with_error_code(error.0).with_broker_epoch(-1)
+    }
 }
 
 async fn register(

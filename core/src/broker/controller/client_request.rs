@@ -27,21 +27,12 @@ const EXISTENCE_ERRORS: [ErrorCode; 3] =
     [ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, ErrorCode::UNKNOWN_TOPIC_ID, ErrorCode::TOPIC_ALREADY_EXISTS];
 
 /// A client's request that a broker forwarded.
-pub(super) struct ClientRequest<'a> {
+pub(crate) struct ClientRequest<'a> {
     pub(super) context: &'a RequestContext<'a>,
     pub(super) tag: RequestTag,
     pub(super) deadline: Moment,
     /// The result of [`ClientRequest::is_active_controller`], for all parts.
     pub(super) is_confirmed: OnceCell<bool>,
-}
-
-/// A response to a client's request.
-pub(super) struct ClientResponse<B> {
-    pub(super) body: B,
-    /// The error codes in `body`.
-    pub(super) errors: Vec<i16>,
-    /// The last entry of the metadata log that the request has appended. The broker responds once its image contains it.
-    pub(super) index: Option<LogIndex>,
 }
 
 /// A planned change: details for the response, and the command.

@@ -1,13 +1,18 @@
-//! CreatePartitions (KIP-195) on the active controller.
+//! CreatePartitions (KIP-195), forwarded to the active controller.
 
 use std::collections::BTreeSet;
 
-use super::client_request::{ClientRequest, ClientResponse, Plan, run_parts};
+use super::{
+    client_request::{ClientRequest, Plan, run_parts},
+    forwarded::{Forwarded, ForwardedHandler},
+    request::ControllerResponse,
+};
 use crate::{
     controller::{PartitionsRequest, RequestError, check_added_partitions, duplicates, plan_partitions},
     ids::{LogIndex, NodeId},
     metadata::Image,
     protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{
             CreatePartitionsRequest, CreatePartitionsResponse, WithNulls as _,
             create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic},
@@ -18,43 +23,65 @@ use crate::{
     },
 };
 
-pub(super) async fn serve(
-    client: &ClientRequest<'_>,
-    request: &CreatePartitionsRequest,
-) -> ClientResponse<CreatePartitionsResponse> {
-    let requests: Vec<PartitionsRequest> = request.topics.iter().map(partitions_request).collect();
-    let repeated = &duplicates(requests.iter().map(|wanted| &wanted.topic));
-    let within_limit = &check_added_partitions(&client.context.image, &requests);
-    let proposals = requests.iter().enumerate().map(|(part, wanted)| async move {
-        let plan = |image: &Image| -> Plan<()> {
-            if repeated.contains(&wanted.topic) {
-                return Err(RequestError::new(ErrorCode::INVALID_REQUEST, "Duplicate topic name."));
+pub(super) const API: Declaration<ForwardedHandler> = Declaration {
+    key: ApiKey::CREATE_PARTITIONS,
+    versions: 0..=3,
+    listeners: ListenerPurposes::BROKER,
+    pipelining: Pipelining::None,
+    startup: StartupWait::Unfenced,
+    handler: ForwardedHandler::of::<CreatePartitionsRequest>(),
+};
+
+impl Forwarded for CreatePartitionsRequest {
+    async fn serve(client: &ClientRequest<'_>, request: &Self) -> ControllerResponse<Self::Response> {
+        let requests: Vec<PartitionsRequest> = request.topics.iter().map(partitions_request).collect();
+        let repeated = &duplicates(requests.iter().map(|wanted| &wanted.topic));
+        let within_limit = &check_added_partitions(&client.context.image, &requests);
+        let proposals = requests.iter().enumerate().map(|(part, wanted)| async move {
+            let plan = |image: &Image| -> Plan<()> {
+                if repeated.contains(&wanted.topic) {
+                    return Err(RequestError::new(ErrorCode::INVALID_REQUEST, "Duplicate topic name."));
+                }
+                within_limit.clone()?;
+                Ok(((), plan_partitions(&client.topics(image), wanted)?))
+            };
+            let planned = plan(&client.context.image);
+            if request.validate_only {
+                return planned.map(|_| None);
             }
-            within_limit.clone()?;
-            Ok(((), plan_partitions(&client.topics(image), wanted)?))
-        };
-        let planned = plan(&client.context.image);
-        if request.validate_only {
-            return planned.map(|_| None);
-        }
-        client.apply(part, planned, plan).await.map(|(index, _)| Some(index))
-    });
-    let results: Vec<Result<Option<LogIndex>, RequestError>> = run_parts(proposals).await;
-    let index = results.iter().filter_map(|result| *result.as_ref().ok()?).max();
-    let mut names = BTreeSet::new();
-    let results = request.topics.iter().zip(results).filter(|(topic, _)| names.insert(topic.name.clone()));
-    let results = results.map(|(topic, result)| {
-        let response = CreatePartitionsTopicResult::with_nulls().with_name(topic.name.clone());
-        match result {
-            Ok(_) => response,
-            Err(error) => {
-                response.with_error_code(error.code.0).with_error_message(Some(text(error.message)))
+            client.apply(part, planned, plan).await.map(|(index, _)| Some(index))
+        });
+        let results: Vec<Result<Option<LogIndex>, RequestError>> = run_parts(proposals).await;
+        let index = results.iter().filter_map(|result| *result.as_ref().ok()?).max();
+        let mut names = BTreeSet::new();
+        let results =
+            request.topics.iter().zip(results).filter(|(topic, _)| names.insert(topic.name.clone()));
+        let results = results.map(|(topic, result)| {
+            let response = CreatePartitionsTopicResult::with_nulls().with_name(topic.name.clone());
+            match result {
+                Ok(_) => response,
+                Err(error) => {
+                    response.with_error_code(error.code.0).with_error_message(Some(text(error.message)))
+                }
             }
-        }
-    });
-    let results: Vec<CreatePartitionsTopicResult> = results.collect();
-    let errors = results.iter().map(|result| result.error_code).collect();
-    ClientResponse { body: CreatePartitionsResponse::default().with_results(results), errors, index }
+        });
+        let results: Vec<CreatePartitionsTopicResult> = results.collect();
+        ControllerResponse { body: CreatePartitionsResponse::default().with_results(results), index }
+    }
+
+    fn error_response(&self, error: &RequestError) -> Self::Response {
+        let results = self.topics.iter().map(|topic| {
+            CreatePartitionsTopicResult::with_nulls()
+                .with_name(topic.name.clone())
+                .with_error_code(error.code.0)
+                .with_error_message(Some(text(&error.message)))
+        });
+        CreatePartitionsResponse::default().with_results(results.collect())
+    }
+
+    fn timeout_ms(&self) -> Option<i32> {
+        Some(self.timeout_ms)
+    }
 }
 
 fn partitions_request(topic: &CreatePartitionsTopic) -> PartitionsRequest {

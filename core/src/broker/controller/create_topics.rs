@@ -1,10 +1,11 @@
-//! CreateTopics (KIP-4, KIP-464, KIP-525) on the active controller.
+//! CreateTopics (KIP-4, KIP-464, KIP-525), forwarded to the active controller.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
-    client_request::{ClientRequest, ClientResponse, Plan, run_parts},
-    request::{RequestContext, unexpected_result},
+    client_request::{ClientRequest, Plan, run_parts},
+    forwarded::{Forwarded, ForwardedHandler},
+    request::{ControllerResponse, RequestContext, unexpected_result},
 };
 use crate::{
     controller::{PlannedTopic, RequestError, TopicRequest, plan_topics},
@@ -15,6 +16,7 @@ use crate::{
         image::{Partitions, Topic},
     },
     protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{
             CreateTopicsRequest, CreateTopicsResponse, WithNulls as _,
             create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig},
@@ -25,58 +27,79 @@ use crate::{
     },
 };
 
+pub(super) const API: Declaration<ForwardedHandler> = Declaration {
+    key: ApiKey::CREATE_TOPICS,
+    versions: 2..=7,
+    listeners: ListenerPurposes::BROKER,
+    pipelining: Pipelining::None,
+    startup: StartupWait::Unfenced,
+    handler: ForwardedHandler::of::<CreateTopicsRequest>(),
+};
+
 /// Results after which the other tasks of the thread run. Each has all configs, and 10,000 take as long as an election timeout.
 const TURN_TOPICS: usize = 64;
 
-pub(super) async fn serve(
-    client: &ClientRequest<'_>,
-    request: &CreateTopicsRequest,
-) -> ClientResponse<CreateTopicsResponse> {
-    let context = client.context;
-    let ids = (0..).map(|part| TopicId(client.part_id(part)));
-    let requests: Vec<TopicRequest> = request.topics.iter().zip(ids).map(topic_request).collect();
-    let plans = plan_topics(client.topics(&context.image), &requests);
-    let proposals = requests.iter().zip(plans).enumerate().map(|(part, (wanted, plan))| async move {
-        if request.validate_only {
-            return Ok((Some(plan?.0), None));
+impl Forwarded for CreateTopicsRequest {
+    async fn serve(client: &ClientRequest<'_>, request: &Self) -> ControllerResponse<Self::Response> {
+        let context = client.context;
+        let ids = (0..).map(|part| TopicId(client.part_id(part)));
+        let requests: Vec<TopicRequest> = request.topics.iter().zip(ids).map(topic_request).collect();
+        let plans = plan_topics(client.topics(&context.image), &requests);
+        let proposals = requests.iter().zip(plans).enumerate().map(|(part, (wanted, plan))| async move {
+            if request.validate_only {
+                return Ok((Some(plan?.0), None));
+            }
+            let replan = |image: &Image| -> Plan<PlannedTopic> {
+                let mut plans = plan_topics(client.topics(image), std::slice::from_ref(wanted));
+                plans.next().unwrap_or_else(|| Err(unexpected_result()))
+            };
+            if let Some(error) = plan.as_ref().err().filter(|error| error.code == ErrorCode::INVALID_CONFIG) {
+                // Tools such as MirrorMaker only retry.
+                tracing::info!(topic = ?wanted.name, reason = ?error.message, "topic is not created");
+            }
+            let (index, plan) = client.apply(part, plan, replan).await?;
+            Ok((plan, Some(index)))
+        });
+        let results: Vec<Result<(_, Option<LogIndex>), RequestError>> = run_parts(proposals).await;
+        let index = results.iter().filter_map(|result| result.as_ref().ok()?.1).max();
+        let topics = requests.iter().zip(&request.topics).zip(results).map(|((wanted, topic), result)| {
+            let response = CreatableTopicResult::with_nulls().with_name(topic.name.clone());
+            match result {
+                Ok((Some(plan), _)) => created(context, response, &plan),
+                Ok((None, _)) => created_before(context, response, wanted.id),
+                Err(error) => response
+                    .with_error_code(error.code.0)
+                    .with_error_message(Some(text(error.message)))
+                    .with_num_partitions(-1)
+                    .with_replication_factor(-1),
+            }
+        });
+        // A topic that the request names twice has one result.
+        let mut names = BTreeSet::new();
+        let unique = topics.filter(|topic| names.insert(topic.name.clone()));
+        let mut topics = Vec::new();
+        for topic in unique {
+            topics.push(topic);
+            if topics.len().is_multiple_of(TURN_TOPICS) {
+                tokio::task::yield_now().await;
+            }
         }
-        let replan = |image: &Image| -> Plan<PlannedTopic> {
-            let mut plans = plan_topics(client.topics(image), std::slice::from_ref(wanted));
-            plans.next().unwrap_or_else(|| Err(unexpected_result()))
-        };
-        if let Some(error) = plan.as_ref().err().filter(|error| error.code == ErrorCode::INVALID_CONFIG) {
-            // Tools such as MirrorMaker only retry.
-            tracing::info!(topic = ?wanted.name, reason = ?error.message, "topic is not created");
-        }
-        let (index, plan) = client.apply(part, plan, replan).await?;
-        Ok((plan, Some(index)))
-    });
-    let results: Vec<Result<(_, Option<LogIndex>), RequestError>> = run_parts(proposals).await;
-    let index = results.iter().filter_map(|result| result.as_ref().ok()?.1).max();
-    let topics = requests.iter().zip(&request.topics).zip(results).map(|((wanted, topic), result)| {
-        let response = CreatableTopicResult::with_nulls().with_name(topic.name.clone());
-        match result {
-            Ok((Some(plan), _)) => created(context, response, &plan),
-            Ok((None, _)) => created_before(context, response, wanted.id),
-            Err(error) => response
-                .with_error_code(error.code.0)
-                .with_error_message(Some(text(error.message)))
-                .with_num_partitions(-1)
-                .with_replication_factor(-1),
-        }
-    });
-    // A topic that the request names twice has one result.
-    let mut names = BTreeSet::new();
-    let unique = topics.filter(|topic| names.insert(topic.name.clone()));
-    let mut topics = Vec::new();
-    for topic in unique {
-        topics.push(topic);
-        if topics.len().is_multiple_of(TURN_TOPICS) {
-            tokio::task::yield_now().await;
-        }
+        ControllerResponse { body: CreateTopicsResponse::default().with_topics(topics), index }
     }
-    let errors = topics.iter().map(|topic| topic.error_code).collect();
-    ClientResponse { body: CreateTopicsResponse::default().with_topics(topics), errors, index }
+
+    fn error_response(&self, error: &RequestError) -> Self::Response {
+        let topics = self.topics.iter().map(|topic| {
+            CreatableTopicResult::with_nulls()
+                .with_name(topic.name.clone())
+                .with_error_code(error.code.0)
+                .with_error_message(Some(text(&error.message)))
+        });
+        CreateTopicsResponse::default().with_topics(topics.collect())
+    }
+
+    fn timeout_ms(&self) -> Option<i32> {
+        Some(self.timeout_ms)
+    }
 }
 
 /// The result for a topic that an earlier attempt of the same request has created. If it was deleted since, its partition

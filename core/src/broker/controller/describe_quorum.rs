@@ -10,13 +10,18 @@ use bytes::Bytes;
 use quorate_consensus::Status;
 use uuid::Uuid;
 
-pub use crate::protocol::tags::{TAG_CHANGE, TAG_PROBLEM, TAG_WARNING};
+use super::{
+    client_request::ClientRequest,
+    forwarded::{Forwarded, ForwardedHandler},
+    request::ControllerResponse,
+};
 use crate::{
     broker::{Broker, ControllerLocation},
-    controller::METADATA_TOPIC,
+    controller::{METADATA_TOPIC, RequestError},
     ids::{Epoch, LogIndex, NodeId},
     metadata::Image,
     protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{
             DescribeQuorumRequest, DescribeQuorumResponse, describe_quorum_response::*, text, topic_name,
         },
@@ -24,10 +29,31 @@ use crate::{
     },
 };
 
+pub use crate::protocol::tags::{TAG_CHANGE, TAG_PROBLEM, TAG_WARNING};
+
+pub(crate) const API: Declaration<ForwardedHandler> = Declaration {
+    key: ApiKey::DESCRIBE_QUORUM,
+    versions: 0..=2,
+    listeners: ListenerPurposes::ALL,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: ForwardedHandler::of::<DescribeQuorumRequest>(),
+};
+
 /// Kafka's usual name of the controller listener; tools display it.
 const LISTENER: &str = "CONTROLLER";
 /// A replica that lacks more entries is not caught up. Fewer may be in flight.
 const LAG_MAX: u64 = 100;
+
+impl Forwarded for DescribeQuorumRequest {
+    async fn serve(client: &ClientRequest<'_>, request: &Self) -> ControllerResponse<Self::Response> {
+        ControllerResponse { body: describe_quorum(client.context.broker, request), index: None }
+    }
+
+    fn error_response(&self, error: &RequestError) -> Self::Response {
+        DescribeQuorumResponse::default().with_error_code(error.code.0)
+    }
+}
 
 /// Describes the quorum with the fields of the newest version. Nodes with an endpoint that are not voters are learners.
 #[must_use]

@@ -1,40 +1,65 @@
-//! ListPartitionReassignments (KIP-455) on the active controller.
+//! ListPartitionReassignments (KIP-455), forwarded to the active controller.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::client_request::{ClientRequest, ClientResponse};
+use super::{
+    client_request::ClientRequest,
+    forwarded::{Forwarded, ForwardedHandler},
+    request::ControllerResponse,
+};
 use crate::{
+    controller::RequestError,
     ids::{NodeId, PartitionId},
     metadata::Image,
     protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{
             BrokerId, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, WithNulls as _,
             list_partition_reassignments_response::{OngoingPartitionReassignment, OngoingTopicReassignment},
-            topic_name,
+            text, topic_name,
         },
         errors::ErrorCode,
     },
 };
 
-pub(super) async fn serve(
-    client: &ClientRequest<'_>,
-    request: &ListPartitionReassignmentsRequest,
-) -> ClientResponse<ListPartitionReassignmentsResponse> {
-    let body = ListPartitionReassignmentsResponse::with_nulls();
-    // A deposed controller would omit new reassignments, and tools would take them for complete.
-    if !client.is_active_controller().await {
-        let code = ErrorCode::NOT_CONTROLLER.0;
-        return ClientResponse { body: body.with_error_code(code), errors: vec![code], index: None };
+pub(super) const API: Declaration<ForwardedHandler> = Declaration {
+    key: ApiKey::LIST_PARTITION_REASSIGNMENTS,
+    versions: 0..=0,
+    listeners: ListenerPurposes::ALL,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: ForwardedHandler::of::<ListPartitionReassignmentsRequest>(),
+};
+
+impl Forwarded for ListPartitionReassignmentsRequest {
+    async fn serve(client: &ClientRequest<'_>, request: &Self) -> ControllerResponse<Self::Response> {
+        let body = ListPartitionReassignmentsResponse::with_nulls();
+        // A deposed controller would omit new reassignments, and tools would take them for complete.
+        if !client.is_active_controller().await {
+            let code = ErrorCode::NOT_CONTROLLER.0;
+            return ControllerResponse { body: body.with_error_code(code), index: None };
+        }
+        let image = client.context.broker.image_arc();
+        let mut topics: BTreeMap<&str, Vec<OngoingPartitionReassignment>> = BTreeMap::new();
+        for (topic, partition) in requested(&image, request).into_iter().filter_map(|id| describe(&image, id))
+        {
+            topics.entry(topic).or_default().push(partition);
+        }
+        let topics = topics.into_iter().map(|(name, partitions)| {
+            OngoingTopicReassignment::default().with_name(topic_name(name)).with_partitions(partitions)
+        });
+        ControllerResponse { body: body.with_topics(topics.collect()), index: Some(image.index) }
     }
-    let image = client.context.broker.image_arc();
-    let mut topics: BTreeMap<&str, Vec<OngoingPartitionReassignment>> = BTreeMap::new();
-    for (topic, partition) in requested(&image, request).into_iter().filter_map(|id| describe(&image, id)) {
-        topics.entry(topic).or_default().push(partition);
+
+    fn error_response(&self, error: &RequestError) -> Self::Response {
+        ListPartitionReassignmentsResponse::default()
+            .with_error_code(error.code.0)
+            .with_error_message(Some(text(&error.message)))
     }
-    let topics = topics.into_iter().map(|(name, partitions)| {
-        OngoingTopicReassignment::default().with_name(topic_name(name)).with_partitions(partitions)
-    });
-    ClientResponse { body: body.with_topics(topics.collect()), errors: Vec::new(), index: Some(image.index) }
+
+    fn timeout_ms(&self) -> Option<i32> {
+        Some(self.timeout_ms)
+    }
 }
 
 /// Unknown topics and partitions are no errors, as in Kafka.

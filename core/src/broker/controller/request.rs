@@ -3,11 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 use quorate_consensus::ProposeError;
 use thiserror::Error;
 use uuid::Uuid;
 
-pub(crate) use crate::controller::not_controller;
 use crate::{
     broker::{Broker, controller::active_controller::ActiveController, metadata_log::propose::propose},
     controller::RequestError,
@@ -15,12 +15,15 @@ use crate::{
     metadata::{ApplyResult, Command, CommandOutput, Image},
     protocol::{
         apis::ApiKey,
-        bodies::{self, Body, RequestBody},
+        bodies::{self, RequestBody},
         errors::ErrorCode,
         header::InternalFields,
         primitives::Malformed,
+        response_errors::ResponseBody,
     },
 };
+
+pub(crate) use crate::controller::not_controller;
 
 /// Time in which the next controller must be active to show whether a proposal of unknown result was applied.
 const NEXT_CONTROLLER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -45,8 +48,29 @@ pub struct ControllerRequest {
     pub body: Bytes,
 }
 
-/// An encoded response body, and the tagged fields of its header.
-pub(crate) type ControllerResponse = (BytesMut, InternalFields);
+/// A response of the controller.
+pub(crate) struct ControllerResponse<B = Box<dyn ResponseBody>> {
+    pub(crate) body: B,
+    /// The entry of the metadata log that the response depends on. A broker passes a response on to its client once its
+    /// image contains the entry.
+    pub(crate) index: Option<LogIndex>,
+}
+
+impl<B: ResponseBody + 'static> ControllerResponse<B> {
+    pub(super) fn boxed(self) -> ControllerResponse {
+        ControllerResponse { body: Box::new(self.body), index: self.index }
+    }
+}
+
+impl ControllerResponse {
+    /// The tagged fields of the response header.
+    pub(crate) fn internal_fields(&self) -> InternalFields {
+        InternalFields { controller_epoch: None, image_index: self.index }
+    }
+}
+
+/// A request of any API in progress.
+pub(super) type Serving<'a> = BoxFuture<'a, Result<ControllerResponse, ServeError>>;
 
 /// A request has no response in its own schema.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
@@ -79,17 +103,6 @@ impl ControllerRequest {
 
     pub(crate) fn decode<R: RequestBody>(&self) -> Result<R, Malformed> {
         bodies::decode_request(self.body.clone(), self.version)
-    }
-
-    /// Encodes a response. `index` is the entry of the metadata log that it depends on.
-    pub(crate) fn respond<B: Body>(
-        &self,
-        body: &B,
-        index: Option<LogIndex>,
-    ) -> Result<ControllerResponse, ServeError> {
-        let mut buffer = BytesMut::new();
-        bodies::encode(&mut buffer, body, self.key, self.version)?;
-        Ok((buffer, InternalFields { controller_epoch: None, image_index: index }))
     }
 }
 

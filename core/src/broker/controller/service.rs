@@ -7,20 +7,29 @@ use uuid::Uuid;
 
 pub use super::request::{ControllerRequest, Peer, ServeError};
 use super::{
-    allocate_producer_ids, alter_partition, broker_heartbeat, broker_registration, driver, envelope,
-    request::RequestContext,
+    broker_request::BrokerRequestHandler,
+    driver,
+    request::{ControllerResponse, RequestContext},
 };
 use crate::{
     broker::Broker,
     ids::base64_id,
     protocol::{
-        apis::ApiKey,
-        bodies::{self, Body, EnvelopeResponse},
+        apis::{ApiKey, Declaration},
         errors::ErrorCode,
         header::InternalFields,
         internal::{HelloRequest, HelloResponse},
     },
 };
+
+/// The APIs that brokers use in their own name.
+pub(crate) const BROKER_APIS: &[Declaration<BrokerRequestHandler>] = &[
+    super::allocate_producer_ids::API,
+    super::alter_partition::API,
+    super::broker_heartbeat::API,
+    super::broker_registration::API,
+    super::envelope::API,
+];
 
 /// Serves a request, and returns the encoded response with the tagged fields of its header.
 ///
@@ -32,37 +41,38 @@ pub async fn serve(
     request: ControllerRequest,
     internal_fields: &InternalFields,
 ) -> Result<(BytesMut, InternalFields), ServeError> {
+    let response = respond(broker, peer, &request, internal_fields).await?;
+    let mut buffer = BytesMut::new();
+    response.body.append_to(&mut buffer, request.key, request.version)?;
+    Ok((buffer, response.internal_fields()))
+}
+
+/// Like [`serve`], without encoding the response.
+pub(crate) async fn respond(
+    broker: &Arc<Broker>,
+    peer: &Peer,
+    request: &ControllerRequest,
+    internal_fields: &InternalFields,
+) -> Result<ControllerResponse, ServeError> {
     let controller = broker.active_controller.load_full().ok_or(ServeError::NotController)?;
     if internal_fields.controller_epoch != Some(controller.epoch) {
         return Err(ServeError::NotController);
     }
     let context = RequestContext { broker, controller, image: broker.image_arc() };
-    match request.key {
-        ApiKey::BROKER_REGISTRATION => broker_registration::serve(&context, peer, &request).await,
-        ApiKey::BROKER_HEARTBEAT => broker_heartbeat::serve(&context, peer, &request),
-        ApiKey::ALTER_PARTITION => alter_partition::serve(&context, peer, &request).await,
-        ApiKey::ALLOCATE_PRODUCER_IDS => allocate_producer_ids::serve(&context, peer, &request).await,
-        ApiKey::ENVELOPE => envelope::serve(broker, context.controller, request).await,
-        other => Err(ServeError::NotServed(other)),
-    }
+    let handler = handler(request.key).ok_or(ServeError::NotServed(request.key))?;
+    (handler.serve)(&context, peer, request).await
 }
 
 /// Encodes the response that carries `error`; `None` if the API is not one of the controller.
 #[must_use]
 pub fn error_response(key: ApiKey, version: i16, error: ErrorCode) -> Option<BytesMut> {
-    match key {
-        ApiKey::BROKER_REGISTRATION => encode(key, version, &broker_registration::error_response(error)),
-        ApiKey::BROKER_HEARTBEAT => encode(key, version, &broker_heartbeat::error_response(error)),
-        ApiKey::ALTER_PARTITION => encode(key, version, &alter_partition::error_response(error)),
-        ApiKey::ALLOCATE_PRODUCER_IDS => encode(key, version, &allocate_producer_ids::error_response(error)),
-        ApiKey::ENVELOPE => encode(key, version, &EnvelopeResponse::default().with_error_code(error.0)),
-        _ => None,
-    }
+    let mut buffer = BytesMut::new();
+    (handler(key)?.failed)(error).body.append_to(&mut buffer, key, version).ok()?;
+    Some(buffer)
 }
 
-fn encode<B: Body>(key: ApiKey, version: i16, body: &B) -> Option<BytesMut> {
-    let mut buffer = BytesMut::new();
-    bodies::encode(&mut buffer, body, key, version).ok().map(|()| buffer)
+fn handler(key: ApiKey) -> Option<BrokerRequestHandler> {
+    BROKER_APIS.iter().find(|api| api.key == key).map(|api| api.handler)
 }
 
 /// Responds to the Hello request that opens an internal connection. A node of another cluster is rejected.

@@ -1,6 +1,12 @@
-//! UpdateFeatures (KIP-584) on the active controller: raises finalized features, all or none.
+//! UpdateFeatures (KIP-584), forwarded to the active controller: raises finalized features, all or none.
 
-use super::client_request::{ClientRequest, ClientResponse, Plan};
+use bytes::Bytes;
+
+use super::{
+    client_request::{ClientRequest, Plan},
+    forwarded::{Forwarded, ForwardedHandler},
+    request::ControllerResponse,
+};
 use crate::{
     controller::RequestError,
     ids::LogIndex,
@@ -11,24 +17,68 @@ use crate::{
         version::SUPPORTED_FEATURES,
     },
     protocol::{
-        bodies::{UpdateFeaturesRequest, UpdateFeaturesResponse, WithNulls as _, text},
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        bodies::{
+            self, UpdateFeaturesRequest, UpdateFeaturesResponse, WithNulls as _, text,
+            update_features_response::UpdatableFeatureResult,
+        },
         errors::ErrorCode,
+        primitives::Malformed,
     },
+};
+
+pub(super) const API: Declaration<ForwardedHandler> = Declaration {
+    key: ApiKey::UPDATE_FEATURES,
+    versions: 0..=2,
+    listeners: ListenerPurposes::ALL,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: ForwardedHandler::of::<UpdateFeaturesRequest>(),
 };
 
 /// Upgrade, safe downgrade and unsafe downgrade.
 const UPDATE_TYPES: [i8; 3] = [1, 2, 3];
+/// The last version with a result for each feature.
+const RESULTS_MAX: i16 = 1;
 
-pub(super) async fn serve(
-    client: &ClientRequest<'_>,
-    request: &UpdateFeaturesRequest,
-) -> ClientResponse<UpdateFeaturesResponse> {
-    let updated = update(client, request).await;
-    let error = updated.as_ref().err();
-    let message = error.map(|error| text(error.message.clone()));
-    let code = error.map_or(ErrorCode::NONE, |error| error.code).0;
-    let body = UpdateFeaturesResponse::with_nulls().with_error_code(code).with_error_message(message);
-    ClientResponse { body, errors: vec![code], index: updated.ok().flatten() }
+impl Forwarded for UpdateFeaturesRequest {
+    async fn serve(client: &ClientRequest<'_>, request: &Self) -> ControllerResponse<Self::Response> {
+        let updated = update(client, request).await;
+        let error = updated.as_ref().err();
+        let message = error.map(|error| text(error.message.clone()));
+        let code = error.map_or(ErrorCode::NONE, |error| error.code).0;
+        let body = UpdateFeaturesResponse::with_nulls().with_error_code(code).with_error_message(message);
+        ControllerResponse { body, index: updated.ok().flatten() }
+    }
+
+    fn error_response(&self, error: &RequestError) -> Self::Response {
+        let message = Some(text(&error.message));
+        UpdateFeaturesResponse::with_nulls().with_error_code(error.code.0).with_error_message(message)
+    }
+
+    fn timeout_ms(&self) -> Option<i32> {
+        Some(self.timeout_ms)
+    }
+
+    /// Version 0 has `allow_downgrade` instead of the type of the update. Both have no effect, because no feature is lowered.
+    fn read(body: Bytes, version: i16) -> Result<Self, Malformed> {
+        let mut request: Self = bodies::decode_request(body, version)?;
+        request.feature_updates.iter_mut().for_each(|update| update.allow_downgrade = false);
+        Ok(request)
+    }
+
+    /// Older versions have a result for each feature, if all were updated.
+    fn downgrade(&self, response: Self::Response, version: i16) -> Self::Response {
+        if version > RESULTS_MAX || response.error_code != 0 {
+            return response;
+        }
+        let results = self.feature_updates.iter().map(|update| {
+            UpdatableFeatureResult::default()
+                .with_feature(update.feature.clone())
+                .with_error_message(Some(text("NONE")))
+        });
+        response.with_results(results.collect())
+    }
 }
 
 async fn update(

@@ -3,46 +3,90 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_consensus::{MembershipChange, MembershipError, Status};
 use uuid::Uuid;
 
 use super::{
-    client_request::{ClientRequest, ClientResponse},
-    request::{RequestContext, not_controller},
+    client_request::ClientRequest,
+    forwarded::{Forwarded, ForwardedHandler},
+    request::{ControllerResponse, RequestContext, not_controller},
 };
 use crate::{
     controller::RequestError,
     ids::{NodeId, base64_id},
     metadata::Image,
     protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{
-            AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
+            self, AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
             WithNulls as _, text,
         },
         errors::ErrorCode,
+        newer_bodies,
+        primitives::Malformed,
     },
 };
 
-pub(super) async fn add(
-    client: &ClientRequest<'_>,
-    request: &AddRaftVoterRequest,
-) -> ClientResponse<AddRaftVoterResponse> {
-    let mut body = AddRaftVoterResponse::with_nulls();
-    if let Err(error) = try_add(client, request).await {
-        body = body.with_error_code(error.code.0).with_error_message(Some(text(error.message)));
+pub(super) const ADD_API: Declaration<ForwardedHandler> = Declaration {
+    key: ApiKey::ADD_RAFT_VOTER,
+    versions: 0..=1,
+    listeners: ListenerPurposes::ALL,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: ForwardedHandler::of::<AddRaftVoterRequest>(),
+};
+
+pub(super) const REMOVE_API: Declaration<ForwardedHandler> = Declaration {
+    key: ApiKey::REMOVE_RAFT_VOTER,
+    versions: 0..=0,
+    listeners: ListenerPurposes::ALL,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: ForwardedHandler::of::<RemoveRaftVoterRequest>(),
+};
+
+impl Forwarded for AddRaftVoterRequest {
+    async fn serve(client: &ClientRequest<'_>, request: &Self) -> ControllerResponse<Self::Response> {
+        let mut body = AddRaftVoterResponse::with_nulls();
+        if let Err(error) = try_add(client, request).await {
+            body = body.with_error_code(error.code.0).with_error_message(Some(text(error.message)));
+        }
+        ControllerResponse { index: None, body }
     }
-    ClientResponse { errors: vec![body.error_code], index: None, body }
+
+    fn read(body: Bytes, version: i16) -> Result<Self, Malformed> {
+        match version {
+            0 => bodies::decode_request(body, version),
+            _ => newer_bodies::decode_add_raft_voter_v1(&body),
+        }
+    }
+
+    fn error_response(&self, error: &RequestError) -> Self::Response {
+        AddRaftVoterResponse::with_nulls()
+            .with_error_code(error.code.0)
+            .with_error_message(Some(text(&error.message)))
+    }
+
+    fn timeout_ms(&self) -> Option<i32> {
+        Some(self.timeout_ms)
+    }
 }
 
-pub(super) async fn remove(
-    client: &ClientRequest<'_>,
-    request: &RemoveRaftVoterRequest,
-) -> ClientResponse<RemoveRaftVoterResponse> {
-    let mut body = RemoveRaftVoterResponse::with_nulls();
-    if let Err(error) = try_remove(client, request).await {
-        body = body.with_error_code(error.code.0).with_error_message(Some(text(error.message)));
+impl Forwarded for RemoveRaftVoterRequest {
+    async fn serve(client: &ClientRequest<'_>, request: &Self) -> ControllerResponse<Self::Response> {
+        let mut body = RemoveRaftVoterResponse::with_nulls();
+        if let Err(error) = try_remove(client, request).await {
+            body = body.with_error_code(error.code.0).with_error_message(Some(text(error.message)));
+        }
+        ControllerResponse { index: None, body }
     }
-    ClientResponse { errors: vec![body.error_code], index: None, body }
+
+    fn error_response(&self, error: &RequestError) -> Self::Response {
+        RemoveRaftVoterResponse::with_nulls()
+            .with_error_code(error.code.0)
+            .with_error_message(Some(text(&error.message)))
+    }
 }
 
 async fn try_add(client: &ClientRequest<'_>, request: &AddRaftVoterRequest) -> Result<(), RequestError> {

@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
 use uuid::Uuid;
 
-use super::{Fetcher, session::FetchSession};
+use super::{fetcher::Fetcher, session::FetchSession};
 use crate::{
     handler::testing::{Bench, LIMITS, Peer, batch},
     ids::{BrokerEpoch, DirectoryId, LeaderEpoch, NodeId, Offset},
@@ -450,7 +450,7 @@ async fn a_partition_that_leaves_a_session_and_returns_takes_up_no_more_memory()
     for _ in 0..100 {
         session.begin(0, crate::runtime::Moment::default());
         session.update(from(&bench, 0), true);
-        session.read_due_partitions(&bench.handlers, Fetcher::Consumer, 1 << 20);
+        session.read_due_partitions(&bench.handlers.broker, Fetcher::Consumer, 1 << 20);
         assert_eq!(session.watchers(), 1);
         session.take_response(Fetcher::Consumer);
         session.forget(&bench.named(true), 0);
@@ -563,8 +563,12 @@ async fn an_abandoned_session_is_closed() {
 async fn forgotten_partitions_count_for_the_memory_of_the_sessions() {
     let bench = alone();
     let send = |mut requested| {
-        let session =
-            bench.handlers.sessions.open(&mut requested, Fetcher::Consumer, VERSION, &bench.handlers);
+        let session = bench.handlers.sessions.open(
+            &mut requested,
+            Fetcher::Consumer,
+            VERSION,
+            &bench.handlers.broker.runtime.rng,
+        );
         session.unwrap().release()
     };
     let open_and_shrink = |_: &usize| {

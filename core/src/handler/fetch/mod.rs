@@ -6,11 +6,12 @@
 //! the network thread waits for no disk.
 
 mod announcements;
+mod fetcher;
 mod progress_watchers;
-mod redirects;
-mod replica_selector;
+pub(super) mod redirects;
+pub(super) mod replica_selector;
 mod session;
-mod sessions;
+pub(super) mod sessions;
 mod slot;
 mod throttle;
 
@@ -23,21 +24,20 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::sync::oneshot;
 
-pub(super) use self::{redirects::Redirects, replica_selector::DEBUGGING_REPLICA, sessions::FetchSessions};
 use self::{
+    fetcher::Fetcher,
     replica_selector::ReplicaSelector,
     sessions::{CheckedOut, SessionError},
 };
 use super::{
-    Handlers,
+    handlers::{Handler, Handlers, WAIT_MAX},
     partitions::CurrentLeaders,
-    request::{CloseReason, ConnectionContext, PendingResponse, Pipelining, Request, Response},
+    request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
 use crate::{
     broker::ColdRead,
-    ids::{BrokerEpoch, NodeId},
     protocol::{
-        apis::ListenerPurposes,
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         errors::ErrorCode,
         fetch::FetchRequest,
         fetch_response::{FetchResponse, FetchedPartition},
@@ -47,32 +47,20 @@ use crate::{
     runtime::Moment,
 };
 
+pub(super) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::FETCH,
+    versions: 4..=18,
+    listeners: ListenerPurposes::BROKER,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: Handler::Deferred(begin),
+};
+
 /// Limits the records of a response besides its first batch, whatever the request and the configs permit, because
 /// clients reject very large frames.
 const BYTES_MAX: usize = 128 << 20;
 
-/// The client that fetches.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fetcher {
-    Consumer,
-    /// Another broker, identified by its Hello request.
-    Replica {
-        node: NodeId,
-        broker_epoch: BrokerEpoch,
-    },
-}
-
-impl Fetcher {
-    /// The replica's node id; [`NodeId::NONE`] for a consumer.
-    fn node(self) -> NodeId {
-        match self {
-            Self::Consumer => NodeId::NONE,
-            Self::Replica { node, .. } => node,
-        }
-    }
-}
-
-pub(super) fn begin(
+fn begin(
     handlers: &Arc<Handlers>,
     context: &Arc<ConnectionContext>,
     request: Request,
@@ -85,7 +73,8 @@ pub(super) fn begin(
     if let Fetcher::Replica { node, .. } = fetcher {
         handlers.broker.partitions.first_records.contacts.record(node, handlers.broker.runtime.clock.now());
     }
-    let mut session = match handlers.sessions.open(&mut requested, fetcher, request.version, handlers) {
+    let rng = &handlers.broker.runtime.rng;
+    let mut session = match handlers.sessions.open(&mut requested, fetcher, request.version, rng) {
         Ok(session) => session,
         Err(SessionError(error)) => return Ok(PendingResponse::Ready(failed(&request, error))),
     };
@@ -97,7 +86,7 @@ pub(super) fn begin(
     let mut fetching = Fetching {
         bytes_max,
         bytes_min: usize::try_from(requested.min_bytes).unwrap_or(0).min(bytes_max),
-        deadline: now.plus(wait.min(super::forwarding::WAIT_MAX)),
+        deadline: now.plus(wait.min(WAIT_MAX)),
         read_committed: requested.isolation == 1,
         fetcher,
         session,
@@ -106,7 +95,7 @@ pub(super) fn begin(
         version: request.version,
     };
     let (places, cold) = match fetcher {
-        Fetcher::Consumer => fetching.session.get().cold_reads(handlers),
+        Fetcher::Consumer => fetching.session.get().cold_reads(&handlers.broker),
         // Producers wait for a follower's other partitions: its session loads old batches in the background.
         Fetcher::Replica { .. } => Default::default(),
     };
@@ -180,7 +169,8 @@ impl Fetching {
 
     /// Reads the due partitions. True if the response is sent without waiting for more records.
     fn read_enough(&mut self) -> bool {
-        let progress = self.session.get().read_due_partitions(&self.handlers, self.fetcher, self.bytes_max);
+        let progress =
+            self.session.get().read_due_partitions(&self.handlers.broker, self.fetcher, self.bytes_max);
         progress.bytes >= self.bytes_min || progress.is_limited || progress.is_urgent || progress.is_empty
     }
 

@@ -20,16 +20,16 @@ use futures_util::{
 use slab::Slab;
 
 use super::{
-    Fetcher,
     announcements::Announcements,
+    fetcher::Fetcher,
     progress_watchers::ProgressWatchers,
     replica_selector::{ReplicaSelector, Route},
     slot::{ByteLimit, ReadResult, Slot},
     throttle::Withheld,
 };
 use crate::{
-    broker::ColdRead,
-    handler::Handlers,
+    broker::{Broker, ColdRead},
+    handler::partitions::find_replica,
     ids::{Offset, PartitionId},
     log::PrefetchTarget,
     partition::{last_request::LastRequest, replica::Replica},
@@ -178,12 +178,12 @@ impl FetchSession {
 
     /// Returns the places and reads of the due partitions whose batches may not be in the page cache, in the order of the
     /// response.
-    pub(super) fn cold_reads(&mut self, handlers: &Handlers) -> (Vec<usize>, Vec<ColdRead>) {
+    pub(super) fn cold_reads(&mut self, broker: &Arc<Broker>) -> (Vec<usize>, Vec<ColdRead>) {
         self.poll_watchers();
         let cold_read = |place: usize| {
             let slot = self.slots.get(place).filter(|slot| !slot.is_in_flight(self.acknowledged))?;
             let FetchPartition { ref topic, index, offset: from, max_bytes, .. } = slot.wanted;
-            let find = || handlers.find(&handlers.broker.image(), topic, index).ok();
+            let find = || find_replica(broker, &broker.image(), topic, index).ok();
             let replica = slot.replica.clone().or_else(find)?;
             let progress = replica.progress();
             let end = if self.is_replica { progress.log_end } else { progress.high_watermark };
@@ -202,11 +202,10 @@ impl FetchSession {
     }
 
     /// Loads the old batches of a follower in the background. Returns the places that cannot be read yet.
-    fn loading_places(&mut self, handlers: &Handlers, bytes_max: usize) -> BTreeSet<usize> {
-        let (cold, reads) = self.cold_reads(handlers);
+    fn loading_places(&mut self, broker: &Arc<Broker>, bytes_max: usize) -> BTreeSet<usize> {
+        let (cold, reads) = self.cold_reads(broker);
         if self.prefetch.is_none() && !cold.is_empty() {
-            self.prefetch =
-                Some((cold.clone(), handlers.broker.prefetch_for_follower(reads, bytes_max).shared()));
+            self.prefetch = Some((cold.clone(), broker.prefetch_for_follower(reads, bytes_max).shared()));
         }
         let mut loading = BTreeSet::from_iter(cold);
         if let Some(excluded) =
@@ -222,18 +221,17 @@ impl FetchSession {
     /// Reads the partitions that are due, within `bytes_max` and their own limits.
     pub(super) fn read_due_partitions(
         &mut self,
-        handlers: &Handlers,
+        broker: &Arc<Broker>,
         fetcher: Fetcher,
         bytes_max: usize,
     ) -> ReadProgress {
-        self.release_left(handlers);
+        self.release_left(broker);
         self.poll_watchers();
-        self.withheld.release(&handlers.broker, fetcher, &self.slots, &mut self.due);
-        let loading =
-            if self.is_replica { self.loading_places(handlers, bytes_max) } else { BTreeSet::new() };
-        let (image, unloaded) = (handlers.broker.image_arc(), std::mem::take(&mut self.unloaded));
+        self.withheld.release(broker, fetcher, &self.slots, &mut self.due);
+        let loading = if self.is_replica { self.loading_places(broker, bytes_max) } else { BTreeSet::new() };
+        let (image, unloaded) = (broker.image_arc(), std::mem::take(&mut self.unloaded));
         if let Fetcher::Replica { node, .. } = fetcher {
-            self.announcements.collect(&handlers.broker.partitions.first_records, |id| {
+            self.announcements.collect(&broker.partitions.first_records, |id| {
                 !self.places.contains_key(&(TopicRef::Id(id.topic), id.index))
                     && image.partition(*id).is_some_and(|partition| partition.has_replica(node))
             });
@@ -258,7 +256,7 @@ impl FetchSession {
             if is_in_flight && slot.is_reported {
                 continue;
             }
-            let replica = match handlers.find(&image, &slot.wanted.topic, slot.wanted.index) {
+            let replica = match find_replica(broker, &image, &slot.wanted.topic, slot.wanted.index) {
                 Ok(replica) => replica,
                 Err(error) => {
                     slot.fail(error);
@@ -270,11 +268,11 @@ impl FetchSession {
                 slot.replica = Some(replica.clone());
                 slot.watch = Some(self.watchers.add(place, replica.watch()));
             }
-            slot.route = self.selector.route(&handlers.broker, &image, &replica, slot.wanted.offset);
+            slot.route = self.selector.route(broker, &image, &replica, slot.wanted.offset);
             let is_excluded = is_in_flight || unloaded.contains(&place);
             let limit =
                 if is_excluded { ByteLimit::None } else { ByteLimit::left(bytes_max, progress.bytes) };
-            self.withheld.read(&handlers.broker, fetcher, (place, slot), counted, |slot, is_withheld| {
+            self.withheld.read(broker, fetcher, (place, slot), counted, |slot, is_withheld| {
                 let limit = if is_withheld { ByteLimit::None } else { limit };
                 slot.read(&replica, fetcher, &self.last_request, limit);
             });
@@ -288,14 +286,14 @@ impl FetchSession {
     }
 
     /// Notifies the replicas that have left the session, and requests the eviction of empty ones.
-    fn release_left(&mut self, handlers: &Handlers) {
+    fn release_left(&mut self, broker: &Arc<Broker>) {
         let mut empty = Vec::new();
         for replica in self.left.drain(..) {
             replica.left_session(&self.last_request);
             empty.extend((replica.progress().log_end == Offset(0)).then_some(replica.partition));
         }
         if !empty.is_empty() {
-            handlers.broker.partitions.evictions.push(empty);
+            broker.partitions.evictions.push(empty);
         }
     }
 

@@ -8,12 +8,11 @@ use std::{
 
 use parking_lot::Mutex;
 
-use super::{Fetcher, session::FetchSession};
+use super::{fetcher::Fetcher, session::FetchSession};
 use crate::{
-    handler::Handlers,
     ids::NodeId,
     protocol::{errors::ErrorCode, fetch::FetchRequest, schema::ELEMENTS_MAX},
-    runtime::{Clock, Moment},
+    runtime::{Clock, Moment, Rng},
 };
 
 /// Limits the sum of [`FetchSession::peak_len`]. Each partition takes about 1 kB.
@@ -37,6 +36,8 @@ pub(in crate::handler) struct FetchSessions {
     kept: Arc<Mutex<BTreeMap<i32, Kept>>>,
     next_expiry: Mutex<Moment>,
     clock: Clock,
+    /// `max.incremental.fetch.session.cache.slots`.
+    sessions_max: usize,
 }
 
 struct Kept {
@@ -62,8 +63,8 @@ pub(super) struct CheckedOut {
 }
 
 impl FetchSessions {
-    pub(in crate::handler) fn new(clock: Clock) -> Self {
-        Self { kept: Arc::default(), next_expiry: Mutex::default(), clock }
+    pub(in crate::handler) fn new(clock: Clock, sessions_max: usize) -> Self {
+        Self { kept: Arc::default(), next_expiry: Mutex::default(), clock, sessions_max }
     }
 
     /// The number of cached sessions, and of their partitions.
@@ -78,7 +79,7 @@ impl FetchSessions {
         requested: &mut FetchRequest,
         fetcher: Fetcher,
         version: i16,
-        handlers: &Handlers,
+        rng: &Rng,
     ) -> Result<CheckedOut, SessionError> {
         self.expire();
         let by_id = version >= TOPIC_IDS_VERSION_MIN;
@@ -101,7 +102,7 @@ impl FetchSessions {
             && is_cacheable
             && (fetcher != Fetcher::Consumer || !requested.partitions.is_empty());
         requested.partitions.drain(..).for_each(|partition| session.update(partition, is_kept));
-        let id = if is_kept { self.allocate(fetcher, by_id, &session, handlers) } else { 0 };
+        let id = if is_kept { self.allocate(fetcher, by_id, &session, rng) } else { 0 };
         Ok(self.checked_out(id, session))
     }
 
@@ -150,7 +151,7 @@ impl FetchSessions {
 
     /// Allocates an id for a new session, and evicts others if the cache is full. Returns 0 if that is not permitted;
     /// the client then fetches without a session.
-    fn allocate(&self, fetcher: Fetcher, by_id: bool, session: &FetchSession, handlers: &Handlers) -> i32 {
+    fn allocate(&self, fetcher: Fetcher, by_id: bool, session: &FetchSession, rng: &Rng) -> i32 {
         let now = self.clock.now();
         let owner = fetcher.node();
         let mut kept = self.kept.lock();
@@ -159,7 +160,7 @@ impl FetchSessions {
         let is_full = |kept: &BTreeMap<i32, Kept>| {
             let partitions: usize = kept.values().map(|kept| kept.peak_partitions).sum();
             // Followers cannot do without a session, which announces first records.
-            (owner == NodeId::NONE && kept.len() >= handlers.limits.fetch_sessions)
+            (owner == NodeId::NONE && kept.len() >= self.sessions_max)
                 || partitions + session.len() > PARTITIONS_MAX
         };
         while is_full(&kept) {
@@ -176,7 +177,7 @@ impl FetchSessions {
             kept.remove(&id);
         }
         let id = loop {
-            let drawn = handlers.broker.runtime.rng.below(i32::MAX as u64 - 1) + 1;
+            let drawn = rng.below(i32::MAX as u64 - 1) + 1;
             match i32::try_from(drawn) {
                 Ok(id) if !kept.contains_key(&id) => break id,
                 _ => {}

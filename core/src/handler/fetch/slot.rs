@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Fetcher, progress_watchers::Watch, replica_selector::Route};
+use super::{fetcher::Fetcher, progress_watchers::Watch, replica_selector::Route};
 use crate::{
     ids::{NodeId, Offset},
     partition::{

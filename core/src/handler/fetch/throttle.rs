@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use slab::Slab;
 
-use super::{Fetcher, slot::Slot};
+use super::{fetcher::Fetcher, slot::Slot};
 use crate::{broker::Broker, runtime::Moment};
 
 /// The first request after this time reads the withheld partitions again. A quota saves up for longer than a request waits.

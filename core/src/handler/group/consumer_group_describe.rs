@@ -6,12 +6,14 @@ use crate::{
     controller::distinct,
     coordinator::group::request::{DescribeConsumerGroup, DescribedConsumerMember},
     handler::{
-        Handlers, authorized_operations,
-        request::{CloseReason, PendingResponse, Request},
+        authorized_operations,
+        handlers::{Handler, Handlers},
+        request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     ids::PartitionId,
     metadata::Image,
     protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{
             ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId, WithNulls as _,
             consumer_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions},
@@ -21,11 +23,21 @@ use crate::{
     },
 };
 
+pub(in crate::handler) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::CONSUMER_GROUP_DESCRIBE,
+    versions: 0..=1,
+    listeners: ListenerPurposes::BROKER,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: Handler::Deferred(begin),
+};
+
 /// The first version with the protocol of each member (KIP-1099).
 const MEMBER_TYPE: i16 = 1;
 
-pub(in crate::handler) fn begin(
+fn begin(
     handlers: &Arc<Handlers>,
+    _: &Arc<ConnectionContext>,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: ConsumerGroupDescribeRequest = request.decode()?;

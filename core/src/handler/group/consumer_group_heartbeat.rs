@@ -2,17 +2,19 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use super::member;
 use crate::{
     coordinator::group::{
         LEAVE_EPOCH, LEAVE_TEMPORARILY_EPOCH,
         request::{ConsumerGroupHeartbeat, HeartbeatAssignment},
     },
     handler::{
-        Handlers,
+        handlers::{Handler, Handlers},
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     ids::{PartitionId, TopicId},
     protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{
             ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, StrBytes, WithNulls as _,
             consumer_group_heartbeat_response::{Assignment, TopicPartitions},
@@ -22,12 +24,22 @@ use crate::{
     },
 };
 
+pub(in crate::handler) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::CONSUMER_GROUP_HEARTBEAT,
+    versions: 0..=1,
+    listeners: ListenerPurposes::BROKER,
+    // A member that commits often must not lose its session.
+    pipelining: Pipelining::OffsetCommit,
+    startup: StartupWait::None,
+    handler: Handler::Deferred(begin),
+};
+
 /// The first version in which the client chooses its member id (KIP-1082).
 const MEMBER_ID_REQUIRED: i16 = 1;
 
-pub(in crate::handler) fn begin(
+fn begin(
     handlers: &Arc<Handlers>,
-    context: &ConnectionContext,
+    context: &Arc<ConnectionContext>,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: ConsumerGroupHeartbeatRequest = request.decode()?;
@@ -122,10 +134,10 @@ fn heartbeat(
     });
     ConsumerGroupHeartbeat {
         group: (**requested.group_id).into(),
-        identity: super::identity(&requested.member_id, requested.instance_id.as_ref()),
+        identity: member::identity(&requested.member_id, requested.instance_id.as_ref()),
         epoch: requested.member_epoch,
-        client_id: request.client_id.clone().unwrap_or_else(|| Arc::from("")),
-        client_host: super::client_host(context),
+        client_id: request.client_id().into(),
+        client_host: member::client_host(context),
         rack: shared(&requested.rack_id),
         rebalance_timeout: timeout_ms.map(Duration::from_millis),
         topics: topics.map(|topics| topics.iter().map(|name| Arc::from(&***name)).collect()),

@@ -6,10 +6,12 @@ use crate::{
     controller::distinct,
     coordinator::group::request::DescribeGroup,
     handler::{
-        Handlers, authorized_operations,
-        request::{CloseReason, PendingResponse, Request},
+        authorized_operations,
+        handlers::{Handler, Handlers},
+        request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{
             DescribeGroupsRequest, DescribeGroupsResponse, GroupId, WithNulls as _,
             describe_groups_response::{DescribedGroup, DescribedGroupMember},
@@ -19,11 +21,21 @@ use crate::{
     },
 };
 
+pub(in crate::handler) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::DESCRIBE_GROUPS,
+    versions: 0..=6,
+    listeners: ListenerPurposes::BROKER,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: Handler::Deferred(begin),
+};
+
 /// The first version with an error for unknown groups (KIP-1043). Before, they are in the state Dead.
 const GROUP_ID_NOT_FOUND: i16 = 6;
 
-pub(in crate::handler) fn begin(
+fn begin(
     handlers: &Arc<Handlers>,
+    _: &Arc<ConnectionContext>,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: DescribeGroupsRequest = request.decode()?;

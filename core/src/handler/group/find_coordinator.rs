@@ -5,16 +5,26 @@ use std::{sync::Arc, time::Duration};
 use crate::{
     coordinator::group::partition_of_group,
     handler::{
-        Handlers,
+        handlers::{Handler, Handlers},
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     metadata::{Image, internal_topics::CONSUMER_OFFSETS},
     protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{
             FindCoordinatorRequest, FindCoordinatorResponse, find_coordinator_response::Coordinator, text,
         },
         errors::ErrorCode,
     },
+};
+
+pub(in crate::handler) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::FIND_COORDINATOR,
+    versions: 0..=6,
+    listeners: ListenerPurposes::BROKER,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: Handler::Deferred(begin),
 };
 
 /// The first version with several keys (KIP-699).
@@ -31,7 +41,7 @@ const SHARE: i8 = 2;
 /// The first version with keys of share groups (KIP-932).
 const SHARE_KEYS: i16 = 6;
 
-pub(in crate::handler) fn begin(
+fn begin(
     handlers: &Arc<Handlers>,
     context: &Arc<ConnectionContext>,
     request: Request,

@@ -2,26 +2,39 @@
 
 use std::sync::Arc;
 
+use super::member;
 use crate::{
     coordinator::group::request::Heartbeat,
     handler::{
-        Handlers,
-        request::{CloseReason, PendingResponse, Request},
+        handlers::{Handler, Handlers},
+        request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{HeartbeatRequest, HeartbeatResponse},
         errors::ErrorCode,
     },
 };
 
-pub(in crate::handler) fn begin(
+pub(in crate::handler) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::HEARTBEAT,
+    versions: 0..=4,
+    listeners: ListenerPurposes::BROKER,
+    // A member that commits often must not lose its session.
+    pipelining: Pipelining::OffsetCommit,
+    startup: StartupWait::None,
+    handler: Handler::Deferred(begin),
+};
+
+fn begin(
     handlers: &Arc<Handlers>,
+    _: &Arc<ConnectionContext>,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: HeartbeatRequest = request.decode()?;
     let heartbeat = Heartbeat {
         group: (**requested.group_id).into(),
-        identity: super::identity(&requested.member_id, requested.group_instance_id.as_ref()),
+        identity: member::identity(&requested.member_id, requested.group_instance_id.as_ref()),
         generation: requested.generation_id,
     };
     let handlers = handlers.clone();

@@ -4,17 +4,30 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::member;
 use crate::{
     coordinator::group::request::{JoinGroup, JoinedGroup, Protocol},
     handler::{
-        Handlers,
+        handlers::{Handler, Handlers},
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
-    protocol::bodies::{
-        JoinGroupRequest, JoinGroupResponse, StrBytes, WithNulls as _,
-        join_group_response::JoinGroupResponseMember, text,
+    protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        bodies::{
+            JoinGroupRequest, JoinGroupResponse, StrBytes, WithNulls as _,
+            join_group_response::JoinGroupResponseMember, text,
+        },
+        errors::ErrorCode,
     },
-    protocol::errors::ErrorCode,
+};
+
+pub(in crate::handler) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::JOIN_GROUP,
+    versions: 0..=9,
+    listeners: ListenerPurposes::BROKER,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: Handler::Deferred(begin),
 };
 
 /// The first version in which a new member gets its id before it joins (KIP-394).
@@ -27,9 +40,9 @@ const SKIP_ASSIGNMENT: i16 = 9;
 /// Clients offer a few protocols. Those of all members are compared in pairs.
 const PROTOCOLS_MAX: usize = 100;
 
-pub(in crate::handler) fn begin(
+fn begin(
     handlers: &Arc<Handlers>,
-    context: &ConnectionContext,
+    context: &Arc<ConnectionContext>,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: JoinGroupRequest = request.decode()?;
@@ -58,7 +71,7 @@ pub(in crate::handler) fn begin(
 
 /// Copies the request, so that the frame can be freed.
 fn join_group(requested: &JoinGroupRequest, context: &ConnectionContext, request: &Request) -> JoinGroup {
-    let session_timeout = super::milliseconds(requested.session_timeout_ms);
+    let session_timeout = member::milliseconds(requested.session_timeout_ms);
     let mut protocols: Vec<Protocol> = Vec::with_capacity(requested.protocols.len());
     for protocol in &requested.protocols {
         // A name counts once, as in Kafka.
@@ -71,11 +84,11 @@ fn join_group(requested: &JoinGroupRequest, context: &ConnectionContext, request
         group: (**requested.group_id).into(),
         member: (*requested.member_id).into(),
         instance: requested.group_instance_id.as_deref().map(Arc::from),
-        client_id: request.client_id.clone().unwrap_or_else(|| Arc::from("")),
-        client_host: super::client_host(context),
+        client_id: request.client_id().into(),
+        client_host: member::client_host(context),
         session_timeout,
         rebalance_timeout: if request.version >= 1 {
-            super::milliseconds(requested.rebalance_timeout_ms)
+            member::milliseconds(requested.rebalance_timeout_ms)
         } else {
             session_timeout
         },

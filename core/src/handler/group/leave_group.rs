@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
+use super::member;
 use crate::{
     coordinator::group::request::LeaveGroup,
     handler::{
-        Handlers,
-        request::{CloseReason, PendingResponse, Request},
+        handlers::{Handler, Handlers},
+        request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{
             LeaveGroupRequest, LeaveGroupResponse, leave_group_request::MemberIdentity,
             leave_group_response::MemberResponse,
@@ -17,11 +19,21 @@ use crate::{
     },
 };
 
+pub(in crate::handler) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::LEAVE_GROUP,
+    versions: 0..=5,
+    listeners: ListenerPurposes::BROKER,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: Handler::Deferred(begin),
+};
+
 /// The first version with several members.
 const MEMBERS: i16 = 3;
 
-pub(in crate::handler) fn begin(
+fn begin(
     handlers: &Arc<Handlers>,
+    _: &Arc<ConnectionContext>,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: LeaveGroupRequest = request.decode()?;
@@ -31,7 +43,7 @@ pub(in crate::handler) fn begin(
         vec![MemberIdentity::default().with_member_id(requested.member_id).with_group_instance_id(None)]
     };
     let identities =
-        members.iter().map(|member| super::identity(&member.member_id, member.group_instance_id.as_ref()));
+        members.iter().map(|member| member::identity(&member.member_id, member.group_instance_id.as_ref()));
     let leave = LeaveGroup { group: (**requested.group_id).into(), members: identities.collect() };
     let handlers = handlers.clone();
     Ok(PendingResponse::later(async move {

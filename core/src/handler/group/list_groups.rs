@@ -5,11 +5,12 @@ use std::sync::Arc;
 use crate::{
     coordinator::group::request::ListGroups,
     handler::{
-        Handlers,
-        request::{CloseReason, PendingResponse, Request},
+        handlers::{Handler, Handlers},
+        request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     metadata::internal_topics::CONSUMER_OFFSETS,
     protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{
             GroupId, ListGroupsRequest, ListGroupsResponse, StrBytes, list_groups_response::ListedGroup, text,
         },
@@ -17,8 +18,18 @@ use crate::{
     },
 };
 
-pub(in crate::handler) fn begin(
+pub(in crate::handler) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::LIST_GROUPS,
+    versions: 0..=5,
+    listeners: ListenerPurposes::BROKER,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: Handler::Deferred(begin),
+};
+
+fn begin(
     handlers: &Arc<Handlers>,
+    _: &Arc<ConnectionContext>,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: ListGroupsRequest = request.decode()?;

@@ -2,30 +2,42 @@
 
 use std::sync::Arc;
 
+use super::member;
 use crate::{
     coordinator::group::{
         offsets::OffsetAndMetadata,
         request::{CommitOffsets, OffsetCommit},
     },
     handler::{
-        Handlers,
+        handlers::{Handler, Handlers},
         partitions::find_topic,
-        request::{CloseReason, PendingResponse, Pipelining, Request, Response},
+        request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
     },
     ids::BrokerEpoch,
     metadata::image::Topic,
     protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         errors::ErrorCode,
         offset_commit::{OffsetCommitPartition, OffsetCommitRequest, OffsetCommitResponse},
     },
     runtime::Moment,
 };
 
+pub(in crate::handler) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::OFFSET_COMMIT,
+    versions: 2..=10,
+    listeners: ListenerPurposes::BROKER,
+    pipelining: Pipelining::OffsetCommit,
+    startup: StartupWait::None,
+    handler: Handler::Deferred(begin),
+};
+
 /// The first version with errors for unknown groups and stale member epochs (KIP-848).
 const GROUP_ID_NOT_FOUND: i16 = 9;
 
-pub(in crate::handler) fn begin(
+fn begin(
     handlers: &Arc<Handlers>,
+    _: &Arc<ConnectionContext>,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested = OffsetCommitRequest::decode(&request.body, request.version)?;
@@ -35,7 +47,7 @@ pub(in crate::handler) fn begin(
         (requested.retention_ms >= 0).then(|| wall_ms.saturating_add(requested.retention_ms));
     let mut commit = CommitOffsets {
         group: (*requested.group).into(),
-        identity: super::identity(&requested.member, requested.instance.as_ref()),
+        identity: member::identity(&requested.member, requested.instance.as_ref()),
         generation: requested.generation,
         supports_group_id_not_found: request.version >= GROUP_ID_NOT_FOUND,
         offsets: Vec::new(),

@@ -6,10 +6,11 @@ use crate::{
     controller::distinct,
     coordinator::group::request::DeleteOffsets,
     handler::{
-        Handlers,
-        request::{CloseReason, PendingResponse, Request},
+        handlers::{Handler, Handlers},
+        request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{
             OffsetDeleteRequest, OffsetDeleteResponse,
             offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic},
@@ -18,8 +19,18 @@ use crate::{
     },
 };
 
-pub(in crate::handler) fn begin(
+pub(in crate::handler) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::OFFSET_DELETE,
+    versions: 0..=0,
+    listeners: ListenerPurposes::BROKER,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: Handler::Deferred(begin),
+};
+
+fn begin(
     handlers: &Arc<Handlers>,
+    _: &Arc<ConnectionContext>,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: OffsetDeleteRequest = request.decode()?;

@@ -12,12 +12,13 @@ use crate::{
         request::{FetchOffsets, FetchedTopic},
     },
     handler::{
-        Handlers,
-        request::{CloseReason, PendingResponse, Request},
+        handlers::{Handler, Handlers},
+        request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     ids::TopicId,
     metadata::Image,
     protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::text,
         errors::ErrorCode,
         offset_fetch::{
@@ -27,11 +28,21 @@ use crate::{
     },
 };
 
+pub(in crate::handler) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::OFFSET_FETCH,
+    versions: 1..=10,
+    listeners: ListenerPurposes::BROKER,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: Handler::Deferred(begin),
+};
+
 /// The first version with topic ids.
 const TOPIC_IDS: i16 = 10;
 
-pub(in crate::handler) fn begin(
+fn begin(
     handlers: &Arc<Handlers>,
+    _: &Arc<ConnectionContext>,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested = OffsetFetchRequest::decode(&request.body, request.version)?;

@@ -4,23 +4,35 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::member;
 use crate::{
     coordinator::group::request::SyncGroup,
     handler::{
-        Handlers,
-        request::{CloseReason, PendingResponse, Request},
+        handlers::{Handler, Handlers},
+        request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
         bodies::{SyncGroupRequest, SyncGroupResponse, WithNulls as _, text},
         errors::ErrorCode,
     },
 };
 
+pub(in crate::handler) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::SYNC_GROUP,
+    versions: 0..=5,
+    listeners: ListenerPurposes::BROKER,
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: Handler::Deferred(begin),
+};
+
 /// The first version in which a member must name its protocol (KIP-559).
 const NAMED_PROTOCOL: i16 = 5;
 
-pub(in crate::handler) fn begin(
+fn begin(
     handlers: &Arc<Handlers>,
+    _: &Arc<ConnectionContext>,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: SyncGroupRequest = request.decode()?;
@@ -35,7 +47,7 @@ pub(in crate::handler) fn begin(
         assignments.map(|one| ((*one.member_id).into(), Bytes::copy_from_slice(&one.assignment))).collect();
     let sync = SyncGroup {
         group: (**requested.group_id).into(),
-        identity: super::identity(&requested.member_id, requested.group_instance_id.as_ref()),
+        identity: member::identity(&requested.member_id, requested.group_instance_id.as_ref()),
         generation: requested.generation_id,
         protocol_type: requested.protocol_type.as_deref().map(Arc::from),
         protocol: requested.protocol_name.as_deref().map(Arc::from),

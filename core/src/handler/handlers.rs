@@ -1,0 +1,192 @@
+//! The state that the handlers of all APIs share.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+
+use super::{
+    broker_loggers::{LoggerError, Loggers},
+    fetch::sessions::FetchSessions,
+    other_thread::LargeResponses,
+    request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
+    telemetry_receiver::Telemetry,
+};
+use crate::{
+    broker::{
+        Broker,
+        config::ListenerConfig,
+        controller::{broker_request::BrokerRequestHandler, forwarded::ForwardedHandler},
+    },
+    metadata::configs::broker_key,
+    metrics::RequestMetrics,
+    protocol::{
+        apis::{Api, ApiKey, Declaration},
+        errors::ErrorCode,
+        memory_pool::MemoryPool,
+    },
+    runtime::Moment,
+};
+
+/// Limits the timeout that a client can request, because a waiting request blocks its connection.
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(300);
+/// Limits the memory held by requests of other nodes. They are small, and few are in progress at once.
+const NODE_QUEUED_BYTES_MAX: usize = 64 << 20;
+
+/// Serves the requests of all connections of a node.
+pub struct Handlers {
+    pub(super) broker: Arc<Broker>,
+    /// Sorted by key.
+    pub(super) routes: &'static [Route],
+    /// Holds requests of clients.
+    pub(super) client_memory: MemoryPool,
+    /// Holds requests of other nodes, which therefore never wait for clients.
+    pub(super) node_memory: MemoryPool,
+    pub(super) limits: Limits,
+    /// Topics whose automatic creation is in progress.
+    pub(super) creations: Mutex<BTreeSet<String>>,
+    pub(super) large_responses: LargeResponses,
+    pub(super) sessions: FetchSessions,
+    pub(super) request_metrics: RequestMetrics,
+    pub(super) telemetry: Telemetry,
+    loggers: OnceLock<Box<dyn Loggers>>,
+}
+
+/// Limits on connections, fixed when the node starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limits {
+    /// `socket.request.max.bytes`.
+    pub request_bytes: usize,
+    /// `queued.max.request.bytes`: the limit for all client connections together.
+    pub queued_bytes: usize,
+    /// `fetch.max.bytes`.
+    pub fetch_bytes: usize,
+    /// `max.incremental.fetch.session.cache.slots`.
+    pub fetch_sessions: usize,
+    /// `connections.max.idle.ms`; `None` if idle connections stay open.
+    pub idle: Option<Duration>,
+}
+
+impl Limits {
+    pub(super) fn of(broker: &Broker) -> Self {
+        // The table of configs has a default for each. A negative value means no limit.
+        let limit = |name: &str| {
+            let number = |text: &str| text.trim().parse::<i64>().ok();
+            let set = broker.config.file.get(name).and_then(|text| number(text));
+            let set = set.or_else(|| broker_key(name).ok()?.default.and_then(number));
+            set.and_then(|number| u64::try_from(number).ok())
+        };
+        let size = |name| limit(name).and_then(|number| usize::try_from(number).ok()).unwrap_or(usize::MAX);
+        Self {
+            request_bytes: size("socket.request.max.bytes"),
+            queued_bytes: size("queued.max.request.bytes"),
+            fetch_bytes: size("fetch.max.bytes"),
+            fetch_sessions: size("max.incremental.fetch.session.cache.slots"),
+            idle: limit("connections.max.idle.ms").map(Duration::from_millis),
+        }
+    }
+}
+
+/// An API in the table that dispatches requests.
+pub(super) struct Route {
+    pub(super) api: Api,
+    pub(super) declared: Declaration<Handler>,
+}
+
+/// The code that serves an API. An error closes the connection.
+#[derive(Clone, Copy)]
+pub(super) enum Handler {
+    /// Responds at once.
+    Immediate(fn(&Handlers, &ConnectionContext, &Request) -> Result<Response, CloseReason>),
+    /// May respond later. Everything that depends on the order of requests is complete when the function returns.
+    Deferred(Begin),
+    /// The active controller serves the client's request.
+    Forwarded(ForwardedHandler),
+    /// This node serves a broker's request if it is the active controller.
+    Controller(BrokerRequestHandler),
+}
+
+type Begin = fn(&Arc<Handlers>, &Arc<ConnectionContext>, Request) -> Result<PendingResponse, CloseReason>;
+
+impl Handlers {
+    pub(super) fn with_routes(broker: Arc<Broker>, limits: Limits, routes: &'static [Route]) -> Arc<Self> {
+        let clock = &broker.runtime.clock;
+        Arc::new(Self {
+            client_memory: MemoryPool::new(limits.queued_bytes, clock.clone()),
+            node_memory: MemoryPool::new(NODE_QUEUED_BYTES_MAX, clock.clone()),
+            limits,
+            routes,
+            creations: Mutex::default(),
+            large_responses: LargeResponses::default(),
+            sessions: FetchSessions::new(clock.clone(), limits.fetch_sessions),
+            request_metrics: RequestMetrics::new(clock.clone()),
+            telemetry: Telemetry::new(&broker),
+            loggers: OnceLock::new(),
+            broker,
+        })
+    }
+
+    /// Lets clients describe and alter these loggers. Only the first call has an effect.
+    pub fn expose_loggers(&self, loggers: impl Loggers + 'static) {
+        self.loggers.get_or_init(|| Box::new(loggers));
+    }
+
+    /// Returns the loggers of the broker with this id, which must be this one.
+    pub(super) fn loggers_of(&self, broker: &str) -> Result<&dyn Loggers, LoggerError> {
+        let node = self.broker.node();
+        if broker.parse() != Ok(node.0) {
+            return Err((
+                ErrorCode::INVALID_REQUEST,
+                format!("this is broker {node}, not broker '{broker}'"),
+            ));
+        }
+        let loggers = self.loggers.get().map(Box::as_ref);
+        loggers.ok_or_else(|| (ErrorCode::INVALID_REQUEST, "this node has no loggers".to_owned()))
+    }
+
+    pub(super) fn route(&self, key: ApiKey) -> Option<&'static Route> {
+        self.routes.iter().find(|route| route.api.key == key)
+    }
+
+    /// The memory pool for requests of a listener.
+    pub(super) fn memory(&self, listener: &ListenerConfig) -> &MemoryPool {
+        if self.broker.config.is_for_clients(listener.purpose) {
+            &self.client_memory
+        } else {
+            &self.node_memory
+        }
+    }
+
+    /// True if the current value of a broker config is `true`.
+    pub(super) fn is_enabled(&self, name: &str) -> bool {
+        self.broker.setting(name).is_some_and(|text| text.eq_ignore_ascii_case("true"))
+    }
+
+    /// The time at which a request with a timeout of `timeout_ms` must have a response.
+    pub(super) fn deadline(&self, timeout_ms: i32) -> Moment {
+        let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0)).min(WAIT_MAX);
+        self.broker.runtime.clock.now().plus(timeout)
+    }
+
+    /// Runs `respond` on another thread, when a permit of `api` is free.
+    pub(super) async fn on_other_thread(
+        self: Arc<Self>,
+        api: ApiKey,
+        respond: impl FnOnce(&Arc<Self>) -> Response + Send + 'static,
+    ) -> Response {
+        // The semaphore is never closed.
+        let permit = self.large_responses.permits(api).acquire_owned().await;
+        let tasks = self.broker.runtime.tasks.clone();
+        let work = move || {
+            let _permit = permit;
+            respond(&self)
+        };
+        tasks
+            .run_blocking(work)
+            .await
+            .unwrap_or_else(|| Response::Close(CloseReason("the node stops".into())))
+    }
+}
