@@ -51,7 +51,7 @@ async fn wait_for_syncs(broker: &Broker) -> bool {
         // A log that is out of service is never synced.
         let lags = |log: &Log| log.unusable().is_none() && log.synced_end() < end.min(log.end_offset());
         while replica.settings().is_synced() && replica.with_log(|log, _| lags(log)) {
-            if replica.is_removed() {
+            if replica.is_stopped() {
                 return false;
             }
             broker.runtime.clock.sleep(POLL_INTERVAL).await;

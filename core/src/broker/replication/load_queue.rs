@@ -16,7 +16,7 @@ pub(super) struct Load {
 
 /// In descending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Priority {
+pub(crate) enum Priority {
     /// A request needs the replica.
     Requested,
     /// No other node leads the partition.

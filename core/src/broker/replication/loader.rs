@@ -4,7 +4,10 @@ use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
 use thiserror::Error;
 
-use super::load_queue::{Load, Priority};
+use super::{
+    load_queue::{Load, Priority},
+    replica_state::Loaded,
+};
 use crate::{
     broker::{
         Broker,
@@ -84,25 +87,11 @@ impl From<ReadError> for OpenReplicaError {
     }
 }
 
-/// The result of a [`Load`].
-pub(super) enum Loaded {
-    Replica(Arc<Replica>),
-    /// See [`Found::Obsolete`].
-    Obsolete,
-    /// See [`Found::Missing`].
-    Missing(PathBuf),
-    /// The log cannot be opened. With `is_denied`, the operator has to correct its permissions.
-    OutOfService {
-        reason: String,
-        is_denied: bool,
-    },
-}
-
 /// Creates the replicas of a node.
 pub(super) struct Loader {
     broker: Arc<Broker>,
     pub(super) dirs: Arc<PartitionDirs>,
-    pub(super) completed: WorkQueue<(Load, Loaded)>,
+    pub(super) completed: WorkQueue<(Load, Loaded<Arc<Replica>>)>,
     started: Moment,
 }
 
@@ -177,7 +166,7 @@ impl Loader {
         });
     }
 
-    fn load(&self, load: &Load) -> Result<Loaded, OpenReplicaError> {
+    fn load(&self, load: &Load) -> Result<Loaded<Arc<Replica>>, OpenReplicaError> {
         let Load { partition, ref topic, ref settings } = *load;
         let directory = match self.dirs.find(&(topic.clone(), partition.index), partition)? {
             Found::In(directory) => directory,

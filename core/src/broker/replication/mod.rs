@@ -11,6 +11,7 @@ pub(crate) mod moves;
 pub(crate) mod partitions;
 pub(crate) mod quota;
 pub(crate) mod reconciler;
+pub(crate) mod replica_state;
 
 #[cfg(test)]
 mod dormant_test;

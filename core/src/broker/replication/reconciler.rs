@@ -1,7 +1,7 @@
 //! Applies changes of the metadata image to the replicas of this node: creates, updates and removes them.
 //!
-//! Leadership waits for no disk. A new replica is dormant, and other threads load and remove logs. Directories are
-//! named after topics, so those jobs run one at a time for each name; a replica that needs the name waits for them.
+//! Leadership waits for no disk. A new replica is dormant, and other threads load and remove logs. Each change and
+//! each result is an event for the [state](super::replica_state) of a replica.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,8 +11,9 @@ use std::{
 use super::{
     isr_joins::{IsrJoins, JOIN_TIMEOUT, has_to_join},
     load_queue::{Load, Priority},
-    loader::{Loaded, Loader},
+    loader::Loader,
     moves::{Switch, mover},
+    replica_state::{Action, Event, Loaded, Placement, ReplicaState, StateTable},
 };
 use crate::{
     broker::{
@@ -29,8 +30,6 @@ use crate::{
         Image,
         diff::{self, TopicChange},
         image::{Partition, Topic},
-        internal_topics::is_internal,
-        version::{self, MetadataVersion},
     },
     partition::{replica::Replica, settings::Settings},
 };
@@ -51,10 +50,7 @@ pub(crate) async fn run(broker: Arc<Broker>, dirs: Arc<PartitionDirs>, stored: V
         settings: BTreeMap::new(),
         configs_index: LogIndex(0),
         not_durable: BTreeSet::new(),
-        stored: stored.into_iter().collect(),
-        in_progress: BTreeSet::new(),
-        denied: BTreeSet::new(),
-        closed: BTreeMap::new(),
+        states: StateTable::new(stored),
         joins: IsrJoins::default(),
     };
     let mut applied = broker.applied();
@@ -68,7 +64,7 @@ pub(crate) async fn run(broker: Arc<Broker>, dirs: Arc<PartitionDirs>, stored: V
                 loads.into_iter().for_each(|(load, loaded)| reconciler.complete_load(&load, loaded));
             }
             removed = removals.completed.take() => {
-                removed.into_iter().for_each(|(name, result)| reconciler.complete_removal(name, result));
+                removed.into_iter().for_each(|(name, result)| reconciler.complete_removal(&name, result));
             }
             switch = broker.moves.switches.next() => reconciler.switch(switch),
             evictions = broker.partitions.evictions.take() => {
@@ -94,14 +90,7 @@ struct Reconciler {
     configs_index: LogIndex,
     /// Topics whose settings were made before that image was durable.
     not_durable: BTreeSet<TopicId>,
-    /// Names that are in use on the disks, without a replica or a job.
-    stored: BTreeSet<PartitionName>,
-    /// Names whose log is being loaded or removed, or is closed for a move.
-    in_progress: BTreeSet<PartitionName>,
-    /// Partitions whose files the process has no permission to use or rename.
-    denied: BTreeSet<PartitionId>,
-    /// Replicas that are closed for a move to another log directory.
-    closed: BTreeMap<PartitionId, Arc<Replica>>,
+    states: StateTable<Arc<Replica>>,
     joins: IsrJoins,
 }
 
@@ -128,12 +117,11 @@ impl Reconciler {
         if is_first {
             // These were deleted or reassigned while this node was down: the image contains the registration of this
             // process, and so every partition that is placed here.
-            for name in std::mem::take(&mut self.stored) {
-                self.request_removal(name, Disposal::LeftOver, None);
+            for name in self.states.stored() {
+                self.handle(&name, Event::Orphaned(Disposal::LeftOver, None));
             }
         }
-        if self.in_progress.is_empty() && !self.broker.partitions.are_logs_loaded.swap(true, Ordering::AcqRel)
-        {
+        if !self.states.has_jobs() && !self.broker.partitions.are_logs_loaded.swap(true, Ordering::AcqRel) {
             tracing::info!("all logs are loaded");
         }
     }
@@ -165,7 +153,9 @@ impl Reconciler {
         // Deletions first: a topic that was created again uses the directory names of the deleted one.
         for change in diff::topics(before, image) {
             if let TopicChange::Deleted(topic) = change {
-                partitions(topic).for_each(|(partition, _)| self.remove(partition, Disposal::Delete));
+                for (id, _) in partitions(topic) {
+                    self.handle(&(topic.name.clone(), id.index), Event::Unplaced(id));
+                }
                 self.broker.partitions.dormant.lock().remove_topic(topic.id);
                 self.settings.remove(&topic.id);
             }
@@ -174,7 +164,7 @@ impl Reconciler {
             match change {
                 TopicChange::Deleted(_) => {}
                 TopicChange::Created(topic) => {
-                    partitions(topic).for_each(|(partition, wanted)| self.update(topic, partition, wanted));
+                    partitions(topic).for_each(|(id, partition)| self.update(image, topic, id, partition));
                 }
                 TopicChange::Changed { before, after } => {
                     if before.configs != after.configs {
@@ -182,7 +172,12 @@ impl Reconciler {
                         self.reconfigure(after);
                     }
                     for (index, _, wanted) in diff::partitions(before, after) {
-                        self.update(after, PartitionId { topic: after.id, index: index as i32 }, wanted);
+                        self.update(
+                            image,
+                            after,
+                            PartitionId { topic: after.id, index: index as i32 },
+                            wanted,
+                        );
                     }
                 }
             }
@@ -194,66 +189,169 @@ impl Reconciler {
         }
     }
 
-    /// Creates, loads, updates or removes the replica of one partition.
-    fn update(&mut self, topic: &Topic, partition: PartitionId, wanted: &Partition) {
+    fn update(&mut self, image: &Image, topic: &Topic, id: PartitionId, partition: &Partition) {
         let node = self.broker.node();
-        if !wanted.has_replica(node) {
-            return self.remove(partition, Disposal::Delete);
-        }
-        // In this order, because another thread may activate the replica.
-        if self.broker.partitions.is_dormant(partition) {
-            return self.update_dormant(partition, wanted);
-        }
-        if let Some(replica) = self.broker.partitions.get(partition) {
-            self.apply_state(&replica, wanted);
-            drop(replica);
-            // Other followers stay, because they may be about to fetch their first records.
-            if !has_to_join(wanted, node) && (self.joins.remove(partition) || wanted.leader == node) {
-                self.evict(partition);
+        let event = match partition.has_replica(node) {
+            true => Event::Placed(Placement { image, node, topic, id, partition }),
+            false => Event::Unplaced(id),
+        };
+        self.handle(&(topic.name.clone(), id.index), event);
+    }
+
+    fn switch(&mut self, switch: Switch) {
+        match switch {
+            Switch::Close(replica, respond) => {
+                let (id, is_closed) = (replica.partition, replica.close());
+                if is_closed {
+                    self.handle(&(replica.topic.clone(), id.index), Event::Closed(replica));
+                    self.broker.partitions.remove(id);
+                }
+                // The receiver is gone if the node stops.
+                let _ = respond.send(is_closed);
             }
-            return;
-        }
-        let (name, load) = ((topic.name.clone(), partition.index), self.load_of(topic, partition));
-        if self.stored.remove(&name) {
-            let priority = match wanted.has_leader() && wanted.leader != node {
-                true => Priority::Follower,
-                // Requests for coordinators do not look up replicas.
-                false if is_internal(&topic.name) => Priority::Requested,
-                false => Priority::Leader,
-            };
-            self.in_progress.insert(name);
-            self.broker.partitions.loads.push(priority, load);
-        } else if !self.in_progress.contains(&name) {
-            if self.may_be_dormant(topic) {
-                self.add_dormant(topic, partition, wanted);
-            } else if let Some(replica) = self.loader.create(&load) {
-                self.add(&replica, wanted);
+            Switch::Reopen { closed, is_moved } => {
+                let load = Load {
+                    partition: closed.partition,
+                    topic: closed.topic.clone(),
+                    settings: closed.settings(),
+                };
+                match is_moved {
+                    true => self.broker.partitions.loads.push(Priority::Requested, load),
+                    false => self.complete_load(&load, Loaded::Replica(closed)),
+                }
             }
         }
     }
 
-    /// Leaders of older releases announce nothing, and coordinators hold the replicas of their topics.
-    fn may_be_dormant(&self, topic: &Topic) -> bool {
-        version::of(&self.applied) >= MetadataVersion::DormantReplicas && !is_internal(&topic.name)
+    fn complete_load(&mut self, load: &Load, loaded: Loaded<Arc<Replica>>) {
+        let (image, name) = (self.applied.clone(), (load.topic.clone(), load.partition.index));
+        let was_closed = matches!(self.states.get(&name), Some(ReplicaState::Closed(_)));
+        let placed = Placement::of(&image, self.broker.node(), &name);
+        self.handle(&name, Event::Loaded(placed.filter(|placed| placed.id == load.partition), loaded));
+        // The last sync of a node that stops may have missed the replica.
+        if was_closed && !self.broker.runtime.tasks.is_stopping() {
+            self.broker.moves.complete(load.partition);
+        }
     }
 
-    fn add_dormant(&mut self, topic: &Topic, partition: PartitionId, wanted: &Partition) {
-        let Some(directory) = self.loader.place(&topic.name, partition.index) else { return };
+    fn complete_removal(&mut self, name: &PartitionName, result: Result<(), String>) {
+        let image = self.applied.clone();
+        self.handle(name, Event::Removed(Placement::of(&image, self.broker.node(), name), result));
+    }
+
+    /// Changes the state of a name, and performs the action of that transition.
+    fn handle(&mut self, name: &PartitionName, event: Event<'_, Arc<Replica>>) {
+        let (id, topic) = match &event {
+            Event::Placed(placed)
+            | Event::Replaceable(placed)
+            | Event::Loaded(Some(placed), _)
+            | Event::Removed(Some(placed), _) => (Some(placed.id), Some(placed.topic)),
+            Event::Unplaced(id) => (Some(*id), None),
+            Event::Closed(replica) => (Some(replica.partition), None),
+            Event::Orphaned(..) | Event::Loaded(None, _) | Event::Removed(None, _) => (None, None),
+        };
+        let state = self.states.get(name).unwrap_or_else(|| match id {
+            // In this order, because another thread may activate the replica.
+            Some(id) if self.broker.partitions.is_dormant(id) => ReplicaState::Dormant,
+            Some(id) if self.broker.partitions.get(id).is_some() => ReplicaState::Running,
+            _ => ReplicaState::Absent,
+        });
+        // This requests durable configs, also for a replica that begins dormant or waits for a job.
+        if let Some(topic) = topic.filter(|_| !state.is_added()) {
+            self.settings(topic);
+        }
+        let (state, action) = state.next(event);
+        self.states.set(name, state);
+        self.perform(name, action);
+    }
+
+    fn perform(&mut self, name: &PartitionName, action: Action<'_, Arc<Replica>>) {
+        let (topic, index) = name;
+        match action {
+            Action::None => {}
+            Action::Load(placed, priority) => {
+                let load = self.load_of(placed);
+                self.broker.partitions.loads.push(priority, load);
+            }
+            Action::AddDormant(placed) => self.add_dormant(placed),
+            Action::AddEmpty(placed) => {
+                let load = self.load_of(placed);
+                if let Some(replica) = self.loader.create(&load) {
+                    self.add(&replica, placed);
+                }
+            }
+            Action::AddLoaded { placed, replica, closed } => {
+                if let Some(closed) = closed {
+                    replica.resume(&closed);
+                }
+                replica.reconfigure(self.settings(placed.topic), placed.partition.partition_epoch);
+                self.add(&replica, placed);
+            }
+            Action::AddOutOfService(placed, reason) => {
+                tracing::error!(
+                    "{topic}-{index} is out of service on this node: {reason}; all other partitions are served"
+                );
+                let load = self.load_of(placed);
+                if let Some(replica) = self.loader.create_out_of_service(&load, reason) {
+                    self.add(&replica, placed);
+                }
+            }
+            Action::UpdateDormant(placed) => self.update_dormant(placed),
+            Action::UpdateRunning(placed) => self.update_running(placed),
+            Action::Cancel(id) => self.cancel(id),
+            Action::Stop(id) => self.stop(name, id, Disposal::Delete),
+            Action::Replace(placed) => {
+                let leader = placed.partition.leader;
+                tracing::warn!(
+                    "{topic}-{index}: damaged replica replaced by an empty one, which follows node {leader}"
+                );
+                self.stop(name, placed.id, Disposal::Stray);
+            }
+            Action::Remove(disposal, wal_entries) => {
+                self.request_removal(name.clone(), disposal, wal_entries)
+            }
+            Action::RemoveLost(path) => {
+                let path = path.display();
+                tracing::warn!(
+                    "records lost: {path} is missing, and this sole replica starts empty at offset 0"
+                );
+                self.request_removal(name.clone(), Disposal::Delete, None);
+            }
+            Action::Keep(reason) => {
+                tracing::warn!("{topic}-{index} is not placed on this node, and is not deleted: {reason}");
+            }
+        }
+    }
+
+    fn add_dormant(&mut self, placed: Placement<'_>) {
+        let Placement { topic, id, .. } = placed;
+        let Some(directory) = self.loader.place(&topic.name, id.index) else { return };
         let is_announced = {
             let mut dormant = self.broker.partitions.dormant.lock();
-            dormant.insert(partition, topic.partitions.len(), directory);
-            dormant.announced.remove(&partition)
+            dormant.insert(id, topic.partitions.len(), directory);
+            dormant.announced.remove(&id)
         };
         if is_announced {
-            self.broker.activate_announced(partition);
+            self.broker.activate_announced(id);
         }
-        self.update_dormant(partition, wanted);
+        self.update_dormant(placed);
     }
 
-    fn update_dormant(&mut self, partition: PartitionId, wanted: &Partition) {
-        self.joins.remove(partition);
-        if has_to_join(wanted, self.broker.node()) {
-            self.joins.push(partition, wanted.leader);
+    fn update_dormant(&mut self, Placement { node, id, partition, .. }: Placement<'_>) {
+        self.joins.remove(id);
+        if has_to_join(partition, node) {
+            self.joins.push(id, partition.leader);
+        }
+    }
+
+    fn update_running(&mut self, placed: Placement<'_>) {
+        let Placement { node, id, partition, .. } = placed;
+        if let Some(replica) = self.broker.partitions.get(id) {
+            self.apply_state(&replica, placed);
+        }
+        // Other followers stay, because they may be about to fetch their first records.
+        if !has_to_join(partition, node) && (self.joins.remove(id) || partition.leader == node) {
+            self.evict(id);
         }
     }
 
@@ -273,166 +371,48 @@ impl Reconciler {
         let (partitions, directories) = (&self.broker.partitions, &self.loader.dirs.directories);
         if let Some(replica) = partitions.get(partition).filter(|replica| replica.is_unwritten())
             && let Some(topic) = self.applied.topics.get(&partition.topic)
-            && let Some(applied) = topic.partition(partition.index)
-            && self.may_be_dormant(topic)
-            && !has_to_join(applied, self.broker.node())
+            && let Some(placed) =
+                Placement::in_topic(&self.applied, self.broker.node(), topic, partition.index)
+            && placed.may_be_dormant()
+            && !has_to_join(placed.partition, placed.node)
             && let Some(directory) = directories.iter().find(|one| replica.is_synced_by(&one.sync_queue))
         {
-            let evict = || partitions.evict(replica, applied, topic.partitions.len(), directory);
+            let evict = || partitions.evict(replica, placed.partition, topic.partitions.len(), directory);
             self.broker.moves.unless_moving(partition, evict);
         }
     }
 
-    fn add(&mut self, replica: &Arc<Replica>, wanted: &Partition) {
+    fn add(&mut self, replica: &Arc<Replica>, placed: Placement<'_>) {
         self.broker.partitions.insert(replica.clone());
-        self.apply_state(replica, wanted);
+        self.apply_state(replica, placed);
     }
 
-    /// Also replaces a damaged replica that is not in the ISR and not eligible by an empty one.
-    fn apply_state(&mut self, replica: &Arc<Replica>, wanted: &Partition) {
-        replica.apply_partition_state(wanted, active(&self.applied));
-        if replica.is_replaceable() && !self.denied.contains(&replica.partition) {
-            let (topic, index, leader) = (&replica.topic, replica.partition.index, wanted.leader);
-            tracing::warn!(
-                "{topic}-{index}: damaged replica replaced by an empty one, which follows node {leader}"
-            );
-            self.remove(replica.partition, Disposal::Stray);
+    fn apply_state(&mut self, replica: &Arc<Replica>, placed: Placement<'_>) {
+        replica.apply_partition_state(placed.partition, active(placed.image));
+        if replica.is_replaceable() {
+            self.handle(&(replica.topic.clone(), placed.id.index), Event::Replaceable(placed));
         }
     }
 
-    /// A closed replica is treated like a log that is being loaded: changes of the metadata apply afterwards.
-    fn switch(&mut self, switch: Switch) {
-        match switch {
-            Switch::Close(replica, respond) => {
-                let is_closed = replica.close();
-                if is_closed {
-                    self.broker.partitions.remove(replica.partition);
-                    self.in_progress.insert((replica.topic.clone(), replica.partition.index));
-                    self.closed.insert(replica.partition, replica);
-                }
-                // The receiver is gone if the node stops.
-                let _ = respond.send(is_closed);
-            }
-            Switch::Reopen { closed, is_moved } => {
-                let load = Load {
-                    partition: closed.partition,
-                    topic: closed.topic.clone(),
-                    settings: closed.settings(),
-                };
-                match is_moved {
-                    true => self.broker.partitions.loads.push(Priority::Requested, load),
-                    false => self.complete_load(&load, Loaded::Replica(closed)),
-                }
-            }
-        }
+    fn cancel(&mut self, id: PartitionId) {
+        self.joins.remove(id);
+        self.broker.moves.cancel(id);
     }
 
-    fn complete_load(&mut self, load: &Load, loaded: Loaded) {
-        let closed = self.closed.remove(&load.partition);
-        self.add_loaded(load, loaded, closed.as_ref());
-        // The last sync of a node that stops may have missed the replica.
-        if closed.is_some() && !self.broker.runtime.tasks.is_stopping() {
-            self.broker.moves.complete(load.partition);
-        }
-    }
-
-    fn add_loaded(&mut self, load: &Load, loaded: Loaded, closed: Option<&Arc<Replica>>) {
-        let (image, node) = (self.applied.clone(), self.broker.node());
-        let name = (load.topic.clone(), load.partition.index);
-        self.in_progress.remove(&name);
-        let placed = placed(&image, &name, node).filter(|(_, partition, _)| *partition == load.partition);
-        let Some((topic, partition, wanted)) = placed else {
-            return self.request_removal(name, Disposal::Delete, None);
-        };
-        let load = self.load_of(topic, partition);
-        match loaded {
-            Loaded::Replica(replica) => {
-                if let Some(closed) = closed {
-                    replica.resume(closed);
-                }
-                replica.reconfigure(load.settings, wanted.partition_epoch);
-                self.add(&replica, wanted);
-            }
-            Loaded::OutOfService { reason, is_denied } => {
-                self.add_out_of_service(&load, wanted, reason, is_denied)
-            }
-            Loaded::Missing(path) if wanted.replicas.len() == 1 => {
-                let path = path.display();
-                tracing::warn!(
-                    "records lost: {path} is missing, and this sole replica starts empty at offset 0"
-                );
-                self.request_removal(name, Disposal::Delete, None);
-            }
-            // As a leader with an empty log, the replica would truncate records that only others have now.
-            Loaded::Missing(path) if !wanted.can_refetch(node) => {
-                let reason = format!(
-                    "{} is missing, although the checkpoints of its log directory list it. The replica is restored from another one \
-                     that has all records; if there is none, stop this node, put the directory back and start again",
-                    path.display()
-                );
-                self.add_out_of_service(&load, wanted, reason, false);
-            }
-            Loaded::Missing(_) | Loaded::Obsolete => self.request_removal(name, Disposal::Delete, None),
-        }
-    }
-
-    fn complete_removal(&mut self, name: PartitionName, result: Result<(), String>) {
-        let image = self.applied.clone();
-        self.in_progress.remove(&name);
-        match (result, placed(&image, &name, self.broker.node())) {
-            (Ok(()), None) => {}
-            (Ok(()), Some((topic, partition, wanted))) => self.update(topic, partition, wanted),
-            (Err(reason), None) => {
-                tracing::warn!(
-                    "{}-{} is not placed on this node, and is not deleted: {reason}",
-                    name.0,
-                    name.1
-                );
-                self.stored.insert(name);
-            }
-            (Err(reason), Some((topic, partition, wanted))) => {
-                let reason = format!("{reason}; move the directory away, and start this node again");
-                let load = self.load_of(topic, partition);
-                self.add_out_of_service(&load, wanted, reason, true);
-            }
-        }
-    }
-
-    fn add_out_of_service(&mut self, load: &Load, wanted: &Partition, reason: String, is_denied: bool) {
-        let (topic, index) = (&load.topic, load.partition.index);
-        tracing::error!(
-            "{topic}-{index} is out of service on this node: {reason}; all other partitions are served"
-        );
-        if is_denied {
-            self.denied.insert(load.partition);
-        }
-        if let Some(replica) = self.loader.create_out_of_service(load, reason) {
-            self.add(&replica, wanted);
-        }
-    }
-
-    /// Stops serving a replica, and requests the removal of its directory.
-    fn remove(&mut self, partition: PartitionId, disposal: Disposal) {
-        self.joins.remove(partition);
-        self.broker.moves.cancel(partition);
-        if let Some(directory) = self.broker.partitions.dormant.lock().remove(partition) {
+    fn stop(&mut self, name: &PartitionName, id: PartitionId, disposal: Disposal) {
+        self.cancel(id);
+        if let Some(directory) = self.broker.partitions.dormant.lock().remove(id) {
             return PartitionDirs::unplace_from(&directory);
         }
-        let Some(replica) = self.broker.partitions.remove(partition) else { return };
-        self.denied.remove(&partition);
+        let Some(replica) = self.broker.partitions.remove(id) else { return };
         replica.mark_removed();
         replica.with_log(|log, _| match log.has_dir() {
-            true => self.request_removal(
-                (replica.topic.clone(), partition.index),
-                disposal,
-                Some(log.wal_entries()),
-            ),
+            true => self.handle(name, Event::Orphaned(disposal, Some(log.wal_entries()))),
             false => self.loader.dirs.unplace(log.dir()),
         });
     }
 
     fn request_removal(&mut self, name: PartitionName, disposal: Disposal, wal_entries: Option<WalEntries>) {
-        self.in_progress.insert(name.clone());
         self.removals.requested.push(Removal { name, disposal, wal_entries });
     }
 
@@ -450,8 +430,8 @@ impl Reconciler {
         topics.iter().filter_map(|id| image.topics.get(id)).for_each(|topic| self.reconfigure(topic));
     }
 
-    fn load_of(&mut self, topic: &Topic, partition: PartitionId) -> Load {
-        Load { partition, topic: topic.name.clone(), settings: self.settings(topic) }
+    fn load_of(&mut self, Placement { topic, id, .. }: Placement<'_>) -> Load {
+        Load { partition: id, topic: topic.name.clone(), settings: self.settings(topic) }
     }
 
     fn settings(&mut self, topic: &Topic) -> Arc<Settings> {
@@ -467,17 +447,6 @@ impl Reconciler {
 
 fn partitions(topic: &Topic) -> impl Iterator<Item = (PartitionId, &Partition)> {
     (0..).map(|index| PartitionId { topic: topic.id, index }).zip(&topic.partitions)
-}
-
-/// The partition of a name, if it has a replica on `node`.
-fn placed<'a>(
-    image: &'a Image,
-    (topic, index): &PartitionName,
-    node: NodeId,
-) -> Option<(&'a Topic, PartitionId, &'a Partition)> {
-    let topic = image.topic(topic)?;
-    let wanted = topic.partition(*index).filter(|wanted| wanted.has_replica(node))?;
-    Some((topic, PartitionId { topic: topic.id, index: *index }, wanted))
 }
 
 /// The broker epoch of a broker that may be in an ISR.

@@ -23,7 +23,7 @@ impl Replica {
     /// As [`crate::log::Log::read`].
     pub fn dirty_part(&self) -> Result<Option<DirtyLog>, ReadError> {
         let mut state = self.state.lock();
-        if matches!(state.role, Role::Removed) {
+        if state.is_stopped() {
             return Ok(None);
         }
         match state.log.roll_if_disk_full() {
@@ -50,12 +50,12 @@ impl Replica {
         let Some(mut cleaning) = self.begin_cleaning(map, rng)? else { return Ok(None) };
         let result = tokio::select! { biased;
             result = self.run_cleaning(&mut cleaning, throttler) => result,
-            () = self.removed() => Err(CleanError::Outdated),
+            () = self.stopped() => Err(CleanError::Outdated),
         };
         if let Err(CleanError::Corrupt { base, position, reason }) = &result {
             let mut guard = self.state.lock();
             // The directory may belong to a new topic with the same name.
-            if matches!(guard.role, Role::Removed) {
+            if guard.is_stopped() {
                 return Err(CleanError::Outdated);
             }
             guard.log.report_corrupt(&cleaning, *base, *position, *reason);
@@ -64,10 +64,10 @@ impl Replica {
         result.map(|()| Some(cleaning.bytes()))
     }
 
-    /// Waits for the removal of the replica. A throttled pass would keep its files open, and the thread from other logs.
-    async fn removed(&self) {
+    /// Waits until the replica stops. A throttled pass would keep its files open, and the thread from other logs.
+    async fn stopped(&self) {
         let mut progress = self.watch();
-        while !self.is_removed() && progress.changed().await.is_ok() {}
+        while !self.is_stopped() && progress.changed().await.is_ok() {}
     }
 
     fn begin_cleaning(&self, map: MapLimits, rng: &Rng) -> Result<Option<Cleaning>, ReadError> {
@@ -75,7 +75,7 @@ impl Replica {
         let state = &mut *guard;
         let lag_max = self.settings.load().leader.lag_max;
         let unfetched_tombstones = match &state.role {
-            Role::Removed => return Ok(None),
+            Role::Closed(_) | Role::Removed => return Ok(None),
             _ if !self.settings.load().is_durable => return Ok(None),
             Role::Leader(leader) => leader.tombstone_followers().unfetched(self.clock.now(), lag_max),
             Role::Follower(_) | Role::None => Offset(i64::MAX),
@@ -98,7 +98,7 @@ impl Replica {
     fn replace_segments(&self, cleaned: CleanedSegment) -> Result<(), CleanError> {
         let mut state = self.state.lock();
         // The directory may belong to a new topic with the same name.
-        if matches!(state.role, Role::Removed) {
+        if state.is_stopped() {
             return Err(CleanError::Outdated);
         }
         let removed_end = cleaned.removed_tombstones_end();

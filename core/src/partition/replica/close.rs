@@ -7,19 +7,19 @@ use super::{DamageRecovery, Replica, Role};
 use crate::log::DiskFailure;
 
 impl Replica {
-    /// Makes the replica behave like a removed one, so that its log stays as it is. Returns false if it is not in service,
+    /// Stops the replica until [`Replica::resume`], so that its log stays as it is. Returns false if it is not in service,
     /// or waits for the result of an AlterPartition request, which its successor would not receive.
     pub fn close(self: &Arc<Self>) -> bool {
         let mut state = self.state.lock();
         let is_settled = match &state.role {
             Role::Leader(leader) => !leader.in_sync().is_changing(),
             Role::Follower(_) => true,
-            Role::None | Role::Removed => false,
+            Role::None | Role::Closed(_) | Role::Removed => false,
         };
         if !is_settled || state.log.unusable().is_some() || state.damage_recovery.may_lack_records {
             return false;
         }
-        state.closed_role = Some(std::mem::replace(&mut state.role, Role::Removed));
+        state.role = Role::Closed(Box::new(std::mem::replace(&mut state.role, Role::None)));
         self.enqueue(&self.in_fetch_updates, &self.queues.fetch_updates);
         self.publish(&state);
         true
@@ -28,7 +28,9 @@ impl Replica {
     /// Continues the service of `closed`, which is this replica or one with the same records.
     pub fn resume(self: &Arc<Self>, closed: &Arc<Self>) {
         let mut before = closed.state.lock();
-        let Some(role) = before.closed_role.take() else { return };
+        let Role::Closed(role) = &mut before.role else { return };
+        let role = std::mem::replace(&mut **role, Role::None);
+        before.role = Role::Removed;
         let (high_watermark, cleaned_end) = (before.high_watermark, before.cleaned_end);
         let (epochs, producers) = (before.log.epochs().clone(), before.producers.clone());
         drop(before);
@@ -49,7 +51,10 @@ impl Replica {
     /// directory is gone.
     #[must_use]
     pub fn can_ignore(&self, failure: &DiskFailure) -> bool {
-        let state = self.state.lock();
-        matches!(state.role, Role::Removed) && (state.closed_role.is_none() || failure.is_inaccessible())
+        match self.state.lock().role {
+            Role::Removed => true,
+            Role::Closed(_) => failure.is_inaccessible(),
+            Role::None | Role::Leader(_) | Role::Follower(_) => false,
+        }
     }
 }

@@ -23,7 +23,7 @@ impl Replica {
                     && leader.in_sync().partition_epoch() == applied.partition_epoch
             }
             Role::Follower(_) => true,
-            Role::None | Role::Removed => false,
+            Role::None | Role::Closed(_) | Role::Removed => false,
         };
         if !is_applied || !state.is_unwritten() {
             return false;

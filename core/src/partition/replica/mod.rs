@@ -99,7 +99,7 @@ pub struct Progress {
     pub leads: bool,
     /// See [`Log::unusable`].
     pub is_out_of_service: bool,
-    /// [`LeaderEpoch::NONE`] after the partition was removed.
+    /// [`LeaderEpoch::NONE`] while the replica is closed, and after its removal.
     pub leader_epoch: LeaderEpoch,
     pub log_start: Offset,
     /// The smallest log start offset of the live replicas, on a leader.
@@ -128,8 +128,6 @@ struct State {
     producers: ProducerStates,
     high_watermark: Offset,
     role: Role,
-    /// The role before [`Replica::close`].
-    closed_role: Option<Role>,
     damage_recovery: DamageRecovery,
     /// Set while a follower copies a compacted log, see [`removed_tombstones`](super::removed_tombstones).
     cleaned_end: Option<EpochEndOffset>,
@@ -145,7 +143,9 @@ enum Role {
     None,
     Leader(Box<LeaderState>),
     Follower(Following),
-    /// The partition was removed from this node.
+    /// The log is being moved. The replica resumes in this role, see [`Replica::close`].
+    Closed(Box<Role>),
+    /// The replica was removed from this node, evicted, or succeeded by its moved copy.
     Removed,
 }
 
@@ -185,7 +185,6 @@ impl Replica {
             producers,
             high_watermark,
             role: Role::None,
-            closed_role: None,
             damage_recovery,
             cleaned_end: None,
             full_sync: None,
@@ -261,7 +260,7 @@ impl Replica {
         let now = self.clock.now();
         let mut guard = self.state.lock();
         let state = &mut *guard;
-        if matches!(state.role, Role::Removed) || wanted.leader_epoch < state.leader_epoch() {
+        if state.is_stopped() || wanted.leader_epoch < state.leader_epoch() {
             return;
         }
         let was_usable = state.log.unusable().is_none();
@@ -346,10 +345,16 @@ impl Replica {
         self.publish(&guard);
     }
 
-    /// Returns whether the partition was removed from this node.
+    /// An alias of [`Replica::is_stopped`].
     #[must_use]
     pub fn is_removed(&self) -> bool {
-        self.lock_unless_truncating().is_ok_and(|state| matches!(state.role, Role::Removed))
+        self.is_stopped()
+    }
+
+    /// Returns whether the replica is closed or removed.
+    #[must_use]
+    pub fn is_stopped(&self) -> bool {
+        self.lock_unless_truncating().is_ok_and(|state| state.is_stopped())
     }
 
     /// Handles timeouts: removes members of the ISR that have fallen behind, advances the high watermark past replicas
@@ -459,6 +464,12 @@ impl Replica {
 }
 
 impl State {
+    /// Returns whether the files must not change: those of a closed replica are being moved, and the directory of a removed
+    /// one may belong to a new topic with the same name.
+    fn is_stopped(&self) -> bool {
+        matches!(self.role, Role::Closed(_) | Role::Removed)
+    }
+
     fn is_disk_full(&self) -> bool {
         let health = self.log.health();
         if self.is_internal { health.is_full_for_internal_topics() } else { health.is_full() }
@@ -468,7 +479,7 @@ impl State {
         match &self.role {
             Role::Leader(leader) => leader.epoch(),
             Role::Follower(following) => following.epoch,
-            Role::None | Role::Removed => LeaderEpoch::NONE,
+            Role::None | Role::Closed(_) | Role::Removed => LeaderEpoch::NONE,
         }
     }
 

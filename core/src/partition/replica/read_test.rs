@@ -70,5 +70,5 @@ async fn requests_and_timers_do_not_wait_for_a_truncation() {
     assert!(matches!(replica.append_as_leader(&batch("a"), Acks::All), Err(ProduceError::NotLeader)));
     assert!(replica.inspect_log(|_, _| ()).is_err());
     replica.tick();
-    assert!(!replica.is_unwritten() && !replica.is_removed());
+    assert!(!replica.is_unwritten() && !replica.is_stopped());
 }

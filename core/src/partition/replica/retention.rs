@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::MutexGuard;
 
-use super::{Replica, Role, State};
+use super::{Replica, State};
 use crate::log::{DeletedSegments, PrefetchTarget, ReadError, ReadPace};
 
 /// The lock is released after the deletion of as many segments.
@@ -34,21 +34,19 @@ fn delete_expired(
     now_ms: i64,
     has_durable_settings: impl Fn() -> bool,
 ) -> Result<DeletedSegments, ReadError> {
-    // The directory of a removed replica may belong to a new topic with the same name.
-    let is_removed = |state: &State| matches!(state.role, Role::Removed);
     let before = state.high_watermark;
-    if !is_removed(state)
+    if !state.is_stopped()
         && let Some(sync) = state.log.prepare_deletion(now_ms, before)?
     {
         let result = MutexGuard::unlocked(state, || sync.run());
-        if !is_removed(state) {
+        if !state.is_stopped() {
             state.log.finish_dir_sync(&sync, result)?;
         }
     }
     let mut total = DeletedSegments::default();
     let mut has_progress = true;
     // The settings may change between the steps.
-    while !is_removed(state) && has_durable_settings() {
+    while !state.is_stopped() && has_durable_settings() {
         let limit = before.min(state.high_watermark);
         let step = state.log.end_of_oldest(SEGMENTS_PER_STEP).filter(|end| has_progress && *end < limit);
         let deleted = state.log.delete_old_segments(now_ms, step.unwrap_or(limit))?;

@@ -65,7 +65,7 @@ impl Replica {
     /// for a backlog or a requested full sync.
     pub(super) fn request_sync(self: &Arc<Self>, state: &State, settings: &Settings) {
         // A log that is out of service or removed is never synced.
-        let is_served = !matches!(state.role, Role::Removed) && state.log.unusable().is_none();
+        let is_served = !state.is_stopped() && state.log.unusable().is_none();
         let (log, synced) = (&state.log, state.log.synced_end());
         let has_backlog = log.unsynced_bytes() >= EARLY_SYNC_BYTES || synced < state.backlog.awaited_end;
         let lags = is_served && synced < log.end_offset() && (settings.is_synced() || has_backlog);
@@ -80,7 +80,7 @@ impl Replica {
     #[must_use]
     pub fn begin_wal_append(&self, number: WalNumber) -> Option<WalAppend> {
         let mut state = self.state.lock();
-        if matches!(state.role, Role::Removed) { None } else { state.log.begin_wal_append(number) }
+        if state.is_stopped() { None } else { state.log.begin_wal_append(number) }
     }
 
     /// Applies a committed WAL entry as [`Replica::finish_sync`] does, and allows the next sync.
@@ -123,7 +123,7 @@ impl Replica {
     #[must_use]
     pub fn needs_sync(&self, scope: SyncScope) -> bool {
         let state = self.state.lock();
-        !matches!(state.role, Role::Removed) && state.log.unusable().is_none() && state.log.needs_sync(scope)
+        !state.is_stopped() && state.log.unusable().is_none() && state.log.needs_sync(scope)
     }
 
     /// Creates a sync job; `None` if everything is synced.
@@ -133,7 +133,7 @@ impl Replica {
     pub fn begin_sync(&self, scope: SyncScope) -> Result<Option<SyncJob>, DiskFailure> {
         let mut guard = self.state.lock();
         let state = &mut *guard;
-        if matches!(state.role, Role::Removed) {
+        if state.is_stopped() {
             return Ok(None);
         }
         if scope == SyncScope::Full && state.log.needs_sync(scope) {

@@ -97,7 +97,7 @@ impl<'a> Mover<'a> {
             Err(error) => {
                 self.dir.discard(&*self.broker.runtime.disk);
                 self.broker.moves.abandon(self.request);
-                return Err(if self.request.replica.is_removed() { MoveError::Cancelled } else { error });
+                return Err(if self.request.replica.is_stopped() { MoveError::Cancelled } else { error });
             }
         }
         let committed = self.commit().await;
@@ -224,7 +224,7 @@ impl<'a> Mover<'a> {
     }
 
     fn enter(&self, phase: Phase) -> Result<(), MoveError> {
-        let is_requested = self.broker.moves.enter(self.request, phase) && !self.request.replica.is_removed();
+        let is_requested = self.broker.moves.enter(self.request, phase) && !self.request.replica.is_stopped();
         if self.broker.runtime.tasks.is_stopping() || self.broker.fatal().borrow().is_some() {
             return Err(MoveError::Stopped);
         }
