@@ -12,6 +12,7 @@ pub mod metadata_log;
 pub(crate) mod monitored_disk;
 mod node;
 mod replication;
+pub(crate) mod settings;
 mod shutdown_state;
 pub mod start;
 pub mod storage;

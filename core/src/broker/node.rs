@@ -19,7 +19,7 @@ use crate::{
     ids::{BrokerEpoch, Epoch, LogIndex, NodeId},
     metadata::{
         Image,
-        configs::{broker_key, broker_setting},
+        configs::{TypedKey, Value, Values, broker_key, broker_setting},
     },
     runtime::{Elapsed, Moment, Runtime, watch},
 };
@@ -169,6 +169,16 @@ impl NodeContext {
     #[must_use]
     pub fn setting(&self, name: &str) -> Option<String> {
         broker_setting(&self.image(), self.id(), &self.config.file, broker_key(name).ok()?).value
+    }
+
+    /// Reads the current settings of a subsystem.
+    pub(crate) fn settings<S>(&self, read: fn(Values<'_>) -> S) -> S {
+        read(Values::of_broker(&self.image(), self.id(), &self.config.file))
+    }
+
+    /// The current value of one broker config.
+    pub(crate) fn value<T: Value>(&self, key: &'static TypedKey<T>) -> T {
+        Values::of_broker(&self.image(), self.id(), &self.config.file).get(key)
     }
 
     /// The effective value of a numeric broker config.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_metadata::configs::Configs;
+use quorate_metadata::configs::{Configs, Values, items, keys};
 
 use super::assignor::Assignor;
 
@@ -107,49 +107,66 @@ impl MigrationPolicy {
 
 impl Default for GroupConfig {
     fn default() -> Self {
+        Self::read(Values::DEFAULTS)
+    }
+}
+
+impl GroupConfig {
+    /// Reads the configs of a broker.
+    #[must_use]
+    pub fn read(values: Values<'_>) -> Self {
+        let segment_bytes = values
+            .get(keys::OFFSETS_TOPIC_SEGMENT_BYTES)
+            .max(keys::OFFSETS_TOPIC_SEGMENT_BYTES.default_value());
         Self {
-            session_timeout_min: Duration::from_secs(6),
-            session_timeout_max: Duration::from_mins(30),
-            members_max: i32::MAX as usize,
-            metadata_bytes_max: 100 << 20,
-            initial_rebalance_delay: Duration::from_secs(3),
-            offset_metadata_bytes_max: 4096,
-            offsets_retention_ms: 7 * 24 * 3_600_000,
-            offsets_retention_check_interval: Duration::from_mins(10),
-            consumer: ConsumerGroupConfig::default(),
+            session_timeout_min: values.get(keys::GROUP_MIN_SESSION_TIMEOUT_MS),
+            session_timeout_max: values.get(keys::GROUP_MAX_SESSION_TIMEOUT_MS),
+            members_max: values.get(keys::GROUP_MAX_SIZE),
+            metadata_bytes_max: usize::try_from(segment_bytes).unwrap_or(usize::MAX),
+            initial_rebalance_delay: values.get(keys::GROUP_INITIAL_REBALANCE_DELAY_MS),
+            offset_metadata_bytes_max: values.get(keys::OFFSET_METADATA_MAX_BYTES),
+            offsets_retention_ms: values.get(keys::OFFSETS_RETENTION_MINUTES).saturating_mul(60_000),
+            offsets_retention_check_interval: values.get(keys::OFFSETS_RETENTION_CHECK_INTERVAL_MS),
+            consumer: ConsumerGroupConfig::read(values),
         }
     }
 }
 
 impl Default for ConsumerGroupConfig {
     fn default() -> Self {
-        Self {
-            session_timeout: GroupTime {
-                key: "consumer.session.timeout.ms",
-                default: Duration::from_secs(45),
-                min: Duration::from_secs(45),
-                max: Duration::from_secs(60),
-            },
-            heartbeat_interval: GroupTime {
-                key: "consumer.heartbeat.interval.ms",
-                default: Duration::from_secs(5),
-                min: Duration::from_secs(5),
-                max: Duration::from_secs(15),
-            },
-            assignment_interval: GroupTime {
-                key: "consumer.assignment.interval.ms",
-                default: Duration::from_secs(1),
-                min: Duration::ZERO,
-                max: Duration::from_secs(15),
-            },
-            members_max: i32::MAX as usize,
-            assignors: Assignor::ALL.to_vec(),
-            migration_policy: MigrationPolicy::default(),
-        }
+        Self::read(Values::DEFAULTS)
     }
 }
 
 impl ConsumerGroupConfig {
+    fn read(values: Values<'_>) -> Self {
+        let assignors = values.get(keys::GROUP_CONSUMER_ASSIGNORS);
+        let policy = values.get(keys::GROUP_CONSUMER_MIGRATION_POLICY);
+        Self {
+            session_timeout: GroupTime {
+                key: keys::group::CONSUMER_SESSION_TIMEOUT_MS.name,
+                default: values.get(keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS),
+                min: values.get(keys::GROUP_CONSUMER_MIN_SESSION_TIMEOUT_MS),
+                max: values.get(keys::GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS),
+            },
+            heartbeat_interval: GroupTime {
+                key: keys::group::CONSUMER_HEARTBEAT_INTERVAL_MS.name,
+                default: values.get(keys::GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS),
+                min: values.get(keys::GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS),
+                max: values.get(keys::GROUP_CONSUMER_MAX_HEARTBEAT_INTERVAL_MS),
+            },
+            assignment_interval: GroupTime {
+                key: keys::group::CONSUMER_ASSIGNMENT_INTERVAL_MS.name,
+                default: values.get(keys::GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS),
+                min: values.get(keys::GROUP_CONSUMER_MIN_ASSIGNMENT_INTERVAL_MS),
+                max: values.get(keys::GROUP_CONSUMER_MAX_ASSIGNMENT_INTERVAL_MS),
+            },
+            members_max: values.get(keys::GROUP_CONSUMER_MAX_SIZE),
+            assignors: items(&assignors).into_iter().filter_map(Assignor::find).collect(),
+            migration_policy: MigrationPolicy::find(&policy).unwrap_or_default(),
+        }
+    }
+
     pub(super) fn default_assignor(&self) -> Assignor {
         self.assignors.first().copied().unwrap_or(Assignor::Uniform)
     }

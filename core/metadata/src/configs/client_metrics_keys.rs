@@ -1,34 +1,12 @@
-//! Configs of a subscription to metrics of clients (KIP-714).
+//! The [configs of a subscription to metrics of clients](client_metrics), by name.
 
-use super::{ConfigError, ConfigScope, Key, Kind};
+use super::{ConfigError, Key, keys::client_metrics};
 
-pub const INTERVAL: &str = "interval.ms";
-pub const MATCH: &str = "match";
-pub const METRICS: &str = "metrics";
+pub const INTERVAL: &str = client_metrics::INTERVAL_MS.key.name;
+pub const MATCH: &str = client_metrics::MATCH.key.name;
+pub const METRICS: &str = client_metrics::METRICS.key.name;
 
-pub const KEYS: &[Key] = &[
-    Key {
-        name: INTERVAL,
-        kind: Kind::Int(100, 3_600_000),
-        default: Some("300000"),
-        scope: ConfigScope::ClientMetrics,
-        doc: "Interval at which clients push their metrics, in milliseconds.",
-    },
-    Key {
-        name: MATCH,
-        kind: Kind::List(&[]),
-        default: Some(""),
-        scope: ConfigScope::ClientMetrics,
-        doc: "Regular expressions that a client must all match, such as client_id=billing-.*; empty for all clients.",
-    },
-    Key {
-        name: METRICS,
-        kind: Kind::List(&[]),
-        default: Some(""),
-        scope: ConfigScope::ClientMetrics,
-        doc: "Prefixes of the names of the metrics that clients push, or * for all metrics.",
-    },
-];
+pub const KEYS: &[Key] = client_metrics::CLIENT_METRICS_KEYS;
 
 /// Returns the key with this name.
 ///

@@ -1,45 +1,37 @@
 //! Table of all config keys with type, range, default, scope and documentation. The parser of `server.properties`,
-//! CreateTopics, DescribeConfigs and IncrementalAlterConfigs all use it.
+//! CreateTopics, DescribeConfigs and IncrementalAlterConfigs all use it. [`keys`] declares the keys, and [`Values`] reads them.
 
 mod address_limits;
-mod broker_keys;
 pub mod client_metrics_keys;
 mod controller_keys;
-mod coordinator_keys;
 mod flush;
-mod group_keys;
 mod group_limits;
 mod ignored;
 mod internal_keys;
+pub mod keys;
 mod kind;
+mod precedence;
 pub mod resource_type;
 mod synonyms;
-mod topic_default_keys;
-mod topic_keys;
+mod typed_key;
+mod values;
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
 pub use address_limits::AddressLimits;
-use broker_keys::BROKER_KEYS;
 pub use controller_keys::CONTROLLER_KEYS;
-use coordinator_keys::COORDINATOR_KEYS;
 pub use flush::{affects_flushes, flush_conflict};
-use group_keys::GROUP_KEYS;
 pub use group_limits::group_conflict;
 pub use internal_keys::is_internal_key;
+use keys::{BROKER_KEYS, COORDINATOR_KEYS, TOPIC_DEFAULT_KEYS, group::GROUP_KEYS, topic::TOPIC_KEYS};
 pub use kind::{Kind, items};
-use quorate_consensus::ids::NodeId;
+pub use precedence::{Setting, Source, broker_setting, file_value, topic_setting};
 pub use synonyms::broker_synonyms;
 use thiserror::Error;
-use topic_default_keys::TOPIC_DEFAULT_KEYS;
-use topic_keys::TOPIC_KEYS;
+pub use typed_key::{TypedKey, Value};
+pub use values::Values;
 
 pub use super::image::Configs;
-use super::{
-    Image,
-    image::{DurabilityLevel, Topic},
-    settings,
-};
 
 /// A config key of topics, groups or brokers.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -74,37 +66,6 @@ pub enum ConfigScope {
     ClusterWide,
     /// All brokers together, dynamically: elections and acknowledgements depend on it, so that nodes must not differ.
     ClusterOnly,
-}
-
-/// Origin of a value, with Kafka's ids in DescribeConfigs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[repr(i8)]
-pub enum Source {
-    /// Dynamic config of the topic.
-    Topic = 1,
-    /// Dynamic config of this broker.
-    DynamicBroker = 2,
-    /// Dynamic config of all brokers.
-    DynamicCluster = 3,
-    /// Config file of the broker.
-    StaticBroker = 4,
-    Default = 5,
-    /// Log level of this broker.
-    BrokerLogger = 6,
-    /// Dynamic config of the subscription to metrics of clients.
-    ClientMetrics = 7,
-    /// Dynamic config of the group.
-    Group = 8,
-}
-
-/// An effective config value and its origin.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Setting {
-    /// `None` if the key has neither a value nor a default.
-    pub value: Option<String>,
-    pub source: Source,
-    /// Key that the value is set for: the resource's, or the broker's that is its default.
-    pub name: &'static str,
 }
 
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
@@ -190,82 +151,13 @@ pub fn group_key(name: &str) -> Result<&'static Key, ConfigError> {
     find(group_keys, name)
 }
 
-/// Returns the effective value for a topic on a broker with the config file `file`.
-#[must_use]
-pub fn topic_setting(
-    image: &Image,
-    topic: &Topic,
-    node: NodeId,
-    file: &Configs,
-    key: &'static Key,
-) -> Setting {
-    if key.name == "flush.messages" && !topic.configs.contains_key(key.name) {
-        // The default is the cluster's durability; `log.flush.interval.messages` in a config file has no effect. With
-        // another source, MirrorMaker would copy the value to Kafka, which would then sync every append.
-        let unlimited = settings::is_replicated(image, topic);
-        let value = Some(if unlimited { i64::MAX.to_string() } else { "1".to_owned() });
-        return Setting { value, source: Source::Default, name: "quorate.durability" };
-    }
-    if let Some(value) = topic.configs.get(key.name) {
-        return Setting { value: Some(value.clone()), source: Source::Topic, name: key.name };
-    }
-    if key.name == "flush.ms" && settings::is_replicated(image, topic) {
-        // The broker's interval is kept only for `synced` topics.
-        return default(key);
-    }
-    let ConfigScope::Topic { broker } = key.scope else { return default(key) };
-    let inherited = broker_key(broker).ok().map(|broker| broker_setting(image, node, file, broker));
-    inherited.filter(|setting| setting.value.is_some()).unwrap_or_else(|| {
-        // Kafka reports a value that the file sets in another unit as a default.
-        match synonyms::milliseconds(file, broker) {
-            Some(value) => Setting { value: Some(value.to_string()), ..default(key) },
-            None => default(key),
-        }
-    })
-}
-
-/// Returns the effective value for a broker with the config file `file`.
-#[must_use]
-pub fn broker_setting(image: &Image, node: NodeId, file: &Configs, key: &'static Key) -> Setting {
-    let own = image.broker_configs.get(&node).and_then(|configs| configs.get(key.name));
-    let places = [
-        (own, Source::DynamicBroker),
-        (image.cluster_configs.get(key.name), Source::DynamicCluster),
-        (file_value(image, file, key), Source::StaticBroker),
-    ];
-    let found = places.into_iter().find_map(|(value, source)| Some((value?.clone(), source)));
-    if let Some((value, source)) = found {
-        return Setting { value: Some(value), source, name: key.name };
-    }
-    if key.name == "quorate.durability" && settings::cluster_durability(image) == DurabilityLevel::Replicated
-    {
-        return Setting {
-            value: Some("replicated".to_owned()),
-            source: Source::DynamicCluster,
-            name: key.name,
-        };
-    }
-    default(key)
-}
-
-/// Returns the value of the config file, unless it has no effect: keys that must be equal on all nodes are read from a file
-/// only for the bootstrap of the cluster.
-#[must_use]
-pub fn file_value<'a>(image: &Image, file: &'a Configs, key: &Key) -> Option<&'a String> {
-    file.get(key.name).filter(|_| key.scope != ConfigScope::ClusterOnly || image.bootstrap.is_none())
-}
-
 /// Returns the most similar of `names`, within an edit distance of `limit` or 2.
 #[must_use]
 pub fn nearest(name: &str, limit: usize, names: impl Iterator<Item = &'static str>) -> Option<&'static str> {
     let limit = limit.max(2);
     let names = names.filter(|candidate| candidate.len().abs_diff(name.len()) <= limit);
-    let measured = names.map(|candidate| (distance(name, candidate), candidate));
+    let measured = names.map(|candidate| (strsim::levenshtein(name, candidate), candidate));
     measured.filter(|(distance, _)| *distance <= limit).min().map(|(_, candidate)| candidate)
-}
-
-fn default(key: &'static Key) -> Setting {
-    Setting { value: key.default.map(str::to_owned), source: Source::Default, name: key.name }
 }
 
 fn find<I: Iterator<Item = &'static Key>>(
@@ -278,38 +170,18 @@ fn find<I: Iterator<Item = &'static Key>>(
     })
 }
 
-/// Levenshtein distance. Names are cut at a length that no config reaches.
-fn distance(left: &str, right: &str) -> usize {
-    const LENGTH_MAX: usize = 128;
-    let right: Vec<char> = right.chars().take(LENGTH_MAX).collect();
-    let mut row: Vec<usize> = (0..=right.len()).collect();
-    for (above, a) in left.chars().take(LENGTH_MAX).enumerate() {
-        let mut diagonal = above;
-        let mut before = above + 1;
-        for (cell, b) in row.iter_mut().zip(std::iter::once(None).chain(right.iter().map(Some))) {
-            let Some(b) = b else {
-                *cell = above + 1;
-                continue;
-            };
-            let next = (diagonal + usize::from(a != *b)).min(before + 1).min(*cell + 1);
-            diagonal = *cell;
-            *cell = next;
-            before = next;
-        }
-    }
-    row.last().copied().unwrap_or(usize::MAX)
-}
-
 /// Returns the reason if two values of a topic contradict each other.
 #[must_use]
 pub fn conflict(configs: &Configs) -> Option<String> {
-    let number = |name: &str| configs.get(name).and_then(|text| text.parse::<i64>().ok());
-    let (min, max) = (number("min.compaction.lag.ms")?, number("max.compaction.lag.ms")?);
+    let min = keys::topic::MIN_COMPACTION_LAG_MS.set_in(configs)?;
+    let max = keys::topic::MAX_COMPACTION_LAG_MS.set_in(configs)?;
     (min > max).then(|| format!("min.compaction.lag.ms ({min}) is above max.compaction.lag.ms ({max})"))
 }
 
 #[cfg(test)]
 mod tests {
+    use quorate_consensus::ids::NodeId;
+
     use super::*;
     use crate::testing::TestMetadata;
 
@@ -372,8 +244,10 @@ mod tests {
         let error = topic_key("retention.m").unwrap_err();
         assert_eq!(error.to_string(), "unknown config 'retention.m'; did you mean 'retention.ms'?");
         assert!(matches!(topic_key("zzzz"), Err(ConfigError::Unknown { nearest: None, .. })));
-        assert_eq!(distance("kitten", "sitting"), 3);
-        assert_eq!(distance("", "abc"), 3);
+        for (name, candidate) in [("kitten", "sitting"), ("", "abc")] {
+            let within = |limit| nearest(name, limit, [candidate].into_iter());
+            assert_eq!([within(2), within(3)], [None, Some(candidate)]);
+        }
     }
 
     #[test]

@@ -2,7 +2,8 @@
 
 use quorate_consensus::ids::NodeId;
 
-use super::{Configs, Image, Key, Setting, Source, broker_key, file_value};
+use super::{Configs, Key, Setting, Source, broker_key, file_value};
+use crate::Image;
 
 const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 60 * MINUTE_MS;
