@@ -18,6 +18,7 @@ use crate::{
         controller_client::registration,
         metadata_log::{image_file, observer_client::Observer, quorum_node::QuorumNode},
         start::{Constructed, Started},
+        storage::previous_run::RunFile,
     },
     handler::{self, Handlers},
     ids::{DirectoryId, LogIndex, NodeId, base64_id},
@@ -223,12 +224,12 @@ fn controllers(count: i32) -> BTreeMap<NodeId, String> {
     (1..=count).map(|node| (NodeId(node), format!("node{node}:9093"))).collect()
 }
 
-fn storage_state(node: i32) -> StorageState {
+pub(super) fn storage_state(node: i32) -> StorageState {
     let id = Uuid::from_u64_pair(9, u64::try_from(node).unwrap());
     StorageState { directories: vec![DirectoryId(id)], ..StorageState::default() }
 }
 
-fn config(node: i32) -> BrokerConfig {
+pub(super) fn config(node: i32) -> BrokerConfig {
     let listener = |name: &str, purpose| ListenerConfig {
         name: name.to_owned(),
         protocol: SecurityProtocol::Plaintext,
@@ -421,7 +422,9 @@ async fn a_shutdown_is_not_clean_after_a_failed_sync_that_nobody_has_handled() {
     cluster.disks[&2].inject("/data", crate::runtime::simulated::Fault::FailSync, 1);
     broker.runtime.disk.sync_dir("/data".as_ref()).unwrap_err();
     assert!(!node.started.stop().await);
-    assert!(broker.shutdown_state.lock().as_ref().unwrap().sync_failed);
+    let next =
+        RunFile::open(broker.disk.unmonitored(), &broker.config.metadata_dir, true, StorageState::default());
+    assert!(next.unwrap().previous.sync_failed);
 }
 
 #[tokio::test(start_paused = true)]

@@ -12,7 +12,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 use futures_util::future::select_all;
 
 use crate::{
-    broker::Broker,
+    broker::storage::Storage,
     log::{CallKind, DiskHealth},
 };
 
@@ -95,27 +95,28 @@ impl DirectoryTimer {
 }
 
 /// Applies the policy until the node stops or fails.
-pub(crate) async fn run(broker: Arc<Broker>) {
-    let timeout = broker.disk_call_timeout();
+pub(crate) async fn run(storage: Arc<Storage>) {
+    let timeout = storage.node.disk_call_timeout();
     let exit_timeout =
-        Duration::from_millis(broker.numeric_setting("log.dir.failure.timeout.ms").unwrap_or(30_000));
-    let mut timers: Vec<_> = broker.disk.directories().map(|dir| (dir, DirectoryTimer::default())).collect();
+        Duration::from_millis(storage.node.numeric_setting("log.dir.failure.timeout.ms").unwrap_or(30_000));
+    let mut timers: Vec<_> =
+        storage.node.disk.directories().map(|dir| (dir, DirectoryTimer::default())).collect();
     let mut has_failed = false;
-    while broker.fatal.borrow().is_none() {
+    while storage.node.fatal.borrow().is_none() {
         tokio::select! { biased;
-            () = broker.runtime.tasks.stopping() => return,
-            _ = select_all(broker.disk.directories().map(|(_, health)| Box::pin(health.failed()))), if !has_failed => {
+            () = storage.node.runtime.tasks.stopping() => return,
+            _ = select_all(storage.node.disk.directories().map(|(_, health)| Box::pin(health.failed()))), if !has_failed => {
                 has_failed = true;
                 // On another thread, because the record of lost writes may block.
-                let failed = broker.clone();
-                broker.spawn_disk_thread("disk-failure", async move { fail_if_disk_failed(&failed) });
+                let failed = storage.clone();
+                storage.node.spawn_disk_thread("disk-failure", async move { fail_if_disk_failed(&failed) });
             }
-            () = broker.runtime.clock.sleep(CHECK_INTERVAL) => {}
+            () = storage.node.runtime.clock.sleep(CHECK_INTERVAL) => {}
         }
         for ((dir, health), timer) in &mut timers {
             timer.check(health, timeout);
             if let Some(waited) = timer.overdue_for(exit_timeout) {
-                return broker.fail(&format!(
+                return storage.node.fail(&format!(
                     "the disk of {} has not responded for {} s (log.dir.failure.timeout.ms). The process exits; other \
                      replicas take over. Check the disk before the restart",
                     dir.display(),
@@ -124,11 +125,11 @@ pub(crate) async fn run(broker: Arc<Broker>) {
             }
         }
         let hanging = timers.iter().find(|(_, timer)| timer.is_hanging()).map(|((dir, _), _)| *dir);
-        let is_changed = broker.hanging_disk.borrow().as_deref() != hanging;
+        let is_changed = storage.node.hanging_disk.borrow().as_deref() != hanging;
         // The heartbeat thread logs a hang, because the node's log may be on that disk.
         if is_changed
             && let (Some(dir), None) =
-                (broker.hanging_disk.send_replace(hanging.map(Path::to_owned)), hanging)
+                (storage.node.hanging_disk.send_replace(hanging.map(Path::to_owned)), hanging)
         {
             tracing::info!("the disk of {} responds again: heartbeats and connections resume", dir.display());
         }
@@ -136,8 +137,8 @@ pub(crate) async fn run(broker: Arc<Broker>) {
 }
 
 /// Fails the node if one of its directories has failed. Blocks while it records lost writes.
-pub(super) fn fail_if_disk_failed(broker: &Broker) {
-    for (dir, health) in broker.disk.directories() {
+pub(super) fn fail_if_disk_failed(storage: &Storage) {
+    for (dir, health) in storage.node.disk.directories() {
         let Some(failure) = health.failure() else { continue };
         let reason = format!(
             "the log directory {} failed: {failure}. The process exits; other replicas take over. Check the disk before \
@@ -145,9 +146,9 @@ pub(super) fn fail_if_disk_failed(broker: &Broker) {
             dir.display()
         );
         if health.may_have_lost_writes() {
-            broker.fail_sync(&reason);
+            storage.fail_sync(&reason);
         } else {
-            broker.fail(&reason);
+            storage.node.fail(&reason);
         }
     }
 }

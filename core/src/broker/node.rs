@@ -20,7 +20,9 @@ use crate::{
     metadata::{
         Image,
         configs::{TypedKey, Value, Values, broker_key, broker_setting},
+        image::Endpoint,
     },
+    partition::durable_metadata::DurableMetadata,
     runtime::{Elapsed, Moment, Runtime, watch},
 };
 
@@ -36,6 +38,7 @@ pub struct NodeContext {
     /// The incarnation id of this process: new at each start.
     pub incarnation: Uuid,
     image: PublishedImage,
+    pub(super) durable_metadata: Arc<DurableMetadata>,
     pub(super) controller_location: watch::Sender<ControllerLocation>,
     /// The disk of `runtime`.
     pub(super) disk: Arc<MonitoredDisk>,
@@ -74,6 +77,34 @@ pub enum ControllerLocation {
     },
 }
 
+/// The advertised endpoints of a node's listeners.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BoundListeners {
+    /// The listeners of clients and brokers.
+    pub endpoints: Vec<Endpoint>,
+    /// Host and port of the controller listener; `None` on a node without the controller role.
+    pub controller: Option<(String, u16)>,
+}
+
+/// A node that has the part `P` once it is started. Functions that respond before that take the node through this trait.
+pub trait HasPart<P> {
+    /// The context, which exists before the part.
+    fn context(&self) -> &NodeContext;
+
+    /// `None` until the node is started.
+    fn part(&self) -> Option<&Arc<P>>;
+}
+
+impl<P, N: HasPart<P>> HasPart<P> for Arc<N> {
+    fn context(&self) -> &NodeContext {
+        N::context(self)
+    }
+
+    fn part(&self) -> Option<&Arc<P>> {
+        N::part(self)
+    }
+}
+
 impl NodeContext {
     pub(super) fn new(config: BrokerConfig, mut runtime: Runtime) -> Arc<Self> {
         let disk =
@@ -84,6 +115,7 @@ impl NodeContext {
             incarnation: runtime.rng.uuid(),
             runtime,
             image: PublishedImage::default(),
+            durable_metadata: Arc::default(),
             controller_location: watch::Sender::default(),
             disk,
             hanging_disk: watch::Sender::default(),

@@ -10,32 +10,28 @@
 
 use std::{cmp::Ordering, io, sync::Arc, time::Duration};
 
-use quorate_consensus::{
-    Consensus, ConsensusHandle, LogId, Resume,
-    activation::{LeaderKnown, Role, RoleChanges},
-};
+use quorate_consensus::{Consensus, LogId, Resume};
 use thiserror::Error;
-use tokio::sync::mpsc;
 
 use crate::{
     broker::{
-        BoundListeners, Broker, BrokerConfig, BrokerState, ControllerLocation, StorageState,
-        controller::driver,
-        controller_client::{heartbeat, producer_id_blocks},
-        coordinator, disk_policy,
-        metadata_log::{applier, image_file},
-        replication::{alter_partition, durability_changes, fetcher, reconciler},
-        shutdown_state::ShutdownState,
+        config::BrokerConfig,
+        controller::{ControllerServer, roles},
+        controller_client::{ControllerClient, heartbeat, lifecycle::BrokerState, producer_id_blocks},
+        coordinator::Coordinators,
+        disk_policy,
+        facade::{Broker, Parts},
+        metadata_log::{MetadataLog, image_file},
+        node::{BoundListeners, ControllerLocation, NodeContext},
+        replication::Replication,
         storage::{
-            log_cleaner,
-            log_directory::PreviousRun,
-            partition_dirs,
-            start::{LogDirectoryError, Storage},
+            Storage, partition_dirs,
+            previous_run::{PreviousRun, RunFile},
+            start::{LogDirectoryError, OpenedDirectories},
         },
     },
     controller::MissingDirectories,
     ids::base64_id,
-    log::PageCache,
     metadata::Image,
     runtime::{Runtime, create_dir_durably},
 };
@@ -51,6 +47,7 @@ pub struct Constructed {
 
 /// A node whose listeners are bound.
 pub struct Bound {
+    listeners: BoundListeners,
     broker: Arc<Broker>,
     consensus: Box<dyn Consensus>,
 }
@@ -58,7 +55,8 @@ pub struct Bound {
 /// A running node.
 pub struct Started {
     broker: Arc<Broker>,
-    consensus: Arc<dyn ConsensusHandle>,
+    storage: Arc<Storage>,
+    metadata_log: Arc<MetadataLog>,
 }
 
 /// A node did not start. All causes are local, and another attempt fails in the same way.
@@ -104,8 +102,8 @@ impl Constructed {
     /// Sets the bound listeners. Clients that connect from now on get a response, or wait in a backlog.
     #[must_use]
     pub fn bound(self, listeners: BoundListeners) -> Bound {
-        self.broker.bound.get_or_init(|| listeners);
-        Bound { broker: self.broker, consensus: self.consensus }
+        self.broker.bound.get_or_init(|| listeners.clone());
+        Bound { broker: self.broker, consensus: self.consensus, listeners }
     }
 }
 
@@ -121,74 +119,84 @@ impl Bound {
     ///
     /// # Errors
     /// [`StartError`].
-    pub async fn start(self, mut storage_state: StorageState) -> Result<Started, StartError> {
-        let Self { broker, consensus } = self;
-        let dir = &broker.config.metadata_dir;
-        let metadata = |error| StartError::Metadata { dir: dir.display().to_string(), error };
-        let disk = broker.runtime.disk.as_ref();
-        let loaded = create_dir_durably(disk, dir).and_then(|()| image_file::load(disk, dir));
-        let image = loaded.map_err(metadata)?;
-        let is_used = storage_state.cluster.is_some() || image.bootstrap.is_some();
-        let image = check_image(image, &storage_state, || dir.display().to_string())?;
-        let mut shutdown = ShutdownState::open(disk, dir, is_used).map_err(metadata)?;
-        storage_state.page_cache_lost |= shutdown.page_cache_lost;
-        let open =
-            || Storage::open(&broker, &storage_state.directories, previous_run(&shutdown, &storage_state));
-        let storage = broker.config.roles.broker.then(open).transpose()?;
-        if let Some(storage) = &storage {
-            shutdown.mark_wal_opened(disk, storage.report_wal_damage()).map_err(metadata)?;
-        }
-        storage_state.synced_durability_change = shutdown.synced_durability_change;
-        storage_state.sync_failed |= shutdown.sync_failed;
-        if shutdown.directories_lost {
-            let intact =
-                partition_dirs::find_all(disk, &broker.config.log_dirs).map_err(StartError::LogDirectory)?;
-            storage_state.missing_directories = MissingDirectories::Lost { intact };
-        }
-        *broker.shutdown_state.lock() = Some(shutdown);
-        let log_id = (image.log_id != LogId::default()).then_some(image.log_id);
-        let log_id =
-            log_id.or(storage_state.cluster.map(|cluster| LogId::of(cluster, storage_state.generation)));
+    pub async fn start(self, previous: PreviousRun) -> Result<Started, StartError> {
+        let Self { broker, consensus, listeners } = self;
+        let (image, run, opened) = recover(&broker, previous)?;
+        let log_id = (image.log_id != LogId::default()).then_some(image.log_id).or(run.previous.log_id());
         let resume = Resume { log_id, applied: image.index, chain: image.chain };
-        broker.storage_state.get_or_init(|| storage_state);
+        let run = broker.run.get_or_init(|| Arc::new(run)).clone();
         broker.publish(Arc::new(image));
-        let consensus = consensus.start(resume).await?;
-        broker.consensus.get_or_init(|| consensus.clone());
-        spawn(&broker, &consensus, storage);
-        Ok(Started { broker, consensus })
+
+        let storage = Storage::new(broker.node.clone(), run, &opened, broker.partitions.clone());
+        let metadata_log = MetadataLog::new(&storage, consensus.start(resume).await?);
+        let controller_server =
+            ControllerServer::new(&metadata_log, listeners.controller.unwrap_or_default());
+        let controller_client =
+            ControllerClient::new(&storage, &controller_server, listeners.endpoints, &broker.lifecycle);
+        let replication = Replication::new(&storage, &controller_client, &broker.partitions);
+        let coordinators = Coordinators::new(&replication, &broker.groups);
+
+        let parts =
+            Parts { storage, metadata_log, controller_server, controller_client, replication, coordinators };
+        let parts = broker.parts.get_or_init(|| parts);
+        spawn(&broker, parts, opened);
+        Ok(Started { storage: parts.storage.clone(), metadata_log: parts.metadata_log.clone(), broker })
     }
 }
 
-fn previous_run(shutdown: &ShutdownState, storage_state: &StorageState) -> PreviousRun {
-    let is_lost = shutdown.has_torn_logs || storage_state.page_cache_lost;
-    let page_cache = if is_lost { PageCache::Lost } else { PageCache::Kept };
-    PreviousRun {
-        page_cache,
-        rewrite: shutdown.is_page_cache_suspect,
-        was_clean: shutdown.was_clean,
-        had_wal: shutdown.has_wal,
+/// Loads the durable image, replays the WALs, and completes the report of the previous run.
+fn recover(
+    node: &NodeContext,
+    given: PreviousRun,
+) -> Result<(Image, RunFile, OpenedDirectories), StartError> {
+    let (disk, dir) = (&*node.runtime.disk, &node.config.metadata_dir);
+    let metadata = |error| StartError::Metadata { dir: dir.display().to_string(), error };
+    let image = create_dir_durably(disk, dir).and_then(|()| image_file::load(disk, dir)).map_err(metadata)?;
+    let is_used = given.cluster.is_some() || image.bootstrap.is_some();
+    let image = check_image(image, &given, || dir.display().to_string())?;
+    let mut run = RunFile::open(disk, dir, is_used, given).map_err(metadata)?;
+    let mut opened = OpenedDirectories::default();
+    if node.config.roles.broker {
+        opened = OpenedDirectories::open(node, &run.previous)?;
+        run.mark_wal_opened(disk, opened.report_wal_damage(&run.previous)).map_err(metadata)?;
+    }
+    if run.has_lost_directories() {
+        let intact =
+            partition_dirs::find_all(disk, &node.config.log_dirs).map_err(StartError::LogDirectory)?;
+        run.previous.missing_directories = MissingDirectories::Lost { intact };
+    }
+    Ok((image, run, opened))
+}
+
+fn spawn(broker: &Broker, parts: &Parts, opened: OpenedDirectories) {
+    let tasks = &broker.runtime.tasks;
+    broker.spawn_disk_thread("disk-policy", disk_policy::run(parts.storage.clone()));
+    parts.metadata_log.spawn();
+    tasks.spawn(roles::follow(parts.controller_server.clone()));
+    if broker.config.roles.broker {
+        tasks.spawn_thread("heartbeat", heartbeat::run(parts.controller_client.clone()));
+        let stored = parts.storage.spawn(opened);
+        parts.replication.spawn(stored);
+        tasks.spawn(producer_id_blocks::run(parts.controller_client.clone(), broker.producer_ids.clone()));
+        parts.coordinators.spawn();
     }
 }
 
 /// Compares the durable image with the log directories. An image of an earlier generation is dropped: an operator has
 /// accepted the loss of that log, and the next generation replaces it.
-fn check_image(
-    image: Image,
-    storage_state: &StorageState,
-    dir: impl Fn() -> String,
-) -> Result<Image, StartError> {
-    let (Some(bootstrap), Some(cluster)) = (image.bootstrap, storage_state.cluster) else { return Ok(image) };
+fn check_image(image: Image, previous: &PreviousRun, dir: impl Fn() -> String) -> Result<Image, StartError> {
+    let (Some(bootstrap), Some(cluster)) = (image.bootstrap, previous.cluster) else { return Ok(image) };
     if bootstrap.cluster != cluster {
         let (metadata, records) = (base64_id(bootstrap.cluster), base64_id(cluster));
         return Err(StartError::Foreign { dir: dir(), metadata, records });
     }
-    match bootstrap.generation.cmp(&storage_state.generation) {
+    match bootstrap.generation.cmp(&previous.generation) {
         Ordering::Less => Ok(Image::default()),
         Ordering::Equal => Ok(image),
         Ordering::Greater => Err(StartError::Generation {
             dir: dir(),
             metadata: bootstrap.generation,
-            records: storage_state.generation,
+            records: previous.generation,
         }),
     }
 }
@@ -207,22 +215,21 @@ impl Started {
         if self.broker.config.roles.broker {
             self.controlled_shutdown().await;
         }
-        self.consensus.shutdown().await;
+        self.metadata_log.consensus.shutdown().await;
         self.broker.runtime.tasks.stop().await;
         if self.has_failed() {
             return false;
         }
         self.write_image().await;
-        if self.has_failed() || self.broker.moves.is_switching() {
+        if self.has_failed() || self.broker.partitions.moves.is_switching() {
             return false;
         }
         // After a crash, a log that was not loaded is neither recovered nor synced.
         let is_recovered = !self.broker.config.roles.broker || self.broker.partitions.are_logs_loaded();
-        let mut state = self.broker.shutdown_state.lock();
-        let Some(state) = state.as_mut().filter(|state| state.was_clean || is_recovered) else {
+        if !self.storage.run.previous.was_clean && !is_recovered {
             return false;
-        };
-        let written = state.mark_clean(self.broker.runtime.disk.as_ref());
+        }
+        let written = self.storage.run.mark_clean(self.broker.runtime.disk.as_ref());
         if let Err(error) = &written {
             tracing::error!(%error, "the clean shutdown was not recorded: the next start recovers all logs");
         }
@@ -231,7 +238,7 @@ impl Started {
 
     /// Includes a failure of a disk to which the disk policy has not reacted before it stopped.
     fn has_failed(&self) -> bool {
-        disk_policy::fail_if_disk_failed(&self.broker);
+        disk_policy::fail_if_disk_failed(&self.storage);
         self.broker.fatal.borrow().is_some()
     }
 
@@ -243,7 +250,7 @@ impl Started {
         loop {
             clock.sleep(NO_QUORUM_TIMEOUT / 6).await;
             let waited = clock.now().since(begun);
-            let age = self.consensus.status().quorum_contact_age;
+            let age = self.metadata_log.consensus.status().quorum_contact_age;
             if waited >= NO_QUORUM_TIMEOUT && age.is_none_or(|age| age >= waited) {
                 return;
             }
@@ -252,13 +259,10 @@ impl Started {
 
     /// Writes the current image to the disk. The next start resumes from it, and it survives a loss of the metadata log.
     async fn write_image(&self) {
-        let broker = &self.broker;
-        let (dir, image) = (&broker.config.metadata_dir, broker.image_arc());
-        if self.consensus.status().has_volatile_entries {
+        if self.metadata_log.consensus.status().has_volatile_entries {
             return;
         }
-        let _lock = broker.image_file_lock.lock().await;
-        if let Err(error) = image_file::store_if_missing(&broker.runtime, dir, &image).await {
+        if let Err(error) = self.metadata_log.store_if_missing(&self.broker.image_arc()).await {
             tracing::warn!(%error, "the metadata image was not written: the next start reads the log instead");
         }
     }
@@ -274,7 +278,7 @@ impl Started {
             return;
         }
         tracing::info!("controlled shutdown requested");
-        broker.wants_shutdown.send_replace(true);
+        broker.lifecycle.wants_shutdown.send_replace(true);
         let timings = &broker.config.timings;
         let clock = &broker.runtime.clock;
         let stopped = state.wait_for(|state| *state == BrokerState::Stopped);
@@ -302,78 +306,6 @@ impl Started {
     }
 }
 
-fn spawn(broker: &Arc<Broker>, consensus: &Arc<dyn ConsensusHandle>, storage: Option<Storage>) {
-    let tasks = &broker.runtime.tasks;
-    broker.spawn_disk_thread("disk-policy", disk_policy::run(broker.clone()));
-    // One image is written at a time; a newer one waits in the applier.
-    let (store, images) = mpsc::channel(1);
-    tasks.spawn_thread("image", applier::store(broker.clone(), consensus.clone(), images));
-    tasks.spawn(applier::run(broker.clone(), consensus.clone(), store));
-    tasks.spawn(follow_roles(broker.clone(), consensus.clone()));
-    if let Some(storage) = storage {
-        tasks.spawn_thread("heartbeat", heartbeat::run(broker.clone()));
-        spawn_replication(broker, storage);
-    }
-}
-
-/// Spawns the tasks of the log directories and replicas.
-fn spawn_replication(broker: &Arc<Broker>, storage: Storage) {
-    let tasks = &broker.runtime.tasks;
-    let (dirs, stored) = storage.start(broker);
-    log_cleaner::start(broker);
-    tasks.spawn_thread("reconciler", reconciler::run(broker.clone(), dirs, stored));
-    tasks.spawn_thread("replica-fetcher", fetcher::run(broker.clone()));
-    tasks.spawn_thread("alter-partition", alter_partition::run(broker.clone()));
-    broker.spawn_disk_thread("durability", durability_changes::run(broker.clone()));
-    tasks.spawn(producer_id_blocks::run(broker.clone()));
-    tasks.spawn_thread("group-coordinator", coordinator::run(broker.clone()));
-}
-
-/// Performs each role of this node until the next one begins.
-async fn follow_roles(broker: Arc<Broker>, consensus: Arc<dyn ConsensusHandle>) {
-    let mut roles = RoleChanges::new(consensus.leader_events(), broker.applied());
-    let mut next = roles.next().await;
-    while let Some(role) = next {
-        let stopping = broker.runtime.tasks.clone();
-        let work = perform(&broker, &consensus, role);
-        next = tokio::select! { biased;
-            () = stopping.stopping() => None,
-            role = roles.next() => role,
-            () = work => None,
-        };
-    }
-    broker.controller_location.send_replace(ControllerLocation::Unknown);
-}
-
-/// Never returns: the next role ends this one.
-async fn perform(broker: &Arc<Broker>, consensus: &Arc<dyn ConsensusHandle>, role: Role) {
-    match role {
-        Role::Leading(leading) => {
-            let epoch = leading.epoch();
-            driver::lead(broker, consensus, leading).await;
-            // Without an active controller in this epoch, another epoch must begin.
-            consensus.resign(epoch).await;
-        }
-        Role::Following(known) => {
-            broker.controller_location.send_replace(remote_controller(broker, &known));
-        }
-        Role::Leaderless => {
-            broker.controller_location.send_replace(ControllerLocation::Unknown);
-        }
-    }
-    std::future::pending::<()>().await;
-}
-
-fn remote_controller(broker: &Broker, known: &LeaderKnown) -> ControllerLocation {
-    let image = broker.image();
-    let registered = image.controller.as_ref().filter(|controller| controller.epoch == known.epoch());
-    match registered {
-        Some(controller) => ControllerLocation::Remote {
-            epoch: controller.epoch,
-            node: controller.node,
-            endpoint: format!("{}:{}", controller.host, controller.port),
-        },
-        // The image has reached a later epoch, whose leader event follows.
-        None => ControllerLocation::Unknown,
-    }
-}
+#[cfg(test)]
+#[path = "start_test.rs"]
+mod tests;

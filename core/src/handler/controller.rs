@@ -29,7 +29,7 @@ pub(super) fn begin(
         let (key, version) = (request.api.key, request.version);
         let controller_request = ControllerRequest { key, version, body: request.body.clone() };
         let response =
-            match service::respond(&broker, &peer, &controller_request, &request.internal_fields).await {
+            match broker.serve_as_controller(&peer, &controller_request, &request.internal_fields).await {
                 Ok(response) => response,
                 Err(ServeError::NotController) => (handler.failed)(ErrorCode::NOT_CONTROLLER),
                 Err(error) => return Response::Close(CloseReason(error.to_string())),

@@ -55,8 +55,8 @@ fn respond(handlers: &Handlers, request: &Request, requested: &DescribeLogDirsRe
     };
     let mut directories: BTreeMap<PathBuf, BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>>> =
         handlers.broker.log_dirs().into_iter().map(|path| (path, BTreeMap::new())).collect();
-    let futures = handlers.broker.moves.future_replicas();
-    let running = handlers.broker.list_replicas(|topic, index, directory| {
+    let futures = handlers.broker.partitions.moves.future_replicas();
+    let running = handlers.broker.partitions.list_replicas(&handlers.broker, |topic, index, directory| {
         if let Some(topics) = directories.get_mut(directory).filter(|_| is_requested(topic, index)) {
             let empty = DescribeLogDirsPartition::default().with_partition_index(index);
             topics.entry(topic.clone()).or_default().push(empty);

@@ -134,7 +134,7 @@ async fn alter(client: &ClientRequest<'_>, wanted: &[ConfigPlan], validate_only:
             return plan.map(|_| None);
         }
         // The client may have sent a correction by now, which this request must not overwrite.
-        if context.broker.runtime.clock.now() > client.deadline {
+        if context.server.node.runtime.clock.now() > client.deadline {
             let message = "The request was not completed in time: repeat it with fewer resources.";
             return Err(RequestError::new(ErrorCode::REQUEST_TIMED_OUT, message));
         }
@@ -152,7 +152,7 @@ async fn alter(client: &ClientRequest<'_>, wanted: &[ConfigPlan], validate_only:
 }
 
 fn config_state<'a>(context: &'a RequestContext<'_>, image: &'a Image) -> ConfigPlanner<'a> {
-    ConfigPlanner { image, node: context.broker.node(), file: &context.broker.config.file }
+    ConfigPlanner { image, node: context.server.node.id(), file: &context.server.node.config.file }
 }
 
 fn warn_without_effect(plan: &ConfigPlan) {

@@ -45,7 +45,7 @@ impl BrokerRequest for BrokerHeartbeatRequest {
             is_disk_full: request.unknown_tagged_fields.contains_key(&TAG_DISK_FULL),
         };
         let result = if node == peer.node {
-            let now = context.broker.runtime.clock.now();
+            let now = context.server.node.runtime.clock.now();
             context.controller.liveness.lock().heartbeat(&context.image, &heartbeat, now)
         } else {
             Err(not_sender())

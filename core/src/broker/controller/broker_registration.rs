@@ -97,7 +97,7 @@ async fn register(
             peer.node
         );
     }
-    let now = context.broker.runtime.clock.now();
+    let now = context.server.node.runtime.clock.now();
     context.controller.liveness.lock().registered(peer.node, epoch, now);
     context.controller.wake.notify_one();
     Ok((index, epoch))

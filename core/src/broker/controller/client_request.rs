@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::request::{RequestContext, not_controller, unexpected_result};
 use crate::{
-    broker::metadata_log::{propose::propose, request_ids::RequestTag},
+    broker::metadata_log::request_ids::RequestTag,
     controller::{RequestError, TopicPlanner},
     ids::LogIndex,
     metadata::{ApplyResult, Command, CommandOutput, Image},
@@ -65,8 +65,13 @@ impl ClientRequest<'_> {
 
     /// The state that topics are planned on.
     pub(super) fn topics<'b>(&'b self, image: &'b Image) -> TopicPlanner<'b> {
-        let broker = self.context.broker;
-        TopicPlanner { image, node: broker.node(), file: &broker.config.file, rng: &broker.runtime.rng }
+        let server = self.context.server;
+        TopicPlanner {
+            image,
+            node: server.node.id(),
+            file: &server.node.config.file,
+            rng: &server.node.runtime.rng,
+        }
     }
 
     /// Applies one part of the request. `plan` is based on the image of the context. If the command conflicts with an entry
@@ -113,16 +118,16 @@ impl ClientRequest<'_> {
                 (_, ApplyResult::Empty) => return Err(unexpected_result()),
             }
             plans += 1;
-            plan = replan(&self.context.broker.image_arc());
+            plan = replan(&self.context.server.node.image_arc());
         }
     }
 
     /// Confirms with a quorum that no other controller has committed entries (ReadIndex, Raft thesis 6.4).
     pub(super) async fn is_active_controller(&self) -> bool {
-        let RequestContext { broker, controller, .. } = self.context;
+        let RequestContext { server, controller, .. } = self.context;
         let epoch = async {
-            let index = broker.consensus()?.read_barrier().await.ok()?;
-            Some(broker.image_at(index, self.deadline).await.ok()?.epoch)
+            let index = server.log.consensus.read_barrier().await.ok()?;
+            Some(server.node.image_at(index, self.deadline).await.ok()?.epoch)
         };
         *self.is_confirmed.get_or_init(|| async { epoch.await == Some(controller.epoch) }).await
     }
@@ -130,7 +135,7 @@ impl ClientRequest<'_> {
     /// The entry by which an earlier attempt has applied this part, and its output.
     fn applied_before(&self, id: Uuid) -> Result<Option<(LogIndex, CommandOutput)>, RequestError> {
         let Some(since) = self.tag.repeated_since else { return Ok(None) };
-        let request_ids = &self.context.broker.request_ids;
+        let request_ids = &self.context.server.log.request_ids;
         match request_ids.result(id) {
             Some((index, ApplyResult::Applied(output))) => Ok(Some((index, output))),
             None if !request_ids.has_all_after(since) => Err(RequestError::new(
@@ -143,13 +148,12 @@ impl ClientRequest<'_> {
     }
 
     async fn propose(&self, id: Uuid, command: &Command) -> Result<(LogIndex, ApplyResult), RequestError> {
-        let RequestContext { broker, controller, .. } = self.context;
-        let Some(consensus) = broker.consensus() else { return Err(not_controller()) };
-        let (entry, after) = (command.to_entry_of(id), broker.image().index);
+        let RequestContext { server, controller, .. } = self.context;
+        let (entry, after) = (command.to_entry_of(id), server.node.image().index);
         loop {
-            match propose(broker, consensus, controller.epoch, entry.clone()).await {
+            match server.log.propose(controller.epoch, entry.clone()).await {
                 Ok(applied) => return Ok(applied),
-                Err(ProposeError::Busy) if broker.runtime.clock.now() < self.deadline => {}
+                Err(ProposeError::Busy) if server.node.runtime.clock.now() < self.deadline => {}
                 Err(ProposeError::Unknown) => return self.find_in_log(id, after).await,
                 Err(error) => return Err(error.into()),
             }
@@ -159,14 +163,14 @@ impl ClientRequest<'_> {
     /// Waits for the result of a proposal whose result is unknown: its entry follows `after` in the log, or a later
     /// controller epoch begins without it.
     async fn find_in_log(&self, id: Uuid, after: LogIndex) -> Result<(LogIndex, ApplyResult), RequestError> {
-        let RequestContext { broker, controller, .. } = self.context;
-        let mut applied = broker.applied();
-        let found = || broker.request_ids.result(id).filter(|(index, _)| *index > after);
+        let RequestContext { server, controller, .. } = self.context;
+        let mut applied = server.node.applied();
+        let found = || server.log.request_ids.result(id).filter(|(index, _)| *index > after);
         let decided = applied.wait_for(|applied| {
             found().is_some() || applied.controller.is_some_and(|(epoch, _)| epoch > controller.epoch)
         });
-        let left = self.deadline.since(broker.runtime.clock.now());
-        match broker.runtime.clock.timeout(left, decided).await {
+        let left = self.deadline.since(server.node.runtime.clock.now());
+        match server.node.runtime.clock.timeout(left, decided).await {
             Ok(Ok(_)) => found().ok_or_else(not_controller),
             Ok(Err(_)) | Err(_) => Err(RequestError::new(
                 ErrorCode::REQUEST_TIMED_OUT,

@@ -109,7 +109,7 @@ fn created_before(
     response: CreatableTopicResult,
     id: TopicId,
 ) -> CreatableTopicResult {
-    let image = context.broker.image_arc();
+    let image = context.server.node.image_arc();
     let Some(topic) = image.topics.get(&id) else {
         return response.with_topic_id(id.0).with_num_partitions(-1).with_replication_factor(-1);
     };
@@ -135,7 +135,7 @@ fn created(
         configs: Arc::new(plan.configs.clone()),
         synced_since: None,
     };
-    let (node, file) = (context.broker.node(), &context.broker.config.file);
+    let (node, file) = (context.server.node.id(), &context.server.node.config.file);
     let keys = topic_keys().filter(|key| !is_internal_key(key) || plan.configs.contains_key(key.name));
     let configs = keys.map(|key| {
         let setting = topic_setting(&context.image, &topic, node, file, key);

@@ -3,6 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::Arc,
     time::Duration,
 };
 
@@ -11,12 +12,13 @@ use quorate_consensus::Status;
 use uuid::Uuid;
 
 use super::{
+    ControllerServer,
     client_request::ClientRequest,
     forwarded::{Forwarded, ForwardedHandler},
     request::ControllerResponse,
 };
 use crate::{
-    broker::{Broker, ControllerLocation},
+    broker::node::{ControllerLocation, HasPart, NodeContext},
     controller::{METADATA_TOPIC, RequestError},
     ids::{Epoch, LogIndex, NodeId},
     metadata::Image,
@@ -47,7 +49,8 @@ const LAG_MAX: u64 = 100;
 
 impl Forwarded for DescribeQuorumRequest {
     async fn serve(client: &ClientRequest<'_>, request: &Self) -> ControllerResponse<Self::Response> {
-        ControllerResponse { body: describe_quorum(client.context.broker, request), index: None }
+        let server = client.context.server;
+        ControllerResponse { body: describe(&server.node, Some(server), request), index: None }
     }
 
     fn error_response(&self, error: &RequestError) -> Self::Response {
@@ -57,20 +60,31 @@ impl Forwarded for DescribeQuorumRequest {
 
 /// Describes the quorum with the fields of the newest version. Nodes with an endpoint that are not voters are learners.
 #[must_use]
-pub fn describe_quorum(broker: &Broker, request: &DescribeQuorumRequest) -> DescribeQuorumResponse {
+pub fn describe_quorum(
+    node: &impl HasPart<ControllerServer>,
+    request: &DescribeQuorumRequest,
+) -> DescribeQuorumResponse {
+    describe(node.context(), node.part(), request)
+}
+
+pub(super) fn describe(
+    node: &NodeContext,
+    server: Option<&Arc<ControllerServer>>,
+    request: &DescribeQuorumRequest,
+) -> DescribeQuorumResponse {
     if !is_for_metadata_log(request) {
         return unknown_partitions(request);
     }
-    let image = broker.image_arc();
-    let mut status = broker.consensus().map(|consensus| consensus.status()).unwrap_or_default();
-    status.voters = broker.config.controller_listeners(status.voters);
+    let image = node.image_arc();
+    let mut status = server.map(|server| server.log.consensus.status()).unwrap_or_default();
+    status.voters = node.config.controller_listeners(status.voters);
     let quorum = Quorum {
-        leader: leader(broker),
-        node: broker.node(),
-        now_ms: broker.runtime.clock.wall_ms(),
+        leader: leader(node),
+        node: node.id(),
+        now_ms: node.runtime.clock.wall_ms(),
         image: &image,
         status: &status,
-        sessions: broker_sessions(broker),
+        sessions: server.map(|server| broker_sessions(server)).unwrap_or_default(),
     };
     let topic = TopicData::default()
         .with_topic_name(topic_name(METADATA_TOPIC))
@@ -139,9 +153,9 @@ fn unknown_partitions(request: &DescribeQuorumRequest) -> DescribeQuorumResponse
 
 /// The age of each broker's last heartbeat and the last entry that it had applied; empty unless this node is the
 /// active controller.
-fn broker_sessions(broker: &Broker) -> BTreeMap<NodeId, (Duration, LogIndex)> {
-    let Some(controller) = broker.active_controller.load_full() else { return BTreeMap::new() };
-    let now = broker.runtime.clock.now();
+fn broker_sessions(server: &ControllerServer) -> BTreeMap<NodeId, (Duration, LogIndex)> {
+    let Some(controller) = server.active.load_full() else { return BTreeMap::new() };
+    let now = server.node.runtime.clock.now();
     let liveness = controller.liveness.lock();
     liveness
         .sessions
@@ -150,10 +164,10 @@ fn broker_sessions(broker: &Broker) -> BTreeMap<NodeId, (Duration, LogIndex)> {
         .collect()
 }
 
-fn leader(broker: &Broker) -> Option<(NodeId, Epoch)> {
-    match &*broker.controller_location.borrow() {
+fn leader(node: &NodeContext) -> Option<(NodeId, Epoch)> {
+    match &*node.controller_location.borrow() {
         ControllerLocation::Unknown => None,
-        ControllerLocation::Local { epoch } => Some((broker.node(), *epoch)),
+        ControllerLocation::Local { epoch } => Some((node.id(), *epoch)),
         ControllerLocation::Remote { epoch, node, .. } => Some((*node, *epoch)),
     }
 }

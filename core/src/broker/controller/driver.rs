@@ -6,14 +6,14 @@ use std::{io::ErrorKind, sync::Arc, time::Duration};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use quorate_consensus::{
-    ConsensusHandle, ProposeError,
+    ProposeError,
     activation::{ApplyProgress, Leading},
 };
 use tokio::sync::Notify;
 
-use super::{active_controller::ActiveController, offline_partitions, upgrade};
+use super::{ControllerServer, active_controller::ActiveController, offline_partitions, upgrade};
 use crate::{
-    broker::{Broker, ControllerLocation, metadata_log::propose::propose},
+    broker::node::ControllerLocation,
     controller::{self, Decision, Liveness},
     ids::{BrokerEpoch, Epoch, NodeId},
     metadata::{
@@ -38,57 +38,56 @@ const METADATA_VERSION: u32 = 27;
 const KRAFT_VERSION: u32 = 0;
 
 /// Ends the controller role of this node when dropped.
-struct ControllerRole<'a>(&'a Broker);
+struct ControllerRole<'a>(&'a ControllerServer);
 
 impl Drop for ControllerRole<'_> {
     fn drop(&mut self) {
-        self.0.active_controller.store(None);
-        self.0.controller_location.send_replace(ControllerLocation::Unknown);
+        self.0.active.store(None);
+        self.0.node.controller_location.send_replace(ControllerLocation::Unknown);
     }
 }
 
 /// Leads until the epoch is lost or this future is dropped: registers the active controller, bootstraps a new cluster, then
 /// serves requests and decides.
-pub(crate) async fn lead(broker: &Arc<Broker>, consensus: &Arc<dyn ConsensusHandle>, leading: Leading) {
+pub(crate) async fn lead(server: &Arc<ControllerServer>, leading: Leading) {
     let epoch = leading.epoch();
-    let (host, port) = broker.bound().and_then(|bound| bound.controller.clone()).unwrap_or_default();
-    let opening = controller::controller_up(&leading, broker.node(), broker.incarnation, &host, port);
+    let (host, port) = server.listener.clone();
+    let opening = controller::controller_up(&leading, server.node.id(), server.node.incarnation, &host, port);
     let is_open = |image: &Image| image.controller.as_ref().is_some_and(|active| active.epoch == epoch);
-    if !propose_until_applied(broker, consensus, epoch, &opening, is_open).await {
+    if !propose_until_applied(server, epoch, &opening, is_open).await {
         return;
     }
     let is_bootstrapped = |image: &Image| image.bootstrap.is_some();
-    if !is_bootstrapped(&broker.image())
-        && !propose_until_applied(broker, consensus, epoch, &bootstrap(broker), is_bootstrapped).await
+    if !is_bootstrapped(&server.node.image())
+        && !propose_until_applied(server, epoch, &bootstrap(server), is_bootstrapped).await
     {
         return;
     }
     tracing::info!(controller_epoch = %epoch, "this node is the active controller");
-    let liveness = Liveness::new(broker.runtime.clock.now(), broker.config.timings.session);
+    let liveness = Liveness::new(server.node.runtime.clock.now(), server.node.config.timings.session);
     let controller =
         Arc::new(ActiveController { epoch, liveness: Mutex::new(liveness), wake: Notify::new() });
-    let _role = ControllerRole(broker);
-    broker.active_controller.store(Some(controller.clone()));
-    broker.controller_location.send_replace(ControllerLocation::Local { epoch });
+    let _role = ControllerRole(server);
+    server.active.store(Some(controller.clone()));
+    server.node.controller_location.send_replace(ControllerLocation::Local { epoch });
     tokio::select! { biased;
-        () = decide_until_lost(broker, consensus, &controller) => {}
-        () = upgrade::run(broker, consensus, epoch) => {}
-        () = offline_partitions::log_changes(broker) => {}
+        () = decide_until_lost(server, &controller) => {}
+        () = upgrade::run(server, epoch) => {}
+        () = offline_partitions::log_changes(server) => {}
     }
 }
 
 /// Proposes a command until `is_applied` holds for the image. False if the epoch is lost.
 async fn propose_until_applied(
-    broker: &Arc<Broker>,
-    consensus: &Arc<dyn ConsensusHandle>,
+    server: &Arc<ControllerServer>,
     epoch: Epoch,
     command: &Command,
     is_applied: impl Fn(&Image) -> bool,
 ) -> bool {
     loop {
-        match propose(broker, consensus, epoch, command.to_entry()).await {
+        match server.log.propose(epoch, command.to_entry()).await {
             Ok((index, outcome)) => {
-                if is_applied(&broker.image()) {
+                if is_applied(&server.node.image()) {
                     return true;
                 }
                 let command = command.name();
@@ -108,18 +107,18 @@ async fn propose_until_applied(
                 return false;
             }
             Err(ProposeError::Unknown | ProposeError::Busy) => {
-                if is_applied(&broker.image()) {
+                if is_applied(&server.node.image()) {
                     return true;
                 }
-                broker.runtime.clock.sleep(PROPOSE_RETRY_INTERVAL).await;
+                server.node.runtime.clock.sleep(PROPOSE_RETRY_INTERVAL).await;
             }
         }
     }
 }
 
 /// The command that bootstraps a new cluster.
-fn bootstrap(broker: &Broker) -> Command {
-    let config = &broker.config.bootstrap;
+fn bootstrap(server: &ControllerServer) -> Command {
+    let config = &server.node.config.bootstrap;
     let features = [
         ("metadata.version", METADATA_VERSION),
         ("kraft.version", KRAFT_VERSION),
@@ -129,7 +128,7 @@ fn bootstrap(broker: &Broker) -> Command {
     let feature = |(name, level): (&str, u32)| FeatureLevel { name: name.to_owned(), level };
     let entry = |(name, value): (&String, &String)| ConfigEntry { name: name.clone(), value: value.clone() };
     // The log of the first generation has the cluster's id.
-    let cluster = uuid::Uuid::from_bytes(broker.image().log_id.0);
+    let cluster = uuid::Uuid::from_bytes(server.node.image().log_id.0);
     let is_known = |(name, _): &(&String, &String)| configs::broker_key(name).is_ok();
     Command::BootstrapCluster(BootstrapCluster {
         cluster: Some(cluster.into()),
@@ -140,52 +139,43 @@ fn bootstrap(broker: &Broker) -> Command {
     })
 }
 
-async fn decide_until_lost(
-    broker: &Arc<Broker>,
-    consensus: &Arc<dyn ConsensusHandle>,
-    controller: &Arc<ActiveController>,
-) {
-    let clock = &broker.runtime.clock;
-    let mut applied = broker.applied();
-    let mut rebalance_at = clock.now().plus(broker.config.timings.rebalance);
-    let rebalances = broker.setting("auto.leader.rebalance.enable").is_none_or(|text| text != "false");
+async fn decide_until_lost(server: &Arc<ControllerServer>, controller: &Arc<ActiveController>) {
+    let clock = &server.node.runtime.clock;
+    let mut applied = server.node.applied();
+    let mut rebalance_at = clock.now().plus(server.node.config.timings.rebalance);
+    let rebalances = server.node.setting("auto.leader.rebalance.enable").is_none_or(|text| text != "false");
     loop {
         applied.borrow_and_update();
         let now = clock.now();
         let rebalance = rebalances && now >= rebalance_at;
-        let image = broker.image_arc();
+        let image = server.node.image_arc();
         let decision = controller::decide(&image, &controller.liveness.lock(), now, rebalance);
         if now >= rebalance_at && !decision.has_more_elections() {
-            rebalance_at = now.plus(broker.config.timings.rebalance);
+            rebalance_at = now.plus(server.node.config.timings.rebalance);
         }
-        probe_all(broker, controller, &image, &decision.probe);
+        probe_all(server, controller, &image, &decision.probe);
         if decision.step_down {
             tracing::warn!(
                 controller_epoch = %controller.epoch,
                 "too few brokers send heartbeats to this controller: it resigns once"
             );
-            consensus.resign(controller.epoch).await;
+            server.log.consensus.resign(controller.epoch).await;
             return;
         }
         if !decision.commands.is_empty() {
-            if !perform(broker, consensus, controller.epoch, &decision).await {
+            if !perform(server, controller.epoch, &decision).await {
                 return;
             }
             continue;
         }
-        wait(broker, controller, &mut applied, decision.next.unwrap_or(rebalance_at).min(rebalance_at)).await;
+        wait(server, controller, &mut applied, decision.next.unwrap_or(rebalance_at).min(rebalance_at)).await;
     }
 }
 
 /// Proposes the commands of a decision at once and in order. False if the epoch is lost.
-async fn perform(
-    broker: &Arc<Broker>,
-    consensus: &Arc<dyn ConsensusHandle>,
-    epoch: Epoch,
-    decision: &Decision,
-) -> bool {
+async fn perform(server: &Arc<ControllerServer>, epoch: Epoch, decision: &Decision) -> bool {
     let commands = decision.commands.iter();
-    let proposals = commands.map(|command| propose(broker, consensus, epoch, command.to_entry()));
+    let proposals = commands.map(|command| server.log.propose(epoch, command.to_entry()));
     let mut is_incomplete = false;
     for (command, result) in decision.commands.iter().zip(join_all(proposals).await) {
         match result {
@@ -207,13 +197,13 @@ async fn perform(
         }
     }
     if is_incomplete {
-        broker.runtime.clock.sleep(PROPOSE_RETRY_INTERVAL).await;
+        server.node.runtime.clock.sleep(PROPOSE_RETRY_INTERVAL).await;
     }
     true
 }
 
 async fn wait(
-    broker: &Broker,
+    server: &ControllerServer,
     controller: &ActiveController,
     applied: &mut watch::Receiver<ApplyProgress>,
     until: Moment,
@@ -221,48 +211,53 @@ async fn wait(
     tokio::select! { biased;
         () = controller.wake.notified() => {}
         _ = applied.changed() => {}
-        () = broker.runtime.clock.sleep_until(until) => {}
+        () = server.node.runtime.clock.sleep_until(until) => {}
     }
 }
 
 /// Connects to each of the brokers. A refused connection proves that the broker does not serve: its process has exited, or
 /// its disk hangs. It is then fenced before its session times out; any other result proves nothing.
-fn probe_all(broker: &Arc<Broker>, controller: &Arc<ActiveController>, image: &Image, nodes: &[NodeId]) {
+fn probe_all(
+    server: &Arc<ControllerServer>,
+    controller: &Arc<ActiveController>,
+    image: &Image,
+    nodes: &[NodeId],
+) {
     for node in nodes {
         let Some(target) = image.brokers.get(node) else { continue };
-        controller.liveness.lock().probed.insert(*node, broker.runtime.clock.now());
+        controller.liveness.lock().probed.insert(*node, server.node.runtime.clock.now());
         if let Some(endpoint) =
-            target.endpoint(&broker.config.inter_broker_listener).or(target.endpoints.first())
+            target.endpoint(&server.node.config.inter_broker_listener).or(target.endpoints.first())
         {
             let address = format!("{}:{}", endpoint.host, endpoint.port);
-            probe(broker, controller, *node, target.epoch, address);
+            probe(server, controller, *node, target.epoch, address);
         }
     }
 }
 
 /// Probes a broker whose connection to this controller was closed.
-pub(super) fn probe_disconnected(broker: &Arc<Broker>, node: NodeId) {
-    if let Some(controller) = broker.active_controller.load_full()
-        && node != broker.node()
+pub(super) fn probe_disconnected(server: &Arc<ControllerServer>, node: NodeId) {
+    if let Some(controller) = server.active.load_full()
+        && node != server.node.id()
     {
-        probe_all(broker, &controller, &broker.image_arc(), &[node]);
+        probe_all(server, &controller, &server.node.image_arc(), &[node]);
     }
 }
 
 fn probe(
-    broker: &Arc<Broker>,
+    server: &Arc<ControllerServer>,
     controller: &Arc<ActiveController>,
     node: NodeId,
     epoch: BrokerEpoch,
     address: String,
 ) {
-    let (broker, controller) = (broker.clone(), controller.clone());
-    let tasks = broker.runtime.tasks.clone();
+    let (server, controller) = (server.clone(), controller.clone());
+    let tasks = server.node.runtime.tasks.clone();
     tasks.spawn(async move {
-        let (clock, timeout) = (&broker.runtime.clock, broker.config.timings.connect);
+        let (clock, timeout) = (&server.node.runtime.clock, server.node.config.timings.connect);
         for delay in PROBE_DELAYS_MS {
             clock.sleep(Duration::from_millis(delay)).await;
-            let Ok(connected) = broker.runtime.connect(&address, timeout).await else { return };
+            let Ok(connected) = server.node.runtime.connect(&address, timeout).await else { return };
             if connected.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused) {
                 tracing::info!(%node, %address, "connection refused: the broker has exited, or its disk hangs");
                 controller.liveness.lock().connection_refused(node, epoch);

@@ -54,22 +54,22 @@ impl BrokerRequest for EnvelopeRequest {
         _: &Peer,
         request: Self,
     ) -> Result<ControllerResponse<Self::Response>, ServeError> {
-        let (broker, controller) = (context.broker, context.controller.clone());
+        let (server, controller) = (context.server, context.controller.clone());
         let tag = request.unknown_tagged_fields.get(&RequestTag::TAG);
         let tag = tag.map(|bytes| RequestTag::decode(bytes)).transpose()?;
         // Brokers of earlier releases send no id and never repeat a request.
         let tag = tag.unwrap_or_else(|| RequestTag {
-            id: broker.runtime.rng.uuid(),
-            time_left: broker.config.timings.request,
+            id: server.node.runtime.rng.uuid(),
+            time_left: server.node.config.timings.request,
             repeated_since: None,
         });
         let (sender, response) = oneshot::channel();
-        let (broker, tasks) = (broker.clone(), broker.runtime.tasks.clone());
+        let (server, tasks) = (server.clone(), server.node.runtime.tasks.clone());
         tasks.clone().spawn(async move {
             let serving = async {
-                let _serving = broker.request_ids.begin_serving(tag.id).await;
-                let context = RequestContext { broker: &broker, controller, image: broker.image_arc() };
-                let deadline = broker.runtime.clock.now().plus(tag.time_left);
+                let _serving = server.log.request_ids.begin_serving(tag.id).await;
+                let context = RequestContext { server: &server, controller, image: server.node.image_arc() };
+                let deadline = server.node.runtime.clock.now().plus(tag.time_left);
                 let client =
                     ClientRequest { context: &context, tag, deadline, is_confirmed: OnceCell::new() };
                 serve_inner(&client, request.request_data).await

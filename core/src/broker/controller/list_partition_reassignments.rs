@@ -39,7 +39,7 @@ impl Forwarded for ListPartitionReassignmentsRequest {
             let code = ErrorCode::NOT_CONTROLLER.0;
             return ControllerResponse { body: body.with_error_code(code), index: None };
         }
-        let image = client.context.broker.image_arc();
+        let image = client.context.server.node.image_arc();
         let mut topics: BTreeMap<&str, Vec<OngoingPartitionReassignment>> = BTreeMap::new();
         for (topic, partition) in requested(&image, request).into_iter().filter_map(|id| describe(&image, id))
         {

@@ -3,7 +3,7 @@
 //!
 //! A file declares its API, and is listed in `envelope` if clients send it, or in `service` if brokers do.
 
-pub(crate) mod active_controller;
+mod active_controller;
 mod allocate_producer_ids;
 pub(crate) mod alter_configs;
 pub(crate) mod alter_partition;
@@ -16,13 +16,14 @@ mod create_partitions;
 mod create_topics;
 mod delete_topics;
 pub mod describe_quorum;
-pub(crate) mod driver;
+mod driver;
 mod elect_leaders;
 pub(crate) mod envelope;
 pub(crate) mod forwarded;
 mod list_partition_reassignments;
 mod offline_partitions;
-mod request;
+pub(super) mod request;
+pub(crate) mod roles;
 pub mod service;
 mod unregister_broker;
 mod update_features;
@@ -31,3 +32,26 @@ mod voters;
 
 #[cfg(test)]
 mod client_requests_test;
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwapOption;
+
+use self::active_controller::ActiveController;
+use crate::broker::{metadata_log::MetadataLog, node::NodeContext};
+
+/// Acts as the active controller whenever this node leads the metadata log.
+pub struct ControllerServer {
+    node: Arc<NodeContext>,
+    log: Arc<MetadataLog>,
+    /// Host and port of the controller listener.
+    listener: (String, u16),
+    /// Set while this node is the active controller.
+    active: ArcSwapOption<ActiveController>,
+}
+
+impl ControllerServer {
+    pub(super) fn new(log: &Arc<MetadataLog>, listener: (String, u16)) -> Arc<Self> {
+        Arc::new(Self { node: log.node.clone(), log: log.clone(), listener, active: ArcSwapOption::empty() })
+    }
+}

@@ -2,16 +2,17 @@
 
 use std::{sync::Arc, time::Duration};
 
-use crate::{broker::Broker, metadata::offline};
+use super::ControllerServer;
+use crate::metadata::offline;
 
 /// Time for which partitions must be without a leader before they are logged: an election after a failure is faster.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Logs each lasting change until this future is dropped.
-pub(super) async fn log_changes(broker: &Arc<Broker>) {
+pub(super) async fn log_changes(server: &Arc<ControllerServer>) {
     let (mut logged, mut before) = (None, None);
     loop {
-        let present = offline::summary(&broker.image());
+        let present = offline::summary(&server.node.image());
         if present == before && present != logged {
             match &present {
                 Some(offline) => tracing::warn!("{offline}"),
@@ -20,6 +21,6 @@ pub(super) async fn log_changes(broker: &Arc<Broker>) {
             logged.clone_from(&present);
         }
         before = present;
-        broker.runtime.clock.sleep(CHECK_INTERVAL).await;
+        server.node.runtime.clock.sleep(CHECK_INTERVAL).await;
     }
 }

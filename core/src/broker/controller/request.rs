@@ -8,8 +8,9 @@ use quorate_consensus::ProposeError;
 use thiserror::Error;
 use uuid::Uuid;
 
+use super::ControllerServer;
 use crate::{
-    broker::{Broker, controller::active_controller::ActiveController, metadata_log::propose::propose},
+    broker::controller::active_controller::ActiveController,
     controller::RequestError,
     ids::{LogIndex, NodeId},
     metadata::{ApplyResult, Command, CommandOutput, Image},
@@ -108,7 +109,7 @@ impl ControllerRequest {
 
 /// The context in which the active controller serves one request.
 pub(crate) struct RequestContext<'a> {
-    pub(crate) broker: &'a Arc<Broker>,
+    pub(crate) server: &'a Arc<ControllerServer>,
     pub(crate) controller: Arc<ActiveController>,
     /// The metadata image when the request arrived.
     pub(crate) image: Arc<Image>,
@@ -122,8 +123,7 @@ impl RequestContext<'_> {
         command: &Command,
         find_result: impl Fn(&Image) -> Option<CommandOutput>,
     ) -> Result<(LogIndex, CommandOutput), RequestError> {
-        let Some(consensus) = self.broker.consensus() else { return Err(not_controller()) };
-        match propose(self.broker, consensus, self.controller.epoch, command.to_entry()).await {
+        match self.server.log.propose(self.controller.epoch, command.to_entry()).await {
             Ok((index, ApplyResult::Applied(accepted))) => Ok((index, accepted)),
             Ok((_, ApplyResult::Rejected(rejection))) => Err(rejection.into()),
             Ok((_, ApplyResult::Empty)) => Err(unexpected_result()),
@@ -145,11 +145,11 @@ impl RequestContext<'_> {
     /// Waits for the next active controller. Its image contains every committed entry of this epoch; an entry that it lacks
     /// is never committed.
     async fn image_of_next_epoch(&self) -> Option<Arc<Image>> {
-        let mut applied = self.broker.applied();
+        let mut applied = self.server.node.applied();
         let epoch = self.controller.epoch;
         let ended = applied.wait_for(|applied| applied.controller.is_some_and(|(now, _)| now > epoch));
-        match self.broker.runtime.clock.timeout(NEXT_CONTROLLER_TIMEOUT, ended).await {
-            Ok(Ok(_)) => Some(self.broker.image_arc()),
+        match self.server.node.runtime.clock.timeout(NEXT_CONTROLLER_TIMEOUT, ended).await {
+            Ok(Ok(_)) => Some(self.server.node.image_arc()),
             Ok(Err(_)) | Err(_) => None,
         }
     }

@@ -7,12 +7,13 @@ use uuid::Uuid;
 
 pub use super::request::{ControllerRequest, Peer, ServeError};
 use super::{
+    ControllerServer,
     broker_request::BrokerRequestHandler,
     driver,
     request::{ControllerResponse, RequestContext},
 };
 use crate::{
-    broker::Broker,
+    broker::node::{HasPart, NodeContext},
     ids::base64_id,
     protocol::{
         apis::{ApiKey, Declaration},
@@ -36,31 +37,42 @@ pub(crate) const BROKER_APIS: &[Declaration<BrokerRequestHandler>] = &[
 /// # Errors
 /// [`ServeError`]. [`error_response`] encodes [`ServeError::NotController`].
 pub async fn serve(
-    broker: &Arc<Broker>,
+    node: &impl HasPart<ControllerServer>,
     peer: &Peer,
     request: ControllerRequest,
     internal_fields: &InternalFields,
 ) -> Result<(BytesMut, InternalFields), ServeError> {
-    let response = respond(broker, peer, &request, internal_fields).await?;
-    let mut buffer = BytesMut::new();
-    response.body.append_to(&mut buffer, request.key, request.version)?;
-    Ok((buffer, response.internal_fields()))
+    node.part().ok_or(ServeError::NotController)?.serve(peer, request, internal_fields).await
 }
 
-/// Like [`serve`], without encoding the response.
-pub(crate) async fn respond(
-    broker: &Arc<Broker>,
-    peer: &Peer,
-    request: &ControllerRequest,
-    internal_fields: &InternalFields,
-) -> Result<ControllerResponse, ServeError> {
-    let controller = broker.active_controller.load_full().ok_or(ServeError::NotController)?;
-    if internal_fields.controller_epoch != Some(controller.epoch) {
-        return Err(ServeError::NotController);
+impl ControllerServer {
+    pub(crate) async fn serve(
+        self: &Arc<Self>,
+        peer: &Peer,
+        request: ControllerRequest,
+        internal_fields: &InternalFields,
+    ) -> Result<(BytesMut, InternalFields), ServeError> {
+        let response = self.respond(peer, &request, internal_fields).await?;
+        let mut buffer = BytesMut::new();
+        response.body.append_to(&mut buffer, request.key, request.version)?;
+        Ok((buffer, response.internal_fields()))
     }
-    let context = RequestContext { broker, controller, image: broker.image_arc() };
-    let handler = handler(request.key).ok_or(ServeError::NotServed(request.key))?;
-    (handler.serve)(&context, peer, request).await
+
+    /// Like [`Self::serve`], without encoding the response.
+    pub(crate) async fn respond(
+        self: &Arc<Self>,
+        peer: &Peer,
+        request: &ControllerRequest,
+        internal_fields: &InternalFields,
+    ) -> Result<ControllerResponse, ServeError> {
+        let controller = self.active.load_full().ok_or(ServeError::NotController)?;
+        if internal_fields.controller_epoch != Some(controller.epoch) {
+            return Err(ServeError::NotController);
+        }
+        let context = RequestContext { server: self, controller, image: self.node.image_arc() };
+        let handler = handler(request.key).ok_or(ServeError::NotServed(request.key))?;
+        (handler.serve)(&context, peer, request).await
+    }
 }
 
 /// Encodes the response that carries `error`; `None` if the API is not one of the controller.
@@ -77,8 +89,8 @@ fn handler(key: ApiKey) -> Option<BrokerRequestHandler> {
 
 /// Responds to the Hello request that opens an internal connection. A node of another cluster is rejected.
 #[must_use]
-pub fn hello(broker: &Broker, request: &HelloRequest) -> HelloResponse {
-    let cluster = broker.image().bootstrap.map_or(Uuid::nil(), |bootstrap| bootstrap.cluster);
+pub fn hello(node: &NodeContext, request: &HelloRequest) -> HelloResponse {
+    let cluster = node.image().bootstrap.map_or(Uuid::nil(), |bootstrap| bootstrap.cluster);
     let is_foreign = !cluster.is_nil() && !request.cluster.is_nil() && cluster != request.cluster;
     let message = is_foreign.then(|| {
         format!(
@@ -92,16 +104,17 @@ pub fn hello(broker: &Broker, request: &HelloRequest) -> HelloResponse {
         error: if is_foreign { ErrorCode::INCONSISTENT_CLUSTER_ID } else { ErrorCode::NONE },
         message,
         cluster,
-        node: broker.node(),
-        incarnation: broker.incarnation,
+        node: node.id(),
+        incarnation: node.incarnation,
     }
 }
 
 /// Handles the end of a connection over which a broker sent requests to the controller: the active controller probes
 /// whether the broker's process has exited.
-pub fn connection_lost(broker: &Arc<Broker>, peer: &Peer) {
-    let registered = broker.image().brokers.get(&peer.node).map(|known| known.incarnation);
+pub fn connection_lost(node: &impl HasPart<ControllerServer>, peer: &Peer) {
+    let Some(server) = node.part() else { return };
+    let registered = server.node.image().brokers.get(&peer.node).map(|known| known.incarnation);
     if registered == Some(peer.incarnation) {
-        driver::probe_disconnected(broker, peer.node);
+        driver::probe_disconnected(server, peer.node);
     }
 }

@@ -3,10 +3,9 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use quorate_consensus::ConsensusHandle;
 
+use super::ControllerServer;
 use crate::{
-    broker::{Broker, metadata_log::propose::propose},
     controller::{UpgradeStep, next_upgrade_step},
     ids::{Epoch, NodeId},
     metadata::{ApplyResult, Command, version},
@@ -19,13 +18,13 @@ use crate::{
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Checks the versions of all nodes until this future is dropped.
-pub(super) async fn run(broker: &Arc<Broker>, consensus: &Arc<dyn ConsensusHandle>, epoch: Epoch) {
+pub(super) async fn run(server: &Arc<ControllerServer>, epoch: Epoch) {
     let mut last = UpgradeStep::Complete;
     loop {
-        let image = broker.image_arc();
+        let image = server.node.image_arc();
         let mut step = next_upgrade_step(&image, &BTreeMap::new());
         if let UpgradeStep::Finalize(_) = step {
-            step = next_upgrade_step(&image, &controller_levels(broker, consensus).await);
+            step = next_upgrade_step(&image, &controller_levels(server).await);
         }
         match &step {
             UpgradeStep::Complete => {}
@@ -38,25 +37,20 @@ pub(super) async fn run(broker: &Arc<Broker>, consensus: &Arc<dyn ConsensusHandl
                 );
             }
             UpgradeStep::WaitFor(_) => {}
-            UpgradeStep::Finalize(command) => finalize(broker, consensus, epoch, command).await,
+            UpgradeStep::Finalize(command) => finalize(server, epoch, command).await,
         }
         last = step;
-        broker.runtime.clock.sleep(CHECK_INTERVAL).await;
+        server.node.runtime.clock.sleep(CHECK_INTERVAL).await;
     }
 }
 
-async fn finalize(
-    broker: &Arc<Broker>,
-    consensus: &Arc<dyn ConsensusHandle>,
-    epoch: Epoch,
-    command: &Command,
-) {
-    match propose(broker, consensus, epoch, command.to_entry()).await {
+async fn finalize(server: &Arc<ControllerServer>, epoch: Epoch, command: &Command) {
+    match server.log.propose(epoch, command.to_entry()).await {
         Ok((index, ApplyResult::Rejected(rejection))) => {
             tracing::warn!(%index, %rejection, "metadata version not raised");
         }
         Ok(_) => {
-            let level = version::of(&broker.image()).level();
+            let level = version::of(&server.node.image()).level();
             tracing::info!("metadata version {level}: the upgrade is complete");
         }
         Err(error) => tracing::debug!(%error, "metadata version not raised: retrying"),
@@ -65,22 +59,19 @@ async fn finalize(
 
 /// Returns the highest supported level of each controller that is not a broker, and therefore has no registration; 0 if it
 /// does not respond.
-async fn controller_levels(
-    broker: &Arc<Broker>,
-    consensus: &Arc<dyn ConsensusHandle>,
-) -> BTreeMap<NodeId, u32> {
-    let status = consensus.status();
-    let mut controllers = broker.config.controller_listeners(status.voters);
+async fn controller_levels(server: &Arc<ControllerServer>) -> BTreeMap<NodeId, u32> {
+    let status = server.log.consensus.status();
+    let mut controllers = server.node.config.controller_listeners(status.voters);
     // An external store lists the running controllers alone. Its own members have no node id.
     if status.peers.iter().any(|peer| peer.node.is_none()) {
-        controllers.extend(broker.config.voters.clone());
+        controllers.extend(server.node.config.voters.clone());
     }
-    let image = broker.image_arc();
+    let image = server.node.image_arc();
     let unregistered = controllers
         .into_iter()
-        .filter(|(node, _)| *node != broker.node() && !image.brokers.contains_key(node));
+        .filter(|(node, _)| *node != server.node.id() && !image.brokers.contains_key(node));
     let levels = unregistered.map(|(node, endpoint)| async move {
-        let level = supported_level(broker, &endpoint).await;
+        let level = supported_level(server, &endpoint).await;
         if let Err(error) = &level {
             tracing::debug!(%node, %error, "the controller's metadata version is unknown");
         }
@@ -89,9 +80,9 @@ async fn controller_levels(
     join_all(levels).await.into_iter().collect()
 }
 
-async fn supported_level(broker: &Broker, endpoint: &str) -> Result<u32, ClientError> {
-    let timeout = broker.config.timings.connect;
-    let client = Client::connect(&broker.runtime, endpoint, "quorate", timeout).await?;
+async fn supported_level(server: &ControllerServer, endpoint: &str) -> Result<u32, ClientError> {
+    let timeout = server.node.config.timings.connect;
+    let client = Client::connect(&server.node.runtime, endpoint, "quorate", timeout).await?;
     let request = ApiVersionsRequest::default()
         .with_client_software_name(text("quorate"))
         .with_client_software_version(text(env!("CARGO_PKG_VERSION")));

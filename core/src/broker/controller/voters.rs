@@ -137,9 +137,9 @@ async fn try_remove(
         let message = format!("Voter {node} has another directory id than {directory}.");
         return Err(RequestError::new(ErrorCode::VOTER_NOT_FOUND, message));
     }
-    check_remaining_voters(&context.broker.consensus().ok_or_else(not_controller)?.status(), node)?;
+    check_remaining_voters(&context.server.log.consensus.status(), node)?;
     // The request has no timeout.
-    change(context, MembershipChange::Remove(node), context.broker.config.timings.request).await
+    change(context, MembershipChange::Remove(node), context.server.node.config.timings.request).await
 }
 
 /// Rejects the removal of an available voter if the others would have no majority: no change could be committed any more.
@@ -183,12 +183,12 @@ fn check_cluster(image: &Image, requested: Option<&str>) -> Result<(), RequestEr
 
 /// The controller listener of a voter; `None` if the node is not one.
 fn voter_endpoint(context: &RequestContext<'_>, node: NodeId) -> Option<String> {
-    context.broker.consensus()?.status().voters.remove(&node)
+    context.server.log.consensus.status().voters.remove(&node)
 }
 
 /// A learner that never becomes a voter is removed like a voter.
 fn is_learner(context: &RequestContext<'_>, node: NodeId) -> bool {
-    context.broker.consensus().is_some_and(|consensus| consensus.status().learners.contains_key(&node))
+    context.server.log.consensus.status().learners.contains_key(&node)
 }
 
 async fn change(
@@ -196,9 +196,10 @@ async fn change(
     change: MembershipChange,
     timeout: Duration,
 ) -> Result<(), RequestError> {
-    let Some(consensus) = context.broker.consensus() else { return Err(not_controller()) };
+    let consensus = &context.server.log.consensus;
     tracing::info!(?change, "changing the voters");
-    let changed = context.broker.runtime.clock.timeout(timeout, consensus.change_membership(change)).await;
+    let changed =
+        context.server.node.runtime.clock.timeout(timeout, consensus.change_membership(change)).await;
     let in_progress = || consensus.status().change.unwrap_or_else(|| "no response in time".to_owned());
     let unknown = |reason: &str| {
         let message = format!("The change may still be applied ({reason}). Repeat the request to be sure.");

@@ -1,16 +1,16 @@
 //! Forwards clients' requests to the active controller in an Envelope (KIP-590).
 
-use std::{net::IpAddr, sync::Arc};
+use std::net::IpAddr;
 
 use bytes::{Bytes, BytesMut};
 
-use super::channel::ForwardError;
+use super::{ControllerClient, channel::ForwardError};
 use crate::{
-    broker::{Broker, controller::service::ControllerRequest, metadata_log::request_ids::RequestTag},
+    broker::{controller::service::ControllerRequest, metadata_log::request_ids::RequestTag},
     ids::LogIndex,
     protocol::{
         apis,
-        bodies::{self, EnvelopeRequest, EnvelopeResponse, RequestBody},
+        bodies::{EnvelopeRequest, EnvelopeResponse},
         errors::ErrorCode,
         header::{self, InternalFields, RequestHeader},
         primitives::Malformed,
@@ -27,25 +27,10 @@ pub struct ClientIdentity {
     pub address: IpAddr,
 }
 
-impl Broker {
-    /// Forwards a client's request to the active controller, and waits until this node's image contains the changes.
-    ///
-    /// # Errors
-    /// [`ForwardError`].
-    pub async fn forward<R: RequestBody>(
-        self: &Arc<Self>,
-        request: &R,
-        client: &ClientIdentity,
-        deadline: Moment,
-    ) -> Result<R::Response, ForwardError> {
-        let request = ControllerRequest::encode(request)?;
-        let body = self.forward_encoded(&request, client, deadline).await?;
-        Ok(bodies::decode_response::<R>(body, request.version)?)
-    }
-
-    /// Like [`Broker::forward`], with the encoded bodies of request and response.
-    pub(crate) async fn forward_encoded(
-        self: &Arc<Self>,
+impl ControllerClient {
+    /// Forwards a client's request, and returns the encoded response once this node's image contains the changes.
+    pub(crate) async fn forward(
+        &self,
         request: &ControllerRequest,
         client: &ClientIdentity,
         deadline: Moment,
@@ -76,7 +61,7 @@ impl Broker {
         };
         let (_, _, body) = header::read_response(data, api.has_flexible_response_header(version))?;
         if let Some(index) = index
-            && self.image_at(index, deadline).await.is_err()
+            && self.node.image_at(index, deadline).await.is_err()
         {
             tracing::debug!(%index, "responding before this node's image contains the changes");
         }
@@ -86,19 +71,19 @@ impl Broker {
     /// Sends an Envelope until a controller has served it. Each attempt has the same request id, by which the
     /// controller finds the changes of earlier attempts.
     async fn send_envelope(
-        self: &Arc<Self>,
+        &self,
         envelope: &EnvelopeRequest,
         deadline: Moment,
     ) -> Result<(EnvelopeResponse, Option<LogIndex>), ForwardError> {
-        let (id, first_sent) = (self.runtime.rng.uuid(), self.image().index);
+        let (id, first_sent) = (self.node.runtime.rng.uuid(), self.node.image().index);
         let mut last_error: Option<ForwardError> = None;
         loop {
-            let time_left = deadline.since(self.runtime.clock.now());
+            let time_left = deadline.since(self.node.runtime.clock.now());
             let repeated_since = last_error.as_ref().map(|_| first_sent);
             let tag = RequestTag { id, time_left, repeated_since }.encode();
             let envelope = envelope.clone().with_unknown_tagged_fields([(RequestTag::TAG, tag)].into());
-            let channel = &self.controller_channel;
-            let error = match self.send_over(channel, &self.runtime, &envelope, false, deadline).await {
+            let channel = &self.channel;
+            let error = match self.send_over(channel, &self.node.runtime, &envelope, false, deadline).await {
                 Ok((response, _)) if ErrorCode(response.error_code) == ErrorCode::NOT_CONTROLLER => {
                     ForwardError::Unknown("the active controller has changed".to_owned())
                 }

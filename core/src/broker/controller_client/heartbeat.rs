@@ -1,17 +1,13 @@
 //! Registers this broker and sends its heartbeats to the active controller. Runs on a thread of its own with a connection of
 //! its own, so that no other work delays a heartbeat. A hanging disk suppresses the heartbeats on purpose.
 
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 
-use super::{channel::ControllerChannel, registration::register};
+use super::{ControllerClient, channel::ControllerChannel, lifecycle::BrokerState, registration::register};
 use crate::{
     broker::{
-        Broker, BrokerState,
         controller::broker_heartbeat::{TAG_DELAYS_FENCING, TAG_DISK_FULL},
         node::ControllerLocation,
         storage::broker_epoch_file,
@@ -25,8 +21,8 @@ use crate::{
 };
 
 /// Registers, then sends heartbeats until the controlled shutdown is complete or the node stops.
-pub(crate) async fn run(broker: Arc<Broker>) {
-    let runtime = Runtime { tasks: broker.runtime.tasks.here(), ..broker.runtime.clone() };
+pub(crate) async fn run(client: Arc<ControllerClient>) {
+    let runtime = Runtime { tasks: client.node.runtime.tasks.here(), ..client.node.runtime.clone() };
     let channel = ControllerChannel::default();
     let mut session = BrokerSession {
         channel,
@@ -34,38 +30,38 @@ pub(crate) async fn run(broker: Arc<Broker>) {
         epoch: BrokerEpoch::NONE,
         is_epoch_stored: false,
         shutdown_requested: None,
-        broker: broker.clone(),
+        client: client.clone(),
     };
-    let mut applied = broker.applied();
+    let mut applied = client.node.applied();
     loop {
-        let before = start_progress(&broker);
-        let mut location = broker.controller_location.subscribe();
+        let before = start_progress(&client);
+        let mut location = client.node.controller_location.subscribe();
         let pause = tokio::select! { biased;
-            () = broker.runtime.tasks.stopping() => return,
+            () = client.node.runtime.tasks.stopping() => return,
             pause = session.step() => pause,
         };
         let Some(pause) = pause else { return };
-        let mut wants_shutdown = broker.wants_shutdown.subscribe();
+        let mut wants_shutdown = client.lifecycle.wants_shutdown.subscribe();
         tokio::select! { biased;
-            () = broker.runtime.tasks.stopping() => return,
-            () = broker.runtime.clock.sleep(pause) => {}
+            () = client.node.runtime.tasks.stopping() => return,
+            () = client.node.runtime.clock.sleep(pause) => {}
             // Both are sent at once instead of with the next heartbeat.
             _ = wants_shutdown.changed() => {}
             _ = location.changed() => {}
-            _ = applied.wait_for(|_| start_progress(&broker) != before) => {}
+            _ = applied.wait_for(|_| start_progress(&client) != before) => {}
         }
     }
 }
 
 /// The changes of the image that permit the next step of the start: the cluster has an id, this process is registered, and
 /// it is unfenced.
-fn start_progress(broker: &Broker) -> (bool, BrokerEpoch, bool) {
-    let image = broker.image();
-    (image.bootstrap.is_some(), broker.broker_epoch(), image.is_active(broker.node()))
+fn start_progress(client: &ControllerClient) -> (bool, BrokerEpoch, bool) {
+    let image = client.node.image();
+    (image.bootstrap.is_some(), client.node.broker_epoch(), image.is_active(client.node.id()))
 }
 
 struct BrokerSession {
-    broker: Arc<Broker>,
+    client: Arc<ControllerClient>,
     channel: ControllerChannel,
     runtime: Runtime,
     /// The broker epoch of this process; [`BrokerEpoch::NONE`] until it has registered.
@@ -79,27 +75,28 @@ struct BrokerSession {
 impl BrokerSession {
     /// Sends one registration or heartbeat, and returns the pause before the next one; `None` at the end of the session.
     async fn step(&mut self) -> Option<Duration> {
-        let interval = self.broker.config.timings.heartbeat;
+        let interval = self.client.node.config.timings.heartbeat;
         if self.is_replaced() {
-            let node = self.broker.node();
-            self.broker.fail(&format!(
+            let node = self.client.node.id();
+            self.client.node.fail(&format!(
                 "another process has registered as node {node} with the same log directories and replaces this one: two \
                  processes were started with the same log.dirs"
             ));
             return None;
         }
         if self.is_unregistered() {
-            self.broker
+            self.client
+                .node
                 .fail("this broker was unregistered while it was fenced: start it again to register it");
             return None;
         }
-        let is_bootstrapped = self.broker.image().bootstrap.is_some();
-        if !is_bootstrapped || *self.broker.controller_location.borrow() == ControllerLocation::Unknown {
+        let is_bootstrapped = self.client.node.image().bootstrap.is_some();
+        if !is_bootstrapped || *self.client.node.controller_location.borrow() == ControllerLocation::Unknown {
             return Some(interval);
         }
         if self.epoch == BrokerEpoch::NONE {
             // The response to a successful registration may have been lost.
-            self.epoch = self.broker.broker_epoch();
+            self.epoch = self.client.node.broker_epoch();
         }
         if self.epoch != BrokerEpoch::NONE {
             return if self.store_epoch() { self.heartbeat(interval).await } else { Some(interval) };
@@ -112,7 +109,8 @@ impl BrokerSession {
     /// Writes the broker epoch to the log directories, once. Returns whether they have it.
     fn store_epoch(&mut self) -> bool {
         if !self.is_epoch_stored {
-            match broker_epoch_file::store(&*self.runtime.disk, &self.broker.config.log_dirs, self.epoch) {
+            match broker_epoch_file::store(&*self.runtime.disk, &self.client.node.config.log_dirs, self.epoch)
+            {
                 Ok(()) => self.is_epoch_stored = true,
                 Err(error) => tracing::error!(
                     "this broker stays fenced until its log directories are writable: {error}"
@@ -124,55 +122,58 @@ impl BrokerSession {
 
     /// Whether another process has registered as this node since this process did.
     fn is_replaced(&self) -> bool {
-        let image = self.broker.image();
-        let current = image.brokers.get(&self.broker.node());
+        let image = self.client.node.image();
+        let current = image.brokers.get(&self.client.node.id());
         self.epoch != BrokerEpoch::NONE
             && current.is_some_and(|current| {
-                current.incarnation != self.broker.incarnation && current.epoch > self.epoch
+                current.incarnation != self.client.node.incarnation && current.epoch > self.epoch
             })
     }
 
     /// Returns whether the registration of this process was removed. The broker epoch is the index of its entry.
     fn is_unregistered(&self) -> bool {
-        let image = self.broker.image();
+        let image = self.client.node.image();
         u64::try_from(self.epoch.0).is_ok_and(|registered| image.index.0 >= registered)
-            && !image.brokers.contains_key(&self.broker.node())
+            && !image.brokers.contains_key(&self.client.node.id())
     }
 
     async fn register(&mut self, interval: Duration) {
-        let timeout = interval.max(self.broker.config.timings.session);
-        let deadline = self.broker.runtime.clock.now().plus(timeout);
-        match register(&self.broker, &self.channel, &self.runtime, deadline).await {
+        let timeout = interval.max(self.client.node.config.timings.session);
+        let deadline = self.client.node.runtime.clock.now().plus(timeout);
+        match register(&self.client, &self.channel, &self.runtime, deadline).await {
             Ok(epoch) => {
                 if self.epoch != epoch {
                     tracing::info!(broker_epoch = %epoch, "broker registered");
                 }
                 self.epoch = epoch;
-                self.broker.set_state(BrokerState::Fenced);
+                self.client.lifecycle.set_state(BrokerState::Fenced);
             }
-            // Logged by `Broker::fail`.
-            Err(_) if self.broker.fatal().borrow().is_some() => {}
+            // Logged by `NodeContext::fail`.
+            Err(_) if self.client.node.fatal().borrow().is_some() => {}
             Err(reason) => tracing::info!(%reason, "broker not registered yet"),
         }
     }
 
     async fn heartbeat(&mut self, interval: Duration) -> Option<Duration> {
-        let broker = &self.broker;
-        let session = broker.config.timings.session;
-        if let Some(warning) = broker.hanging_disk_warning() {
+        let client = &self.client;
+        let session = client.node.config.timings.session;
+        if let Some(warning) = client.node.hanging_disk_warning() {
             tracing::warn!("{warning}");
             return Some(interval);
         }
-        let wants_shutdown = *broker.wants_shutdown.borrow();
-        let index = i64::try_from(broker.image().index.0).unwrap_or(i64::MAX);
-        let disk_full = (!broker.full_directories().is_empty()).then_some(TAG_DISK_FULL);
-        let sent = broker.runtime.clock.now();
+        let wants_shutdown = *client.lifecycle.wants_shutdown.borrow();
+        let index = i64::try_from(client.node.image().index.0).unwrap_or(i64::MAX);
+        let disk_full = client.storage.full_directories().next().map(|_| TAG_DISK_FULL);
+        let sent = client.node.runtime.clock.now();
         let delays_fencing = (wants_shutdown
-            && broker.delays_fencing(*self.shutdown_requested.get_or_insert(sent)))
+            && client
+                .lifecycle
+                .fencing_delay
+                .applies(&client.node, *self.shutdown_requested.get_or_insert(sent)))
         .then_some(TAG_DELAYS_FENCING);
         let tags = disk_full.into_iter().chain(delays_fencing).map(|tag| (tag, Bytes::new()));
         let request = BrokerHeartbeatRequest::default()
-            .with_broker_id(BrokerId(broker.node().0))
+            .with_broker_id(BrokerId(client.node.id().0))
             .with_broker_epoch(self.epoch.0)
             .with_current_metadata_offset(index)
             .with_want_fence(false)
@@ -180,17 +181,17 @@ impl BrokerSession {
             .with_unknown_tagged_fields(tags.collect());
         let deadline = sent.plus(session / 2);
         let response: Result<(BrokerHeartbeatResponse, _), _> =
-            broker.send_over(&self.channel, &self.runtime, &request, true, deadline).await;
+            client.send_over(&self.channel, &self.runtime, &request, true, deadline).await;
         match response {
             Ok((response, _)) if ErrorCode(response.error_code).is_none() => {
                 if response.should_shut_down {
-                    broker.set_state(BrokerState::Stopped);
+                    client.lifecycle.set_state(BrokerState::Stopped);
                     return None;
                 }
                 if !response.is_fenced {
-                    broker.last_heartbeat.store(sent.0, Ordering::Relaxed);
+                    client.lifecycle.record_heartbeat(sent);
                 }
-                broker.set_state(match (wants_shutdown, response.is_fenced) {
+                client.lifecycle.set_state(match (wants_shutdown, response.is_fenced) {
                     (true, _) => BrokerState::Stopping,
                     (false, true) => BrokerState::Fenced,
                     (false, false) => BrokerState::Running,

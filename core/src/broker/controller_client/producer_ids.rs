@@ -33,7 +33,7 @@ impl Blocks {
 
 impl ProducerIds {
     /// Waits for a block if none is left.
-    pub(super) async fn next(&self) -> Result<ProducerId, Closed> {
+    pub(crate) async fn next(&self) -> Result<ProducerId, Closed> {
         let mut blocks = self.blocks.subscribe();
         loop {
             if let Some(id) = self.take() {

@@ -1,13 +1,10 @@
 //! Registers this broker with the active controller.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 
-use super::channel::ControllerChannel;
+use super::{ControllerClient, channel::ControllerChannel};
 use crate::{
     broker::{
-        Broker,
         controller::broker_registration::{
             TAG_CONTROLLER, TAG_DIRECTORY_EPOCHS, TAG_DURABILITY_CHANGE, TAG_MISSING_DIRECTORIES,
             TAG_PAGE_CACHE_LOST, TAG_SYNC_FAILED, encode_directory_epochs, encode_missing,
@@ -35,22 +32,22 @@ const LISTED_PARTITIONS_MAX: usize = 5;
 /// # Errors
 /// The registration was rejected or had no response; the message states the reason. A permanent rejection fails the node.
 pub(super) async fn register(
-    broker: &Arc<Broker>,
+    client: &ControllerClient,
     channel: &ControllerChannel,
     runtime: &Runtime,
     deadline: Moment,
 ) -> Result<BrokerEpoch, String> {
-    let Some(request) = request(broker) else { return Err("the cluster id is not known yet".to_owned()) };
-    let (response, internal_fields): (BrokerRegistrationResponse, _) = broker
+    let Some(request) = request(client) else { return Err("the cluster id is not known yet".to_owned()) };
+    let (response, internal_fields): (BrokerRegistrationResponse, _) = client
         .send_over(channel, runtime, &request, true, deadline)
         .await
         .map_err(|error| error.to_string())?;
     match ErrorCode(response.error_code) {
         ErrorCode::NONE => {
             if let Some(index) = internal_fields.image_index {
-                let _ = broker.image_at(index, deadline).await;
+                let _ = client.node.image_at(index, deadline).await;
             }
-            clear_reported_losses(broker);
+            clear_reported_losses(client);
             Ok(BrokerEpoch(response.broker_epoch))
         }
         code @ ErrorCode::UNSUPPORTED_VERSION => {
@@ -58,7 +55,7 @@ pub(super) async fn register(
                 "the controller rejects the registration of this broker ({code}): the cluster has finalized a feature \
                  version that this release does not support: upgrade this node"
             );
-            broker.fail(&reason);
+            client.node.fail(&reason);
             Err(reason)
         }
         code @ (ErrorCode::INCONSISTENT_CLUSTER_ID | ErrorCode::INVALID_REGISTRATION) => {
@@ -66,19 +63,19 @@ pub(super) async fn register(
                 "the controller rejects the registration of this broker ({code}): its log directories do not match the \
                  cluster of controller.quorum.voters"
             );
-            broker.fail(&reason);
+            client.node.fail(&reason);
             Err(reason)
         }
         ErrorCode::LOG_DIR_NOT_FOUND => {
-            let reason = missing_directory(broker);
-            broker.fail(&reason);
+            let reason = missing_directory(client);
+            client.node.fail(&reason);
             Err(reason)
         }
         ErrorCode::DUPLICATE_BROKER_REGISTRATION => {
             tracing::warn!(
                 "another process is registered as node {}, or with one of this node's log directories; if that process has \
                  exited, its session expires soon; otherwise correct node.id or log.dirs",
-                broker.node()
+                client.node.id()
             );
             Err("another process is registered".to_owned())
         }
@@ -87,9 +84,9 @@ pub(super) async fn register(
 }
 
 /// The error message for a node whose log directory is missing.
-fn missing_directory(broker: &Broker) -> String {
-    let image = broker.image();
-    let mut dependent = image.dependent_on(broker.node()).map(|(_, name)| name);
+fn missing_directory(client: &ControllerClient) -> String {
+    let image = client.node.image();
+    let mut dependent = image.dependent_on(client.node.id()).map(|(_, name)| name);
     let listed: Vec<String> = dependent.by_ref().take(LISTED_PARTITIONS_MAX).collect();
     let more = match dependent.count() {
         0 => String::new(),
@@ -104,22 +101,19 @@ fn missing_directory(broker: &Broker) -> String {
 }
 
 /// Clears the losses that the registration has reported. Writes on a thread of its own, so that it delays no heartbeat.
-fn clear_reported_losses(broker: &Arc<Broker>) {
-    let registered = broker.clone();
-    broker.runtime.tasks.spawn_thread("shutdown-state", async move {
-        let disk = registered.runtime.disk.as_ref();
-        let mut state = registered.shutdown_state.lock();
-        let unreported = state.as_mut().filter(|state| state.has_unreported_losses());
-        if let Some(Err(error)) = unreported.map(|state| state.mark_reported(disk)) {
+fn clear_reported_losses(client: &ControllerClient) {
+    let (run, disk) = (client.storage.run.clone(), client.node.runtime.disk.clone());
+    client.node.runtime.tasks.spawn_thread("shutdown-state", async move {
+        if let Err(error) = run.mark_reported(&*disk) {
             tracing::error!(%error, "the shutdown state was not written after the registration");
         }
     });
 }
 
-/// The request; `None` while the cluster id or this node's log directories are unknown.
-fn request(broker: &Broker) -> Option<BrokerRegistrationRequest> {
-    let cluster = broker.image().bootstrap?.cluster;
-    let (storage_state, bound) = (broker.storage_state()?, broker.bound()?);
+/// The request; `None` while the cluster id is unknown.
+fn request(client: &ControllerClient) -> Option<BrokerRegistrationRequest> {
+    let cluster = client.node.image().bootstrap?.cluster;
+    let previous = &client.storage.run.previous;
     let listener = |endpoint: &Endpoint| {
         Listener::default()
             .with_name(text(endpoint.listener.clone()))
@@ -128,29 +122,27 @@ fn request(broker: &Broker) -> Option<BrokerRegistrationRequest> {
             .with_security_protocol(i16::try_from(i32::from(endpoint.protocol)).unwrap_or_default())
     };
     let flags = [
-        (TAG_PAGE_CACHE_LOST, storage_state.page_cache_lost),
-        (TAG_SYNC_FAILED, storage_state.sync_failed),
-        (TAG_CONTROLLER, broker.config.roles.controller),
+        (TAG_PAGE_CACHE_LOST, previous.page_cache_lost),
+        (TAG_SYNC_FAILED, previous.sync_failed),
+        (TAG_CONTROLLER, client.node.config.roles.controller),
     ];
     let flags = flags.into_iter().filter(|(_, set)| *set).map(|(tag, _)| (tag, Bytes::from_static(&[1])));
-    let (disk, dirs) = (&*broker.runtime.disk, &broker.config.log_dirs);
+    let (disk, dirs) = (&*client.node.runtime.disk, &client.node.config.log_dirs);
     let previous_epoch = broker_epoch_file::oldest(disk, dirs);
-    let epochs = broker_epoch_file::by_directory(disk, dirs, &storage_state.directories);
+    let epochs = broker_epoch_file::by_directory(disk, dirs, &previous.directories);
     let epochs = epochs.map(|epochs| (TAG_DIRECTORY_EPOCHS, encode_directory_epochs(&epochs)));
-    let change = (
-        TAG_DURABILITY_CHANGE,
-        Bytes::copy_from_slice(&storage_state.synced_durability_change.0.to_be_bytes()),
-    );
-    let missing = (TAG_MISSING_DIRECTORIES, encode_missing(&storage_state.missing_directories));
+    let change =
+        (TAG_DURABILITY_CHANGE, Bytes::copy_from_slice(&previous.synced_durability_change.0.to_be_bytes()));
+    let missing = (TAG_MISSING_DIRECTORIES, encode_missing(&previous.missing_directories));
     Some(
         BrokerRegistrationRequest::default()
-            .with_broker_id(BrokerId(broker.node().0))
+            .with_broker_id(BrokerId(client.node.id().0))
             .with_cluster_id(text(base64_id(cluster)))
-            .with_incarnation_id(broker.incarnation)
-            .with_listeners(bound.endpoints.iter().map(listener).collect())
+            .with_incarnation_id(client.node.incarnation)
+            .with_listeners(client.endpoints.iter().map(listener).collect())
             .with_features(features())
-            .with_rack(broker.config.rack.clone().map(text))
-            .with_log_dirs(storage_state.directories.iter().map(|directory| directory.0).collect())
+            .with_rack(client.node.config.rack.clone().map(text))
+            .with_log_dirs(previous.directories.iter().map(|directory| directory.0).collect())
             .with_previous_broker_epoch(previous_epoch.unwrap_or(BrokerEpoch::NONE).0)
             .with_unknown_tagged_fields(flags.chain([missing, change]).chain(epochs).collect()),
     )

@@ -1,16 +1,19 @@
 //! Sends requests to the active controller: to this node, or to another one over its controller listener.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use uuid::Uuid;
 
-use super::channel::{ControllerChannel, ForwardError};
+use super::{
+    ControllerClient,
+    channel::{ControllerChannel, ForwardError},
+};
 use crate::{
     broker::{
-        Broker,
-        controller::service::{self, ControllerRequest, Peer, ServeError},
-        node::ControllerLocation,
+        controller::service::{ControllerRequest, Peer, ServeError},
+        node::{ControllerLocation, NodeContext},
+        storage::previous_run::PreviousRun,
     },
     ids::{DirectoryId, Epoch, LogIndex, NodeId},
     protocol::{
@@ -27,28 +30,28 @@ use crate::{
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-impl Broker {
+impl ControllerClient {
     /// Sends an idempotent request to the active controller, again and again until it has a response. A response with
     /// NOT_CONTROLLER in its body is returned to the caller. The index is the entry of the metadata log that the response
     /// depends on.
     ///
     /// # Errors
     /// [`ForwardError`].
-    pub async fn send_to_controller<R: RequestBody>(
-        self: &Arc<Self>,
+    pub(crate) async fn send<R: RequestBody>(
+        &self,
         request: &R,
         deadline: Moment,
     ) -> Result<(R::Response, Option<LogIndex>), ForwardError> {
-        let channel = &self.controller_channel;
+        let channel = &self.channel;
         let (response, internal_fields) =
-            self.send_over(channel, &self.runtime, request, true, deadline).await?;
+            self.send_over(channel, &self.node.runtime, request, true, deadline).await?;
         Ok((response, internal_fields.image_index))
     }
 
     /// Sends a request over `channel`, whose tasks run on `runtime`. An idempotent one is repeated if its response is lost
     /// or no controller is active.
     pub(super) async fn send_over<R: RequestBody>(
-        self: &Arc<Self>,
+        &self,
         channel: &ControllerChannel,
         runtime: &Runtime,
         request: &R,
@@ -61,12 +64,13 @@ impl Broker {
         bodies::encode(&mut body, request, key, version)?;
         let request = ControllerRequest { key, version, body: body.freeze() };
         loop {
-            let sent = match self.known_controller(deadline).await? {
+            let sent = match known_controller(&self.node, deadline).await? {
                 ControllerLocation::Unknown => continue,
                 ControllerLocation::Local { epoch } => self.serve_locally(epoch, &request, deadline).await?,
                 ControllerLocation::Remote { epoch, node, endpoint } => {
                     // Limits the lookup of the host name; connecting and Hello keep their own timeouts.
-                    let setup_end = runtime.clock.now().plus(self.config.timings.connect.saturating_mul(3));
+                    let setup_end =
+                        runtime.clock.now().plus(self.node.config.timings.connect.saturating_mul(3));
                     let connected = tokio::select! { biased;
                         connected = self.connect(channel, runtime, epoch, node, &endpoint) => connected,
                         () = self.controller_changed(epoch, true) => continue,
@@ -97,16 +101,16 @@ impl Broker {
 
     /// Serves a request on this node, the active controller. The inner error means that it has lost this role.
     async fn serve_locally(
-        self: &Arc<Self>,
+        &self,
         epoch: Epoch,
         request: &ControllerRequest,
         deadline: Moment,
     ) -> Result<Result<(InternalFields, Bytes), String>, ForwardError> {
         let internal_fields = InternalFields { controller_epoch: Some(epoch), image_index: None };
-        let peer = Peer { node: self.node(), incarnation: self.incarnation };
-        let serving = service::serve(self, &peer, request.clone(), &internal_fields);
-        let left = deadline.since(self.runtime.clock.now());
-        match self.runtime.clock.timeout(left, serving).await {
+        let peer = Peer { node: self.node.id(), incarnation: self.node.incarnation };
+        let serving = self.local.serve(&peer, request.clone(), &internal_fields);
+        let left = deadline.since(self.node.runtime.clock.now());
+        match self.node.runtime.clock.timeout(left, serving).await {
             Ok(Ok((body, internal_fields))) => Ok(Ok((internal_fields, body.freeze()))),
             Ok(Err(ServeError::NotController)) => Ok(Err("the active controller has changed".to_owned())),
             Ok(Err(error)) => Err(ForwardError::Codec(error.to_string())),
@@ -124,12 +128,12 @@ impl Broker {
     ) -> Result<(InternalFields, Bytes), String> {
         let api = apis::find(request.key).ok_or_else(|| Malformed::Version.to_string())?;
         let internal_fields =
-            InternalFields { controller_epoch: Some(epoch), image_index: Some(self.image().index) };
+            InternalFields { controller_epoch: Some(epoch), image_index: Some(self.node.image().index) };
         let write = |buffer: &mut BytesMut| {
             buffer.extend_from_slice(&request.body);
             Ok(())
         };
-        let left = deadline.since(self.runtime.clock.now());
+        let left = deadline.since(self.node.runtime.clock.now());
         tokio::select! { biased;
             response = client.exchange(api, request.version, internal_fields, write, left) => {
                 response.map_err(|error| error.to_string())
@@ -140,21 +144,10 @@ impl Broker {
         }
     }
 
-    /// Waits until an active controller is known.
-    async fn known_controller(&self, deadline: Moment) -> Result<ControllerLocation, ForwardError> {
-        let mut location = self.controller_location.subscribe();
-        let left = deadline.since(self.runtime.clock.now());
-        let known = location.wait_for(|location| *location != ControllerLocation::Unknown);
-        match self.runtime.clock.timeout(left, known).await {
-            Ok(Ok(location)) => Ok(location.clone()),
-            Ok(Err(_)) | Err(Elapsed) => Err(ForwardError::NoController),
-        }
-    }
-
     /// Waits until a controller is active in another epoch. While none is known, the controller of `epoch` may still
     /// respond: only an idempotent request is given up then.
     async fn controller_changed(&self, epoch: Epoch, is_idempotent: bool) {
-        let mut location = self.controller_location.subscribe();
+        let mut location = self.node.controller_location.subscribe();
         let has_changed = |location: &ControllerLocation| match location {
             ControllerLocation::Unknown => is_idempotent,
             ControllerLocation::Local { epoch: now } | ControllerLocation::Remote { epoch: now, .. } => {
@@ -168,10 +161,10 @@ impl Broker {
 
     /// Waits before the next attempt, if the deadline permits one.
     pub(super) async fn pause(&self, deadline: Moment) -> Result<(), ForwardError> {
-        if self.runtime.clock.now().plus(RETRY_INTERVAL) >= deadline {
+        if self.node.runtime.clock.now().plus(RETRY_INTERVAL) >= deadline {
             return Err(ForwardError::NoController);
         }
-        self.runtime.clock.sleep(RETRY_INTERVAL).await;
+        self.node.runtime.clock.sleep(RETRY_INTERVAL).await;
         Ok(())
     }
 
@@ -186,7 +179,7 @@ impl Broker {
         if let Some(client) = channel.get(epoch) {
             return Ok(client);
         }
-        let timeout = self.config.timings.connect;
+        let timeout = self.node.config.timings.connect;
         let client = Client::connect(runtime, endpoint, "quorate", timeout).await?;
         let response = client.hello(&self.hello(ConnectionPurpose::Controller), timeout).await?;
         if response.node != node {
@@ -198,18 +191,38 @@ impl Broker {
         Ok(client)
     }
 
-    /// The Hello request with which this node opens an internal connection.
-    #[must_use]
-    pub fn hello(&self, purpose: ConnectionPurpose) -> HelloRequest {
-        let directory =
-            self.storage_state().and_then(|storage_state| storage_state.directories.first().copied());
-        HelloRequest {
-            cluster: self.image().bootstrap.map_or(Uuid::nil(), |bootstrap| bootstrap.cluster),
-            node: self.node(),
-            directory: directory.unwrap_or(DirectoryId(Uuid::nil())),
-            incarnation: self.incarnation,
-            broker_epoch: self.broker_epoch(),
-            purpose,
-        }
+    pub(crate) fn hello(&self, purpose: ConnectionPurpose) -> HelloRequest {
+        hello(&self.node, Some(&self.storage.run.previous), purpose)
+    }
+}
+
+/// Waits until an active controller is known.
+pub(crate) async fn known_controller(
+    node: &NodeContext,
+    deadline: Moment,
+) -> Result<ControllerLocation, ForwardError> {
+    let mut location = node.controller_location.subscribe();
+    let left = deadline.since(node.runtime.clock.now());
+    let known = location.wait_for(|location| *location != ControllerLocation::Unknown);
+    match node.runtime.clock.timeout(left, known).await {
+        Ok(Ok(location)) => Ok(location.clone()),
+        Ok(Err(_)) | Err(Elapsed) => Err(ForwardError::NoController),
+    }
+}
+
+/// The Hello request with which this node opens an internal connection.
+pub(crate) fn hello(
+    node: &NodeContext,
+    previous: Option<&PreviousRun>,
+    purpose: ConnectionPurpose,
+) -> HelloRequest {
+    let directory = previous.and_then(|previous| previous.directories.first().copied());
+    HelloRequest {
+        cluster: node.image().bootstrap.map_or(Uuid::nil(), |bootstrap| bootstrap.cluster),
+        node: node.id(),
+        directory: directory.unwrap_or(DirectoryId(Uuid::nil())),
+        incarnation: node.incarnation,
+        broker_epoch: node.broker_epoch(),
+        purpose,
     }
 }

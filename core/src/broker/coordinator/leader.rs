@@ -9,7 +9,7 @@ use super::{
     writes::{PendingAppend, error_code, split},
 };
 use crate::{
-    broker::Broker,
+    broker::node::NodeContext,
     coordinator::{Context, Output, Record, RequestId, Shard},
     ids::{LeaderEpoch, LogIndex, Offset},
     metadata::{Image, diff},
@@ -37,22 +37,22 @@ const CONFIRMATION_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// After a longer time without a confirmed leadership all sessions begin again, as after a failover.
 const UNCONFIRMED_TIME_MAX: Duration = Duration::from_secs(2);
 
-fn context<'a>(broker: &'a Broker, clock: &SteadyClock, image: &'a Image) -> Context<'a> {
-    let runtime = &broker.runtime;
+fn context<'a>(node: &'a NodeContext, clock: &SteadyClock, image: &'a Image) -> Context<'a> {
+    let runtime = &node.runtime;
     Context { now: clock.now(), wall_ms: runtime.clock.wall_ms(), image, rng: &runtime.rng }
 }
 
 impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
     /// Serves requests until the leader epoch ends, or the sessions have to begin again.
     pub(super) async fn lead(&mut self, epoch: LeaderEpoch) {
-        let tasks = self.broker.runtime.tasks.clone();
+        let tasks = self.node.runtime.tasks.clone();
         let mut progress = self.replica.watch();
-        let mut applied = self.broker.applied();
-        self.image = self.broker.image_arc();
+        let mut applied = self.node.applied();
+        self.image = self.node.image_arc();
         self.decide(epoch, S::become_leader);
         // An image that lacks topics of which the shard may have state.
         let mut deletion = Some(self.image.index);
-        let durable = self.broker.partitions.durable_metadata.clone();
+        let durable = self.node.durable_metadata.clone();
         let mut unconfirmed_since = None;
         while self.leads(epoch) {
             self.respond_to_committed(epoch);
@@ -71,7 +71,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
             };
             let timeout = async {
                 match deadline {
-                    Some(left) => self.broker.runtime.clock.sleep(left).await,
+                    Some(left) => self.node.runtime.clock.sleep(left).await,
                     None => std::future::pending().await,
                 }
             };
@@ -108,7 +108,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
 
     /// Handles timeouts that have passed.
     fn expire(&mut self, epoch: LeaderEpoch) {
-        let clock = self.broker.runtime.clock.clone();
+        let clock = self.node.runtime.clock.clone();
         let begun = clock.now();
         for _ in 0..EXPIRY_TURN_COUNT_MAX {
             let is_due = self.shard.next_deadline().is_some_and(|deadline| deadline <= self.clock.now());
@@ -128,7 +128,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
 
     /// Returns the index of the new image if topics were deleted.
     fn update_image(&mut self, epoch: LeaderEpoch) -> Option<LogIndex> {
-        let image = self.broker.image_arc();
+        let image = self.node.image_arc();
         let before = std::mem::replace(&mut self.image, image);
         self.decide(epoch, |shard, context| shard.image_changed(&before, context));
         let is_deleted = |change| matches!(change, diff::TopicChange::Deleted(_));
@@ -140,7 +140,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
         epoch: LeaderEpoch,
         decision: impl FnOnce(&mut S, &Context<'_>) -> Output<S::Response>,
     ) {
-        let output = decision(&mut self.shard, &context(&self.broker, &self.clock, &self.image));
+        let output = decision(&mut self.shard, &context(&self.node, &self.clock, &self.image));
         self.collect(output, epoch);
         let _ = self.append(epoch);
     }
@@ -148,14 +148,14 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
     /// Returns whether the controller, or else the whole ISR, has recently treated this node as the leader. After a pause of
     /// the process, or while the node is cut off, another one may have become the coordinator.
     fn is_leadership_confirmed(&self, epoch: LeaderEpoch) -> bool {
-        let now = self.broker.runtime.clock.now();
-        let age_max = self.replica.settings().leader.lag_max.max(self.broker.config.timings.session)
-            + QUEUED_FETCH_DELAY;
+        let now = self.node.runtime.clock.now();
+        let age_max =
+            self.replica.settings().leader.lag_max.max(self.node.config.timings.session) + QUEUED_FETCH_DELAY;
         let confirms = |at: Moment| !self.clock.has_paused_since(at) && now.since(at) <= age_max;
         let sent = |arrived: Moment| {
             Moment::default().plus(arrived.since(Moment::default().plus(QUEUED_FETCH_DELAY)))
         };
-        confirms(self.broker.last_heartbeat())
+        confirms(self.lifecycle.last_heartbeat())
             || self
                 .replica
                 .last_isr_contact(epoch)
@@ -166,7 +166,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
     fn receive(&mut self, first: Message<S>, epoch: LeaderEpoch) {
         // Offset commits need no check: they are acknowledged when the high watermark has passed them.
         let is_outdated = !self.is_leadership_confirmed(epoch);
-        let begun = self.broker.runtime.clock.now();
+        let begun = self.node.runtime.clock.now();
         let mut first = Some(first);
         for _ in 0..BATCH_REQUESTS_MAX {
             match first.take().or_else(|| self.messages.try_recv().ok()) {
@@ -178,7 +178,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
                 Some(Message::Request { id, request, respond }) => {
                     self.waiting.insert(id, respond);
                     if S::is_independent(&request) {
-                        let context = context(&self.broker, &self.clock, &self.image);
+                        let context = context(&self.node, &self.clock, &self.image);
                         let output = self.shard.handle(id, request, &context);
                         self.collect(output, epoch);
                     } else {
@@ -194,7 +194,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
                 }
                 None => break,
             }
-            if self.broker.runtime.clock.now().since(begun) > TURN_MAX {
+            if self.node.runtime.clock.now().since(begun) > TURN_MAX {
                 break;
             }
         }
@@ -229,7 +229,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
         if !records.is_empty()
             && let Err(error) = self.append_records(&records, epoch)
         {
-            let context = context(&self.broker, &self.clock, &self.image);
+            let context = context(&self.node, &self.clock, &self.image);
             let abandoned = self.shard.append_failed(&records, &context);
             for (request, _) in responses.into_iter().chain(abandoned.responses) {
                 self.respond(request, Err(error));
@@ -266,7 +266,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
                 self.replica.partition.index
             );
         };
-        let wall_ms = self.broker.runtime.clock.wall_ms();
+        let wall_ms = self.node.runtime.clock.wall_ms();
         let batch = PendingAppend::<S::Response>::encode(records, wall_ms).map_err(|error| {
             failed(&error);
             ErrorCode::UNKNOWN_SERVER_ERROR

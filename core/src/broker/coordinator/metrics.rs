@@ -11,13 +11,9 @@ use std::{
 
 use futures_util::future::join_all;
 
-use super::{Coordinators, ShardState};
+use super::{Coordinators, shards::ShardState};
 use crate::{
-    broker::Broker,
-    coordinator::{
-        Shard,
-        group::{metrics::GroupOffset, request::ReadMetrics},
-    },
+    coordinator::group::{metrics::GroupOffset, request::ReadMetrics},
     ids::{NodeId, Offset, PartitionId},
     metadata::Image,
     protocol::{
@@ -92,23 +88,9 @@ pub struct GroupMetrics {
     pub lags: Vec<(GroupTopic, i64)>,
 }
 
-impl<S: Shard> Coordinators<S> {
-    /// The partitions in a state, in order of their index.
-    fn partitions_in(&self, state: ShardState) -> Vec<i32> {
-        let shards = self.shards.read();
-        let found = shards.iter().filter(|(_, shard)| *shard.state.borrow() == state);
-        found.map(|(partition, _)| partition.index).collect()
-    }
-}
-
-impl Broker {
-    /// Counts requests to the group coordinators.
-    pub(crate) fn group_counters(&self) -> &GroupCounters {
-        &self.groups.counters
-    }
-
+impl Coordinators {
     /// Collects the metrics of this node's group coordinators. Values that are not available in time are missing.
-    pub async fn group_metrics(&self) -> GroupMetrics {
+    pub(crate) async fn group_metrics(&self) -> GroupMetrics {
         let active = self.groups.partitions_in(ShardState::Leader);
         let counters = &self.groups.counters;
         let mut metrics = GroupMetrics {
@@ -119,11 +101,12 @@ impl Broker {
             completed_rebalances: counters.completed_rebalances.load(Relaxed),
             ..GroupMetrics::default()
         };
-        let clock = &self.runtime.clock;
+        let clock = &self.node.runtime.clock;
         let deadline = clock.now().plus(READ_TIMEOUT);
         let mut offsets = Vec::new();
         for index in active {
-            let read = self.call_group_partition(index, ReadMetrics { offsets_max: SHARD_OFFSETS_MAX });
+            let read =
+                self.groups.call_partition(&self.node, index, ReadMetrics { offsets_max: SHARD_OFFSETS_MAX });
             let Ok(Ok(shard)) = clock.timeout(deadline.since(clock.now()), read).await else { continue };
             for (key, count) in shard.groups {
                 *metrics.groups.entry(key).or_default() += count;
@@ -134,7 +117,7 @@ impl Broker {
             metrics.completed_rebalances += shard.new_assignments;
             offsets.extend(shard.offsets);
         }
-        let image = self.image_arc();
+        let image = self.node.image_arc();
         let ends = self.log_ends(&image, &offsets, clock.now().plus(READ_TIMEOUT)).await;
         metrics.lags = lags(&image, &offsets, &ends);
         metrics
@@ -156,7 +139,7 @@ impl Broker {
                 others.entry(partition.leader).or_default().insert(id);
             }
         }
-        let clock = &self.runtime.clock;
+        let clock = &self.node.runtime.clock;
         let requests = others.iter().map(|(leader, partitions)| async move {
             let left = deadline.since(clock.now());
             clock.timeout(left, self.list_log_ends(image, *leader, partitions)).await
@@ -178,10 +161,10 @@ impl Broker {
         partitions: &BTreeSet<PartitionId>,
     ) -> Result<BTreeMap<PartitionId, Offset>, ClientError> {
         let endpoint = image.brokers.get(&leader);
-        let endpoint = endpoint.and_then(|broker| broker.endpoint(&self.config.inter_broker_listener));
+        let endpoint = endpoint.and_then(|broker| broker.endpoint(&self.node.config.inter_broker_listener));
         let Some(endpoint) = endpoint else { return Ok(BTreeMap::new()) };
         let endpoint = format!("{}:{}", endpoint.host, endpoint.port);
-        let client = Client::connect(&self.runtime, &endpoint, "group-lag", READ_TIMEOUT).await?;
+        let client = Client::connect(&self.node.runtime, &endpoint, "group-lag", READ_TIMEOUT).await?;
         let response = client.call(&latest_offsets(image, partitions), READ_TIMEOUT).await?;
         Ok(read_latest_offsets(image, response))
     }

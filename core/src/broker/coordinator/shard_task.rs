@@ -9,13 +9,14 @@ use std::{
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
-    ShardState,
+    Coordinators,
     replay::{Position, Replay},
+    shards::ShardState,
     steady_clock::SteadyClock,
     writes::PendingAppend,
 };
 use crate::{
-    broker::Broker,
+    broker::{controller_client::lifecycle::Lifecycle, node::NodeContext},
     coordinator::{RequestId, Shard},
     ids::{LeaderEpoch, Offset},
     metadata::Image,
@@ -53,7 +54,8 @@ pub(super) enum Message<S: Shard> {
 }
 
 pub(super) struct ShardTask<S: Shard, F> {
-    pub(super) broker: Arc<Broker>,
+    pub(super) node: Arc<NodeContext>,
+    pub(super) lifecycle: Arc<Lifecycle>,
     pub(super) replica: Arc<Replica>,
     pub(super) clock: Arc<SteadyClock>,
     /// The time by which the records of a request must be committed.
@@ -82,17 +84,19 @@ pub(super) struct Uncommitted<R> {
 
 impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
     pub(super) fn new(
-        broker: &Arc<Broker>,
+        coordinators: &Coordinators,
         replica: Arc<Replica>,
         clock: Arc<SteadyClock>,
         new_shard: F,
         (messages, state): (mpsc::Receiver<Message<S>>, watch::Sender<ShardState>),
     ) -> Self {
         Self {
-            broker: broker.clone(),
+            node: coordinators.node.clone(),
+            lifecycle: coordinators.lifecycle.clone(),
             replica,
             clock,
-            commit_timeout: broker
+            commit_timeout: coordinators
+                .node
                 .numeric_setting("offsets.commit.timeout.ms")
                 .map_or(COMMIT_TIMEOUT, Duration::from_millis),
             shard: new_shard(),
@@ -109,10 +113,10 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
 
     /// Runs until the replica is removed or the node stops.
     pub(super) async fn run(mut self) {
-        let tasks = self.broker.runtime.tasks.clone();
-        let runtime_clock = self.broker.runtime.clock.clone();
+        let tasks = self.node.runtime.tasks.clone();
+        let runtime_clock = self.node.runtime.clock.clone();
         let mut progress = self.replica.watch();
-        while !self.replica.is_removed() && !tasks.is_stopping() {
+        while !self.replica.is_stopped() && !tasks.is_stopping() {
             let now = self.replica.progress();
             if now.leads {
                 self.state.send_replace(ShardState::Loading);
@@ -154,12 +158,12 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
     /// Applies the log up to its end, and waits until the high watermark reaches it, because records above the high
     /// watermark may be truncated. Returns false if the leader epoch ends before.
     async fn load(&mut self, epoch: LeaderEpoch) -> bool {
-        let clock = self.broker.runtime.clock.clone();
+        let clock = self.node.runtime.clock.clone();
         let begun = clock.now();
         let mut progress = self.replica.watch();
         loop {
             let applied = self.apply_next();
-            if !self.leads(epoch) || self.broker.runtime.tasks.is_stopping() {
+            if !self.leads(epoch) || self.node.runtime.tasks.is_stopping() {
                 return false;
             }
             match applied {

@@ -4,15 +4,15 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::StreamExt as _;
-use quorate_consensus::{Committed, CompactError, ConsensusHandle, LogId, Snapshot};
+use quorate_consensus::{Committed, CompactError, LogId, Snapshot};
 use tokio::sync::mpsc;
 
 use super::{
+    MetadataLog,
     durable_image::{self, NotWritten},
     image_file,
 };
 use crate::{
-    broker::Broker,
     ids::{Epoch, LogIndex},
     metadata::{ApplyResult, Image, apply, command::request_of, snapshot::Reader},
     runtime::Moment,
@@ -38,27 +38,22 @@ const TURN_ENTRIES: u64 = 64;
 const SNAPSHOT_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Applies entries until the backend or the node stops.
-pub(crate) async fn run(
-    broker: Arc<Broker>,
-    consensus: Arc<dyn ConsensusHandle>,
-    store: mpsc::Sender<ToStore>,
-) {
+pub(super) async fn run(log: Arc<MetadataLog>, store: mpsc::Sender<ToStore>) {
     let mut applier = Applier {
-        image: broker.image_arc(),
+        image: log.node.image_arc(),
         stored: LogIndex(0),
         bytes: 0,
         changes: None,
         topics_changed: false,
-        broker: broker.clone(),
-        consensus: consensus.clone(),
+        log: log.clone(),
         store,
     };
-    broker.request_ids.skip_to(applier.image.index);
+    log.request_ids.skip_to(applier.image.index);
     loop {
-        let mut committed = consensus.committed(applier.image.index);
+        let mut committed = log.consensus.committed(applier.image.index);
         loop {
             let item = tokio::select! { biased;
-                () = broker.runtime.tasks.stopping() => return,
+                () = log.node.runtime.tasks.stopping() => return,
                 item = committed.next() => item,
                 () = applier.write_due() => {
                     applier.write(Reason::Changes);
@@ -69,9 +64,9 @@ pub(crate) async fn run(
                 Some(Committed::Entry { index, epoch, data }) => applier.apply_entry(index, epoch, &data),
                 Some(Committed::Snapshot(snapshot)) => applier.load_snapshot(snapshot).await,
                 None => {
-                    if let Some(fatal) = consensus.status().fatal {
+                    if let Some(fatal) = log.consensus.status().fatal {
                         applier.write_last().await;
-                        broker.fail(&fatal);
+                        log.node.fail(&fatal);
                     }
                     return;
                 }
@@ -81,40 +76,34 @@ pub(crate) async fn run(
                     tokio::task::yield_now().await
                 }
                 Ok(()) => {}
-                Err(ApplyError::Fatal(reason)) => return broker.fail(&reason),
+                Err(ApplyError::Fatal(reason)) => return log.node.fail(&reason),
                 Err(ApplyError::Retriable(reason)) => {
                     tracing::warn!(%reason, "metadata snapshot incomplete: requesting it again");
                     break;
                 }
             }
         }
-        broker.runtime.clock.sleep(SNAPSHOT_RETRY_INTERVAL).await;
+        log.node.runtime.clock.sleep(SNAPSHOT_RETRY_INTERVAL).await;
     }
 }
 
 /// Writes the applier's images to the disk, and compacts the metadata log up to them. Runs on a thread of its own,
 /// because an fsync blocks.
-pub(crate) async fn store(
-    broker: Arc<Broker>,
-    consensus: Arc<dyn ConsensusHandle>,
-    mut images: mpsc::Receiver<ToStore>,
-) {
-    broker.runtime.tasks.here().spawn(durable_image::write_on_request(broker.clone(), consensus.clone()));
+pub(super) async fn store(log: Arc<MetadataLog>, mut images: mpsc::Receiver<ToStore>) {
+    log.node.runtime.tasks.here().spawn(durable_image::write_on_request(log.clone()));
     loop {
         let image = tokio::select! { biased;
-            () = broker.runtime.tasks.stopping() => return,
+            () = log.node.runtime.tasks.stopping() => return,
             image = images.recv() => image,
         };
         let Some(ToStore { image, reason }) = image else { return };
         if reason == Reason::BackendFailed {
-            let (dir, _lock) = (&broker.config.metadata_dir, broker.image_file_lock.lock().await);
-            let stored = image_file::store_if_missing(&broker.runtime, dir, &image).await;
-            if let Err(error) = stored {
+            if let Err(error) = log.store_if_missing(&image).await {
                 tracing::error!(%error, "the last metadata image was not written");
             }
             return;
         }
-        let meta = match durable_image::write(&broker, &image).await {
+        let meta = match durable_image::write(&log, &image).await {
             Ok(meta) => meta,
             Err(NotWritten::DiskFull | NotWritten::OutOfDescriptors) => continue,
             Err(NotWritten::NodeFailed) => return,
@@ -122,7 +111,7 @@ pub(crate) async fn store(
         if reason == Reason::Changes {
             continue;
         }
-        match consensus.compact(image_file::snapshot(image, meta)).await {
+        match log.consensus.compact(image_file::snapshot(image, meta)).await {
             Ok(()) => {}
             // Either another node compacts the shared log, or the next snapshot tries again.
             Err(CompactError::Unavailable(reason)) => {
@@ -134,7 +123,7 @@ pub(crate) async fn store(
 }
 
 /// An image to write to the disk.
-pub(crate) struct ToStore {
+pub(super) struct ToStore {
     image: Arc<Image>,
     reason: Reason,
 }
@@ -150,8 +139,7 @@ enum Reason {
 }
 
 struct Applier {
-    broker: Arc<Broker>,
-    consensus: Arc<dyn ConsensusHandle>,
+    log: Arc<MetadataLog>,
     image: Arc<Image>,
     /// The last entry in the snapshot of the last known compaction.
     stored: LogIndex,
@@ -185,14 +173,14 @@ impl Applier {
             let partitions = partitions.join(", ");
             tracing::warn!(%index, count = unclean, %partitions, "unclean elections: acknowledged records may be lost");
         }
-        self.broker.apply_results.store(index, &result);
+        self.log.apply_results.store(index, &result);
         if let Some(request) = request_of(data) {
-            self.broker.request_ids.store(request, index, &result);
+            self.log.request_ids.store(request, index, &result);
             super::admin_logging::log(&self.image, &image, data, &result);
         }
         self.publish(image);
         self.bytes += data.len() as u64;
-        let now = self.broker.runtime.clock.now();
+        let now = self.log.node.runtime.clock.now();
         let first = self.changes.map_or(now, |(first, _)| first);
         self.changes = Some((first, now));
         if self.is_compaction_due() {
@@ -205,7 +193,7 @@ impl Applier {
     fn is_compaction_due(&mut self) -> bool {
         let entries = |since: LogIndex| self.image.index.0.saturating_sub(since.0);
         if entries(self.stored) >= SNAPSHOT_ENTRIES {
-            self.stored = self.stored.max(self.consensus.status().snapshot);
+            self.stored = self.stored.max(self.log.consensus.status().snapshot);
         }
         entries(self.stored) >= SNAPSHOT_ENTRIES || self.bytes >= SNAPSHOT_BYTES
     }
@@ -226,7 +214,7 @@ impl Applier {
         if !is_same || image.log_id != self.image.log_id {
             return Err(ApplyError::Fatal("the metadata snapshot belongs to another log".to_owned()));
         }
-        self.broker.request_ids.skip_to(image.index);
+        self.log.request_ids.skip_to(image.index);
         self.publish(image);
         self.write(Reason::Compaction);
         Ok(())
@@ -237,12 +225,10 @@ impl Applier {
         if self.image.log_id != LogId::default() {
             return Ok(());
         }
-        let Some(log_id) = self.consensus.status().log_id else {
+        let Some(log_id) = self.log.consensus.status().log_id else {
             return Err(ApplyError::Fatal("the backend has committed an entry without a log id".to_owned()));
         };
-        let storage_state = self.broker.storage_state();
-        let expected = storage_state
-            .and_then(|storage_state| Some(LogId::of(storage_state.cluster?, storage_state.generation)));
+        let expected = self.log.run.previous.log_id();
         if let Some(records) = expected.filter(|expected| *expected != log_id) {
             return Err(ApplyError::Fatal(format!(
                 "the metadata belongs to cluster {log_id}, the log directories of this node belong to {records}: configure the \
@@ -257,7 +243,7 @@ impl Applier {
         self.topics_changed |=
             !self.image.names.ptr_eq(&image.names) || !self.image.reassignments.ptr_eq(&image.reassignments);
         self.image = Arc::new(image);
-        self.broker.publish(self.image.clone());
+        self.log.node.publish(self.image.clone());
     }
 
     /// Writes the image after the backend has failed permanently. If the log is lost, this image is its latest state.
@@ -270,19 +256,19 @@ impl Applier {
     }
 
     fn may_store(&self) -> bool {
-        !self.consensus.status().has_volatile_entries
+        !self.log.consensus.status().has_volatile_entries
     }
 
     /// Waits until the changes are due to be written although a compaction is not.
     async fn write_due(&self) {
         let Some((first, last)) = self.changes else { return std::future::pending().await };
-        let now = self.broker.runtime.clock.now();
-        let delay = self.broker.config.timings.image;
+        let now = self.log.node.runtime.clock.now();
+        let delay = self.log.node.config.timings.image;
         let usual = last.plus(delay).min(first.plus(delay * CONTINUOUS_CHANGES_FACTOR));
         let topics = u32::try_from(self.image.topics.len()).unwrap_or(u32::MAX);
         let sooner = first.plus(delay / TOPIC_CHANGES_DIVISOR + DELAY_PER_TOPIC * topics).min(usual);
         let left = if self.topics_changed { sooner } else { usual }.since(now);
-        self.broker.runtime.clock.sleep(left).await;
+        self.log.node.runtime.clock.sleep(left).await;
     }
 
     /// Passes the image to [`store`]. If that is still writing the last one, the next entry or [`Applier::write_due`]
@@ -296,7 +282,7 @@ impl Applier {
                 self.bytes = 0;
             }
         } else {
-            let now = self.broker.runtime.clock.now();
+            let now = self.log.node.runtime.clock.now();
             self.changes = self.changes.map(|_| (now, now));
         }
     }

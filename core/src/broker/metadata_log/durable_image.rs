@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use quorate_consensus::{ConsensusHandle, SnapshotMeta};
+use quorate_consensus::SnapshotMeta;
 
-use super::image_file;
+use super::{MetadataLog, image_file};
 use crate::{
-    broker::Broker,
     metadata::Image,
     runtime::{is_out_of_descriptors, is_out_of_space},
 };
@@ -22,11 +21,11 @@ pub(super) enum NotWritten {
 }
 
 /// Writes an image durably. Blocks the thread.
-pub(super) async fn write(broker: &Broker, image: &Arc<Image>) -> Result<SnapshotMeta, NotWritten> {
-    let (dir, _lock) = (&broker.config.metadata_dir, broker.image_file_lock.lock().await);
-    match image_file::store(&broker.runtime, dir, image).await {
+pub(super) async fn write(log: &MetadataLog, image: &Arc<Image>) -> Result<SnapshotMeta, NotWritten> {
+    let (dir, _lock) = (&log.node.config.metadata_dir, log.image_file_lock.lock().await);
+    match image_file::store(&log.node.runtime, dir, image).await {
         Ok(meta) => {
-            broker.partitions.durable_metadata.advance(image.index);
+            log.node.durable_metadata.advance(image.index);
             Ok(meta)
         }
         Err(error) if is_out_of_space(&error) => {
@@ -35,46 +34,49 @@ pub(super) async fn write(broker: &Broker, image: &Arc<Image>) -> Result<Snapsho
         }
         Err(error) if is_out_of_descriptors(&error) => Err(NotWritten::OutOfDescriptors),
         Err(error) => {
-            broker.fail_sync(&format!("the metadata image in {} cannot be written: {error}", dir.display()));
+            log.run.fail_sync(
+                &log.node,
+                &format!("the metadata image in {} cannot be written: {error}", dir.display()),
+            );
             Err(NotWritten::NodeFailed)
         }
     }
 }
 
 /// Writes the current image whenever a deletion waits for it, until the node stops.
-pub(super) async fn write_on_request(broker: Arc<Broker>, consensus: Arc<dyn ConsensusHandle>) {
+pub(super) async fn write_on_request(log: Arc<MetadataLog>) {
     let requests = async {
-        while broker.fatal().borrow().is_none() {
-            broker.partitions.durable_metadata.requested().await;
-            complete_request(&broker, &*consensus).await;
+        while log.node.fatal().borrow().is_none() {
+            log.node.durable_metadata.requested().await;
+            complete_request(&log).await;
         }
     };
     tokio::select! { biased;
-        () = broker.runtime.tasks.stopping() => {}
+        () = log.node.runtime.tasks.stopping() => {}
         () = requests => {}
     }
 }
 
 /// A full disk takes no image until a deletion has freed space. The request is then completed after `timings.image`, in which the
 /// other nodes write theirs.
-async fn complete_request(broker: &Broker, consensus: &dyn ConsensusHandle) {
-    let (index, mut failures) = (broker.image().index, 0);
+async fn complete_request(log: &MetadataLog) {
+    let (index, mut failures) = (log.node.image().index, 0);
     while failures < ATTEMPTS {
-        let image = broker.image_arc();
-        let written = match consensus.status().has_volatile_entries {
+        let image = log.node.image_arc();
+        let written = match log.consensus.status().has_volatile_entries {
             true => Err(NotWritten::DiskFull),
-            false => write(broker, &image).await,
+            false => write(log, &image).await,
         };
         match written {
             Ok(_) | Err(NotWritten::NodeFailed) => return,
             Err(NotWritten::DiskFull) => failures += 1,
             Err(NotWritten::OutOfDescriptors) => {}
         }
-        broker.runtime.clock.sleep(broker.config.timings.image / ATTEMPTS).await;
+        log.node.runtime.clock.sleep(log.node.config.timings.image / ATTEMPTS).await;
     }
     tracing::warn!(
         "{}: the metadata image cannot be written: deletions continue without it, to free space",
-        broker.config.metadata_dir.display()
+        log.node.config.metadata_dir.display()
     );
-    broker.partitions.durable_metadata.advance(index);
+    log.node.durable_metadata.advance(index);
 }

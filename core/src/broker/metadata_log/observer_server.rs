@@ -5,11 +5,11 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{FutureExt as _, StreamExt as _};
-use quorate_consensus::{Committed, ConsensusHandle, Leader, LogId, Snapshot};
+use quorate_consensus::{Committed, Leader, LogId, Snapshot};
 
-use super::snapshot_chunks::SnapshotChunks;
+use super::{MetadataLog, snapshot_chunks::SnapshotChunks};
 use crate::{
-    broker::Broker,
+    broker::node::HasPart,
     ids::{Epoch, LogIndex},
     protocol::observe::{ObserveContent, ObserveRequest, ObserveResponse},
 };
@@ -20,21 +20,22 @@ const WAIT_MAX: Duration = Duration::from_secs(2);
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// Responds to an observer; `None` while the backend does not run.
-pub async fn observe(broker: &Broker, request: &ObserveRequest) -> Option<ObserveResponse> {
-    let consensus = broker.consensus()?;
+pub async fn observe(node: &impl HasPart<MetadataLog>, request: &ObserveRequest) -> Option<ObserveResponse> {
+    let log = node.part()?;
+    let consensus = &log.consensus;
     if consensus.status().is_observer {
         return Some(not_a_voter());
     }
     let content = match request.chunk {
-        Some((index, number)) => ObserveContent::Chunk(chunk(broker, index, number)),
-        None => read_log(broker, consensus, request).await,
+        Some((index, number)) => ObserveContent::Chunk(chunk(log, index, number)),
+        None => read_log(log, request).await,
     };
     let status = consensus.status();
     let event = consensus.leader_events().last();
     let leader = event.and_then(|event| match event.leader {
         Leader::Unknown => None,
         Leader::Other(node) => Some(node),
-        Leader::Me { .. } => Some(broker.node()),
+        Leader::Me { .. } => Some(log.node.id()),
     });
     Some(ObserveResponse {
         log_id: status.log_id.unwrap_or_default(),
@@ -43,7 +44,7 @@ pub async fn observe(broker: &Broker, request: &ObserveRequest) -> Option<Observ
         committed: status.committed,
         quorum_contact_age: status.quorum_contact_age,
         voters: if status.bootstrap.is_none() {
-            broker.config.controller_listeners(status.voters)
+            log.node.config.controller_listeners(status.voters)
         } else {
             BTreeMap::new()
         },
@@ -64,19 +65,15 @@ fn not_a_voter() -> ObserveResponse {
     }
 }
 
-async fn read_log(
-    broker: &Broker,
-    consensus: &Arc<dyn ConsensusHandle>,
-    request: &ObserveRequest,
-) -> ObserveContent {
+async fn read_log(log: &MetadataLog, request: &ObserveRequest) -> ObserveContent {
     let nothing = ObserveContent::Entries(Vec::new());
     let wait = WAIT_MAX.min(Duration::from_millis(request.wait_ms.into()));
-    if consensus.status().log_id.unwrap_or_default() == LogId::default() {
-        broker.runtime.clock.sleep(wait).await;
+    if log.consensus.status().log_id.unwrap_or_default() == LogId::default() {
+        log.node.runtime.clock.sleep(wait).await;
         return nothing;
     }
-    let mut committed = consensus.committed(request.after);
-    let mut item = match broker.runtime.clock.timeout(wait, committed.next()).await {
+    let mut committed = log.consensus.committed(request.after);
+    let mut item = match log.node.runtime.clock.timeout(wait, committed.next()).await {
         Ok(item) => item,
         Err(_) => return nothing,
     };
@@ -90,7 +87,7 @@ async fn read_log(
                 entries.push((epoch, data));
             }
             Some(Committed::Snapshot(snapshot)) if entries.is_empty() => {
-                return keep(broker, snapshot).await.unwrap_or(nothing);
+                return keep(log, snapshot).await.unwrap_or(nothing);
             }
             Some(Committed::Snapshot(_)) | None => break,
         }
@@ -106,9 +103,9 @@ async fn read_log(
 }
 
 /// Keeps a snapshot in memory for the requests that fetch its chunks.
-async fn keep(broker: &Broker, snapshot: Snapshot) -> Option<ObserveContent> {
+async fn keep(log: &MetadataLog, snapshot: Snapshot) -> Option<ObserveContent> {
     let Snapshot { meta, chunks: mut stream } = snapshot;
-    let kept = broker.observer_snapshot.lock().clone();
+    let kept = log.observer_snapshot.lock().clone();
     if let Some(kept) = kept.filter(|kept| kept.meta == meta) {
         return Some(ObserveContent::Snapshot(meta, u32::try_from(kept.chunks.len()).ok()?));
     }
@@ -117,12 +114,12 @@ async fn keep(broker: &Broker, snapshot: Snapshot) -> Option<ObserveContent> {
         chunks.push(chunk.ok()?);
     }
     let count = u32::try_from(chunks.len()).ok()?;
-    *broker.observer_snapshot.lock() = Some(Arc::new(SnapshotChunks { meta, chunks }));
+    *log.observer_snapshot.lock() = Some(Arc::new(SnapshotChunks { meta, chunks }));
     Some(ObserveContent::Snapshot(meta, count))
 }
 
-fn chunk(broker: &Broker, index: LogIndex, number: u32) -> Bytes {
-    let kept = broker.observer_snapshot.lock().clone().filter(|kept| kept.meta.index == index);
+fn chunk(log: &MetadataLog, index: LogIndex, number: u32) -> Bytes {
+    let kept = log.observer_snapshot.lock().clone().filter(|kept| kept.meta.index == index);
     let number = usize::try_from(number).unwrap_or(usize::MAX);
     kept.and_then(|kept| kept.chunks.get(number).cloned()).unwrap_or_default()
 }

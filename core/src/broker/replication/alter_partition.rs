@@ -6,11 +6,9 @@ use std::{collections::BTreeMap, ops::RangeInclusive, sync::Arc, time::Duration}
 use bytes::Bytes;
 use prost::Message as _;
 
+use super::Replication;
 use crate::{
-    broker::{
-        Broker,
-        controller::alter_partition::{TAG_LOG_SUMMARY, TAG_WITHDRAWS},
-    },
+    broker::controller::alter_partition::{TAG_LOG_SUMMARY, TAG_WITHDRAWS},
     ids::{BrokerEpoch, LeaderEpoch, LogIndex, NodeId, PartitionEpoch, PartitionId, TopicId},
     partition::{
         isr::{AlterPartition, AlterPartitionResult, FollowUp},
@@ -43,51 +41,51 @@ const RETRY_INTERVAL_MS: u64 = 50;
 const LAG_CHECK_INTERVAL_MS: RangeInclusive<u64> = 50..=10_000;
 
 /// Runs until the node stops. Blocks while an append to a hanging disk holds the lock of a replica.
-pub(crate) async fn run(broker: Arc<Broker>) {
-    tokio::join!(shrink_isrs(broker.clone()), send_requests(broker));
+pub(crate) async fn run(replication: Arc<Replication>) {
+    tokio::join!(shrink_isrs(replication.clone()), send_requests(replication));
 }
 
 /// Removes lagging followers from the ISRs and requests the eviction of unwritten replicas, until the node stops.
-async fn shrink_isrs(broker: Arc<Broker>) {
-    let lag_ms = broker.numeric_setting("replica.lag.time.max.ms").unwrap_or(30_000_u64);
+async fn shrink_isrs(replication: Arc<Replication>) {
+    let lag_ms = replication.node.numeric_setting("replica.lag.time.max.ms").unwrap_or(30_000_u64);
     let (min, max) = (*LAG_CHECK_INTERVAL_MS.start(), *LAG_CHECK_INTERVAL_MS.end());
     let interval = Duration::from_millis((lag_ms / 2).clamp(min, max));
     loop {
         tokio::select! { biased;
-            () = broker.runtime.tasks.stopping() => return,
-            () = broker.runtime.clock.sleep(interval) => {}
+            () = replication.node.runtime.tasks.stopping() => return,
+            () = replication.node.runtime.clock.sleep(interval) => {}
         }
         let mut unwritten = Vec::new();
-        for replica in broker.partitions.all() {
+        for replica in replication.partitions.all() {
             replica.tick();
             unwritten.extend(replica.is_unwritten().then_some(replica.partition));
         }
-        broker.partitions.evictions.push(unwritten);
+        replication.partitions.evictions.push(unwritten);
         // These may belong to deleted topics. Leaders repeat the others.
-        broker.partitions.dormant.lock().announced.clear();
+        replication.partitions.dormant.lock().announced.clear();
     }
 }
 
 /// Sends the pending changes of all leader replicas, until the node stops. A partition has one change in flight: its
 /// replica queues the next one after the result of the last.
-async fn send_requests(broker: Arc<Broker>) {
+async fn send_requests(replication: Arc<Replication>) {
     loop {
         let pending = tokio::select! { biased;
-            () = broker.runtime.tasks.stopping() => return,
-            pending = broker.partitions.alter_partition.take() => pending,
+            () = replication.node.runtime.tasks.stopping() => return,
+            pending = replication.partitions.alter_partition.take() => pending,
         };
         let mut failed = Vec::new();
         for chunk in pending.chunks(REQUEST_PARTITIONS_MAX) {
             tokio::select! { biased;
-                () = broker.runtime.tasks.stopping() => return,
-                replicas = send_request(&broker, chunk) => failed.extend(replicas),
+                () = replication.node.runtime.tasks.stopping() => return,
+                replicas = send_request(&replication, chunk) => failed.extend(replicas),
             }
         }
         if failed.is_empty() {
             continue;
         }
-        let pause = RETRY_INTERVAL_MS + broker.runtime.rng.below(RETRY_INTERVAL_MS);
-        broker.runtime.clock.sleep(Duration::from_millis(pause)).await;
+        let pause = RETRY_INTERVAL_MS + replication.node.runtime.rng.below(RETRY_INTERVAL_MS);
+        replication.node.runtime.clock.sleep(Duration::from_millis(pause)).await;
         for replica in failed {
             replica.retry_alter_partition();
         }
@@ -95,7 +93,7 @@ async fn send_requests(broker: Arc<Broker>) {
 }
 
 /// Returns the replicas whose change must be sent again.
-async fn send_request(broker: &Arc<Broker>, pending: &[Arc<Replica>]) -> Vec<Arc<Replica>> {
+async fn send_request(replication: &Arc<Replication>, pending: &[Arc<Replica>]) -> Vec<Arc<Replica>> {
     let mut changes: BTreeMap<PartitionId, (Arc<Replica>, AlterPartition)> = BTreeMap::new();
     for replica in pending {
         if let Some(change) = replica.take_alter_partition() {
@@ -105,11 +103,11 @@ async fn send_request(broker: &Arc<Broker>, pending: &[Arc<Replica>]) -> Vec<Arc
     if changes.is_empty() {
         return Vec::new();
     }
-    let request = request(broker, &changes);
-    let deadline = broker.runtime.clock.now().plus(REQUEST_TIMEOUT);
-    let mut results = match broker.send_to_controller(&request, deadline).await {
+    let request = request(replication, &changes);
+    let deadline = replication.node.runtime.clock.now().plus(REQUEST_TIMEOUT);
+    let mut results = match replication.controller.send(&request, deadline).await {
         Ok((response, index)) => {
-            if catch_up(broker, index, deadline).await {
+            if catch_up(replication, index, deadline).await {
                 results(response)
             } else {
                 BTreeMap::new()
@@ -129,7 +127,7 @@ async fn send_request(broker: &Arc<Broker>, pending: &[Arc<Replica>]) -> Vec<Arc
     for (number, (partition, (replica, change))) in changes.into_iter().enumerate() {
         let result = results.remove(&partition).unwrap_or(AlterPartitionResult::Unknown);
         if number < LOGGED_PARTITIONS_MAX || change.withdraws {
-            log_result(broker.node(), &replica, &change, &result);
+            log_result(replication.node.id(), &replica, &change, &result);
         }
         if replica.complete_alter_partition(&change, &result) == FollowUp::Retry {
             failed.push(replica);
@@ -142,9 +140,10 @@ async fn send_request(broker: &Arc<Broker>, pending: &[Arc<Replica>]) -> Vec<Arc
 /// response may arrive before an earlier change of `min.insync.replicas`. That minimum decides whether a replica that leaves the
 /// ISR stays eligible. With an older, lower minimum the leader could advance the high watermark past a replica that can
 /// still be elected. False if the reconciler does not reach `index` in time; the result counts as unknown then.
-async fn catch_up(broker: &Broker, index: Option<LogIndex>, deadline: Moment) -> bool {
+async fn catch_up(replication: &Replication, index: Option<LogIndex>, deadline: Moment) -> bool {
     let Some(index) = index else { return true };
-    let (clock, mut reconciled) = (&broker.runtime.clock, broker.partitions.reconciled.subscribe());
+    let (clock, mut reconciled) =
+        (&replication.node.runtime.clock, replication.partitions.reconciled.subscribe());
     let reached = reconciled.wait_for(|reconciled| *reconciled >= index);
     clock.timeout(deadline.since(clock.now()), reached).await.is_ok_and(|reached| reached.is_ok())
 }
@@ -200,7 +199,7 @@ fn log_result(node: NodeId, replica: &Replica, change: &AlterPartition, result: 
 }
 
 fn request(
-    broker: &Broker,
+    replication: &Replication,
     changes: &BTreeMap<PartitionId, (Arc<Replica>, AlterPartition)>,
 ) -> AlterPartitionRequest {
     let mut topics: BTreeMap<TopicId, Vec<PartitionData>> = BTreeMap::new();
@@ -224,8 +223,8 @@ fn request(
         TopicData::default().with_topic_id(id.0).with_partitions(partitions)
     };
     AlterPartitionRequest::default()
-        .with_broker_id(BrokerId(broker.node().0))
-        .with_broker_epoch(broker.broker_epoch().0)
+        .with_broker_id(BrokerId(replication.node.id().0))
+        .with_broker_epoch(replication.node.broker_epoch().0)
         .with_topics(topics.into_iter().map(topic).collect())
 }
 

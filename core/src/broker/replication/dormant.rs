@@ -13,12 +13,9 @@ use std::{
     sync::Arc,
 };
 
-use super::{load_queue::Load, loader, reconciler::active};
+use super::{Replication, load_queue::Load, loader, partitions::Partitions, reconciler::active};
 use crate::{
-    broker::{
-        Broker,
-        storage::{log_directory::LogDirectory, partition_dirs::PartitionDirs},
-    },
+    broker::{node::NodeContext, storage::log_directory::LogDirectory},
     ids::{NodeId, PartitionId, TopicId},
     metadata::{
         Image,
@@ -32,8 +29,8 @@ const ANNOUNCED_MAX: usize = 10_000;
 
 #[derive(Default)]
 pub(super) struct DormantReplicas {
-    /// The image of the reconciler, and the directories; `None` before the registration of this process.
-    source: Option<(Arc<Image>, Arc<PartitionDirs>)>,
+    /// The image of the reconciler; `None` before the registration of this process.
+    image: Option<Arc<Image>>,
     /// Settings of that image, which activated replicas share.
     settings: BTreeMap<TopicId, Arc<Settings>>,
     /// The log directory of each dormant replica, by topic and partition index.
@@ -49,8 +46,8 @@ pub(super) fn may_announce(image: &Image, leader: NodeId) -> bool {
 }
 
 impl DormantReplicas {
-    pub(super) fn set_image(&mut self, image: &Arc<Image>, dirs: &Arc<PartitionDirs>) {
-        self.source = Some((image.clone(), dirs.clone()));
+    pub(super) fn set_image(&mut self, image: &Arc<Image>) {
+        self.image = Some(image.clone());
         self.settings.clear();
     }
 
@@ -79,37 +76,38 @@ impl DormantReplicas {
     }
 
     /// Returns the running replica, which is created if it was dormant.
-    fn activate(&mut self, broker: &Broker, partition: PartitionId) -> Option<Arc<Replica>> {
+    fn activate(&mut self, replication: &Replication, partition: PartitionId) -> Option<Arc<Replica>> {
         let Some(directory) = self.get(partition).cloned() else {
-            return broker.partitions.get_or_prioritize(partition);
+            return replication.partitions.get_or_prioritize(partition);
         };
-        let (image, dirs) = self.source.as_ref()?;
+        let image = self.image.as_ref()?;
         let topic = image.topics.get(&partition.topic)?;
-        let state = topic.partition(partition.index).filter(|state| state.has_replica(broker.node()))?;
-        let of_topic = || Arc::new(Settings::of(image, topic, broker.node(), &broker.config.file));
+        let state =
+            topic.partition(partition.index).filter(|state| state.has_replica(replication.node.id()))?;
+        let of_topic =
+            || Arc::new(Settings::of(image, topic, replication.node.id(), &replication.node.config.file));
         let settings = self.settings.entry(topic.id).or_insert_with(of_topic).clone();
         let load = Load { partition, topic: topic.name.clone(), settings };
-        let replica = loader::create_in(broker, dirs, &directory, &load)?;
+        let replica = loader::create_in(replication, &directory, &load)?;
         replica.apply_partition_state(state, active(image));
-        broker.partitions.insert(replica.clone());
+        replication.partitions.insert(replica.clone());
         self.remove(partition);
         Some(replica)
     }
 }
 
-impl Broker {
+impl Replication {
     /// Returns the replica for a request, without access to the disk. A dormant one is activated; if the log waits to be
     /// loaded, it is loaded next.
-    #[must_use]
-    pub fn replica(&self, partition: PartitionId) -> Option<Arc<Replica>> {
+    pub(crate) fn replica(&self, partition: PartitionId) -> Option<Arc<Replica>> {
         self.partitions.get(partition).or_else(|| self.partitions.dormant.lock().activate(self, partition))
     }
 
     /// Updates the brokers whose last Fetch request shows whether their dormant followers are reachable.
     pub(super) fn expect_fetch_sessions(&self, image: &Image) {
-        let announces = may_announce(image, self.node());
+        let announces = may_announce(image, self.node.id());
         let brokers = image.brokers.keys().copied().filter(|node| announces && image.is_active(*node));
-        self.partitions.first_records.contacts.set_brokers(brokers, self.runtime.clock.now());
+        self.partitions.first_records.contacts.set_brokers(brokers, self.node.runtime.clock.now());
     }
 
     /// Activates a replica that its leader has announced, now or when the reconciler adds it.
@@ -119,14 +117,20 @@ impl Broker {
             dormant.announced.insert(partition);
         }
     }
+}
 
+impl Partitions {
     /// Calls `visit` with topic, partition index and log directory of each dormant replica, and returns all other replicas.
-    pub(crate) fn list_replicas(&self, mut visit: impl FnMut(&Arc<str>, i32, &Path)) -> Vec<Arc<Replica>> {
+    pub(crate) fn list_replicas(
+        &self,
+        node: &NodeContext,
+        mut visit: impl FnMut(&Arc<str>, i32, &Path),
+    ) -> Vec<Arc<Replica>> {
         let (topics, running) = {
-            let dormant = self.partitions.dormant.lock();
-            (dormant.topics.clone(), self.partitions.all())
+            let dormant = self.dormant.lock();
+            (dormant.topics.clone(), self.all())
         };
-        let image = self.image_arc();
+        let image = node.image_arc();
         for (id, directories) in topics {
             let Some(topic) = image.topics.get(&id) else { continue };
             for (index, directory) in (0..).zip(directories) {

@@ -72,9 +72,10 @@ async fn the_first_record_activates_the_replicas_of_its_partition_alone() {
     cluster.clock.sleep(IDLE_TIME).await;
     for node in 1..=3 {
         let mut dormant = Vec::new();
-        let running = cluster.broker(node).list_replicas(|topic, index, directory| {
-            dormant.push(format!("{}/{topic}-{index}", directory.display()));
-        });
+        let running =
+            cluster.broker(node).partitions.list_replicas(cluster.broker(node), |topic, index, directory| {
+                dormant.push(format!("{}/{topic}-{index}", directory.display()));
+            });
         assert_eq!(running.len(), 1);
         assert_eq!(dormant, ["/data/orders-1", "/data/orders-2"]);
     }

@@ -1,49 +1,46 @@
-//! Records in the shutdown state that the replicas have synced their earlier records after a topic has become `synced`. Until
+//! Records in `quorate.life` that the replicas have synced their earlier records after a topic has become `synced`. Until
 //! then the controller counts a power cut of this broker as a loss of that topic's records.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use crate::{broker::Broker, ids::LogIndex, log::Log, partition::replica::Replica};
+use super::Replication;
+use crate::{log::Log, partition::replica::Replica};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs until the node stops. Blocks on the disk.
-pub(crate) async fn run(broker: Arc<Broker>) {
+pub(crate) async fn run(replication: Arc<Replication>) {
     tokio::select! { biased;
-        () = broker.runtime.tasks.stopping() => {}
-        () = record_changes(&broker) => {}
+        () = replication.node.runtime.tasks.stopping() => {}
+        () = record_changes(&replication) => {}
     }
 }
 
-async fn record_changes(broker: &Broker) {
-    let mut changes = broker.partitions.last_durability_change.subscribe();
-    let mut recorded = broker.storage_state().map_or(LogIndex(0), |state| state.synced_durability_change);
+async fn record_changes(replication: &Replication) {
+    let mut changes = replication.partitions.last_durability_change.subscribe();
+    let (run, disk) = (&replication.storage.run, &*replication.node.runtime.disk);
+    let mut recorded = run.previous.synced_durability_change;
     while let Ok(change) = changes.wait_for(|change| *change > recorded).await.map(|change| *change) {
-        while !wait_for_syncs(broker).await {
-            broker.runtime.clock.sleep(POLL_INTERVAL).await;
+        while !wait_for_syncs(replication).await {
+            replication.node.runtime.clock.sleep(POLL_INTERVAL).await;
         }
-        while let Err(error) = record(broker, change) {
+        while let Err(error) = run.mark_durability_synced(disk, change) {
             tracing::warn!(%error, "the change to synced durability was not recorded: trying again");
-            broker.runtime.clock.sleep(RETRY_INTERVAL).await;
+            replication.node.runtime.clock.sleep(RETRY_INTERVAL).await;
         }
         recorded = change;
     }
 }
 
-fn record(broker: &Broker, change: LogIndex) -> io::Result<()> {
-    let mut state = broker.shutdown_state.lock();
-    state.as_mut().map_or(Ok(()), |state| state.mark_durability_synced(&*broker.runtime.disk, change))
-}
-
 /// Waits until the replicas of `synced` topics have synced the records that they have now. False if a log may be missing among
 /// them, because it is being loaded or moved.
-async fn wait_for_syncs(broker: &Broker) -> bool {
-    if !broker.partitions.are_logs_loaded() {
+async fn wait_for_syncs(replication: &Replication) -> bool {
+    if !replication.partitions.are_logs_loaded() {
         return false;
     }
-    let replicas = broker.partitions.all();
-    if broker.moves.is_switching() {
+    let replicas = replication.partitions.all();
+    if replication.partitions.moves.is_switching() {
         return false;
     }
     let with_end = |replica: Arc<Replica>| (replica.with_log(|log, _| log.end_offset()), replica);
@@ -54,7 +51,7 @@ async fn wait_for_syncs(broker: &Broker) -> bool {
             if replica.is_stopped() {
                 return false;
             }
-            broker.runtime.clock.sleep(POLL_INTERVAL).await;
+            replication.node.runtime.clock.sleep(POLL_INTERVAL).await;
         }
     }
     true

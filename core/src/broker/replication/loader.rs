@@ -5,17 +5,12 @@ use std::{io, path::PathBuf, sync::Arc, time::Duration};
 use thiserror::Error;
 
 use super::{
+    Replication,
     load_queue::{Load, Priority},
     replica_state::Loaded,
 };
 use crate::{
-    broker::{
-        Broker,
-        storage::{
-            log_directory::LogDirectory,
-            partition_dirs::{Found, PartitionDirs},
-        },
-    },
+    broker::storage::{log_directory::LogDirectory, partition_dirs::Found},
     log::{Log, OpenError, ReadError, RecoveryOptions, partition_dir_name, wal::Replayed},
     metadata::image::Partition,
     partition::{
@@ -89,50 +84,54 @@ impl From<ReadError> for OpenReplicaError {
 
 /// Creates the replicas of a node.
 pub(super) struct Loader {
-    broker: Arc<Broker>,
-    pub(super) dirs: Arc<PartitionDirs>,
+    replication: Arc<Replication>,
     pub(super) completed: WorkQueue<(Load, Loaded<Arc<Replica>>)>,
     started: Moment,
 }
 
 impl Loader {
     /// Starts the threads that take loads from the node's queue.
-    pub(super) fn start(broker: &Arc<Broker>, dirs: Arc<PartitionDirs>) -> Arc<Self> {
-        let per_directory = broker.numeric_setting("num.recovery.threads.per.data.dir").unwrap_or(1);
-        let threads = THREADS_PER_DIRECTORY_MAX.min(per_directory) * dirs.directories.len();
-        let started = broker.runtime.clock.now();
+    pub(super) fn start(replication: &Arc<Replication>) -> Arc<Self> {
+        let per_directory =
+            replication.node.numeric_setting("num.recovery.threads.per.data.dir").unwrap_or(1);
+        let threads =
+            THREADS_PER_DIRECTORY_MAX.min(per_directory) * replication.storage.dirs.directories.len();
+        let started = replication.node.runtime.clock.now();
         let loader =
-            Arc::new(Self { broker: broker.clone(), dirs, completed: WorkQueue::default(), started });
+            Arc::new(Self { replication: replication.clone(), completed: WorkQueue::default(), started });
         for number in 0..threads {
-            broker.spawn_disk_thread(&format!("log-loader-{number}"), loader.clone().run());
+            replication.node.spawn_disk_thread(&format!("log-loader-{number}"), loader.clone().run());
         }
         loader
     }
 
     /// Creates a replica with an empty log, without access to the disk.
     pub(super) fn create(&self, load: &Load) -> Option<Arc<Replica>> {
-        create_in(&self.broker, &self.dirs, &*self.place(&load.topic, load.partition.index)?, load)
+        create_in(&self.replication, &*self.place(&load.topic, load.partition.index)?, load)
     }
 
     /// Chooses the log directory of a new replica.
     pub(super) fn place(&self, topic: &Arc<str>, index: i32) -> Option<Arc<LogDirectory>> {
-        self.dirs.place(self.broker.moves.take_preferred(&(topic.clone(), index)))
+        self.replication
+            .storage
+            .dirs
+            .place(self.replication.partitions.moves.take_preferred(&(topic.clone(), index)))
     }
 
     /// Creates a replica without a log, which leaves the ISR so that others can lead.
     pub(super) fn create_out_of_service(&self, load: &Load, reason: String) -> Option<Arc<Replica>> {
-        let directory = self.dirs.directories.first()?;
-        let context = self.dirs.log_context(directory);
+        let directory = self.replication.storage.dirs.directories.first()?;
+        let context = self.replication.storage.dirs.log_context(directory);
         let log = Log::unopened(&path(directory, load), load.settings.log, &context, reason);
-        new_replica(&self.broker, load, log, directory).ok()
+        new_replica(&self.replication, load, log, directory).ok()
     }
 
     async fn run(self: Arc<Self>) {
-        let broker = &self.broker;
+        let replication = &self.replication;
         loop {
             let load = tokio::select! { biased;
-                () = broker.runtime.tasks.stopping() => return,
-                Some(load) = broker.partitions.loads.next() => load,
+                () = replication.node.runtime.tasks.stopping() => return,
+                Some(load) = replication.partitions.loads.next() => load,
             };
             let name = partition_dir_name(&load.topic, load.partition.index);
             match self.load(&load) {
@@ -146,7 +145,9 @@ impl Loader {
                 }
                 // Recovery syncs its changes, and the error may come from that fsync.
                 Err(OpenReplicaError::Fatal(reason)) => {
-                    return broker.fail_sync(&format!("the log of {name} cannot be opened: {reason}"));
+                    return replication
+                        .storage
+                        .fail_sync(&format!("the log of {name} cannot be opened: {reason}"));
                 }
             }
         }
@@ -154,28 +155,29 @@ impl Loader {
 
     /// Returns whether an unreadable log is opened again: the error may pass, and no other replica can take over.
     fn reads_again(&self, partition: &Partition) -> bool {
-        partition.isr.iter().all(|node| *node == self.broker.node())
-            && self.broker.runtime.clock.now().since(self.started) < READ_RETRY_TIME
+        partition.isr.iter().all(|node| *node == self.replication.node.id())
+            && self.replication.node.runtime.clock.now().since(self.started) < READ_RETRY_TIME
     }
 
     fn retry(&self, load: Load) {
-        let broker = self.broker.clone();
-        self.broker.runtime.tasks.spawn(async move {
-            broker.runtime.clock.sleep(RETRY_INTERVAL).await;
-            broker.partitions.loads.push(Priority::Follower, load);
+        let replication = self.replication.clone();
+        self.replication.node.runtime.tasks.spawn(async move {
+            replication.node.runtime.clock.sleep(RETRY_INTERVAL).await;
+            replication.partitions.loads.push(Priority::Follower, load);
         });
     }
 
     fn load(&self, load: &Load) -> Result<Loaded<Arc<Replica>>, OpenReplicaError> {
         let Load { partition, ref topic, ref settings } = *load;
-        let directory = match self.dirs.find(&(topic.clone(), partition.index), partition)? {
-            Found::In(directory) => directory,
-            Found::Obsolete => return Ok(Loaded::Obsolete),
-            Found::Missing(path) => return Ok(Loaded::Missing(path)),
-        };
+        let directory =
+            match self.replication.storage.dirs.find(&(topic.clone(), partition.index), partition)? {
+                Found::In(directory) => directory,
+                Found::Obsolete => return Ok(Loaded::Obsolete),
+                Found::Missing(path) => return Ok(Loaded::Missing(path)),
+            };
         // Checkpoints and the WAL rely on syncs of the log directory's file system.
         if let Ok(false) =
-            self.broker.runtime.disk.is_same_file_system(&directory.path, &path(&directory, load))
+            self.replication.node.runtime.disk.is_same_file_system(&directory.path, &path(&directory, load))
         {
             let reason = format!(
                 "its directory is a link or mount on another file system than {}. Add an empty directory of that \
@@ -185,7 +187,7 @@ impl Loader {
             return Ok(Loaded::OutOfService { reason, is_denied: true });
         }
         let mut replayed_end = None;
-        for any in &self.dirs.directories {
+        for any in &self.replication.storage.dirs.directories {
             match any.replayed.lock().get(&partition) {
                 Some(Replayed::UpTo(end)) => replayed_end = Some(*end),
                 Some(Replayed::Deferred { reason, .. }) => {
@@ -198,7 +200,7 @@ impl Loader {
         let checkpoint = directory.checkpoints.get(topic, partition.index);
         // The image has the registration of this process, so it is newer than every batch unless metadata was lost, and it has
         // the losses of earlier processes.
-        let image = self.broker.image_arc();
+        let image = self.replication.node.image_arc();
         let known = image.partition(partition);
         let options = RecoveryOptions {
             recovery_point: checkpoint.recovery_point,
@@ -207,14 +209,14 @@ impl Loader {
             first_dirty: checkpoint.first_dirty,
             replayed_end,
             is_complete: known
-                .is_some_and(|known| known.is_complete(self.broker.node()) && !known.recovering),
+                .is_some_and(|known| known.is_complete(self.replication.node.id()) && !known.recovering),
             leader_epoch: known.map(|known| known.leader_epoch),
-            page_cache: self.dirs.previous.page_cache,
-            rewrite: self.dirs.previous.rewrite,
+            page_cache: self.replication.storage.dirs.previous.page_cache(),
+            rewrite: self.replication.storage.dirs.previous.is_page_cache_suspect,
         };
-        let context = self.dirs.log_context(&directory);
+        let context = self.replication.storage.dirs.log_context(&directory);
         let (log, report) = Log::open(&path(&directory, load), settings.log, &context, options)?;
-        let replica = new_replica(&self.broker, load, log, &directory)?;
+        let replica = new_replica(&self.replication, load, log, &directory)?;
         if replica.with_log(|log, _| log.is_unreadable())
             && known.is_some_and(|known| self.reads_again(known))
         {
@@ -228,30 +230,29 @@ impl Loader {
 
 /// As [`Loader::create`], for a partition that is placed in `directory`.
 pub(super) fn create_in(
-    broker: &Broker,
-    dirs: &PartitionDirs,
+    replication: &Replication,
     directory: &LogDirectory,
     load: &Load,
 ) -> Option<Arc<Replica>> {
     // The WAL may have had entries of a log that was removed without being loaded.
-    for any in &dirs.directories {
+    for any in &replication.storage.dirs.directories {
         let mut replayed = any.replayed.lock();
         if let Some(Replayed::UpTo(_)) = replayed.get(&load.partition) {
             replayed.remove(&load.partition);
         }
     }
-    let context = dirs.log_context(directory);
+    let context = replication.storage.dirs.log_context(directory);
     let log = Log::create(&path(directory, load), load.partition.topic, load.settings.log, &context);
-    new_replica(broker, load, log, directory).ok()
+    new_replica(replication, load, log, directory).ok()
 }
 
 fn new_replica(
-    broker: &Broker,
+    replication: &Replication,
     load: &Load,
     log: Log,
     directory: &LogDirectory,
 ) -> Result<Arc<Replica>, ReadError> {
-    let partitions = &broker.partitions;
+    let partitions = &replication.partitions;
     let queues = WorkQueues {
         wal: directory.wal_queue.clone(),
         sync: directory.sync_queue.clone(),
@@ -260,7 +261,7 @@ fn new_replica(
         first_records: partitions.first_records.clone(),
         fetch_updates: partitions.fetch_updates.clone(),
     };
-    let node = (broker.node(), broker.runtime.clock.clone());
+    let node = (replication.node.id(), replication.node.runtime.clock.clone());
     Replica::new(load.partition, load.topic.clone(), log, load.settings.clone(), node, queues)
 }
 

@@ -1,16 +1,16 @@
 //! The replicas that run on this node: opened as the metadata places them, fetched from their leaders, kept in ISRs.
 
-pub(crate) mod alter_partition;
+mod alter_partition;
 mod dormant;
-pub(crate) mod durability_changes;
-pub(crate) mod fetcher;
+mod durability_changes;
+mod fetcher;
 mod isr_joins;
 mod load_queue;
 mod loader;
 pub(crate) mod moves;
 pub(crate) mod partitions;
 pub(crate) mod quota;
-pub(crate) mod reconciler;
+mod reconciler;
 pub(crate) mod replica_state;
 
 #[cfg(test)]
@@ -23,3 +23,46 @@ mod follower_fetch_test;
 mod reassignment_test;
 #[cfg(test)]
 pub(crate) mod replication_test;
+
+use std::sync::Arc;
+
+use self::{partitions::Partitions, quota::ReplicationQuota};
+use crate::broker::{
+    controller_client::ControllerClient,
+    node::NodeContext,
+    storage::{Storage, checkpoints::PartitionName},
+};
+
+/// Opens the replicas of this node in its storage, and keeps them in sync.
+pub(crate) struct Replication {
+    pub(super) node: Arc<NodeContext>,
+    storage: Arc<Storage>,
+    pub(super) controller: Arc<ControllerClient>,
+    pub(super) partitions: Arc<Partitions>,
+    follower_quota: ReplicationQuota,
+}
+
+impl Replication {
+    pub(super) fn new(
+        storage: &Arc<Storage>,
+        controller: &Arc<ControllerClient>,
+        partitions: &Arc<Partitions>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node: storage.node.clone(),
+            storage: storage.clone(),
+            controller: controller.clone(),
+            partitions: partitions.clone(),
+            follower_quota: ReplicationQuota::of_followers(),
+        })
+    }
+
+    /// Spawns the tasks. `stored` has the names that are in use on the disks.
+    pub(super) fn spawn(self: &Arc<Self>, stored: Vec<PartitionName>) {
+        let tasks = &self.node.runtime.tasks;
+        tasks.spawn_thread("reconciler", reconciler::run(self.clone(), stored));
+        tasks.spawn_thread("replica-fetcher", fetcher::run(self.clone()));
+        tasks.spawn_thread("alter-partition", alter_partition::run(self.clone()));
+        self.node.spawn_disk_thread("durability", durability_changes::run(self.clone()));
+    }
+}

@@ -10,14 +10,13 @@ use std::{
 
 use parking_lot::{Mutex, RwLock};
 
-use super::{dormant::DormantReplicas, load_queue::LoadQueue};
+use super::{dormant::DormantReplicas, load_queue::LoadQueue, moves::Moves};
 use crate::{
-    broker::storage::log_directory::LogDirectory,
+    broker::storage::{Replicas, log_directory::LogDirectory},
     ids::{LogIndex, NodeId, PartitionId, TopicId},
     metadata::image::Partition,
     partition::{
-        durable_metadata::DurableMetadata, first_records::FirstRecords, replica::Replica,
-        traffic::TrafficCounts, work_queue::WorkQueue,
+        first_records::FirstRecords, replica::Replica, traffic::TrafficCounts, work_queue::WorkQueue,
     },
     runtime::{Moment, watch},
 };
@@ -33,7 +32,7 @@ pub struct Partitions {
     /// Replicas that the reconciler evicts if they are unwritten and unused.
     pub(crate) evictions: WorkQueue<Vec<PartitionId>>,
     pub(crate) first_records: Arc<FirstRecords>,
-    pub(crate) durable_metadata: Arc<DurableMetadata>,
+    pub(crate) moves: Moves,
     /// Leader replicas with an AlterPartition request to send.
     pub(crate) alter_partition: Arc<WorkQueue<Arc<Replica>>>,
     /// Followers with a new fetch position or another leader.
@@ -178,5 +177,15 @@ impl Partitions {
         } else {
             kept.remove(&topic);
         }
+    }
+}
+
+impl Replicas for Partitions {
+    fn all(&self) -> Vec<Arc<Replica>> {
+        Self::all(self)
+    }
+
+    fn is_copying(&self, partition: PartitionId) -> bool {
+        self.moves.is_copying(partition)
     }
 }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
-    broker::Broker,
+    broker::node::NodeContext,
     ids::{LogIndex, NodeId, PartitionId, TopicId},
     metadata::configs::items,
     runtime::Moment,
@@ -59,39 +59,39 @@ impl ReplicationQuota {
     }
 
     /// Returns whether this broker's replica is throttled, and `follower` is outside of the ISR.
-    pub(crate) fn applies(&self, broker: &Broker, id: PartitionId, follower: NodeId) -> bool {
-        let image = broker.image();
+    pub(crate) fn applies(&self, node: &NodeContext, id: PartitionId, follower: NodeId) -> bool {
+        let image = node.image();
         let Some(topic) = image.topics.get(&id.topic) else { return false };
         let Some(replicas) = self.replicas_key.and_then(|key| topic.configs.get(key)) else { return false };
         if topic.partition(id.index).is_none_or(|partition| partition.isr.contains(&follower)) {
             return false;
         }
-        let parse = || listed_partitions(replicas, broker.node());
+        let parse = || listed_partitions(replicas, node.id());
         replicas == "*"
             || self
-                .refilled(broker, image.index)
+                .refilled(node, image.index)
                 .listed
                 .entry(id.topic)
                 .or_insert_with(parse)
                 .contains(&id.index)
     }
 
-    pub(crate) fn is_exceeded(&self, broker: &Broker) -> bool {
-        self.refilled(broker, broker.image().index).available_bytes <= 0.0
+    pub(crate) fn is_exceeded(&self, node: &NodeContext) -> bool {
+        self.refilled(node, node.image().index).available_bytes <= 0.0
     }
 
     /// Counts replicated bytes that the quota applies to.
-    pub(crate) fn record(&self, broker: &Broker, bytes: usize) {
-        self.refilled(broker, broker.image().index).available_bytes -= bytes as f64;
+    pub(crate) fn record(&self, node: &NodeContext, bytes: usize) {
+        self.refilled(node, node.image().index).available_bytes -= bytes as f64;
     }
 
-    fn refilled(&self, broker: &Broker, image: LogIndex) -> MutexGuard<'_, State> {
+    fn refilled(&self, node: &NodeContext, image: LogIndex) -> MutexGuard<'_, State> {
         let mut state = self.state.lock();
         if std::mem::replace(&mut state.image, image) != image {
-            state.bytes_per_second = broker.numeric_setting(self.rate_key).unwrap_or(i64::MAX) as f64;
+            state.bytes_per_second = node.numeric_setting(self.rate_key).unwrap_or(i64::MAX) as f64;
             state.listed.clear();
         }
-        let (now, rate) = (broker.runtime.clock.now(), state.bytes_per_second);
+        let (now, rate) = (node.runtime.clock.now(), state.bytes_per_second);
         let elapsed = now.since(std::mem::replace(&mut state.refilled_at, now));
         state.available_bytes = rate.min(state.available_bytes + rate * elapsed.as_secs_f64());
         state

@@ -9,6 +9,7 @@ use std::{
 };
 
 use super::{
+    Replication,
     isr_joins::{IsrJoins, JOIN_TIMEOUT, has_to_join},
     load_queue::{Load, Priority},
     loader::Loader,
@@ -16,13 +17,10 @@ use super::{
     replica_state::{Action, Event, Loaded, Placement, ReplicaState, StateTable},
 };
 use crate::{
-    broker::{
-        Broker,
-        storage::{
-            checkpoints::PartitionName,
-            log_removal::{Removal, RemovalQueues, remove_logs},
-            partition_dirs::{Disposal, PartitionDirs},
-        },
+    broker::storage::{
+        checkpoints::PartitionName,
+        log_removal::{Removal, RemovalQueues, remove_logs},
+        partition_dirs::{Disposal, PartitionDirs},
     },
     ids::{BrokerEpoch, LogIndex, NodeId, PartitionId, TopicId},
     log::wal::WalEntries,
@@ -35,15 +33,17 @@ use crate::{
 };
 
 /// Applies each image until the node stops. `stored` are the names that are in use on the disks.
-pub(crate) async fn run(broker: Arc<Broker>, dirs: Arc<PartitionDirs>, stored: Vec<PartitionName>) {
+pub(crate) async fn run(replication: Arc<Replication>, stored: Vec<PartitionName>) {
     let removals = Arc::new(RemovalQueues::default());
-    broker.spawn_disk_thread("log-removal", remove_logs(broker.clone(), dirs.clone(), removals.clone()));
-    if dirs.directories.len() > 1 {
-        broker.spawn_disk_thread("log-mover", mover::run(broker.clone(), dirs.clone()));
+    replication
+        .node
+        .spawn_disk_thread("log-removal", remove_logs(replication.storage.clone(), removals.clone()));
+    if replication.storage.dirs.directories.len() > 1 {
+        replication.node.spawn_disk_thread("log-mover", mover::run(replication.clone()));
     }
-    let loader = Loader::start(&broker, dirs);
+    let loader = Loader::start(&replication);
     let mut reconciler = Reconciler {
-        broker: broker.clone(),
+        replication: replication.clone(),
         loader: loader.clone(),
         removals: removals.clone(),
         applied: Arc::default(),
@@ -53,33 +53,33 @@ pub(crate) async fn run(broker: Arc<Broker>, dirs: Arc<PartitionDirs>, stored: V
         states: StateTable::new(stored),
         joins: IsrJoins::default(),
     };
-    let mut applied = broker.applied();
+    let mut applied = replication.node.applied();
     loop {
         applied.borrow_and_update();
-        reconciler.apply(&broker.image_arc());
+        reconciler.apply(&replication.node.image_arc());
         reconciler.begin_joins();
         tokio::select! { biased;
-            () = broker.runtime.tasks.stopping() => return,
+            () = replication.node.runtime.tasks.stopping() => return,
             loads = loader.completed.take() => {
                 loads.into_iter().for_each(|(load, loaded)| reconciler.complete_load(&load, loaded));
             }
             removed = removals.completed.take() => {
                 removed.into_iter().for_each(|(name, result)| reconciler.complete_removal(&name, result));
             }
-            switch = broker.moves.switches.next() => reconciler.switch(switch),
-            evictions = broker.partitions.evictions.take() => {
+            switch = replication.partitions.moves.switches.next() => reconciler.switch(switch),
+            evictions = replication.partitions.evictions.take() => {
                 evictions.into_iter().flatten().for_each(|partition| reconciler.evict(partition));
             }
-            () = broker.partitions.durable_metadata.wait_for(reconciler.configs_index),
+            () = replication.node.durable_metadata.wait_for(reconciler.configs_index),
                 if !reconciler.not_durable.is_empty() => reconciler.apply_durable_configs(),
-            () = broker.runtime.clock.sleep(JOIN_TIMEOUT), if reconciler.joins.has_waiting() => {}
+            () = replication.node.runtime.clock.sleep(JOIN_TIMEOUT), if reconciler.joins.has_waiting() => {}
             changed = applied.changed() => if changed.is_err() { return },
         }
     }
 }
 
 struct Reconciler {
-    broker: Arc<Broker>,
+    replication: Arc<Replication>,
     loader: Arc<Loader>,
     removals: Arc<RemovalQueues>,
     /// The image that was applied last.
@@ -98,19 +98,19 @@ impl Reconciler {
     /// Ignores images without the registration of this process: an older image may have this node as a leader because
     /// of an earlier process.
     fn apply(&mut self, image: &Arc<Image>) {
-        let own = image.brokers.get(&self.broker.node());
-        let is_registered = own.is_some_and(|own| own.incarnation == self.broker.incarnation);
+        let own = image.brokers.get(&self.replication.node.id());
+        let is_registered = own.is_some_and(|own| own.incarnation == self.replication.node.incarnation);
         if !is_registered {
             return;
         }
         let is_first = self.applied.bootstrap.is_none();
-        if is_first && let Err(error) = self.loader.dirs.remove_previous_properties() {
-            return self.broker.fail(&error.to_string());
+        if is_first && let Err(error) = self.replication.storage.dirs.remove_previous_properties() {
+            return self.replication.node.fail(&error.to_string());
         }
         let before = std::mem::replace(&mut self.applied, image.clone());
         if !Arc::ptr_eq(&before, image) {
-            self.broker.expect_fetch_sessions(image);
-            self.broker.partitions.dormant.lock().set_image(image, &self.loader.dirs);
+            self.replication.expect_fetch_sessions(image);
+            self.replication.partitions.dormant.lock().set_image(image);
             self.apply_changes(&before, image);
             self.publish(&before, image);
         }
@@ -121,14 +121,16 @@ impl Reconciler {
                 self.handle(&name, Event::Orphaned(Disposal::LeftOver, None));
             }
         }
-        if !self.states.has_jobs() && !self.broker.partitions.are_logs_loaded.swap(true, Ordering::AcqRel) {
+        if !self.states.has_jobs()
+            && !self.replication.partitions.are_logs_loaded.swap(true, Ordering::AcqRel)
+        {
             tracing::info!("all logs are loaded");
         }
     }
 
     /// Wakes the tasks that wait for the replicas to have the settings of an image.
     fn publish(&self, before: &Image, image: &Image) {
-        let partitions = &self.broker.partitions;
+        let partitions = &self.replication.partitions;
         partitions.reconciled.send_replace(image.index);
         let changes = diff::topics(before, image).filter_map(|change| match change {
             TopicChange::Created(topic) | TopicChange::Changed { after: topic, .. } => topic.synced_since,
@@ -142,7 +144,7 @@ impl Reconciler {
     fn apply_changes(&mut self, before: &Image, image: &Image) {
         // Configs before ISRs: min.insync.replicas decides whether a replica that leaves an ISR stays eligible. With
         // an older, lower minimum, the leader would advance the high watermark past an eligible replica.
-        let node = self.broker.node();
+        let node = self.replication.node.id();
         if before.bootstrap.is_none()
             || before.cluster_configs != image.cluster_configs
             || before.broker_configs.get(&node) != image.broker_configs.get(&node)
@@ -156,7 +158,7 @@ impl Reconciler {
                 for (id, _) in partitions(topic) {
                     self.handle(&(topic.name.clone(), id.index), Event::Unplaced(id));
                 }
-                self.broker.partitions.dormant.lock().remove_topic(topic.id);
+                self.replication.partitions.dormant.lock().remove_topic(topic.id);
                 self.settings.remove(&topic.id);
             }
         }
@@ -183,14 +185,14 @@ impl Reconciler {
             }
         }
         if diff::brokers(before, image).next().is_some() {
-            for replica in self.broker.partitions.all() {
+            for replica in self.replication.partitions.all() {
                 replica.brokers_changed(active(image));
             }
         }
     }
 
     fn update(&mut self, image: &Image, topic: &Topic, id: PartitionId, partition: &Partition) {
-        let node = self.broker.node();
+        let node = self.replication.node.id();
         let event = match partition.has_replica(node) {
             true => Event::Placed(Placement { image, node, topic, id, partition }),
             false => Event::Unplaced(id),
@@ -204,7 +206,7 @@ impl Reconciler {
                 let (id, is_closed) = (replica.partition, replica.close());
                 if is_closed {
                     self.handle(&(replica.topic.clone(), id.index), Event::Closed(replica));
-                    self.broker.partitions.remove(id);
+                    self.replication.partitions.remove(id);
                 }
                 // The receiver is gone if the node stops.
                 let _ = respond.send(is_closed);
@@ -216,7 +218,7 @@ impl Reconciler {
                     settings: closed.settings(),
                 };
                 match is_moved {
-                    true => self.broker.partitions.loads.push(Priority::Requested, load),
+                    true => self.replication.partitions.loads.push(Priority::Requested, load),
                     false => self.complete_load(&load, Loaded::Replica(closed)),
                 }
             }
@@ -226,17 +228,17 @@ impl Reconciler {
     fn complete_load(&mut self, load: &Load, loaded: Loaded<Arc<Replica>>) {
         let (image, name) = (self.applied.clone(), (load.topic.clone(), load.partition.index));
         let was_closed = matches!(self.states.get(&name), Some(ReplicaState::Closed(_)));
-        let placed = Placement::of(&image, self.broker.node(), &name);
+        let placed = Placement::of(&image, self.replication.node.id(), &name);
         self.handle(&name, Event::Loaded(placed.filter(|placed| placed.id == load.partition), loaded));
         // The last sync of a node that stops may have missed the replica.
-        if was_closed && !self.broker.runtime.tasks.is_stopping() {
-            self.broker.moves.complete(load.partition);
+        if was_closed && !self.replication.node.runtime.tasks.is_stopping() {
+            self.replication.partitions.moves.complete(load.partition);
         }
     }
 
     fn complete_removal(&mut self, name: &PartitionName, result: Result<(), String>) {
         let image = self.applied.clone();
-        self.handle(name, Event::Removed(Placement::of(&image, self.broker.node(), name), result));
+        self.handle(name, Event::Removed(Placement::of(&image, self.replication.node.id(), name), result));
     }
 
     /// Changes the state of a name, and performs the action of that transition.
@@ -252,8 +254,8 @@ impl Reconciler {
         };
         let state = self.states.get(name).unwrap_or_else(|| match id {
             // In this order, because another thread may activate the replica.
-            Some(id) if self.broker.partitions.is_dormant(id) => ReplicaState::Dormant,
-            Some(id) if self.broker.partitions.get(id).is_some() => ReplicaState::Running,
+            Some(id) if self.replication.partitions.is_dormant(id) => ReplicaState::Dormant,
+            Some(id) if self.replication.partitions.get(id).is_some() => ReplicaState::Running,
             _ => ReplicaState::Absent,
         });
         // This requests durable configs, also for a replica that begins dormant or waits for a job.
@@ -271,7 +273,7 @@ impl Reconciler {
             Action::None => {}
             Action::Load(placed, priority) => {
                 let load = self.load_of(placed);
-                self.broker.partitions.loads.push(priority, load);
+                self.replication.partitions.loads.push(priority, load);
             }
             Action::AddDormant(placed) => self.add_dormant(placed),
             Action::AddEmpty(placed) => {
@@ -327,12 +329,12 @@ impl Reconciler {
         let Placement { topic, id, .. } = placed;
         let Some(directory) = self.loader.place(&topic.name, id.index) else { return };
         let is_announced = {
-            let mut dormant = self.broker.partitions.dormant.lock();
+            let mut dormant = self.replication.partitions.dormant.lock();
             dormant.insert(id, topic.partitions.len(), directory);
             dormant.announced.remove(&id)
         };
         if is_announced {
-            self.broker.activate_announced(id);
+            self.replication.activate_announced(id);
         }
         self.update_dormant(placed);
     }
@@ -346,7 +348,7 @@ impl Reconciler {
 
     fn update_running(&mut self, placed: Placement<'_>) {
         let Placement { node, id, partition, .. } = placed;
-        if let Some(replica) = self.broker.partitions.get(id) {
+        if let Some(replica) = self.replication.partitions.get(id) {
             self.apply_state(&replica, placed);
         }
         // Other followers stay, because they may be about to fetch their first records.
@@ -357,33 +359,35 @@ impl Reconciler {
 
     /// Activates the next replicas that have to join their ISR, unless this broker is fenced or shutting down.
     fn begin_joins(&mut self) {
-        if self.applied.is_active(self.broker.node()) {
-            for partition in
-                self.joins.take_due(self.broker.runtime.clock.now(), self.broker.last_heartbeat())
-            {
-                drop(self.broker.replica(partition));
+        if self.applied.is_active(self.replication.node.id()) {
+            for partition in self.joins.take_due(
+                self.replication.node.runtime.clock.now(),
+                self.replication.controller.lifecycle.last_heartbeat(),
+            ) {
+                drop(self.replication.replica(partition));
             }
         }
     }
 
     /// Makes a replica dormant if it is unwritten and unused.
     fn evict(&self, partition: PartitionId) {
-        let (partitions, directories) = (&self.broker.partitions, &self.loader.dirs.directories);
+        let (partitions, directories) =
+            (&self.replication.partitions, &self.replication.storage.dirs.directories);
         if let Some(replica) = partitions.get(partition).filter(|replica| replica.is_unwritten())
             && let Some(topic) = self.applied.topics.get(&partition.topic)
             && let Some(placed) =
-                Placement::in_topic(&self.applied, self.broker.node(), topic, partition.index)
+                Placement::in_topic(&self.applied, self.replication.node.id(), topic, partition.index)
             && placed.may_be_dormant()
             && !has_to_join(placed.partition, placed.node)
             && let Some(directory) = directories.iter().find(|one| replica.is_synced_by(&one.sync_queue))
         {
             let evict = || partitions.evict(replica, placed.partition, topic.partitions.len(), directory);
-            self.broker.moves.unless_moving(partition, evict);
+            self.replication.partitions.moves.unless_moving(partition, evict);
         }
     }
 
     fn add(&mut self, replica: &Arc<Replica>, placed: Placement<'_>) {
-        self.broker.partitions.insert(replica.clone());
+        self.replication.partitions.insert(replica.clone());
         self.apply_state(replica, placed);
     }
 
@@ -396,19 +400,19 @@ impl Reconciler {
 
     fn cancel(&mut self, id: PartitionId) {
         self.joins.remove(id);
-        self.broker.moves.cancel(id);
+        self.replication.partitions.moves.cancel(id);
     }
 
     fn stop(&mut self, name: &PartitionName, id: PartitionId, disposal: Disposal) {
         self.cancel(id);
-        if let Some(directory) = self.broker.partitions.dormant.lock().remove(id) {
+        if let Some(directory) = self.replication.partitions.dormant.lock().remove(id) {
             return PartitionDirs::unplace_from(&directory);
         }
-        let Some(replica) = self.broker.partitions.remove(id) else { return };
+        let Some(replica) = self.replication.partitions.remove(id) else { return };
         replica.mark_removed();
         replica.with_log(|log, _| match log.has_dir() {
             true => self.handle(name, Event::Orphaned(disposal, Some(log.wal_entries()))),
-            false => self.loader.dirs.unplace(log.dir()),
+            false => self.replication.storage.dirs.unplace(log.dir()),
         });
     }
 
@@ -419,7 +423,7 @@ impl Reconciler {
     fn reconfigure(&mut self, topic: &Topic) {
         self.settings.remove(&topic.id);
         for (partition, wanted) in partitions(topic) {
-            if let Some(replica) = self.broker.partitions.get(partition) {
+            if let Some(replica) = self.replication.partitions.get(partition) {
                 replica.reconfigure(self.settings(topic), wanted.partition_epoch);
             }
         }
@@ -436,8 +440,13 @@ impl Reconciler {
 
     fn settings(&mut self, topic: &Topic) -> Arc<Settings> {
         let of_topic = || {
-            let settings = Settings::of(&self.applied, topic, self.broker.node(), &self.broker.config.file);
-            let is_durable = self.broker.partitions.durable_metadata.request(self.configs_index);
+            let settings = Settings::of(
+                &self.applied,
+                topic,
+                self.replication.node.id(),
+                &self.replication.node.config.file,
+            );
+            let is_durable = self.replication.node.durable_metadata.request(self.configs_index);
             self.not_durable.extend((!is_durable).then_some(topic.id));
             Arc::new(Settings { is_durable, ..settings })
         };

@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 
 use super::log_directory::LogDirectory;
 use crate::{
-    broker::Broker,
+    broker::{node::NodeContext, storage::Storage},
     log::{PrefetchTarget, ReadPace},
     partition::replica::Replica,
     runtime::Moment,
@@ -18,7 +18,7 @@ const WAL_IDLE_TIME: Duration = Duration::from_millis(500);
 /// A read whose batches may not be in the page cache.
 pub(crate) type ColdRead = (Arc<Replica>, PrefetchTarget);
 
-impl Broker {
+impl Storage {
     /// Waits until the batches of a client's `reads` are in the page cache, or the first `bytes_max` of them and at least one.
     /// Returns the number of reads at the end that the limit has excluded. Cancel safe.
     pub(crate) async fn prefetch(&self, reads: Vec<ColdRead>, bytes_max: usize) -> usize {
@@ -30,32 +30,32 @@ impl Broker {
             let on_this_disk = std::iter::from_fn(next).collect();
             // The semaphore is never closed.
             let permit = directory.cold_reads.clone().acquire_owned().await;
-            let pace = read_pace(directory, self.runtime.clock.now());
+            let pace = read_pace(directory, self.node.runtime.clock.now());
             let load = move || {
                 let _permit = permit;
                 load(on_this_disk, bytes_left, pace)
             };
             let excluded;
-            (bytes_left, excluded) = self.runtime.tasks.run_blocking(load).await.unwrap_or_default();
+            (bytes_left, excluded) = self.node.runtime.tasks.run_blocking(load).await.unwrap_or_default();
             if bytes_left == 0 {
                 return excluded + reads.len();
             }
         }
         0
     }
+}
 
-    /// As [`Broker::prefetch`], without waiting for clients. A follower has one at a time, at full speed: it must be able
-    /// to catch up, and replication quotas limit it.
-    pub(crate) fn prefetch_for_follower(
-        &self,
-        reads: Vec<ColdRead>,
-        bytes_max: usize,
-    ) -> BoxFuture<'static, usize> {
-        let tasks = self.runtime.tasks.clone();
-        Box::pin(async move {
-            tasks.run_blocking(move || load(reads, bytes_max, ReadPace::Full).1).await.unwrap_or(0)
-        })
-    }
+/// As [`Storage::prefetch`], without waiting for clients. A follower has one at a time, at full speed: it must be able
+/// to catch up, and replication quotas limit it.
+pub(crate) fn prefetch_for_follower(
+    node: &NodeContext,
+    reads: Vec<ColdRead>,
+    bytes_max: usize,
+) -> BoxFuture<'static, usize> {
+    let tasks = node.runtime.tasks.clone();
+    Box::pin(async move {
+        tasks.run_blocking(move || load(reads, bytes_max, ReadPace::Full).1).await.unwrap_or(0)
+    })
 }
 
 /// Clients read in small steps while producers of small appends wait for the fsyncs of the same disk.

@@ -19,7 +19,12 @@ async fn clients_read_in_steps_only_while_the_wal_is_in_use() {
     let cluster = SimulatedCluster::with_orders().await;
     cluster.write("value").await;
     let (node, leader) = cluster.leader().await;
-    let pace = || read_pace(cluster.broker(node).log_directory_of(&leader).unwrap(), cluster.clock.now());
+    let pace = || {
+        read_pace(
+            cluster.broker(node).storage().unwrap().log_directory_of(&leader).unwrap(),
+            cluster.clock.now(),
+        )
+    };
     assert_eq!(pace(), ReadPace::Stepwise);
     cluster.clock.sleep(WAL_IDLE_TIME).await;
     assert_eq!(pace(), ReadPace::Full);

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 
 use super::{log_directory::LogDirectory, partition_dirs::with_path};
 use crate::{
-    broker::Broker,
+    broker::storage::Storage,
     log::{DiskFailure, SyncScope},
     partition::replica::Replica,
     runtime::ErrorClass,
@@ -18,7 +18,7 @@ use crate::{
 /// Syncs replicas of one log directory: many of them together, few by `concurrency` requests at a time. Returns the errors
 /// of those that are not synced. A failed fsync fails the node.
 pub(super) async fn sync_replicas(
-    broker: &Broker,
+    storage: &Storage,
     directory: &LogDirectory,
     replicas: &[Arc<Replica>],
     concurrency: usize,
@@ -27,22 +27,22 @@ pub(super) async fn sync_replicas(
         !replicas.is_empty() && directory.shared.has_unpinned_writes.swap(false, Ordering::Relaxed);
     if directory.file_system.is_preferred_for(replicas.len(), has_unpinned_writes) {
         return sync_together(directory, replicas).await.unwrap_or_else(|error| {
-            broker.fail_disk(&format!("the sync of {}", directory.path.display()), &error);
+            storage.fail_disk(&format!("the sync of {}", directory.path.display()), &error);
             vec![error]
         });
     }
     let mut errors = Vec::new();
     for chunk in replicas.chunks(concurrency) {
-        let results = join_all(chunk.iter().map(|replica| sync_replica(broker, replica))).await;
+        let results = join_all(chunk.iter().map(|replica| sync_replica(storage, replica))).await;
         errors.extend(results.into_iter().filter_map(Result::err));
     }
     errors
 }
 
 /// Requests the sync from the [`Syncer`](super::syncer::Syncer), and waits for it.
-async fn sync_replica(broker: &Broker, replica: &Arc<Replica>) -> io::Result<()> {
+async fn sync_replica(storage: &Storage, replica: &Arc<Replica>) -> io::Result<()> {
     let failed = || io::Error::other("this node has failed");
-    let mut fatal = broker.fatal();
+    let mut fatal = storage.node.fatal();
     tokio::select! { biased;
         result = replica.request_full_sync() => result.unwrap_or_else(|_| Err(failed())),
         _ = fatal.wait_for(Option::is_some) => Err(failed()),

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use super::{checkpoints::PartitionName, log_maintenance::delete_old_segments};
 use crate::{
-    broker::Broker,
+    broker::storage::Storage,
     log::cleaner::{CleanError, CleanedBytes, DirtyLog, MapLimits, Throttler},
     partition::replica::Replica,
     runtime::{Moment, Runtime},
@@ -111,68 +111,73 @@ impl LogCleaner {
 }
 
 /// Starts the threads, unless `log.cleaner.enable` is false.
-pub(crate) fn start(broker: &Arc<Broker>) {
-    if broker.setting("log.cleaner.enable").as_deref() == Some("false") {
+pub(crate) fn start(storage: &Arc<Storage>) {
+    if storage.node.setting("log.cleaner.enable").as_deref() == Some("false") {
         return tracing::warn!(
             "log.cleaner.enable=false: topics with cleanup.policy=compact keep every record and grow without bound"
         );
     }
-    broker.runtime.tasks.spawn(apply_configs(broker.clone()));
+    storage.node.runtime.tasks.spawn(apply_configs(storage.clone()));
 }
 
 /// Applies the number of threads and the limit of reads and writes, also during a pass, until the node stops.
-async fn apply_configs(broker: Arc<Broker>) {
-    let mut applied = broker.applied();
+async fn apply_configs(storage: Arc<Storage>) {
+    let mut applied = storage.node.applied();
     loop {
-        let limit = broker.numeric_setting("log.cleaner.io.max.bytes.per.second");
-        broker.log_cleaner.throttler.set_limit(limit.unwrap_or(f64::MAX));
-        start_threads(&broker, thread_count(&broker));
+        let limit = storage.node.numeric_setting("log.cleaner.io.max.bytes.per.second");
+        storage.log_cleaner.throttler.set_limit(limit.unwrap_or(f64::MAX));
+        start_threads(&storage, thread_count(&storage));
         tokio::select! { biased;
-            () = broker.runtime.tasks.stopping() => return,
+            () = storage.node.runtime.tasks.stopping() => return,
             changed = applied.changed() => if changed.is_err() { return },
         }
     }
 }
 
 /// Starts threads until there are `count`.
-fn start_threads(broker: &Arc<Broker>, count: usize) {
+fn start_threads(storage: &Arc<Storage>, count: usize) {
     for number in 0..count {
-        if broker.log_cleaner.state.lock().threads.insert(number) {
-            broker.runtime.tasks.spawn_thread(&format!("cleaner-{number}"), run(broker.clone(), number));
+        if storage.log_cleaner.state.lock().threads.insert(number) {
+            storage
+                .node
+                .runtime
+                .tasks
+                .spawn_thread(&format!("cleaner-{number}"), run(storage.clone(), number));
         }
     }
 }
 
 /// Cleans one log after the other until the node stops, or `log.cleaner.threads` is reduced.
-async fn run(broker: Arc<Broker>, number: usize) {
-    while !broker.runtime.tasks.is_stopping() && broker.fatal().borrow().is_none() {
-        let threads = thread_count(&broker);
+async fn run(storage: Arc<Storage>, number: usize) {
+    while !storage.node.runtime.tasks.is_stopping() && storage.node.fatal().borrow().is_none() {
+        let threads = thread_count(&storage);
         if number >= threads {
-            broker.log_cleaner.state.lock().threads.remove(&number);
+            storage.log_cleaner.state.lock().threads.remove(&number);
             return;
         }
-        if let Some((replica, dirty)) = next_log(&broker)
-            && clean(&broker, &replica, &dirty, threads).await
+        if let Some((replica, dirty)) = next_log(&storage)
+            && clean(&storage, &replica, &dirty, threads).await
         {
             continue;
         }
-        back_off(&broker).await;
+        back_off(&storage).await;
     }
 }
 
-fn thread_count(broker: &Broker) -> usize {
-    broker.numeric_setting("log.cleaner.threads").unwrap_or(1_usize).min(THREADS_MAX)
+fn thread_count(storage: &Storage) -> usize {
+    storage.node.numeric_setting("log.cleaner.threads").unwrap_or(1_usize).min(THREADS_MAX)
 }
 
 /// Waits for `log.cleaner.backoff.ms`, which may change meanwhile, or until the node stops.
-async fn back_off(broker: &Broker) {
-    let (begun, mut applied) = (broker.runtime.clock.now(), broker.applied());
+async fn back_off(storage: &Storage) {
+    let (begun, mut applied) = (storage.node.runtime.clock.now(), storage.node.applied());
     loop {
-        let backoff = broker.numeric_setting("log.cleaner.backoff.ms").unwrap_or(15_000);
-        let left = Duration::from_millis(backoff).saturating_sub(broker.runtime.clock.now().since(begun));
+        let backoff = storage.node.numeric_setting("log.cleaner.backoff.ms").unwrap_or(15_000);
+        let left =
+            Duration::from_millis(backoff).saturating_sub(storage.node.runtime.clock.now().since(begun));
         tokio::select! { biased;
-            () = broker.runtime.tasks.stopping() => return,
-            () = broker.runtime.clock.sleep(left) => return,
+            () = storage.node.runtime.tasks.stopping() => return,
+            () = storage.node.runtime.clock.sleep(left) => return,
             Ok(()) = applied.changed() => {}
         }
     }
@@ -183,12 +188,12 @@ fn name_of(replica: &Replica) -> PartitionName {
 }
 
 /// Chooses the dirtiest log that should be cleaned, and marks it as being cleaned.
-fn next_log(broker: &Broker) -> Option<(Arc<Replica>, DirtyLog)> {
-    let now = broker.runtime.clock.now();
+fn next_log(storage: &Storage) -> Option<(Arc<Replica>, DirtyLog)> {
+    let now = storage.node.runtime.clock.now();
     let (mut max_dirty_percent, mut max_compaction_delay) = (0, Duration::ZERO);
     let mut compacted = BTreeSet::new();
     let mut dirtiest: Option<(Arc<Replica>, DirtyLog)> = None;
-    for replica in broker.partitions.all() {
+    for replica in storage.replicas.all() {
         let Some(config) = replica.settings().log.compaction else { continue };
         compacted.insert(name_of(&replica));
         // A log that is out of service is cleaned once it is repaired.
@@ -198,33 +203,34 @@ fn next_log(broker: &Broker) -> Option<(Arc<Replica>, DirtyLog)> {
         let delay = Duration::from_millis(dirty.delay_ms.unsigned_abs());
         max_compaction_delay = delay.max(max_compaction_delay);
         let is_dirtier = dirtiest.as_ref().is_none_or(|(_, other)| dirty.dirty_ratio() > other.dirty_ratio());
-        let directory = broker.log_directory_of(&replica);
+        let directory = storage.log_directory_of(&replica);
         let is_urgent = dirty.dirty_bytes > 0 && directory.is_some_and(|one| one.shared.health.is_full());
-        let is_due = (is_urgent || dirty.is_due(&config)) && !broker.moves.is_copying(replica.partition);
-        let free = || broker.runtime.disk.free_bytes(&directory?.path).ok();
-        if is_due && is_dirtier && broker.log_cleaner.is_available(&replica, now, free) {
+        let is_due = (is_urgent || dirty.is_due(&config)) && !storage.replicas.is_copying(replica.partition);
+        let free = || storage.node.runtime.disk.free_bytes(&directory?.path).ok();
+        if is_due && is_dirtier && storage.log_cleaner.is_available(&replica, now, free) {
             dirtiest = Some((replica, dirty));
         }
     }
-    let mut state = broker.log_cleaner.state.lock();
+    let mut state = storage.log_cleaner.state.lock();
     state.postponed.retain(|_, next| *next > now);
     state.uncleanable.retain(|name, _| compacted.contains(name));
     state.checked_at = Some(now);
     state.status = CleanerStatus { max_dirty_percent, max_compaction_delay, ..state.status };
     // Another thread may have chosen the same log, or begun to move it.
     dirtiest.filter(|(replica, _)| {
-        !broker.moves.is_copying(replica.partition) && state.in_progress.insert(name_of(replica))
+        !storage.replicas.is_copying(replica.partition) && state.in_progress.insert(name_of(replica))
     })
 }
 
 /// Runs a pass over one log. Returns whether it was cleaned.
-async fn clean(broker: &Broker, replica: &Arc<Replica>, dirty: &DirtyLog, threads: usize) -> bool {
-    let (cleaner, clock) = (&broker.log_cleaner, &broker.runtime.clock);
-    let bytes_max = broker.numeric_setting("log.cleaner.dedupe.buffer.size").unwrap_or(128 << 20) / threads;
-    let load_factor = broker.numeric_setting("log.cleaner.io.buffer.load.factor").unwrap_or(0.9);
+async fn clean(storage: &Storage, replica: &Arc<Replica>, dirty: &DirtyLog, threads: usize) -> bool {
+    let (cleaner, clock) = (&storage.log_cleaner, &storage.node.runtime.clock);
+    let bytes_max =
+        storage.node.numeric_setting("log.cleaner.dedupe.buffer.size").unwrap_or(128 << 20) / threads;
+    let load_factor = storage.node.numeric_setting("log.cleaner.io.buffer.load.factor").unwrap_or(0.9);
     let map = MapLimits { bytes_max: bytes_max.max(MAP_BYTES_MIN), load_factor };
     let begun = clock.now();
-    let pass = replica.clean(map, &broker.runtime.rng, &cleaner.throttler);
+    let pass = replica.clean(map, &storage.node.runtime.rng, &cleaner.throttler);
     // A log whose cleaning panics must not keep this thread from cleaning the others.
     let result = AssertUnwindSafe(pass).catch_unwind().await.unwrap_or(Err(CleanError::Panicked));
     let duration = clock.now().since(begun);
@@ -242,7 +248,7 @@ async fn clean(broker: &Broker, replica: &Arc<Replica>, dirty: &DirtyLog, thread
             log_pass(&name, &bytes, duration);
             return true;
         }
-        Err(CleanError::Outdated) if replica.is_removed() => {}
+        Err(CleanError::Outdated) if replica.is_stopped() => {}
         Err(CleanError::Outdated) => {
             tracing::info!(
                 "{}-{}: the log changed while it was cleaned: the next pass is in a minute",

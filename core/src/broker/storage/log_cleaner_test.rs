@@ -69,7 +69,7 @@ async fn later_segments_are_cleaned_first_if_there_is_no_space_for_an_earlier_on
 #[tokio::test(start_paused = true)]
 async fn a_shorter_backoff_ends_the_current_one() {
     let cluster = SimulatedCluster::with_orders().await;
-    let since_last_run = || cluster.broker(1).log_cleaner.status(cluster.clock.now()).since_last_run;
+    let since_last_run = || cluster.broker(1).log_cleaner_status().since_last_run;
     cluster.set_config((BROKER, ""), "log.cleaner.backoff.ms", "3600000").await;
     cluster.clock.sleep(Duration::from_secs(100)).await;
     assert!(since_last_run() >= Duration::from_secs(100));
@@ -82,7 +82,7 @@ async fn the_number_of_threads_follows_its_config() {
     let cluster = SimulatedCluster::with_orders().await;
     for count in [2, 1, 2] {
         cluster.set_config((BROKER, ""), "log.cleaner.threads", &count.to_string()).await;
-        let threads = || cluster.broker(1).log_cleaner.state.lock().threads.len();
+        let threads = || cluster.broker(1).storage().unwrap().log_cleaner.state.lock().threads.len();
         cluster.eventually("the threads start or end", || threads() == count).await;
     }
 }

@@ -13,11 +13,12 @@ use tokio::sync::{Semaphore, oneshot};
 use super::{
     checkpoints::{Checkpoints, PartitionName},
     future_dir::FutureDir,
+    previous_run::PreviousRun,
 };
 use crate::{
     ids::{DirectoryId, PartitionId},
     log::{
-        DiskHealth, FileSystemSync, LogDirState, PageCache, is_renamed_dir_name, parse_partition_dir_name,
+        DiskHealth, FileSystemSync, LogDirState, is_renamed_dir_name, parse_partition_dir_name,
         wal::{Replayed, Wal, WalError, WalOptions, WalWriter, WriteBack},
     },
     metrics::Histogram,
@@ -57,16 +58,6 @@ pub(crate) struct LogDirectory {
     pub(super) partitions: AtomicUsize,
 }
 
-/// The state in which the previous process has left the log directories.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct PreviousRun {
-    pub(crate) page_cache: PageCache,
-    /// See [`crate::log::RecoveryOptions::rewrite`].
-    pub(crate) rewrite: bool,
-    pub(crate) was_clean: bool,
-    pub(crate) had_wal: bool,
-}
-
 /// A log directory whose WAL is replayed, and whose logs are not loaded yet.
 pub(crate) struct OpenedDirectory {
     pub(crate) directory: Arc<LogDirectory>,
@@ -85,7 +76,7 @@ impl LogDirectory {
         runtime: &Runtime,
         path: &Path,
         id: DirectoryId,
-        previous: PreviousRun,
+        previous: &PreviousRun,
         wal_bytes: u64,
         health: Arc<DiskHealth>,
     ) -> Result<OpenedDirectory, WalError> {
@@ -99,8 +90,8 @@ impl LogDirectory {
             dir: path,
             directory: id,
             bytes_max: wal_bytes,
-            page_cache: previous.page_cache,
-            rewrite: previous.rewrite,
+            page_cache: previous.page_cache(),
+            rewrite: previous.is_page_cache_suspect,
             was_clean: previous.was_clean,
             is_expected: previous.had_wal,
             is_checkpointed: &|topic, index| checkpoints.contains(topic, index),

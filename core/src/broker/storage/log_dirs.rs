@@ -4,16 +4,17 @@
 use std::{
     collections::BTreeMap,
     io,
+    ops::Deref,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use super::{
     meta_properties::{self, MetaError, MetaProperties},
-    partition_dirs,
+    observer_file, partition_dirs, previous_run,
 };
 use crate::{
-    broker::{Broker, metadata_log::observer_client, shutdown_state},
+    broker::node::NodeContext,
     ids::{DirectoryId, NodeId, PartitionId, parse_base64_id},
     runtime::{Disk, Runtime, create_dir_durably, read_file, replace_file},
 };
@@ -67,9 +68,9 @@ pub fn accept_loss(
     let record_loss = || {
         create_dir_durably(disk, metadata_dir)?;
         if lacks_votes(runtime, metadata_dir)? {
-            observer_client::record_observing(disk, metadata_dir)?;
+            observer_file::record_observing(disk, metadata_dir)?;
         }
-        shutdown_state::record_lost_directories(disk, metadata_dir)
+        previous_run::record_lost_directories(disk, metadata_dir)
     };
     record_loss().map_err(|error| MetaError::Io { dir: metadata_dir.display().to_string(), error })?;
     found.record(runtime)
@@ -279,7 +280,7 @@ pub fn check_generations(all: &[MetaProperties]) -> Result<(), MetaError> {
 pub fn check_metadata_dir(runtime: &Runtime, dirs: &[PathBuf], metadata_dir: &Path) -> Result<(), MetaError> {
     let disk = runtime.disk.as_ref();
     let has_metadata = |dir: &Path| {
-        let found = shutdown_state::exists(disk, dir);
+        let found = previous_run::exists(disk, dir);
         found.map_err(|error| MetaError::Io { dir: dir.display().to_string(), error })
     };
     if has_metadata(metadata_dir)? {
@@ -297,18 +298,21 @@ pub fn check_metadata_dir(runtime: &Runtime, dirs: &[PathBuf], metadata_dir: &Pa
 }
 
 /// Waits until the cluster is bootstrapped, then writes its id to every log directory. Blocks its thread while it writes.
-pub async fn record_cluster(broker: Arc<Broker>, mut directories: Vec<MetaProperties>) {
-    let mut applied = broker.applied();
-    let bootstrapped = applied.wait_for(|_| broker.image().bootstrap.is_some());
+pub async fn record_cluster(
+    node: Arc<impl Deref<Target = NodeContext>>,
+    mut directories: Vec<MetaProperties>,
+) {
+    let mut applied = node.applied();
+    let bootstrapped = applied.wait_for(|_| node.image().bootstrap.is_some());
     tokio::select! { biased;
-        () = broker.runtime.tasks.stopping() => return,
+        () = node.runtime.tasks.stopping() => return,
         bootstrapped = bootstrapped => if bootstrapped.is_err() { return },
     }
-    let Some(bootstrap) = broker.image().bootstrap else { return };
+    let Some(bootstrap) = node.image().bootstrap else { return };
     for directory in &mut directories {
-        let joined = directory.join(broker.runtime.disk.as_ref(), bootstrap.cluster, bootstrap.generation);
+        let joined = directory.join(node.runtime.disk.as_ref(), bootstrap.cluster, bootstrap.generation);
         if let Err(error) = joined {
-            return broker.fail(&directory.io_error(error).to_string());
+            return node.fail(&directory.io_error(error).to_string());
         }
     }
 }

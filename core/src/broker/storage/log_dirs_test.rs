@@ -1,7 +1,10 @@
 use uuid::Uuid;
 
 use super::{meta_properties::remove_previous, *};
-use crate::{broker::shutdown_state::ShutdownState, runtime::RealDisk};
+use crate::{
+    broker::storage::previous_run::{PreviousRun, RunFile},
+    runtime::RealDisk,
+};
 
 const NAME: &str = "meta.properties";
 
@@ -234,14 +237,14 @@ async fn an_accepted_loss_is_kept_until_it_is_reported() {
     let machine = Machine::new();
     machine.open(&["a", "b"], 1, "raftrs").unwrap();
     let (disk, a) = (RealDisk, machine.root.path().join("a"));
-    ShutdownState::open(&disk, &a, false).unwrap().mark_clean(&disk).unwrap();
+    RunFile::open(&disk, &a, false, PreviousRun::default()).unwrap().mark_clean(&disk).unwrap();
     machine.accept_loss(&["a"]).unwrap();
-    let state = ShutdownState::open(&disk, &a, true).unwrap();
-    assert!(state.directories_lost && !state.page_cache_lost, "{state:?}");
-    let mut state = ShutdownState::open(&disk, &a, true).unwrap();
-    assert!(state.directories_lost && state.has_unreported_losses());
+    let state = RunFile::open(&disk, &a, true, PreviousRun::default()).unwrap();
+    assert!(state.has_lost_directories() && !state.previous.page_cache_lost, "{state:?}");
+    let state = RunFile::open(&disk, &a, true, PreviousRun::default()).unwrap();
+    assert!(state.has_lost_directories());
     state.mark_reported(&disk).unwrap();
-    assert!(!ShutdownState::open(&disk, &a, true).unwrap().directories_lost);
+    assert!(!RunFile::open(&disk, &a, true, PreviousRun::default()).unwrap().has_lost_directories());
 }
 
 #[tokio::test]
@@ -252,7 +255,7 @@ async fn metadata_in_another_log_directory_is_rejected() {
     let dirs = [path("b"), path("a")];
     let check = |metadata: &str| check_metadata_dir(&machine.runtime, &dirs, &path(metadata));
     assert!(check("b").is_ok(), "the node has not run yet");
-    ShutdownState::open(&RealDisk, &path("a"), false).unwrap();
+    RunFile::open(&RealDisk, &path("a"), false, PreviousRun::default()).unwrap();
     assert!(check("a").is_ok());
     let error = check("b").unwrap_err().to_string();
     assert!(error.contains(&format!("metadata.log.dir={}", path("a").display())), "{error}");

@@ -16,7 +16,7 @@ use super::{
     meta_properties,
 };
 use crate::{
-    broker::{Broker, monitored_disk::PROBE},
+    broker::{monitored_disk::PROBE, node::NodeContext, storage::Storage},
     log::{DeletedSegments, Log, SyncScope},
     partition::replica::Replica,
     runtime::{Disk, is_out_of_descriptors, is_path_error, replace_file, watch},
@@ -53,7 +53,7 @@ const COLLECT_ATTEMPTS: usize = 3;
 const SHUTDOWN_SYNC_ATTEMPTS: u32 = 20;
 const SHUTDOWN_SYNC_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-impl Broker {
+impl Storage {
     /// Requests a checkpoint with the current offsets of a replica. The receiver completes when it is durable, and fails if the
     /// node stops before.
     pub(crate) fn request_checkpoint(&self, replica: &Replica) -> oneshot::Receiver<()> {
@@ -68,23 +68,23 @@ impl Broker {
 /// Writes the checkpoints of a directory until the node stops. Then it syncs everything, writes them once more, and
 /// drops `_requests`, which ends the [`Syncer`](super::syncer::Syncer) and closes the WAL.
 pub(crate) async fn write_checkpoints(
-    broker: Arc<Broker>,
+    storage: Arc<Storage>,
     directory: Arc<LogDirectory>,
     _requests: watch::Sender<()>,
 ) {
-    if let Err(error) = remove_clean_shutdown(&*broker.runtime.disk, &directory) {
-        return broker.fail(&format!("{}: {error}", directory.path.join(CLEAN_SHUTDOWN).display()));
+    if let Err(error) = remove_clean_shutdown(&*storage.node.runtime.disk, &directory) {
+        return storage.node.fail(&format!("{}: {error}", directory.path.join(CLEAN_SHUTDOWN).display()));
     }
     let (mut round, mut written) = (0_u32, CheckpointResult::Postponed);
-    let clock = &broker.runtime.clock;
+    let clock = &storage.node.runtime.clock;
     let (mut due_at, mut waiting) = (clock.now().plus(CHECKPOINT_INTERVAL), Vec::new());
     loop {
         tokio::select! { biased;
-            () = broker.runtime.tasks.stopping() => break,
+            () = storage.node.runtime.tasks.stopping() => break,
             requests = directory.checkpoint_requests.take() => waiting.extend(requests),
             () = clock.sleep_until(due_at) => {}
         }
-        if broker.fatal().borrow().is_some() {
+        if storage.node.fatal().borrow().is_some() {
             return;
         }
         let is_periodic = clock.now() >= due_at;
@@ -100,9 +100,9 @@ pub(crate) async fn write_checkpoints(
         let mut changed = directory.checkpoint_queue.take_now();
         changed.iter().for_each(|replica| replica.take_checkpoint_update());
         if all || written == CheckpointResult::Postponed {
-            changed = replicas(&broker, &directory);
+            changed = replicas(&storage, &directory);
         }
-        written = write_once(&broker, &directory, &changed, is_due).await;
+        written = write_once(&storage, &directory, &changed, is_due).await;
         match written {
             CheckpointResult::Durable => waiting.drain(..).for_each(|request| _ = request.send(())),
             CheckpointResult::Postponed => waiting.retain(|request| !request.is_closed()),
@@ -113,13 +113,13 @@ pub(crate) async fn write_checkpoints(
         }
     }
     // After a failed fsync the state of the disk is unknown, and the files stay as they are.
-    let has_failed = || broker.fatal().borrow().is_some();
-    let is_synced = !has_failed() && sync_all(&broker, &directory).await;
+    let has_failed = || storage.node.fatal().borrow().is_some();
+    let is_synced = !has_failed() && sync_all(&storage, &directory).await;
     if !has_failed()
-        && write_once(&broker, &directory, &replicas(&broker, &directory), |_| false).await
+        && write_once(&storage, &directory, &replicas(&storage, &directory), |_| false).await
             == CheckpointResult::Durable
         && is_synced
-        && let Err(error) = write_clean_shutdown(&broker, &directory)
+        && let Err(error) = write_clean_shutdown(&storage, &directory)
     {
         tracing::warn!("{}: {CLEAN_SHUTDOWN} was not written: {error}", directory.path.display());
     }
@@ -135,7 +135,7 @@ enum CheckpointResult {
 
 /// Syncs the replicas that are due, and writes the checkpoints of the `changed` ones.
 async fn write_once(
-    broker: &Arc<Broker>,
+    storage: &Arc<Storage>,
     directory: &LogDirectory,
     changed: &[Arc<Replica>],
     is_due: impl Fn(&Replica) -> bool,
@@ -145,13 +145,13 @@ async fn write_once(
     }
     let due: Vec<_> = changed.iter().filter(|replica| is_due(replica)).cloned().collect();
     // One at a time, so that the threads stay available for the syncs that producers wait for.
-    let unsynced = sync_replicas(broker, directory, &due, 1).await.into_iter().next();
-    if broker.fatal().borrow().is_some() {
+    let unsynced = sync_replicas(storage, directory, &due, 1).await.into_iter().next();
+    if storage.node.fatal().borrow().is_some() {
         return CheckpointResult::NodeFailed;
     }
     match collect_and_write(directory, changed).and_then(|written| unsynced.map_or(Ok(written), Err)) {
         Ok(written) => written,
-        Err(error) if broker.survives(&format!("checkpoints of {}", directory.path.display()), &error) => {
+        Err(error) if storage.survives(&format!("checkpoints of {}", directory.path.display()), &error) => {
             tracing::warn!("{}: checkpoints are incomplete: {error}", directory.path.display());
             CheckpointResult::Postponed
         }
@@ -160,12 +160,12 @@ async fn write_once(
 }
 
 /// Syncs everything at shutdown, so that the next start recovers nothing. False if a replica is not synced.
-async fn sync_all(broker: &Broker, directory: &LogDirectory) -> bool {
+async fn sync_all(storage: &Storage, directory: &LogDirectory) -> bool {
     let mut unsynced = 0;
     for _ in 0..SHUTDOWN_SYNC_ATTEMPTS {
-        let mut left = replicas(broker, directory);
+        let mut left = replicas(storage, directory);
         left.retain(|replica| replica.needs_sync(SyncScope::Full));
-        let errors = sync_replicas(broker, directory, &left, usize::MAX).await;
+        let errors = sync_replicas(storage, directory, &left, usize::MAX).await;
         unsynced = errors.iter().filter(|error| is_out_of_descriptors(error)).count();
         if unsynced == 0 {
             if let Some(error) = errors.first() {
@@ -173,9 +173,9 @@ async fn sync_all(broker: &Broker, directory: &LogDirectory) -> bool {
             }
             return errors.is_empty();
         }
-        broker.runtime.clock.sleep(SHUTDOWN_SYNC_RETRY_INTERVAL).await;
+        storage.node.runtime.clock.sleep(SHUTDOWN_SYNC_RETRY_INTERVAL).await;
     }
-    broker.fail(&format!("{unsynced} partitions were not synced at shutdown: too many open files"));
+    storage.node.fail(&format!("{unsynced} partitions were not synced at shutdown: too many open files"));
     false
 }
 
@@ -183,7 +183,7 @@ fn collect_and_write(directory: &LogDirectory, running: &[Arc<Replica>]) -> io::
     for _ in 0..COLLECT_ATTEMPTS {
         let removals = directory.checkpoints.removals();
         let mut checkpoints: BTreeMap<PartitionName, Checkpoint> = BTreeMap::new();
-        for replica in running.iter().filter(|replica| !replica.is_removed()) {
+        for replica in running.iter().filter(|replica| !replica.is_stopped()) {
             let high_watermark = replica.progress().high_watermark;
             let checkpoint = replica.with_log(|log, _| {
                 // The checkpoints of a log that is out of service stay as they are: its missing end is detected by
@@ -208,7 +208,7 @@ fn collect_and_write(directory: &LogDirectory, running: &[Arc<Replica>]) -> io::
         if !directory.checkpoints.write(removals, &checkpoints)? {
             continue;
         }
-        for replica in running.iter().filter(|replica| !replica.is_removed()) {
+        for replica in running.iter().filter(|replica| !replica.is_stopped()) {
             let name = (replica.topic.clone(), replica.partition.index);
             let Some(checkpoint) = checkpoints.get(&name) else { continue };
             let noted = replica.with_log(|log, _| {
@@ -225,8 +225,8 @@ fn collect_and_write(directory: &LogDirectory, running: &[Arc<Replica>]) -> io::
 }
 
 /// The replicas in service that have a directory in the log directory.
-fn replicas(broker: &Broker, directory: &LogDirectory) -> Vec<Arc<Replica>> {
-    let all = broker.partitions.all().into_iter();
+fn replicas(storage: &Storage, directory: &LogDirectory) -> Vec<Arc<Replica>> {
+    let all = storage.replicas.all().into_iter();
     all.filter(|replica| {
         replica.is_synced_by(&directory.sync_queue)
             && replica.with_log(|log, _| log.has_dir() && log.unusable().is_none())
@@ -234,9 +234,9 @@ fn replicas(broker: &Broker, directory: &LogDirectory) -> Vec<Arc<Replica>> {
     .collect()
 }
 
-fn write_clean_shutdown(broker: &Broker, directory: &LogDirectory) -> io::Result<()> {
-    let content = format!("{{\"version\":\"0\",\"broker_epoch\":\"{}\"}}", broker.broker_epoch());
-    replace_file(&*broker.runtime.disk, &directory.path.join(CLEAN_SHUTDOWN), content.as_bytes())
+fn write_clean_shutdown(storage: &Storage, directory: &LogDirectory) -> io::Result<()> {
+    let content = format!("{{\"version\":\"0\",\"broker_epoch\":\"{}\"}}", storage.node.broker_epoch());
+    replace_file(&*storage.node.runtime.disk, &directory.path.join(CLEAN_SHUTDOWN), content.as_bytes())
 }
 
 fn remove_clean_shutdown(disk: &dyn Disk, directory: &LogDirectory) -> io::Result<()> {
@@ -249,25 +249,26 @@ fn remove_clean_shutdown(disk: &dyn Disk, directory: &LogDirectory) -> io::Resul
 }
 
 /// Removes segments by `retention.ms` and `retention.bytes` until the node stops.
-pub(crate) async fn apply_retention(broker: Arc<Broker>, directory: Arc<LogDirectory>) {
-    let interval =
-        Duration::from_millis(broker.numeric_setting("log.retention.check.interval.ms").unwrap_or(300_000));
+pub(crate) async fn apply_retention(storage: Arc<Storage>, directory: Arc<LogDirectory>) {
+    let interval = Duration::from_millis(
+        storage.node.numeric_setting("log.retention.check.interval.ms").unwrap_or(300_000),
+    );
     let mut held = BTreeSet::new();
     loop {
         let full = async {
-            broker.runtime.clock.sleep(FULL_RETENTION_INTERVAL).await;
+            storage.node.runtime.clock.sleep(FULL_RETENTION_INTERVAL).await;
             while !directory.shared.health.is_full() {
-                broker.runtime.clock.sleep(DISK_CHECK_INTERVAL).await;
+                storage.node.runtime.clock.sleep(DISK_CHECK_INTERVAL).await;
             }
         };
         tokio::select! { biased;
-            () = broker.runtime.tasks.stopping() => return,
+            () = storage.node.runtime.tasks.stopping() => return,
             () = full => {}
-            () = broker.runtime.clock.sleep(interval) => {}
+            () = storage.node.runtime.clock.sleep(interval) => {}
         }
-        for replica in replicas(&broker, &directory) {
+        for replica in replicas(&storage, &directory) {
             // A deletion would void the pass of the log cleaner, which applies retention at its end.
-            if replica.is_removed() || broker.log_cleaner.is_cleaning(&replica) {
+            if replica.is_stopped() || storage.log_cleaner.is_cleaning(&replica) {
                 continue;
             }
             let (topic, index) = (&replica.topic, replica.partition.index);
@@ -301,18 +302,18 @@ pub(super) fn delete_old_segments(replica: &Arc<Replica>) -> Option<i64> {
 
 /// Reads the free space of a directory until the node stops: while the disk is full, produce requests are rejected. These
 /// calls also let the [`disk_policy`](crate::broker::disk_policy) detect an idle disk that hangs.
-pub(crate) async fn monitor_disk(broker: Arc<Broker>, directory: Arc<LogDirectory>) {
-    let reserve: u64 = broker.numeric_setting("quorate.log.reserve.bytes").unwrap_or_default();
+pub(crate) async fn monitor_disk(node: Arc<NodeContext>, directory: Arc<LogDirectory>) {
+    let reserve: u64 = node.numeric_setting("quorate.log.reserve.bytes").unwrap_or_default();
     let path = directory.path.display();
-    let has_properties = || broker.runtime.disk.exists(&directory.path.join(meta_properties::NAME)).ok();
+    let has_properties = || node.runtime.disk.exists(&directory.path.join(meta_properties::NAME)).ok();
     let had_properties = has_properties();
     loop {
-        let _ = broker.runtime.disk.remove_file(&directory.path.join(PROBE));
-        let free = broker.runtime.disk.free_bytes(&directory.path);
+        let _ = node.runtime.disk.remove_file(&directory.path.join(PROBE));
+        let free = node.runtime.disk.free_bytes(&directory.path);
         let is_emptied = had_properties == Some(true) && has_properties() == Some(false);
         // New partitions would be created without the identity of the log directory, and be rejected at the next start.
         if is_emptied {
-            return broker.fail(&format!(
+            return node.fail(&format!(
                 "the log directory {path} was emptied or unmounted. The process exits; other replicas take over. Mount \
                  the disk and start again; if its content is lost, run 'quorate log-dirs accept-loss FILE'"
             ));
@@ -325,8 +326,8 @@ pub(crate) async fn monitor_disk(broker: Arc<Broker>, directory: Arc<LogDirector
             free.is_ok_and(|free| (reserve..reserve.saturating_add(NEARLY_FULL_BYTES)).contains(&free));
         let interval = if is_nearly_full { NEARLY_FULL_CHECK_INTERVAL } else { DISK_CHECK_INTERVAL };
         tokio::select! { biased;
-            () = broker.runtime.tasks.stopping() => return,
-            () = broker.runtime.clock.sleep(interval) => {}
+            () = node.runtime.tasks.stopping() => return,
+            () = node.runtime.clock.sleep(interval) => {}
         }
     }
 }

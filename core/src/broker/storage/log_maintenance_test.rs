@@ -5,12 +5,16 @@ use uuid::Uuid;
 use super::*;
 use crate::{
     broker::{
-        BrokerConfig,
+        Broker, BrokerConfig,
         config::{ClusterDefaults, Timings},
-        storage::{log_directory::PreviousRun, partition_dirs::PartitionDirs, syncer::Syncer},
+        storage::{
+            previous_run::{PreviousRun, RunFile},
+            start::OpenedDirectories,
+            syncer::Syncer,
+        },
     },
-    ids::{DirectoryId, NodeId, Offset, PartitionId, TopicId},
-    log::{Log, PageCache, RecoveryOptions},
+    ids::{NodeId, Offset, PartitionId, TopicId},
+    log::{Log, RecoveryOptions},
     metadata::image::{Configs, DurabilityLevel, ProcessRoles},
     partition::{replica::WorkQueues, settings::Settings},
     protocol::{batch::BatchHeader, builder::BatchBuilder, compression::Codec},
@@ -26,7 +30,7 @@ struct TestDirectory {
     broker: Arc<Broker>,
     directory: Arc<LogDirectory>,
     replica: Arc<Replica>,
-    dirs: PartitionDirs,
+    storage: Arc<Storage>,
 }
 
 impl TestDirectory {
@@ -50,23 +54,16 @@ impl TestDirectory {
             metadata_dir: "/meta".into(),
             backend: "memory".to_owned(),
             bootstrap: ClusterDefaults { durability: DurabilityLevel::Synced, defaults: Configs::new() },
-            file: Configs::new(),
+            file: Configs::from([("quorate.log.wal.bytes".to_owned(), "0".to_owned())]),
             timings: Timings::default(),
         };
         let broker = Broker::new(config, runtime);
-        let previous =
-            PreviousRun { page_cache: PageCache::Kept, rewrite: false, was_clean: false, had_wal: false };
-        let health = broker.disk.health_of("/data".as_ref()).unwrap().clone();
-        let opened = LogDirectory::open(
-            &broker.runtime,
-            "/data".as_ref(),
-            DirectoryId::default(),
-            previous,
-            0,
-            health,
-        );
-        let directory = opened.unwrap().directory;
-        let dirs = PartitionDirs::new(&broker.runtime, vec![directory.clone()], previous);
+        let (node, previous) = (&broker.node, PreviousRun::default());
+        disk.mount("/meta".as_ref()).unwrap();
+        let opened = OpenedDirectories::open(node, &previous).unwrap();
+        let run = Arc::new(RunFile::open(&disk, "/meta".as_ref(), false, previous).unwrap());
+        let storage = Storage::new(node.clone(), run, &opened, broker.partitions.clone());
+        let (dirs, directory) = (&storage.dirs, storage.dirs.directories[0].clone());
         let id = PartitionId { topic: TopicId(Uuid::from_u128(7)), index: 0 };
         let settings = Settings::default();
         let mut log =
@@ -79,7 +76,7 @@ impl TestDirectory {
         let node = (NodeId(1), broker.runtime.clock.clone());
         let replica = Replica::new(id, "orders".into(), log, settings, node, queues).unwrap();
         broker.partitions.insert(replica.clone());
-        Self { disk, broker, directory, replica, dirs }
+        Self { disk, broker, directory, replica, storage }
     }
 
     fn recovery_point(&self) -> Option<Offset> {
@@ -89,8 +86,8 @@ impl TestDirectory {
     /// Runs the tasks that a node runs for the directory.
     fn maintain(&self) {
         let (requests, requested) = watch::channel(());
-        Syncer::start(&self.broker, "sync", self.directory.clone(), requested);
-        let checkpoints = write_checkpoints(self.broker.clone(), self.directory.clone(), requests);
+        Syncer::start(&self.storage, "sync", self.directory.clone(), requested);
+        let checkpoints = write_checkpoints(self.storage.clone(), self.directory.clone(), requests);
         self.broker.runtime.tasks.spawn(checkpoints);
     }
 
@@ -115,7 +112,7 @@ async fn recovery_points_advance_while_a_node_runs_and_reach_the_log_end_at_a_cl
     test.directory.checkpoints.load().unwrap();
     let dir = test.replica.with_log(|log, _| log.dir().to_owned());
     let opening = RecoveryOptions { recovery_point: test.recovery_point(), ..RecoveryOptions::unknown() };
-    let parts = test.dirs.log_context(&test.directory);
+    let parts = test.storage.dirs.log_context(&test.directory);
     let (log, recovery) = Log::open(&dir, Settings::default().log, &parts, opening).unwrap();
     assert_eq!((log.end_offset(), recovery.checked_bytes), (Offset(3), 0));
 }
@@ -155,7 +152,7 @@ async fn a_shutdown_that_cannot_sync_is_not_clean() {
 async fn a_full_disk_rejects_records_until_space_is_free() {
     let test = TestDirectory::new();
     let tasks = &test.broker.runtime.tasks;
-    tasks.spawn(monitor_disk(test.broker.clone(), test.directory.clone()));
+    tasks.spawn(monitor_disk(test.broker.node.clone(), test.directory.clone()));
     test.after(2).await;
     assert!(!test.directory.shared.health.is_full());
     test.disk.set_capacity(Some(100 << 20));
@@ -178,7 +175,7 @@ async fn a_nearly_full_disk_is_checked_more_often() {
     let test = TestDirectory::new();
     test.disk.set_capacity(Some(1 << 30));
     let tasks = &test.broker.runtime.tasks;
-    tasks.spawn(monitor_disk(test.broker.clone(), test.directory.clone()));
+    tasks.spawn(monitor_disk(test.broker.node.clone(), test.directory.clone()));
     test.broker.runtime.clock.sleep(Duration::from_millis(50)).await;
     test.disk.set_capacity(Some(100 << 20));
     test.broker.runtime.clock.sleep(Duration::from_millis(100)).await;
@@ -212,7 +209,7 @@ async fn retention_does_not_wait_for_its_interval_on_a_full_disk() {
     (settings.log.deletes, settings.log.retention_ms) = (true, Some(1));
     test.replica.reconfigure(settings, crate::ids::PartitionEpoch(0));
     test.replica.restore_high_watermark(Offset(3));
-    test.broker.runtime.tasks.spawn(apply_retention(test.broker.clone(), test.directory.clone()));
+    test.broker.runtime.tasks.spawn(apply_retention(test.storage.clone(), test.directory.clone()));
     test.after(60).await;
     assert_eq!(test.replica.progress().log_start, Offset(0));
     test.directory.shared.health.set_full(true);

@@ -9,7 +9,7 @@ use super::{
     partition_dirs::{Disposal, PartitionDirs},
 };
 use crate::{
-    broker::Broker,
+    broker::{node::NodeContext, storage::Storage},
     log::wal::{WalEntries, WalNumber},
     partition::work_queue::WorkQueue,
     runtime::ErrorClass,
@@ -34,34 +34,34 @@ pub(crate) struct RemovalQueues {
 }
 
 /// Performs the requested removals until the node stops. The next start finds the others as left over.
-pub(crate) async fn remove_logs(broker: Arc<Broker>, dirs: Arc<PartitionDirs>, queues: Arc<RemovalQueues>) {
+pub(crate) async fn remove_logs(storage: Arc<Storage>, queues: Arc<RemovalQueues>) {
     let mut pending = BTreeMap::new();
     loop {
         let requested = tokio::select! { biased;
-            () = broker.runtime.tasks.stopping() => return,
+            () = storage.node.runtime.tasks.stopping() => return,
             requested = queues.requested.take() => requested,
-            () = broker.runtime.clock.sleep(RETRY_INTERVAL), if !pending.is_empty() => Vec::new(),
+            () = storage.node.runtime.clock.sleep(RETRY_INTERVAL), if !pending.is_empty() => Vec::new(),
         };
         let released = async {
             if !requested.is_empty() {
-                let index = broker.image().index;
-                broker.partitions.durable_metadata.wait_for(index).await;
+                let index = storage.node.image().index;
+                storage.node.durable_metadata.wait_for(index).await;
             }
-            release_wal_entries(&dirs, &requested).await;
+            release_wal_entries(&storage.dirs, &requested).await;
         };
         tokio::select! { biased;
-            () = broker.runtime.tasks.stopping() => return,
+            () = storage.node.runtime.tasks.stopping() => return,
             () = released => {}
         }
         pending.extend(requested.into_iter().map(|removal| (removal.name, removal.disposal)));
-        match remove(&broker, &dirs, &pending) {
+        match remove(&storage, &pending) {
             Ok(results) => {
                 for (name, result) in results {
                     pending.remove(&name);
                     queues.completed.push((name, result));
                 }
             }
-            Err(error) if !broker.survives("the deletion of partitions", &error) => return,
+            Err(error) if !storage.survives("the deletion of partitions", &error) => return,
             Err(error) if ErrorClass::of(&error).is_retriable() => log_retry(&error),
             Err(error) => {
                 let reason = format!("a file in the log directory cannot be replaced: {error}");
@@ -88,11 +88,10 @@ fn log_retry(error: &io::Error) {
 
 /// Returns the result for each name, except for those that have to wait for their disk. Can be repeated after an error.
 fn remove(
-    broker: &Broker,
-    dirs: &PartitionDirs,
+    storage: &Storage,
     names: &BTreeMap<PartitionName, Disposal>,
 ) -> io::Result<Vec<(PartitionName, Result<(), String>)>> {
-    let (disk, image) = (&*broker.runtime.disk, broker.image_arc());
+    let (dirs, disk, image) = (&storage.dirs, &*storage.node.runtime.disk, storage.node.image_arc());
     // Checkpoints first, because an entry without a directory counts as a lost log. On a full disk this fails, and the
     // directories are deleted all the same, to free space.
     let mut result = Ok(());
@@ -122,18 +121,18 @@ fn remove(
 }
 
 /// Deletes the renamed segments and partition directories of a log directory, until the node stops.
-pub(crate) async fn delete_files(broker: Arc<Broker>, directory: Arc<LogDirectory>) {
-    let disk = &broker.runtime.disk;
+pub(crate) async fn delete_files(node: Arc<NodeContext>, directory: Arc<LogDirectory>) {
+    let disk = &node.runtime.disk;
     loop {
         let path = tokio::select! { biased;
-            () = broker.runtime.tasks.stopping() => return,
+            () = node.runtime.tasks.stopping() => return,
             path = directory.shared.deleted_files.next() => path,
         };
         let is_dir = path.to_string_lossy().ends_with(DELETED);
         match if is_dir { disk.remove_dir_all(&path) } else { disk.remove_file(&path) } {
             Err(error) if ErrorClass::of(&error) == ErrorClass::NoDescriptors => {
                 directory.shared.deleted_files.push(path);
-                broker.runtime.clock.sleep(RETRY_INTERVAL).await;
+                node.runtime.clock.sleep(RETRY_INTERVAL).await;
             }
             // A segment may have been deleted with its partition.
             Err(error) if error.kind() != io::ErrorKind::NotFound => {

@@ -13,7 +13,9 @@ pub mod log_dirs;
 pub(crate) mod log_maintenance;
 pub(crate) mod log_removal;
 pub mod meta_properties;
+pub(crate) mod observer_file;
 pub(crate) mod partition_dirs;
+pub(crate) mod previous_run;
 pub mod start;
 pub(crate) mod syncer;
 mod wal;
@@ -26,3 +28,63 @@ mod lost_records_test;
 mod missing_data_test;
 #[cfg(test)]
 mod wal_test;
+
+use std::sync::Arc;
+
+use self::{
+    log_cleaner::LogCleaner, log_directory::LogDirectory, partition_dirs::PartitionDirs,
+    previous_run::RunFile,
+};
+use crate::{broker::node::NodeContext, ids::PartitionId, partition::replica::Replica, runtime::ErrorClass};
+
+/// The open directories of a node. A node that is only a controller has no log directories here.
+pub(crate) struct Storage {
+    pub(super) node: Arc<NodeContext>,
+    pub(super) run: Arc<RunFile>,
+    pub(super) dirs: Arc<PartitionDirs>,
+    pub(super) log_cleaner: LogCleaner,
+    replicas: Arc<dyn Replicas>,
+}
+
+/// The replicas whose logs the storage maintains. It opens and closes none of them.
+pub(crate) trait Replicas: Send + Sync {
+    /// The running replicas, in the order of their partitions.
+    fn all(&self) -> Vec<Arc<Replica>>;
+
+    /// Returns whether the log is being copied to another log directory.
+    fn is_copying(&self, partition: PartitionId) -> bool;
+}
+
+impl Storage {
+    pub(super) fn log_directory_of(&self, replica: &Replica) -> Option<&Arc<LogDirectory>> {
+        self.dirs.directories.iter().find(|directory| replica.is_synced_by(&directory.sync_queue))
+    }
+
+    /// The log directories that reject producers' records because their disks are full.
+    pub(super) fn full_directories(&self) -> impl Iterator<Item = &Arc<LogDirectory>> {
+        self.dirs.directories.iter().filter(|directory| directory.shared.health.is_full())
+    }
+
+    /// Fails this node after a failed fsync. Blocks: call it on the thread of the fsync.
+    pub(super) fn fail_sync(&self, reason: &str) {
+        self.run.fail_sync(&self.node, reason);
+    }
+
+    /// Calls [`Self::fail_sync`] for an operation that syncs files.
+    pub(super) fn fail_disk(&self, operation: &str, error: &dyn std::fmt::Display) {
+        self.fail_sync(&format!(
+            "{operation} failed: {error}. The state of the disk is unknown: the process exits and must be restarted; other \
+             replicas take over"
+        ));
+    }
+
+    /// Returns true if the node continues after an error of `operation`. Otherwise calls [`Self::fail_disk`], so that no
+    /// later step relies on lost writes.
+    fn survives(&self, operation: &str, error: &std::io::Error) -> bool {
+        let has_failed = ErrorClass::of(error) == ErrorClass::Failed;
+        if has_failed {
+            self.fail_disk(operation, error);
+        }
+        !has_failed
+    }
+}

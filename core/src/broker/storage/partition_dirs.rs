@@ -8,8 +8,9 @@ use std::{
 
 use super::{
     checkpoints::PartitionName,
-    log_directory::{DELETED, LogDirectory, PreviousRun},
+    log_directory::{DELETED, LogDirectory},
     meta_properties,
+    previous_run::PreviousRun,
 };
 use crate::{
     ids::PartitionId,
@@ -149,7 +150,7 @@ impl PartitionDirs {
 
     /// Returns whether a power cut explains a missing topic id. The directory has no synced record then.
     fn may_be_torn(&self, directory: &LogDirectory, (topic, index): &PartitionName) -> bool {
-        self.previous.page_cache == PageCache::Lost && !directory.checkpoints.contains(topic, *index)
+        self.previous.page_cache() == PageCache::Lost && !directory.checkpoints.contains(topic, *index)
     }
 
     fn existing(&self, (topic, index): &PartitionName) -> io::Result<Vec<(&Arc<LogDirectory>, PathBuf)>> {

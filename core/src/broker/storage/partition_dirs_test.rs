@@ -17,9 +17,9 @@ fn disk() -> (SimulatedDisk, Runtime) {
 }
 
 fn open(runtime: &Runtime, paths: &[impl AsRef<Path>], page_cache: PageCache) -> PartitionDirs {
-    let previous = PreviousRun { page_cache, rewrite: false, was_clean: false, had_wal: false };
+    let previous = PreviousRun { has_torn_logs: page_cache == PageCache::Lost, ..PreviousRun::default() };
     let open = |path: &Path| {
-        LogDirectory::open(runtime, path, DirectoryId::default(), previous, 0, Arc::default()).unwrap()
+        LogDirectory::open(runtime, path, DirectoryId::default(), &previous, 0, Arc::default()).unwrap()
     };
     PartitionDirs::new(runtime, paths.iter().map(|path| open(path.as_ref()).directory).collect(), previous)
 }

@@ -5,16 +5,18 @@ use std::sync::Arc;
 use thiserror::Error;
 
 use super::{
+    Replicas, Storage,
     checkpoints::PartitionName,
-    log_directory::{LogDirectory, OpenedDirectory, PreviousRun},
+    log_cleaner::{self, LogCleaner},
+    log_directory::{LogDirectory, OpenedDirectory},
     log_maintenance, log_removal,
     partition_dirs::PartitionDirs,
+    previous_run::{PreviousRun, RunFile},
     syncer::Syncer,
     wal,
 };
 use crate::{
-    broker::Broker,
-    ids::DirectoryId,
+    broker::node::NodeContext,
     log::{PageCache, wal::WalError},
     runtime::watch,
 };
@@ -30,37 +32,31 @@ pub struct LogDirectoryError {
 }
 
 /// The log directories of a broker before their tasks run.
-pub(crate) struct Storage {
-    directories: Vec<OpenedDirectory>,
-    previous: PreviousRun,
-}
+#[derive(Default)]
+pub(crate) struct OpenedDirectories(Vec<OpenedDirectory>);
 
-impl Storage {
-    /// `ids` are in the order of `log.dirs`.
-    pub(crate) fn open(
-        broker: &Broker,
-        ids: &[DirectoryId],
-        previous: PreviousRun,
-    ) -> Result<Self, LogDirectoryError> {
-        let wal_bytes = broker.numeric_setting("quorate.log.wal.bytes").unwrap_or_default();
-        let directories = broker.config.log_dirs.iter().enumerate().map(|(at, path)| {
-            let id = ids.get(at).copied().unwrap_or_default();
-            let health = broker.disk.health_of(path).cloned().unwrap_or_default();
-            LogDirectory::open(&broker.runtime, path, id, previous, wal_bytes, health)
+impl OpenedDirectories {
+    /// Reads the checkpoints and replays the WALs.
+    pub(crate) fn open(node: &NodeContext, previous: &PreviousRun) -> Result<Self, LogDirectoryError> {
+        let wal_bytes = node.numeric_setting("quorate.log.wal.bytes").unwrap_or_default();
+        let directories = node.config.log_dirs.iter().enumerate().map(|(at, path)| {
+            let id = previous.directories.get(at).copied().unwrap_or_default();
+            let health = node.disk.health_of(path).cloned().unwrap_or_default();
+            LogDirectory::open(&node.runtime, path, id, previous, wal_bytes, health)
                 .map_err(|error| LogDirectoryError { dir: path.display().to_string(), error })
         });
-        let mut storage = Self { directories: directories.collect::<Result<_, _>>()?, previous };
-        storage.resolve_moves(broker)?;
-        Ok(storage)
+        let mut opened = Self(directories.collect::<Result<_, _>>()?);
+        opened.resolve_moves(node)?;
+        Ok(opened)
     }
 
     /// Completes or cancels the moves between log directories that the previous process has left.
-    fn resolve_moves(&mut self, broker: &Broker) -> Result<(), LogDirectoryError> {
-        let all: Vec<_> = self.directories.iter().map(|opened| opened.directory.clone()).collect();
-        for opened in &mut self.directories {
+    fn resolve_moves(&mut self, node: &NodeContext) -> Result<(), LogDirectoryError> {
+        let all: Vec<_> = self.0.iter().map(|opened| opened.directory.clone()).collect();
+        for opened in &mut self.0 {
             for future in opened.futures.drain(..) {
                 let dir = opened.directory.path.display().to_string();
-                match future.resolve(&*broker.runtime.disk, &all) {
+                match future.resolve(&*node.runtime.disk, &all) {
                     Ok(true) => opened.stored.push(future.name),
                     Ok(false) => {
                         let (topic, index) = future.name;
@@ -76,10 +72,10 @@ impl Storage {
     }
 
     /// Logs damage of the WALs. Returns true if acknowledged records may be lost because of it.
-    pub(crate) fn report_wal_damage(&self) -> bool {
+    pub(crate) fn report_wal_damage(&self, previous: &PreviousRun) -> bool {
         let mut is_lost = false;
-        for damage in self.directories.iter().filter_map(|opened| opened.wal_damage.as_ref()) {
-            if self.previous.page_cache == PageCache::Kept {
+        for damage in self.0.iter().filter_map(|opened| opened.wal_damage.as_ref()) {
+            if previous.page_cache() == PageCache::Kept {
                 tracing::warn!(
                     "the write-ahead log is damaged: {damage}. The segments have all records; check the disk"
                 );
@@ -93,35 +89,42 @@ impl Storage {
         }
         is_lost
     }
+}
 
-    /// Starts the tasks. Returns the partition directories, and the names that are in use on the disks.
-    pub(crate) fn start(self, broker: &Arc<Broker>) -> (Arc<PartitionDirs>, Vec<PartitionName>) {
-        let (mut directories, mut names) = (Vec::new(), Vec::new());
-        for (number, opened) in self.directories.into_iter().enumerate() {
+impl Storage {
+    pub(crate) fn new(
+        node: Arc<NodeContext>,
+        run: Arc<RunFile>,
+        opened: &OpenedDirectories,
+        replicas: Arc<dyn Replicas>,
+    ) -> Arc<Self> {
+        let directories = opened.0.iter().map(|opened| opened.directory.clone()).collect();
+        let dirs = Arc::new(PartitionDirs::new(&node.runtime, directories, run.previous.clone()));
+        Arc::new(Self { log_cleaner: LogCleaner::new(&node.runtime), node, run, dirs, replicas })
+    }
+
+    /// Spawns the tasks of the directories and the log cleaner. Returns the names that are in use on the disks.
+    pub(crate) fn spawn(self: &Arc<Self>, opened: OpenedDirectories) -> Vec<PartitionName> {
+        let (node, mut names) = (&self.node, Vec::new());
+        for (number, opened) in opened.0.into_iter().enumerate() {
             let OpenedDirectory { directory, write_back, stored, .. } = opened;
             let name = |task: &str| format!("{task}-{number}");
             let (requests, requested) = watch::channel(());
-            Syncer::start(broker, &name("sync"), directory.clone(), requested.clone());
-            let commits = wal::commit_appends(broker.clone(), directory.clone(), requested.clone());
-            broker.spawn_disk_thread(&name("wal"), commits);
-            let write_back = wal::write_back(broker.clone(), directory.clone(), write_back, requested);
-            broker.spawn_disk_thread(&name("write-back"), write_back);
-            let checkpoints = log_maintenance::write_checkpoints(broker.clone(), directory.clone(), requests);
-            broker.spawn_disk_thread(&name("checkpoint"), checkpoints);
-            let retention = log_maintenance::apply_retention(broker.clone(), directory.clone());
-            broker.spawn_disk_thread(&name("retention"), retention);
-            broker.spawn_disk_thread(
-                &name("delete"),
-                log_removal::delete_files(broker.clone(), directory.clone()),
-            );
-            broker.spawn_disk_thread(
-                &name("monitor"),
-                log_maintenance::monitor_disk(broker.clone(), directory.clone()),
-            );
-            directories.push(directory);
+            Syncer::start(self, &name("sync"), directory.clone(), requested.clone());
+            let commits = wal::commit_appends(self.clone(), directory.clone(), requested.clone());
+            node.spawn_disk_thread(&name("wal"), commits);
+            let write_back = wal::write_back(self.clone(), directory.clone(), write_back, requested);
+            node.spawn_disk_thread(&name("write-back"), write_back);
+            let checkpoints = log_maintenance::write_checkpoints(self.clone(), directory.clone(), requests);
+            node.spawn_disk_thread(&name("checkpoint"), checkpoints);
+            let retention = log_maintenance::apply_retention(self.clone(), directory.clone());
+            node.spawn_disk_thread(&name("retention"), retention);
+            let deletion = log_removal::delete_files(node.clone(), directory.clone());
+            node.spawn_disk_thread(&name("delete"), deletion);
+            node.spawn_disk_thread(&name("monitor"), log_maintenance::monitor_disk(node.clone(), directory));
             names.extend(stored);
         }
-        broker.log_directories.get_or_init(|| directories.clone());
-        (Arc::new(PartitionDirs::new(&broker.runtime, directories, self.previous)), names)
+        log_cleaner::start(self);
+        names
     }
 }

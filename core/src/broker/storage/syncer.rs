@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use super::{log_directory::LogDirectory, partition_dirs::with_path};
 use crate::{
-    broker::Broker,
+    broker::storage::Storage,
     log::{DiskFailure, SyncScope},
     partition::replica::Replica,
     runtime::{is_out_of_descriptors, is_out_of_space, watch},
@@ -25,7 +25,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Fsyncs the replicas of one log directory. A failed fsync ends the process: the state of the disk is unknown then,
 /// and a repeated fsync would not reveal it.
 pub(crate) struct Syncer {
-    broker: Arc<Broker>,
+    storage: Arc<Storage>,
     directory: Arc<LogDirectory>,
     thread_name: String,
     /// Closed once no more fsyncs are requested.
@@ -46,21 +46,25 @@ struct NodeFailed;
 impl Syncer {
     /// Fsyncs the queued replicas until the sender of `requests` is dropped, including those that were queued before.
     pub(crate) fn start(
-        broker: &Arc<Broker>,
+        storage: &Arc<Storage>,
         thread_name: &str,
         directory: Arc<LogDirectory>,
         requests: watch::Receiver<()>,
     ) {
-        let (broker, thread_name, threads) = (broker.clone(), thread_name.to_owned(), Mutex::default());
-        let syncer = Arc::new(Self { broker, directory, thread_name, requests, threads });
+        let (storage, thread_name, threads) = (storage.clone(), thread_name.to_owned(), Mutex::default());
+        let syncer = Arc::new(Self { storage, directory, thread_name, requests, threads });
         if let Err(error) = syncer.add_thread() {
-            syncer.broker.fail(&format!("the thread '{}' cannot be started: {error}", syncer.thread_name));
+            syncer
+                .storage
+                .node
+                .fail(&format!("the thread '{}' cannot be started: {error}", syncer.thread_name));
         }
     }
 
     fn add_thread(self: &Arc<Self>) -> io::Result<()> {
         self.threads.lock().running += 1;
-        let started = self.broker.runtime.tasks.spawn_disk_thread(&self.thread_name, self.clone().run());
+        let started =
+            self.storage.node.runtime.tasks.spawn_disk_thread(&self.thread_name, self.clone().run());
         if started.is_err() {
             self.threads.lock().running -= 1;
         }
@@ -83,12 +87,12 @@ impl Syncer {
     /// Waits for the next replica to sync; `None` if this thread is not needed any more.
     async fn next(&self) -> Option<Arc<Replica>> {
         let mut requests = self.requests.clone();
-        while self.broker.fatal().borrow().is_none() {
+        while self.storage.node.fatal().borrow().is_none() {
             self.threads.lock().idle += 1;
             let next = tokio::select! { biased;
                 replica = self.directory.sync_queue.next() => Some(Some(replica)),
                 _ = requests.changed() => Some(None),
-                () = self.broker.runtime.clock.sleep(THREAD_IDLE_TIMEOUT) => None,
+                () = self.storage.node.runtime.clock.sleep(THREAD_IDLE_TIMEOUT) => None,
             };
             let mut threads = self.threads.lock();
             threads.idle -= 1;
@@ -124,7 +128,7 @@ impl Syncer {
             if failure.is_inaccessible() {
                 replica.mark_inaccessible(&failure.source);
             } else if !is_out_of_fds {
-                self.broker
+                self.storage
                     .fail_disk(&format!("fsync of {}-{}", replica.topic, replica.partition.index), &failure);
                 return Err(NodeFailed);
             }
@@ -135,7 +139,7 @@ impl Syncer {
             let _ = full_sync.send(result);
         }
         if is_out_of_fds {
-            self.broker.runtime.clock.sleep(RETRY_INTERVAL).await;
+            self.storage.node.runtime.clock.sleep(RETRY_INTERVAL).await;
         }
         replica.end_sync();
         Ok(())
@@ -143,9 +147,9 @@ impl Syncer {
 
     async fn try_sync(&self, replica: &Arc<Replica>, scope: SyncScope) -> Result<(), DiskFailure> {
         let Some(job) = replica.begin_sync(scope)? else { return Ok(()) };
-        let begun = self.broker.runtime.clock.now();
+        let begun = self.storage.node.runtime.clock.now();
         let synced = job.run().await;
-        self.directory.sync_latency.record(self.broker.runtime.clock.now().since(begun));
+        self.directory.sync_latency.record(self.storage.node.runtime.clock.now().since(begun));
         synced?;
         replica.finish_sync(job);
         Ok(())

@@ -4,7 +4,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use super::log_directory::LogDirectory;
 use crate::{
-    broker::Broker,
+    broker::storage::Storage,
     log::wal::{CommitError, WriteBack},
     metadata::version::{self, MetadataVersion},
     partition::replica::Replica,
@@ -20,20 +20,20 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Group commit, until the sender of `requests` is dropped. There is no timer: the appends during one sync form the next
 /// block.
 pub(crate) async fn commit_appends(
-    broker: Arc<Broker>,
+    storage: Arc<Storage>,
     directory: Arc<LogDirectory>,
     mut requests: watch::Receiver<()>,
 ) {
-    let fatal = broker.fatal();
+    let fatal = storage.node.fatal();
     while fatal.borrow().is_none() {
         let mut replicas = tokio::select! { biased;
             replicas = directory.wal_queue.take() => replicas.into_iter(),
             _ = requests.changed() => return,
         };
         while replicas.len() > 0 {
-            if let Err(error) = commit_block(&broker, &directory, &mut replicas).await {
+            if let Err(error) = commit_block(&storage, &directory, &mut replicas).await {
                 let failed = format!("fsync of the write-ahead log in {}", directory.path.display());
-                return broker.fail_disk(&failed, &error);
+                return storage.fail_disk(&failed, &error);
             }
         }
     }
@@ -41,12 +41,13 @@ pub(crate) async fn commit_appends(
 
 /// Commits as many replicas as fit into a block. Those that the WAL cannot take are synced in their segments.
 async fn commit_block(
-    broker: &Broker,
+    storage: &Storage,
     directory: &LogDirectory,
     replicas: &mut impl Iterator<Item = Arc<Replica>>,
 ) -> io::Result<()> {
     let mut writer = directory.wal_writer.lock().await;
-    let number = writer.number().filter(|_| version::of(&broker.image()) >= MetadataVersion::WriteAheadLog);
+    let number =
+        writer.number().filter(|_| version::of(&storage.node.image()) >= MetadataVersion::WriteAheadLog);
     let mut added = Vec::new();
     while !writer.is_block_full()
         && let Some(replica) = replicas.next()
@@ -60,11 +61,11 @@ async fn commit_block(
     if added.is_empty() {
         return Ok(());
     }
-    let begun = broker.runtime.clock.now();
+    let begun = storage.node.runtime.clock.now();
     *directory.last_wal_commit.lock() = Some(begun);
     let committed = writer.commit().await;
     drop(writer);
-    directory.sync_latency.record(broker.runtime.clock.now().since(begun));
+    directory.sync_latency.record(storage.node.runtime.clock.now().since(begun));
     match committed {
         Ok(()) => added.iter().for_each(|(replica, point)| replica.finish_wal_append(*point)),
         Err(CommitError::NoSpace) => {
@@ -77,14 +78,14 @@ async fn commit_block(
 
 /// Writes the WAL back at the start, on request, periodically, and when the sender of `requests` is dropped.
 pub(crate) async fn write_back(
-    broker: Arc<Broker>,
+    storage: Arc<Storage>,
     directory: Arc<LogDirectory>,
     mut write_back: WriteBack,
     mut requests: watch::Receiver<()>,
 ) {
-    let (clock, mut is_due, mut is_closing) = (&broker.runtime.clock, true, false);
+    let (clock, mut is_due, mut is_closing) = (&storage.node.runtime.clock, true, false);
     // After a failed fsync the segments may lack what only the WAL has.
-    while broker.fatal().borrow().is_none() {
+    while storage.node.fatal().borrow().is_none() {
         let written = match (is_closing, is_due) {
             (true, _) => write_back.close().await,
             (false, true) => write_back.run().await,
@@ -95,7 +96,7 @@ pub(crate) async fn write_back(
             Err(error) if is_out_of_descriptors(&error) => RETRY_INTERVAL,
             Err(error) => {
                 let failed = format!("the write-back of the write-ahead log in {}", directory.path.display());
-                return broker.fail_disk(&failed, &error);
+                return storage.fail_disk(&failed, &error);
             }
         };
         if is_closing {

@@ -103,7 +103,7 @@ async fn a_deleted_topic_leaves_no_files_checkpoints_or_wal_entries_for_the_next
     let mut cluster = single_node().await;
     let old = create(&cluster, "orders", 2).await;
     write_to_all(&old, "old").await;
-    let directory = cluster.broker(1).log_directories.get().unwrap()[0].clone();
+    let directory = cluster.broker(1).log_directories()[0].clone();
     cluster.eventually("it has a checkpoint", || directory.checkpoints.contains("orders", 0)).await;
     delete(&cluster, "orders", 1, &client_identity()).await;
     cluster.eventually("its files are deleted", || !has_dirs(&cluster, "orders")).await;

@@ -4,13 +4,7 @@
 mod committed_tail;
 mod observer_file;
 
-use std::{
-    collections::BTreeMap,
-    io,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
@@ -19,7 +13,7 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use committed_tail::CommittedTail;
-use observer_file::{ObserverFile, Voters};
+use observer_file::ObserverFile;
 use quorate_consensus::{
     Committed, CompactError, Consensus, ConsensusHandle, Leader, LeaderAnnouncer, LeaderEvents, LogId,
     MembershipChange, MembershipError, Peer, ProposeError, Resume, Snapshot, StartError, Status, Unavailable,
@@ -27,6 +21,7 @@ use quorate_consensus::{
 };
 
 use crate::{
+    broker::storage::observer_file::{Voters, load},
     ids::{BrokerEpoch, DirectoryId, Epoch, LogIndex, NodeId},
     protocol::{
         apis::{self, ApiKey},
@@ -36,7 +31,7 @@ use crate::{
         observe::{ObserveRequest, ObserveResponse},
         primitives::Malformed,
     },
-    runtime::{Disk, Moment, Runtime, watch},
+    runtime::{Moment, Runtime, watch},
 };
 
 /// A voter whose last contact with a quorum is older counts as partitioned. On etcd it is up to two seconds old in
@@ -46,15 +41,6 @@ pub(crate) const QUORUM_CONTACT_AGE_MAX: Duration = Duration::from_secs(5);
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time after which entries are applied without the observer file. A node with a hanging disk must learn that it is fenced.
 const FILE_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Makes a node whose own log is lost observe, from its next start until that log has caught up.
-///
-/// # Errors
-/// IO errors.
-pub(crate) fn record_observing(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-    let voters = observer_file::load(disk, dir)?.unwrap_or_default();
-    observer_file::store(disk, dir, Some(&voters))
-}
 
 /// An observer that is not started.
 pub struct Observer {
@@ -102,7 +88,7 @@ impl Observer {
     }
 
     fn load(&self) -> Result<Option<Voters>, StartError> {
-        let loaded = observer_file::load(self.runtime.disk.as_ref(), &self.dir);
+        let loaded = load(self.runtime.disk.as_ref(), &self.dir);
         loaded.map_err(|error| {
             StartError::Storage(format!("the observer file in {}: {error}", self.dir.display()))
         })

@@ -11,7 +11,7 @@ mod truncation;
 use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
-    broker::Broker,
+    broker::replication::Replication,
     ids::{BrokerEpoch, NodeId, PartitionId},
     partition::{replica::Replica, work_queue::WorkQueue},
 };
@@ -20,19 +20,19 @@ use crate::{
 type Updates = Arc<WorkQueue<Arc<Replica>>>;
 
 /// Passes each updated follower to the fetcher of its leader's node, and to the fetcher that had it before.
-pub(crate) async fn run(broker: Arc<Broker>) {
+pub(crate) async fn run(replication: Arc<Replication>) {
     let mut fetchers: BTreeMap<NodeId, Updates> = BTreeMap::new();
     let mut leaders: BTreeMap<PartitionId, NodeId> = BTreeMap::new();
-    let mut applied = broker.applied();
-    spawn_for_announcements(&broker, &mut fetchers);
+    let mut applied = replication.node.applied();
+    spawn_for_announcements(&replication, &mut fetchers);
     loop {
         let updated = tokio::select! { biased;
-            () = broker.runtime.tasks.stopping() => return,
+            () = replication.node.runtime.tasks.stopping() => return,
             Ok(()) = applied.changed() => {
-                spawn_for_announcements(&broker, &mut fetchers);
+                spawn_for_announcements(&replication, &mut fetchers);
                 continue;
             }
-            updated = broker.partitions.fetch_updates.take() => updated,
+            updated = replication.partitions.fetch_updates.take() => updated,
         };
         for replica in updated {
             // Updates after this are queued again.
@@ -48,27 +48,29 @@ pub(crate) async fn run(broker: Arc<Broker>) {
                 updates.push(replica.clone());
             }
             if let Some(leader) = leader {
-                fetchers.entry(leader).or_insert_with(|| spawn(&broker, leader)).push(replica);
+                fetchers.entry(leader).or_insert_with(|| spawn(&replication, leader)).push(replica);
             }
         }
     }
 }
 
 /// Returns whether the fetch session with `leader` stays open without partitions.
-fn may_announce(broker: &Broker, leader: NodeId) -> bool {
-    super::dormant::may_announce(&broker.image(), leader)
-        && leader != broker.node()
-        && broker.broker_epoch() != BrokerEpoch::NONE
+fn may_announce(replication: &Replication, leader: NodeId) -> bool {
+    super::dormant::may_announce(&replication.node.image(), leader)
+        && leader != replication.node.id()
+        && replication.node.broker_epoch() != BrokerEpoch::NONE
 }
 
-fn spawn_for_announcements(broker: &Arc<Broker>, fetchers: &mut BTreeMap<NodeId, Updates>) {
-    for leader in broker.image_arc().brokers.keys().filter(|leader| may_announce(broker, **leader)) {
-        fetchers.entry(*leader).or_insert_with(|| spawn(broker, *leader));
+fn spawn_for_announcements(replication: &Arc<Replication>, fetchers: &mut BTreeMap<NodeId, Updates>) {
+    for leader in
+        replication.node.image_arc().brokers.keys().filter(|leader| may_announce(replication, **leader))
+    {
+        fetchers.entry(*leader).or_insert_with(|| spawn(replication, *leader));
     }
 }
 
-fn spawn(broker: &Arc<Broker>, leader: NodeId) -> Updates {
+fn spawn(replication: &Arc<Replication>, leader: NodeId) -> Updates {
     let updates = Updates::default();
-    broker.runtime.tasks.here().spawn(task::run(broker.clone(), leader, updates.clone()));
+    replication.node.runtime.tasks.here().spawn(task::run(replication.clone(), leader, updates.clone()));
     updates
 }

@@ -13,7 +13,7 @@ use super::{
     truncation,
 };
 use crate::{
-    broker::Broker,
+    broker::replication::Replication,
     ids::{BrokerEpoch, NodeId, PartitionId},
     partition::replica::Position,
     protocol::{
@@ -31,12 +31,12 @@ const IN_FLIGHT_MAX: usize = 2;
 const FAILURES_UNTIL_WARNING: u32 = 30;
 
 /// Fetches the replicas in `updates` from `leader` until the node stops.
-pub(super) async fn run(broker: Arc<Broker>, leader: NodeId, updates: Updates) {
-    let pause_max = broker.numeric_setting("replica.fetch.backoff.ms").unwrap_or(640);
-    let backoff = Backoff::new(pause_max, broker.runtime.rng.clone());
+pub(super) async fn run(replication: Arc<Replication>, leader: NodeId, updates: Updates) {
+    let pause_max = replication.node.numeric_setting("replica.fetch.backoff.ms").unwrap_or(640);
+    let backoff = Backoff::new(pause_max, replication.node.runtime.rng.clone());
     let session = FetchSessionHandler::new(leader, backoff.clone());
     let mut fetcher = Fetcher {
-        broker,
+        replication,
         leader,
         updates,
         session,
@@ -45,7 +45,7 @@ pub(super) async fn run(broker: Arc<Broker>, leader: NodeId, updates: Updates) {
         failures: 0,
         unclean_elections: 0,
     };
-    let stopping = fetcher.broker.runtime.tasks.clone();
+    let stopping = fetcher.replication.node.runtime.tasks.clone();
     tokio::select! { biased;
         () = stopping.stopping() => {}
         () = fetcher.run() => {}
@@ -53,7 +53,7 @@ pub(super) async fn run(broker: Arc<Broker>, leader: NodeId, updates: Updates) {
 }
 
 struct Fetcher {
-    broker: Arc<Broker>,
+    replication: Arc<Replication>,
     leader: NodeId,
     updates: Updates,
     session: FetchSessionHandler,
@@ -70,7 +70,7 @@ type Response = (Vec<(PartitionId, Position)>, Result<FetchResponse, ClientError
 
 impl Fetcher {
     async fn run(&mut self) {
-        let mut applied = self.broker.applied();
+        let mut applied = self.replication.node.applied();
         loop {
             while self.is_unused() {
                 // The leader's next process starts without a backoff.
@@ -102,7 +102,7 @@ impl Fetcher {
             }
             let pause = self.backoff.after(self.failures);
             self.failures = self.failures.saturating_add(1);
-            self.broker.runtime.clock.sleep(pause).await;
+            self.replication.node.runtime.clock.sleep(pause).await;
             for replica in self.updates.take_now() {
                 self.session.update(replica);
             }
@@ -110,19 +110,19 @@ impl Fetcher {
     }
 
     fn is_unused(&self) -> bool {
-        self.session.is_empty() && !may_announce(&self.broker, self.leader)
+        self.session.is_empty() && !may_announce(&self.replication, self.leader)
     }
 
     /// Connects to the leader's node, and identifies this broker by a Hello request.
     async fn connect(&self) -> Result<(Client, BrokerEpoch), String> {
-        let broker = &self.broker;
-        let epoch = broker.broker_epoch();
+        let replication = &self.replication;
+        let epoch = replication.node.broker_epoch();
         if epoch == BrokerEpoch::NONE {
             return Err("this broker is not registered".to_owned());
         }
-        let listener = &broker.config.inter_broker_listener;
+        let listener = &replication.node.config.inter_broker_listener;
         let endpoint = {
-            let image = broker.image();
+            let image = replication.node.image();
             let leader = image.brokers.get(&self.leader);
             let endpoint = leader.and_then(|leader| leader.endpoint(listener));
             endpoint.map(|endpoint| format!("{}:{}", endpoint.host, endpoint.port))
@@ -130,11 +130,13 @@ impl Fetcher {
         let Some(endpoint) = endpoint else {
             return Err(format!("the leader is not registered with a listener '{listener}'"));
         };
-        let timeout = broker.config.timings.connect;
-        let runtime = Runtime { tasks: broker.runtime.tasks.here(), ..broker.runtime.clone() };
+        let timeout = replication.node.config.timings.connect;
+        let runtime =
+            Runtime { tasks: replication.node.runtime.tasks.here(), ..replication.node.runtime.clone() };
         let client = Client::connect(&runtime, &endpoint, "replica", timeout).await;
         let client = client.map_err(|error| error.to_string())?;
-        let hello = client.hello(&broker.hello(ConnectionPurpose::Replication), timeout).await;
+        let hello =
+            client.hello(&replication.controller.hello(ConnectionPurpose::Replication), timeout).await;
         let hello = hello.map_err(|error| error.to_string())?;
         if hello.node != self.leader {
             return Err(format!("{endpoint} is node {}", hello.node));
@@ -145,12 +147,12 @@ impl Fetcher {
     /// Fetches over a connection until it fails or is unused. Returns the reason.
     async fn fetch(&mut self, client: &Client, epoch: BrokerEpoch) -> String {
         self.session.reset();
-        let clock = self.broker.runtime.clock.clone();
-        let (own, limits) = ((self.broker.node(), epoch), self.limits());
+        let clock = self.replication.node.runtime.clock.clone();
+        let (own, limits) = ((self.replication.node.id(), epoch), self.limits());
         let timeout = Duration::from_millis(limits.wait_ms.unsigned_abs().into()) + limits.timeout;
         let mut in_flight: FuturesOrdered<BoxFuture<'static, Response>> = FuturesOrdered::new();
-        let mut applied = self.broker.applied();
-        let leader_process = self.broker.image().broker_epoch(self.leader);
+        let mut applied = self.replication.node.applied();
+        let leader_process = self.replication.node.image().broker_epoch(self.leader);
         loop {
             if self.is_unused() {
                 return "no partitions to fetch".to_owned();
@@ -182,20 +184,20 @@ impl Fetcher {
                         Ok(response) => response,
                         Err(error) => return error.to_string(),
                     };
-                    self.throttle.update(&self.broker, &mut self.session, &response);
+                    self.throttle.update(&self.replication, &mut self.session, &response);
                     for partition in &response.announced {
-                        self.broker.activate_announced(*partition);
+                        self.replication.activate_announced(*partition);
                     }
                     if let Err(lost) = self.session.handle_response(positions, response, clock.now()) {
                         return lost.0.to_string();
                     }
                     self.failures = 0;
-                    self.broker.partitions.fetch_responses.lock().insert(self.leader, clock.now());
+                    self.replication.partitions.fetch_responses.lock().insert(self.leader, clock.now());
                     self.truncate().await;
                 }
                 () = sleep_until(&clock, retry) => {}
                 // After a power cut of the leader's machine, the connection would last until the timeout.
-                Ok(()) = applied.changed() => if self.broker.image().broker_epoch(self.leader) != leader_process {
+                Ok(()) = applied.changed() => if self.replication.node.image().broker_epoch(self.leader) != leader_process {
                     return "the leader has restarted".to_owned();
                 },
             }
@@ -203,12 +205,12 @@ impl Fetcher {
     }
 
     async fn truncate(&mut self) {
-        let (truncations, runtime) = (self.session.take_truncations(), &self.broker.runtime);
+        let (truncations, runtime) = (self.session.take_truncations(), &self.replication.node.runtime);
         if !truncations.is_empty() {
             // Only an unclean election truncates committed records.
-            let image = self.broker.image_arc();
+            let image = self.replication.node.image_arc();
             if image.unclean_elections > self.unclean_elections {
-                self.broker.partitions.durable_metadata.wait_for(image.index).await;
+                self.replication.node.durable_metadata.wait_for(image.index).await;
                 self.unclean_elections = image.unclean_elections;
             }
             for (partition, result) in truncation::run_all(&runtime.tasks, truncations).await {
@@ -218,7 +220,8 @@ impl Fetcher {
     }
 
     fn limits(&self) -> Limits {
-        let number = |name: &str, default: i32| self.broker.numeric_setting(name).unwrap_or(default);
+        let number =
+            |name: &str, default: i32| self.replication.node.numeric_setting(name).unwrap_or(default);
         Limits {
             wait_ms: number("replica.fetch.wait.max.ms", 500),
             bytes_min: number("replica.fetch.min.bytes", 1),

@@ -3,7 +3,7 @@
 
 use super::session::FetchSessionHandler;
 use crate::{
-    broker::Broker,
+    broker::replication::Replication,
     ids::{LogIndex, PartitionId},
     protocol::{fetch_response::FetchResponse, topics::TopicRef},
 };
@@ -18,12 +18,12 @@ impl FollowerThrottle {
     /// Counts the records of a response, and updates the marks. One arrives at least every `replica.fetch.wait.max.ms`.
     pub(super) fn update(
         &mut self,
-        broker: &Broker,
+        replication: &Replication,
         session: &mut FetchSessionHandler,
         response: &FetchResponse,
     ) {
-        let quota = &broker.follower_quota;
-        let applies = |id| quota.applies(broker, id, broker.node());
+        let quota = &replication.follower_quota;
+        let applies = |id| quota.applies(&replication.node, id, replication.node.id());
         let mut bytes = 0;
         for fetched in response.partitions.iter().filter(|fetched| !fetched.records.is_empty()) {
             if let TopicRef::Id(topic) = fetched.topic
@@ -35,9 +35,9 @@ impl FollowerThrottle {
         if bytes == 0 && self.marked_at.is_none() {
             return;
         }
-        quota.record(broker, bytes);
-        let is_exceeded = quota.is_exceeded(broker);
-        let marked_at = is_exceeded.then(|| broker.image().index);
+        quota.record(&replication.node, bytes);
+        let is_exceeded = quota.is_exceeded(&replication.node);
+        let marked_at = is_exceeded.then(|| replication.node.image().index);
         // Records in spite of the marks may be those of a partition that is new in the session.
         if std::mem::replace(&mut self.marked_at, marked_at) != marked_at || (is_exceeded && bytes > 0) {
             session.set_throttled(|id| is_exceeded && applies(id));

@@ -19,8 +19,8 @@ use tokio::sync::oneshot;
 
 use crate::{
     broker::{
-        Broker,
-        storage::{checkpoints::PartitionName, future_dir::FutureDir, log_directory::LogDirectory},
+        replication::Replication,
+        storage::{checkpoints::PartitionName, log_directory::LogDirectory},
     },
     ids::{Offset, PartitionId},
     partition::{replica::Replica, work_queue::WorkQueue},
@@ -163,43 +163,36 @@ impl Moves {
     }
 }
 
-impl Broker {
+impl Replication {
     /// Requests the move of a replica, in place of an earlier one. Its current log directory cancels a move.
     ///
     /// # Errors
     /// Kafka's error code. If the replica does not exist, it will be created in this directory.
-    pub(crate) fn alter_replica_log_dir(
-        &self,
-        topic: &str,
-        index: i32,
-        path: &Path,
-    ) -> Result<(), ErrorCode> {
-        let name = (Arc::from(topic), index);
-        if !FutureDir::fits(&name) {
-            return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
-        }
-        let directories = self.log_directories.get().ok_or(ErrorCode::REPLICA_NOT_AVAILABLE)?;
+    pub(crate) fn alter_replica_log_dir(&self, name: &PartitionName, path: &Path) -> Result<(), ErrorCode> {
+        let (topic, index) = (&name.0, name.1);
+        let directories = &self.storage.dirs.directories;
         let destination =
             directories.iter().find(|one| one.path == path).ok_or(ErrorCode::LOG_DIR_NOT_FOUND)?;
-        self.moves.prefer(name.clone(), destination);
-        let image = self.image_arc();
+        self.partitions.moves.prefer(name.clone(), destination);
+        let image = self.node.image_arc();
         let topic = image.topic(topic).filter(|topic| topic.partition(index).is_some());
         let topic = topic.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?.id;
         let result = self.request_move(PartitionId { topic, index }, destination);
         if result != Err(ErrorCode::REPLICA_NOT_AVAILABLE) {
-            self.moves.take_preferred(&name);
+            self.partitions.moves.take_preferred(name);
         }
         result
     }
 
     fn request_move(&self, partition: PartitionId, destination: &Arc<LogDirectory>) -> Result<(), ErrorCode> {
-        let mut moves = self.moves.moves.lock();
+        let mut moves = self.partitions.moves.moves.lock();
         let earlier = moves.get(&partition);
         if earlier.is_some_and(|one| one.phase() == Phase::Switching) {
             return Err(ErrorCode::REPLICA_NOT_AVAILABLE);
         }
         let replica = self.replica(partition).ok_or(ErrorCode::REPLICA_NOT_AVAILABLE)?;
-        let source = self.log_directory_of(&replica).filter(|_| !replica.progress().is_out_of_service);
+        let source =
+            self.storage.log_directory_of(&replica).filter(|_| !replica.progress().is_out_of_service);
         let source = source.ok_or(ErrorCode::KAFKA_STORAGE_ERROR)?.clone();
         let is_repeated = earlier.is_some_and(|one| {
             Arc::ptr_eq(&one.replica, &replica) && Arc::ptr_eq(&one.destination, destination)
@@ -212,7 +205,7 @@ impl Broker {
             let requested =
                 Move { replica, source, destination: destination.clone(), status: Mutex::default() };
             moves.insert(partition, Arc::new(requested));
-            self.moves.changes.send_replace(());
+            self.partitions.moves.changes.send_replace(());
         }
         Ok(())
     }

@@ -8,9 +8,8 @@ use tokio::sync::oneshot;
 use super::{Move, Phase, Switch};
 use crate::{
     broker::{
-        Broker,
-        replication::quota::ReplicationQuota,
-        storage::{checkpoints::Checkpoint, future_dir::FutureDir, partition_dirs::PartitionDirs},
+        replication::{Replication, quota::ReplicationQuota},
+        storage::{checkpoints::Checkpoint, future_dir::FutureDir},
     },
     log::{Log, partition_dir_name, wal::WalNumber},
     partition::replica::{CopyError, FutureLog},
@@ -38,20 +37,20 @@ enum MoveError {
 }
 
 /// Performs the requested moves until the node stops.
-pub(crate) async fn run(broker: Arc<Broker>, dirs: Arc<PartitionDirs>) {
+pub(crate) async fn run(replication: Arc<Replication>) {
     let quota = ReplicationQuota::of_moves();
-    let mut changes = broker.moves.changes.subscribe();
+    let mut changes = replication.partitions.moves.changes.subscribe();
     loop {
-        let Some(request) = broker.moves.next_queued() else {
+        let Some(request) = replication.partitions.moves.next_queued() else {
             tokio::select! { biased;
-                () = broker.runtime.tasks.stopping() => return,
+                () = replication.node.runtime.tasks.stopping() => return,
                 _ = changes.changed() => continue,
             }
         };
         let name = partition_dir_name(&request.replica.topic, request.replica.partition.index);
         let (from, to) = (request.source.path.display(), request.destination.path.display());
         tracing::info!("{name}: moving from {from} to {to}");
-        let result = Mover::new(&broker, &dirs, &quota, &request).run().await;
+        let result = Mover::new(&replication, &quota, &request).run().await;
         request.replica.with_log(|log, _| log.bypass_wal(false));
         match result {
             Ok(()) => tracing::info!("{name}: moved to {to}"),
@@ -67,8 +66,7 @@ pub(crate) async fn run(broker: Arc<Broker>, dirs: Arc<PartitionDirs>) {
 }
 
 struct Mover<'a> {
-    broker: &'a Broker,
-    dirs: &'a PartitionDirs,
+    replication: &'a Replication,
     quota: &'a ReplicationQuota,
     request: &'a Arc<Move>,
     dir: FutureDir,
@@ -76,18 +74,14 @@ struct Mover<'a> {
 }
 
 impl<'a> Mover<'a> {
-    fn new(
-        broker: &'a Broker,
-        dirs: &'a PartitionDirs,
-        quota: &'a ReplicationQuota,
-        request: &'a Arc<Move>,
-    ) -> Self {
+    fn new(replication: &'a Replication, quota: &'a ReplicationQuota, request: &'a Arc<Move>) -> Self {
         let Move { replica, destination, .. } = &**request;
         let name = (replica.topic.clone(), replica.partition.index);
-        let dir = FutureDir { name, destination: destination.clone(), id: broker.runtime.rng.uuid() };
-        let context = dirs.log_context(destination);
+        let dir =
+            FutureDir { name, destination: destination.clone(), id: replication.node.runtime.rng.uuid() };
+        let context = replication.storage.dirs.log_context(destination);
         let log = Log::create(&dir.path(), replica.partition.topic, replica.settings().log, &context);
-        Self { broker, dirs, quota, request, dir, copy: FutureLog::new(replica.clone(), log) }
+        Self { replication, quota, request, dir, copy: FutureLog::new(replica.clone(), log) }
     }
 
     async fn run(mut self) -> Result<(), MoveError> {
@@ -95,8 +89,8 @@ impl<'a> Mover<'a> {
             Ok(()) => {}
             Err(MoveError::Stopped) => return Err(MoveError::Stopped),
             Err(error) => {
-                self.dir.discard(&*self.broker.runtime.disk);
-                self.broker.moves.abandon(self.request);
+                self.dir.discard(&*self.replication.node.runtime.disk);
+                self.replication.partitions.moves.abandon(self.request);
                 return Err(if self.request.replica.is_stopped() { MoveError::Cancelled } else { error });
             }
         }
@@ -105,7 +99,11 @@ impl<'a> Mover<'a> {
             return committed;
         }
         let is_moved = self.resolve().await?;
-        self.broker.moves.switches.push(Switch::Reopen { closed: self.request.replica.clone(), is_moved });
+        self.replication
+            .partitions
+            .moves
+            .switches
+            .push(Switch::Reopen { closed: self.request.replica.clone(), is_moved });
         if !is_moved {
             return committed;
         }
@@ -116,7 +114,7 @@ impl<'a> Mover<'a> {
 
     async fn copy_and_close(&mut self) -> Result<(), MoveError> {
         self.check_name_is_free()?;
-        self.wait_while(|| self.broker.log_cleaner.is_cleaning(&self.request.replica)).await?;
+        self.wait_while(|| self.replication.storage.log_cleaner.is_cleaning(&self.request.replica)).await?;
         self.catch_up().await?;
         // Both are repeated while the replica is closed, and have little left to do then.
         self.sync().await?;
@@ -126,7 +124,11 @@ impl<'a> Mover<'a> {
             self.catch_up().await?;
             self.enter(Phase::Switching)?;
             let (respond, response) = oneshot::channel();
-            self.broker.moves.switches.push(Switch::Close(self.request.replica.clone(), respond));
+            self.replication
+                .partitions
+                .moves
+                .switches
+                .push(Switch::Close(self.request.replica.clone(), respond));
             if self.unless_stopped(response).await? == Ok(true) {
                 return Ok(());
             }
@@ -140,10 +142,10 @@ impl<'a> Mover<'a> {
             if self.copy.log().unsynced_bytes() >= SYNC_BYTES {
                 self.sync().await?;
             }
-            self.wait_while(|| self.quota.is_exceeded(self.broker)).await?;
+            self.wait_while(|| self.quota.is_exceeded(&self.replication.node)).await?;
             self.check_space()?;
             let chunk = self.copy.copy_chunk()?;
-            self.quota.record(self.broker, chunk.bytes);
+            self.quota.record(&self.replication.node, chunk.bytes);
             let mut status = self.request.status.lock();
             (status.size_bytes, status.end) = (self.copy.log().size_bytes(), self.copy.log().end_offset());
             if !chunk.has_more {
@@ -153,15 +155,20 @@ impl<'a> Mover<'a> {
     }
 
     fn check_name_is_free(&self) -> io::Result<()> {
-        self.dir.check_name_is_free(&*self.broker.runtime.disk, &self.dirs.directories, &self.request.source)
+        self.dir.check_name_is_free(
+            &*self.replication.node.runtime.disk,
+            &self.replication.storage.dirs.directories,
+            &self.request.source,
+        )
     }
 
     /// A move must not fill a disk, because its other partitions would reject producers.
     fn check_space(&self) -> Result<(), MoveError> {
-        let reserve: u64 = self.broker.numeric_setting("quorate.log.reserve.bytes").unwrap_or_default();
+        let reserve: u64 =
+            self.replication.node.numeric_setting("quorate.log.reserve.bytes").unwrap_or_default();
         let size = self.request.replica.with_log(|log, _| log.size_bytes());
         let needed = size.saturating_sub(self.copy.log().size_bytes()).saturating_add(reserve);
-        let free = self.broker.runtime.disk.free_bytes(&self.request.destination.path)?;
+        let free = self.replication.node.runtime.disk.free_bytes(&self.request.destination.path)?;
         if free < needed { Err(MoveError::NoSpace { free, needed }) } else { Ok(()) }
     }
 
@@ -178,13 +185,15 @@ impl<'a> Mover<'a> {
             first_dirty: replica.with_log(|log, _| log.is_compacted().then(|| log.first_dirty_offset())),
         };
         self.check_name_is_free()?;
-        self.dir.commit(&*self.broker.runtime.disk, source, offsets).map_err(|error| self.sync_error(error))
+        self.dir
+            .commit(&*self.replication.node.runtime.disk, source, offsets)
+            .map_err(|error| self.sync_error(error))
     }
 
     async fn resolve(&self) -> Result<bool, MoveError> {
-        let disk = &*self.broker.runtime.disk;
+        let disk = &*self.replication.node.runtime.disk;
         loop {
-            let is_in_destination = self.dir.resolve(disk, &self.dirs.directories);
+            let is_in_destination = self.dir.resolve(disk, &self.replication.storage.dirs.directories);
             let is_in_source = self.dir.is_partition_in(disk, &self.request.source);
             match is_in_destination.and_then(|is_in_destination| Ok(is_in_destination && !is_in_source?)) {
                 Ok(is_moved) => return Ok(is_moved),
@@ -219,13 +228,18 @@ impl<'a> Mover<'a> {
     }
 
     fn fail_node(&self, error: &io::Error) -> MoveError {
-        self.broker.fail_disk(&format!("the move of a replica to {}", self.dir.path().display()), error);
+        self.replication
+            .storage
+            .fail_disk(&format!("the move of a replica to {}", self.dir.path().display()), error);
         MoveError::Stopped
     }
 
     fn enter(&self, phase: Phase) -> Result<(), MoveError> {
-        let is_requested = self.broker.moves.enter(self.request, phase) && !self.request.replica.is_stopped();
-        if self.broker.runtime.tasks.is_stopping() || self.broker.fatal().borrow().is_some() {
+        let is_requested = self.replication.partitions.moves.enter(self.request, phase)
+            && !self.request.replica.is_stopped();
+        if self.replication.node.runtime.tasks.is_stopping()
+            || self.replication.node.fatal().borrow().is_some()
+        {
             return Err(MoveError::Stopped);
         }
         if is_requested { Ok(()) } else { Err(MoveError::Cancelled) }
@@ -242,12 +256,12 @@ impl<'a> Mover<'a> {
     }
 
     async fn pause(&self) -> Result<(), MoveError> {
-        self.unless_stopped(self.broker.runtime.clock.sleep(RETRY_INTERVAL)).await
+        self.unless_stopped(self.replication.node.runtime.clock.sleep(RETRY_INTERVAL)).await
     }
 
     async fn unless_stopped<T>(&self, event: impl Future<Output = T>) -> Result<T, MoveError> {
         tokio::select! { biased;
-            () = self.broker.runtime.tasks.stopping() => Err(MoveError::Stopped),
+            () = self.replication.node.runtime.tasks.stopping() => Err(MoveError::Stopped),
             result = event => Ok(result),
         }
     }

@@ -66,7 +66,7 @@ fn request(cluster: &SimulatedCluster, node: i32, dir: &str) -> Result<(), Error
 }
 
 fn is_moving(cluster: &SimulatedCluster, node: i32) -> bool {
-    !cluster.broker(node).moves.future_replicas().is_empty()
+    !cluster.broker(node).partitions.moves.future_replicas().is_empty()
 }
 
 /// Starts a move to `/b` that stops after its first chunk.
@@ -75,7 +75,9 @@ async fn stall(cluster: &SimulatedCluster, node: i32) {
     cluster.clock.sleep(100 * MILLISECOND).await;
     request(cluster, node, "/b").unwrap();
     cluster
-        .eventually("the copy begins", || cluster.broker(node).moves.future_replicas()[0].size_bytes > 0)
+        .eventually("the copy begins", || {
+            cluster.broker(node).partitions.moves.future_replicas()[0].size_bytes > 0
+        })
         .await;
 }
 
@@ -230,7 +232,7 @@ async fn the_copy_follows_a_truncation() {
     request(&cluster, node, "/b").unwrap();
     cluster.eventually("another node leads", || !leader.progress().leads).await;
     cluster.write("second").await;
-    assert_eq!(cluster.broker(node).moves.future_replicas()[0].end, Offset(2));
+    assert_eq!(cluster.broker(node).partitions.moves.future_replicas()[0].end, Offset(2));
     cluster.network.heal_all();
     cluster.eventually("it has truncated", || values(&leader) == ["first", "second"]).await;
     throttle(&cluster, 1 << 30).await;

@@ -1,0 +1,249 @@
+//! The shards of a coordinator: routes requests to them, and keeps a task running for each replica.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use parking_lot::RwLock;
+use tokio::sync::{mpsc, oneshot};
+
+use super::{
+    Coordinators,
+    metrics::GroupCounters,
+    shard_task::{Message, ShardTask},
+    steady_clock::SteadyClock,
+};
+use crate::{
+    broker::node::NodeContext,
+    coordinator::{RequestId, Shard},
+    ids::{NodeId, PartitionId},
+    partition::replica::Replica,
+    protocol::errors::ErrorCode,
+    runtime::watch,
+};
+
+/// The maximum number of requests that wait for a shard. Further ones wait before they are queued.
+const QUEUED_REQUESTS_MAX: usize = 1000;
+
+/// The time that a request waits for a new leader to load its partition. Clients repeat the request later than that.
+const LOAD_WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// The interval in which replicas are looked up that this node has according to the metadata, but has not opened yet.
+const REPLICA_CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The shards of one internal topic on this node.
+pub(crate) struct Shards<S: Shard> {
+    topic: &'static str,
+    shards: RwLock<BTreeMap<PartitionId, ShardHandle<S>>>,
+    next_request: AtomicU64,
+    pub(crate) counters: GroupCounters,
+}
+
+struct ShardHandle<S: Shard> {
+    replica: Arc<Replica>,
+    messages: mpsc::Sender<Message<S>>,
+    state: watch::Receiver<ShardState>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum ShardState {
+    #[default]
+    Follower,
+    /// The leader applies the records of its log.
+    Loading,
+    Leader,
+}
+
+impl<S: Shard> Shards<S> {
+    pub(super) fn new(topic: &'static str) -> Self {
+        Self {
+            topic,
+            shards: RwLock::default(),
+            next_request: AtomicU64::default(),
+            counters: GroupCounters::default(),
+        }
+    }
+
+    /// Sends a request to the shard of a partition, and returns its response.
+    ///
+    /// # Errors
+    /// The error of the request, NOT_COORDINATOR if another node leads the partition, or COORDINATOR_LOAD_IN_PROGRESS.
+    pub(super) async fn call(
+        &self,
+        node: &NodeContext,
+        index: i32,
+        request: S::Request,
+    ) -> Result<S::Response, ErrorCode> {
+        let messages = self.leader(node, index).await?;
+        let id = RequestId(self.next_request.fetch_add(1, Ordering::Relaxed));
+        let (respond, response) = oneshot::channel();
+        let message = Message::Request { id, request, respond };
+        messages.send(message).await.map_err(|_| ErrorCode::NOT_COORDINATOR)?;
+        let mut cancel = CancelOnDrop { messages: &messages, id, is_waiting: true };
+        let response = response.await.unwrap_or(Err(ErrorCode::NOT_COORDINATOR));
+        cancel.is_waiting = false;
+        response
+    }
+
+    /// Reserves a place in the queue of a shard that this node already leads; `None` if a request would have to wait. Requests
+    /// are handled in the order of their reservations.
+    pub(crate) fn reserve(&self, node: &NodeContext, partition: PartitionId) -> Option<ReservedCall<S>> {
+        if node.image().partition(partition)?.leader != node.id() {
+            return None;
+        }
+        let shards = self.shards.read();
+        let shard = shards.get(&partition).filter(|shard| *shard.state.borrow() == ShardState::Leader)?;
+        let permit = shard.messages.clone().try_reserve_owned().ok()?;
+        Some(ReservedCall { permit, id: RequestId(self.next_request.fetch_add(1, Ordering::Relaxed)) })
+    }
+
+    /// Returns the queue of a shard that this node leads. Waits for a short time if it is about to lead it.
+    async fn leader(&self, node: &NodeContext, index: i32) -> Result<mpsc::Sender<Message<S>>, ErrorCode> {
+        let clock = &node.runtime.clock;
+        let deadline = clock.now().plus(LOAD_WAIT_MAX);
+        loop {
+            let image = node.image_arc();
+            let topic = image.topic(self.topic).ok_or(ErrorCode::NOT_COORDINATOR)?;
+            let partition = PartitionId { topic: topic.id, index };
+            let leader = image.partition(partition).map_or(NodeId::NONE, |partition| partition.leader);
+            if leader != node.id() {
+                return Err(ErrorCode::NOT_COORDINATOR);
+            }
+            let shard =
+                self.shards.read().get(&partition).map(|shard| (shard.messages.clone(), shard.state.clone()));
+            let left = deadline.since(clock.now());
+            if left.is_zero() {
+                return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+            }
+            match shard {
+                Some((messages, mut state)) => {
+                    let leads = state.wait_for(|state| *state == ShardState::Leader);
+                    if let Ok(Ok(_)) = clock.timeout(left.min(REPLICA_CHECK_INTERVAL), leads).await {
+                        return Ok(messages);
+                    }
+                }
+                None => clock.sleep(left.min(REPLICA_CHECK_INTERVAL)).await,
+            }
+        }
+    }
+
+    /// The partitions in a state, in order of their index.
+    pub(super) fn partitions_in(&self, state: ShardState) -> Vec<i32> {
+        let shards = self.shards.read();
+        let found = shards.iter().filter(|(_, shard)| *shard.state.borrow() == state);
+        found.map(|(partition, _)| partition.index).collect()
+    }
+
+    /// Runs a task for each replica of the topic, until the node stops.
+    pub(super) async fn run_shards(
+        &self,
+        coordinators: Arc<Coordinators>,
+        new_shard: impl Fn(&NodeContext) -> S + Clone + Send + 'static,
+    ) {
+        let clock = Arc::new(SteadyClock::new(coordinators.node.runtime.clock.clone()));
+        let tasks = coordinators.node.runtime.tasks.here();
+        let ticks = clock.clone();
+        let stopping = coordinators.node.runtime.tasks.clone();
+        tasks.spawn(async move {
+            tokio::select! { biased;
+                () = stopping.stopping() => {}
+                () = ticks.run() => {}
+            }
+        });
+        let (mut applied, mut moves) =
+            (coordinators.node.applied(), coordinators.partitions.moves.changes.subscribe());
+        loop {
+            let is_complete = self.start_shards(&coordinators, &clock, &new_shard);
+            let retry = async {
+                if is_complete {
+                    std::future::pending::<()>().await;
+                }
+                coordinators.node.runtime.clock.sleep(REPLICA_CHECK_INTERVAL).await;
+            };
+            tokio::select! { biased;
+                () = coordinators.node.runtime.tasks.stopping() => return,
+                changed = applied.changed() => if changed.is_err() { return },
+                // A move to another log directory replaces the replica.
+                Ok(()) = moves.changed() => {}
+                () = retry => {}
+            }
+        }
+    }
+
+    /// Starts the tasks of new replicas, and forgets those of removed ones. Returns false if a replica is not open yet.
+    fn start_shards(
+        &self,
+        coordinators: &Arc<Coordinators>,
+        clock: &Arc<SteadyClock>,
+        new_shard: &(impl Fn(&NodeContext) -> S + Clone + Send + 'static),
+    ) -> bool {
+        let image = coordinators.node.image_arc();
+        let topic = image.topic(self.topic);
+        let partitions = topic.into_iter().flat_map(|topic| {
+            let partitions = (0_i32..).zip(&topic.partitions);
+            let own = partitions.filter(|(_, partition)| partition.has_replica(coordinators.node.id()));
+            own.map(|(index, _)| PartitionId { topic: topic.id, index })
+        });
+        let mut shards = self.shards.write();
+        shards.retain(|_, shard| !shard.messages.is_closed());
+        let mut is_complete = true;
+        for partition in partitions {
+            let Some(replica) = coordinators.partitions.get(partition) else {
+                is_complete = false;
+                continue;
+            };
+            if shards.get(&partition).is_some_and(|shard| Arc::ptr_eq(&shard.replica, &replica)) {
+                continue;
+            }
+            let (messages, received) = mpsc::channel(QUEUED_REQUESTS_MAX);
+            let state = watch::Sender::new(ShardState::Follower);
+            let handle = ShardHandle { replica: replica.clone(), messages, state: state.subscribe() };
+            shards.insert(partition, handle);
+            let new_shard = new_shard.clone();
+            let node = coordinators.node.clone();
+            let new_shard = move || new_shard(&node);
+            let task = ShardTask::new(coordinators, replica, clock.clone(), new_shard, (received, state));
+            coordinators.node.runtime.tasks.here().spawn(task.run());
+        }
+        is_complete
+    }
+}
+
+/// A place in the queue of a shard.
+pub(crate) struct ReservedCall<S: Shard> {
+    permit: mpsc::OwnedPermit<Message<S>>,
+    id: RequestId,
+}
+
+impl<S: Shard> ReservedCall<S> {
+    /// Queues the request, and returns a future of its response.
+    pub(super) fn send(
+        self,
+        request: S::Request,
+    ) -> impl Future<Output = Result<S::Response, ErrorCode>> + Send + 'static {
+        let (respond, response) = oneshot::channel();
+        self.permit.send(Message::Request { id: self.id, request, respond });
+        async move { response.await.unwrap_or(Err(ErrorCode::NOT_COORDINATOR)) }
+    }
+}
+
+/// Notifies the shard that the client of a waiting request has disconnected.
+struct CancelOnDrop<'a, S: Shard> {
+    messages: &'a mpsc::Sender<Message<S>>,
+    id: RequestId,
+    is_waiting: bool,
+}
+
+impl<S: Shard> Drop for CancelOnDrop<'_, S> {
+    fn drop(&mut self) {
+        if self.is_waiting {
+            // If the queue is full, the member's session ends it instead.
+            let _ = self.messages.try_send(Message::Cancel(self.id));
+        }
+    }
+}
