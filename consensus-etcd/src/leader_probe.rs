@@ -10,15 +10,15 @@ use std::{io::ErrorKind, sync::Arc, time::Duration};
 use bytes::Bytes;
 use quorate_consensus::{
     NodeId,
-    runtime::{Connection, watch},
+    runtime::{Backoff, Connection, watch},
 };
 use tokio::io::AsyncReadExt as _;
 
 use crate::{log_state::LogState, shared::Shared};
 
-/// The pause between attempts to connect doubles from the least to the most. It begins short after a connection has
-/// ended, because the listener of an ending process may outlive its connections for a moment.
-const RECONNECT_INTERVAL_MIN: Duration = Duration::from_millis(10);
+/// The pause between attempts to connect. It begins short after a connection has ended, because the listener of an ending
+/// process may outlive its connections for a moment.
+const RECONNECT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), RECONNECT_INTERVAL_MAX);
 const RECONNECT_INTERVAL_MAX: Duration = Duration::from_millis(250);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -69,22 +69,23 @@ async fn leader_changed(
 /// close idle connections.
 async fn process_ended(shared: &Shared, endpoint: &str) {
     let clock = &shared.runtime.clock;
-    let (mut was_reached, mut interval) = (false, RECONNECT_INTERVAL_MAX);
+    // A leader that was never reached is tried at the longest interval.
+    let (mut was_reached, mut failures) = (false, u32::MAX);
     loop {
         match shared.runtime.connect(endpoint, CONNECT_TIMEOUT).await {
             Ok(Ok(connection)) => {
                 let connected_at = clock.now();
                 connection_closed(connection).await;
                 if clock.now().since(connected_at) > RECONNECT_INTERVAL_MAX || !was_reached {
-                    interval = RECONNECT_INTERVAL_MIN;
+                    failures = 0;
                 }
                 was_reached = true;
             }
             Ok(Err(error)) if was_reached && error.kind() == ErrorKind::ConnectionRefused => return,
             Ok(Err(_)) | Err(_) => {}
         }
-        clock.sleep(interval).await;
-        interval = (interval * 2).min(RECONNECT_INTERVAL_MAX);
+        clock.sleep(RECONNECT_BACKOFF.after(failures)).await;
+        failures = failures.saturating_add(1);
     }
 }
 

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use quorate_consensus::{
     ids::{DirectoryId, LogIndex, NodeId},
-    runtime::Connection,
+    runtime::{Backoff, Connection},
 };
 use tokio::io::AsyncWriteExt as _;
 
@@ -19,8 +19,7 @@ use crate::{
 };
 
 /// Time between two requests to a listed voter. It doubles up to the maximum while the bootstrap makes no progress.
-const BOOTSTRAP_POLL_INTERVAL_MIN: Duration = Duration::from_millis(5);
-const BOOTSTRAP_POLL_INTERVAL_MAX: Duration = Duration::from_millis(150);
+const BOOTSTRAP_POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(150));
 
 struct Target<'a> {
     node: NodeId,
@@ -158,14 +157,15 @@ pub(super) fn poll_listed_voters(inner: &Arc<Inner>) {
 async fn poll_until_bootstrapped(inner: Arc<Inner>, node: NodeId, endpoint: String) {
     let mut phase = inner.bootstrap.phase();
     let polling = async {
-        let (mut interval, mut progress) = (BOOTSTRAP_POLL_INTERVAL_MIN, inner.bootstrap.phase());
+        let (mut idle_polls, mut progress) = (0, inner.bootstrap.phase());
         loop {
             if let Err(problem) = fetch_info(&inner, node, &endpoint).await {
                 inner.bootstrap.record_problem(node, problem);
             }
-            interval = match inner.runtime.clock.timeout(interval, progress.changed()).await {
-                Ok(_) => BOOTSTRAP_POLL_INTERVAL_MIN,
-                Err(_) => (interval * 2).min(BOOTSTRAP_POLL_INTERVAL_MAX),
+            let interval = BOOTSTRAP_POLL_BACKOFF.after(idle_polls);
+            idle_polls = match inner.runtime.clock.timeout(interval, progress.changed()).await {
+                Ok(_) => 0,
+                Err(_) => idle_polls.saturating_add(1),
             };
         }
     };

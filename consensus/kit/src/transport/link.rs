@@ -6,7 +6,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_consensus::{
     ids::{DirectoryId, NodeId},
-    runtime::TaskScope,
+    runtime::{Backoff, TaskScope},
 };
 
 use super::{
@@ -15,10 +15,9 @@ use super::{
     exchange::{QueuedMessages, SendQueue, exchange, send_queue},
 };
 
-/// The least time between the starts of two connection attempts. It doubles with each failure.
-const RECONNECT_BACKOFF_MIN: Duration = Duration::from_millis(50);
-/// The limit of the backoff. This, or the duration of an attempt, limits the time until a restarted peer is connected again.
-const RECONNECT_BACKOFF_MAX: Duration = Duration::from_millis(400);
+/// The least time between the starts of two connection attempts. Its maximum, or the duration of an attempt, limits the time
+/// until a restarted peer is connected again.
+const RECONNECT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(400));
 /// Time without a connection after which a warning is logged.
 const LOG_DELAY: Duration = Duration::from_secs(5);
 /// Time between two such warnings.
@@ -91,7 +90,7 @@ struct Task {
 
 impl Task {
     async fn run(mut self) {
-        let mut backoff = RECONNECT_BACKOFF_MIN;
+        let mut failures = 0;
         let clock = self.inner.runtime.clock.clone();
         let mut next_log = clock.now().plus(LOG_DELAY);
         loop {
@@ -100,7 +99,7 @@ impl Task {
                 .await
             {
                 Ok((connection, endpoint)) => {
-                    backoff = RECONNECT_BACKOFF_MIN;
+                    failures = 0;
                     *self.state.lock() = State::Connected(endpoint);
                     let problem = exchange(&self.inner, self.node, connection, Some(&mut self.queued)).await;
                     next_log = clock.now().plus(LOG_DELAY);
@@ -124,8 +123,8 @@ impl Task {
             if self.queued.discard() && self.inner.events.send(Event::Unreachable(self.node)).await.is_err() {
                 return;
             }
-            clock.sleep_until(begun.plus(backoff)).await;
-            backoff = (backoff * 2).min(RECONNECT_BACKOFF_MAX);
+            clock.sleep_until(begun.plus(RECONNECT_BACKOFF.after(failures))).await;
+            failures = failures.saturating_add(1);
         }
     }
 

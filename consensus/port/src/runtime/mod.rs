@@ -4,18 +4,21 @@
 //! From tokio, code outside of this module uses only `tokio::sync` (with [`watch`] instead of tokio's), the traits of
 //! `tokio::io`, and biased `tokio::select!`. It does not iterate over a `HashMap`, whose order is random.
 
+mod backoff;
 mod clock;
 mod connect;
 mod descriptors;
 mod disk;
 mod error_class;
 mod network;
+mod rate_limiter;
 mod resolver;
 mod rng;
 pub mod simulated;
 mod tasks;
 pub mod watch;
 
+pub use backoff::Backoff;
 pub use clock::{Clock, Elapsed, Moment};
 pub use descriptors::{Descriptors, is_out_of_descriptors};
 pub use disk::{
@@ -24,6 +27,7 @@ pub use disk::{
 };
 pub use error_class::ErrorClass;
 pub use network::{Connection, Listener, Network, ReadHalf, RealNetwork, USER_TIMEOUT, WriteHalf};
+pub use rate_limiter::RateLimiter;
 pub use rng::Rng;
 pub use tasks::TaskScope;
 

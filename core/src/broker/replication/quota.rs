@@ -2,7 +2,10 @@
 //!
 //! Unlike in Kafka, the traffic of the ISR does not use up a quota, so that a copy always gets the configured rate.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use parking_lot::{Mutex, MutexGuard};
 
@@ -10,7 +13,7 @@ use crate::{
     broker::node::NodeContext,
     ids::{LogIndex, NodeId, PartitionId, TopicId},
     metadata::configs::items,
-    runtime::Moment,
+    runtime::RateLimiter,
 };
 
 /// A token bucket that the throttled leaders, the throttled followers, or the moves between the log directories of a
@@ -21,16 +24,19 @@ pub(crate) struct ReplicationQuota {
     state: Mutex<State>,
 }
 
-#[derive(Default)]
 struct State {
-    /// The image that `bytes_per_second` and `listed` are from.
+    /// The image that the rate and `listed` are from.
     image: LogIndex,
-    bytes_per_second: f64,
+    limiter: RateLimiter,
     /// The partitions that the topics' configs list for this broker, parsed at the first use.
     listed: BTreeMap<TopicId, BTreeSet<i32>>,
-    /// At most the bytes of one second. Negative after a fetch that was larger.
-    available_bytes: f64,
-    refilled_at: Moment,
+}
+
+impl Default for State {
+    fn default() -> Self {
+        let limiter = RateLimiter::new(0.0).with_burst(Duration::from_secs(1));
+        Self { image: LogIndex::default(), limiter, listed: BTreeMap::new() }
+    }
 }
 
 impl ReplicationQuota {
@@ -77,23 +83,22 @@ impl ReplicationQuota {
     }
 
     pub(crate) fn is_exceeded(&self, node: &NodeContext) -> bool {
-        self.refilled(node, node.image().index).available_bytes <= 0.0
+        self.refilled(node, node.image().index).limiter.is_exhausted()
     }
 
     /// Counts replicated bytes that the quota applies to.
     pub(crate) fn record(&self, node: &NodeContext, bytes: usize) {
-        self.refilled(node, node.image().index).available_bytes -= bytes as f64;
+        self.refilled(node, node.image().index).limiter.record(bytes);
     }
 
     fn refilled(&self, node: &NodeContext, image: LogIndex) -> MutexGuard<'_, State> {
         let mut state = self.state.lock();
         if std::mem::replace(&mut state.image, image) != image {
-            state.bytes_per_second = node.numeric_setting(self.rate_key).unwrap_or(i64::MAX) as f64;
+            let rate = node.numeric_setting(self.rate_key).unwrap_or(i64::MAX) as f64;
+            state.limiter.set_bytes_per_second(rate);
             state.listed.clear();
         }
-        let (now, rate) = (node.runtime.clock.now(), state.bytes_per_second);
-        let elapsed = now.since(std::mem::replace(&mut state.refilled_at, now));
-        state.available_bytes = rate.min(state.available_bytes + rate * elapsed.as_secs_f64());
+        state.limiter.refill(node.runtime.clock.now());
         state
     }
 }

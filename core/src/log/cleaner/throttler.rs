@@ -5,7 +5,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::CleanError;
-use crate::runtime::{Clock, Moment, TaskScope};
+use crate::runtime::{Clock, RateLimiter, TaskScope};
 
 /// Reads and writes that need no pause: a pause for each batch would be too short for the timer.
 const BURST_DURATION: Duration = Duration::from_millis(50);
@@ -17,28 +17,21 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Throttler {
     clock: Clock,
     tasks: TaskScope,
-    state: Mutex<State>,
-}
-
-struct State {
-    bytes_per_second: f64,
-    /// The time at which the transferred bytes would be complete at the permitted rate.
-    busy_until: Moment,
+    limiter: Mutex<RateLimiter>,
 }
 
 impl Throttler {
     /// Creates a throttler without a limit.
     #[must_use]
     pub fn new(clock: Clock, tasks: TaskScope) -> Self {
-        let state = State { bytes_per_second: f64::MAX, busy_until: Moment::default() };
-        Self { clock, tasks, state: Mutex::new(state) }
+        Self { clock, tasks, limiter: Mutex::new(RateLimiter::new(f64::MAX)) }
     }
 
     /// Sets `log.cleaner.io.max.bytes.per.second`. A change ends the current pauses.
     pub fn set_limit(&self, bytes_per_second: f64) {
-        let (mut state, bytes_per_second) = (self.state.lock(), bytes_per_second.max(1.0));
-        if state.bytes_per_second != bytes_per_second {
-            *state = State { bytes_per_second, busy_until: Moment::default() };
+        let (mut limiter, bytes_per_second) = (self.limiter.lock(), bytes_per_second.max(1.0));
+        if limiter.bytes_per_second() != bytes_per_second {
+            *limiter = RateLimiter::new(bytes_per_second);
         }
     }
 
@@ -50,15 +43,13 @@ impl Throttler {
         if self.tasks.is_stopping() {
             return Err(CleanError::Stopped);
         }
-        let now = self.clock.now();
         let end = {
-            let mut state = self.state.lock();
-            let time = Duration::try_from_secs_f64(bytes as f64 / state.bytes_per_second);
-            state.busy_until = state.busy_until.max(now).plus(time.unwrap_or(Duration::MAX));
-            state.busy_until
+            let mut limiter = self.limiter.lock();
+            limiter.refill(self.clock.now()).record(bytes);
+            limiter.repaid_at()
         };
         loop {
-            let ahead = end.min(self.state.lock().busy_until).since(self.clock.now());
+            let ahead = end.min(self.limiter.lock().repaid_at()).since(self.clock.now());
             if ahead <= BURST_DURATION {
                 return Ok(());
             }

@@ -23,7 +23,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use quorate_consensus::runtime::Moment;
+use quorate_consensus::runtime::{Moment, RateLimiter};
 use quorate_protocol::{consumer_protocol::Subscription, errors::ErrorCode};
 
 use super::{
@@ -65,8 +65,8 @@ pub(super) struct ClassicGroup {
     state_time_ms: i64,
     /// The log has a member that was removed since.
     has_unlogged_removal: bool,
-    /// The time at which the records of removed members are within their rate again.
-    removals_paced_until: Moment,
+    /// Limits the records that are written for removed members.
+    removal_limiter: RateLimiter,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -143,7 +143,7 @@ impl ClassicGroup {
             sync_deadline: None,
             state_time_ms: wall_ms,
             has_unlogged_removal: false,
-            removals_paced_until: Moment::default(),
+            removal_limiter: RateLimiter::new(persistence::REMOVAL_BYTES_PER_SECOND),
         }
     }
 

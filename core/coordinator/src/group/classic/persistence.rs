@@ -18,7 +18,7 @@ use crate::group::{
 
 /// The rate of a group's records for removed members. Each record has all the others: without a limit, the shutdown of 1,000
 /// members with 10 KB of metadata each would write 5 GB.
-const REMOVAL_BYTES_PER_SECOND: f64 = 1e6;
+pub(super) const REMOVAL_BYTES_PER_SECOND: f64 = 1e6;
 
 /// The time by which the records may be ahead of this rate. So the members of a small group can leave together.
 const REMOVAL_BURST: Duration = Duration::from_secs(1);
@@ -99,8 +99,8 @@ impl ClassicGroup {
             None => {}
             Some(due) if due > now => self.schedule_check(scope),
             Some(_) => {
-                let cost = Duration::from_secs_f64(self.log_state(scope) as f64 / REMOVAL_BYTES_PER_SECOND);
-                self.removals_paced_until = self.removals_paced_until.max(now).plus(cost);
+                let bytes = self.log_state(scope);
+                self.removal_limiter.refill(now).record(bytes);
             }
         }
     }
@@ -109,6 +109,6 @@ impl ClassicGroup {
     pub(super) fn removals_due(&self) -> Option<Moment> {
         let start = Moment::default();
         self.has_unlogged_removal
-            .then(|| start.plus(self.removals_paced_until.since(start.plus(REMOVAL_BURST))))
+            .then(|| start.plus(self.removal_limiter.repaid_at().since(start.plus(REMOVAL_BURST))))
     }
 }

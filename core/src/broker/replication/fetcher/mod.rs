@@ -2,7 +2,6 @@
 //! fetch session (KIP-227). An idle partition costs no message; a new fetch position is sent at once. They share a thread
 //! of their own, because they write logs.
 
-mod backoff;
 mod session;
 mod task;
 mod throttle;

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use super::{backoff::Backoff, truncation::Truncation};
+use super::truncation::Truncation;
 use crate::{
     ids::{BrokerEpoch, NodeId, PartitionId, TopicId},
     partition::replica::{FetchedData, FollowError, Position, Replica},
@@ -19,7 +19,7 @@ use crate::{
         fetch_response::{FetchResponse, FetchedPartition},
         topics::TopicRef,
     },
-    runtime::Moment,
+    runtime::{Backoff, Moment},
 };
 
 /// The limits of a fetch, from the broker's configs.

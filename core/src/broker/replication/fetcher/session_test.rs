@@ -58,7 +58,8 @@ fn follow(replica: &Arc<Replica>, leader: NodeId, epoch: i32) {
 }
 
 fn session(replicas: &[&Arc<Replica>]) -> FetchSessionHandler {
-    let mut session = FetchSessionHandler::new(LEADER, Backoff::new(640, Rng::seeded(3)));
+    let backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(640));
+    let mut session = FetchSessionHandler::new(LEADER, backoff.with_jitter(Rng::seeded(3)));
     replicas.iter().for_each(|replica| session.update((*replica).clone()));
     session
 }

@@ -5,9 +5,7 @@ use std::{sync::Arc, time::Duration};
 use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesOrdered};
 
 use super::{
-    Updates,
-    backoff::Backoff,
-    may_announce,
+    Updates, may_announce,
     session::{FetchSessionHandler, Limits},
     throttle::FollowerThrottle,
     truncation,
@@ -21,11 +19,14 @@ use crate::{
         fetch_response::FetchResponse,
         internal::ConnectionPurpose,
     },
-    runtime::{Clock, Moment, Runtime},
+    runtime::{Backoff, Clock, Moment, Runtime},
 };
 
 /// One request that waits at the leader, and a newer one that makes it return.
 const IN_FLIGHT_MAX: usize = 2;
+
+/// The pause after a first failure. It grows up to `replica.fetch.backoff.ms`.
+const FIRST_PAUSE: Duration = Duration::from_millis(20);
 
 /// With the default backoff about 15 s: the controller has fenced a failed leader by then.
 const FAILURES_UNTIL_WARNING: u32 = 30;
@@ -33,7 +34,8 @@ const FAILURES_UNTIL_WARNING: u32 = 30;
 /// Fetches the replicas in `updates` from `leader` until the node stops.
 pub(super) async fn run(replication: Arc<Replication>, leader: NodeId, updates: Updates) {
     let pause_max = replication.node.numeric_setting("replica.fetch.backoff.ms").unwrap_or(640);
-    let backoff = Backoff::new(pause_max, replication.node.runtime.rng.clone());
+    let backoff = Backoff::new(FIRST_PAUSE, Duration::from_millis(pause_max))
+        .with_jitter(replication.node.runtime.rng.clone());
     let session = FetchSessionHandler::new(leader, backoff.clone());
     let mut fetcher = Fetcher {
         replication,
