@@ -9,7 +9,7 @@ use quorate_consensus::{
 use quorate_metadata::{
     Command, Image,
     command::{Assignment, ConfigEntry, CreatePartitions, CreateTopic, DeleteTopic},
-    configs::{self, Configs, broker_key, broker_setting, topic_key},
+    configs::{self, Configs, Values, keys, topic_key},
     image::{Nodes, Topic},
     internal_topics::is_internal,
     settings::cluster_durability,
@@ -59,6 +59,13 @@ pub struct TopicPlanner<'a> {
     /// Config file of the controller.
     pub file: &'a Configs,
     pub rng: &'a Rng,
+}
+
+/// The active controller's configs for the creation and deletion of topics.
+struct TopicSettings {
+    partitions: usize,
+    replication_factor: usize,
+    allows_deletion: bool,
 }
 
 /// Returns, for each topic in the order of the requests, its properties and command, or an error.
@@ -150,7 +157,7 @@ pub fn plan_deletion(
     name: Option<&str>,
     id: TopicId,
 ) -> Result<(TopicId, String, Command), RequestError> {
-    if topics.setting("delete.topic.enable").is_some_and(|text| text.eq_ignore_ascii_case("false")) {
+    if !topics.settings().allows_deletion {
         return Err(RequestError::new(ErrorCode::TOPIC_DELETION_DISABLED, "delete.topic.enable is false."));
     }
     let image = topics.image;
@@ -203,12 +210,13 @@ impl TopicPlanner<'_> {
     }
 
     /// Returns the effective value of a broker config.
-    fn setting(&self, name: &str) -> Option<String> {
-        broker_setting(self.image, self.node, self.file, broker_key(name).ok()?).value
-    }
-
-    fn default_count(&self, name: &str) -> usize {
-        self.setting(name).and_then(|text| text.trim().parse().ok()).unwrap_or(1)
+    fn settings(&self) -> TopicSettings {
+        let values = Values::of_broker(self.image, self.node, self.file).trimmed();
+        TopicSettings {
+            partitions: values.get(keys::NUM_PARTITIONS),
+            replication_factor: values.get(keys::DEFAULT_REPLICATION_FACTOR),
+            allows_deletion: !values.is(keys::DELETE_TOPIC_ENABLE, false),
+        }
     }
 
     /// Checks that no topic has this name, or one that collides with it.
@@ -228,7 +236,7 @@ impl TopicPlanner<'_> {
 
     fn place(&self, request: &TopicRequest, partitions_left: usize) -> Result<Vec<Nodes>, RequestError> {
         let replicas = match request.replication_factor {
-            -1 => self.default_count("default.replication.factor"),
+            -1 => self.settings().replication_factor,
             factor if factor > 0 => usize::try_from(factor).unwrap_or_default(),
             _ => {
                 let message = "Replication factor must be larger than 0, or -1 to use the default value.";
@@ -236,7 +244,7 @@ impl TopicPlanner<'_> {
             }
         };
         let partitions = match request.partitions {
-            -1 => self.default_count("num.partitions"),
+            -1 => self.settings().partitions,
             count if count > 0 => usize::try_from(count).unwrap_or_default(),
             _ => {
                 let message = "Number of partitions was set to an invalid non-positive value.";

@@ -1,26 +1,31 @@
 //! Configs that change the result of `apply`. They are read from the image alone: the topic's value, else the
-//! cluster's, else a constant. A broker's config file is not read, because every node must compute the same image.
+//! cluster's, else the default. A broker's config file is not read, because every node must compute the same image.
 
-use super::image::{Configs, DurabilityLevel, Image, Topic};
+use super::{
+    configs::{
+        Key, Values,
+        keys::{
+            QUORATE_DURABILITY,
+            topic::{FLUSH_MESSAGES, MIN_INSYNC_REPLICAS, UNCLEAN_LEADER_ELECTION_ENABLE},
+        },
+    },
+    image::{Configs, DurabilityLevel, Image, Topic},
+};
 
-pub const MIN_ISR: &str = "min.insync.replicas";
-const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
-const FLUSH_MESSAGES: &str = "flush.messages";
-const DURABILITY: &str = "quorate.durability";
+pub const MIN_ISR: &str = MIN_INSYNC_REPLICAS.key.name;
 
 /// Returns `min.insync.replicas` of a topic, which is at least 1. If it is larger than the number of replicas, all
 /// replicas are meant.
 #[must_use]
 pub fn min_isr(image: &Image, topic: &Topic) -> usize {
-    let value = value(image, topic, MIN_ISR).and_then(|text| text.parse::<usize>().ok());
-    value.unwrap_or(1).max(1)
+    values(image, topic, MIN_INSYNC_REPLICAS).get(MIN_INSYNC_REPLICAS).max(1)
 }
 
 /// Returns `unclean.leader.election.enable` of a topic: a replica that may lack acknowledged records leads if no other
 /// can.
 #[must_use]
 pub fn unclean_election(image: &Image, topic: &Topic) -> bool {
-    value(image, topic, UNCLEAN_ELECTION).is_some_and(|text| text.eq_ignore_ascii_case("true"))
+    values(image, topic, UNCLEAN_LEADER_ELECTION_ENABLE).is(UNCLEAN_LEADER_ELECTION_ENABLE, true)
 }
 
 /// Returns the durability of a topic: its `flush.messages`, of which the largest value means [`Replicated`] and any
@@ -52,11 +57,11 @@ pub fn cluster_durability_with(image: &Image, configs: &Configs) -> DurabilityLe
 
 /// Returns the durability that the configs of a topic or of brokers set.
 pub fn own_durability(configs: &Configs) -> Option<DurabilityLevel> {
-    if let Some(text) = configs.get(FLUSH_MESSAGES) {
+    if let Some(text) = configs.get(FLUSH_MESSAGES.name) {
         let unlimited = text.parse::<i64>().is_ok_and(|messages| messages == i64::MAX);
         return Some(if unlimited { DurabilityLevel::Replicated } else { DurabilityLevel::Synced });
     }
-    match configs.get(DURABILITY)?.as_str() {
+    match configs.get(QUORATE_DURABILITY.name)?.as_str() {
         "replicated" => Some(DurabilityLevel::Replicated),
         "synced" => Some(DurabilityLevel::Synced),
         _ => None,
@@ -65,10 +70,10 @@ pub fn own_durability(configs: &Configs) -> Option<DurabilityLevel> {
 
 /// Returns whether this config of the cluster affects leaders or the ELR.
 pub(super) fn affects_elections(name: &str) -> bool {
-    name == MIN_ISR || name == UNCLEAN_ELECTION
+    name == MIN_ISR || name == UNCLEAN_LEADER_ELECTION_ENABLE.name
 }
 
-fn value<'a>(image: &'a Image, topic: &'a Topic, name: &str) -> Option<&'a String> {
-    let find = |configs: &'a Configs| configs.get(name);
-    find(&topic.configs).or_else(|| find(&image.cluster_configs))
+/// Returns the topic's configs if they set `key`, else the cluster's, in which it has the same name.
+fn values<'a>(image: &'a Image, topic: &'a Topic, key: &Key) -> Values<'a> {
+    Values::of(if topic.configs.contains_key(key.name) { &topic.configs } else { &image.cluster_configs })
 }

@@ -6,6 +6,7 @@ use crate::{
     ids::NodeId,
     metadata::{
         command::SecurityProtocol,
+        configs::{Values, keys},
         image::{Configs, DurabilityLevel, ProcessRoles},
     },
 };
@@ -95,13 +96,25 @@ pub struct Timings {
 
 impl Default for Timings {
     fn default() -> Self {
+        Self::read(Values::DEFAULTS)
+    }
+}
+
+impl Timings {
+    /// Reads the configs of a broker.
+    #[must_use]
+    pub fn read(values: Values<'_>) -> Self {
+        // The session timeout of the active controller applies, which may be the default.
+        let heartbeat_max = keys::BROKER_SESSION_TIMEOUT_MS.default_value() / 3;
+        let connect_min = keys::SOCKET_CONNECTION_SETUP_TIMEOUT_MS.default_value();
+        let is_controlled = values.get(keys::CONTROLLED_SHUTDOWN_ENABLE);
         Self {
-            heartbeat: Duration::from_millis(250),
-            session: Duration::from_millis(1500),
-            request: Duration::from_secs(30),
-            connect: Duration::from_millis(500),
-            rebalance: Duration::from_secs(300),
-            controlled_shutdown: Duration::from_secs(30),
+            heartbeat: values.get(keys::BROKER_HEARTBEAT_INTERVAL_MS).min(heartbeat_max),
+            session: values.get(keys::BROKER_SESSION_TIMEOUT_MS),
+            request: values.get(keys::REQUEST_TIMEOUT_MS),
+            connect: values.get(keys::SOCKET_CONNECTION_SETUP_TIMEOUT_MS).max(connect_min),
+            rebalance: Duration::from_secs(values.get(keys::LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS)),
+            controlled_shutdown: if is_controlled { Duration::from_secs(30) } else { Duration::ZERO },
             image: Duration::from_secs(5),
         }
     }

@@ -1,4 +1,4 @@
-//! Topic configs that apply to the files of a partition.
+//! Topic configs that apply to the files of a partition. `partition::settings` reads them, and their defaults.
 
 /// Configs of one log. [`super::Log::reconfigure`] replaces them; the new values apply from the next append on.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -34,28 +34,4 @@ pub struct CompactionConfig {
     pub lag_ms_max: i64,
     /// `delete.retention.ms`: the time from the first cleaning of a tombstone to its removal.
     pub delete_retention_ms: i64,
-}
-
-impl Default for CompactionConfig {
-    fn default() -> Self {
-        const DAY_MS: i64 = 24 * 60 * 60 * 1000;
-        Self { dirty_ratio_min: 0.5, lag_ms_min: 0, lag_ms_max: i64::MAX, delete_retention_ms: DAY_MS }
-    }
-}
-
-impl Default for LogConfig {
-    fn default() -> Self {
-        const WEEK_MS: i64 = 7 * 24 * 60 * 60 * 1000;
-        Self {
-            segment_bytes: 1 << 30,
-            segment_ms: WEEK_MS,
-            segment_jitter_ms: 0,
-            index_interval_bytes: 4096,
-            index_bytes_max: 10 << 20,
-            retention_ms: Some(WEEK_MS),
-            retention_bytes: None,
-            deletes: true,
-            compaction: None,
-        }
-    }
 }

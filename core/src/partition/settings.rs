@@ -7,7 +7,10 @@ use crate::{
     log::{CompactionConfig, LogConfig},
     metadata::{
         Image,
-        configs::{broker_key, broker_setting, topic_key, topic_setting},
+        configs::{
+            Values, items,
+            keys::{self, topic},
+        },
         image::{Configs, DurabilityLevel, Topic},
         settings,
     },
@@ -45,18 +48,19 @@ pub struct Settings {
 impl Default for Settings {
     /// Kafka's defaults, except for the durability.
     fn default() -> Self {
-        Self {
-            durability: DurabilityLevel::Synced,
-            log: LogConfig::default(),
-            leader: LeaderLimits { min_isr: 1, lag_max: Duration::from_secs(30) },
-            timestamps: TimestampType::CreateTime { before_ms_max: i64::MAX, after_ms_max: 3_600_000 },
-            compression: None,
-            compacted: false,
-            batch_bytes_max: 1_048_588,
-            unclean_election: false,
-            producer_expiration: Duration::from_hours(24),
-            is_durable: true,
-        }
+        Self::read(Values::DEFAULTS, Values::DEFAULTS)
+    }
+}
+
+impl Default for LogConfig {
+    fn default() -> Self {
+        log(Values::DEFAULTS)
+    }
+}
+
+impl Default for CompactionConfig {
+    fn default() -> Self {
+        compaction(Values::DEFAULTS)
     }
 }
 
@@ -65,29 +69,32 @@ impl Settings {
     /// an invalid one is replaced by Kafka's default.
     #[must_use]
     pub fn of(image: &Image, topic: &Topic, node: NodeId, file: &Configs) -> Self {
-        let texts = Texts { image, topic, node, file };
-        let default = Self::default();
-        let policy = texts.topic("cleanup.policy").unwrap_or_default();
-        let has_policy = |name: &str| policy.split(',').any(|part| part.trim() == name);
+        let values = Values::of_topic(image, topic, node, file).trimmed();
+        let local = Self::read(values, Values::of_broker(image, node, file));
+        // All nodes must agree on these, so they come from the image alone.
         Self {
             durability: settings::durability(image, topic),
-            log: texts.log(default.log, has_policy("delete"), has_policy("compact")),
-            leader: LeaderLimits {
-                min_isr: settings::min_isr(image, topic),
-                lag_max: texts
-                    .broker("replica.lag.time.max.ms")
-                    .and_then(|text| text.parse().ok())
-                    .map_or(default.leader.lag_max, Duration::from_millis),
-            },
-            timestamps: texts.timestamps(),
-            compression: texts.compression(),
-            compacted: has_policy("compact"),
-            batch_bytes_max: texts.number("max.message.bytes").unwrap_or(default.batch_bytes_max),
+            leader: LeaderLimits { min_isr: settings::min_isr(image, topic), ..local.leader },
             unclean_election: settings::unclean_election(image, topic),
-            producer_expiration: texts
-                .broker("producer.id.expiration.ms")
-                .and_then(|text| text.parse().ok())
-                .map_or(default.producer_expiration, Duration::from_millis),
+            ..local
+        }
+    }
+
+    fn read(values: Values<'_>, broker: Values<'_>) -> Self {
+        let log = log(values);
+        Self {
+            durability: DurabilityLevel::Synced,
+            log,
+            leader: LeaderLimits {
+                min_isr: topic::MIN_INSYNC_REPLICAS.default_value(),
+                lag_max: broker.get(keys::REPLICA_LAG_TIME_MAX_MS),
+            },
+            timestamps: timestamps(values),
+            compression: compression(values),
+            compacted: log.compaction.is_some(),
+            batch_bytes_max: values.get(topic::MAX_MESSAGE_BYTES),
+            unclean_election: topic::UNCLEAN_LEADER_ELECTION_ENABLE.default_value(),
+            producer_expiration: broker.get(keys::PRODUCER_ID_EXPIRATION_MS),
             is_durable: true,
         }
     }
@@ -111,77 +118,52 @@ impl Settings {
     }
 }
 
-struct Texts<'a> {
-    image: &'a Image,
-    topic: &'a Topic,
-    node: NodeId,
-    file: &'a Configs,
+fn log(values: Values<'_>) -> LogConfig {
+    let policy = values.get(topic::CLEANUP_POLICY);
+    let policies = items(&policy);
+    let compaction = policies.contains(&"compact").then(|| compaction(values));
+    // Records are cleaned once their segment is sealed.
+    let segment_ms_max = compaction.map_or(i64::MAX, |compaction| compaction.lag_ms_max);
+    LogConfig {
+        segment_bytes: values.get(topic::SEGMENT_BYTES),
+        segment_ms: values.get(topic::SEGMENT_MS).min(segment_ms_max),
+        segment_jitter_ms: values.get(topic::SEGMENT_JITTER_MS),
+        index_interval_bytes: values.get(topic::INDEX_INTERVAL_BYTES),
+        index_bytes_max: values.get(topic::SEGMENT_INDEX_BYTES),
+        retention_ms: Some(values.get(topic::RETENTION_MS)).filter(|ms| *ms >= 0),
+        retention_bytes: u64::try_from(values.get(topic::RETENTION_BYTES)).ok(),
+        deletes: policies.contains(&"delete"),
+        compaction,
+    }
 }
 
-impl Texts<'_> {
-    fn topic(&self, name: &str) -> Option<String> {
-        topic_setting(self.image, self.topic, self.node, self.file, topic_key(name).ok()?).value
+fn compaction(values: Values<'_>) -> CompactionConfig {
+    CompactionConfig {
+        dirty_ratio_min: values.get(topic::MIN_CLEANABLE_DIRTY_RATIO),
+        lag_ms_min: values.get(topic::MIN_COMPACTION_LAG_MS),
+        lag_ms_max: values.get(topic::MAX_COMPACTION_LAG_MS),
+        delete_retention_ms: values.get(topic::DELETE_RETENTION_MS),
     }
+}
 
-    fn broker(&self, name: &str) -> Option<String> {
-        broker_setting(self.image, self.node, self.file, broker_key(name).ok()?).value
+fn timestamps(values: Values<'_>) -> TimestampType {
+    if values.text(topic::MESSAGE_TIMESTAMP_TYPE).as_deref() == Some("LogAppendTime") {
+        return TimestampType::LogAppendTime;
     }
+    TimestampType::CreateTime {
+        before_ms_max: values.get(topic::MESSAGE_TIMESTAMP_BEFORE_MAX_MS),
+        after_ms_max: values.get(topic::MESSAGE_TIMESTAMP_AFTER_MAX_MS),
+    }
+}
 
-    fn number<T: std::str::FromStr>(&self, name: &str) -> Option<T> {
-        self.topic(name)?.trim().parse().ok()
-    }
-
-    /// Returns a number; `None` if it is negative.
-    fn limit(&self, name: &str, default: Option<i64>) -> Option<i64> {
-        self.number(name).map_or(default, |value: i64| Some(value)).filter(|value| *value >= 0)
-    }
-
-    fn log(&self, default: LogConfig, deletes: bool, compacts: bool) -> LogConfig {
-        let compaction = compacts.then(|| self.compaction());
-        // Records are cleaned once their segment is sealed.
-        let segment_ms_max = compaction.map_or(i64::MAX, |compaction| compaction.lag_ms_max);
-        LogConfig {
-            segment_bytes: self.number("segment.bytes").unwrap_or(default.segment_bytes),
-            segment_ms: self.number("segment.ms").unwrap_or(default.segment_ms).min(segment_ms_max),
-            segment_jitter_ms: self.number("segment.jitter.ms").unwrap_or(default.segment_jitter_ms),
-            index_interval_bytes: self.number("index.interval.bytes").unwrap_or(default.index_interval_bytes),
-            index_bytes_max: self.number("segment.index.bytes").unwrap_or(default.index_bytes_max),
-            retention_ms: self.limit("retention.ms", default.retention_ms),
-            retention_bytes: self.limit("retention.bytes", None).and_then(|bytes| u64::try_from(bytes).ok()),
-            deletes,
-            compaction,
-        }
-    }
-
-    fn compaction(&self) -> CompactionConfig {
-        let default = CompactionConfig::default();
-        CompactionConfig {
-            dirty_ratio_min: self.number("min.cleanable.dirty.ratio").unwrap_or(default.dirty_ratio_min),
-            lag_ms_min: self.number("min.compaction.lag.ms").unwrap_or(default.lag_ms_min),
-            lag_ms_max: self.number("max.compaction.lag.ms").unwrap_or(default.lag_ms_max),
-            delete_retention_ms: self.number("delete.retention.ms").unwrap_or(default.delete_retention_ms),
-        }
-    }
-
-    fn timestamps(&self) -> TimestampType {
-        if self.topic("message.timestamp.type").as_deref() == Some("LogAppendTime") {
-            return TimestampType::LogAppendTime;
-        }
-        TimestampType::CreateTime {
-            before_ms_max: self.number("message.timestamp.before.max.ms").unwrap_or(i64::MAX),
-            after_ms_max: self.number("message.timestamp.after.max.ms").unwrap_or(3_600_000),
-        }
-    }
-
-    fn compression(&self) -> Option<Compression> {
-        let codec = Codec::from_name(&self.topic("compression.type")?)?;
-        let level = match codec {
-            Codec::Gzip => self.number("compression.gzip.level"),
-            Codec::Zstd => self.number("compression.zstd.level"),
-            _ => None,
-        };
-        Some(Compression { codec, level })
-    }
+fn compression(values: Values<'_>) -> Option<Compression> {
+    let codec = Codec::from_name(&values.text(topic::COMPRESSION_TYPE)?)?;
+    let level = match codec {
+        Codec::Gzip => values.try_get(topic::COMPRESSION_GZIP_LEVEL),
+        Codec::Zstd => values.try_get(topic::COMPRESSION_ZSTD_LEVEL),
+        _ => None,
+    };
+    Some(Compression { codec, level })
 }
 
 #[cfg(test)]
@@ -205,7 +187,38 @@ mod tests {
 
     #[test]
     fn defaults_apply_without_configs() {
-        assert_eq!(of(&[]), Settings::default());
+        const DAY_MS: i64 = 86_400_000;
+        let log = LogConfig {
+            segment_bytes: 1 << 30,
+            segment_ms: 7 * DAY_MS,
+            segment_jitter_ms: 0,
+            index_interval_bytes: 4096,
+            index_bytes_max: 10 << 20,
+            retention_ms: Some(7 * DAY_MS),
+            retention_bytes: None,
+            deletes: true,
+            compaction: None,
+        };
+        let expected = Settings {
+            durability: DurabilityLevel::Synced,
+            log,
+            leader: LeaderLimits { min_isr: 1, lag_max: Duration::from_secs(30) },
+            timestamps: TimestampType::CreateTime { before_ms_max: i64::MAX, after_ms_max: 3_600_000 },
+            compression: None,
+            compacted: false,
+            batch_bytes_max: 1_048_588,
+            unclean_election: false,
+            producer_expiration: Duration::from_hours(24),
+            is_durable: true,
+        };
+        assert_eq!([of(&[]), Settings::default()], [expected; 2]);
+        let expected = CompactionConfig {
+            dirty_ratio_min: 0.5,
+            lag_ms_min: 0,
+            lag_ms_max: i64::MAX,
+            delete_retention_ms: DAY_MS,
+        };
+        assert_eq!(CompactionConfig::default(), expected);
     }
 
     #[test]

@@ -13,17 +13,14 @@ use quorate_consensus::ids::base64_id;
 use quorate_metadata::{
     Image,
     configs::{
-        Configs,
-        client_metrics_keys::{INTERVAL, MATCH, METRICS},
-        items,
+        Configs, Values, items,
+        keys::client_metrics::{INTERVAL_MS, MATCH, METRICS},
     },
 };
 use quorate_protocol::re2;
 use regex::bytes::Regex;
 use uuid::Uuid;
 
-/// The default of `interval.ms`. As in Kafka, a larger value has no effect.
-const INTERVAL_MAX: Duration = Duration::from_secs(300);
 /// The prefix that stands for all metrics.
 const ALL_METRICS: &str = "*";
 
@@ -119,7 +116,7 @@ impl Subscriptions {
     pub fn of(image: &Image) -> Self {
         let mut matchers = Vec::new();
         for (name, configs) in &image.client_metrics_configs {
-            match ClientMatcher::parse(configs.get(MATCH).map_or("", String::as_str)) {
+            match ClientMatcher::parse(&Values::of(configs).get(MATCH)) {
                 Ok(matcher) => matchers.push((matcher, configs.clone())),
                 Err(problem) => {
                     tracing::warn!(target: crate::LOGGER, "the subscription '{name}' matches no client: {problem}")
@@ -138,11 +135,11 @@ impl Subscriptions {
     #[must_use]
     pub fn for_client(&self, client: &ClientAttributes<'_>) -> ClientSubscription {
         let attributes: Vec<_> = client.by_name().collect();
-        let (mut prefixes, mut interval) = (Vec::new(), INTERVAL_MAX);
+        // As in Kafka, an interval above the default has no effect.
+        let (mut prefixes, mut interval) = (Vec::new(), INTERVAL_MS.default_value());
         for (_, configs) in self.matchers.iter().filter(|(matcher, _)| matcher.matches(&attributes)) {
-            prefixes.extend(configs.get(METRICS).into_iter().flat_map(|list| items(list)));
-            let interval_ms = configs.get(INTERVAL).and_then(|text| text.parse().ok());
-            interval = interval.min(interval_ms.map_or(INTERVAL_MAX, Duration::from_millis));
+            prefixes.extend(configs.get(METRICS.name).into_iter().flat_map(|list| items(list)));
+            interval = interval.min(Values::of(configs).get(INTERVAL_MS));
         }
         if prefixes.contains(&ALL_METRICS) {
             prefixes = vec![ALL_METRICS];

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::items;
+use super::{items, keys};
 
 /// Numbers of connections that are accepted from one address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,7 +15,8 @@ pub struct AddressLimits {
 
 impl AddressLimits {
     /// The keys that [`AddressLimits::parse`] reads.
-    pub const KEYS: [&'static str; 2] = ["max.connections.per.ip", "max.connections.per.ip.overrides"];
+    pub const KEYS: [&'static str; 2] =
+        [keys::MAX_CONNECTIONS_PER_IP.key.name, keys::MAX_CONNECTIONS_PER_IP_OVERRIDES.key.name];
 
     /// Parses `max.connections.per.ip` and `max.connections.per.ip.overrides`.
     ///

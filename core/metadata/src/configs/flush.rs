@@ -1,14 +1,16 @@
 //! Kafka's flush intervals. `synced` durability satisfies any interval, and `replicated` durability none.
 
-use super::Configs;
+use super::{Configs, keys};
 use crate::{image::DurabilityLevel, settings};
 
-const INTERVALS: [&str; 3] = ["flush.ms", "log.flush.interval.messages", "log.flush.interval.ms"];
+const INTERVALS: [&str; 3] =
+    [keys::topic::FLUSH_MS.key.name, "log.flush.interval.messages", "log.flush.interval.ms"];
 
 /// Returns whether a change of this key can cause a [`flush_conflict`].
 #[must_use]
 pub fn affects_flushes(name: &str) -> bool {
-    INTERVALS.contains(&name) || ["flush.messages", "quorate.durability"].contains(&name)
+    INTERVALS.contains(&name)
+        || [keys::topic::FLUSH_MESSAGES.name, keys::QUORATE_DURABILITY.name].contains(&name)
 }
 
 /// Returns the reason if the configs of a topic or broker have a flush interval that would not be kept in a cluster

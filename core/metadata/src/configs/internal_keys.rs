@@ -1,11 +1,11 @@
 //! The keys that Kafka describes only if they are set. Tools rely on it: Cruise Control waits until a deleted throttle is absent.
 
-use super::Key;
+use super::{Key, keys};
 
 const BROKER_KEYS: &[&str] = &[
     "controller.performance.always.log.threshold.ms",
     "controller.performance.sample.period.ms",
-    "follower.replication.throttled.rate",
+    keys::FOLLOWER_REPLICATION_THROTTLED_RATE.key.name,
     "group.consumer.assignor.offload.enable",
     "group.consumer.regex.refresh.interval.ms",
     "group.share.assignor.offload.enable",
@@ -18,13 +18,13 @@ const BROKER_KEYS: &[&str] = &[
     "group.streams.min.task.offset.interval.ms",
     "group.streams.num.warmup.replicas",
     "group.streams.task.offset.interval.ms",
-    "leader.replication.throttled.rate",
+    keys::LEADER_REPLICATION_THROTTLED_RATE.key.name,
     "producer.id.expiration.check.interval.ms",
     "remote.log.index.file.cache.ttl.ms",
     "remote.log.manager.task.retry.backoff.max.ms",
     "remote.log.manager.task.retry.backoff.ms",
     "remote.log.manager.task.retry.jitter",
-    "replica.alter.log.dirs.io.max.bytes.per.second",
+    keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND.key.name,
     "server.max.startup.time.ms",
     "share.coordinator.cold.partition.snapshot.interval.ms",
     "share.coordinator.state.topic.prune.interval.ms",

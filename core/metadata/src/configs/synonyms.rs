@@ -2,7 +2,7 @@
 
 use quorate_consensus::ids::NodeId;
 
-use super::{Configs, Key, Setting, Source, broker_key, file_value};
+use super::{Configs, Key, Setting, Source, broker_key, file_value, keys};
 use crate::Image;
 
 const MINUTE_MS: i64 = 60_000;
@@ -11,9 +11,13 @@ const HOUR_MS: i64 = 60 * MINUTE_MS;
 /// Keys with their units in milliseconds, by precedence. Only the first of each can be set dynamically.
 const UNITS: [&[(&str, i64)]; 4] = [
     &[("log.flush.interval.ms", 1), ("log.flush.scheduler.interval.ms", 1)],
-    &[("log.retention.ms", 1), ("log.retention.minutes", MINUTE_MS), ("log.retention.hours", HOUR_MS)],
-    &[("log.roll.jitter.ms", 1), ("log.roll.jitter.hours", HOUR_MS)],
-    &[("log.roll.ms", 1), ("log.roll.hours", HOUR_MS)],
+    &[
+        (keys::LOG_RETENTION_MS.key.name, 1),
+        (keys::LOG_RETENTION_MINUTES.key.name, MINUTE_MS),
+        (keys::LOG_RETENTION_HOURS.key.name, HOUR_MS),
+    ],
+    &[(keys::LOG_ROLL_JITTER_MS.key.name, 1), (keys::LOG_ROLL_JITTER_HOURS.key.name, HOUR_MS)],
+    &[(keys::LOG_ROLL_MS.key.name, 1), (keys::LOG_ROLL_HOURS.key.name, HOUR_MS)],
 ];
 
 fn units(name: &str) -> Option<&'static [(&'static str, i64)]> {
@@ -71,6 +75,22 @@ mod tests {
         );
         assert_eq!(milliseconds(&configs(&[(HOURS, "2"), (MS, "5")]), MS), Some(5));
         assert_eq!(milliseconds(&configs(&[(HOURS, "-1")]), MS), Some(-1));
+    }
+
+    #[test]
+    fn the_defaults_in_hours_equal_those_of_topics() {
+        for (hours, milliseconds) in [
+            (keys::LOG_RETENTION_HOURS, keys::topic::RETENTION_MS),
+            (keys::LOG_ROLL_HOURS, keys::topic::SEGMENT_MS),
+            (keys::LOG_ROLL_JITTER_HOURS, keys::topic::SEGMENT_JITTER_MS),
+        ] {
+            assert_eq!(
+                i64::from(hours.default_value()) * HOUR_MS,
+                milliseconds.default_value(),
+                "{}",
+                hours.name
+            );
+        }
     }
 
     #[test]

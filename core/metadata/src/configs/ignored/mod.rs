@@ -35,9 +35,9 @@ pub(super) const GROUP_KEYS: &[Key] = groups::GROUP_KEYS;
 
 /// Topic keys, sorted by name.
 pub(super) const TOPIC_KEYS: &[Key] = &[
-    topic("compression.lz4.level", Int(1, 17), Some("9"), "compression.lz4.level", LZ4),
+    topic("compression.lz4.level", "compression.lz4.level"),
     key("errors.deadletterqueue.group.enable", Boolean, Some("false"), ConfigScope::TopicOnly, SHARE),
-    topic("file.delete.delay.ms", FROM_0, Some("60000"), "log.segment.delete.delay.ms", DELETION),
+    topic("file.delete.delay.ms", "log.segment.delete.delay.ms"),
     key(
         "internal.segment.bytes",
         ANY_INT,
@@ -45,24 +45,16 @@ pub(super) const TOPIC_KEYS: &[Key] = &[
         ConfigScope::TopicOnly,
         "segment.bytes sets the size of segments",
     ),
-    topic("local.retention.bytes", Long(-2, i64::MAX), Some("-2"), "log.local.retention.bytes", TIERS),
-    topic("local.retention.ms", Long(-2, i64::MAX), Some("-2"), "log.local.retention.ms", TIERS),
-    topic(
-        "max.decompressed.message.bytes",
-        Int(1, 2_147_483_639),
-        Some("2147483639"),
-        "max.decompressed.message.bytes",
-        DECOMPRESSION,
-    ),
-    topic("preallocate", Boolean, Some("false"), "log.preallocate", PREALLOCATION),
-    topic("remote.copy.lag.bytes", Long(-1, i64::MAX), Some("-1"), "log.remote.copy.lag.bytes", TIERS),
-    topic("remote.copy.lag.ms", Long(-1, i64::MAX), Some("0"), "log.remote.copy.lag.ms", TIERS),
+    topic("local.retention.bytes", "log.local.retention.bytes"),
+    topic("local.retention.ms", "log.local.retention.ms"),
+    topic("max.decompressed.message.bytes", "max.decompressed.message.bytes"),
+    topic("preallocate", "log.preallocate"),
+    topic("remote.copy.lag.bytes", "log.remote.copy.lag.bytes"),
+    topic("remote.copy.lag.ms", "log.remote.copy.lag.ms"),
     key("remote.log.copy.disable", Boolean, Some("false"), ConfigScope::TopicOnly, TIERS),
     key("remote.log.delete.on.disable", Boolean, Some("false"), ConfigScope::TopicOnly, TIERS),
     key("remote.storage.enable", Boolean, Some("false"), ConfigScope::TopicOnly, TIERS),
 ];
-
-const FROM_0: Kind = Long(0, i64::MAX);
 
 const fn key(
     name: &'static str,
@@ -74,24 +66,28 @@ const fn key(
     Key { name, kind, default, scope, doc: reason }
 }
 
-/// Returns a topic key whose default is the broker key `broker`.
-const fn topic(
-    name: &'static str,
-    kind: Kind,
-    default: Option<&'static str>,
-    broker: &'static str,
-    reason: &'static str,
-) -> Key {
-    key(name, kind, default, ConfigScope::Topic { broker }, reason)
+/// Returns a topic key with the range, the default and the reason of the broker key `broker`.
+const fn topic(name: &'static str, broker: &'static str) -> Key {
+    Key { name, scope: ConfigScope::Topic { broker }, ..broker_key(broker) }
 }
 
-/// Returns a group key whose default is the broker key `broker`.
-const fn group(
-    name: &'static str,
-    kind: Kind,
-    default: Option<&'static str>,
-    broker: &'static str,
-    reason: &'static str,
-) -> Key {
-    key(name, kind, default, ConfigScope::Group { broker }, reason)
+/// Returns a group key with the default and the reason of the broker key `broker`.
+const fn group(name: &'static str, kind: Kind, broker: &'static str) -> Key {
+    Key { name, kind, scope: ConfigScope::Group { broker }, ..broker_key(broker) }
+}
+
+/// Finds an ignored broker key at compile time.
+const fn broker_key(name: &str) -> Key {
+    let mut tables = BROKER_KEYS.as_slice();
+    while let [table, other_tables @ ..] = tables {
+        let mut keys = *table;
+        while let [key, other_keys @ ..] = keys {
+            if key.name.eq_ignore_ascii_case(name) {
+                return *key;
+            }
+            keys = other_keys;
+        }
+        tables = other_tables;
+    }
+    panic!("no ignored broker key has this name")
 }
