@@ -2,6 +2,10 @@
 
 use quorate_core::metadata::configs::{ConfigScope, Key, Kind};
 
+pub(crate) const ETCD_ENDPOINTS: &str = "consensus.etcd.endpoints";
+pub(crate) const LISTENER: &str = "consensus.listener";
+pub(crate) const PEERS: &str = "consensus.peers";
+
 const fn key(name: &'static str, kind: Kind, default: Option<&'static str>, doc: &'static str) -> Key {
     Key { name, kind, default, scope: ConfigScope::ReadOnly, doc }
 }
@@ -9,7 +13,7 @@ const fn key(name: &'static str, kind: Kind, default: Option<&'static str>, doc:
 /// The keys of the backends.
 pub(super) const KEYS: &[Key] = &[
     key(
-        "consensus.etcd.endpoints",
+        ETCD_ENDPOINTS,
         Kind::List(&[]),
         None,
         "etcd's client URLs, http://host:port or https://host:port. Required with consensus=etcd.",
@@ -59,13 +63,13 @@ pub(super) const KEYS: &[Key] = &[
     ),
     key("consensus.etcd.username", Kind::Text, None, "The etcd user that this node authenticates as."),
     key(
-        "consensus.listener",
+        LISTENER,
         Kind::Text,
         None,
         "The address at which a plugin (consensus=plugin:…) listens for its peers, host:port. Requires consensus.peers.",
     ),
     key(
-        "consensus.peers",
+        PEERS,
         Kind::List(&[]),
         None,
         "The addresses of the plugin on all nodes of controller.quorum.voters, id@host:port,…",

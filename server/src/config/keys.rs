@@ -1,6 +1,6 @@
 //! All keys of a configuration file: the broker's, which DescribeConfigs returns too, and the consensus backends'.
 
-use quorate_core::metadata::configs::{self, ConfigScope, Key, Kind};
+use quorate_core::metadata::configs::{self, ConfigScope, Key, Kind, keys};
 
 use super::consensus_keys;
 
@@ -43,19 +43,23 @@ pub(crate) fn unknown(name: &str) -> String {
 /// Keys whose absence puts records at risk. Each is followed by the keys that can take its place.
 const PROTECTIONS: [&[&str]; 14] = [
     &["authorizer.class.name"],
-    &["consensus"],
-    &["controller.quorum.voters"],
-    &["default.replication.factor"],
-    &["delete.topic.enable"],
-    &["listener.security.protocol.map"],
-    &["log.cleanup.policy"],
-    &["log.dirs", "log.dir"],
-    &["log.retention.hours", "log.retention.minutes", "log.retention.ms"],
-    &["log.retention.minutes", "log.retention.ms"],
-    &["log.retention.ms"],
-    &["metadata.log.dir"],
-    &["min.insync.replicas"],
-    &["offsets.topic.replication.factor"],
+    &[keys::CONSENSUS.key.name],
+    &[keys::CONTROLLER_QUORUM_VOTERS.key.name],
+    &[keys::DEFAULT_REPLICATION_FACTOR.key.name],
+    &[keys::DELETE_TOPIC_ENABLE.key.name],
+    &[keys::LISTENER_SECURITY_PROTOCOL_MAP.key.name],
+    &[keys::LOG_CLEANUP_POLICY.key.name],
+    &[keys::LOG_DIRS.key.name, keys::LOG_DIR.key.name],
+    &[
+        keys::LOG_RETENTION_HOURS.key.name,
+        keys::LOG_RETENTION_MINUTES.key.name,
+        keys::LOG_RETENTION_MS.key.name,
+    ],
+    &[keys::LOG_RETENTION_MINUTES.key.name, keys::LOG_RETENTION_MS.key.name],
+    &[keys::LOG_RETENTION_MS.key.name],
+    &[keys::METADATA_LOG_DIR.key.name],
+    &[keys::MIN_INSYNC_REPLICAS.key.name],
+    &[keys::OFFSETS_TOPIC_REPLICATION_FACTOR.key.name],
 ];
 
 /// Returns true if ignoring an unknown key could put records at risk: it is a misspelling of one that protects them and is not

@@ -2,7 +2,7 @@
 
 mod broker;
 pub(crate) mod check;
-mod consensus_keys;
+pub(crate) mod consensus_keys;
 pub(crate) mod endpoints;
 mod former_keys;
 mod ignored_keys;

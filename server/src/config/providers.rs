@@ -8,12 +8,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use quorate_core::metadata::configs::items;
+use quorate_core::metadata::configs::{items, keys};
 use regex::Regex;
 
 use super::{origin::Assignment, properties};
 
-const PROVIDERS: &str = "config.providers";
+const PROVIDERS: &str = keys::CONFIG_PROVIDERS.key.name;
 const CLASSES: &str = "org.apache.kafka.common.config.provider.";
 
 /// The declared providers.

@@ -9,20 +9,20 @@ use quorate_consensus::ids::NodeId;
 use quorate_core::{
     broker::config::ListenerPurpose,
     metadata::{
-        configs::AddressLimits,
+        configs::{AddressLimits, Key, Values, keys},
         image::{Configs, ProcessRoles},
     },
 };
 
 use super::{
     endpoints::{self, Endpoint, items},
-    keys,
+    keys::BACKEND_PREFIX,
     origin::{ConfigError, ConfigErrors},
     settings::Settings,
 };
 
-const VOTERS: &str = "controller.quorum.voters";
-const SERVERS: &str = "controller.quorum.bootstrap.servers";
+const VOTERS: &Key = &keys::CONTROLLER_QUORUM_VOTERS.key;
+const SERVERS: &Key = &keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.key;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ServerConfig {
@@ -115,8 +115,10 @@ impl Reader<'_> {
         let servers = self.parsed(SERVERS, endpoints::parse_servers);
         let voters = self.voters(node, roles, &listeners, &servers);
         let log_dirs = self.log_dirs();
-        let metadata_dir = self.text("metadata.log.dir").map(PathBuf::from);
+        let metadata_dir = self.text(keys::METADATA_LOG_DIR).map(PathBuf::from);
         let metadata_dir = metadata_dir.or_else(|| log_dirs.first().cloned()).unwrap_or_default();
+        let file = self.file();
+        let values = Values::of(&file);
         ServerConfig {
             node,
             roles,
@@ -126,37 +128,37 @@ impl Reader<'_> {
             voters,
             log_dirs,
             metadata_dir,
-            rack: self.text("broker.rack"),
+            rack: self.text(keys::BROKER_RACK),
             consensus: self.consensus(),
             http: self.http(),
-            network_threads: self.text("quorate.shards").and_then(|text| text.parse().ok()),
+            network_threads: values.get(keys::QUORATE_SHARDS),
             max_per_ip: self.max_per_ip(),
-            json_logs: self.text("quorate.log.format").as_deref() == Some("json"),
-            file: self.file(),
+            json_logs: values.get(keys::QUORATE_LOG_FORMAT) == "json",
+            file,
         }
     }
 
     /// The value of `key`; `None` if it is missing or empty.
-    fn text(&self, key: &str) -> Option<String> {
-        self.settings.get(key).map(|setting| setting.value).filter(|value| !value.is_empty())
+    fn text(&self, key: &Key) -> Option<String> {
+        self.settings.get(key.name).map(|setting| setting.value).filter(|value| !value.is_empty())
     }
 
     /// The value of `key` as parsed by `parse`; the default, and an error, if it is invalid.
-    fn parsed<T: Default>(&mut self, key: &str, parse: impl FnOnce(&str) -> Result<T, String>) -> T {
+    fn parsed<T: Default>(&mut self, key: &Key, parse: impl FnOnce(&str) -> Result<T, String>) -> T {
         let text = self.text(key).unwrap_or_default();
         parse(&text).unwrap_or_else(|problem| {
-            self.errors.push(self.settings.error(key, problem));
+            self.errors.push(self.settings.error(key.name, problem));
             T::default()
         })
     }
 
-    fn fail(&mut self, key: &str, problem: impl Into<String>) {
+    fn fail(&mut self, key: &Key, problem: impl Into<String>) {
         let problem: String = problem.into();
-        self.errors.push(self.settings.error(key, problem));
+        self.errors.push(self.settings.error(key.name, problem));
     }
 
     fn node(&mut self) -> NodeId {
-        let set = self.text("node.id").or_else(|| self.text("broker.id"));
+        let set = self.text(keys::NODE_ID).or_else(|| self.text(keys::BROKER_ID));
         if set.is_none() {
             self.errors.push(ConfigError::general("node.id is not set: give each node a unique id, from 0"));
         }
@@ -164,22 +166,22 @@ impl Reader<'_> {
     }
 
     fn roles(&mut self) -> ProcessRoles {
-        let text = self.text("process.roles").unwrap_or_default();
+        let text = self.text(keys::PROCESS_ROLES).unwrap_or_default();
         let roles: Vec<&str> = items(&text).collect();
         if roles.is_empty() {
-            self.fail("process.roles", "is empty: set it to broker, controller or both");
+            self.fail(keys::PROCESS_ROLES, "is empty: set it to broker, controller or both");
         }
         ProcessRoles { broker: roles.contains(&"broker"), controller: roles.contains(&"controller") }
     }
 
     fn listeners(&mut self, roles: ProcessRoles) -> (Vec<ListenerConfig>, String) {
         let ProcessRoles { broker, controller } = roles;
-        let mut endpoints_by_name = self.parsed("listeners", endpoints::parse_bound_listeners);
-        let advertised = self.parsed("advertised.listeners", endpoints::parse_listeners);
-        let controllers: Vec<String> = items(&self.text("controller.listener.names").unwrap_or_default())
+        let mut endpoints_by_name = self.parsed(keys::LISTENERS, endpoints::parse_bound_listeners);
+        let advertised = self.parsed(keys::ADVERTISED_LISTENERS, endpoints::parse_listeners);
+        let controllers: Vec<String> = items(&self.text(keys::CONTROLLER_LISTENER_NAMES).unwrap_or_default())
             .map(str::to_uppercase)
             .collect();
-        if self.settings.explicit("listeners").is_none() {
+        if self.settings.explicit(keys::LISTENERS.name).is_none() {
             endpoints_by_name
                 .retain(|(name, _)| if controllers.contains(name) { controller } else { broker });
         }
@@ -190,10 +192,13 @@ impl Reader<'_> {
         // A file for nodes of both roles advertises listeners that this node does not have.
         for (name, endpoint) in advertised.iter().filter(|(name, _)| broker && !controllers.contains(name)) {
             if endpoint.is_wildcard() && !endpoint.host.is_empty() {
-                self.fail("advertised.listeners", format!("{name} needs a host that clients can connect to"));
+                self.fail(
+                    keys::ADVERTISED_LISTENERS,
+                    format!("{name} needs a host that clients can connect to"),
+                );
             }
             if !endpoints_by_name.iter().any(|(listener, _)| listener == name) {
-                self.fail("advertised.listeners", format!("{name} is not among the listeners"));
+                self.fail(keys::ADVERTISED_LISTENERS, format!("{name} is not among the listeners"));
             }
         }
         let inter_broker = self.inter_broker(broker, &endpoints_by_name, &controllers);
@@ -214,13 +219,13 @@ impl Reader<'_> {
             listeners.iter().any(|listener| listener.purpose == ListenerPurpose::Controller);
         if controller && !has_controller_listener {
             self.fail(
-                "controller.listener.names",
+                keys::CONTROLLER_LISTENER_NAMES,
                 "matches none of the listeners, but process.roles contains controller",
             );
         }
         if !controller && has_controller_listener {
             self.fail(
-                "listeners",
+                keys::LISTENERS,
                 "contains a controller listener, but process.roles does not contain controller",
             );
         }
@@ -228,14 +233,14 @@ impl Reader<'_> {
     }
 
     fn reject_protocols(&mut self, listeners: BTreeSet<&String>) {
-        let protocols = self.parsed("listener.security.protocol.map", endpoints::parse_protocols);
+        let protocols = self.parsed(keys::LISTENER_SECURITY_PROTOCOL_MAP, endpoints::parse_protocols);
         for name in listeners {
             let protocol = protocols.get(name).unwrap_or(name);
             if ["SSL", "SASL_PLAINTEXT", "SASL_SSL"].contains(&protocol.as_str()) {
                 let problem = format!(
                     "the listener {name} uses {protocol}, which is not supported yet: use PLAINTEXT on a trusted network"
                 );
-                self.fail("listeners", problem);
+                self.fail(keys::LISTENERS, problem);
             }
         }
     }
@@ -246,7 +251,7 @@ impl Reader<'_> {
         endpoints_by_name: &[(String, Endpoint)],
         controllers: &[String],
     ) -> String {
-        let set = self.text("inter.broker.listener.name").map(|name| name.to_uppercase());
+        let set = self.text(keys::INTER_BROKER_LISTENER_NAME).map(|name| name.to_uppercase());
         if !broker {
             return String::new();
         }
@@ -257,15 +262,15 @@ impl Reader<'_> {
             .collect();
         if let Some(name) = set {
             if controllers.contains(&name) {
-                self.fail("inter.broker.listener.name", format!("{name} is a controller listener"));
+                self.fail(keys::INTER_BROKER_LISTENER_NAME, format!("{name} is a controller listener"));
             } else if !clients.contains(&&name) {
-                self.fail("inter.broker.listener.name", format!("{name} is not among the listeners"));
+                self.fail(keys::INTER_BROKER_LISTENER_NAME, format!("{name} is not among the listeners"));
             }
             return name;
         }
         let plaintext = clients.iter().find(|name| name.as_str() == "PLAINTEXT");
         let Some(name) = plaintext.or(clients.first()) else {
-            self.fail("listeners", "contains no broker listener, but process.roles contains broker");
+            self.fail(keys::LISTENERS, "contains no broker listener, but process.roles contains broker");
             return String::new();
         };
         (*name).clone()
@@ -296,7 +301,8 @@ impl Reader<'_> {
             // The missing controller listener is reported already.
             (_, None) if roles.controller || !roles.broker => BTreeMap::new(),
             ([], None) => {
-                let problem = format!("{VOTERS} is not set: a broker needs the addresses of the controllers");
+                let problem =
+                    format!("{} is not set: a broker needs the addresses of the controllers", VOTERS.name);
                 self.errors.push(ConfigError::general(problem));
                 BTreeMap::new()
             }
@@ -304,8 +310,9 @@ impl Reader<'_> {
             // Kafka takes the initial voters from its format step, which does not exist here.
             (_, Some(_)) => {
                 let problem = format!(
-                    "is not supported without the ids of the controllers: set {VOTERS}=id@host:port,… instead. A single \
-                     controller may name itself, by the address of its controller listener in advertised.listeners"
+                    "is not supported without the ids of the controllers: set {}=id@host:port,… instead. A single \
+                     controller may name itself, by the address of its controller listener in advertised.listeners",
+                    VOTERS.name
                 );
                 self.fail(SERVERS, problem);
                 BTreeMap::new()
@@ -314,7 +321,11 @@ impl Reader<'_> {
     }
 
     fn log_dirs(&mut self) -> Vec<PathBuf> {
-        let key = if self.settings.explicit("log.dirs").is_some() { "log.dirs" } else { "log.dir" };
+        let key: &Key = if self.settings.explicit(keys::LOG_DIRS.name).is_some() {
+            keys::LOG_DIRS
+        } else {
+            keys::LOG_DIR
+        };
         let text = self.text(key).unwrap_or_default();
         // Kafka's tools compare these paths as text with the absolute ones of a reassignment.
         let absolute = |dir| std::path::absolute(dir).unwrap_or_else(|_| PathBuf::from(dir));
@@ -328,34 +339,34 @@ impl Reader<'_> {
     }
 
     fn max_per_ip(&mut self) -> AddressLimits {
-        let per_ip = self.text("max.connections.per.ip").unwrap_or_default();
-        let overrides = self.text("max.connections.per.ip.overrides").unwrap_or_default();
+        let per_ip = self.text(keys::MAX_CONNECTIONS_PER_IP).unwrap_or_default();
+        let overrides = self.text(keys::MAX_CONNECTIONS_PER_IP_OVERRIDES).unwrap_or_default();
         AddressLimits::parse(&per_ip, &overrides).unwrap_or_else(|(key, problem)| {
-            self.fail(key, problem);
+            self.errors.push(self.settings.error(key, problem));
             AddressLimits { default_max: 0, overrides: BTreeMap::new() }
         })
     }
 
     fn consensus(&self) -> ConsensusConfig {
-        let options = self.settings.all_set().filter(|(key, _)| key.starts_with(keys::BACKEND_PREFIX));
+        let options = self.settings.all_set().filter(|(key, _)| key.starts_with(BACKEND_PREFIX));
         ConsensusConfig {
-            name: self.text("consensus").unwrap_or_default(),
+            name: self.text(keys::CONSENSUS).unwrap_or_default(),
             options: options.map(|(key, setting)| (key.to_owned(), setting.value.clone())).collect(),
         }
     }
 
     fn file(&self) -> Configs {
-        let own = self.settings.all_set().filter(|(key, _)| !key.starts_with(keys::BACKEND_PREFIX));
+        let own = self.settings.all_set().filter(|(key, _)| !key.starts_with(BACKEND_PREFIX));
         let mut file: Configs = own.map(|(key, setting)| (key.to_owned(), setting.value.clone())).collect();
-        if let Some(id) = self.text("node.id").or_else(|| self.text("broker.id")) {
-            file.extend(["node.id", "broker.id"].map(|key| (key.to_owned(), id.clone())));
+        if let Some(id) = self.text(keys::NODE_ID).or_else(|| self.text(keys::BROKER_ID)) {
+            file.extend([keys::NODE_ID, keys::BROKER_ID].map(|key| (key.name.to_owned(), id.clone())));
         }
         file
     }
 
     fn http(&mut self) -> Option<Endpoint> {
-        let text = self.text("quorate.http.listener").filter(|text| text != "none")?;
-        Endpoint::parse(&text).map_err(|problem| self.fail("quorate.http.listener", problem)).ok()
+        let text = self.text(keys::QUORATE_HTTP_LISTENER).filter(|text| text != "none")?;
+        Endpoint::parse(&text).map_err(|problem| self.fail(keys::QUORATE_HTTP_LISTENER, problem)).ok()
     }
 }
 

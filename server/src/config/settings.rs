@@ -3,7 +3,14 @@
 use std::{collections::BTreeMap, fmt, path::Path};
 
 use quorate_core::metadata::{
-    configs::{self, Key},
+    configs::{
+        self, Key,
+        keys::{
+            ADVERTISED_LISTENERS, BROKER_HEARTBEAT_INTERVAL_MS, BROKER_ID, BROKER_SESSION_TIMEOUT_MS,
+            CONSENSUS, DEFAULT_REPLICATION_FACTOR, LISTENERS, MIN_INSYNC_REPLICAS, NODE_ID, PROCESS_ROLES,
+            QUORATE_DURABILITY,
+        },
+    },
     image::{DurabilityLevel, ProcessRoles},
 };
 
@@ -17,8 +24,8 @@ use super::{
     variables,
 };
 
-const HEARTBEAT_INTERVAL: &str = "broker.heartbeat.interval.ms";
-const SESSION_TIMEOUT: &str = "broker.session.timeout.ms";
+const HEARTBEAT_INTERVAL: &str = BROKER_HEARTBEAT_INTERVAL_MS.key.name;
+const SESSION_TIMEOUT: &str = BROKER_SESSION_TIMEOUT_MS.key.name;
 
 /// One effective value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,7 +68,7 @@ impl Settings {
         let providers = Providers::declared(&assignments, &sources.environment);
         let last: BTreeMap<&str, &Assignment> =
             assignments.iter().map(|one| (one.key.as_str(), one)).collect();
-        let roles = last.get("process.roles").and_then(|roles| providers.resolve(&roles.value).ok());
+        let roles = last.get(PROCESS_ROLES.name).and_then(|roles| providers.resolve(&roles.value).ok());
         let has_role = |role| {
             roles.as_ref().is_none_or(|roles| items(roles).any(|item| item.eq_ignore_ascii_case(role)))
         };
@@ -106,14 +113,14 @@ impl Settings {
     }
 
     fn is_controller(&self) -> bool {
-        self.get("process.roles").is_some_and(|roles| items(&roles.value).any(|role| role == "controller"))
+        self.get(PROCESS_ROLES.name).is_some_and(|roles| items(&roles.value).any(|role| role == "controller"))
     }
 
     /// Warns about a controller that expects several replicas and creates one, such as a former broker.
     fn note_missing_replication_factor(&mut self) {
         if self.is_controller()
-            && !self.set.contains_key("default.replication.factor")
-            && let Some(Setting { value, origin }) = self.set.get("min.insync.replicas")
+            && !self.set.contains_key(DEFAULT_REPLICATION_FACTOR.name)
+            && let Some(Setting { value, origin }) = self.set.get(MIN_INSYNC_REPLICAS.name)
             && value.parse::<u32>().is_ok_and(|replicas| replicas > 1)
         {
             self.notes.push(format!(
@@ -140,7 +147,7 @@ impl Settings {
 
     /// Warns about the keys of etcd or a plugin beside another backend. A cluster cannot change its backend later.
     fn note_other_backends(&mut self) {
-        let selected = self.get("consensus").map(|setting| setting.value).unwrap_or_default();
+        let selected = self.get(CONSENSUS.name).map(|setting| setting.value).unwrap_or_default();
         for backend in ["etcd", "plugin"].into_iter().filter(|backend| !selected.starts_with(backend)) {
             let prefix = format!("consensus.{backend}.");
             for (key, Setting { origin, .. }) in self.set.iter().filter(|(key, _)| key.starts_with(&prefix)) {
@@ -150,7 +157,7 @@ impl Settings {
     }
 
     fn note_overridden_broker_id(&mut self) {
-        if let (Some(node), Some(broker)) = (self.set.get("node.id"), self.set.get("broker.id"))
+        if let (Some(node), Some(broker)) = (self.set.get(NODE_ID.name), self.set.get(BROKER_ID.name))
             && node.value != broker.value
         {
             self.notes.push(format!("{}: broker.id has no effect: node.id is {}", broker.origin, node.value));
@@ -191,14 +198,16 @@ impl Settings {
     fn note_flush_interval(&mut self) {
         let file = self.set.iter().map(|(key, setting)| (key.clone(), setting.value.clone())).collect();
         if let Some(problem) = configs::flush_conflict(&file, DurabilityLevel::Synced) {
-            self.notes.push(self.error("quorate.durability", problem).to_string());
+            self.notes.push(self.error(QUORATE_DURABILITY.name, problem).to_string());
         }
     }
 
     fn set_default_listeners(&mut self) {
-        let Some(Setting { value, origin }) = self.explicit("advertised.listeners").cloned() else { return };
+        let Some(Setting { value, origin }) = self.explicit(ADVERTISED_LISTENERS.name).cloned() else {
+            return;
+        };
         if let Some(value) = variables::default_listeners(&value, &origin) {
-            self.set.entry("listeners".to_owned()).or_insert(Setting { value, origin });
+            self.set.entry(LISTENERS.name.to_owned()).or_insert(Setting { value, origin });
         }
     }
 

@@ -4,23 +4,34 @@
 use std::collections::BTreeSet;
 
 use quorate_core::metadata::{
-    configs::{self, ConfigError, Key, Kind, items},
+    configs::{self, ConfigError, Key, Kind, items, keys},
     image::ProcessRoles,
 };
 
 /// Keys whose range is wider in Kafka.
-const WIDER_IN_KAFKA: &str = "
-    broker.heartbeat.interval.ms broker.session.timeout.ms connections.max.idle.ms
-    controller.quorum.election.timeout.ms default.replication.factor group.initial.rebalance.delay.ms
-    group.max.session.timeout.ms group.min.session.timeout.ms max.connections offset.metadata.max.bytes
-    offsets.topic.segment.bytes queued.max.request.bytes replica.fetch.min.bytes replica.fetch.wait.max.ms
-    request.timeout.ms";
+const WIDER_IN_KAFKA: &[&str] = &[
+    keys::BROKER_HEARTBEAT_INTERVAL_MS.key.name,
+    keys::BROKER_SESSION_TIMEOUT_MS.key.name,
+    keys::CONNECTIONS_MAX_IDLE_MS.key.name,
+    keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS.key.name,
+    keys::DEFAULT_REPLICATION_FACTOR.key.name,
+    keys::GROUP_INITIAL_REBALANCE_DELAY_MS.key.name,
+    keys::GROUP_MAX_SESSION_TIMEOUT_MS.key.name,
+    keys::GROUP_MIN_SESSION_TIMEOUT_MS.key.name,
+    keys::MAX_CONNECTIONS.key.name,
+    keys::OFFSET_METADATA_MAX_BYTES.key.name,
+    keys::OFFSETS_TOPIC_SEGMENT_BYTES.key.name,
+    keys::QUEUED_MAX_REQUEST_BYTES.key.name,
+    keys::REPLICA_FETCH_MIN_BYTES.key.name,
+    keys::REPLICA_FETCH_WAIT_MAX_MS.key.name,
+    keys::REQUEST_TIMEOUT_MS.key.name,
+];
 
 /// Keys that Kafka does not read from a file.
 const DYNAMIC_IN_KAFKA: [&str; 3] = [
-    "follower.replication.throttled.rate",
-    "leader.replication.throttled.rate",
-    "replica.alter.log.dirs.io.max.bytes.per.second",
+    keys::FOLLOWER_REPLICATION_THROTTLED_RATE.key.name,
+    keys::LEADER_REPLICATION_THROTTLED_RATE.key.name,
+    keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND.key.name,
 ];
 
 /// Protections that only controllers apply.
@@ -29,7 +40,9 @@ const CONTROLLER_PROTECTIONS: [&str; 2] =
 /// The only protection that nodes of both roles apply.
 const AUTHORIZER: &str = "authorizer.class.name";
 
-const ASSIGNORS: &str = "group.consumer.assignors";
+const BROKER_ID: &str = keys::BROKER_ID.key.name;
+const SELECTOR: &str = keys::REPLICA_SELECTOR_CLASS.key.name;
+const ASSIGNORS: &str = keys::GROUP_CONSUMER_ASSIGNORS.key.name;
 /// The classes of Kafka's own assignors, with their names.
 const ASSIGNOR_CLASSES: [(&str, &str); 2] = [
     ("org.apache.kafka.coordinator.group.assignor.RangeAssignor", "range"),
@@ -72,9 +85,9 @@ pub(super) fn read(key: &'static Key, value: &str, roles: ProcessRoles) -> Resul
             let reason = configs::ignored_reason(key.name).filter(|_| key.unsupported_reason().is_none());
             (None, Some(format!("has no effect: {}", reason.unwrap_or("it is for another role"))))
         }
-        "broker.id" if value == "-1" => (None, None),
-        "replica.selector.class" if value.is_empty() => (None, None),
-        "replica.selector.class" => (
+        BROKER_ID if value == "-1" => (None, None),
+        SELECTOR if value.is_empty() => (None, None),
+        SELECTOR => (
             None,
             Some("has no effect: Java classes are not loaded, so leaders serve all consumers".to_owned()),
         ),
@@ -123,7 +136,7 @@ fn respelled(key: &Key, value: &str) -> String {
 
 /// The supported number that is nearest to one that only Kafka accepts.
 fn nearest_number(key: &Key, value: &str) -> Option<String> {
-    let is_wider = WIDER_IN_KAFKA.split_whitespace().any(|name| name == key.name);
+    let is_wider = WIDER_IN_KAFKA.contains(&key.name);
     match key.kind {
         // These stand for "none" rather than for the smallest timeout or size.
         Kind::Int(0.., _) if is_wider && value.parse::<i32>().ok()? <= 0 => key.default.map(str::to_owned),
