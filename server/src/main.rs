@@ -6,44 +6,21 @@
 extern crate quorate_client;
 
 mod backend;
-mod cli;
+mod commands;
 mod config;
-#[cfg(feature = "conformance")]
-mod conformance;
-mod connection_limits;
-mod consensus;
-mod descriptors;
-mod dev;
-mod duplicate_filter;
-mod exec_child;
-mod exit;
-mod heap;
+mod health;
 mod http;
-mod http_client;
-mod leader_tracker;
-mod listener;
-mod log_dirs;
 mod logging;
 mod metrics;
+mod network;
 mod node;
-mod parent_death;
-mod peers;
-#[cfg(feature = "plugin")]
-mod plugin;
-mod readiness;
-mod readiness_log;
-mod server;
-mod suspension;
-mod user;
-mod version;
-mod warnings;
+mod process;
 
 use std::process::ExitCode;
 
-use clap::Parser as _;
 use quorate_client::terminal::output;
 
-use cli::{Cli, Command};
+use process::exit;
 
 /// The allocator of musl has one lock for all threads.
 #[cfg(target_env = "musl")]
@@ -51,22 +28,7 @@ use cli::{Cli, Command};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let outcome = match Cli::parse().command {
-        Command::Dev(args) => dev::run(&args),
-        Command::Server(args) => server::run(&args),
-        Command::Client(command) => quorate_client::commands::run(&command).map_err(exit::Failure::Failed),
-        Command::Consensus(command) => consensus::run(&command),
-        Command::LogDirs(command) => log_dirs::run(&command),
-        Command::Version(args) => {
-            outputln!("{}", version::text(args.json));
-            Ok(())
-        }
-        #[cfg(feature = "conformance")]
-        Command::Conformance(args) => conformance::run(&args),
-        #[cfg(feature = "conformance")]
-        Command::ConformanceNode(args) => conformance::run_node(&args),
-        Command::ExecChild(args) => Err(exec_child::run(&args)),
-    };
+    let outcome = commands::run();
     let code = exit::report(outcome.and_then(|()| output::check().map_err(exit::Failure::Failed)));
     #[cfg(feature = "plugin")]
     quorate_consensus_plugin::exit_if_loaded(code);

@@ -13,7 +13,7 @@ use super::{
     latency::{self, Latencies, LatencyWindow},
     requests::request_name,
 };
-use crate::{connection_limits::ConnectionLimits, leader_tracker::LeaderStatus};
+use crate::{health::leader_tracker::LeaderStatus, network::connection_limits::ConnectionLimits};
 
 pub(crate) struct Exporter {
     broker: Arc<Broker>,

@@ -28,12 +28,13 @@ use quorate_core::{
     telemetry::TelemetryStatus,
 };
 
-pub(crate) use self::{connections::ConnectionCounter, encoding::Format, exporter::Exporter};
 use self::{
     encoding::{counter, gauge},
     latency::Latencies,
 };
-use crate::{connection_limits::ConnectionUsage, leader_tracker::LeaderStatus};
+use crate::{health::leader_tracker::LeaderStatus, network::connection_limits::ConnectionUsage};
+
+pub(crate) use self::{connections::ConnectionCounter, encoding::Format, exporter::Exporter};
 
 /// The state that the metrics show.
 #[derive(Debug, Default)]

@@ -172,7 +172,7 @@ fn backends_and_plugins_do_not_depend_on_the_broker() {
 
 #[test]
 fn configuration_and_construction_of_a_backend_are_synchronous() {
-    let (_, backend) = tracked(&["server/src/backend.rs"]).pop().expect("server/src/backend.rs");
+    let (_, backend) = tracked(&["server/src/backend/mod.rs"]).pop().expect("server/src/backend/mod.rs");
     assert!(!production(&backend).contains("async "), "construction of a backend is synchronous");
     for (name, text) in tracked(&["/config.rs"]) {
         assert!(!production(&text).contains("async fn"), "{name}: configuration is synchronous");

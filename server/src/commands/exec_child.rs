@@ -2,7 +2,8 @@
 
 use std::{os::unix::process::CommandExt as _, process::Command};
 
-use crate::{cli::ExecChildArgs, exit::Failure, parent_death};
+use super::args::ExecChildArgs;
+use crate::process::{exit::Failure, parent_death};
 
 /// Returns only if it fails.
 pub(crate) fn run(args: &ExecChildArgs) -> Failure {

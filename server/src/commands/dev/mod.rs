@@ -22,18 +22,18 @@ use plan::Plan;
 use quorate_client::terminal::signals::Signals;
 use quorate_consensus::runtime::{Clock, Moment};
 
+use super::args::DevArgs;
 use crate::{
     backend,
-    cli::DevArgs,
     config::{
         self, ServerConfig,
         endpoints::Endpoint,
         settings::{Settings, Sources},
     },
-    exit::Failure,
-    http_client::get,
-    listener,
-    readiness::Readiness,
+    health::readiness::Readiness,
+    http::client::get,
+    network::listener,
+    process::exit::Failure,
 };
 
 /// The interval of requests to `/readyz` of all nodes.

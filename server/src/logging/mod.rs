@@ -1,4 +1,9 @@
 //! Configures logging to standard error, as text or JSON, with levels that can change at run time.
+//!
+//! `RUST_LOG` selects lines by the names of their loggers, so these are stable: a module whose path differs from the name of
+//! its logger has a constant `LOGGER`.
+
+mod duplicate_filter;
 
 use std::{collections::BTreeMap, fmt, io::IsTerminal as _};
 
@@ -15,7 +20,8 @@ use tracing_subscriber::{
     util::SubscriberInitExt as _,
 };
 
-use crate::{duplicate_filter::DuplicateFilter, exit::Failure};
+use self::duplicate_filter::DuplicateFilter;
+use crate::process::exit::Failure;
 
 /// The default of `RUST_LOG`. openraft is off because it logs an error for each message to a node that is down; Quorate's
 /// backend logs such a node once.

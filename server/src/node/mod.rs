@@ -1,50 +1,47 @@
 //! The life cycle of a node: binds listeners, constructs the broker, starts it and shuts it down.
 
+pub(crate) mod directories;
 mod network;
+mod status;
 
 use std::{future::Future, io, net::TcpListener, pin::Pin, sync::Arc};
 
-use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
 use quorate_client::terminal::signals::{ProcessSignal, Signals};
 use quorate_consensus::{
-    ids::{DirectoryId, LogIndex},
-    runtime::{Clock, Connection, Descriptors, Disk as _, RealDisk, Runtime, TaskScope},
+    ids::DirectoryId,
+    runtime::{Connection, Descriptors, Disk as _, RealDisk, Runtime, TaskScope},
 };
 use quorate_core::{
     broker::{
-        BoundListeners, Broker, BrokerState, StorageState,
+        BoundListeners, Broker, StorageState,
         config::{BrokerConfig, ListenerConfig, ListenerPurpose},
         start::{Bound, Constructed, StartError, Started},
-        storage::{
-            directory_lock::{self, DirectoryLocks, LockError},
-            log_dirs,
-            meta_properties::{MetaError, MetaProperties},
-            start::LogDirectoryError,
-        },
+        storage::{log_dirs, meta_properties::MetaProperties, start::LogDirectoryError},
     },
     handler::{self, ConnectionContext, Handlers},
     log::wal::WalError,
-    metadata::{command::SecurityProtocol, image::Endpoint, offline},
+    metadata::{command::SecurityProtocol, image::Endpoint},
 };
 use tokio::sync::mpsc;
-use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use self::{
+    directories::{io_failure, lock, open_dirs},
+    status::NodeStatus,
+};
 use crate::{
     backend::{self, BackendContext},
     config::ServerConfig,
-    connection_limits::{ConnectionLimits, InternalListener, Peer},
-    descriptors,
-    exit::Failure,
-    http::{self, Page, StatusSource},
-    leader_tracker::LeaderTracker,
-    listener::{self, NetworkThreads, Serve},
+    health::{readiness_log, warnings},
+    http::{self, StatusSource as _},
     logging::LogFilter,
-    metrics::{ConnectionCounter, Exporter, Format},
-    peers,
-    readiness::{Progress, Readiness, readiness},
-    readiness_log, suspension, user, warnings,
+    metrics::{ConnectionCounter, Exporter},
+    network::{
+        connection_limits::{ConnectionLimits, InternalListener, Peer},
+        listener::{self, NetworkThreads, Serve},
+        peers, suspension,
+    },
+    process::{descriptors, exit::Failure, heap},
 };
 
 /// Constructs the consensus backend without starting it, to validate its configuration.
@@ -100,59 +97,6 @@ pub(crate) fn run(config: &ServerConfig, log_filter: LogFilter) -> Result<(), Fa
 /// The runtime of a node with this configuration. Must be called on a tokio runtime.
 pub(crate) fn runtime(config: &ServerConfig) -> Runtime {
     Runtime { network: network::of(config), ..Runtime::real() }
-}
-
-/// Locks the log directories until the process ends, so that no other process uses them.
-pub(crate) fn lock(config: &ServerConfig, runtime: &Runtime) -> Result<DirectoryLocks, Failure> {
-    directory_lock::lock(runtime, &config.log_dirs).map_err(|error| match error {
-        LockError::Duplicate(_) => Failure::config(error),
-        LockError::InUse(_) => Failure::new(error),
-        LockError::Io { dir, error } => io_failure("log.dirs", &dir.display(), &error),
-    })
-}
-
-/// Opens the log directories, and creates missing ones. Fails for directories of another node or of different generations.
-fn open_dirs(
-    config: &ServerConfig,
-    runtime: &Runtime,
-    backend: &str,
-) -> Result<Vec<MetaProperties>, Failure> {
-    let dirs = open_any_generation(config, runtime, backend)?;
-    log_dirs::check_generations(&dirs).map_err(Failure::config)?;
-    Ok(dirs)
-}
-
-/// As [`open_dirs`], but permits directories of different generations, as an interrupted `accept-restore` leaves them.
-pub(crate) fn open_any_generation(
-    config: &ServerConfig,
-    runtime: &Runtime,
-    backend: &str,
-) -> Result<Vec<MetaProperties>, Failure> {
-    let directories = (config.log_dirs.as_slice(), config.metadata_dir.as_path());
-    log_dirs::open(runtime, directories, config.node, backend).map_err(log_dir_failure)
-}
-
-/// The failure for a log directory that cannot be used.
-pub(crate) fn log_dir_failure(error: MetaError) -> Failure {
-    match error {
-        MetaError::Io { dir, error } => io_failure("log.dirs", &dir, &error),
-        _ => Failure::config(error),
-    }
-}
-
-/// The failure for an I/O error on `path`. Missing permissions are an error of the configuration: a restart does not help.
-fn io_failure(key: &str, path: &dyn std::fmt::Display, error: &io::Error) -> Failure {
-    use io::ErrorKind::{IsADirectory, NotADirectory, PermissionDenied, ReadOnlyFilesystem};
-    match error.kind() {
-        PermissionDenied => Failure::Config(format!(
-            "{key}: {path} is not writable by {}: {error}; change its owner, or configure another directory",
-            user::current()
-        )),
-        IsADirectory | NotADirectory | ReadOnlyFilesystem => {
-            Failure::Config(format!("{key}: {path} cannot be used: {error}"))
-        }
-        _ => Failure::Failed(format!("{key}: {path}: {error}")),
-    }
 }
 
 /// Bound listeners, which do not accept connections yet.
@@ -353,8 +297,9 @@ async fn run_broker(node: Bound, dirs: Vec<MetaProperties>, mut node_io: NodeIo)
         node_io.status.leader.follow(consensus.leader_events(), tasks);
     }
     tasks.spawn(warnings::log_ineffective_configs(broker.clone()));
-    crate::heap::spawn_trimming(tasks);
-    readiness_log::spawn(node_io.status.clone(), tasks);
+    heap::spawn_trimming(tasks);
+    let status = node_io.status.clone();
+    readiness_log::spawn(move || status.readiness(), tasks);
     let outcome = wait_for_shutdown(&mut node_io.signals, &broker).await;
     node_io.status.is_stopping.cancel();
     match outcome {
@@ -418,76 +363,5 @@ async fn wait_for_shutdown(signals: &mut Signals, broker: &Broker) -> Result<(),
                 ProcessSignal::Hangup => info!("SIGHUP ignored: the configuration file is only read at startup"),
             },
         }
-    }
-}
-
-/// Collects the state of the node for `/readyz` and `/metrics`.
-struct NodeStatus {
-    broker: Arc<Broker>,
-    leader: LeaderTracker,
-    exporter: Arc<Exporter>,
-    is_stopping: CancellationToken,
-    /// The warnings about partitions, for the image of this index.
-    partition_warnings: Mutex<(LogIndex, Vec<String>)>,
-}
-
-impl NodeStatus {
-    fn new(broker: Arc<Broker>, exporter: Arc<Exporter>) -> Self {
-        Self {
-            leader: LeaderTracker::new(broker.node(), Clock::system()),
-            broker,
-            exporter,
-            is_stopping: CancellationToken::new(),
-            partition_warnings: Mutex::default(),
-        }
-    }
-
-    /// Caches the warnings. Readiness is checked several times in a second, and the image may be large.
-    fn partition_warnings(&self) -> Vec<String> {
-        let image = self.broker.image_arc();
-        let mut described = self.partition_warnings.lock();
-        if described.0 != image.index {
-            let out_of_sync = warnings::out_of_sync_replicas(&image, self.broker.node());
-            *described = (image.index, offline::summary(&image).into_iter().chain(out_of_sync).collect());
-        }
-        described.1.clone()
-    }
-}
-
-impl StatusSource for NodeStatus {
-    fn readiness(&self) -> Readiness {
-        let broker = &self.broker;
-        let leader = self.leader.now();
-        let applied = *broker.applied().borrow();
-        let state = *broker.state().borrow();
-        let hanging_disk = broker.hanging_disk_warning();
-        let progress = Progress {
-            cluster: broker.image().bootstrap.map(|bootstrap| bootstrap.cluster),
-            status: broker.consensus().map(|consensus| consensus.status()),
-            leader,
-            is_caught_up: applied.controller.is_some_and(|(epoch, _)| epoch == leader.epoch),
-            is_unfenced: !broker.config.roles.broker
-                || (state == BrokerState::Running && hanging_disk.is_none()),
-            is_stopping: self.is_stopping.is_cancelled(),
-            fatal: broker.fatal().borrow().clone(),
-            full_dirs: broker.full_directories(),
-            warnings: self
-                .partition_warnings()
-                .into_iter()
-                .chain(hanging_disk)
-                .chain(warnings::out_of_service_replicas(broker))
-                .chain(warnings::unlisted_voters(broker))
-                .chain(warnings::missing_vote(broker))
-                .collect(),
-        };
-        readiness(broker.node(), &progress)
-    }
-
-    fn metrics(&self, format: Format) -> BoxFuture<'_, Page> {
-        Box::pin(self.exporter.node_page(self.leader.now(), format))
-    }
-
-    fn client_metrics(&self, format: Format) -> Option<Page> {
-        self.exporter.clients_page(format)
     }
 }

@@ -3,7 +3,8 @@
 #[cfg(feature = "etcd")]
 mod accept_restore;
 
-use crate::{cli::ConsensusCommand, exit::Failure};
+use super::args::ConsensusCommand;
+use crate::process::exit::Failure;
 
 /// Runs the command.
 ///

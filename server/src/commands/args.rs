@@ -6,7 +6,7 @@ use clap::{Args, Parser, Subcommand};
 use quorate_client::commands::args::{ClientCommand, QuorumCommand};
 
 #[derive(Debug, Parser)]
-#[command(name = "quorate", version, about = "A Kafka-compatible broker cluster", after_help = crate::exit::CODES)]
+#[command(name = "quorate", version, about = "A Kafka-compatible broker cluster", after_help = crate::process::exit::CODES)]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,

@@ -7,6 +7,8 @@ use quorate_consensus::runtime::{Clock, Connection, TaskScope};
 use tokio::sync::mpsc;
 use tracing::{debug, info};
 
+const LOGGER: &str = "quorate::peers";
+
 /// Passes connections to the consensus backend.
 pub(crate) type Sender = mpsc::Sender<(Connection, SocketAddr)>;
 
@@ -40,14 +42,14 @@ pub(crate) async fn route_connection(
             }
             // The backend has no peers in this process, or is stopping.
             if peers.send((connection, peer)).await.is_err() {
-                debug!(%peer, "connection of a consensus peer closed: this node's backend accepts none");
+                debug!(target: LOGGER, %peer, "connection of a consensus peer closed: this node's backend accepts none");
             }
             None
         }
         (Ok(Ok(1)), _) => Some(connection),
         (Err(_), _) => {
             let (peer, seconds) = (peer.ip().to_canonical(), FIRST_BYTE_TIMEOUT.as_secs());
-            info!(%peer, "connection closed: no request on the controller listener within {seconds} s");
+            info!(target: LOGGER, %peer, "connection closed: no request on the controller listener within {seconds} s");
             None
         }
         _ => None,

@@ -1,5 +1,7 @@
 //! The HTTP listener: `/livez`, `/readyz`, `/metrics` and `/metrics/clients`.
 
+pub(crate) mod client;
+
 use std::{fmt, io, net::TcpListener as StdListener, sync::Arc, time::Duration};
 
 use axum::{
@@ -24,10 +26,12 @@ use tokio::{
 use tracing::info;
 
 use crate::{
-    connection_limits::{ConnectionLimits, Peer},
-    listener::{self, NetworkThreads, Serve},
+    health::readiness::Readiness,
     metrics::Format,
-    readiness::Readiness,
+    network::{
+        connection_limits::{ConnectionLimits, Peer},
+        listener::{self, NetworkThreads, Serve},
+    },
 };
 
 /// The name of the listener in the log.
@@ -258,11 +262,8 @@ fn page_response(page: Page, format: Format, permit: OwnedSemaphorePermit) -> Re
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::{
-        http_client::get,
-        readiness::{Progress, readiness},
-    };
+    use super::{client::get, *};
+    use crate::health::readiness::{Progress, readiness};
     use futures_util::future::join_all;
     use quorate_consensus::ids::NodeId;
     use tokio::{

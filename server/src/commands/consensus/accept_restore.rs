@@ -25,10 +25,10 @@ use quorate_core::{
 
 use crate::{
     backend,
-    cli::AcceptRestoreArgs,
+    commands::{args::AcceptRestoreArgs, server},
     config::{self, ServerConfig},
-    exit::Failure,
-    node, server,
+    node::{self, directories},
+    process::exit::Failure,
 };
 
 /// Longer than the longest lease, one minute. A node that is registered after this time is running.
@@ -49,8 +49,8 @@ pub(crate) fn run(args: &AcceptRestoreArgs) -> Result<(), Failure> {
     let entered = executor.enter();
     let runtime = node::runtime(&config);
     let restore = backend::restore(&config, &runtime).map_err(Failure::Config)?;
-    let _locks = node::lock(&config, &runtime)?;
-    let dirs = node::open_any_generation(&config, &runtime, &config.consensus.name)?;
+    let _locks = directories::lock(&config, &runtime)?;
+    let dirs = directories::open_any_generation(&config, &runtime, &config.consensus.name)?;
     let local_image = stopped_node::newest_image(&runtime, &config.metadata_dir).map_err(Failure::new)?;
     let acceptance = Acceptance::new(&config, &runtime, restore, dirs, local_image);
     drop(entered);

@@ -15,10 +15,12 @@ use quorate_consensus::runtime::{Clock, Disk as _, RealDisk, TaskScope, watch};
 use quorate_core::broker::Broker;
 use tracing::warn;
 
-use crate::{
+use super::{
     connection_limits::ConnectionLimits,
     listener::{self, Bound, NetworkThreads, Serve},
 };
+
+const LOGGER: &str = "quorate::suspension";
 
 /// The pause after another process has taken the port.
 const BIND_RETRY_BACKOFF: Duration = Duration::from_millis(500);
@@ -61,7 +63,7 @@ async fn accept_unless_hanging<F: Future<Output = ()>>(
             _ = hanging_disk.wait_for(Option::is_some) => {}
         }
         if let Err(error) = shut_down_connections(address) {
-            warn!(listener = name, %error, "the connections of a hanging disk cannot be closed");
+            warn!(target: LOGGER, listener = name, %error, "the connections of a hanging disk cannot be closed");
         }
         socket = loop {
             tokio::select! { biased;
@@ -70,7 +72,9 @@ async fn accept_unless_hanging<F: Future<Output = ()>>(
             }
             match listener::listen_at(address, backlog) {
                 Ok(socket) => break socket,
-                Err(error) => warn!(listener = name, %error, "cannot bind {address} again; retrying"),
+                Err(error) => {
+                    warn!(target: LOGGER, listener = name, %error, "cannot bind {address} again; retrying")
+                }
             }
             Clock::system().sleep(BIND_RETRY_BACKOFF).await;
         };

@@ -2,15 +2,17 @@
 
 use std::{fs, path::Path};
 
+use super::args::ServerArgs;
 use crate::{
-    cli::ServerArgs,
     config::{
         self, ServerConfig, check, properties,
         settings::{Settings, Sources},
     },
-    exit::Failure,
-    logging, node, parent_death,
+    logging, node,
+    process::{exit::Failure, parent_death},
 };
+
+const LOGGER: &str = "quorate::server";
 
 /// Runs a node until a shutdown signal, or checks its configuration.
 ///
@@ -33,9 +35,10 @@ pub(crate) fn run(args: &ServerArgs) -> Result<(), Failure> {
     }
     let log_filter = logging::start(config.json_logs, filter.as_deref())?;
     for note in &settings.notes {
-        tracing::warn!("{note}");
+        tracing::warn!(target: LOGGER, "{note}");
     }
     tracing::info!(
+        target: LOGGER,
         version = env!("CARGO_PKG_VERSION"),
         node = %config.node,
         consensus = config.consensus.name,

@@ -1,5 +1,8 @@
 //! Selects and constructs the consensus backend. No other module names one.
 
+#[cfg(feature = "plugin")]
+mod plugin;
+
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use quorate_consensus::{
@@ -14,8 +17,6 @@ use quorate_core::broker::{
 use tokio::sync::mpsc;
 
 use crate::config::ServerConfig;
-#[cfg(feature = "plugin")]
-use crate::plugin;
 
 /// Connections of the backend's peers, accepted on the controller listener.
 pub(crate) type PeerConnections = mpsc::Receiver<(Connection, SocketAddr)>;

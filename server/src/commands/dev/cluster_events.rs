@@ -8,7 +8,7 @@ use std::{
 
 use quorate_consensus::runtime::Moment;
 
-use crate::readiness::Readiness;
+use crate::health::readiness::Readiness;
 
 /// The time without an active controller after which it is reported.
 const LEADERLESS_REPORT_DELAY: Duration = Duration::from_secs(5);
@@ -164,7 +164,7 @@ impl ClusterMonitor {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::readiness::{Progress, readiness};
+    use crate::health::readiness::{Progress, readiness};
     use quorate_consensus::ids::NodeId;
 
     fn at(ms: u64) -> Moment {

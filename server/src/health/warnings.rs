@@ -11,6 +11,8 @@ use quorate_core::{
     },
 };
 
+const LOGGER: &str = "quorate::warnings";
+
 /// Logs the values of the config file that differ from those of the cluster, also the role of a voter, once the metadata image is current.
 pub(crate) async fn log_ineffective_configs(broker: Arc<Broker>) {
     let mut state = broker.state();
@@ -19,7 +21,7 @@ pub(crate) async fn log_ineffective_configs(broker: Arc<Broker>) {
         _ = state.wait_for(|state| *state == BrokerState::Running) => {}
     }
     if let Some(warning) = missing_vote(&broker) {
-        tracing::warn!("{warning}");
+        tracing::warn!(target: LOGGER, "{warning}");
     }
     let (image, file) = (broker.image_arc(), &broker.config.file);
     for key in broker_keys().filter(|key| key.scope == ConfigScope::ClusterOnly) {
@@ -27,6 +29,7 @@ pub(crate) async fn log_ineffective_configs(broker: Arc<Broker>) {
             (key.name, broker_setting(&image, broker.node(), file, key).value.unwrap_or_default());
         if let Some(value) = file.get(name).filter(|value| **value != effective) {
             tracing::warn!(
+                target: LOGGER,
                 "{name}={value} has no effect after the bootstrap: the cluster's value is {effective}. Change it with \
                  'kafka-configs.sh --entity-type brokers --entity-default --alter --add-config {name}={value}'"
             );

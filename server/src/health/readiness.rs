@@ -10,7 +10,7 @@ use quorate_core::broker::store_warning;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::leader_tracker::LeaderStatus;
+use super::leader_tracker::LeaderStatus;
 
 /// The time without an active controller for which a ready node stays ready. It still serves clients from its metadata
 /// image, and an election takes about a second: load balancers must not drop all nodes in every election.

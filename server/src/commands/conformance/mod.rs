@@ -22,7 +22,8 @@ use quorate_conformance::{
 };
 use quorate_consensus::runtime::{Clock, Rng};
 
-use crate::{cli::ConformanceArgs, exit::Failure};
+use super::args::ConformanceArgs;
+use crate::process::exit::Failure;
 
 pub(crate) use node::run as run_node;
 

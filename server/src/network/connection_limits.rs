@@ -25,6 +25,8 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+const LOGGER: &str = "quorate::connection_limits";
+
 /// The interval of lookups while a host of the overrides has no address.
 const LOOKUP_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -183,6 +185,7 @@ impl ConnectionLimits {
                 Err(error) => {
                     limits.has_unresolved_host = true;
                     warn!(
+                        target: LOGGER,
                         "max.connections.per.ip.overrides: cannot resolve '{host}': {error}; max.connections.per.ip \
                          applies to it until it resolves"
                     );
@@ -211,6 +214,7 @@ impl ConnectionLimits {
             };
             if !evicts {
                 warn!(
+                    target: LOGGER,
                     limit,
                     "too many connections, new ones wait: close idle clients, or raise max.connections and the limit of open files"
                 );
@@ -230,6 +234,7 @@ impl ConnectionLimits {
             // Dropping the permit locks the state.
             drop(state);
             warn!(
+                target: LOGGER,
                 peer = %ip,
                 limit,
                 "connection closed: too many connections from this address; raise its limit with \
@@ -250,6 +255,7 @@ impl ConnectionLimits {
             drop(state);
             oldest.evicted.cancel();
             warn!(
+                target: LOGGER,
                 listener,
                 peer = %oldest.ip(),
                 client_id = oldest.context.get().and_then(|context| context.client_id()),
@@ -286,6 +292,7 @@ impl ConnectionLimits {
                     let [total, per_ip, _] =
                         present.each_ref().map(|value| value.as_deref().unwrap_or_default());
                     info!(
+                        target: LOGGER,
                         "connection limits changed: max.connections={total}, max.connections.per.ip={per_ip}"
                     );
                     in_force = present;
@@ -311,7 +318,7 @@ impl ConnectionLimits {
             Ok(per_ip) => self.set(total, &per_ip),
             // Each is valid alone, but a broker's value and the cluster's may together reject every client.
             Err((key, problem)) => {
-                warn!("connection limits by address not changed: {key}: {problem}");
+                warn!(target: LOGGER, "connection limits by address not changed: {key}: {problem}");
                 self.state.lock().limits.total = total;
                 self.changed.notify_waiters();
             }

@@ -23,10 +23,10 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use crate::{
-    config::{ListenerConfig, endpoints::Endpoint},
-    connection_limits::{ConnectionLimits, Peer},
-};
+use super::connection_limits::{ConnectionLimits, Peer};
+use crate::config::{ListenerConfig, endpoints::Endpoint};
+
+const LOGGER: &str = "quorate::listener";
 
 /// The default of `socket.listen.backlog.size`. The system caps it (`net.core.somaxconn`).
 const BACKLOG_DEFAULT: i32 = 1024;
@@ -194,7 +194,7 @@ pub(crate) async fn accept_here(
 ) {
     let listener = match TcpListener::from_std(socket) {
         Ok(listener) => listener,
-        Err(error) => return warn!(listener = name, %error, "cannot accept connections"),
+        Err(error) => return warn!(target: LOGGER, listener = name, %error, "cannot accept connections"),
     };
     loop {
         let permit = tokio::select! { biased;
@@ -215,7 +215,7 @@ pub(crate) async fn accept_here(
                 });
             }
             Err(error) => {
-                warn!(listener = name, %error, "accepting a connection failed");
+                warn!(target: LOGGER, listener = name, %error, "accepting a connection failed");
                 Clock::system().sleep(ACCEPT_RETRY_BACKOFF).await;
             }
         }

@@ -3,7 +3,10 @@
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::{info, warn};
 
-use crate::{config::ServerConfig, exit::Failure};
+use super::exit::Failure;
+use crate::config::ServerConfig;
+
+const LOGGER: &str = "quorate::descriptors";
 
 /// The recommended minimum: fewer are exhausted by a few hundred partitions and clients. Services often have 1024.
 const RECOMMENDED_MIN: u64 = 4096;
@@ -24,7 +27,7 @@ pub(crate) fn raise_limit(config: &ServerConfig) -> Result<(), Failure> {
     if current != maximum
         && let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })
     {
-        warn!(%error, "cannot raise the limit of open files");
+        warn!(target: LOGGER, %error, "cannot raise the limit of open files");
     }
     let needed = needed(config.log_dirs.len(), config.network_thread_count());
     match getrlimit(Resource::Nofile).current {
@@ -35,11 +38,12 @@ pub(crate) fn raise_limit(config: &ServerConfig) -> Result<(), Failure> {
             )));
         }
         Some(descriptors) if descriptors < RECOMMENDED_MIN => warn!(
+            target: LOGGER,
             descriptors,
             "low limit of open files, which also limits connections: raise it to {RECOMMENDED_MIN} or more (LimitNOFILE= in the \
              systemd unit, or ulimit -Hn)"
         ),
-        descriptors => info!(descriptors, "limit of open files"),
+        descriptors => info!(target: LOGGER, descriptors, "limit of open files"),
     }
     Ok(())
 }

@@ -5,12 +5,15 @@ use std::collections::BTreeSet;
 use quorate_consensus::{ids::PartitionId, runtime::Runtime};
 use quorate_core::broker::{metadata_log::stopped_node, storage::log_dirs};
 
+use super::{
+    args::{AcceptLossArgs, LogDirsCommand},
+    server,
+};
 use crate::{
     backend,
-    cli::{AcceptLossArgs, LogDirsCommand},
     config::{self, ServerConfig},
-    exit::Failure,
-    node, server,
+    node::directories,
+    process::exit::Failure,
 };
 
 /// The most partitions to print.
@@ -36,7 +39,7 @@ fn accept_loss(args: &AcceptLossArgs) -> Result<(), Failure> {
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
     let _entered = executor.enter();
     let runtime = Runtime::real();
-    let _locks = node::lock(&config, &runtime)?;
+    let _locks = directories::lock(&config, &runtime)?;
     let selected = backend::find(&config.consensus.name).map_err(Failure::Config)?;
     let lacks_votes = backend::may_store_votes(&config)
         && log_dirs::lacks_votes(&runtime, &config.metadata_dir).map_err(Failure::new)?;
@@ -49,7 +52,7 @@ fn accept_loss(args: &AcceptLossArgs) -> Result<(), Failure> {
     }
     let directories = (config.log_dirs.as_slice(), config.metadata_dir.as_path());
     let accepted = log_dirs::accept_loss(&runtime, directories, config.node, &selected.recorded_name);
-    for meta in accepted.map_err(node::log_dir_failure)? {
+    for meta in accepted.map_err(directories::log_dir_failure)? {
         outputln!("Log directory {}: {}", meta.directory, meta.dir.display());
     }
     report(&config, &runtime, lacks_votes)?;

@@ -1,14 +1,13 @@
 //! Logs the readiness of a node and what it waits for.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use quorate_consensus::runtime::{Clock, TaskScope};
 use tracing::{info, warn};
 
-use crate::{
-    http::StatusSource,
-    readiness::{Readiness, State},
-};
+use super::readiness::{Readiness, State};
+
+const LOGGER: &str = "quorate::readiness_log";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A node that is not ready for fewer polls is not logged: that is an ordinary start or election.
@@ -20,7 +19,7 @@ const BURST_MAX: u32 = 8;
 const REPEAT_POLLS: u32 = 240;
 
 /// Logs changes of the readiness until `scope` stops.
-pub(crate) fn spawn(status: Arc<dyn StatusSource>, scope: &TaskScope) {
+pub(crate) fn spawn(readiness: impl Fn() -> Readiness + Send + 'static, scope: &TaskScope) {
     let tasks = scope.clone();
     scope.spawn(async move {
         let mut log = ReadinessLog::default();
@@ -30,9 +29,9 @@ pub(crate) fn spawn(status: Arc<dyn StatusSource>, scope: &TaskScope) {
                 () = tasks.stopping() => return,
                 () = clock.sleep(POLL_INTERVAL) => {}
             }
-            match log.next_line(&status.readiness()) {
-                Some(Line::Ready) => info!("ready"),
-                Some(Line::NotReady(reason)) => warn!("not ready: {reason}"),
+            match log.next_line(&readiness()) {
+                Some(Line::Ready) => info!(target: LOGGER, "ready"),
+                Some(Line::NotReady(reason)) => warn!(target: LOGGER, "not ready: {reason}"),
                 None => {}
             }
         }
@@ -86,7 +85,7 @@ impl ReadinessLog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::readiness::{Progress, readiness};
+    use crate::health::readiness::{Progress, readiness};
     use quorate_consensus::ids::NodeId;
 
     fn response(ready: bool, reason: &str) -> Readiness {

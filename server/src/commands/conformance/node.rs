@@ -8,18 +8,20 @@ use quorate_consensus::{
     ids::{DirectoryId, NodeId},
     runtime::{Listener, Network as _, RealNetwork, Runtime},
 };
-#[cfg(feature = "plugin")]
-use quorate_consensus_plugin::Library;
 use serde::Deserialize;
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use crate::{
     backend::{self, StandaloneContext},
-    cli::ConformanceNodeArgs,
-    exit::Failure,
-    logging, parent_death, peers,
+    commands::args::ConformanceNodeArgs,
+    logging,
+    network::peers,
+    process::{exit::Failure, parent_death},
 };
+
+#[cfg(feature = "plugin")]
+use quorate_consensus_plugin::Library;
 
 /// Runs the node until the suite ends.
 pub(crate) fn run(args: &ConformanceNodeArgs) -> Result<(), Failure> {

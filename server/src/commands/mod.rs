@@ -1,0 +1,36 @@
+//! The commands of the binary, each in a module.
+
+mod args;
+#[cfg(feature = "conformance")]
+mod conformance;
+mod consensus;
+mod dev;
+mod exec_child;
+mod log_dirs;
+mod server;
+mod version;
+
+use clap::Parser as _;
+
+use self::args::{Cli, Command};
+use crate::process::exit::Failure;
+
+/// Parses the command line, and runs its command.
+pub(crate) fn run() -> Result<(), Failure> {
+    match Cli::parse().command {
+        Command::Dev(args) => dev::run(&args),
+        Command::Server(args) => server::run(&args),
+        Command::Client(command) => quorate_client::commands::run(&command).map_err(Failure::Failed),
+        Command::Consensus(command) => consensus::run(&command),
+        Command::LogDirs(command) => log_dirs::run(&command),
+        Command::Version(args) => {
+            outputln!("{}", version::text(args.json));
+            Ok(())
+        }
+        #[cfg(feature = "conformance")]
+        Command::Conformance(args) => conformance::run(&args),
+        #[cfg(feature = "conformance")]
+        Command::ConformanceNode(args) => conformance::run_node(&args),
+        Command::ExecChild(args) => Err(exec_child::run(&args)),
+    }
+}

@@ -1,0 +1,68 @@
+//! Locks and opens the log directories of a node, and maps their errors to exit codes.
+
+use std::io;
+
+use quorate_consensus::runtime::Runtime;
+use quorate_core::broker::storage::{
+    directory_lock::{self, DirectoryLocks, LockError},
+    log_dirs,
+    meta_properties::{MetaError, MetaProperties},
+};
+
+use crate::{
+    config::ServerConfig,
+    process::{exit::Failure, user},
+};
+
+/// Locks the log directories until the process ends, so that no other process uses them.
+pub(crate) fn lock(config: &ServerConfig, runtime: &Runtime) -> Result<DirectoryLocks, Failure> {
+    directory_lock::lock(runtime, &config.log_dirs).map_err(|error| match error {
+        LockError::Duplicate(_) => Failure::config(error),
+        LockError::InUse(_) => Failure::new(error),
+        LockError::Io { dir, error } => io_failure("log.dirs", &dir.display(), &error),
+    })
+}
+
+/// Opens the log directories, and creates missing ones. Fails for directories of another node or of different generations.
+pub(super) fn open_dirs(
+    config: &ServerConfig,
+    runtime: &Runtime,
+    backend: &str,
+) -> Result<Vec<MetaProperties>, Failure> {
+    let dirs = open_any_generation(config, runtime, backend)?;
+    log_dirs::check_generations(&dirs).map_err(Failure::config)?;
+    Ok(dirs)
+}
+
+/// As [`open_dirs`], but permits directories of different generations, as an interrupted `accept-restore` leaves them.
+pub(crate) fn open_any_generation(
+    config: &ServerConfig,
+    runtime: &Runtime,
+    backend: &str,
+) -> Result<Vec<MetaProperties>, Failure> {
+    let directories = (config.log_dirs.as_slice(), config.metadata_dir.as_path());
+    log_dirs::open(runtime, directories, config.node, backend).map_err(log_dir_failure)
+}
+
+/// The failure for a log directory that cannot be used.
+pub(crate) fn log_dir_failure(error: MetaError) -> Failure {
+    match error {
+        MetaError::Io { dir, error } => io_failure("log.dirs", &dir, &error),
+        _ => Failure::config(error),
+    }
+}
+
+/// The failure for an I/O error on `path`. Missing permissions are an error of the configuration: a restart does not help.
+pub(super) fn io_failure(key: &str, path: &dyn std::fmt::Display, error: &io::Error) -> Failure {
+    use io::ErrorKind::{IsADirectory, NotADirectory, PermissionDenied, ReadOnlyFilesystem};
+    match error.kind() {
+        PermissionDenied => Failure::Config(format!(
+            "{key}: {path} is not writable by {}: {error}; change its owner, or configure another directory",
+            user::current()
+        )),
+        IsADirectory | NotADirectory | ReadOnlyFilesystem => {
+            Failure::Config(format!("{key}: {path} cannot be used: {error}"))
+        }
+        _ => Failure::Failed(format!("{key}: {path}: {error}")),
+    }
+}

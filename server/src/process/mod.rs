@@ -1,0 +1,7 @@
+//! This process in its operating system: limits, memory, user, parent and exit code.
+
+pub(crate) mod descriptors;
+pub(crate) mod exit;
+pub(crate) mod heap;
+pub(crate) mod parent_death;
+pub(crate) mod user;
