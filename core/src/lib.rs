@@ -13,11 +13,11 @@ pub mod consensus;
 pub mod handler;
 pub mod log;
 pub mod partition;
+pub mod protocol;
 
 pub use quorate_consensus::{ids, runtime};
 pub use quorate_controller as controller;
 pub use quorate_coordinator as coordinator;
 pub use quorate_metadata as metadata;
 pub use quorate_metrics as metrics;
-pub use quorate_protocol as protocol;
 pub use quorate_telemetry as telemetry;

@@ -6,11 +6,10 @@ use quorate_tests::generated::assert_current;
 const INTRODUCTION: &str = "\
 # Protocol
 
-<!-- Generated from core/src/protocol/apis.rs by tests/tests/protocol_page.rs. -->
+<!-- Generated from the declarations of the APIs by tests/tests/protocol_page.rs. -->
 
 Quorate serves each of these APIs in all stable versions of Apache Kafka 4.4. [Differences from Kafka](differences.md) lists
-the responses that differ. The APIs of SASL, quotas, delegation tokens, transactions, share groups and streams groups are not
-served and not advertised.
+the responses that differ. The APIs of [missing features](differences.md#missing-features) are not served and not advertised.
 
 - A request for another API or version closes the connection. Only ApiVersions responds with `UNSUPPORTED_VERSION`.
 - Produce is advertised from version 0, as in Kafka, because librdkafka before 2.11 would otherwise not compress.

@@ -7,9 +7,10 @@ use std::sync::{
 
 use quorate_consensus::runtime::{Clock, Moment};
 use quorate_protocol::{
-    apis::{APIS, Api, ApiKey},
+    apis::{Api, ApiKey},
     errors::ErrorCode,
     response_errors::ResponseErrors,
+    schemas::SCHEMAS,
 };
 
 use super::{Histogram, HistogramSnapshot};
@@ -20,7 +21,7 @@ const ERROR_CODES: usize = 256;
 /// The metrics of all APIs of a node.
 #[derive(Debug)]
 pub struct RequestMetrics {
-    /// In the order of [`APIS`].
+    /// In the order of [`SCHEMAS`].
     apis: Vec<OnceLock<Arc<ApiMetrics>>>,
     follower_fetch: OnceLock<Arc<ApiMetrics>>,
     clock: Clock,
@@ -59,17 +60,17 @@ pub struct ApiSnapshot {
 impl RequestMetrics {
     #[must_use]
     pub fn new(clock: Clock) -> Self {
-        Self { apis: vec![OnceLock::new(); APIS.len()], follower_fetch: OnceLock::new(), clock }
+        Self { apis: vec![OnceLock::new(); SCHEMAS.len()], follower_fetch: OnceLock::new(), clock }
     }
 
-    /// Counts a request. Returns `None` for an API or a version that is not in [`APIS`].
+    /// Counts a request. Returns `None` for an API or a version that is not in [`SCHEMAS`].
     #[must_use]
     pub fn begin(&self, api: &Api, version: i16, is_from_node: bool) -> Option<RequestTimer> {
         let is_follower_fetch = is_from_node && api.key == ApiKey::FETCH;
         let slot = if is_follower_fetch {
             &self.follower_fetch
         } else {
-            self.apis.get(APIS.iter().position(|known| known.key == api.key)?)?
+            self.apis.get(SCHEMAS.iter().position(|known| known.key == api.key)?)?
         };
         let metrics = slot.get_or_init(|| {
             Arc::new(ApiMetrics {

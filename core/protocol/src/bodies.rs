@@ -1,69 +1,17 @@
-//! Bodies of control plane messages. Only this module refers to `kafka_protocol`, so that the crate can be replaced.
+//! Bodies of control plane messages. Only this module and `schemas` refer to `kafka_protocol`, so that it can be replaced.
 //!
 //! Every body is checked against its schema before the crate decodes it.
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::protocol::{Decodable, Encodable, Request};
 pub use kafka_protocol::{
-    messages::{
-        AddRaftVoterRequest, AddRaftVoterResponse, AllocateProducerIdsRequest, AllocateProducerIdsResponse,
-        AlterConfigsRequest, AlterConfigsResponse, AlterPartitionReassignmentsRequest,
-        AlterPartitionReassignmentsResponse, AlterPartitionRequest, AlterPartitionResponse,
-        AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, ApiVersionsRequest, ApiVersionsResponse,
-        BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId, BrokerRegistrationRequest,
-        BrokerRegistrationResponse, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
-        ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, CreateAclsRequest, CreateAclsResponse,
-        CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse,
-        DeleteAclsRequest, DeleteAclsResponse, DeleteGroupsRequest, DeleteGroupsResponse,
-        DeleteRecordsRequest, DeleteRecordsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
-        DescribeAclsRequest, DescribeAclsResponse, DescribeClusterRequest, DescribeClusterResponse,
-        DescribeConfigsRequest, DescribeConfigsResponse, DescribeGroupsRequest, DescribeGroupsResponse,
-        DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeProducersRequest, DescribeProducersResponse,
-        DescribeQuorumRequest, DescribeQuorumResponse, DescribeTopicPartitionsRequest,
-        DescribeTopicPartitionsResponse, ElectLeadersRequest, ElectLeadersResponse, EnvelopeRequest,
-        EnvelopeResponse, FindCoordinatorRequest, FindCoordinatorResponse, GetTelemetrySubscriptionsRequest,
-        GetTelemetrySubscriptionsResponse, GroupId, HeartbeatRequest, HeartbeatResponse,
-        IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, InitProducerIdRequest,
-        InitProducerIdResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
-        ListConfigResourcesRequest, ListConfigResourcesResponse, ListGroupsRequest, ListGroupsResponse,
-        ListOffsetsRequest, ListOffsetsResponse, ListPartitionReassignmentsRequest,
-        ListPartitionReassignmentsResponse, MetadataRequest, MetadataResponse, OffsetDeleteRequest,
-        OffsetDeleteResponse, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, ProducerId,
-        PushTelemetryRequest, PushTelemetryResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
-        SyncGroupRequest, SyncGroupResponse, TopicName, TransactionalId, UnregisterBrokerRequest,
-        UnregisterBrokerResponse, UpdateFeaturesRequest, UpdateFeaturesResponse, add_raft_voter_request,
-        allocate_producer_ids_request, allocate_producer_ids_response, alter_configs_response,
-        alter_partition_reassignments_request, alter_partition_reassignments_response,
-        alter_partition_request, alter_partition_response, alter_replica_log_dirs_response,
-        api_versions_request, api_versions_response, broker_heartbeat_request, broker_heartbeat_response,
-        broker_registration_request, broker_registration_response, consumer_group_describe_response,
-        consumer_group_heartbeat_request, consumer_group_heartbeat_response, create_acls_response,
-        create_partitions_request, create_partitions_response, create_topics_request, create_topics_response,
-        delete_acls_response, delete_groups_request, delete_groups_response, delete_records_response,
-        delete_topics_request, delete_topics_response, describe_cluster_request, describe_cluster_response,
-        describe_configs_request, describe_configs_response, describe_groups_request,
-        describe_groups_response, describe_log_dirs_response, describe_producers_response,
-        describe_quorum_request, describe_quorum_response, describe_topic_partitions_request,
-        describe_topic_partitions_response, elect_leaders_request, elect_leaders_response, envelope_request,
-        envelope_response, find_coordinator_request, find_coordinator_response, heartbeat_request,
-        heartbeat_response, incremental_alter_configs_request, incremental_alter_configs_response,
-        init_producer_id_request, init_producer_id_response, join_group_request, join_group_response,
-        leave_group_request, leave_group_response, list_config_resources_response, list_groups_request,
-        list_groups_response, list_offsets_request, list_offsets_response,
-        list_partition_reassignments_request, list_partition_reassignments_response, metadata_request,
-        metadata_response, offset_delete_request, offset_delete_response, offset_for_leader_epoch_request,
-        offset_for_leader_epoch_response, sync_group_request, sync_group_response, update_features_request,
-        update_features_response,
-    },
+    messages::{BrokerId, GroupId, ProducerId, TopicName, TransactionalId},
     protocol::{Encodable as Body, Request as RequestBody, StrBytes},
 };
 use thiserror::Error;
 
-use super::{
-    apis::{self, ApiKey},
-    primitives::Malformed,
-    schema, schemas,
-};
+pub use super::schemas::generated::*;
+use super::{apis::ApiKey, primitives::Malformed, schema, schemas};
 
 /// A message cannot be encoded in a version: a field is set that the version lacks, or is too long.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
@@ -85,15 +33,15 @@ pub fn decode_request<R: Request>(body: Bytes, version: i16) -> Result<R, Malfor
 
 /// Checks a request body against its schema.
 pub fn check_request(key: ApiKey, body: &[u8], version: i16) -> Result<(), Malformed> {
-    let schema = schemas::request(key).ok_or(Malformed::Version)?;
-    schema::check(schema, body, version, is_flexible(key, version)?)
+    let layout = schemas::request(key).ok_or(Malformed::Version)?;
+    schema::check(layout, body, version, is_flexible(key, version)?)
 }
 
 /// Decodes a response body after a check against its schema.
 pub fn decode_response<R: Request>(body: Bytes, version: i16) -> Result<R::Response, Malformed> {
     let key = ApiKey(R::KEY);
-    let schema = schemas::response(key).ok_or(Malformed::Version)?;
-    schema::check_response(schema, &body, version, is_flexible(key, version)?)?;
+    let layout = schemas::response(key).ok_or(Malformed::Version)?;
+    schema::check_response(layout, &body, version, is_flexible(key, version)?)?;
     decode(body, version)
 }
 
@@ -111,13 +59,13 @@ pub fn encode<B: Encodable>(
 /// The newest version of a request that has both a schema and a codec.
 #[must_use]
 pub fn newest_version<R: Request>() -> i16 {
-    apis::find(ApiKey(R::KEY)).map_or(R::VERSIONS.max, |api| api.max.min(R::VERSIONS.max))
+    schemas::find(ApiKey(R::KEY)).map_or(R::VERSIONS.max, |schema| schema.max.min(R::VERSIONS.max))
 }
 
-/// Returns an error for a version that is not served.
+/// Returns an error for a version that the schema does not describe.
 fn is_flexible(key: ApiKey, version: i16) -> Result<bool, Malformed> {
-    let api = apis::find(key).filter(|api| api.serves(version));
-    api.map(|api| api.is_flexible(version)).ok_or(Malformed::Version)
+    let schema = schemas::find(key).filter(|schema| (schema.min..=schema.max).contains(&version));
+    schema.map(|schema| schema.is_flexible(version)).ok_or(Malformed::Version)
 }
 
 fn decode<D: Decodable>(mut body: Bytes, version: i16) -> Result<D, Malformed> {

@@ -5,6 +5,7 @@ use bytes::BufMut as _;
 use quorate_consensus::runtime::Rng;
 
 use super::{super::primitives::Writer as _, *};
+use crate::schema::{Kind, Layout};
 
 /// Generates a message from a schema.
 struct Maker<'a> {
@@ -15,12 +16,12 @@ struct Maker<'a> {
 }
 
 impl Maker<'_> {
-    fn structure(&mut self, schema: &str) {
-        let tokens: Vec<&str> = schema.split_ascii_whitespace().collect();
-        let mut tagged = Vec::new();
-        let mut at = 0;
-        while at < tokens.len() {
-            at = self.field(&tokens, at, &mut tagged);
+    fn structure(&mut self, layout: Layout) {
+        let (version, mut tagged) = (self.version, Vec::new());
+        for field in layout.iter().filter(|field| field.versions.contains(&version)) {
+            let start = self.out.len();
+            self.value(field.kind);
+            tagged.extend(field.tag.map(|tag| (tag, self.out.split_off(start))));
         }
         if self.flexible {
             self.out.unsigned_varint(u32::try_from(tagged.len()).unwrap());
@@ -30,106 +31,39 @@ impl Maker<'_> {
         }
     }
 
-    /// Generates the field at `at` and returns the position of the next one.
-    fn field(&mut self, tokens: &[&str], at: usize, tagged: &mut Vec<(u32, BytesMut)>) -> usize {
-        let (kind, versions) = tokens[at].split_at(1);
-        let present = in_range(versions, self.version);
-        if !"([{<".contains(kind) {
-            if present {
-                self.primitive(kind);
-            }
-            return at + 1;
-        }
-        let end = closing(tokens, at);
-        let inner = tokens[at + 1..end].join(" ");
-        match kind {
-            _ if !present => {}
-            "<" if self.flexible => {
-                let (tag, value) = inner.split_once(' ').unwrap();
-                let out = std::mem::take(&mut self.out);
-                let tokens: Vec<&str> = value.split(' ').collect();
-                self.field(&tokens, 0, &mut Vec::new());
-                tagged.push((tag.parse().unwrap(), std::mem::replace(&mut self.out, out)));
-            }
-            "<" => {}
-            "{" if self.rng.below(2) == 0 => self.out.put_i8(-1),
-            "{" => {
-                self.out.put_i8(1);
-                self.structure(&inner);
-            }
-            _ => self.array(kind, &inner),
-        }
-        end + 1
-    }
-
-    fn array(&mut self, kind: &str, inner: &str) {
-        let count = usize::try_from(self.rng.below(4)).unwrap();
-        self.out.count(self.flexible, Some(count));
-        for _ in 0..count {
-            if kind == "[" {
-                self.structure(inner);
-            } else {
-                self.primitive(inner);
-            }
-        }
-    }
-
-    fn primitive(&mut self, kind: &str) {
-        let random = self.rng.next_u64();
+    fn value(&mut self, kind: Kind) {
+        let below = |limit| usize::try_from(self.rng.below(limit)).unwrap();
         match kind {
             // Mostly a boolean, which is encoded as 0 or 1.
-            "b" => self.out.put_u8(u8::try_from(random % 2).unwrap()),
-            "h" => self.out.put_u16(u16::try_from(random >> 48).unwrap()),
-            "i" => self.out.put_u32(u32::try_from(random >> 32).unwrap()),
-            "l" => self.out.put_u64(random),
-            "u" => self.out.uuid(self.rng.uuid()),
-            "s" => self
-                .out
-                .nullable_string(self.flexible, Some(&"é".repeat(usize::try_from(random % 100).unwrap()))),
-            "y" => {
-                self.out.nullable_bytes(self.flexible, Some(&vec![7; usize::try_from(random % 200).unwrap()]))
+            Kind::Fixed(1) => self.out.bool(below(2) == 1),
+            Kind::Fixed(bytes) => self.out.extend((0..bytes).map(|_| u8::try_from(below(256)).unwrap())),
+            Kind::String => self.out.nullable_string(self.flexible, Some(&"é".repeat(below(100)))),
+            Kind::Bytes => self.out.nullable_bytes(self.flexible, Some(&vec![7; below(200)])),
+            Kind::Array(element) => {
+                let count = below(4);
+                self.out.count(self.flexible, Some(count));
+                (0..count).for_each(|_| self.value(*element));
             }
-            other => panic!("unknown token: {other}"),
+            Kind::Struct(layout) => self.structure(layout),
+            Kind::NullableStruct(_) if below(2) == 0 => self.out.put_i8(-1),
+            Kind::NullableStruct(layout) => {
+                self.out.put_i8(1);
+                self.structure(layout);
+            }
         }
     }
 }
 
-fn closing(tokens: &[&str], open: usize) -> usize {
-    let mut depth = 0;
-    for (at, token) in tokens.iter().enumerate().skip(open) {
-        match token.as_bytes()[0] {
-            b'(' | b'[' | b'{' | b'<' => depth += 1,
-            b')' | b']' | b'}' | b'>' => depth -= 1,
-            _ => {}
-        }
-        if depth == 0 {
-            return at;
-        }
-    }
-    panic!("unclosed");
-}
-
-fn in_range(versions: &str, version: i16) -> bool {
-    if versions.is_empty() {
-        return true;
-    }
-    if let Some(from) = versions.strip_suffix('+') {
-        return version >= from.parse().unwrap();
-    }
-    let (from, to) = versions.split_once('-').unwrap();
-    version >= from.parse().unwrap_or(0) && version <= to.parse().unwrap()
-}
-
-fn made(schema: &str, version: i16, flexible: bool, rng: &Rng) -> Bytes {
+fn made(schema: Layout, version: i16, flexible: bool, rng: &Rng) -> Bytes {
     let mut maker = Maker { rng, version, flexible, out: BytesMut::new() };
     maker.structure(schema);
     maker.out.freeze()
 }
 
 /// Tests both directions for one kind of message in every version that the broker and the codec support.
-fn prove<M: Decodable + Encodable + kafka_protocol::protocol::Message>(key: i16, schema: Option<&str>) {
+fn prove<M: Decodable + Encodable + kafka_protocol::protocol::Message>(key: i16, schema: Option<Layout>) {
     let key = ApiKey(key);
-    let api = apis::find(key).unwrap();
+    let api = schemas::find(key).unwrap();
     let schema = schema.unwrap_or_else(|| panic!("{key} has no schema"));
     let rng = Rng::seeded(u64::from(key.0.unsigned_abs()));
     let newest = api.max.min(M::VERSIONS.max);
@@ -149,7 +83,7 @@ fn prove<M: Decodable + Encodable + kafka_protocol::protocol::Message>(key: i16,
 }
 
 /// Damaged messages that pass the check may fail in the codec, but must not panic.
-fn mangled<M: Decodable>(schema: &str, bytes: &Bytes, version: i16, flexible: bool, rng: &Rng) {
+fn mangled<M: Decodable>(schema: Layout, bytes: &Bytes, version: i16, flexible: bool, rng: &Rng) {
     for _ in 0..10 {
         let mut bytes = bytes.to_vec();
         let at = usize::try_from(rng.below(bytes.len() as u64)).unwrap();
@@ -190,6 +124,17 @@ fn schemas_of_client_messages_match_the_codec() {
     prove_both::<ListPartitionReassignmentsRequest>();
     prove_both::<UnregisterBrokerRequest>();
     prove_both::<DescribeTopicPartitionsRequest>();
+    prove_both::<DeleteRecordsRequest>();
+    prove_both::<DescribeAclsRequest>();
+    prove_both::<CreateAclsRequest>();
+    prove_both::<DeleteAclsRequest>();
+    prove_both::<AlterConfigsRequest>();
+    prove_both::<DescribeLogDirsRequest>();
+    prove_both::<UpdateFeaturesRequest>();
+    prove_both::<DescribeProducersRequest>();
+    prove_both::<ListConfigResourcesRequest>();
+    prove_both::<AddRaftVoterRequest>();
+    prove_both::<RemoveRaftVoterRequest>();
 }
 
 #[test]
@@ -205,6 +150,8 @@ fn schemas_of_group_requests_match_the_codec() {
     prove_both::<DeleteGroupsRequest>();
     prove_both::<ElectLeadersRequest>();
     prove_both::<OffsetDeleteRequest>();
+    prove_both::<ConsumerGroupHeartbeatRequest>();
+    prove_both::<ConsumerGroupDescribeRequest>();
 }
 
 #[test]
@@ -226,7 +173,7 @@ fn every_api_without_its_own_codec_has_schemas() {
         ApiKey::HELLO,
         ApiKey::OBSERVE,
     ];
-    for api in apis::APIS.iter().filter(|api| !own.contains(&api.key)) {
+    for api in schemas::SCHEMAS.iter().filter(|api| !own.contains(&api.key)) {
         assert!(schemas::request(api.key).is_some() && schemas::response(api.key).is_some(), "{}", api.key);
     }
 }

@@ -13,7 +13,7 @@ use tokio::{
 };
 
 use super::{
-    apis::{self, Api, ApiKey},
+    apis::{Api, ApiKey},
     bodies::{self, EncodeError, RequestBody},
     errors::ErrorCode,
     fetch::FetchRequest,
@@ -25,6 +25,8 @@ use super::{
     offset_fetch::{self, OffsetFetchRequest, OffsetFetchResponse},
     primitives::Malformed,
     produce::{ProduceRequest, ProduceResponse},
+    schema::Schema,
+    schemas,
 };
 
 /// Queued requests that are not written yet. A full queue blocks the next request.
@@ -150,11 +152,9 @@ impl Client {
         internal_fields: InternalFields,
         timeout: Duration,
     ) -> Result<(R::Response, InternalFields), ClientError> {
-        let (api, version) = served(ApiKey(R::KEY))?;
-        // `kafka_protocol` may lack the newest version.
-        let version = version.min(R::VERSIONS.max);
-        let write = |buffer: &mut BytesMut| bodies::encode(buffer, request, api.key, version);
-        let (internal_fields, body) = self.exchange(api, version, internal_fields, write, timeout).await?;
+        let (schema, version) = (newest(ApiKey(R::KEY))?.0, bodies::newest_version::<R>());
+        let write = |buffer: &mut BytesMut| bodies::encode(buffer, request, schema.key, version);
+        let (internal_fields, body) = self.send(schema, version, internal_fields, write, timeout).await?;
         Ok((bodies::decode_response::<R>(body, version)?, internal_fields))
     }
 
@@ -164,12 +164,12 @@ impl Client {
         request: &FetchRequest,
         timeout: Duration,
     ) -> Result<FetchResponse, ClientError> {
-        let (api, version) = served(ApiKey::FETCH)?;
+        let (schema, version) = newest(ApiKey::FETCH)?;
         let write = |buffer: &mut BytesMut| {
             request.encode(buffer, version);
             Ok(())
         };
-        let (_, body) = self.exchange(api, version, InternalFields::default(), write, timeout).await?;
+        let (_, body) = self.send(schema, version, InternalFields::default(), write, timeout).await?;
         Ok(FetchResponse::decode(&body, version)?)
     }
 
@@ -179,12 +179,12 @@ impl Client {
         request: &ProduceRequest,
         timeout: Duration,
     ) -> Result<ProduceResponse, ClientError> {
-        let (api, version) = served(ApiKey::PRODUCE)?;
+        let (schema, version) = newest(ApiKey::PRODUCE)?;
         let write = |buffer: &mut BytesMut| {
             request.encode(buffer, version);
             Ok(())
         };
-        let (_, body) = self.exchange(api, version, InternalFields::default(), write, timeout).await?;
+        let (_, body) = self.send(schema, version, InternalFields::default(), write, timeout).await?;
         Ok(ProduceResponse::decode(&body, version)?)
     }
 
@@ -194,12 +194,12 @@ impl Client {
         request: &OffsetCommitRequest,
         timeout: Duration,
     ) -> Result<OffsetCommitResponse, ClientError> {
-        let (api, version) = served(ApiKey::OFFSET_COMMIT)?;
+        let (schema, version) = newest(ApiKey::OFFSET_COMMIT)?;
         let write = |buffer: &mut BytesMut| {
             request.encode(buffer, version);
             Ok(())
         };
-        let (_, body) = self.exchange(api, version, InternalFields::default(), write, timeout).await?;
+        let (_, body) = self.send(schema, version, InternalFields::default(), write, timeout).await?;
         Ok(OffsetCommitResponse::decode(&body, version)?)
     }
 
@@ -209,13 +209,13 @@ impl Client {
         request: &OffsetFetchRequest,
         timeout: Duration,
     ) -> Result<OffsetFetchResponse, ClientError> {
-        let (api, newest) = served(ApiKey::OFFSET_FETCH)?;
+        let (schema, newest) = newest(ApiKey::OFFSET_FETCH)?;
         let version = newest.min(offset_fetch::TOPIC_NAMES_MAX);
         let write = |buffer: &mut BytesMut| {
             request.encode(buffer, version);
             Ok(())
         };
-        let (_, body) = self.exchange(api, version, InternalFields::default(), write, timeout).await?;
+        let (_, body) = self.send(schema, version, InternalFields::default(), write, timeout).await?;
         Ok(OffsetFetchResponse::decode(&body, version)?)
     }
 
@@ -224,12 +224,12 @@ impl Client {
     /// # Errors
     /// [`ClientError::Refused`] if the receiver rejects it.
     pub async fn hello(&self, hello: &HelloRequest, timeout: Duration) -> Result<HelloResponse, ClientError> {
-        let (api, version) = served(ApiKey::HELLO)?;
+        let (schema, version) = newest(ApiKey::HELLO)?;
         let write = |buffer: &mut BytesMut| {
             hello.encode(buffer);
             Ok(())
         };
-        let (_, body) = self.exchange(api, version, InternalFields::default(), write, timeout).await?;
+        let (_, body) = self.send(schema, version, InternalFields::default(), write, timeout).await?;
         let response = HelloResponse::decode(&body)?;
         if response.error.is_none() {
             return Ok(response);
@@ -238,8 +238,7 @@ impl Client {
         Err(ClientError::Refused { endpoint, error, message })
     }
 
-    /// Sends a request whose body `write` appends. Returns the response's internal fields and body. Requests are sent
-    /// in the order of the first polls. Dropping the future does not cancel a request.
+    /// Like [`Client::send`], for an API that need not have a schema.
     pub async fn exchange(
         &self,
         api: &Api,
@@ -248,13 +247,30 @@ impl Client {
         write: impl FnOnce(&mut BytesMut) -> Result<(), EncodeError>,
         timeout: Duration,
     ) -> Result<(InternalFields, Bytes), ClientError> {
+        let Api { key, min, max, flexible, .. } = *api;
+        let schema = Schema { key, name: "", min, max, flexible, request: None, response: None };
+        self.send(&schema, version, internal_fields, write, timeout).await
+    }
+
+    /// Sends a request whose body `write` appends. Returns the response's internal fields and body. Requests are sent
+    /// in the order of the first polls. Dropping the future does not cancel a request.
+    pub async fn send(
+        &self,
+        schema: &Schema,
+        version: i16,
+        internal_fields: InternalFields,
+        write: impl FnOnce(&mut BytesMut) -> Result<(), EncodeError>,
+        timeout: Duration,
+    ) -> Result<(InternalFields, Bytes), ClientError> {
         let client_id = Some(self.0.client_id.as_bytes());
-        let header = RequestHeader { key: api.key, version, correlation_id: 0, client_id, internal_fields };
+        let header =
+            RequestHeader { key: schema.key, version, correlation_id: 0, client_id, internal_fields };
         let mut frame = BytesMut::zeroed(4);
-        header::write_request(&mut frame, &header, api.is_flexible(version));
+        header::write_request(&mut frame, &header, schema.is_flexible(version));
         write(&mut frame)?;
         let (response, received) = oneshot::channel();
-        let queued = QueuedRequest { frame, flexible: api.has_flexible_response_header(version), response };
+        let queued =
+            QueuedRequest { frame, flexible: schema.has_flexible_response_header(version), response };
         let exchanged = self.0.clock.timeout(timeout, async {
             self.0.requests.send(queued).await.map_err(|_| ())?;
             received.await.map_err(|_| ())
@@ -264,8 +280,8 @@ impl Client {
     }
 }
 
-fn served(key: ApiKey) -> Result<(&'static Api, i16), Malformed> {
-    apis::find(key).map(|api| (api, api.max)).ok_or(Malformed::Version)
+fn newest(key: ApiKey) -> Result<(&'static Schema, i16), Malformed> {
+    schemas::find(key).map(|schema| (schema, schema.max)).ok_or(Malformed::Version)
 }
 
 /// Ends `work` at shutdown, even if a clone of the client still exists.

@@ -19,7 +19,7 @@ fn pair() -> (Client, DuplexStream) {
 async fn read_request(far: &mut DuplexStream) -> i32 {
     let mut frame = vec![0; usize::try_from(far.read_i32().await.unwrap()).unwrap()];
     far.read_exact(&mut frame).await.unwrap();
-    let (header, _) = header::read_request(&mut Reader::new(&frame)).unwrap();
+    let (header, _) = header::decode_request(&mut Reader::new(&frame)).unwrap();
     assert_eq!(header.client_id, Some(&b"me"[..]));
     header.correlation_id
 }

@@ -9,6 +9,7 @@ use super::{
     fetch::{FLEXIBLE, topic_format},
     outgoing::{OutgoingFrame, TransferableRecords},
     primitives::{Malformed, Reader, Writer as _, no_tags},
+    response_errors::error_paths,
     topics::{TopicArrays, TopicRef},
 };
 
@@ -34,6 +35,8 @@ pub struct FetchResponse {
     /// For followers: partitions with first records that the session lacks (version 12).
     pub announced: Vec<PartitionId>,
 }
+
+error_paths! { FetchResponse, [error, partitions/error] }
 
 #[derive(Clone, Debug)]
 pub struct FetchedPartition {

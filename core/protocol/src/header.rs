@@ -1,12 +1,14 @@
 //! Request and response headers, with the tagged fields that brokers add for each other.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut as _, Bytes, BytesMut};
 use quorate_consensus::ids::{Epoch, LogIndex};
 use thiserror::Error;
 
 use super::{
-    apis::{self, Api, ApiKey},
-    primitives::{Malformed, Reader, Writer},
+    apis::ApiKey,
+    primitives::{Malformed, Reader, Writer as _},
+    schema::Schema,
+    schemas,
 };
 
 /// Tag in the request header: the controller epoch of the receiver that the sender expects.
@@ -66,15 +68,17 @@ pub fn read_client_id(frame: &[u8]) -> Option<&[u8]> {
 }
 
 /// Reads a request header. The reader then is at the start of the body.
-pub fn read_request<'a>(reader: &mut Reader<'a>) -> Result<(RequestHeader<'a>, &'static Api), HeaderError> {
+pub fn decode_request<'a>(
+    reader: &mut Reader<'a>,
+) -> Result<(RequestHeader<'a>, &'static Schema), HeaderError> {
     let key = ApiKey(reader.i16()?);
     let version = reader.i16()?;
     let correlation_id = reader.i32()?;
-    let api = apis::find(key).ok_or(HeaderError::UnknownKey(key.0))?;
+    let schema = schemas::find(key).ok_or(HeaderError::UnknownKey(key.0))?;
     // The client id is not compact in header version 2 (KIP-482).
     let client_id = reader.string_bytes(false)?;
-    let internal_fields = read_internal_fields(reader, api.is_flexible(version))?;
-    Ok((RequestHeader { key, version, correlation_id, client_id, internal_fields }, api))
+    let internal_fields = read_internal_fields(reader, schema.is_flexible(version))?;
+    Ok((RequestHeader { key, version, correlation_id, client_id, internal_fields }, schema))
 }
 
 pub fn write_request(buffer: &mut BytesMut, header: &RequestHeader<'_>, flexible: bool) {
@@ -94,7 +98,7 @@ pub fn write_request(buffer: &mut BytesMut, header: &RequestHeader<'_>, flexible
     }
 }
 
-/// Appends a response header. `flexible` is [`Api::has_flexible_response_header`].
+/// Appends a response header. `flexible` is [`Schema::has_flexible_response_header`].
 pub fn write_response(
     buffer: &mut BytesMut,
     correlation_id: i32,
@@ -168,7 +172,7 @@ mod tests {
             let mut buffer = BytesMut::new();
             write_request(&mut buffer, &header, flexible);
             let mut reader = Reader::new(&buffer);
-            let (read, _) = read_request(&mut reader).unwrap();
+            let (read, _) = decode_request(&mut reader).unwrap();
             assert_eq!(read, header);
             assert_eq!(reader.finish(), Ok(()));
         }
@@ -187,7 +191,7 @@ mod tests {
         let mut buffer = BytesMut::new();
         write_request(&mut buffer, &header, true);
         for cut in 0..buffer.len() {
-            assert!(read_request(&mut Reader::new(&buffer[..cut])).is_err(), "truncated at {cut}");
+            assert!(decode_request(&mut Reader::new(&buffer[..cut])).is_err(), "truncated at {cut}");
         }
     }
 
@@ -206,6 +210,6 @@ mod tests {
     #[test]
     fn an_unknown_api_key_is_reported() {
         let bytes = [0x03, 0xe7, 0, 0, 0, 0, 0, 1, 0xff, 0xff];
-        assert_eq!(read_request(&mut Reader::new(&bytes)).unwrap_err(), HeaderError::UnknownKey(999));
+        assert_eq!(decode_request(&mut Reader::new(&bytes)).unwrap_err(), HeaderError::UnknownKey(999));
     }
 }

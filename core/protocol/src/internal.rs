@@ -7,6 +7,7 @@ use uuid::Uuid;
 use super::{
     errors::ErrorCode,
     primitives::{Malformed, Reader, Writer as _},
+    response_errors::error_paths,
 };
 
 /// The first request of every connection between brokers (key 32000): identifies the sender and the purpose.
@@ -45,6 +46,8 @@ pub struct HelloResponse {
     /// Identifies the receiver's process.
     pub incarnation: Uuid,
 }
+
+error_paths! { HelloResponse, [error] }
 
 impl HelloRequest {
     pub fn encode(&self, buffer: &mut BytesMut) {

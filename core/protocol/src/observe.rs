@@ -11,7 +11,11 @@ use quorate_consensus::{
     ids::{Epoch, LogIndex, NodeId},
 };
 
-use super::primitives::{Malformed, Reader, Writer as _};
+use super::{
+    errors::ErrorCode,
+    primitives::{Malformed, Reader, Writer as _},
+    response_errors::ResponseErrors,
+};
 
 /// Tagged field [`ObserveResponse::quorum_contact_age`]: milliseconds, INT64.
 const TAG_QUORUM_CONTACT_AGE: u32 = 0;
@@ -47,6 +51,10 @@ pub struct ObserveResponse {
     /// release.
     pub voters: BTreeMap<NodeId, String>,
     pub content: ObserveContent,
+}
+
+impl ResponseErrors for ObserveResponse {
+    fn for_each_code(&self, _: &mut impl FnMut(ErrorCode)) {}
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

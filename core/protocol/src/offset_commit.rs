@@ -6,6 +6,7 @@ use super::{
     bodies::StrBytes,
     errors::ErrorCode,
     primitives::{Malformed, Reader, Writer as _, no_tags},
+    response_errors::error_paths,
     topics::{TopicArrays, TopicFormat, TopicRef, read_string},
 };
 
@@ -109,6 +110,8 @@ impl OffsetCommitPartition {
 pub struct OffsetCommitResponse {
     pub topics: Vec<(TopicRef, Vec<(i32, ErrorCode)>)>,
 }
+
+error_paths! { OffsetCommitResponse, [topics/1/1] }
 
 impl OffsetCommitResponse {
     pub fn encode(&self, buffer: &mut BytesMut, version: i16) {

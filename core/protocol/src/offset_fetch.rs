@@ -6,6 +6,7 @@ use super::{
     bodies::StrBytes,
     errors::ErrorCode,
     primitives::{Malformed, Reader, Writer as _, no_tags},
+    response_errors::error_paths,
     topics::{TopicArrays, TopicFormat, TopicRef, read_string},
 };
 
@@ -116,6 +117,8 @@ pub struct OffsetFetchResponse {
     /// In the order of the request.
     pub groups: Vec<FetchedGroup>,
 }
+
+error_paths! { OffsetFetchResponse, [groups/error, groups/topics/1/error] }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchedGroup {

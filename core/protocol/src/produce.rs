@@ -9,6 +9,7 @@ use super::{
     current_leader::{CurrentLeader, NodeEndpoint, read_endpoints, write_endpoints},
     errors::ErrorCode,
     primitives::{Malformed, Reader, Writer as _, no_tags},
+    response_errors::error_paths,
     topics::{TopicArrays, TopicFormat, TopicRef, read_string},
 };
 
@@ -86,6 +87,8 @@ pub struct ProduceResponse {
     /// The endpoints of the new leaders (KIP-951, version 10).
     pub endpoints: Vec<NodeEndpoint>,
 }
+
+error_paths! { ProduceResponse, [partitions/error] }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducedPartition {

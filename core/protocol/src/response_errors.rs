@@ -2,11 +2,7 @@
 
 use bytes::BytesMut;
 
-use super::{
-    apis::ApiKey, bodies::*, errors::ErrorCode, fetch_response::FetchResponse, internal::HelloResponse,
-    observe::ObserveResponse, offset_commit::OffsetCommitResponse, offset_fetch::OffsetFetchResponse,
-    produce::ProduceResponse,
-};
+use super::{apis::ApiKey, bodies::*, errors::ErrorCode};
 
 /// A response, or a part of one. A handler cannot send a response that lacks this trait.
 pub trait ResponseErrors {
@@ -51,83 +47,23 @@ impl ResponseErrors for i16 {
     }
 }
 
-impl ResponseErrors for ObserveResponse {
-    fn for_each_code(&self, _: &mut impl FnMut(ErrorCode)) {}
-}
-
-/// Visits the codes at a path. All its fields but the last are arrays.
-macro_rules! visit_path {
-    ($visit:ident, $parent:expr, $code:tt) => {
-        $parent.$code.for_each_code($visit)
+/// Implements [`ResponseErrors`] from the paths to the codes. All fields of a path but the last are arrays.
+macro_rules! error_paths {
+    (@visit $visit:ident, $parent:expr, $code:tt) => {
+        $crate::response_errors::ResponseErrors::for_each_code(&$parent.$code, $visit)
     };
-    ($visit:ident, $parent:expr, $array:tt $($rest:tt)+) => {
+    (@visit $visit:ident, $parent:expr, $array:tt $($rest:tt)+) => {
         for element in &$parent.$array {
-            visit_path!($visit, element, $($rest)+);
+            error_paths!(@visit $visit, element, $($rest)+);
+        }
+    };
+    ($response:ty, [$($($field:tt)/+),+]) => {
+        impl $crate::response_errors::ResponseErrors for $response {
+            fn for_each_code(&self, visit: &mut impl FnMut($crate::errors::ErrorCode)) {
+                $(error_paths!(@visit visit, self, $($field)+);)+
+            }
         }
     };
 }
 
-macro_rules! error_paths {
-    ($($response:ty: $($($field:tt)/+),+;)+) => {
-        $(impl ResponseErrors for $response {
-            fn for_each_code(&self, visit: &mut impl FnMut(ErrorCode)) {
-                $(visit_path!(visit, self, $($field)+);)+
-            }
-        })+
-    };
-}
-
-error_paths! {
-    AddRaftVoterResponse: error_code;
-    AllocateProducerIdsResponse: error_code;
-    AlterConfigsResponse: responses/error_code;
-    AlterPartitionReassignmentsResponse: error_code, responses/partitions/error_code;
-    AlterPartitionResponse: error_code, topics/partitions/error_code;
-    AlterReplicaLogDirsResponse: results/partitions/error_code;
-    ApiVersionsResponse: error_code;
-    BrokerHeartbeatResponse: error_code;
-    BrokerRegistrationResponse: error_code;
-    ConsumerGroupDescribeResponse: groups/error_code;
-    ConsumerGroupHeartbeatResponse: error_code;
-    CreateAclsResponse: results/error_code;
-    CreatePartitionsResponse: results/error_code;
-    CreateTopicsResponse: topics/error_code;
-    DeleteAclsResponse: filter_results/error_code, filter_results/matching_acls/error_code;
-    DeleteGroupsResponse: results/error_code;
-    DeleteRecordsResponse: topics/partitions/error_code;
-    DeleteTopicsResponse: responses/error_code;
-    DescribeAclsResponse: error_code;
-    DescribeClusterResponse: error_code;
-    DescribeConfigsResponse: results/error_code;
-    DescribeGroupsResponse: groups/error_code;
-    DescribeLogDirsResponse: error_code, results/error_code;
-    DescribeProducersResponse: topics/partitions/error_code;
-    DescribeQuorumResponse: error_code, topics/partitions/error_code;
-    DescribeTopicPartitionsResponse: topics/error_code, topics/partitions/error_code;
-    ElectLeadersResponse: error_code, replica_election_results/partition_result/error_code;
-    EnvelopeResponse: error_code;
-    FetchResponse: error, partitions/error;
-    FindCoordinatorResponse: error_code, coordinators/error_code;
-    GetTelemetrySubscriptionsResponse: error_code;
-    HeartbeatResponse: error_code;
-    HelloResponse: error;
-    IncrementalAlterConfigsResponse: responses/error_code;
-    InitProducerIdResponse: error_code;
-    JoinGroupResponse: error_code;
-    LeaveGroupResponse: error_code, members/error_code;
-    ListConfigResourcesResponse: error_code;
-    ListGroupsResponse: error_code;
-    ListOffsetsResponse: topics/partitions/error_code;
-    ListPartitionReassignmentsResponse: error_code;
-    MetadataResponse: error_code, topics/error_code, topics/partitions/error_code;
-    OffsetCommitResponse: topics/1/1;
-    OffsetDeleteResponse: error_code, topics/partitions/error_code;
-    OffsetFetchResponse: groups/error, groups/topics/1/error;
-    OffsetForLeaderEpochResponse: topics/partitions/error_code;
-    ProduceResponse: partitions/error;
-    PushTelemetryResponse: error_code;
-    RemoveRaftVoterResponse: error_code;
-    SyncGroupResponse: error_code;
-    UnregisterBrokerResponse: error_code;
-    UpdateFeaturesResponse: error_code, results/error_code;
-}
+pub(crate) use error_paths;

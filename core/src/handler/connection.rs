@@ -350,7 +350,7 @@ impl ConnectionLoop {
             return true;
         }
         let Ok(peek) = header::read_prefix(request) else { return false };
-        let next = self.handlers.route(peek.key).map_or(Pipelining::None, |route| route.declared.pipelining);
+        let next = self.handlers.route(peek.key).map_or(Pipelining::None, |route| route.pipelining);
         let permits = |pending: &PendingResponse| match pending {
             PendingResponse::Ready(_) => true,
             PendingResponse::Waiting { pipelining, .. } => pipelining.permits(next),

@@ -9,7 +9,7 @@ use super::{
     startup,
 };
 use crate::protocol::{
-    apis::{ApiKey, Declaration, StartupWait},
+    apis::{ApiKey, StartupWait},
     frame::Frame,
     header,
     primitives::Reader,
@@ -34,7 +34,7 @@ fn dispatch(
     let peek = header::read_prefix(&bytes)?;
     let unserved =
         || CloseReason(format!("{} version {} is not supported on this listener", peek.key, peek.version));
-    let Route { api, declared } = handlers.route(peek.key).ok_or_else(unserved)?;
+    let route @ Route { api, .. } = handlers.route(peek.key).ok_or_else(unserved)?;
     if !api.listeners.intersects(context.purposes) {
         return Err(unserved());
     }
@@ -46,7 +46,7 @@ fn dispatch(
     }
     let bytes = bytes.freeze();
     let mut reader = Reader::new(&bytes);
-    let (header, _) = header::read_request(&mut reader).map_err(|error| CloseReason(error.to_string()))?;
+    let (header, _) = header::decode_request(&mut reader).map_err(|error| CloseReason(error.to_string()))?;
     let timer = handlers.request_metrics.begin(api, header.version, context.hello.get().is_some());
     let request = Request {
         api,
@@ -58,11 +58,11 @@ fn dispatch(
         memory,
         timer: timer.ok_or_else(unserved)?,
     };
-    if declared.startup == StartupWait::Image && startup::must_wait(&handlers.broker, context) {
+    if route.startup == StartupWait::Image && startup::must_wait(&handlers.broker, context) {
         let (handlers, context) = (handlers.clone(), context.clone());
         return Ok(PendingResponse::cancellable(async move {
             let waited = startup::wait(&handlers.broker, &context).await;
-            match waited.and_then(|()| handle(&handlers, &context, declared, request)) {
+            match waited.and_then(|()| handle(&handlers, &context, route, request)) {
                 Ok(PendingResponse::Ready(response)) => response,
                 Ok(PendingResponse::Waiting { response, .. }) => response.await,
                 Err(reason) => Response::Close(reason),
@@ -70,21 +70,19 @@ fn dispatch(
         }));
     }
     let named = |CloseReason(reason)| CloseReason(format!("{} version {}: {reason}", peek.key, peek.version));
-    handle(handlers, context, declared, request).map_err(named)
+    handle(handlers, context, route, request).map_err(named)
 }
 
 fn handle(
     handlers: &Arc<Handlers>,
     context: &Arc<ConnectionContext>,
-    declared: &Declaration<Handler>,
+    route: &Route,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
-    match declared.handler {
+    match route.handler {
         Handler::Immediate(respond) => respond(handlers, context, &request).map(PendingResponse::Ready),
         Handler::Deferred(begin) => begin(handlers, context, request),
-        Handler::Forwarded(handler) => {
-            forwarding::begin(handlers, context, request, handler, declared.startup)
-        }
+        Handler::Forwarded(handler) => forwarding::begin(handlers, context, request, handler, route.startup),
         Handler::Controller(handler) => controller::begin(handlers, context, request, handler),
     }
 }

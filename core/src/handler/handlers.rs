@@ -24,7 +24,7 @@ use crate::{
     metadata::configs::broker_key,
     metrics::RequestMetrics,
     protocol::{
-        apis::{Api, ApiKey, Declaration},
+        apis::{Api, ApiKey, Pipelining, StartupWait},
         errors::ErrorCode,
         memory_pool::MemoryPool,
     },
@@ -91,9 +91,12 @@ impl Limits {
 }
 
 /// An API in the table that dispatches requests.
+#[derive(Clone, Copy)]
 pub(super) struct Route {
     pub(super) api: Api,
-    pub(super) declared: Declaration<Handler>,
+    pub(super) pipelining: Pipelining,
+    pub(super) startup: StartupWait,
+    pub(super) handler: Handler,
 }
 
 /// The code that serves an API. An error closes the connection.

@@ -49,7 +49,10 @@ mod unregister_controller;
 use std::sync::Arc;
 
 use self::handlers::{Handler, Route};
-use crate::{broker::Broker, protocol::apis::Declaration};
+use crate::{
+    broker::Broker,
+    protocol::apis::{Api, Declaration},
+};
 
 pub use broker_loggers::{Loggers, ROOT_LOGGER};
 pub use connection::{serve, serve_with_context};
@@ -101,6 +104,7 @@ const LOCAL_APIS: &[Declaration<Handler>] = &[
 ];
 
 const ROUTES: &[Route] = &routes::merge(LOCAL_APIS);
+pub(crate) const APIS: &[Api] = &routes::apis(ROUTES);
 
 impl Handlers {
     /// Returns the handlers of a broker, which may start later.

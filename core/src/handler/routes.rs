@@ -4,31 +4,52 @@
 use super::handlers::{Handler, Route};
 use crate::{
     broker::controller::{envelope::FORWARDED_APIS, service::BROKER_APIS},
-    protocol::apis::{self, APIS, Declaration},
+    protocol::{
+        apis::{Api, ApiKey, Declaration, ListenerPurposes},
+        schema::Schema,
+        schemas::SCHEMAS,
+    },
 };
 
 /// Returns the route of each API, sorted by key. One in `local` takes the place of a forwarded one with its key.
-pub(super) const fn merge(local: &[Declaration<Handler>]) -> [Route; APIS.len()] {
-    let mut routes = [const { route(&[], apis::ApiKey::ENVELOPE) }; APIS.len()];
+pub(super) const fn merge(local: &[Declaration<Handler>]) -> [Route; SCHEMAS.len()] {
+    let mut routes = [route(local, &SCHEMAS[0]); SCHEMAS.len()];
     let mut at = 0;
     while at < routes.len() {
-        routes[at] = route(local, APIS[at].key);
+        routes[at] = route(local, &SCHEMAS[at]);
         at += 1;
     }
     routes
 }
 
-const fn route(local: &[Declaration<Handler>], key: apis::ApiKey) -> Route {
-    let declared = match (find(local, key), find(FORWARDED_APIS, key), find(BROKER_APIS, key)) {
-        (Some(api), _, None) => api.with_handler(api.handler),
-        (None, Some(api), None) => api.with_handler(Handler::Forwarded(api.handler)),
-        (None, None, Some(api)) => api.with_handler(Handler::Controller(api.handler)),
-        _ => panic!("each API with a schema needs one declaration"),
-    };
-    Route { api: APIS[apis::position(key)], declared }
+/// Returns the API of each route.
+pub(super) const fn apis(routes: &[Route]) -> [Api; SCHEMAS.len()] {
+    let mut apis = [routes[0].api; SCHEMAS.len()];
+    let mut at = 0;
+    while at < apis.len() {
+        apis[at] = routes[at].api;
+        at += 1;
+    }
+    apis
 }
 
-const fn find<H>(apis: &[Declaration<H>], key: apis::ApiKey) -> Option<&Declaration<H>> {
+const fn route(local: &[Declaration<Handler>], schema: &Schema) -> Route {
+    let Schema { key, flexible, .. } = *schema;
+    let Declaration { key, versions, listeners, pipelining, startup, handler } =
+        match (find(local, key), find(FORWARDED_APIS, key), find(BROKER_APIS, key)) {
+            (Some(api), _, None) => api.with_handler(api.handler),
+            (None, Some(api), None) => api.with_handler(Handler::Forwarded(api.handler)),
+            (None, None, Some(api)) => api.with_handler(Handler::Controller(api.handler)),
+            _ => panic!("each API with a schema needs one declaration"),
+        };
+    let (min, max) = (*versions.start(), *versions.end());
+    assert!(min >= schema.min, "the schema must describe each version that is served");
+    assert!(max == schema.max, "other nodes and the command line send the newest version of the schema");
+    let advertised = listeners.intersects(ListenerPurposes::CLIENTS);
+    Route { api: Api { key, min, max, flexible, listeners, advertised }, pipelining, startup, handler }
+}
+
+const fn find<H>(apis: &[Declaration<H>], key: ApiKey) -> Option<&Declaration<H>> {
     match apis {
         [] => None,
         [api, ..] if api.key.0 == key.0 => Some(api),

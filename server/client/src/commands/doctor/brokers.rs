@@ -5,11 +5,12 @@ use std::{collections::BTreeMap, io::ErrorKind, str::FromStr};
 use quorate_consensus::runtime::Runtime;
 use quorate_metadata::configs::CONTROLLER_KEYS;
 use quorate_protocol::{
-    apis::{self, ApiKey},
+    apis::ApiKey,
     bodies::{self, ApiVersionsRequest, ApiVersionsResponse, MetadataResponse},
     client::{Client, ClientError},
     header::InternalFields,
     primitives::Malformed,
+    schemas,
 };
 
 use super::report::{Checked, Passed, Problem};
@@ -81,7 +82,7 @@ pub(super) async fn api_versions(client: &Client) -> Checked {
     if served(ApiKey::PRODUCE).is_none() {
         return Err(Problem::new(format!("{address} is a controller listener"), OTHER_PORT));
     }
-    for api in USED_APIS.into_iter().filter_map(apis::find) {
+    for api in USED_APIS.into_iter().filter_map(schemas::find) {
         let version = match api.key {
             ApiKey::DESCRIBE_LOG_DIRS => codec_version::<bodies::DescribeLogDirsRequest>(),
             ApiKey::DELETE_GROUPS => codec_version::<bodies::DeleteGroupsRequest>(),
@@ -108,8 +109,8 @@ fn codec_version<R: bodies::RequestBody>() -> i16 {
 
 /// Sends version 0, which every broker supports.
 async fn request_api_versions(client: &Client) -> Result<ApiVersionsResponse, ClientError> {
-    let api = apis::find(ApiKey::API_VERSIONS).ok_or(Malformed::Version)?;
-    let (_, body) = client.exchange(api, 0, InternalFields::default(), |_| Ok(()), REQUEST_TIMEOUT).await?;
+    let api = schemas::find(ApiKey::API_VERSIONS).ok_or(Malformed::Version)?;
+    let (_, body) = client.send(api, 0, InternalFields::default(), |_| Ok(()), REQUEST_TIMEOUT).await?;
     Ok(bodies::decode_response::<ApiVersionsRequest>(body, 0)?)
 }
 

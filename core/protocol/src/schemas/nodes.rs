@@ -1,0 +1,74 @@
+//! The APIs between nodes.
+
+use super::notation::schemas;
+
+schemas! {
+    ALTER_PARTITION = 56, versions 2..=3, flexible 0..,
+    request alter_partition_request::AlterPartitionRequest {
+        broker_id: int32, broker_epoch: int64,
+        topics: [{
+            topic_id: uuid,
+            partitions: [{
+                partition_index: int32, leader_epoch: int32, new_isr(..=2): [int32],
+                new_isr_with_epochs(3..): [{ broker_id: int32, broker_epoch: int64 }],
+                leader_recovery_state: int8, partition_epoch: int32,
+            }],
+        }],
+    }
+    response alter_partition_response::AlterPartitionResponse {
+        throttle_time_ms: int32, error_code: int16,
+        topics: [{
+            topic_id: uuid,
+            partitions: [{
+                partition_index: int32, error_code: int16, leader_id: int32, leader_epoch: int32,
+                isr: [int32], leader_recovery_state: int8, partition_epoch: int32,
+            }],
+        }],
+    }
+    errors [error_code, topics/partitions/error_code];
+
+    ENVELOPE = 58, versions 0..=0, flexible 0..,
+    request envelope_request::EnvelopeRequest {
+        request_data: bytes, request_principal: bytes, client_host_address: bytes,
+    }
+    response envelope_response::EnvelopeResponse { response_data: bytes, error_code: int16 }
+    errors [error_code];
+
+    BROKER_REGISTRATION = 62, versions 0..=4, flexible 0..,
+    request broker_registration_request::BrokerRegistrationRequest {
+        broker_id: int32, cluster_id: string, incarnation_id: uuid,
+        listeners: [{ name: string, host: string, port: uint16, security_protocol: int16 }],
+        features: [{ name: string, min_supported_version: int16, max_supported_version: int16 }],
+        rack: string, is_migrating_zk_broker(1..): bool, log_dirs(2..): [uuid],
+        previous_broker_epoch(3..): int64,
+    }
+    response broker_registration_response::BrokerRegistrationResponse {
+        throttle_time_ms: int32, error_code: int16, broker_epoch: int64,
+    }
+    errors [error_code];
+
+    BROKER_HEARTBEAT = 63, versions 0..=1, flexible 0..,
+    request broker_heartbeat_request::BrokerHeartbeatRequest {
+        broker_id: int32, broker_epoch: int64, current_metadata_offset: int64, want_fence: bool,
+        want_shut_down: bool,
+        #[tag = 0] offline_log_dirs(1..): [uuid],
+    }
+    response broker_heartbeat_response::BrokerHeartbeatResponse {
+        throttle_time_ms: int32, error_code: int16, is_caught_up: bool, is_fenced: bool,
+        should_shut_down: bool,
+    }
+    errors [error_code];
+
+    ALLOCATE_PRODUCER_IDS = 67, versions 0..=0, flexible 0..,
+    request allocate_producer_ids_request::AllocateProducerIdsRequest {
+        broker_id: int32, broker_epoch: int64,
+    }
+    response allocate_producer_ids_response::AllocateProducerIdsResponse {
+        throttle_time_ms: int32, error_code: int16, producer_id_start: int64, producer_id_len: int32,
+    }
+    errors [error_code];
+
+    HELLO = 32000, versions 0..=0, flexible 0..;
+
+    OBSERVE = 32001, versions 0..=0, flexible 0..;
+}
