@@ -5,7 +5,11 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use super::{forwarding, handlers::Handlers, request::ConnectionContext};
 use crate::{
-    metadata::internal_topics::{CONSUMER_OFFSETS, is_internal},
+    broker::settings::OffsetsTopicSettings,
+    metadata::{
+        configs::keys,
+        internal_topics::{CONSUMER_OFFSETS, is_internal},
+    },
     protocol::{
         bodies::{
             CreateTopicsRequest,
@@ -40,8 +44,8 @@ impl Handlers {
         let topic = |name: &String| {
             CreatableTopic::default()
                 .with_name(topic_name(name.clone()))
-                .with_num_partitions(own("num.partitions").parse().unwrap_or(-1))
-                .with_replication_factor(own("default.replication.factor").parse().unwrap_or(-1))
+                .with_num_partitions(own(keys::NUM_PARTITIONS.name).parse().unwrap_or(-1))
+                .with_replication_factor(own(keys::DEFAULT_REPLICATION_FACTOR.name).parse().unwrap_or(-1))
         };
         self.create(context, names.iter().map(topic).collect());
     }
@@ -84,18 +88,18 @@ impl Handlers {
         if !self.creations.lock().insert(CONSUMER_OFFSETS.to_owned()) {
             return;
         }
-        let number = |name| self.broker.numeric_setting::<i32>(name).unwrap_or(-1);
+        let settings = self.broker.settings(OffsetsTopicSettings::read);
         let config = |name, value: String| {
             CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
         };
         let topic = CreatableTopic::default()
             .with_name(topic_name(CONSUMER_OFFSETS))
-            .with_num_partitions(number("offsets.topic.num.partitions"))
-            .with_replication_factor(i16::try_from(number("offsets.topic.replication.factor")).unwrap_or(-1))
+            .with_num_partitions(settings.partitions)
+            .with_replication_factor(settings.replication_factor)
             .with_configs(vec![
-                config("cleanup.policy", "compact".to_owned()),
-                config("compression.type", "producer".to_owned()),
-                config("segment.bytes", number("offsets.topic.segment.bytes").to_string()),
+                config(keys::topic::CLEANUP_POLICY.name, "compact".to_owned()),
+                config(keys::topic::COMPRESSION_TYPE.name, "producer".to_owned()),
+                config(keys::topic::SEGMENT_BYTES.name, settings.segment_bytes.to_string()),
             ]);
         self.create(context, vec![topic]);
     }

@@ -21,7 +21,7 @@ use crate::{
         config::ListenerConfig,
         controller::{broker_request::BrokerRequestHandler, forwarded::ForwardedHandler},
     },
-    metadata::configs::broker_key,
+    metadata::configs::{Values, keys},
     metrics::RequestMetrics,
     protocol::{
         apis::{Api, ApiKey, Pipelining, StartupWait},
@@ -72,20 +72,16 @@ pub struct Limits {
 
 impl Limits {
     pub(super) fn of(broker: &Broker) -> Self {
-        // The table of configs has a default for each. A negative value means no limit.
-        let limit = |name: &str| {
-            let number = |text: &str| text.trim().parse::<i64>().ok();
-            let set = broker.config.file.get(name).and_then(|text| number(text));
-            let set = set.or_else(|| broker_key(name).ok()?.default.and_then(number));
-            set.and_then(|number| u64::try_from(number).ok())
-        };
-        let size = |name| limit(name).and_then(|number| usize::try_from(number).ok()).unwrap_or(usize::MAX);
+        let values = Values::of(&broker.config.file).trimmed();
+        // A negative value means no limit.
+        let limit = |key| u64::try_from(values.get::<i64>(key)).ok();
+        let size = |key| limit(key).and_then(|number| usize::try_from(number).ok()).unwrap_or(usize::MAX);
         Self {
-            request_bytes: size("socket.request.max.bytes"),
-            queued_bytes: size("queued.max.request.bytes"),
-            fetch_bytes: size("fetch.max.bytes"),
-            fetch_sessions: size("max.incremental.fetch.session.cache.slots"),
-            idle: limit("connections.max.idle.ms").map(Duration::from_millis),
+            request_bytes: size(keys::SOCKET_REQUEST_MAX_BYTES),
+            queued_bytes: size(keys::QUEUED_MAX_REQUEST_BYTES),
+            fetch_bytes: size(keys::FETCH_MAX_BYTES),
+            fetch_sessions: size(keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS),
+            idle: limit(keys::CONNECTIONS_MAX_IDLE_MS).map(Duration::from_millis),
         }
     }
 }
@@ -161,11 +157,6 @@ impl Handlers {
         } else {
             &self.node_memory
         }
-    }
-
-    /// True if the current value of a broker config is `true`.
-    pub(super) fn is_enabled(&self, name: &str) -> bool {
-        self.broker.setting(name).is_some_and(|text| text.eq_ignore_ascii_case("true"))
     }
 
     /// The time at which a request with a timeout of `timeout_ms` must have a response.

@@ -13,6 +13,7 @@ use crate::{
     ids::{NodeId, TopicId, base64_id},
     metadata::{
         Image,
+        configs::keys,
         image::{Endpoint, Partition, Topic},
         internal_topics::is_internal,
     },
@@ -129,7 +130,8 @@ fn respond(
         });
     }
     let may_create = requested.allow_auto_topic_creation || version < AUTO_CREATION_VERSION_MIN;
-    if may_create && !missing.is_empty() && handlers.is_enabled("auto.create.topics.enable") {
+    let is_enabled = || handlers.broker.settings(|values| values.is(keys::AUTO_CREATE_TOPICS_ENABLE, true));
+    if may_create && !missing.is_empty() && is_enabled() {
         handlers.create_missing(context, &missing);
     }
     request.respond(&response)

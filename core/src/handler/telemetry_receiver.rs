@@ -6,7 +6,7 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
 use crate::{
-    broker::Broker,
+    broker::{Broker, settings::TelemetrySettings},
     protocol::{apis::ApiKey, bodies::PushTelemetryRequest, errors::ErrorCode},
     telemetry::{self, ClientAttributes, ClientSeries, ClientSubscription, Instances, Push, Subscriptions},
 };
@@ -21,14 +21,13 @@ pub(super) struct Telemetry {
 
 impl Telemetry {
     pub(super) fn new(broker: &Broker) -> Self {
-        // The table of configs has a default for each.
-        let bytes = |name| broker.numeric_setting(name).unwrap_or_default();
-        let enable = broker.setting("quorate.telemetry.enable");
+        let TelemetrySettings { is_enabled, push_bytes_max, memory_bytes } =
+            broker.settings(TelemetrySettings::read);
         Self {
-            is_enabled: enable.is_some_and(|text| text.eq_ignore_ascii_case("true")),
-            push_bytes_max: bytes("telemetry.max.bytes"),
+            is_enabled,
+            push_bytes_max,
             subscriptions: ArcSwap::default(),
-            instances: Mutex::new(Instances::new(bytes("quorate.telemetry.memory.bytes"))),
+            instances: Mutex::new(Instances::new(memory_bytes)),
         }
     }
 

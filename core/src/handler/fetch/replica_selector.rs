@@ -6,8 +6,8 @@
 use std::{sync::Arc, time::Duration};
 
 use crate::{
-    broker::Broker,
-    handler::ConnectionContext,
+    broker::{Broker, settings::SelectorSettings},
+    handler::request::ConnectionContext,
     ids::{NodeId, Offset},
     metadata::Image,
     partition::replica::Replica,
@@ -60,14 +60,12 @@ impl ReplicaSelector {
         if request.replica.0 >= 0 || request.rack.is_empty() || request.rack.len() > i16::MAX as usize {
             return Self::LeaderOnly;
         }
-        let wait =
-            Duration::from_millis(broker.numeric_setting("replica.fetch.wait.max.ms").unwrap_or_default());
+        let settings = broker.settings(SelectorSettings::read);
         Self::Rack(RackSelector {
             rack: request.rack.to_string(),
             connection: connection.clone(),
-            redirects: broker.setting("replica.selector.class").is_some()
-                && broker.config.rack.as_deref() != Some(request.rack.as_str()),
-            contact_timeout: wait + broker.config.timings.session,
+            redirects: settings.is_rack_aware && broker.config.rack.as_deref() != Some(request.rack.as_str()),
+            contact_timeout: settings.follower_wait + broker.config.timings.session,
         })
     }
 
