@@ -11,7 +11,9 @@ pub use kafka_protocol::{
 use thiserror::Error;
 
 pub use super::schemas::generated::*;
-use super::{apis::ApiKey, primitives::Malformed, schema, schemas};
+use super::{
+    apis::ApiKey, errors::ErrorCode, primitives::Malformed, response_errors::ResponseErrors, schema, schemas,
+};
 
 /// A message cannot be encoded in a version: a field is set that the version lacks, or is too long.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
@@ -20,6 +22,31 @@ pub struct EncodeError {
     pub key: ApiKey,
     pub version: i16,
     pub reason: String,
+}
+
+/// A response of any API that `kafka_protocol` encodes. Code that takes it as a trait object is compiled once.
+pub trait ResponseBody: Send {
+    /// See [`encode`].
+    fn append_to(&self, buffer: &mut BytesMut, key: ApiKey, version: i16) -> Result<(), EncodeError>;
+
+    /// See [`ResponseErrors::for_each_code`].
+    fn visit_codes(&self, visit: &mut dyn FnMut(ErrorCode));
+}
+
+impl<B: Body + ResponseErrors + Send> ResponseBody for B {
+    fn append_to(&self, buffer: &mut BytesMut, key: ApiKey, version: i16) -> Result<(), EncodeError> {
+        encode(buffer, self, key, version)
+    }
+
+    fn visit_codes(&self, mut visit: &mut dyn FnMut(ErrorCode)) {
+        self.for_each_code(&mut visit);
+    }
+}
+
+impl ResponseErrors for &dyn ResponseBody {
+    fn for_each_code(&self, visit: &mut impl FnMut(ErrorCode)) {
+        (**self).visit_codes(visit);
+    }
 }
 
 /// Decodes a request body after a check against its schema. Strings and byte arrays are slices of `body`.

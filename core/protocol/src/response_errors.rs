@@ -1,38 +1,11 @@
 //! Finds the error codes in responses, for metrics: Kafka's `AbstractResponse.errorCounts`.
 
-use bytes::BytesMut;
-
-use super::{apis::ApiKey, bodies::*, errors::ErrorCode};
+use super::errors::ErrorCode;
 
 /// A response, or a part of one. A handler cannot send a response that lacks this trait.
 pub trait ResponseErrors {
     /// Calls `visit` with each error code, also with NONE.
     fn for_each_code(&self, visit: &mut impl FnMut(ErrorCode));
-}
-
-/// A response of any API that `kafka_protocol` encodes. Code that takes it as a trait object is compiled once.
-pub trait ResponseBody: Send {
-    /// See [`encode`].
-    fn append_to(&self, buffer: &mut BytesMut, key: ApiKey, version: i16) -> Result<(), EncodeError>;
-
-    /// See [`ResponseErrors::for_each_code`].
-    fn visit_codes(&self, visit: &mut dyn FnMut(ErrorCode));
-}
-
-impl<B: Body + ResponseErrors + Send> ResponseBody for B {
-    fn append_to(&self, buffer: &mut BytesMut, key: ApiKey, version: i16) -> Result<(), EncodeError> {
-        encode(buffer, self, key, version)
-    }
-
-    fn visit_codes(&self, mut visit: &mut dyn FnMut(ErrorCode)) {
-        self.for_each_code(&mut visit);
-    }
-}
-
-impl ResponseErrors for &dyn ResponseBody {
-    fn for_each_code(&self, visit: &mut impl FnMut(ErrorCode)) {
-        (**self).visit_codes(visit);
-    }
 }
 
 impl ResponseErrors for ErrorCode {

@@ -18,13 +18,13 @@ use crate::{
     metrics::RequestTimer,
     protocol::{
         apis::{Api, ListenerPurposes, Pipelining},
-        bodies::{self, RequestBody},
+        bodies::{self, RequestBody, ResponseBody},
         header::{self, InternalFields},
         internal::HelloRequest,
         memory_pool::MemoryPermit,
         outgoing::OutgoingFrame,
         primitives::Malformed,
-        response_errors::{ResponseBody, ResponseErrors},
+        response_errors::ResponseErrors,
     },
     runtime::Moment,
 };

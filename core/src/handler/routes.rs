@@ -5,7 +5,7 @@ use super::handlers::{Handler, Route};
 use crate::{
     broker::controller::{envelope::FORWARDED_APIS, service::BROKER_APIS},
     protocol::{
-        apis::{Api, ApiKey, Declaration, ListenerPurposes},
+        apis::{Api, ApiKey, Declaration, ListenerPurposes, StartupWait},
         schema::Schema,
         schemas::SCHEMAS,
     },
@@ -45,6 +45,10 @@ const fn route(local: &[Declaration<Handler>], schema: &Schema) -> Route {
     let (min, max) = (*versions.start(), *versions.end());
     assert!(min >= schema.min, "the schema must describe each version that is served");
     assert!(max == schema.max, "other nodes and the command line send the newest version of the schema");
+    assert!(
+        !matches!(startup, StartupWait::Unfenced) || matches!(handler, Handler::Forwarded(_)),
+        "only a forwarded request waits until the broker is unfenced"
+    );
     let advertised = listeners.intersects(ListenerPurposes::CLIENTS);
     Route { api: Api { key, min, max, flexible, listeners, advertised }, pipelining, startup, handler }
 }

@@ -1,7 +1,10 @@
 //! The handlers of the requests that brokers send to the active controller in their own name.
 
 use super::request::{ControllerRequest, ControllerResponse, Peer, RequestContext, ServeError, Serving};
-use crate::protocol::{bodies::RequestBody, errors::ErrorCode, response_errors::ResponseBody};
+use crate::protocol::{
+    bodies::{RequestBody, ResponseBody},
+    errors::ErrorCode,
+};
 
 /// A broker's request to the active controller.
 pub(super) trait BrokerRequest: RequestBody<Response: ResponseBody> + Send + 'static {

@@ -95,15 +95,15 @@ async fn serve_inner(
     data: Bytes,
 ) -> Result<ControllerResponse<EnvelopeResponse>, ServeError> {
     let mut reader = Reader::new(&data);
-    let Ok((header, api)) = header::read_request(&mut reader) else {
+    let Ok((header, schema)) = header::decode_request(&mut reader) else {
         return Err(Malformed::Value.into());
     };
-    let (key, version) = (api.key, header.version);
+    let (key, version) = (header.key, header.version);
     let body = data.slice(reader.position().min(data.len())..);
     let declared = FORWARDED_APIS.iter().find(|api| api.key == key).ok_or(ServeError::NotServed(key))?;
     let response = (declared.handler.serve)(client, &ControllerRequest { key, version, body }).await?;
     let mut buffer = BytesMut::new();
-    let flexible = api.has_flexible_response_header(version);
+    let flexible = schema.has_flexible_response_header(version);
     header::write_response(&mut buffer, header.correlation_id, flexible, &InternalFields::default());
     response.body.append_to(&mut buffer, key, version)?;
     let mut is_deposed = false;

@@ -9,9 +9,8 @@ use super::{
 use crate::{
     controller::RequestError,
     protocol::{
-        bodies::{self, EncodeError, RequestBody},
+        bodies::{self, EncodeError, RequestBody, ResponseBody},
         primitives::Malformed,
-        response_errors::ResponseBody,
     },
 };
 

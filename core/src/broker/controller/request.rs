@@ -16,11 +16,10 @@ use crate::{
     metadata::{ApplyResult, Command, CommandOutput, Image},
     protocol::{
         apis::ApiKey,
-        bodies::{self, RequestBody},
+        bodies::{self, RequestBody, ResponseBody},
         errors::ErrorCode,
         header::InternalFields,
         primitives::Malformed,
-        response_errors::ResponseBody,
     },
 };
 

@@ -9,11 +9,11 @@ use crate::{
     broker::{controller::service::ControllerRequest, metadata_log::request_ids::RequestTag},
     ids::LogIndex,
     protocol::{
-        apis,
         bodies::{EnvelopeRequest, EnvelopeResponse},
         errors::ErrorCode,
         header::{self, InternalFields, RequestHeader},
         primitives::Malformed,
+        schemas,
     },
     runtime::Moment,
 };
@@ -35,16 +35,16 @@ impl ControllerClient {
         client: &ClientIdentity,
         deadline: Moment,
     ) -> Result<Bytes, ForwardError> {
-        let (api, version) = (apis::find(request.key).ok_or(Malformed::Version)?, request.version);
+        let (schema, version) = (schemas::find(request.key).ok_or(Malformed::Version)?, request.version);
         let header = RequestHeader {
-            key: api.key,
+            key: schema.key,
             version,
             correlation_id: 0,
             client_id: Some(b"forwarded"),
             internal_fields: InternalFields::default(),
         };
         let mut inner = BytesMut::new();
-        header::write_request(&mut inner, &header, api.is_flexible(version));
+        header::write_request(&mut inner, &header, schema.is_flexible(version));
         inner.extend_from_slice(&request.body);
         let address = match client.address {
             IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
@@ -59,7 +59,7 @@ impl ControllerClient {
         let Some(data) = response.response_data.filter(|_| code.is_none()) else {
             return Err(ForwardError::Unknown(code.to_string()));
         };
-        let (_, _, body) = header::read_response(data, api.has_flexible_response_header(version))?;
+        let (_, _, body) = header::read_response(data, schema.has_flexible_response_header(version))?;
         if let Some(index) = index
             && self.node.image_at(index, deadline).await.is_err()
         {

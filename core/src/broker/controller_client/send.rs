@@ -17,13 +17,13 @@ use crate::{
     },
     ids::{DirectoryId, Epoch, LogIndex, NodeId},
     protocol::{
-        apis::{self, ApiKey},
         bodies::{self, RequestBody},
         client::{Client, ClientError},
         errors::ErrorCode,
         header::InternalFields,
         internal::{ConnectionPurpose, HelloRequest},
         primitives::Malformed,
+        schemas,
     },
     runtime::{Elapsed, Moment, Runtime},
 };
@@ -58,15 +58,24 @@ impl ControllerClient {
         is_idempotent: bool,
         deadline: Moment,
     ) -> Result<(R::Response, InternalFields), ForwardError> {
-        let api = apis::find(ApiKey(R::KEY)).ok_or(Malformed::Version)?;
-        let (key, version) = (api.key, api.max);
-        let mut body = BytesMut::new();
-        bodies::encode(&mut body, request, key, version)?;
-        let request = ControllerRequest { key, version, body: body.freeze() };
+        let request = ControllerRequest::encode(request)?;
+        let (internal_fields, body) =
+            self.send_encoded(channel, runtime, &request, is_idempotent, deadline).await?;
+        Ok((bodies::decode_response::<R>(body, request.version)?, internal_fields))
+    }
+
+    async fn send_encoded(
+        &self,
+        channel: &ControllerChannel,
+        runtime: &Runtime,
+        request: &ControllerRequest,
+        is_idempotent: bool,
+        deadline: Moment,
+    ) -> Result<(InternalFields, Bytes), ForwardError> {
         loop {
             let sent = match known_controller(&self.node, deadline).await? {
                 ControllerLocation::Unknown => continue,
-                ControllerLocation::Local { epoch } => self.serve_locally(epoch, &request, deadline).await?,
+                ControllerLocation::Local { epoch } => self.serve_locally(epoch, request, deadline).await?,
                 ControllerLocation::Remote { epoch, node, endpoint } => {
                     // Limits the lookup of the host name; connecting and Hello keep their own timeouts.
                     let setup_end =
@@ -78,7 +87,7 @@ impl ControllerClient {
                     };
                     match connected {
                         Ok(client) => {
-                            let sent = self.exchange(&client, epoch, &request, is_idempotent, deadline).await;
+                            let sent = self.exchange(&client, epoch, request, is_idempotent, deadline).await;
                             sent.inspect_err(|_| channel.remove(&client))
                         }
                         Err(error) => {
@@ -90,9 +99,7 @@ impl ControllerClient {
                 }
             };
             match sent {
-                Ok((internal_fields, body)) => {
-                    return Ok((bodies::decode_response::<R>(body, version)?, internal_fields));
-                }
+                Ok(response) => return Ok(response),
                 Err(lost) if !is_idempotent => return Err(ForwardError::Unknown(lost)),
                 Err(_) => self.pause(deadline).await?,
             }
@@ -126,7 +133,7 @@ impl ControllerClient {
         is_idempotent: bool,
         deadline: Moment,
     ) -> Result<(InternalFields, Bytes), String> {
-        let api = apis::find(request.key).ok_or_else(|| Malformed::Version.to_string())?;
+        let schema = schemas::find(request.key).ok_or_else(|| Malformed::Version.to_string())?;
         let internal_fields =
             InternalFields { controller_epoch: Some(epoch), image_index: Some(self.node.image().index) };
         let write = |buffer: &mut BytesMut| {
@@ -135,7 +142,7 @@ impl ControllerClient {
         };
         let left = deadline.since(self.node.runtime.clock.now());
         tokio::select! { biased;
-            response = client.exchange(api, request.version, internal_fields, write, left) => {
+            response = client.send(schema, request.version, internal_fields, write, left) => {
                 response.map_err(|error| error.to_string())
             }
             () = self.controller_changed(epoch, is_idempotent) => {

@@ -8,28 +8,28 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
-use futures_util::stream::BoxStream;
-use parking_lot::Mutex;
-use uuid::Uuid;
-
 use committed_tail::CommittedTail;
+use futures_util::stream::BoxStream;
 use observer_file::ObserverFile;
+use parking_lot::Mutex;
 use quorate_consensus::{
     Committed, CompactError, Consensus, ConsensusHandle, Leader, LeaderAnnouncer, LeaderEvents, LogId,
     MembershipChange, MembershipError, Peer, ProposeError, Resume, Snapshot, StartError, Status, Unavailable,
     leader_channel,
 };
+use uuid::Uuid;
 
 use crate::{
     broker::storage::observer_file::{Voters, load},
     ids::{BrokerEpoch, DirectoryId, Epoch, LogIndex, NodeId},
     protocol::{
-        apis::{self, ApiKey},
+        apis::ApiKey,
         client::{Client, ClientError},
         header::InternalFields,
         internal::{ConnectionPurpose, HelloRequest},
         observe::{ObserveRequest, ObserveResponse},
         primitives::Malformed,
+        schemas,
     },
     runtime::{Moment, Runtime, watch},
 };
@@ -296,12 +296,12 @@ impl Shared {
         request: &ObserveRequest,
         timeout: Duration,
     ) -> Result<ObserveResponse, ClientError> {
-        let api = apis::find(ApiKey::OBSERVE).ok_or(Malformed::Version)?;
+        let schema = schemas::find(ApiKey::OBSERVE).ok_or(Malformed::Version)?;
         let write = |buffer: &mut BytesMut| {
             request.encode(buffer);
             Ok(())
         };
-        let (_, body) = client.exchange(api, api.max, InternalFields::default(), write, timeout).await?;
+        let (_, body) = client.send(schema, schema.max, InternalFields::default(), write, timeout).await?;
         Ok(ObserveResponse::decode(&body)?)
     }
 
