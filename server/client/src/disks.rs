@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_metadata::configs::resource_type::BROKER;
+use quorate_metadata::configs::{keys, resource_type::BROKER};
 use quorate_protocol::{
     bodies::{
         DescribeConfigsRequest, DescribeLogDirsRequest, describe_configs_request::DescribeConfigsResource,
@@ -16,7 +16,6 @@ use crate::cluster::{ClusterClient, REQUEST_TIMEOUT};
 pub(crate) const MIB: i64 = 1 << 20;
 pub(crate) const FREE_SPACE: &str = "enlarge the disk, delete topics, or reduce their retention";
 
-const RESERVE: &str = "quorate.log.reserve.bytes";
 /// A disk with less free space counts as full, also if its broker keeps no reserve.
 const FREE_BYTES_MIN: i64 = 16 * MIB;
 
@@ -33,7 +32,7 @@ impl Disks {
         let resource = DescribeConfigsResource::default()
             .with_resource_type(BROKER)
             .with_resource_name(text(broker.to_string()))
-            .with_configuration_keys(Some(vec![text(RESERVE)]));
+            .with_configuration_keys(Some(vec![text(keys::QUORATE_LOG_RESERVE_BYTES.name)]));
         let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
         let results = client.call(&request, REQUEST_TIMEOUT).await?.results;
         let mut configs = results.iter().flat_map(|result| &result.configs);

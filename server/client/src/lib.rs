@@ -8,6 +8,8 @@
 //! [`ClusterClient::retry`]. One that fails with a `String` has retried until the client's timeout. Both errors contain a
 //! sentence for the user. Names and messages may come from other clients, and are not escaped.
 //!
+//! The compiler cannot prove `Send` for a retry whose closure borrows, as those of changes do. Run them on one thread.
+//!
 //! ```no_run
 //! # async fn example() -> Result<(), String> {
 //! use std::time::Duration;

@@ -153,11 +153,10 @@ fn voters(config: &ServerConfig) -> BTreeMap<NodeId, String> {
 #[cfg(any(feature = "openraft", feature = "raftrs"))]
 fn voter(context: BackendContext<'_>, dir: &str) -> quorate_consensus_kit::config::VoterConfig {
     use quorate_consensus_kit::config::{CATCH_UP_ENTRIES, Timings, VoterConfig};
+    use quorate_core::metadata::configs::keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS;
 
     let BackendContext { config, runtime, directory_id, peers, .. } = context;
-    let millis =
-        |key: &str| config.file.get(key).and_then(|text| text.parse().ok()).map(Duration::from_millis);
-    let election_timeout = millis("controller.quorum.election.timeout.ms");
+    let election_timeout = CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS.set_in(&config.file);
     VoterConfig {
         node: config.node,
         directory_id,

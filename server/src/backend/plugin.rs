@@ -12,14 +12,13 @@ use quorate_core::broker::storage::log_dirs::CONSENSUS_DIR;
 
 use crate::config::{
     ServerConfig,
+    consensus_keys::{LISTENER, PEERS},
     endpoints::{Endpoint, parse_voters},
 };
 
 /// The prefix of the library's path in `consensus`.
 pub(crate) const PREFIX: &str = "plugin:";
 
-const LISTENER: &str = "consensus.listener";
-const PEERS: &str = "consensus.peers";
 const OPTIONS: &str = "consensus.plugin.";
 
 /// Loads the shared library.

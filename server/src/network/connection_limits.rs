@@ -18,7 +18,7 @@ use quorate_core::{
     handler::ConnectionContext,
     metadata::{
         Image,
-        configs::{AddressLimits, broker_key, broker_setting},
+        configs::{AddressLimits, Key, broker_setting, keys},
     },
 };
 use tokio::sync::Notify;
@@ -31,8 +31,11 @@ const LOGGER: &str = "quorate::connection_limits";
 const LOOKUP_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The broker configs that limit connections.
-const LIMIT_KEYS: [&str; 3] =
-    ["max.connections", "max.connections.per.ip", "max.connections.per.ip.overrides"];
+const LIMIT_KEYS: [&Key; 3] = [
+    &keys::MAX_CONNECTIONS.key,
+    &keys::MAX_CONNECTIONS_PER_IP.key,
+    &keys::MAX_CONNECTIONS_PER_IP_OVERRIDES.key,
+];
 
 /// The listeners that are not for clients.
 #[derive(Clone, Copy, Debug)]
@@ -279,14 +282,15 @@ impl ConnectionLimits {
         // Lookups of host names block.
         scope.spawn_thread("limits", async move {
             let mut applied = broker.applied();
-            let in_file =
-                |key| broker_setting(&Image::default(), broker.node(), &broker.config.file, key).value;
-            let mut in_force = LIMIT_KEYS.map(|name| broker_key(name).ok().and_then(in_file));
+            let values = |image: &Image| {
+                LIMIT_KEYS.map(|key| broker_setting(image, broker.node(), &broker.config.file, key).value)
+            };
+            let mut in_force = values(&Image::default());
             let clock = &broker.runtime.clock;
             let mut next_lookup = clock.now().plus(LOOKUP_RETRY_INTERVAL);
             loop {
                 // Also before the first change: the metadata may contain limits that were set before a restart.
-                let present = LIMIT_KEYS.map(|name| broker.setting(name));
+                let present = values(&broker.image());
                 if present != in_force {
                     limits.apply(&present, total_max);
                     let [total, per_ip, _] =

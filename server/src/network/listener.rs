@@ -14,7 +14,7 @@ use std::{
 };
 
 use quorate_consensus::runtime::{Clock, Connection, TaskScope};
-use quorate_core::broker::config::ListenerPurpose;
+use quorate_core::{broker::config::ListenerPurpose, metadata::configs::keys};
 use thiserror::Error;
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -28,8 +28,6 @@ use crate::config::{ListenerConfig, endpoints::Endpoint};
 
 const LOGGER: &str = "quorate::listener";
 
-/// The default of `socket.listen.backlog.size`. The system caps it (`net.core.somaxconn`).
-const BACKLOG_DEFAULT: i32 = 1024;
 /// The pause after a failed accept, which usually means that the process has reached its limit of open files.
 const ACCEPT_RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
@@ -57,12 +55,13 @@ pub(crate) struct Bound {
     pub(crate) socket: StdListener,
 }
 
-/// Binds a listener with a backlog of `backlog` connections. Blocks to resolve a host name.
+/// Binds a listener with a backlog of `backlog` connections, which the system caps (`net.core.somaxconn`).
+/// Blocks to resolve a host name.
 ///
 /// # Errors
 /// [`BindError`] with the listener's name and address.
 pub(crate) fn bind(config: &ListenerConfig, backlog: Option<i32>) -> Result<Bound, BindError> {
-    let backlog = backlog.unwrap_or(BACKLOG_DEFAULT);
+    let backlog = backlog.unwrap_or_else(|| keys::SOCKET_LISTEN_BACKLOG_SIZE.default_value());
     let socket = bind_with(&config.name, &config.bind, backlog)?;
     let system =
         |error| BindError::System { name: config.name.clone(), endpoint: config.bind.clone(), error };
@@ -79,7 +78,7 @@ pub(crate) fn bind(config: &ListenerConfig, backlog: Option<i32>) -> Result<Boun
 /// # Errors
 /// As [`bind`].
 pub(crate) fn bind_endpoint(name: &str, endpoint: &Endpoint) -> Result<StdListener, BindError> {
-    bind_with(name, endpoint, BACKLOG_DEFAULT)
+    bind_with(name, endpoint, keys::SOCKET_LISTEN_BACKLOG_SIZE.default_value())
 }
 
 fn bind_with(name: &str, endpoint: &Endpoint, backlog: i32) -> Result<StdListener, BindError> {

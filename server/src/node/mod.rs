@@ -20,7 +20,7 @@ use quorate_core::{
     },
     handler::{self, ConnectionContext, Handlers},
     log::wal::WalError,
-    metadata::{command::SecurityProtocol, image::Endpoint},
+    metadata::{command::SecurityProtocol, configs::keys, image::Endpoint},
 };
 use tokio::sync::mpsc;
 use tracing::{info, warn};
@@ -107,7 +107,7 @@ struct Sockets {
 
 impl Sockets {
     fn bind(config: &ServerConfig) -> Result<Self, listener::BindError> {
-        let backlog = config.file.get("socket.listen.backlog.size").and_then(|text| text.parse().ok());
+        let backlog = keys::SOCKET_LISTEN_BACKLOG_SIZE.set_in(&config.file);
         let bind = |listener| listener::bind(listener, backlog);
         let listeners = config.listeners.iter().map(bind).collect::<Result<_, _>>()?;
         Ok(Self { listeners, http: Self::bind_http(config)? })
@@ -115,7 +115,7 @@ impl Sockets {
 
     /// The default address is optional: Kafka's files for several nodes on one host do not set the key.
     fn bind_http(config: &ServerConfig) -> Result<Option<TcpListener>, listener::BindError> {
-        const KEY: &str = "quorate.http.listener";
+        const KEY: &str = keys::QUORATE_HTTP_LISTENER.key.name;
         match config.http.as_ref().map(|endpoint| listener::bind_endpoint(KEY, endpoint)).transpose() {
             Err(error) if !config.file.contains_key(KEY) => {
                 warn!("this node serves no /livez, /readyz and /metrics: {error}");
@@ -242,8 +242,7 @@ fn log_listening(bound: &listener::Bound) {
 
 /// `max.connections`, capped by the number of connections that the limit of open files permits.
 fn connections_max(config: &ServerConfig, descriptor_limit: usize) -> usize {
-    let configured = config.file.get("max.connections").and_then(|text| text.parse::<usize>().ok());
-    configured.unwrap_or(usize::MAX).clamp(1, descriptor_limit)
+    keys::MAX_CONNECTIONS.set_in(&config.file).unwrap_or(usize::MAX).clamp(1, descriptor_limit)
 }
 
 /// Serves Kafka's protocol. On the controller listener, connections of the consensus backend's peers go to `peers`.

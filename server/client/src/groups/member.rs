@@ -6,6 +6,7 @@ use std::{
 };
 
 use quorate_consensus::runtime::Moment;
+use quorate_metadata::configs::keys;
 use quorate_protocol::{
     bodies::{
         GroupId, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
@@ -168,7 +169,8 @@ impl Member {
 
     /// Moves the session timeout into the limits of the coordinator. Returns true if it has changed.
     async fn adapt_session_timeout(&mut self, cluster: &mut ClusterClient) -> Result<bool, AttemptError> {
-        const KEYS: [&str; 2] = ["group.min.session.timeout.ms", "group.max.session.timeout.ms"];
+        const KEYS: [&str; 2] =
+            [keys::GROUP_MIN_SESSION_TIMEOUT_MS.key.name, keys::GROUP_MAX_SESSION_TIMEOUT_MS.key.name];
         let found = coordinator(cluster, &self.group).await?;
         let configs = broker_configs(&found.client, found.node, KEYS).await;
         let configs = configs.map_err(|error| AttemptError::Retriable(error.to_string()))?;

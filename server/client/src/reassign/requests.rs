@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_metadata::configs::resource_type::TOPIC;
+use quorate_metadata::configs::{keys, resource_type::TOPIC};
 use quorate_protocol::{
     bodies::{
         AlterPartitionReassignmentsRequest, BrokerId, DescribeClusterRequest, DescribeConfigsRequest,
@@ -79,7 +79,7 @@ pub async fn running_brokers(cluster: &mut ClusterClient) -> Result<Vec<i32>, At
 /// Returns the values of some configs of all topics.
 pub(crate) async fn topic_configs(
     cluster: &mut ClusterClient,
-    keys: &[String],
+    names: &[&'static str],
 ) -> Result<BTreeMap<String, Vec<String>>, AttemptError> {
     let mut values = BTreeMap::new();
     for topics in cluster.topics(None, false).await?.chunks(TOPICS_PER_REQUEST) {
@@ -87,7 +87,7 @@ pub(crate) async fn topic_configs(
             DescribeConfigsResource::default()
                 .with_resource_type(TOPIC)
                 .with_resource_name(text(topic.name.clone()))
-                .with_configuration_keys(Some(keys.iter().cloned().map(text).collect()))
+                .with_configuration_keys(Some(names.iter().copied().map(text).collect()))
         });
         let request = DescribeConfigsRequest::default().with_resources(resources.collect());
         for result in cluster.send(&request).await?.results {
@@ -100,7 +100,7 @@ pub(crate) async fn topic_configs(
 }
 
 pub(crate) async fn min_isrs(cluster: &mut ClusterClient) -> Result<MinIsrs, AttemptError> {
-    let values = topic_configs(cluster, &["min.insync.replicas".to_owned()]).await?.into_iter();
+    let values = topic_configs(cluster, &[keys::topic::MIN_INSYNC_REPLICAS.name]).await?.into_iter();
     Ok(values.filter_map(|(topic, values)| Some((topic, values.first()?.parse().ok()?))).collect())
 }
 

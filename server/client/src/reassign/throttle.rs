@@ -2,7 +2,10 @@
 
 use quorate_metadata::{
     command::ConfigOperation,
-    configs::resource_type::{BROKER, TOPIC},
+    configs::{
+        keys,
+        resource_type::{BROKER, TOPIC},
+    },
 };
 use quorate_protocol::bodies::{
     IncrementalAlterConfigsRequest,
@@ -22,7 +25,15 @@ const RESOURCES_PER_REQUEST: usize = 100;
 /// A longer list may exceed the size of a config value: all replicas of its topic are throttled.
 const LISTED_REPLICAS_MAX: usize = 1500;
 
-const SIDES: [&str; 2] = ["leader", "follower"];
+/// The key for leaders, and that for followers.
+type Sides = [&'static str; 2];
+
+const RATES: Sides =
+    [keys::LEADER_REPLICATION_THROTTLED_RATE.key.name, keys::FOLLOWER_REPLICATION_THROTTLED_RATE.key.name];
+const REPLICAS: Sides = [
+    keys::topic::LEADER_REPLICATION_THROTTLED_REPLICAS.key.name,
+    keys::topic::FOLLOWER_REPLICATION_THROTTLED_REPLICAS.key.name,
+];
 
 pub(crate) async fn set(
     cluster: &mut ClusterClient,
@@ -33,7 +44,7 @@ pub(crate) async fn set(
     let replicas = by_topic(moves).map(|(topic, moves)| {
         // An added replica may become the leader while another one is still copying.
         let lists = [list(moves, |one| one.from.iter().chain(one.adding())), list(moves, Move::adding)];
-        resource(TOPIC, topic, "replicas", lists.map(Some))
+        resource(TOPIC, topic, REPLICAS, lists.map(Some))
     });
     alter(cluster, rates(brokers, Some(bytes_per_second)).chain(replicas).collect()).await
 }
@@ -41,23 +52,19 @@ pub(crate) async fn set(
 /// Removes the throttle from all topics: the moves of an interrupted command may have completed, and be in no plan.
 pub(crate) async fn remove(cluster: &mut ClusterClient, brokers: &Brokers) -> Result<(), String> {
     let topics = cluster.retry(throttled_topics).await?;
-    let replicas = topics.iter().map(|topic| resource(TOPIC, topic, "replicas", [None, None]));
+    let replicas = topics.iter().map(|topic| resource(TOPIC, topic, REPLICAS, [None, None]));
     alter(cluster, rates(brokers, None).chain(replicas).collect()).await
 }
 
 pub(crate) async fn throttled_topics(cluster: &mut ClusterClient) -> Result<Vec<String>, AttemptError> {
-    let mut lists = topic_configs(cluster, &SIDES.map(|side| config_name(side, "replicas"))).await?;
+    let mut lists = topic_configs(cluster, &REPLICAS).await?;
     lists.retain(|_, lists| lists.iter().any(|list| !list.is_empty()));
     Ok(lists.into_keys().collect())
 }
 
 fn rates(brokers: &Brokers, bytes_per_second: Option<i64>) -> impl Iterator<Item = AlterConfigsResource> {
-    let values = SIDES.map(|_| bytes_per_second.map(|rate| rate.to_string()));
-    brokers.keys().map(move |node| resource(BROKER, &node.to_string(), "rate", values.clone()))
-}
-
-fn config_name(side: &str, key: &str) -> String {
-    format!("{side}.replication.throttled.{key}")
+    let values = RATES.map(|_| bytes_per_second.map(|rate| rate.to_string()));
+    brokers.keys().map(move |node| resource(BROKER, &node.to_string(), RATES, values.clone()))
 }
 
 async fn alter(cluster: &mut ClusterClient, resources: Vec<AlterConfigsResource>) -> Result<(), String> {
@@ -81,11 +88,11 @@ fn list<'a, I: Iterator<Item = &'a i32>>(moves: &'a [Move], nodes: impl Fn(&'a M
 }
 
 /// `values` are those of the leader's and of the follower's key; `None` deletes it.
-fn resource(kind: i8, name: &str, key: &str, values: [Option<String>; 2]) -> AlterConfigsResource {
-    let configs = SIDES.into_iter().zip(values).map(|(side, value)| {
+fn resource(kind: i8, name: &str, sides: Sides, values: [Option<String>; 2]) -> AlterConfigsResource {
+    let configs = sides.into_iter().zip(values).map(|(key, value)| {
         let operation = if value.is_some() { ConfigOperation::Set } else { ConfigOperation::Delete };
         AlterableConfig::default()
-            .with_name(text(config_name(side, key)))
+            .with_name(text(key))
             .with_config_operation(operation as i8)
             .with_value(value.map(text))
     });

@@ -3,11 +3,13 @@
 use std::{fmt::Write as _, path::Path, time::Duration};
 
 use quorate_client::terminal::plural::plural;
+use quorate_core::metadata::configs::keys;
 
 use super::{
     children::ProcessRole,
     plan::{NodePlan, Plan},
 };
+use crate::config::consensus_keys;
 
 /// The message after the processes were started.
 pub(crate) fn started(plan: &Plan, program: &Path, pid: impl Fn(ProcessRole) -> Option<u32>) -> String {
@@ -62,7 +64,7 @@ fn etcd_note(plan: &Plan) -> String {
     if plan.consensus != "etcd" {
         return String::new();
     }
-    let given = plan.extra.iter().find(|(key, _)| key == "consensus.etcd.endpoints");
+    let given = plan.extra.iter().find(|(key, _)| key == consensus_keys::ETCD_ENDPOINTS);
     given.map_or_else(
         || " (private, started by this command)".to_owned(),
         |(_, endpoints)| format!(" at {endpoints}"),
@@ -70,8 +72,11 @@ fn etcd_note(plan: &Plan) -> String {
 }
 
 fn durability(plan: &Plan) -> String {
-    let level =
-        plan.extra.iter().find(|(key, _)| key == "quorate.durability").map(|(_, value)| value.as_str());
+    let level = plan
+        .extra
+        .iter()
+        .find(|(key, _)| key == keys::QUORATE_DURABILITY.name)
+        .map(|(_, value)| value.as_str());
     match level.unwrap_or("synced") {
         "synced" => {
             "synced: records are acknowledged when all in-sync replicas have synced them to disk".to_owned()

@@ -26,7 +26,7 @@ use super::args::DevArgs;
 use crate::{
     backend,
     config::{
-        self, ServerConfig,
+        self, ServerConfig, consensus_keys,
         endpoints::Endpoint,
         settings::{Settings, Sources},
     },
@@ -83,7 +83,7 @@ fn prepare(args: &DevArgs) -> Result<(DataDir, Plan), Failure> {
     backend::find(&spec.consensus).map(drop).map_err(Failure::Config)?;
     let mut plan = Plan::new(&data_dir.path, spec.nodes, spec.port, &spec.consensus, &settings)
         .map_err(Failure::Config)?;
-    if plan.consensus == "etcd" && settings.explicit("consensus.etcd.endpoints").is_none() {
+    if plan.consensus == "etcd" && settings.explicit(consensus_keys::ETCD_ENDPOINTS).is_none() {
         plan.etcd = Some(etcd::find(args.etcd_binary.as_deref(), path.as_deref()).map_err(Failure::Config)?);
     } else if args.etcd_binary.is_some() {
         let problem = "--etcd-binary requires --consensus etcd without consensus.etcd.endpoints";

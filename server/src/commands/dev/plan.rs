@@ -5,26 +5,28 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::config::{properties::escape_value, settings::Settings};
+use quorate_core::metadata::configs::keys;
+
+use crate::config::{consensus_keys, properties::escape_value, settings::Settings};
 
 /// The ports reserved for each node.
 const PORTS_PER_NODE: u16 = 10;
 
 /// Configs that `dev` sets for each node, and that cannot be overridden.
 const RESERVED_KEYS: [&str; 13] = [
-    "node.id",
-    "broker.id",
-    "process.roles",
-    "listeners",
-    "advertised.listeners",
-    "listener.security.protocol.map",
-    "controller.listener.names",
-    "inter.broker.listener.name",
-    "controller.quorum.voters",
-    "log.dirs",
-    "quorate.http.listener",
-    "consensus.listener",
-    "consensus.peers",
+    keys::NODE_ID.key.name,
+    keys::BROKER_ID.key.name,
+    keys::PROCESS_ROLES.key.name,
+    keys::LISTENERS.key.name,
+    keys::ADVERTISED_LISTENERS.key.name,
+    keys::LISTENER_SECURITY_PROTOCOL_MAP.key.name,
+    keys::CONTROLLER_LISTENER_NAMES.key.name,
+    keys::INTER_BROKER_LISTENER_NAME.key.name,
+    keys::CONTROLLER_QUORUM_VOTERS.key.name,
+    keys::LOG_DIRS.key.name,
+    keys::QUORATE_HTTP_LISTENER.key.name,
+    consensus_keys::LISTENER,
+    consensus_keys::PEERS,
 ];
 
 /// A local cluster.
@@ -172,38 +174,38 @@ impl Plan {
             self.nodes.iter().map(|other| format!("{}@127.0.0.1:{}", other.node, other.port + 1)).collect();
         let (client, controller, internal) = (node.port, node.port + 1, node.port + 3);
         let mut lines = vec![
-            ("node.id", node.node.to_string()),
-            ("process.roles", "broker,controller".to_owned()),
+            (keys::NODE_ID.name, node.node.to_string()),
+            (keys::PROCESS_ROLES.name, "broker,controller".to_owned()),
             (
-                "listeners",
+                keys::LISTENERS.name,
                 format!(
                     "PLAINTEXT://127.0.0.1:{client},CONTROLLER://127.0.0.1:{controller},\
                      INTERNAL://127.0.0.1:{internal}"
                 ),
             ),
-            ("controller.listener.names", "CONTROLLER".to_owned()),
-            ("inter.broker.listener.name", "INTERNAL".to_owned()),
-            ("controller.quorum.voters", voters.join(",")),
-            ("quorate.http.listener", node.http()),
-            ("log.dirs", node.dir.join("data").display().to_string()),
+            (keys::CONTROLLER_LISTENER_NAMES.name, "CONTROLLER".to_owned()),
+            (keys::INTER_BROKER_LISTENER_NAME.name, "INTERNAL".to_owned()),
+            (keys::CONTROLLER_QUORUM_VOTERS.name, voters.join(",")),
+            (keys::QUORATE_HTTP_LISTENER.name, node.http()),
+            (keys::LOG_DIRS.name, node.dir.join("data").display().to_string()),
             ("consensus", self.consensus.clone()),
         ];
         if self.is_plugin() {
             let listener = |other: &NodePlan| format!("127.0.0.1:{}", other.port + 4);
             let peers: Vec<String> =
                 self.nodes.iter().map(|other| format!("{}@{}", other.node, listener(other))).collect();
-            lines.push(("consensus.listener", listener(node)));
-            lines.push(("consensus.peers", peers.join(",")));
+            lines.push((consensus_keys::LISTENER, listener(node)));
+            lines.push((consensus_keys::PEERS, peers.join(",")));
         }
         if self.etcd.is_some() {
-            lines.push(("consensus.etcd.endpoints", format!("http://127.0.0.1:{}", self.etcd_ports().0)));
+            lines.push((consensus_keys::ETCD_ENDPOINTS, format!("http://127.0.0.1:{}", self.etcd_ports().0)));
         }
         let (replication, min_isr) = (self.replication().to_string(), self.min_isr().to_string());
-        lines.push(("offsets.topic.replication.factor", replication.clone()));
+        lines.push((keys::OFFSETS_TOPIC_REPLICATION_FACTOR.name, replication.clone()));
         // The members of a local group start at once.
-        lines.push(("group.initial.rebalance.delay.ms", "0".to_owned()));
-        lines.push(("default.replication.factor", replication));
-        lines.push(("min.insync.replicas", min_isr));
+        lines.push((keys::GROUP_INITIAL_REBALANCE_DELAY_MS.name, "0".to_owned()));
+        lines.push((keys::DEFAULT_REPLICATION_FACTOR.name, replication));
+        lines.push((keys::MIN_INSYNC_REPLICAS.name, min_isr));
         let given = |key: &str| self.extra.iter().any(|(set, _)| set == key);
         lines.retain(|(key, _)| !given(key));
         lines.extend(self.extra.iter().map(|(key, value)| (key.as_str(), value.clone())));

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, slice};
 
 use bytes::Bytes;
 use quorate_consensus::ids::Offset;
+use quorate_metadata::configs::keys;
 use quorate_protocol::{
     batch::Batch,
     bodies::{
@@ -229,9 +230,9 @@ fn create_request(name: &str, brokers: &[Broker], replicas: usize) -> CreateTopi
         CreatableReplicaAssignment::default().with_partition_index(index).with_broker_ids(nodes.collect())
     });
     let configs = [
-        ("message.timestamp.type", "LogAppendTime"),
-        ("cleanup.policy", "delete"),
-        ("compression.type", "producer"),
+        (keys::topic::MESSAGE_TIMESTAMP_TYPE.name, "LogAppendTime"),
+        (keys::topic::CLEANUP_POLICY.name, "delete"),
+        (keys::topic::COMPRESSION_TYPE.name, "producer"),
     ];
     let configs = configs.map(|(key, value)| {
         CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value)))

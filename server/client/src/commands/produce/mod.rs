@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_consensus::{ids::ProducerId, runtime::Runtime};
+use quorate_metadata::configs::keys;
 use quorate_protocol::{
     batch::sequence_plus,
     bodies::InitProducerIdRequest,
@@ -30,9 +31,7 @@ use crate::{
 };
 
 /// A broker closes the connection of a larger request.
-const REQUEST_LIMIT: &str = "socket.request.max.bytes";
-/// Its default, which is assumed if a broker does not describe its configs.
-const REQUEST_BYTES_DEFAULT: u64 = 100 << 20;
+const REQUEST_LIMIT: &str = keys::SOCKET_REQUEST_MAX_BYTES.key.name;
 /// An upper bound of the size of a request without its batch.
 const REQUEST_OVERHEAD_BYTES: u64 = 128;
 /// Keeps a batch of ordinary lines well below the default `max.message.bytes`.
@@ -145,7 +144,7 @@ struct Producer {
 impl Producer {
     /// The size of the longest line that a request can contain. Errors of the cluster are left to the first write.
     async fn line_limit(&mut self) -> SizeLimit {
-        let mut bytes = REQUEST_BYTES_DEFAULT;
+        let mut bytes = default_request_limit();
         if let Some(node) = self.cluster.brokers().await.ok().and_then(|nodes| nodes.first().copied())
             && let Ok(client) = self.cluster.broker(node).await
         {
@@ -153,7 +152,7 @@ impl Producer {
         }
         match self.is_compressed {
             true => {
-                SizeLimit { bytes: bytes.max(REQUEST_BYTES_DEFAULT), key: "the limit before compression" }
+                SizeLimit { bytes: bytes.max(default_request_limit()), key: "the limit before compression" }
             }
             false => SizeLimit { bytes, key: REQUEST_LIMIT },
         }
@@ -268,8 +267,13 @@ async fn request_limit(known: &mut BTreeMap<i32, u64>, client: &Client, node: i3
         return *limit;
     }
     let configs = broker_configs(client, node, [REQUEST_LIMIT]).await.unwrap_or_default();
-    let limit = configs.get(REQUEST_LIMIT).and_then(|text| text.parse().ok());
-    *known.entry(node).or_insert(limit.unwrap_or(REQUEST_BYTES_DEFAULT))
+    let limit = keys::SOCKET_REQUEST_MAX_BYTES.set_in(&configs).and_then(|bytes| bytes.try_into().ok());
+    *known.entry(node).or_insert(limit.unwrap_or_else(default_request_limit))
+}
+
+/// The limit that is assumed if a broker does not describe its configs.
+fn default_request_limit() -> u64 {
+    keys::SOCKET_REQUEST_MAX_BYTES.default_value().unsigned_abs()
 }
 
 /// Sends one batch to the partition's leader. Sets `is_in_doubt` if the leader may have appended it despite an error.
