@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, io::ErrorKind, str::FromStr};
 
 use quorate_consensus::runtime::Runtime;
-use quorate_metadata::configs::CONTROLLER_KEYS;
+use quorate_metadata::configs::{CONTROLLER_KEYS, keys};
 use quorate_protocol::{
     apis::ApiKey,
     bodies::{self, ApiVersionsRequest, ApiVersionsResponse, MetadataResponse},
@@ -20,8 +20,8 @@ use crate::{
     terminal::plural::plural,
 };
 
-pub(super) const MIN_ISR: &str = "min.insync.replicas";
-pub(super) const REPLICATION_FACTOR: &str = "default.replication.factor";
+pub(super) const MIN_ISR: &str = keys::MIN_INSYNC_REPLICAS.key.name;
+pub(super) const REPLICATION_FACTOR: &str = keys::DEFAULT_REPLICATION_FACTOR.key.name;
 
 /// The APIs of the checks. The client sends their newest versions.
 const USED_APIS: [ApiKey; 15] = [
