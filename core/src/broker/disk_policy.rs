@@ -12,7 +12,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 use futures_util::future::select_all;
 
 use crate::{
-    broker::storage::Storage,
+    broker::{settings::StorageSettings, storage::Storage},
     log::{CallKind, DiskHealth},
 };
 
@@ -97,8 +97,7 @@ impl DirectoryTimer {
 /// Applies the policy until the node stops or fails.
 pub(crate) async fn run(storage: Arc<Storage>) {
     let timeout = storage.node.disk_call_timeout();
-    let exit_timeout =
-        Duration::from_millis(storage.node.numeric_setting("log.dir.failure.timeout.ms").unwrap_or(30_000));
+    let exit_timeout = storage.node.settings(StorageSettings::read).failure_timeout;
     let mut timers: Vec<_> =
         storage.node.disk.directories().map(|dir| (dir, DirectoryTimer::default())).collect();
     let mut has_failed = false;

@@ -19,7 +19,7 @@ use crate::{
     metadata::{
         ApplyResult, Command, Image,
         command::{BootstrapCluster, ConfigEntry, FeatureLevel},
-        configs,
+        configs::{self, keys},
         version::{self, MetadataVersion},
     },
     runtime::{Moment, watch},
@@ -143,7 +143,7 @@ async fn decide_until_lost(server: &Arc<ControllerServer>, controller: &Arc<Acti
     let clock = &server.node.runtime.clock;
     let mut applied = server.node.applied();
     let mut rebalance_at = clock.now().plus(server.node.config.timings.rebalance);
-    let rebalances = server.node.setting("auto.leader.rebalance.enable").is_none_or(|text| text != "false");
+    let rebalances = server.node.value(keys::AUTO_LEADER_REBALANCE_ENABLE);
     loop {
         applied.borrow_and_update();
         let now = clock.now();

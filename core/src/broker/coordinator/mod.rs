@@ -22,7 +22,7 @@ use crate::{
         node::NodeContext,
         replication::{Replication, partitions::Partitions},
     },
-    coordinator::group::GroupShard,
+    coordinator::group::{GroupConfig, GroupShard},
 };
 
 /// Runs the shards of this node on the replicas of the internal topics.
@@ -47,7 +47,7 @@ impl Coordinators {
     pub(super) fn spawn(self: &Arc<Self>) {
         let coordinators = self.clone();
         self.node.runtime.tasks.spawn_thread("group-coordinator", async move {
-            let new_shard = |node: &NodeContext| GroupShard::new(groups::group_config(node));
+            let new_shard = |node: &NodeContext| GroupShard::new(node.settings(GroupConfig::read));
             coordinators.groups.run_shards(coordinators.clone(), new_shard).await;
         });
     }

@@ -19,7 +19,7 @@ use crate::{
     broker::{controller_client::lifecycle::Lifecycle, node::NodeContext},
     coordinator::{RequestId, Shard},
     ids::{LeaderEpoch, Offset},
-    metadata::Image,
+    metadata::{Image, configs::keys},
     partition::replica::{LocalRead, Progress, Replica},
     protocol::errors::ErrorCode,
     runtime::{Moment, watch},
@@ -36,9 +36,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A longer load is logged, because the groups of the partition wait for it.
 const SLOW_LOAD_MIN: Duration = Duration::from_millis(500);
-
-/// The default of `offsets.commit.timeout.ms`.
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the response of a request to its handler.
 pub(super) type Respond<S> = oneshot::Sender<Result<<S as Shard>::Response, ErrorCode>>;
@@ -95,10 +92,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
             lifecycle: coordinators.lifecycle.clone(),
             replica,
             clock,
-            commit_timeout: coordinators
-                .node
-                .numeric_setting("offsets.commit.timeout.ms")
-                .map_or(COMMIT_TIMEOUT, Duration::from_millis),
+            commit_timeout: coordinators.node.value(keys::OFFSETS_COMMIT_TIMEOUT_MS),
             shard: new_shard(),
             new_shard,
             position: None,

@@ -10,6 +10,7 @@ use super::Replication;
 use crate::{
     broker::controller::alter_partition::{TAG_LOG_SUMMARY, TAG_WITHDRAWS},
     ids::{BrokerEpoch, LeaderEpoch, LogIndex, NodeId, PartitionEpoch, PartitionId, TopicId},
+    metadata::configs::keys,
     partition::{
         isr::{AlterPartition, AlterPartitionResult, FollowUp},
         replica::Replica,
@@ -47,7 +48,8 @@ pub(crate) async fn run(replication: Arc<Replication>) {
 
 /// Removes lagging followers from the ISRs and requests the eviction of unwritten replicas, until the node stops.
 async fn shrink_isrs(replication: Arc<Replication>) {
-    let lag_ms = replication.node.numeric_setting("replica.lag.time.max.ms").unwrap_or(30_000_u64);
+    let lag = replication.node.value(keys::REPLICA_LAG_TIME_MAX_MS);
+    let lag_ms = u64::try_from(lag.as_millis()).unwrap_or(u64::MAX);
     let (min, max) = (*LAG_CHECK_INTERVAL_MS.start(), *LAG_CHECK_INTERVAL_MS.end());
     let interval = Duration::from_millis((lag_ms / 2).clamp(min, max));
     loop {

@@ -10,7 +10,10 @@ use super::{
     replica_state::Loaded,
 };
 use crate::{
-    broker::storage::{log_directory::LogDirectory, partition_dirs::Found},
+    broker::{
+        settings::StorageSettings,
+        storage::{log_directory::LogDirectory, partition_dirs::Found},
+    },
     log::{Log, OpenError, ReadError, RecoveryOptions, partition_dir_name, wal::Replayed},
     metadata::image::Partition,
     partition::{
@@ -92,8 +95,7 @@ pub(super) struct Loader {
 impl Loader {
     /// Starts the threads that take loads from the node's queue.
     pub(super) fn start(replication: &Arc<Replication>) -> Arc<Self> {
-        let per_directory =
-            replication.node.numeric_setting("num.recovery.threads.per.data.dir").unwrap_or(1);
+        let per_directory = replication.node.settings(StorageSettings::read).recovery_threads_per_directory;
         let threads =
             THREADS_PER_DIRECTORY_MAX.min(per_directory) * replication.storage.dirs.directories.len();
         let started = replication.node.runtime.clock.now();

@@ -12,15 +12,15 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::{
     broker::node::NodeContext,
     ids::{LogIndex, NodeId, PartitionId, TopicId},
-    metadata::configs::items,
+    metadata::configs::{TypedKey, items, keys},
     runtime::RateLimiter,
 };
 
 /// A token bucket that the throttled leaders, the throttled followers, or the moves between the log directories of a
 /// broker share.
 pub(crate) struct ReplicationQuota {
-    rate_key: &'static str,
-    replicas_key: Option<&'static str>,
+    rate_key: &'static TypedKey<i64>,
+    replicas_key: Option<&'static TypedKey<String>>,
     state: Mutex<State>,
 }
 
@@ -42,23 +42,23 @@ impl Default for State {
 impl ReplicationQuota {
     pub(crate) fn of_leaders() -> Self {
         Self {
-            rate_key: "leader.replication.throttled.rate",
-            replicas_key: Some("leader.replication.throttled.replicas"),
+            rate_key: keys::LEADER_REPLICATION_THROTTLED_RATE,
+            replicas_key: Some(keys::topic::LEADER_REPLICATION_THROTTLED_REPLICAS),
             state: Mutex::default(),
         }
     }
 
     pub(crate) fn of_followers() -> Self {
         Self {
-            rate_key: "follower.replication.throttled.rate",
-            replicas_key: Some("follower.replication.throttled.replicas"),
+            rate_key: keys::FOLLOWER_REPLICATION_THROTTLED_RATE,
+            replicas_key: Some(keys::topic::FOLLOWER_REPLICATION_THROTTLED_REPLICAS),
             state: Mutex::default(),
         }
     }
 
     pub(super) fn of_moves() -> Self {
         Self {
-            rate_key: "replica.alter.log.dirs.io.max.bytes.per.second",
+            rate_key: keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND,
             replicas_key: None,
             state: Mutex::default(),
         }
@@ -68,7 +68,9 @@ impl ReplicationQuota {
     pub(crate) fn applies(&self, node: &NodeContext, id: PartitionId, follower: NodeId) -> bool {
         let image = node.image();
         let Some(topic) = image.topics.get(&id.topic) else { return false };
-        let Some(replicas) = self.replicas_key.and_then(|key| topic.configs.get(key)) else { return false };
+        let Some(replicas) = self.replicas_key.and_then(|key| topic.configs.get(key.name)) else {
+            return false;
+        };
         if topic.partition(id.index).is_none_or(|partition| partition.isr.contains(&follower)) {
             return false;
         }
@@ -94,7 +96,7 @@ impl ReplicationQuota {
     fn refilled(&self, node: &NodeContext, image: LogIndex) -> MutexGuard<'_, State> {
         let mut state = self.state.lock();
         if std::mem::replace(&mut state.image, image) != image {
-            let rate = node.numeric_setting(self.rate_key).unwrap_or(i64::MAX) as f64;
+            let rate = node.value(self.rate_key) as f64;
             state.limiter.set_bytes_per_second(rate);
             state.listed.clear();
         }

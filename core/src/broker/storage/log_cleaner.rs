@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use super::{checkpoints::PartitionName, log_maintenance::delete_old_segments};
 use crate::{
-    broker::storage::Storage,
+    broker::{settings::CleanerSettings, storage::Storage},
     log::cleaner::{CleanError, CleanedBytes, DirtyLog, MapLimits, Throttler},
     partition::replica::Replica,
     runtime::{Moment, Runtime},
@@ -112,7 +112,7 @@ impl LogCleaner {
 
 /// Starts the threads, unless `log.cleaner.enable` is false.
 pub(crate) fn start(storage: &Arc<Storage>) {
-    if storage.node.setting("log.cleaner.enable").as_deref() == Some("false") {
+    if !storage.node.settings(CleanerSettings::read).is_enabled {
         return tracing::warn!(
             "log.cleaner.enable=false: topics with cleanup.policy=compact keep every record and grow without bound"
         );
@@ -124,8 +124,8 @@ pub(crate) fn start(storage: &Arc<Storage>) {
 async fn apply_configs(storage: Arc<Storage>) {
     let mut applied = storage.node.applied();
     loop {
-        let limit = storage.node.numeric_setting("log.cleaner.io.max.bytes.per.second");
-        storage.log_cleaner.throttler.set_limit(limit.unwrap_or(f64::MAX));
+        let limit = storage.node.settings(CleanerSettings::read).bytes_per_second_max;
+        storage.log_cleaner.throttler.set_limit(limit);
         start_threads(&storage, thread_count(&storage));
         tokio::select! { biased;
             () = storage.node.runtime.tasks.stopping() => return,
@@ -165,16 +165,15 @@ async fn run(storage: Arc<Storage>, number: usize) {
 }
 
 fn thread_count(storage: &Storage) -> usize {
-    storage.node.numeric_setting("log.cleaner.threads").unwrap_or(1_usize).min(THREADS_MAX)
+    storage.node.settings(CleanerSettings::read).threads.min(THREADS_MAX)
 }
 
 /// Waits for `log.cleaner.backoff.ms`, which may change meanwhile, or until the node stops.
 async fn back_off(storage: &Storage) {
     let (begun, mut applied) = (storage.node.runtime.clock.now(), storage.node.applied());
     loop {
-        let backoff = storage.node.numeric_setting("log.cleaner.backoff.ms").unwrap_or(15_000);
-        let left =
-            Duration::from_millis(backoff).saturating_sub(storage.node.runtime.clock.now().since(begun));
+        let backoff = storage.node.settings(CleanerSettings::read).backoff;
+        let left = backoff.saturating_sub(storage.node.runtime.clock.now().since(begun));
         tokio::select! { biased;
             () = storage.node.runtime.tasks.stopping() => return,
             () = storage.node.runtime.clock.sleep(left) => return,
@@ -225,10 +224,9 @@ fn next_log(storage: &Storage) -> Option<(Arc<Replica>, DirtyLog)> {
 /// Runs a pass over one log. Returns whether it was cleaned.
 async fn clean(storage: &Storage, replica: &Arc<Replica>, dirty: &DirtyLog, threads: usize) -> bool {
     let (cleaner, clock) = (&storage.log_cleaner, &storage.node.runtime.clock);
-    let bytes_max =
-        storage.node.numeric_setting("log.cleaner.dedupe.buffer.size").unwrap_or(128 << 20) / threads;
-    let load_factor = storage.node.numeric_setting("log.cleaner.io.buffer.load.factor").unwrap_or(0.9);
-    let map = MapLimits { bytes_max: bytes_max.max(MAP_BYTES_MIN), load_factor };
+    let settings = storage.node.settings(CleanerSettings::read);
+    let bytes_max = (settings.map_bytes / threads).max(MAP_BYTES_MIN);
+    let map = MapLimits { bytes_max, load_factor: settings.map_load_factor };
     let begun = clock.now();
     let pass = replica.clean(map, &storage.node.runtime.rng, &cleaner.throttler);
     // A log whose cleaning panics must not keep this thread from cleaning the others.

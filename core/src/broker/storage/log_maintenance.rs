@@ -16,7 +16,7 @@ use super::{
     meta_properties,
 };
 use crate::{
-    broker::{monitored_disk::PROBE, node::NodeContext, storage::Storage},
+    broker::{monitored_disk::PROBE, node::NodeContext, settings::StorageSettings, storage::Storage},
     log::{DeletedSegments, Log, SyncScope},
     partition::replica::Replica,
     runtime::{Disk, is_out_of_descriptors, is_path_error, replace_file, watch},
@@ -250,9 +250,7 @@ fn remove_clean_shutdown(disk: &dyn Disk, directory: &LogDirectory) -> io::Resul
 
 /// Removes segments by `retention.ms` and `retention.bytes` until the node stops.
 pub(crate) async fn apply_retention(storage: Arc<Storage>, directory: Arc<LogDirectory>) {
-    let interval = Duration::from_millis(
-        storage.node.numeric_setting("log.retention.check.interval.ms").unwrap_or(300_000),
-    );
+    let interval = storage.node.settings(StorageSettings::read).retention_check_interval;
     let mut held = BTreeSet::new();
     loop {
         let full = async {
@@ -303,7 +301,7 @@ pub(super) fn delete_old_segments(replica: &Arc<Replica>) -> Option<i64> {
 /// Reads the free space of a directory until the node stops: while the disk is full, produce requests are rejected. These
 /// calls also let the [`disk_policy`](crate::broker::disk_policy) detect an idle disk that hangs.
 pub(crate) async fn monitor_disk(node: Arc<NodeContext>, directory: Arc<LogDirectory>) {
-    let reserve: u64 = node.numeric_setting("quorate.log.reserve.bytes").unwrap_or_default();
+    let reserve = node.settings(StorageSettings::read).reserve_bytes;
     let path = directory.path.display();
     let has_properties = || node.runtime.disk.exists(&directory.path.join(meta_properties::NAME)).ok();
     let had_properties = has_properties();

@@ -16,7 +16,7 @@ use super::{
     wal,
 };
 use crate::{
-    broker::node::NodeContext,
+    broker::{node::NodeContext, settings::StorageSettings},
     log::{PageCache, wal::WalError},
     runtime::watch,
 };
@@ -38,7 +38,7 @@ pub(crate) struct OpenedDirectories(Vec<OpenedDirectory>);
 impl OpenedDirectories {
     /// Reads the checkpoints and replays the WALs.
     pub(crate) fn open(node: &NodeContext, previous: &PreviousRun) -> Result<Self, LogDirectoryError> {
-        let wal_bytes = node.numeric_setting("quorate.log.wal.bytes").unwrap_or_default();
+        let wal_bytes = node.settings(StorageSettings::read).wal_bytes;
         let directories = node.config.log_dirs.iter().enumerate().map(|(at, path)| {
             let id = previous.directories.get(at).copied().unwrap_or_default();
             let health = node.disk.health_of(path).cloned().unwrap_or_default();

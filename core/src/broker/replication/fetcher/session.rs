@@ -6,11 +6,11 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
-    time::Duration,
 };
 
 use super::truncation::Truncation;
 use crate::{
+    broker::settings::FetcherSettings,
     ids::{BrokerEpoch, NodeId, PartitionId, TopicId},
     partition::replica::{FetchedData, FollowError, Position, Replica},
     protocol::{
@@ -21,21 +21,6 @@ use crate::{
     },
     runtime::{Backoff, Moment},
 };
-
-/// The limits of a fetch, from the broker's configs.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Limits {
-    /// `replica.fetch.wait.max.ms`.
-    pub(super) wait_ms: i32,
-    /// `replica.fetch.min.bytes`.
-    pub(super) bytes_min: i32,
-    /// `replica.fetch.response.max.bytes`.
-    pub(super) bytes_max: i32,
-    /// `replica.fetch.max.bytes`, of each partition.
-    pub(super) partition_bytes_max: i32,
-    /// `replica.socket.timeout.ms`: the timeout of a response, in addition to `wait_ms`.
-    pub(super) timeout: Duration,
-}
 
 /// The fetch session with one leader node.
 pub(super) struct FetchSessionHandler {
@@ -191,7 +176,7 @@ impl FetchSessionHandler {
     pub(super) fn next_request(
         &mut self,
         own: (NodeId, BrokerEpoch),
-        limits: &Limits,
+        limits: &FetcherSettings,
         now: Moment,
     ) -> SentRequest {
         let mut requested = SentRequest { request: FetchRequest::default(), positions: Vec::new() };
@@ -378,7 +363,7 @@ impl PartitionState {
     }
 }
 
-fn fetch_partition(partition: PartitionId, position: &Position, limits: &Limits) -> FetchPartition {
+fn fetch_partition(partition: PartitionId, position: &Position, limits: &FetcherSettings) -> FetchPartition {
     let topic = TopicRef::Id(TopicId(partition.topic.0));
     FetchPartition {
         leader_epoch: position.leader_epoch,

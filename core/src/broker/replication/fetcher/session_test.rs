@@ -1,4 +1,4 @@
-use std::{path::Path, sync::Arc};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use smallvec::smallvec;
 
@@ -15,7 +15,7 @@ use super::{super::truncation, *};
 
 const LEADER: NodeId = NodeId(2);
 const OWN: (NodeId, BrokerEpoch) = (NodeId(1), BrokerEpoch(100));
-const LIMITS: Limits = Limits {
+const LIMITS: FetcherSettings = FetcherSettings {
     wait_ms: 500,
     bytes_min: 1,
     bytes_max: 1 << 20,

@@ -4,15 +4,11 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesOrdered};
 
-use super::{
-    Updates, may_announce,
-    session::{FetchSessionHandler, Limits},
-    throttle::FollowerThrottle,
-    truncation,
-};
+use super::{Updates, may_announce, session::FetchSessionHandler, throttle::FollowerThrottle, truncation};
 use crate::{
-    broker::replication::Replication,
+    broker::{replication::Replication, settings::FetcherSettings},
     ids::{BrokerEpoch, NodeId, PartitionId},
+    metadata::configs::keys,
     partition::replica::Position,
     protocol::{
         client::{Client, ClientError},
@@ -33,9 +29,8 @@ const FAILURES_UNTIL_WARNING: u32 = 30;
 
 /// Fetches the replicas in `updates` from `leader` until the node stops.
 pub(super) async fn run(replication: Arc<Replication>, leader: NodeId, updates: Updates) {
-    let pause_max = replication.node.numeric_setting("replica.fetch.backoff.ms").unwrap_or(640);
-    let backoff = Backoff::new(FIRST_PAUSE, Duration::from_millis(pause_max))
-        .with_jitter(replication.node.runtime.rng.clone());
+    let pause_max = replication.node.value(keys::REPLICA_FETCH_BACKOFF_MS);
+    let backoff = Backoff::new(FIRST_PAUSE, pause_max).with_jitter(replication.node.runtime.rng.clone());
     let session = FetchSessionHandler::new(leader, backoff.clone());
     let mut fetcher = Fetcher {
         replication,
@@ -150,7 +145,8 @@ impl Fetcher {
     async fn fetch(&mut self, client: &Client, epoch: BrokerEpoch) -> String {
         self.session.reset();
         let clock = self.replication.node.runtime.clock.clone();
-        let (own, limits) = ((self.replication.node.id(), epoch), self.limits());
+        let (own, limits) =
+            ((self.replication.node.id(), epoch), self.replication.node.settings(FetcherSettings::read));
         let timeout = Duration::from_millis(limits.wait_ms.unsigned_abs().into()) + limits.timeout;
         let mut in_flight: FuturesOrdered<BoxFuture<'static, Response>> = FuturesOrdered::new();
         let mut applied = self.replication.node.applied();
@@ -218,18 +214,6 @@ impl Fetcher {
             for (partition, result) in truncation::run_all(&runtime.tasks, truncations).await {
                 self.session.complete_truncation(partition, result, runtime.clock.now());
             }
-        }
-    }
-
-    fn limits(&self) -> Limits {
-        let number =
-            |name: &str, default: i32| self.replication.node.numeric_setting(name).unwrap_or(default);
-        Limits {
-            wait_ms: number("replica.fetch.wait.max.ms", 500),
-            bytes_min: number("replica.fetch.min.bytes", 1),
-            bytes_max: number("replica.fetch.response.max.bytes", 10 << 20),
-            partition_bytes_max: number("replica.fetch.max.bytes", 1 << 20),
-            timeout: Duration::from_millis(number("replica.socket.timeout.ms", 30_000).unsigned_abs().into()),
         }
     }
 }

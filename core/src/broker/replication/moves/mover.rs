@@ -9,6 +9,7 @@ use super::{Move, Phase, Switch};
 use crate::{
     broker::{
         replication::{Replication, quota::ReplicationQuota},
+        settings::StorageSettings,
         storage::{checkpoints::Checkpoint, future_dir::FutureDir},
     },
     log::{Log, partition_dir_name, wal::WalNumber},
@@ -164,8 +165,7 @@ impl<'a> Mover<'a> {
 
     /// A move must not fill a disk, because its other partitions would reject producers.
     fn check_space(&self) -> Result<(), MoveError> {
-        let reserve: u64 =
-            self.replication.node.numeric_setting("quorate.log.reserve.bytes").unwrap_or_default();
+        let reserve = self.replication.node.settings(StorageSettings::read).reserve_bytes;
         let size = self.request.replica.with_log(|log, _| log.size_bytes());
         let needed = size.saturating_sub(self.copy.log().size_bytes()).saturating_add(reserve);
         let free = self.replication.node.runtime.disk.free_bytes(&self.request.destination.path)?;
