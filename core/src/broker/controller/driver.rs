@@ -50,26 +50,27 @@ impl Drop for ControllerRole<'_> {
 /// Leads until the epoch is lost or this future is dropped: registers the active controller, bootstraps a new cluster, then
 /// serves requests and decides.
 pub(crate) async fn lead(server: &Arc<ControllerServer>, leading: Leading) {
+    let node = &server.node;
     let epoch = leading.epoch();
     let (host, port) = server.listener.clone();
-    let opening = controller::controller_up(&leading, server.node.id(), server.node.incarnation, &host, port);
+    let opening = controller::controller_up(&leading, node.id(), node.incarnation, &host, port);
     let is_open = |image: &Image| image.controller.as_ref().is_some_and(|active| active.epoch == epoch);
     if !propose_until_applied(server, epoch, &opening, is_open).await {
         return;
     }
     let is_bootstrapped = |image: &Image| image.bootstrap.is_some();
-    if !is_bootstrapped(&server.node.image())
+    if !is_bootstrapped(&node.image())
         && !propose_until_applied(server, epoch, &bootstrap(server), is_bootstrapped).await
     {
         return;
     }
     tracing::info!(controller_epoch = %epoch, "this node is the active controller");
-    let liveness = Liveness::new(server.node.runtime.clock.now(), server.node.config.timings.session);
+    let liveness = Liveness::new(node.runtime.clock.now(), node.config.timings.session);
     let controller =
         Arc::new(ActiveController { epoch, liveness: Mutex::new(liveness), wake: Notify::new() });
     let _role = ControllerRole(server);
     server.active.store(Some(controller.clone()));
-    server.node.controller_location.send_replace(ControllerLocation::Local { epoch });
+    node.controller_location.send_replace(ControllerLocation::Local { epoch });
     tokio::select! { biased;
         () = decide_until_lost(server, &controller) => {}
         () = upgrade::run(server, epoch) => {}
@@ -140,18 +141,19 @@ fn bootstrap(server: &ControllerServer) -> Command {
 }
 
 async fn decide_until_lost(server: &Arc<ControllerServer>, controller: &Arc<ActiveController>) {
-    let clock = &server.node.runtime.clock;
-    let mut applied = server.node.applied();
-    let mut rebalance_at = clock.now().plus(server.node.config.timings.rebalance);
-    let rebalances = server.node.value(keys::AUTO_LEADER_REBALANCE_ENABLE);
+    let node = &server.node;
+    let clock = &node.runtime.clock;
+    let mut applied = node.applied();
+    let mut rebalance_at = clock.now().plus(node.config.timings.rebalance);
+    let rebalances = node.value(keys::AUTO_LEADER_REBALANCE_ENABLE);
     loop {
         applied.borrow_and_update();
         let now = clock.now();
         let rebalance = rebalances && now >= rebalance_at;
-        let image = server.node.image_arc();
+        let image = node.image_arc();
         let decision = controller::decide(&image, &controller.liveness.lock(), now, rebalance);
         if now >= rebalance_at && !decision.has_more_elections() {
-            rebalance_at = now.plus(server.node.config.timings.rebalance);
+            rebalance_at = now.plus(node.config.timings.rebalance);
         }
         probe_all(server, controller, &image, &decision.probe);
         if decision.step_down {

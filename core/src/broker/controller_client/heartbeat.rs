@@ -9,7 +9,7 @@ use super::{ControllerClient, channel::ControllerChannel, lifecycle::BrokerState
 use crate::{
     broker::{
         controller::broker_heartbeat::{TAG_DELAYS_FENCING, TAG_DISK_FULL},
-        node::ControllerLocation,
+        node::{ControllerLocation, NodeContext},
         storage::broker_epoch_file,
     },
     ids::BrokerEpoch,
@@ -22,9 +22,11 @@ use crate::{
 
 /// Registers, then sends heartbeats until the controlled shutdown is complete or the node stops.
 pub(crate) async fn run(client: Arc<ControllerClient>) {
-    let runtime = Runtime { tasks: client.node.runtime.tasks.here(), ..client.node.runtime.clone() };
+    let node = &client.node;
+    let runtime = Runtime { tasks: node.runtime.tasks.here(), ..client.node.runtime.clone() };
     let channel = ControllerChannel::default();
     let mut session = BrokerSession {
+        node: node.clone(),
         channel,
         runtime,
         epoch: BrokerEpoch::NONE,
@@ -32,19 +34,19 @@ pub(crate) async fn run(client: Arc<ControllerClient>) {
         shutdown_requested: None,
         client: client.clone(),
     };
-    let mut applied = client.node.applied();
+    let mut applied = node.applied();
     loop {
         let before = start_progress(&client);
-        let mut location = client.node.controller_location.subscribe();
+        let mut location = node.controller_location.subscribe();
         let pause = tokio::select! { biased;
-            () = client.node.runtime.tasks.stopping() => return,
+            () = node.runtime.tasks.stopping() => return,
             pause = session.step() => pause,
         };
         let Some(pause) = pause else { return };
         let mut wants_shutdown = client.lifecycle.wants_shutdown.subscribe();
         tokio::select! { biased;
-            () = client.node.runtime.tasks.stopping() => return,
-            () = client.node.runtime.clock.sleep(pause) => {}
+            () = node.runtime.tasks.stopping() => return,
+            () = node.runtime.clock.sleep(pause) => {}
             // Both are sent at once instead of with the next heartbeat.
             _ = wants_shutdown.changed() => {}
             _ = location.changed() => {}
@@ -61,6 +63,7 @@ fn start_progress(client: &ControllerClient) -> (bool, BrokerEpoch, bool) {
 }
 
 struct BrokerSession {
+    node: Arc<NodeContext>,
     client: Arc<ControllerClient>,
     channel: ControllerChannel,
     runtime: Runtime,
@@ -75,28 +78,26 @@ struct BrokerSession {
 impl BrokerSession {
     /// Sends one registration or heartbeat, and returns the pause before the next one; `None` at the end of the session.
     async fn step(&mut self) -> Option<Duration> {
-        let interval = self.client.node.config.timings.heartbeat;
+        let interval = self.node.config.timings.heartbeat;
         if self.is_replaced() {
-            let node = self.client.node.id();
-            self.client.node.fail(&format!(
+            let node = self.node.id();
+            self.node.fail(&format!(
                 "another process has registered as node {node} with the same log directories and replaces this one: two \
                  processes were started with the same log.dirs"
             ));
             return None;
         }
         if self.is_unregistered() {
-            self.client
-                .node
-                .fail("this broker was unregistered while it was fenced: start it again to register it");
+            self.node.fail("this broker was unregistered while it was fenced: start it again to register it");
             return None;
         }
-        let is_bootstrapped = self.client.node.image().bootstrap.is_some();
-        if !is_bootstrapped || *self.client.node.controller_location.borrow() == ControllerLocation::Unknown {
+        let is_bootstrapped = self.node.image().bootstrap.is_some();
+        if !is_bootstrapped || *self.node.controller_location.borrow() == ControllerLocation::Unknown {
             return Some(interval);
         }
         if self.epoch == BrokerEpoch::NONE {
             // The response to a successful registration may have been lost.
-            self.epoch = self.client.node.broker_epoch();
+            self.epoch = self.node.broker_epoch();
         }
         if self.epoch != BrokerEpoch::NONE {
             return if self.store_epoch() { self.heartbeat(interval).await } else { Some(interval) };
@@ -109,8 +110,7 @@ impl BrokerSession {
     /// Writes the broker epoch to the log directories, once. Returns whether they have it.
     fn store_epoch(&mut self) -> bool {
         if !self.is_epoch_stored {
-            match broker_epoch_file::store(&*self.runtime.disk, &self.client.node.config.log_dirs, self.epoch)
-            {
+            match broker_epoch_file::store(&*self.runtime.disk, &self.node.config.log_dirs, self.epoch) {
                 Ok(()) => self.is_epoch_stored = true,
                 Err(error) => tracing::error!(
                     "this broker stays fenced until its log directories are writable: {error}"
@@ -122,24 +122,24 @@ impl BrokerSession {
 
     /// Whether another process has registered as this node since this process did.
     fn is_replaced(&self) -> bool {
-        let image = self.client.node.image();
-        let current = image.brokers.get(&self.client.node.id());
+        let image = self.node.image();
+        let current = image.brokers.get(&self.node.id());
         self.epoch != BrokerEpoch::NONE
             && current.is_some_and(|current| {
-                current.incarnation != self.client.node.incarnation && current.epoch > self.epoch
+                current.incarnation != self.node.incarnation && current.epoch > self.epoch
             })
     }
 
     /// Returns whether the registration of this process was removed. The broker epoch is the index of its entry.
     fn is_unregistered(&self) -> bool {
-        let image = self.client.node.image();
+        let image = self.node.image();
         u64::try_from(self.epoch.0).is_ok_and(|registered| image.index.0 >= registered)
-            && !image.brokers.contains_key(&self.client.node.id())
+            && !image.brokers.contains_key(&self.node.id())
     }
 
     async fn register(&mut self, interval: Duration) {
-        let timeout = interval.max(self.client.node.config.timings.session);
-        let deadline = self.client.node.runtime.clock.now().plus(timeout);
+        let timeout = interval.max(self.node.config.timings.session);
+        let deadline = self.node.runtime.clock.now().plus(timeout);
         match register(&self.client, &self.channel, &self.runtime, deadline).await {
             Ok(epoch) => {
                 if self.epoch != epoch {
@@ -149,7 +149,7 @@ impl BrokerSession {
                 self.client.lifecycle.set_state(BrokerState::Fenced);
             }
             // Logged by `NodeContext::fail`.
-            Err(_) if self.client.node.fatal().borrow().is_some() => {}
+            Err(_) if self.node.fatal().borrow().is_some() => {}
             Err(reason) => tracing::info!(%reason, "broker not registered yet"),
         }
     }

@@ -38,10 +38,11 @@ pub(crate) async fn run(client: Arc<ControllerClient>, ids: Arc<ProducerIds>) {
 }
 
 async fn request_block(client: &ControllerClient) -> Option<Range<i64>> {
+    let node = &client.node;
     let request = AllocateProducerIdsRequest::default()
-        .with_broker_id(client.node.id().0.into())
-        .with_broker_epoch(client.node.broker_epoch().0);
-    let deadline = client.node.runtime.clock.now().plus(client.node.config.timings.request);
+        .with_broker_id(node.id().0.into())
+        .with_broker_epoch(node.broker_epoch().0);
+    let deadline = node.runtime.clock.now().plus(node.config.timings.request);
     let (response, _) = match client.send(&request, deadline).await {
         Ok(response) => response,
         Err(error) => {

@@ -37,6 +37,7 @@ pub(super) async fn register(
     runtime: &Runtime,
     deadline: Moment,
 ) -> Result<BrokerEpoch, String> {
+    let node = &client.node;
     let Some(request) = request(client) else { return Err("the cluster id is not known yet".to_owned()) };
     let (response, internal_fields): (BrokerRegistrationResponse, _) = client
         .send_over(channel, runtime, &request, true, deadline)
@@ -45,7 +46,7 @@ pub(super) async fn register(
     match ErrorCode(response.error_code) {
         ErrorCode::NONE => {
             if let Some(index) = internal_fields.image_index {
-                let _ = client.node.image_at(index, deadline).await;
+                let _ = node.image_at(index, deadline).await;
             }
             clear_reported_losses(client);
             Ok(BrokerEpoch(response.broker_epoch))
@@ -55,7 +56,7 @@ pub(super) async fn register(
                 "the controller rejects the registration of this broker ({code}): the cluster has finalized a feature \
                  version that this release does not support: upgrade this node"
             );
-            client.node.fail(&reason);
+            node.fail(&reason);
             Err(reason)
         }
         code @ (ErrorCode::INCONSISTENT_CLUSTER_ID | ErrorCode::INVALID_REGISTRATION) => {
@@ -63,19 +64,19 @@ pub(super) async fn register(
                 "the controller rejects the registration of this broker ({code}): its log directories do not match the \
                  cluster of controller.quorum.voters"
             );
-            client.node.fail(&reason);
+            node.fail(&reason);
             Err(reason)
         }
         ErrorCode::LOG_DIR_NOT_FOUND => {
             let reason = missing_directory(client);
-            client.node.fail(&reason);
+            node.fail(&reason);
             Err(reason)
         }
         ErrorCode::DUPLICATE_BROKER_REGISTRATION => {
             tracing::warn!(
                 "another process is registered as node {}, or with one of this node's log directories; if that process has \
                  exited, its session expires soon; otherwise correct node.id or log.dirs",
-                client.node.id()
+                node.id()
             );
             Err("another process is registered".to_owned())
         }
@@ -112,7 +113,8 @@ fn clear_reported_losses(client: &ControllerClient) {
 
 /// The request; `None` while the cluster id is unknown.
 fn request(client: &ControllerClient) -> Option<BrokerRegistrationRequest> {
-    let cluster = client.node.image().bootstrap?.cluster;
+    let node = &client.node;
+    let cluster = node.image().bootstrap?.cluster;
     let previous = &client.storage.run.previous;
     let listener = |endpoint: &Endpoint| {
         Listener::default()
@@ -124,10 +126,10 @@ fn request(client: &ControllerClient) -> Option<BrokerRegistrationRequest> {
     let flags = [
         (TAG_PAGE_CACHE_LOST, previous.page_cache_lost),
         (TAG_SYNC_FAILED, previous.sync_failed),
-        (TAG_CONTROLLER, client.node.config.roles.controller),
+        (TAG_CONTROLLER, node.config.roles.controller),
     ];
     let flags = flags.into_iter().filter(|(_, set)| *set).map(|(tag, _)| (tag, Bytes::from_static(&[1])));
-    let (disk, dirs) = (&*client.node.runtime.disk, &client.node.config.log_dirs);
+    let (disk, dirs) = (&*node.runtime.disk, &node.config.log_dirs);
     let previous_epoch = broker_epoch_file::oldest(disk, dirs);
     let epochs = broker_epoch_file::by_directory(disk, dirs, &previous.directories);
     let epochs = epochs.map(|epochs| (TAG_DIRECTORY_EPOCHS, encode_directory_epochs(&epochs)));
@@ -136,12 +138,12 @@ fn request(client: &ControllerClient) -> Option<BrokerRegistrationRequest> {
     let missing = (TAG_MISSING_DIRECTORIES, encode_missing(&previous.missing_directories));
     Some(
         BrokerRegistrationRequest::default()
-            .with_broker_id(BrokerId(client.node.id().0))
+            .with_broker_id(BrokerId(node.id().0))
             .with_cluster_id(text(base64_id(cluster)))
-            .with_incarnation_id(client.node.incarnation)
+            .with_incarnation_id(node.incarnation)
             .with_listeners(client.endpoints.iter().map(listener).collect())
             .with_features(features())
-            .with_rack(client.node.config.rack.clone().map(text))
+            .with_rack(node.config.rack.clone().map(text))
             .with_log_dirs(previous.directories.iter().map(|directory| directory.0).collect())
             .with_previous_broker_epoch(previous_epoch.unwrap_or(BrokerEpoch::NONE).0)
             .with_unknown_tagged_fields(flags.chain([missing, change]).chain(epochs).collect()),

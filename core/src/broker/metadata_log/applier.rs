@@ -39,8 +39,9 @@ const SNAPSHOT_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Applies entries until the backend or the node stops.
 pub(super) async fn run(log: Arc<MetadataLog>, store: mpsc::Sender<ToStore>) {
+    let node = &log.node;
     let mut applier = Applier {
-        image: log.node.image_arc(),
+        image: node.image_arc(),
         stored: LogIndex(0),
         bytes: 0,
         changes: None,
@@ -53,7 +54,7 @@ pub(super) async fn run(log: Arc<MetadataLog>, store: mpsc::Sender<ToStore>) {
         let mut committed = log.consensus.committed(applier.image.index);
         loop {
             let item = tokio::select! { biased;
-                () = log.node.runtime.tasks.stopping() => return,
+                () = node.runtime.tasks.stopping() => return,
                 item = committed.next() => item,
                 () = applier.write_due() => {
                     applier.write(Reason::Changes);
@@ -66,7 +67,7 @@ pub(super) async fn run(log: Arc<MetadataLog>, store: mpsc::Sender<ToStore>) {
                 None => {
                     if let Some(fatal) = log.consensus.status().fatal {
                         applier.write_last().await;
-                        log.node.fail(&fatal);
+                        node.fail(&fatal);
                     }
                     return;
                 }
@@ -76,14 +77,14 @@ pub(super) async fn run(log: Arc<MetadataLog>, store: mpsc::Sender<ToStore>) {
                     tokio::task::yield_now().await
                 }
                 Ok(()) => {}
-                Err(ApplyError::Fatal(reason)) => return log.node.fail(&reason),
+                Err(ApplyError::Fatal(reason)) => return node.fail(&reason),
                 Err(ApplyError::Retriable(reason)) => {
                     tracing::warn!(%reason, "metadata snapshot incomplete: requesting it again");
                     break;
                 }
             }
         }
-        log.node.runtime.clock.sleep(SNAPSHOT_RETRY_INTERVAL).await;
+        node.runtime.clock.sleep(SNAPSHOT_RETRY_INTERVAL).await;
     }
 }
 

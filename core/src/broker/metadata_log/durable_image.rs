@@ -22,10 +22,11 @@ pub(super) enum NotWritten {
 
 /// Writes an image durably. Blocks the thread.
 pub(super) async fn write(log: &MetadataLog, image: &Arc<Image>) -> Result<SnapshotMeta, NotWritten> {
-    let (dir, _lock) = (&log.node.config.metadata_dir, log.image_file_lock.lock().await);
-    match image_file::store(&log.node.runtime, dir, image).await {
+    let node = &log.node;
+    let (dir, _lock) = (&node.config.metadata_dir, log.image_file_lock.lock().await);
+    match image_file::store(&node.runtime, dir, image).await {
         Ok(meta) => {
-            log.node.durable_metadata.advance(image.index);
+            node.durable_metadata.advance(image.index);
             Ok(meta)
         }
         Err(error) if is_out_of_space(&error) => {
@@ -35,7 +36,7 @@ pub(super) async fn write(log: &MetadataLog, image: &Arc<Image>) -> Result<Snaps
         Err(error) if is_out_of_descriptors(&error) => Err(NotWritten::OutOfDescriptors),
         Err(error) => {
             log.run.fail_sync(
-                &log.node,
+                node,
                 &format!("the metadata image in {} cannot be written: {error}", dir.display()),
             );
             Err(NotWritten::NodeFailed)
@@ -60,9 +61,10 @@ pub(super) async fn write_on_request(log: Arc<MetadataLog>) {
 /// A full disk takes no image until a deletion has freed space. The request is then completed after `timings.image`, in which the
 /// other nodes write theirs.
 async fn complete_request(log: &MetadataLog) {
-    let (index, mut failures) = (log.node.image().index, 0);
+    let node = &log.node;
+    let (index, mut failures) = (node.image().index, 0);
     while failures < ATTEMPTS {
-        let image = log.node.image_arc();
+        let image = node.image_arc();
         let written = match log.consensus.status().has_volatile_entries {
             true => Err(NotWritten::DiskFull),
             false => write(log, &image).await,
@@ -72,11 +74,11 @@ async fn complete_request(log: &MetadataLog) {
             Err(NotWritten::DiskFull) => failures += 1,
             Err(NotWritten::OutOfDescriptors) => {}
         }
-        log.node.runtime.clock.sleep(log.node.config.timings.image / ATTEMPTS).await;
+        node.runtime.clock.sleep(node.config.timings.image / ATTEMPTS).await;
     }
     tracing::warn!(
         "{}: the metadata image cannot be written: deletions continue without it, to free space",
-        log.node.config.metadata_dir.display()
+        node.config.metadata_dir.display()
     );
-    log.node.durable_metadata.advance(index);
+    node.durable_metadata.advance(index);
 }

@@ -71,23 +71,24 @@ async fn shrink_isrs(replication: Arc<Replication>) {
 /// Sends the pending changes of all leader replicas, until the node stops. A partition has one change in flight: its
 /// replica queues the next one after the result of the last.
 async fn send_requests(replication: Arc<Replication>) {
+    let node = &replication.node;
     loop {
         let pending = tokio::select! { biased;
-            () = replication.node.runtime.tasks.stopping() => return,
+            () = node.runtime.tasks.stopping() => return,
             pending = replication.partitions.alter_partition.take() => pending,
         };
         let mut failed = Vec::new();
         for chunk in pending.chunks(REQUEST_PARTITIONS_MAX) {
             tokio::select! { biased;
-                () = replication.node.runtime.tasks.stopping() => return,
+                () = node.runtime.tasks.stopping() => return,
                 replicas = send_request(&replication, chunk) => failed.extend(replicas),
             }
         }
         if failed.is_empty() {
             continue;
         }
-        let pause = RETRY_INTERVAL_MS + replication.node.runtime.rng.below(RETRY_INTERVAL_MS);
-        replication.node.runtime.clock.sleep(Duration::from_millis(pause)).await;
+        let pause = RETRY_INTERVAL_MS + node.runtime.rng.below(RETRY_INTERVAL_MS);
+        node.runtime.clock.sleep(Duration::from_millis(pause)).await;
         for replica in failed {
             replica.retry_alter_partition();
         }

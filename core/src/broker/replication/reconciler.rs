@@ -17,10 +17,13 @@ use super::{
     replica_state::{Action, Event, Loaded, Placement, ReplicaState, StateTable},
 };
 use crate::{
-    broker::storage::{
-        checkpoints::PartitionName,
-        log_removal::{Removal, RemovalQueues, remove_logs},
-        partition_dirs::{Disposal, PartitionDirs},
+    broker::{
+        node::NodeContext,
+        storage::{
+            checkpoints::PartitionName,
+            log_removal::{Removal, RemovalQueues, remove_logs},
+            partition_dirs::{Disposal, PartitionDirs},
+        },
     },
     ids::{BrokerEpoch, LogIndex, NodeId, PartitionId, TopicId},
     log::wal::WalEntries,
@@ -34,15 +37,15 @@ use crate::{
 
 /// Applies each image until the node stops. `stored` are the names that are in use on the disks.
 pub(crate) async fn run(replication: Arc<Replication>, stored: Vec<PartitionName>) {
+    let node = &replication.node;
     let removals = Arc::new(RemovalQueues::default());
-    replication
-        .node
-        .spawn_disk_thread("log-removal", remove_logs(replication.storage.clone(), removals.clone()));
+    node.spawn_disk_thread("log-removal", remove_logs(replication.storage.clone(), removals.clone()));
     if replication.storage.dirs.directories.len() > 1 {
-        replication.node.spawn_disk_thread("log-mover", mover::run(replication.clone()));
+        node.spawn_disk_thread("log-mover", mover::run(replication.clone()));
     }
     let loader = Loader::start(&replication);
     let mut reconciler = Reconciler {
+        node: node.clone(),
         replication: replication.clone(),
         loader: loader.clone(),
         removals: removals.clone(),
@@ -53,13 +56,13 @@ pub(crate) async fn run(replication: Arc<Replication>, stored: Vec<PartitionName
         states: StateTable::new(stored),
         joins: IsrJoins::default(),
     };
-    let mut applied = replication.node.applied();
+    let mut applied = node.applied();
     loop {
         applied.borrow_and_update();
-        reconciler.apply(&replication.node.image_arc());
+        reconciler.apply(&node.image_arc());
         reconciler.begin_joins();
         tokio::select! { biased;
-            () = replication.node.runtime.tasks.stopping() => return,
+            () = node.runtime.tasks.stopping() => return,
             loads = loader.completed.take() => {
                 loads.into_iter().for_each(|(load, loaded)| reconciler.complete_load(&load, loaded));
             }
@@ -70,15 +73,16 @@ pub(crate) async fn run(replication: Arc<Replication>, stored: Vec<PartitionName
             evictions = replication.partitions.evictions.take() => {
                 evictions.into_iter().flatten().for_each(|partition| reconciler.evict(partition));
             }
-            () = replication.node.durable_metadata.wait_for(reconciler.configs_index),
+            () = node.durable_metadata.wait_for(reconciler.configs_index),
                 if !reconciler.not_durable.is_empty() => reconciler.apply_durable_configs(),
-            () = replication.node.runtime.clock.sleep(JOIN_TIMEOUT), if reconciler.joins.has_waiting() => {}
+            () = node.runtime.clock.sleep(JOIN_TIMEOUT), if reconciler.joins.has_waiting() => {}
             changed = applied.changed() => if changed.is_err() { return },
         }
     }
 }
 
 struct Reconciler {
+    node: Arc<NodeContext>,
     replication: Arc<Replication>,
     loader: Arc<Loader>,
     removals: Arc<RemovalQueues>,
@@ -98,14 +102,14 @@ impl Reconciler {
     /// Ignores images without the registration of this process: an older image may have this node as a leader because
     /// of an earlier process.
     fn apply(&mut self, image: &Arc<Image>) {
-        let own = image.brokers.get(&self.replication.node.id());
-        let is_registered = own.is_some_and(|own| own.incarnation == self.replication.node.incarnation);
+        let own = image.brokers.get(&self.node.id());
+        let is_registered = own.is_some_and(|own| own.incarnation == self.node.incarnation);
         if !is_registered {
             return;
         }
         let is_first = self.applied.bootstrap.is_none();
         if is_first && let Err(error) = self.replication.storage.dirs.remove_previous_properties() {
-            return self.replication.node.fail(&error.to_string());
+            return self.node.fail(&error.to_string());
         }
         let before = std::mem::replace(&mut self.applied, image.clone());
         if !Arc::ptr_eq(&before, image) {
@@ -144,7 +148,7 @@ impl Reconciler {
     fn apply_changes(&mut self, before: &Image, image: &Image) {
         // Configs before ISRs: min.insync.replicas decides whether a replica that leaves an ISR stays eligible. With
         // an older, lower minimum, the leader would advance the high watermark past an eligible replica.
-        let node = self.replication.node.id();
+        let node = self.node.id();
         if before.bootstrap.is_none()
             || before.cluster_configs != image.cluster_configs
             || before.broker_configs.get(&node) != image.broker_configs.get(&node)
@@ -192,7 +196,7 @@ impl Reconciler {
     }
 
     fn update(&mut self, image: &Image, topic: &Topic, id: PartitionId, partition: &Partition) {
-        let node = self.replication.node.id();
+        let node = self.node.id();
         let event = match partition.has_replica(node) {
             true => Event::Placed(Placement { image, node, topic, id, partition }),
             false => Event::Unplaced(id),
@@ -228,17 +232,17 @@ impl Reconciler {
     fn complete_load(&mut self, load: &Load, loaded: Loaded<Arc<Replica>>) {
         let (image, name) = (self.applied.clone(), (load.topic.clone(), load.partition.index));
         let was_closed = matches!(self.states.get(&name), Some(ReplicaState::Closed(_)));
-        let placed = Placement::of(&image, self.replication.node.id(), &name);
+        let placed = Placement::of(&image, self.node.id(), &name);
         self.handle(&name, Event::Loaded(placed.filter(|placed| placed.id == load.partition), loaded));
         // The last sync of a node that stops may have missed the replica.
-        if was_closed && !self.replication.node.runtime.tasks.is_stopping() {
+        if was_closed && !self.node.runtime.tasks.is_stopping() {
             self.replication.partitions.moves.complete(load.partition);
         }
     }
 
     fn complete_removal(&mut self, name: &PartitionName, result: Result<(), String>) {
         let image = self.applied.clone();
-        self.handle(name, Event::Removed(Placement::of(&image, self.replication.node.id(), name), result));
+        self.handle(name, Event::Removed(Placement::of(&image, self.node.id(), name), result));
     }
 
     /// Changes the state of a name, and performs the action of that transition.
@@ -359,9 +363,9 @@ impl Reconciler {
 
     /// Activates the next replicas that have to join their ISR, unless this broker is fenced or shutting down.
     fn begin_joins(&mut self) {
-        if self.applied.is_active(self.replication.node.id()) {
+        if self.applied.is_active(self.node.id()) {
             for partition in self.joins.take_due(
-                self.replication.node.runtime.clock.now(),
+                self.node.runtime.clock.now(),
                 self.replication.controller.lifecycle.last_heartbeat(),
             ) {
                 drop(self.replication.replica(partition));
@@ -375,8 +379,7 @@ impl Reconciler {
             (&self.replication.partitions, &self.replication.storage.dirs.directories);
         if let Some(replica) = partitions.get(partition).filter(|replica| replica.is_unwritten())
             && let Some(topic) = self.applied.topics.get(&partition.topic)
-            && let Some(placed) =
-                Placement::in_topic(&self.applied, self.replication.node.id(), topic, partition.index)
+            && let Some(placed) = Placement::in_topic(&self.applied, self.node.id(), topic, partition.index)
             && placed.may_be_dormant()
             && !has_to_join(placed.partition, placed.node)
             && let Some(directory) = directories.iter().find(|one| replica.is_synced_by(&one.sync_queue))
@@ -440,13 +443,8 @@ impl Reconciler {
 
     fn settings(&mut self, topic: &Topic) -> Arc<Settings> {
         let of_topic = || {
-            let settings = Settings::of(
-                &self.applied,
-                topic,
-                self.replication.node.id(),
-                &self.replication.node.config.file,
-            );
-            let is_durable = self.replication.node.durable_metadata.request(self.configs_index);
+            let settings = Settings::of(&self.applied, topic, self.node.id(), &self.node.config.file);
+            let is_durable = self.node.durable_metadata.request(self.configs_index);
             self.not_durable.extend((!is_durable).then_some(topic.id));
             Arc::new(Settings { is_durable, ..settings })
         };

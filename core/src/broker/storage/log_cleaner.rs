@@ -170,13 +170,14 @@ fn thread_count(storage: &Storage) -> usize {
 
 /// Waits for `log.cleaner.backoff.ms`, which may change meanwhile, or until the node stops.
 async fn back_off(storage: &Storage) {
-    let (begun, mut applied) = (storage.node.runtime.clock.now(), storage.node.applied());
+    let node = &storage.node;
+    let (begun, mut applied) = (node.runtime.clock.now(), node.applied());
     loop {
-        let backoff = storage.node.settings(CleanerSettings::read).backoff;
-        let left = backoff.saturating_sub(storage.node.runtime.clock.now().since(begun));
+        let backoff = node.settings(CleanerSettings::read).backoff;
+        let left = backoff.saturating_sub(node.runtime.clock.now().since(begun));
         tokio::select! { biased;
-            () = storage.node.runtime.tasks.stopping() => return,
-            () = storage.node.runtime.clock.sleep(left) => return,
+            () = node.runtime.tasks.stopping() => return,
+            () = node.runtime.clock.sleep(left) => return,
             Ok(()) = applied.changed() => {}
         }
     }

@@ -72,19 +72,20 @@ pub(crate) async fn write_checkpoints(
     directory: Arc<LogDirectory>,
     _requests: watch::Sender<()>,
 ) {
-    if let Err(error) = remove_clean_shutdown(&*storage.node.runtime.disk, &directory) {
-        return storage.node.fail(&format!("{}: {error}", directory.path.join(CLEAN_SHUTDOWN).display()));
+    let node = &storage.node;
+    if let Err(error) = remove_clean_shutdown(&*node.runtime.disk, &directory) {
+        return node.fail(&format!("{}: {error}", directory.path.join(CLEAN_SHUTDOWN).display()));
     }
     let (mut round, mut written) = (0_u32, CheckpointResult::Postponed);
-    let clock = &storage.node.runtime.clock;
+    let clock = &node.runtime.clock;
     let (mut due_at, mut waiting) = (clock.now().plus(CHECKPOINT_INTERVAL), Vec::new());
     loop {
         tokio::select! { biased;
-            () = storage.node.runtime.tasks.stopping() => break,
+            () = node.runtime.tasks.stopping() => break,
             requests = directory.checkpoint_requests.take() => waiting.extend(requests),
             () = clock.sleep_until(due_at) => {}
         }
-        if storage.node.fatal().borrow().is_some() {
+        if node.fatal().borrow().is_some() {
             return;
         }
         let is_periodic = clock.now() >= due_at;
@@ -113,7 +114,7 @@ pub(crate) async fn write_checkpoints(
         }
     }
     // After a failed fsync the state of the disk is unknown, and the files stay as they are.
-    let has_failed = || storage.node.fatal().borrow().is_some();
+    let has_failed = || node.fatal().borrow().is_some();
     let is_synced = !has_failed() && sync_all(&storage, &directory).await;
     if !has_failed()
         && write_once(&storage, &directory, &replicas(&storage, &directory), |_| false).await
@@ -250,19 +251,20 @@ fn remove_clean_shutdown(disk: &dyn Disk, directory: &LogDirectory) -> io::Resul
 
 /// Removes segments by `retention.ms` and `retention.bytes` until the node stops.
 pub(crate) async fn apply_retention(storage: Arc<Storage>, directory: Arc<LogDirectory>) {
-    let interval = storage.node.settings(StorageSettings::read).retention_check_interval;
+    let node = &storage.node;
+    let interval = node.settings(StorageSettings::read).retention_check_interval;
     let mut held = BTreeSet::new();
     loop {
         let full = async {
-            storage.node.runtime.clock.sleep(FULL_RETENTION_INTERVAL).await;
+            node.runtime.clock.sleep(FULL_RETENTION_INTERVAL).await;
             while !directory.shared.health.is_full() {
-                storage.node.runtime.clock.sleep(DISK_CHECK_INTERVAL).await;
+                node.runtime.clock.sleep(DISK_CHECK_INTERVAL).await;
             }
         };
         tokio::select! { biased;
-            () = storage.node.runtime.tasks.stopping() => return,
+            () = node.runtime.tasks.stopping() => return,
             () = full => {}
-            () = storage.node.runtime.clock.sleep(interval) => {}
+            () = node.runtime.clock.sleep(interval) => {}
         }
         for replica in replicas(&storage, &directory) {
             // A deletion would void the pass of the log cleaner, which applies retention at its end.

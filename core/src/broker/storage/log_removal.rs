@@ -35,22 +35,23 @@ pub(crate) struct RemovalQueues {
 
 /// Performs the requested removals until the node stops. The next start finds the others as left over.
 pub(crate) async fn remove_logs(storage: Arc<Storage>, queues: Arc<RemovalQueues>) {
+    let node = &storage.node;
     let mut pending = BTreeMap::new();
     loop {
         let requested = tokio::select! { biased;
-            () = storage.node.runtime.tasks.stopping() => return,
+            () = node.runtime.tasks.stopping() => return,
             requested = queues.requested.take() => requested,
-            () = storage.node.runtime.clock.sleep(RETRY_INTERVAL), if !pending.is_empty() => Vec::new(),
+            () = node.runtime.clock.sleep(RETRY_INTERVAL), if !pending.is_empty() => Vec::new(),
         };
         let released = async {
             if !requested.is_empty() {
-                let index = storage.node.image().index;
-                storage.node.durable_metadata.wait_for(index).await;
+                let index = node.image().index;
+                node.durable_metadata.wait_for(index).await;
             }
             release_wal_entries(&storage.dirs, &requested).await;
         };
         tokio::select! { biased;
-            () = storage.node.runtime.tasks.stopping() => return,
+            () = node.runtime.tasks.stopping() => return,
             () = released => {}
         }
         pending.extend(requested.into_iter().map(|removal| (removal.name, removal.disposal)));

@@ -6,7 +6,7 @@ use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesOrdered};
 
 use super::{Updates, may_announce, session::FetchSessionHandler, throttle::FollowerThrottle, truncation};
 use crate::{
-    broker::{replication::Replication, settings::FetcherSettings},
+    broker::{node::NodeContext, replication::Replication, settings::FetcherSettings},
     ids::{BrokerEpoch, NodeId, PartitionId},
     metadata::configs::keys,
     partition::replica::Position,
@@ -33,6 +33,7 @@ pub(super) async fn run(replication: Arc<Replication>, leader: NodeId, updates: 
     let backoff = Backoff::new(FIRST_PAUSE, pause_max).with_jitter(replication.node.runtime.rng.clone());
     let session = FetchSessionHandler::new(leader, backoff.clone());
     let mut fetcher = Fetcher {
+        node: replication.node.clone(),
         replication,
         leader,
         updates,
@@ -50,6 +51,7 @@ pub(super) async fn run(replication: Arc<Replication>, leader: NodeId, updates: 
 }
 
 struct Fetcher {
+    node: Arc<NodeContext>,
     replication: Arc<Replication>,
     leader: NodeId,
     updates: Updates,
@@ -67,7 +69,7 @@ type Response = (Vec<(PartitionId, Position)>, Result<FetchResponse, ClientError
 
 impl Fetcher {
     async fn run(&mut self) {
-        let mut applied = self.replication.node.applied();
+        let mut applied = self.node.applied();
         loop {
             while self.is_unused() {
                 // The leader's next process starts without a backoff.
@@ -99,7 +101,7 @@ impl Fetcher {
             }
             let pause = self.backoff.after(self.failures);
             self.failures = self.failures.saturating_add(1);
-            self.replication.node.runtime.clock.sleep(pause).await;
+            self.node.runtime.clock.sleep(pause).await;
             for replica in self.updates.take_now() {
                 self.session.update(replica);
             }
@@ -144,13 +146,12 @@ impl Fetcher {
     /// Fetches over a connection until it fails or is unused. Returns the reason.
     async fn fetch(&mut self, client: &Client, epoch: BrokerEpoch) -> String {
         self.session.reset();
-        let clock = self.replication.node.runtime.clock.clone();
-        let (own, limits) =
-            ((self.replication.node.id(), epoch), self.replication.node.settings(FetcherSettings::read));
+        let clock = self.node.runtime.clock.clone();
+        let (own, limits) = ((self.node.id(), epoch), self.node.settings(FetcherSettings::read));
         let timeout = Duration::from_millis(limits.wait_ms.unsigned_abs().into()) + limits.timeout;
         let mut in_flight: FuturesOrdered<BoxFuture<'static, Response>> = FuturesOrdered::new();
-        let mut applied = self.replication.node.applied();
-        let leader_process = self.replication.node.image().broker_epoch(self.leader);
+        let mut applied = self.node.applied();
+        let leader_process = self.node.image().broker_epoch(self.leader);
         loop {
             if self.is_unused() {
                 return "no partitions to fetch".to_owned();
@@ -195,7 +196,7 @@ impl Fetcher {
                 }
                 () = sleep_until(&clock, retry) => {}
                 // After a power cut of the leader's machine, the connection would last until the timeout.
-                Ok(()) = applied.changed() => if self.replication.node.image().broker_epoch(self.leader) != leader_process {
+                Ok(()) = applied.changed() => if self.node.image().broker_epoch(self.leader) != leader_process {
                     return "the leader has restarted".to_owned();
                 },
             }
@@ -203,12 +204,12 @@ impl Fetcher {
     }
 
     async fn truncate(&mut self) {
-        let (truncations, runtime) = (self.session.take_truncations(), &self.replication.node.runtime);
+        let (truncations, runtime) = (self.session.take_truncations(), &self.node.runtime);
         if !truncations.is_empty() {
             // Only an unclean election truncates committed records.
-            let image = self.replication.node.image_arc();
+            let image = self.node.image_arc();
             if image.unclean_elections > self.unclean_elections {
-                self.replication.node.durable_metadata.wait_for(image.index).await;
+                self.node.durable_metadata.wait_for(image.index).await;
                 self.unclean_elections = image.unclean_elections;
             }
             for (partition, result) in truncation::run_all(&runtime.tasks, truncations).await {

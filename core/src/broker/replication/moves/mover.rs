@@ -8,6 +8,7 @@ use tokio::sync::oneshot;
 use super::{Move, Phase, Switch};
 use crate::{
     broker::{
+        node::NodeContext,
         replication::{Replication, quota::ReplicationQuota},
         settings::StorageSettings,
         storage::{checkpoints::Checkpoint, future_dir::FutureDir},
@@ -67,6 +68,7 @@ pub(crate) async fn run(replication: Arc<Replication>) {
 }
 
 struct Mover<'a> {
+    node: &'a NodeContext,
     replication: &'a Replication,
     quota: &'a ReplicationQuota,
     request: &'a Arc<Move>,
@@ -82,7 +84,14 @@ impl<'a> Mover<'a> {
             FutureDir { name, destination: destination.clone(), id: replication.node.runtime.rng.uuid() };
         let context = replication.storage.dirs.log_context(destination);
         let log = Log::create(&dir.path(), replica.partition.topic, replica.settings().log, &context);
-        Self { replication, quota, request, dir, copy: FutureLog::new(replica.clone(), log) }
+        Self {
+            node: &replication.node,
+            replication,
+            quota,
+            request,
+            dir,
+            copy: FutureLog::new(replica.clone(), log),
+        }
     }
 
     async fn run(mut self) -> Result<(), MoveError> {
@@ -90,7 +99,7 @@ impl<'a> Mover<'a> {
             Ok(()) => {}
             Err(MoveError::Stopped) => return Err(MoveError::Stopped),
             Err(error) => {
-                self.dir.discard(&*self.replication.node.runtime.disk);
+                self.dir.discard(&*self.node.runtime.disk);
                 self.replication.partitions.moves.abandon(self.request);
                 return Err(if self.request.replica.is_stopped() { MoveError::Cancelled } else { error });
             }
@@ -143,10 +152,10 @@ impl<'a> Mover<'a> {
             if self.copy.log().unsynced_bytes() >= SYNC_BYTES {
                 self.sync().await?;
             }
-            self.wait_while(|| self.quota.is_exceeded(&self.replication.node)).await?;
+            self.wait_while(|| self.quota.is_exceeded(self.node)).await?;
             self.check_space()?;
             let chunk = self.copy.copy_chunk()?;
-            self.quota.record(&self.replication.node, chunk.bytes);
+            self.quota.record(self.node, chunk.bytes);
             let mut status = self.request.status.lock();
             (status.size_bytes, status.end) = (self.copy.log().size_bytes(), self.copy.log().end_offset());
             if !chunk.has_more {
@@ -157,7 +166,7 @@ impl<'a> Mover<'a> {
 
     fn check_name_is_free(&self) -> io::Result<()> {
         self.dir.check_name_is_free(
-            &*self.replication.node.runtime.disk,
+            &*self.node.runtime.disk,
             &self.replication.storage.dirs.directories,
             &self.request.source,
         )
@@ -165,10 +174,10 @@ impl<'a> Mover<'a> {
 
     /// A move must not fill a disk, because its other partitions would reject producers.
     fn check_space(&self) -> Result<(), MoveError> {
-        let reserve = self.replication.node.settings(StorageSettings::read).reserve_bytes;
+        let reserve = self.node.settings(StorageSettings::read).reserve_bytes;
         let size = self.request.replica.with_log(|log, _| log.size_bytes());
         let needed = size.saturating_sub(self.copy.log().size_bytes()).saturating_add(reserve);
-        let free = self.replication.node.runtime.disk.free_bytes(&self.request.destination.path)?;
+        let free = self.node.runtime.disk.free_bytes(&self.request.destination.path)?;
         if free < needed { Err(MoveError::NoSpace { free, needed }) } else { Ok(()) }
     }
 
@@ -185,13 +194,11 @@ impl<'a> Mover<'a> {
             first_dirty: replica.with_log(|log, _| log.is_compacted().then(|| log.first_dirty_offset())),
         };
         self.check_name_is_free()?;
-        self.dir
-            .commit(&*self.replication.node.runtime.disk, source, offsets)
-            .map_err(|error| self.sync_error(error))
+        self.dir.commit(&*self.node.runtime.disk, source, offsets).map_err(|error| self.sync_error(error))
     }
 
     async fn resolve(&self) -> Result<bool, MoveError> {
-        let disk = &*self.replication.node.runtime.disk;
+        let disk = &*self.node.runtime.disk;
         loop {
             let is_in_destination = self.dir.resolve(disk, &self.replication.storage.dirs.directories);
             let is_in_source = self.dir.is_partition_in(disk, &self.request.source);
@@ -237,9 +244,7 @@ impl<'a> Mover<'a> {
     fn enter(&self, phase: Phase) -> Result<(), MoveError> {
         let is_requested = self.replication.partitions.moves.enter(self.request, phase)
             && !self.request.replica.is_stopped();
-        if self.replication.node.runtime.tasks.is_stopping()
-            || self.replication.node.fatal().borrow().is_some()
-        {
+        if self.node.runtime.tasks.is_stopping() || self.node.fatal().borrow().is_some() {
             return Err(MoveError::Stopped);
         }
         if is_requested { Ok(()) } else { Err(MoveError::Cancelled) }
@@ -256,12 +261,12 @@ impl<'a> Mover<'a> {
     }
 
     async fn pause(&self) -> Result<(), MoveError> {
-        self.unless_stopped(self.replication.node.runtime.clock.sleep(RETRY_INTERVAL)).await
+        self.unless_stopped(self.node.runtime.clock.sleep(RETRY_INTERVAL)).await
     }
 
     async fn unless_stopped<T>(&self, event: impl Future<Output = T>) -> Result<T, MoveError> {
         tokio::select! { biased;
-            () = self.replication.node.runtime.tasks.stopping() => Err(MoveError::Stopped),
+            () = self.node.runtime.tasks.stopping() => Err(MoveError::Stopped),
             result = event => Ok(result),
         }
     }
