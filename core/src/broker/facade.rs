@@ -37,9 +37,8 @@ use super::{
     storage::{
         Storage,
         cold_reads::{self, ColdRead},
-        future_dir::FutureDir,
-        log_cleaner::CleanerStatus,
-        log_directory::LogDirectory,
+        layout::{future_dir::FutureDir, log_directory::LogDirectory},
+        maintenance::log_cleaner::CleanerStatus,
         previous_run::{PreviousRun, RunFile},
     },
 };

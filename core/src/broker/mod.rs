@@ -32,5 +32,5 @@ pub use metadata_log::observer_server::observe;
 pub use node::{BoundListeners, ControllerLocation, HasPart, NodeContext};
 pub use replication::partitions::{Partitions, ReplicaMetrics};
 pub(crate) use storage::cold_reads::ColdRead;
-pub use storage::log_cleaner::CleanerStatus;
+pub use storage::maintenance::log_cleaner::CleanerStatus;
 pub use storage::previous_run::{PreviousRun, PreviousRun as StorageState};

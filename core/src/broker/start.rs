@@ -25,7 +25,8 @@ use crate::{
         node::{BoundListeners, ControllerLocation, NodeContext},
         replication::Replication,
         storage::{
-            Storage, partition_dirs,
+            Storage,
+            layout::partition_dirs,
             previous_run::{PreviousRun, RunFile},
             start::{LogDirectoryError, OpenedDirectories},
         },

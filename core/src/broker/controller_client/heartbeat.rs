@@ -10,7 +10,7 @@ use crate::{
     broker::{
         controller::broker_heartbeat::{TAG_DELAYS_FENCING, TAG_DISK_FULL},
         node::{ControllerLocation, NodeContext},
-        storage::broker_epoch_file,
+        storage::identity::broker_epoch_file,
     },
     ids::BrokerEpoch,
     protocol::{

@@ -9,7 +9,7 @@ use crate::{
             TAG_CONTROLLER, TAG_DIRECTORY_EPOCHS, TAG_DURABILITY_CHANGE, TAG_MISSING_DIRECTORIES,
             TAG_PAGE_CACHE_LOST, TAG_SYNC_FAILED, encode_directory_epochs, encode_missing,
         },
-        storage::broker_epoch_file,
+        storage::identity::broker_epoch_file,
     },
     ids::{BrokerEpoch, base64_id},
     metadata::{image::Endpoint, version::SUPPORTED_FEATURES},

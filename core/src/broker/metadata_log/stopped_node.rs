@@ -8,7 +8,7 @@ use std::{
 
 use super::image_file;
 use crate::{
-    broker::storage::partition_dirs::STRAY,
+    broker::storage::layout::partition_dirs::STRAY,
     ids::{NodeId, PartitionId},
     log::{parse_partition_dir_name, read_topic_id, renamed_dir_name},
     metadata::Image,

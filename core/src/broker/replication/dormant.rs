@@ -15,7 +15,7 @@ use std::{
 
 use super::{Replication, load_queue::Load, loader, partitions::Partitions, reconciler::active};
 use crate::{
-    broker::{node::NodeContext, storage::log_directory::LogDirectory},
+    broker::{node::NodeContext, storage::layout::log_directory::LogDirectory},
     ids::{NodeId, PartitionId, TopicId},
     metadata::{
         Image,

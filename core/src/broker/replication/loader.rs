@@ -12,7 +12,7 @@ use super::{
 use crate::{
     broker::{
         settings::StorageSettings,
-        storage::{log_directory::LogDirectory, partition_dirs::Found},
+        storage::layout::{log_directory::LogDirectory, partition_dirs::Found},
     },
     log::{Log, OpenError, ReadError, RecoveryOptions, partition_dir_name, wal::Replayed},
     metadata::image::Partition,

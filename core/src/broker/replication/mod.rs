@@ -30,7 +30,7 @@ use self::{partitions::Partitions, quota::ReplicationQuota};
 use crate::broker::{
     controller_client::ControllerClient,
     node::NodeContext,
-    storage::{Storage, checkpoints::PartitionName},
+    storage::{Storage, layout::checkpoints::PartitionName},
 };
 
 /// Opens the replicas of this node in its storage, and keeps them in sync.

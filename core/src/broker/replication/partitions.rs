@@ -12,7 +12,7 @@ use parking_lot::{Mutex, RwLock};
 
 use super::{dormant::DormantReplicas, load_queue::LoadQueue, moves::Moves};
 use crate::{
-    broker::storage::{Replicas, log_directory::LogDirectory},
+    broker::storage::{Replicas, layout::log_directory::LogDirectory},
     ids::{LogIndex, NodeId, PartitionId, TopicId},
     metadata::image::Partition,
     partition::{

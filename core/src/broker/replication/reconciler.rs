@@ -20,9 +20,11 @@ use crate::{
     broker::{
         node::NodeContext,
         storage::{
-            checkpoints::PartitionName,
-            log_removal::{Removal, RemovalQueues, remove_logs},
-            partition_dirs::{Disposal, PartitionDirs},
+            layout::{
+                checkpoints::PartitionName,
+                partition_dirs::{Disposal, PartitionDirs},
+            },
+            maintenance::log_removal::{Removal, RemovalQueues, remove_logs},
         },
     },
     ids::{BrokerEpoch, LogIndex, NodeId, PartitionId, TopicId},
@@ -108,7 +110,7 @@ impl Reconciler {
             return;
         }
         let is_first = self.applied.bootstrap.is_none();
-        if is_first && let Err(error) = self.replication.storage.dirs.remove_previous_properties() {
+        if is_first && let Err(error) = self.replication.storage.remove_previous_properties() {
             return self.node.fail(&error.to_string());
         }
         let before = std::mem::replace(&mut self.applied, image.clone());

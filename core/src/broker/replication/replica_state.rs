@@ -18,7 +18,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use super::load_queue::Priority;
 use crate::{
-    broker::storage::{checkpoints::PartitionName, partition_dirs::Disposal},
+    broker::storage::layout::{checkpoints::PartitionName, partition_dirs::Disposal},
     ids::{NodeId, PartitionId},
     log::wal::WalEntries,
     metadata::{

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 
-use super::log_directory::LogDirectory;
+use super::layout::log_directory::LogDirectory;
 use crate::{
     broker::{node::NodeContext, storage::Storage},
     log::{PrefetchTarget, ReadPace},

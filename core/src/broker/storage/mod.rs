@@ -1,38 +1,26 @@
 //! The log directories of a node, and what keeps the files in them: locks, checkpoints, syncs, the write-ahead log,
 //! retention, compaction and deletion.
+//!
+//! Operators set log levels by the names of modules, without the folder: see the constants `LOGGER`.
 
-pub(crate) mod broker_epoch_file;
-pub(crate) mod checkpoints;
 pub(crate) mod cold_reads;
-pub mod directory_lock;
-mod full_sync;
-pub(crate) mod future_dir;
-pub(crate) mod log_cleaner;
-pub(crate) mod log_directory;
-pub mod log_dirs;
-pub(crate) mod log_maintenance;
-pub(crate) mod log_removal;
-pub mod meta_properties;
-pub(crate) mod observer_file;
-pub(crate) mod partition_dirs;
+pub(crate) mod identity;
+pub(crate) mod layout;
+pub(crate) mod maintenance;
 pub(crate) mod previous_run;
 pub mod start;
-pub(crate) mod syncer;
-mod wal;
+mod sync;
 
 #[cfg(test)]
-mod damage_test;
-#[cfg(test)]
-mod lost_records_test;
-#[cfg(test)]
-mod missing_data_test;
-#[cfg(test)]
-mod wal_test;
+mod failures;
 
-use std::sync::Arc;
+use std::{io, sync::Arc};
+
+pub use identity::{directory_lock, log_dirs, meta_properties};
 
 use self::{
-    log_cleaner::LogCleaner, log_directory::LogDirectory, partition_dirs::PartitionDirs,
+    layout::{log_directory::LogDirectory, partition_dirs::PartitionDirs},
+    maintenance::log_cleaner::LogCleaner,
     previous_run::RunFile,
 };
 use crate::{broker::node::NodeContext, ids::PartitionId, partition::replica::Replica, runtime::ErrorClass};
@@ -65,6 +53,14 @@ impl Storage {
         self.dirs.directories.iter().filter(|directory| directory.shared.health.is_full())
     }
 
+    /// Calls [`meta_properties::remove_previous`] for each directory.
+    pub(super) fn remove_previous_properties(&self) -> io::Result<()> {
+        let mut directories = self.dirs.directories.iter();
+        directories.try_for_each(|directory| {
+            meta_properties::remove_previous(&*self.node.runtime.disk, &directory.path)
+        })
+    }
+
     /// Fails this node after a failed fsync. Blocks: call it on the thread of the fsync.
     pub(super) fn fail_sync(&self, reason: &str) {
         self.run.fail_sync(&self.node, reason);
@@ -80,7 +76,7 @@ impl Storage {
 
     /// Returns true if the node continues after an error of `operation`. Otherwise calls [`Self::fail_disk`], so that no
     /// later step relies on lost writes.
-    fn survives(&self, operation: &str, error: &std::io::Error) -> bool {
+    fn survives(&self, operation: &str, error: &io::Error) -> bool {
         let has_failed = ErrorClass::of(error) == ErrorClass::Failed;
         if has_failed {
             self.fail_disk(operation, error);

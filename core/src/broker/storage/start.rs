@@ -6,14 +6,17 @@ use thiserror::Error;
 
 use super::{
     Replicas, Storage,
-    checkpoints::PartitionName,
-    log_cleaner::{self, LogCleaner},
-    log_directory::{LogDirectory, OpenedDirectory},
-    log_maintenance, log_removal,
-    partition_dirs::PartitionDirs,
+    layout::{
+        checkpoints::PartitionName,
+        log_directory::{LogDirectory, OpenedDirectory},
+        partition_dirs::PartitionDirs,
+    },
+    maintenance::{
+        log_cleaner::{self, LogCleaner},
+        log_maintenance, log_removal,
+    },
     previous_run::{PreviousRun, RunFile},
-    syncer::Syncer,
-    wal,
+    sync::{syncer::Syncer, wal},
 };
 use crate::{
     broker::{node::NodeContext, settings::StorageSettings},

@@ -20,7 +20,7 @@ use quorate_consensus::{
 use uuid::Uuid;
 
 use crate::{
-    broker::storage::observer_file::{Voters, load},
+    broker::storage::identity::observer_file::{Voters, load},
     ids::{BrokerEpoch, DirectoryId, Epoch, LogIndex, NodeId},
     protocol::{
         apis::ApiKey,

@@ -1,9 +1,9 @@
-//! Keeps the [observer file](crate::broker::storage::observer_file) up to date.
+//! Keeps the [observer file](crate::broker::storage::identity::observer_file) up to date.
 
 use std::{path::Path, time::Duration};
 
 use crate::{
-    broker::storage::observer_file::{NAME, Voters, store},
+    broker::storage::identity::observer_file::{NAME, Voters, store},
     runtime::{Runtime, watch},
 };
 
@@ -58,7 +58,7 @@ impl ObserverFile {
 mod tests {
     use super::*;
     use crate::{
-        broker::storage::observer_file::load,
+        broker::storage::identity::observer_file::load,
         ids::NodeId,
         runtime::{Clock, Rng, simulated::SimulatedDisk},
     };

@@ -1,7 +1,7 @@
 //! Moves of replicas between the log directories of this node (KIP-113).
 //!
 //! The [`mover`] copies one log at a time while its replica serves. Then the reconciler closes the replica, the mover copies
-//! the rest and [switches the directories](crate::broker::storage::future_dir), and the reconciler loads the log. The
+//! the rest and [switches the directories](crate::broker::storage::layout::future_dir), and the reconciler loads the log. The
 //! controller takes no part: the metadata does not contain the log directory of a replica.
 
 pub(super) mod mover;
@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 use crate::{
     broker::{
         replication::Replication,
-        storage::{checkpoints::PartitionName, log_directory::LogDirectory},
+        storage::layout::{checkpoints::PartitionName, log_directory::LogDirectory},
     },
     ids::{Offset, PartitionId},
     partition::{replica::Replica, work_queue::WorkQueue},

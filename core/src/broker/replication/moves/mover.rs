@@ -11,7 +11,7 @@ use crate::{
         node::NodeContext,
         replication::{Replication, quota::ReplicationQuota},
         settings::StorageSettings,
-        storage::{checkpoints::Checkpoint, future_dir::FutureDir},
+        storage::layout::{checkpoints::Checkpoint, future_dir::FutureDir},
     },
     log::{Log, partition_dir_name, wal::WalNumber},
     partition::replica::{CopyError, FutureLog},

@@ -7,9 +7,11 @@ use std::{
 
 use futures_util::future::join_all;
 
-use super::{log_directory::LogDirectory, partition_dirs::with_path};
 use crate::{
-    broker::storage::Storage,
+    broker::storage::{
+        Storage,
+        layout::{log_directory::LogDirectory, partition_dirs::with_path},
+    },
     log::{DiskFailure, SyncScope},
     partition::replica::Replica,
     runtime::ErrorClass,
@@ -17,7 +19,7 @@ use crate::{
 
 /// Syncs replicas of one log directory: many of them together, few by `concurrency` requests at a time. Returns the errors
 /// of those that are not synced. A failed fsync fails the node.
-pub(super) async fn sync_replicas(
+pub(crate) async fn sync_replicas(
     storage: &Storage,
     directory: &LogDirectory,
     replicas: &[Arc<Replica>],

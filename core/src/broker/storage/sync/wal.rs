@@ -2,9 +2,8 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use super::log_directory::LogDirectory;
 use crate::{
-    broker::storage::Storage,
+    broker::storage::{Storage, layout::log_directory::LogDirectory},
     log::wal::{CommitError, WriteBack},
     metadata::version::{self, MetadataVersion},
     partition::replica::Replica,

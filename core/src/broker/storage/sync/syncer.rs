@@ -6,9 +6,11 @@ use std::{io, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 
-use super::{log_directory::LogDirectory, partition_dirs::with_path};
 use crate::{
-    broker::storage::Storage,
+    broker::storage::{
+        Storage,
+        layout::{log_directory::LogDirectory, partition_dirs::with_path},
+    },
     log::{DiskFailure, SyncScope},
     partition::replica::Replica,
     runtime::{is_out_of_descriptors, is_out_of_space, watch},

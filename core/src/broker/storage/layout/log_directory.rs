@@ -13,9 +13,9 @@ use tokio::sync::{Semaphore, oneshot};
 use super::{
     checkpoints::{Checkpoints, PartitionName},
     future_dir::FutureDir,
-    previous_run::PreviousRun,
 };
 use crate::{
+    broker::storage::previous_run::PreviousRun,
     ids::{DirectoryId, PartitionId},
     log::{
         DiskHealth, FileSystemSync, LogDirState, is_renamed_dir_name, parse_partition_dir_name,
@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// Kafka's suffix of a directory that is being deleted.
-pub(super) const DELETED: &str = "-delete";
+pub(crate) const DELETED: &str = "-delete";
 
 /// Requests of clients whose batches are loaded from one disk at the same time, each by a thread.
 const COLD_READS_MAX: usize = 16;
@@ -41,12 +41,12 @@ pub(crate) struct LogDirectory {
     /// The replicas for the next checkpoint.
     pub(crate) checkpoint_queue: Arc<WorkQueue<Arc<Replica>>>,
     /// Requests for a checkpoint before its interval has passed. Each is completed when the files are durable.
-    pub(super) checkpoint_requests: WorkQueue<oneshot::Sender<()>>,
+    pub(crate) checkpoint_requests: WorkQueue<oneshot::Sender<()>>,
     /// The durations of the commits of the WAL, and of the syncs of single logs.
     pub(crate) sync_latency: Histogram,
     /// The start of the newest commit of the WAL.
-    pub(super) last_wal_commit: Mutex<Option<Moment>>,
-    pub(super) cold_reads: Arc<Semaphore>,
+    pub(crate) last_wal_commit: Mutex<Option<Moment>>,
+    pub(crate) cold_reads: Arc<Semaphore>,
     pub(crate) wal_writer: Arc<tokio::sync::Mutex<WalWriter>>,
     pub(crate) checkpoints: Checkpoints,
     /// For the task that writes the checkpoints.
@@ -55,7 +55,7 @@ pub(crate) struct LogDirectory {
     /// The results of the WAL's replay, until their logs are loaded or removed.
     pub(crate) replayed: Mutex<BTreeMap<PartitionId, Replayed>>,
     /// The number of partitions, with those that have no directory yet.
-    pub(super) partitions: AtomicUsize,
+    pub(crate) partitions: AtomicUsize,
 }
 
 /// A log directory whose WAL is replayed, and whose logs are not loaded yet.
@@ -132,7 +132,7 @@ impl LogDirectory {
     }
 
     /// Deletes the deferred WAL entries of the partitions for which `is_removed` returns true, without a sync.
-    pub(super) fn remove_deferred(
+    pub(crate) fn remove_deferred(
         &self,
         disk: &dyn Disk,
         is_removed: impl Fn(&PartitionName) -> bool,

@@ -9,18 +9,27 @@ use std::{
 
 use tokio::sync::oneshot;
 
-use super::{
-    checkpoints::{Checkpoint, PartitionName},
-    full_sync::sync_replicas,
-    log_directory::LogDirectory,
-    meta_properties,
-};
 use crate::{
-    broker::{monitored_disk::PROBE, node::NodeContext, settings::StorageSettings, storage::Storage},
+    broker::{
+        monitored_disk::PROBE,
+        node::NodeContext,
+        settings::StorageSettings,
+        storage::{
+            Storage,
+            identity::meta_properties,
+            layout::{
+                checkpoints::{Checkpoint, PartitionName},
+                log_directory::LogDirectory,
+            },
+            sync::full_sync::sync_replicas,
+        },
+    },
     log::{DeletedSegments, Log, SyncScope},
     partition::replica::Replica,
     runtime::{Disk, is_out_of_descriptors, is_path_error, replace_file, watch},
 };
+
+const LOGGER: &str = "quorate_core::broker::storage::log_maintenance";
 
 /// Bounds the age of the high watermarks that consumers see after a restart.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
@@ -66,7 +75,7 @@ impl Storage {
 }
 
 /// Writes the checkpoints of a directory until the node stops. Then it syncs everything, writes them once more, and
-/// drops `_requests`, which ends the [`Syncer`](super::syncer::Syncer) and closes the WAL.
+/// drops `_requests`, which ends the `Syncer` and closes the WAL.
 pub(crate) async fn write_checkpoints(
     storage: Arc<Storage>,
     directory: Arc<LogDirectory>,
@@ -122,7 +131,7 @@ pub(crate) async fn write_checkpoints(
         && is_synced
         && let Err(error) = write_clean_shutdown(&storage, &directory)
     {
-        tracing::warn!("{}: {CLEAN_SHUTDOWN} was not written: {error}", directory.path.display());
+        tracing::warn!(target: LOGGER, "{}: {CLEAN_SHUTDOWN} was not written: {error}", directory.path.display());
     }
 }
 
@@ -153,7 +162,7 @@ async fn write_once(
     match collect_and_write(directory, changed).and_then(|written| unsynced.map_or(Ok(written), Err)) {
         Ok(written) => written,
         Err(error) if storage.survives(&format!("checkpoints of {}", directory.path.display()), &error) => {
-            tracing::warn!("{}: checkpoints are incomplete: {error}", directory.path.display());
+            tracing::warn!(target: LOGGER, "{}: checkpoints are incomplete: {error}", directory.path.display());
             CheckpointResult::Postponed
         }
         Err(_) => CheckpointResult::NodeFailed,
@@ -170,7 +179,7 @@ async fn sync_all(storage: &Storage, directory: &LogDirectory) -> bool {
         unsynced = errors.iter().filter(|error| is_out_of_descriptors(error)).count();
         if unsynced == 0 {
             if let Some(error) = errors.first() {
-                tracing::warn!("{}: {error}: the next start recovers its logs", directory.path.display());
+                tracing::warn!(target: LOGGER, "{}: {error}: the next start recovers its logs", directory.path.display());
             }
             return errors.is_empty();
         }
@@ -217,7 +226,7 @@ fn collect_and_write(directory: &LogDirectory, running: &[Arc<Replica>]) -> io::
             });
             // A damage marker that stays makes recovery read more.
             if let Err(failure) = noted {
-                tracing::warn!("{failure}");
+                tracing::warn!(target: LOGGER, "{failure}");
             }
         }
         return Ok(CheckpointResult::Durable);
@@ -274,6 +283,7 @@ pub(crate) async fn apply_retention(storage: Arc<Storage>, directory: Arc<LogDir
             let (topic, index) = (&replica.topic, replica.partition.index);
             match delete_old_segments(&replica) {
                 Some(timestamp) if held.insert(replica.partition) => tracing::warn!(
+                    target: LOGGER,
                     "{topic}-{index}: retention.ms removes no segment until {timestamp}, the timestamp of a record in the \
                      future; lower retention.bytes to free space"
                 ),
@@ -289,11 +299,12 @@ pub(super) fn delete_old_segments(replica: &Arc<Replica>) -> Option<i64> {
     let (topic, index) = (&replica.topic, replica.partition.index);
     let expired = replica
         .expire()
-        .inspect_err(|error| tracing::warn!("{topic}-{index}: retention failed to remove segments: {error}"));
+        .inspect_err(|error| tracing::warn!(target: LOGGER, "{topic}-{index}: retention failed to remove segments: {error}"));
     let DeletedSegments { segments, bytes, held_by_timestamp } = expired.ok()?;
     if segments > 0 {
         let start = replica.progress().log_start;
         tracing::info!(
+            target: LOGGER,
             "{topic}-{index}: retention removed {segments} segments with {bytes} bytes; log start offset {start}"
         );
     }
@@ -320,7 +331,7 @@ pub(crate) async fn monitor_disk(node: Arc<NodeContext>, directory: Arc<LogDirec
         }
         match &free {
             Ok(free) => compare_with_reserve(&directory, *free, reserve),
-            Err(error) => tracing::warn!("{path}: the free space cannot be read: {error}"),
+            Err(error) => tracing::warn!(target: LOGGER, "{path}: the free space cannot be read: {error}"),
         }
         let is_nearly_full =
             free.is_ok_and(|free| (reserve..reserve.saturating_add(NEARLY_FULL_BYTES)).contains(&free));
@@ -339,11 +350,13 @@ fn compare_with_reserve(directory: &LogDirectory, free: u64, reserve: u64) {
     if health.set_full(free < reserve) {
         if free < reserve {
             tracing::error!(
+                target: LOGGER,
                 "{path}: {free} bytes are free, less than quorate.log.reserve.bytes={reserve}: produce requests are \
                  rejected until there is free space; delete topics or reduce retention.ms or retention.bytes"
             );
         } else {
             tracing::info!(
+                target: LOGGER,
                 "{path}: free space is above quorate.log.reserve.bytes, produce requests are accepted again"
             );
         }
@@ -351,6 +364,7 @@ fn compare_with_reserve(directory: &LogDirectory, free: u64, reserve: u64) {
     let metadata_reserve = (reserve / 4).min(METADATA_RESERVE_BYTES_MAX);
     if health.set_full_for_internal_topics(free < metadata_reserve) && free < metadata_reserve {
         tracing::error!(
+            target: LOGGER,
             "{path}: {free} bytes are free: groups cannot rebalance or commit offsets here until there are \
              {metadata_reserve}; delete topics or reduce retention.ms or retention.bytes"
         );

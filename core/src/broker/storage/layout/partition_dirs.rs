@@ -9,10 +9,9 @@ use std::{
 use super::{
     checkpoints::PartitionName,
     log_directory::{DELETED, LogDirectory},
-    meta_properties,
-    previous_run::PreviousRun,
 };
 use crate::{
+    broker::storage::previous_run::PreviousRun,
     ids::PartitionId,
     log::{
         FileCache, LogContext, PARTITION_METADATA, PageCache, parse_partition_dir_name, partition_dir_name,
@@ -21,6 +20,8 @@ use crate::{
     metadata::Image,
     runtime::{Descriptors, Disk, Open, Runtime, is_path_error},
 };
+
+const LOGGER: &str = "quorate_core::broker::storage::partition_dirs";
 
 /// Kafka's suffix of a directory that no partition of this node uses any more.
 pub(crate) const STRAY: &str = "-stray";
@@ -59,12 +60,6 @@ impl PartitionDirs {
     pub(crate) fn new(runtime: &Runtime, directories: Vec<Arc<LogDirectory>>, previous: PreviousRun) -> Self {
         let file_cache = FileCache::new(Descriptors::share(runtime.disk.descriptors_max()).files);
         Self { previous, directories, runtime: runtime.clone(), file_cache }
-    }
-
-    /// Calls [`meta_properties::remove_previous`] for each directory.
-    pub(crate) fn remove_previous_properties(&self) -> io::Result<()> {
-        let mut directories = self.directories.iter();
-        directories.try_for_each(|directory| meta_properties::remove_previous(self.disk(), &directory.path))
     }
 
     /// The dependencies of a log in `directory`.
@@ -169,7 +164,7 @@ impl PartitionDirs {
     ///
     /// # Errors
     /// IO errors; [`io::ErrorKind::InvalidData`] for a directory that stays, because it may be the operator's.
-    pub(super) fn rename(
+    pub(crate) fn rename(
         &self,
         name: &PartitionName,
         disposal: Disposal,
@@ -187,6 +182,7 @@ impl PartitionDirs {
             } else {
                 let kept = renamed.display();
                 tracing::warn!(
+                    target: LOGGER,
                     "{dir_name}: the damaged files are kept as {kept}: remove them when they are not needed"
                 );
             }
@@ -265,7 +261,7 @@ fn invalid(problem: String) -> io::Error {
 }
 
 /// Adds the path to an error that concerns this path alone.
-pub(super) fn with_path(path: &Path, error: io::Error) -> io::Error {
+pub(crate) fn with_path(path: &Path, error: io::Error) -> io::Error {
     if !is_path_error(&error) {
         return error;
     }

@@ -196,7 +196,7 @@ impl MetaProperties {
 ///
 /// # Errors
 /// IO errors, with the path.
-pub(super) fn remove_previous(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+pub(crate) fn remove_previous(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let path = dir.join(PREVIOUS);
     match disk.remove_file(&path).and_then(|()| disk.sync_dir(dir)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {

@@ -10,13 +10,18 @@ use std::{
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 
-use super::{checkpoints::PartitionName, log_maintenance::delete_old_segments};
+use super::log_maintenance::delete_old_segments;
 use crate::{
-    broker::{settings::CleanerSettings, storage::Storage},
+    broker::{
+        settings::CleanerSettings,
+        storage::{Storage, layout::checkpoints::PartitionName},
+    },
     log::cleaner::{CleanError, CleanedBytes, DirtyLog, MapLimits, Throttler},
     partition::replica::Replica,
     runtime::{Moment, Runtime},
 };
+
+const LOGGER: &str = "quorate_core::broker::storage::log_cleaner";
 
 /// Time after which a log that could not be cleaned is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(600);
@@ -114,6 +119,7 @@ impl LogCleaner {
 pub(crate) fn start(storage: &Arc<Storage>) {
     if !storage.node.settings(CleanerSettings::read).is_enabled {
         return tracing::warn!(
+            target: LOGGER,
             "log.cleaner.enable=false: topics with cleanup.policy=compact keep every record and grow without bound"
         );
     }
@@ -250,6 +256,7 @@ async fn clean(storage: &Storage, replica: &Arc<Replica>, dirty: &DirtyLog, thre
         Err(CleanError::Outdated) if replica.is_stopped() => {}
         Err(CleanError::Outdated) => {
             tracing::info!(
+                target: LOGGER,
                 "{}-{}: the log changed while it was cleaned: the next pass is in a minute",
                 name.0,
                 name.1
@@ -261,6 +268,7 @@ async fn clean(storage: &Storage, replica: &Arc<Replica>, dirty: &DirtyLog, thre
                 if let CleanError::NoSpace { needed, .. } = error { Some(needed) } else { None };
             let earlier = if needed_bytes.is_some() { ", or when there is space" } else { "" };
             tracing::warn!(
+                target: LOGGER,
                 "{}-{}: the log cannot be cleaned and keeps growing; the next attempt is in {} s{earlier}: {error}",
                 name.0,
                 name.1,
@@ -277,6 +285,7 @@ async fn clean(storage: &Storage, replica: &Arc<Replica>, dirty: &DirtyLog, thre
 fn log_pass((topic, index): &PartitionName, bytes: &CleanedBytes, duration: Duration) {
     let CleanedBytes { mapped, read, written, .. } = bytes;
     tracing::info!(
+        target: LOGGER,
         "{topic}-{index}: log cleaned from {read} to {written} bytes in {} ms, {mapped} of them were dirty",
         duration.as_millis()
     );

@@ -10,7 +10,7 @@ use crate::{
         storage::{
             previous_run::{PreviousRun, RunFile},
             start::OpenedDirectories,
-            syncer::Syncer,
+            sync::syncer::Syncer,
         },
     },
     ids::{NodeId, Offset, PartitionId, TopicId},

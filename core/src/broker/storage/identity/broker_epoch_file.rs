@@ -6,12 +6,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::partition_dirs::find_all;
 use crate::{
+    broker::storage::layout::partition_dirs::find_all,
     controller::DirectoryEpoch,
     ids::{BrokerEpoch, DirectoryId},
     runtime::{Disk, read_file, replace_file},
 };
+
+const LOGGER: &str = "quorate_core::broker::storage::broker_epoch_file";
 
 const NAME: &str = "broker-epoch-checkpoint";
 /// A version and an epoch.
@@ -48,7 +50,7 @@ pub(crate) fn store(disk: &dyn Disk, dirs: &[PathBuf], epoch: BrokerEpoch) -> io
     for dir in dirs {
         let path = dir.join(NAME);
         if let Err(error) = replace_file(disk, &path, format!("0\n{epoch}\n").as_bytes()) {
-            tracing::warn!("{} cannot be written: {error}", path.display());
+            tracing::warn!(target: LOGGER, "{} cannot be written: {error}", path.display());
             match disk.remove_file(&path) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 removed => removed.and_then(|()| disk.sync_dir(dir))?,

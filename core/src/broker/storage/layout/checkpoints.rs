@@ -20,6 +20,8 @@ use crate::{
     runtime::{Disk, is_path_error, read_file, replace_file},
 };
 
+const LOGGER: &str = "quorate_core::broker::storage::checkpoints";
+
 /// Size limit of a file that is read: about a million partitions.
 const FILE_BYTES_MAX: u64 = 256 << 20;
 
@@ -222,7 +224,7 @@ fn read_offsets(disk: &dyn Disk, path: &Path) -> io::Result<Offsets> {
 }
 
 fn unread(path: &Path, problem: &dyn Display) -> Offsets {
-    tracing::warn!("{}: {problem}; logs are recovered from their start", path.display());
+    tracing::warn!(target: LOGGER, "{}: {problem}; logs are recovered from their start", path.display());
     Offsets::new()
 }
 

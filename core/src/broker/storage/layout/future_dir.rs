@@ -28,6 +28,8 @@ use crate::{
     runtime::{Disk, ErrorClass},
 };
 
+const LOGGER: &str = "quorate_core::broker::storage::future_dir";
+
 /// Kafka's suffix of a copy in progress.
 const FUTURE: &str = "-future";
 const COPIED: &str = "-copied";
@@ -40,7 +42,7 @@ pub(crate) struct FutureDir {
 
 impl FutureDir {
     /// Returns `None` for other entries of the log directory.
-    pub(super) fn parse(destination: &Arc<LogDirectory>, entry: &str) -> Option<Self> {
+    pub(crate) fn parse(destination: &Arc<LogDirectory>, entry: &str) -> Option<Self> {
         let (topic, index, id) =
             [FUTURE, COPIED].into_iter().find_map(|suffix| parse_renamed_dir_name(entry, suffix))?;
         Some(Self { name: (topic.into(), index), destination: destination.clone(), id })
@@ -148,7 +150,9 @@ impl FutureDir {
         match disk.rename(&self.path(), &deleted) {
             Ok(()) => self.destination.shared.deleted_files.push(deleted),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => tracing::warn!("{}: {error}; remove it to free its space", self.path().display()),
+            Err(error) => {
+                tracing::warn!(target: LOGGER, "{}: {error}; remove it to free its space", self.path().display())
+            }
         }
     }
 

@@ -11,10 +11,13 @@ use std::{
 
 use super::{
     meta_properties::{self, MetaError, MetaProperties},
-    observer_file, partition_dirs, previous_run,
+    observer_file,
 };
 use crate::{
-    broker::node::NodeContext,
+    broker::{
+        node::NodeContext,
+        storage::{layout::partition_dirs, previous_run},
+    },
     ids::{DirectoryId, NodeId, PartitionId, parse_base64_id},
     runtime::{Disk, Runtime, create_dir_durably, read_file, replace_file},
 };

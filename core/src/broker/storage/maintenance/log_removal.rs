@@ -3,17 +3,24 @@
 
 use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
-use super::{
-    checkpoints::PartitionName,
-    log_directory::{DELETED, LogDirectory},
-    partition_dirs::{Disposal, PartitionDirs},
-};
 use crate::{
-    broker::{node::NodeContext, storage::Storage},
+    broker::{
+        node::NodeContext,
+        storage::{
+            Storage,
+            layout::{
+                checkpoints::PartitionName,
+                log_directory::{DELETED, LogDirectory},
+                partition_dirs::{Disposal, PartitionDirs},
+            },
+        },
+    },
     log::wal::{WalEntries, WalNumber},
     partition::work_queue::WorkQueue,
     runtime::ErrorClass,
 };
+
+const LOGGER: &str = "quorate_core::broker::storage::log_removal";
 
 /// Pause before a removal is repeated after the disk was full or file descriptors were exhausted.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -84,7 +91,7 @@ async fn release_wal_entries(dirs: &PartitionDirs, removals: &[Removal]) {
 }
 
 fn log_retry(error: &io::Error) {
-    tracing::warn!("the deletion of partitions is incomplete and will be repeated: {error}");
+    tracing::warn!(target: LOGGER, "the deletion of partitions is incomplete and will be repeated: {error}");
 }
 
 /// Returns the result for each name, except for those that have to wait for their disk. Can be repeated after an error.
@@ -115,7 +122,7 @@ fn remove(
         disk.sync_dir(&directory.path)
     });
     if !deleted.is_empty() {
-        tracing::info!(partitions = deleted.len(), "deleting logs that are no longer placed on this node");
+        tracing::info!(target: LOGGER, partitions = deleted.len(), "deleting logs that are no longer placed on this node");
     }
     deleted.into_iter().for_each(|(directory, path)| directory.shared.deleted_files.push(path));
     synced.and(result).map(|()| results)
@@ -137,7 +144,7 @@ pub(crate) async fn delete_files(node: Arc<NodeContext>, directory: Arc<LogDirec
             }
             // A segment may have been deleted with its partition.
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                tracing::warn!("{}: deletion failed: {error}; remove it to free its space", path.display());
+                tracing::warn!(target: LOGGER, "{}: deletion failed: {error}; remove it to free its space", path.display());
             }
             _ => {}
         }

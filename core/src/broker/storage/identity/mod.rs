@@ -1,0 +1,7 @@
+//! The files that bind directories to one process, node and cluster, and their validation at start-up.
+
+pub(crate) mod broker_epoch_file;
+pub mod directory_lock;
+pub mod log_dirs;
+pub mod meta_properties;
+pub(crate) mod observer_file;

@@ -1,0 +1,6 @@
+//! The content of an open log directory: partition directories, their copies during a move, and checkpoint files.
+
+pub(crate) mod checkpoints;
+pub(crate) mod future_dir;
+pub(crate) mod log_directory;
+pub(crate) mod partition_dirs;

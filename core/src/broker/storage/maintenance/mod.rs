@@ -1,0 +1,5 @@
+//! The background tasks of the log directories: checkpoints, retention, compaction and deletion.
+
+pub(crate) mod log_cleaner;
+pub(crate) mod log_maintenance;
+pub(crate) mod log_removal;

@@ -1,0 +1,8 @@
+//! The tasks that make records durable: in the write-ahead log, or in their segments.
+
+pub(super) mod full_sync;
+pub(super) mod syncer;
+pub(super) mod wal;
+
+#[cfg(test)]
+mod wal_test;
