@@ -32,6 +32,12 @@ pub(super) enum FileKind {
 }
 
 impl FileKind {
+    /// The files of a segment: its batches, then its indexes. They are created, synced, replaced and removed together.
+    pub(super) const SEGMENT: &[Self] = &[Self::Log, Self::Index, Self::TimeIndex];
+
+    /// The files of a segment that can be rebuilt from its batches.
+    pub(super) const INDEXES: &[Self] = Self::SEGMENT.split_at(1).1;
+
     fn suffix(self) -> &'static str {
         match self {
             Self::Log => ".log",
@@ -54,8 +60,8 @@ pub(super) fn file_path(dir: &Path, base: Offset, kind: FileKind) -> PathBuf {
 /// Parses base offset and kind of a file name; `None` for other files.
 pub(super) fn parse_file_name(name: &str) -> Option<(Offset, FileKind)> {
     let (digits, _) = name.split_once('.')?;
-    let kinds = [FileKind::Log, FileKind::Index, FileKind::TimeIndex, FileKind::Snapshot];
-    let kind = kinds.into_iter().find(|kind| name.get(digits.len()..) == Some(kind.suffix()))?;
+    let mut kinds = FileKind::SEGMENT.iter().copied().chain([FileKind::Snapshot]);
+    let kind = kinds.find(|kind| name.get(digits.len()..) == Some(kind.suffix()))?;
     if digits.len() != 20 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }

@@ -31,8 +31,7 @@ impl Files {
     /// The same files for a reader without the replica's lock. They bypass the node's cache, which must not get a file
     /// that the log is replacing.
     pub(super) fn read_only(&self) -> Self {
-        const SEGMENT_FILES: usize = 3;
-        Self { file_cache: FileCache::new(SEGMENT_FILES), mode: Open::Read, ..self.clone() }
+        Self { file_cache: FileCache::new(FileKind::SEGMENT.len()), mode: Open::Read, ..self.clone() }
     }
 
     /// The files of segments that the log cleaner writes into the same directory.
@@ -95,6 +94,11 @@ impl Files {
         }
     }
 
+    /// Removes the existing files of these kinds, in their order.
+    pub(super) fn remove_all(&self, base: Offset, kinds: &[FileKind]) -> io::Result<()> {
+        kinds.iter().try_for_each(|kind| self.remove(base, *kind))
+    }
+
     /// Renames the batches of a segment to `.log.deleted`, and returns the new path.
     pub(super) fn rename_to_deleted(&self, base: Offset) -> io::Result<PathBuf> {
         self.close(base, FileKind::Log);
@@ -103,6 +107,11 @@ impl Files {
         deleted.push(DELETED);
         self.disk.rename(&path, deleted.as_ref())?;
         Ok(deleted.into())
+    }
+
+    /// Removes the files of a segment from the cache.
+    pub(super) fn close_segment(&self, base: Offset) {
+        FileKind::SEGMENT.iter().for_each(|kind| self.close(base, *kind));
     }
 
     /// Removes a file from the cache.

@@ -76,7 +76,7 @@ impl Indexes {
     }
 
     pub(super) fn create(base: Offset, files: &Files) -> io::Result<Self> {
-        for kind in [FileKind::Index, FileKind::TimeIndex] {
+        for &kind in FileKind::INDEXES {
             files.create(base, kind)?;
             // The first entries are buffered: the cache is left to the files of batches.
             files.close(base, kind);

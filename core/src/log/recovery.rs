@@ -234,15 +234,15 @@ impl LogLoader {
         }
         let mut index_files = vec![0; bases.len()];
         for (base, kind) in names.iter().filter_map(|name| parse_file_name(name)) {
-            if matches!(kind, FileKind::Index | FileKind::TimeIndex) {
+            if FileKind::INDEXES.contains(&kind) {
                 match bases.binary_search(&base).ok().and_then(|at| index_files.get_mut(at)) {
                     Some(count) => *count += 1,
                     None => files.remove(base, kind)?,
                 }
             }
         }
-        let unindexed =
-            bases.iter().zip(index_files).filter(|(_, count)| *count < 2).map(|(base, _)| *base).collect();
+        let incomplete = bases.iter().zip(index_files).filter(|(_, count)| *count < FileKind::INDEXES.len());
+        let unindexed = incomplete.map(|(base, _)| *base).collect();
         let mut found = Vec::new();
         for base in bases {
             let bytes = files.open(base, FileKind::Log)?.len()?;
@@ -557,8 +557,6 @@ pub(super) fn is_far(base: Offset, next: Offset) -> bool {
 }
 
 fn remove_segment(files: &Files, base: Offset) -> io::Result<()> {
-    for kind in [FileKind::Log, FileKind::Index, FileKind::TimeIndex, FileKind::Snapshot] {
-        files.remove(base, kind)?;
-    }
-    Ok(())
+    files.remove_all(base, FileKind::SEGMENT)?;
+    files.remove(base, FileKind::Snapshot)
 }

@@ -211,8 +211,7 @@ impl Log {
 
     /// Removes the files of a segment of `size` bytes from the log. The indexes go first: they must not outlive it.
     pub(super) fn delete_segment_files(&self, base: Offset, size: u32) -> io::Result<()> {
-        self.files.remove(base, FileKind::Index)?;
-        self.files.remove(base, FileKind::TimeIndex)?;
+        self.files.remove_all(base, FileKind::INDEXES)?;
         // On a full disk the rename may fail.
         if size >= BACKGROUND_DELETION_BYTES_MIN
             && let Ok(renamed) = self.files.rename_to_deleted(base)

@@ -117,7 +117,7 @@ impl Segment {
         self.created
     }
 
-    /// Creates the three files, that of the batches last: recovery removes the indexes that an error leaves behind.
+    /// Creates the files, that of the batches last: recovery removes the indexes that an error leaves behind.
     pub(super) fn create(&mut self, files: &Files) -> io::Result<()> {
         let indexes = Indexes::create(self.base, files)?;
         files.create(self.base, FileKind::Log)?;
@@ -472,9 +472,7 @@ impl Segment {
     }
 
     pub(super) fn close(&self, files: &Files) {
-        for kind in [FileKind::Log, FileKind::Index, FileKind::TimeIndex] {
-            files.close(self.base, kind);
-        }
+        files.close_segment(self.base);
     }
 
     #[cfg(test)]

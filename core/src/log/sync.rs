@@ -237,7 +237,7 @@ impl Log {
                 .into());
             }
             segment.write_indexes(files, config, false)?;
-            for kind in [FileKind::Index, FileKind::TimeIndex] {
+            for &kind in FileKind::INDEXES {
                 into.add(segment, files, kind)?;
             }
             Ok(())

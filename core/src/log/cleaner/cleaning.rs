@@ -408,9 +408,7 @@ impl Cleaning {
 impl Drop for Cleaning {
     /// A cancelled pass leaves its files to the deletion of the partition.
     fn drop(&mut self) {
-        for kind in [FileKind::Log, FileKind::Index, FileKind::TimeIndex] {
-            self.cleaned_files.close(self.cleaned_base, kind);
-        }
+        self.cleaned_files.close_segment(self.cleaned_base);
     }
 }
 

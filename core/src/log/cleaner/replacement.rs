@@ -39,10 +39,7 @@ impl CleanedSegment {
 
     /// Removes the files of a cleaned segment that is not used.
     pub(super) fn remove_files(files: &Files, base: Offset) -> io::Result<()> {
-        for kind in [FileKind::Log, FileKind::Index, FileKind::TimeIndex] {
-            files.remove(base, kind)?;
-        }
-        Ok(())
+        files.remove_all(base, FileKind::SEGMENT)
     }
 }
 
@@ -95,7 +92,7 @@ impl Log {
             self.delete_segment_files(source.base, source.size)?;
         }
         disk.rename(&swap, &log)?;
-        for kind in [FileKind::Index, FileKind::TimeIndex] {
+        for &kind in FileKind::INDEXES {
             disk.rename(&cleaned.files.path(base, kind), &self.files.path(base, kind))?;
         }
         Ok(())
@@ -105,9 +102,8 @@ impl Log {
 /// Removes the files of replaced segments. The indexes go first: an index must not outlive its segment.
 fn remove_sources(files: &Files, bases: impl Iterator<Item = Offset>) -> io::Result<()> {
     for base in bases {
-        for kind in [FileKind::Index, FileKind::TimeIndex, FileKind::Log] {
-            files.remove(base, kind)?;
-        }
+        files.remove_all(base, FileKind::INDEXES)?;
+        files.remove(base, FileKind::Log)?;
     }
     Ok(())
 }

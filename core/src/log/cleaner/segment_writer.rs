@@ -72,7 +72,7 @@ impl SegmentWriter {
         self.write().await?;
         self.segment.write_indexes(&self.files, &self.config, true)?;
         self.file.sync().await?;
-        for kind in [FileKind::Index, FileKind::TimeIndex] {
+        for &kind in FileKind::INDEXES {
             self.files.open(self.segment.base(), kind)?.sync().await?;
         }
         self.files.disk.sync_dir(&self.files.dir)?;
