@@ -11,7 +11,8 @@ use smallvec::SmallVec;
 use thiserror::Error;
 
 use super::{
-    log::{DiskFailure, Log, SegmentError, Unusable},
+    error::{DiskFailure, SegmentError, Unusable},
+    log::Log,
     segment::{SEGMENT_BYTES_MAX, Segment, Unsynced},
 };
 use crate::{
@@ -83,11 +84,11 @@ impl Log {
         let file = file.map_err(|error| self.handle_scan_error(self.segments.len() - 1, error.into()))?;
         let position = self.active().0.size();
         self.write_batches(&*file, position, pieces)?;
-        self.bytes_past_recovery_point += u64::from(extent.size);
-        self.bytes_past_snapshot += u64::from(extent.size);
-        self.appended_bytes += u64::from(extent.size);
+        let bytes = u64::from(extent.size);
+        self.durability.appended(bytes);
+        self.snapshot.appended(bytes);
+        self.cache.appended(bytes, extent.last_offset.plus(1));
         self.add_batches(batches, file, position)?;
-        self.limit_cached_tail();
         debug_assert_eq!(self.active().0.size(), position + extent.size);
         self.validate();
         Ok(AppendInfo { first: extent.first_offset, end: self.end, rolled })
@@ -146,8 +147,7 @@ impl Log {
             self.epochs.assign(header.leader_epoch, header.base_offset);
             self.end = header.next_offset();
         }
-        self.write_count += 1;
-        let (write, now) = (self.write_count, self.clock.wall_ms());
+        let (write, now) = (self.durability.next_write(), self.clock.wall_ms());
         let (active, files, config) = self.active();
         let pinned = active.unsynced.take().and_then(|unsynced| unsynced.file);
         let pinned = pinned.or_else(|| files.file_cache.pin(file));
@@ -166,7 +166,7 @@ impl Log {
         let failure = self.handle_scan_error(self.segments.len() - 1, error);
         if let SegmentError::Disk(failure) = &failure {
             // The batches are appended, but the indexes lack entries: the log has to be opened again.
-            self.unusable.get_or_insert(Unusable::Failed(failure.to_string()));
+            self.availability.mark_unusable(Unusable::Failed(failure.to_string()));
         }
         Err(failure.into())
     }
@@ -236,7 +236,7 @@ impl Log {
         self.sync_segment_name(self.active_start())?;
         let mut next = Segment::empty(base, self.clock.wall_ms());
         next.create(&self.files).map_err(|error| self.failure(error))?;
-        self.mark_dir_unsynced();
+        self.durability.dir_changed();
         self.recent.clear();
         self.segments.push(next);
         Ok(base)
@@ -246,7 +246,7 @@ impl Log {
     fn replace_empty(&mut self, base: Offset) -> Result<Offset, DiskFailure> {
         let mut next = Segment::empty(base, self.clock.wall_ms());
         next.create(&self.files).map_err(|error| self.failure(error))?;
-        self.mark_dir_unsynced();
+        self.durability.dir_changed();
         if let Some(old) = self.segments.pop() {
             let removed = self.delete_segment_files(old.base(), old.size());
             self.segments.push(next);
@@ -262,7 +262,7 @@ impl Log {
         let (active, files, _) = self.active();
         if !active.is_created() {
             active.create(files)?;
-            self.mark_dir_unsynced();
+            self.durability.dir_changed();
         }
         let (active, files, _) = self.active();
         active.file(files)
@@ -270,22 +270,16 @@ impl Log {
 
     /// Makes the name of the segment at `base` durable. Usually a sync of its batches has done that.
     pub(super) fn sync_segment_name(&mut self, base: Offset) -> Result<(), DiskFailure> {
-        if self.unsynced_dir_write == 0 || base < self.flushed {
+        if self.durability.is_name_synced(base) {
             return Ok(());
         }
         self.files.disk.sync_dir(&self.files.dir).map_err(|error| self.failure(error))
     }
 
-    pub(super) fn mark_dir_unsynced(&mut self) {
-        self.write_count += 1;
-        self.unsynced_dir_write = self.write_count;
-    }
-
     /// Checks the order of the offsets that the module documentation shows, in debug builds.
     pub(super) fn validate(&self) {
         debug_assert!(self.start <= self.end, "{self:?}");
-        debug_assert!(self.recovery_point <= self.synced, "{self:?}: recovery point {}", self.recovery_point);
-        debug_assert!(self.synced <= self.end, "{self:?}");
+        self.durability.validate(self.end);
         debug_assert!(self.segments.is_sorted_by(|a, b| a.base() < b.base()), "{self:?}");
     }
 }

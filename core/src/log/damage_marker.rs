@@ -26,7 +26,7 @@ impl Log {
 
     /// Takes the log out of service, see [`Unusable::Diverged`].
     pub fn mark_diverged(&mut self, offset: Offset) {
-        self.unusable.get_or_insert(Unusable::Diverged(offset));
+        self.availability.mark_unusable(Unusable::Diverged(offset));
     }
 }
 

@@ -2,31 +2,32 @@
 
 use std::{
     io,
-    path::{Path, PathBuf},
+    path::Path,
     sync::{Arc, atomic::AtomicBool},
 };
-
-use thiserror::Error;
 
 use super::{
     config::LogConfig,
     deleted_files::DeletedFiles,
+    error::{Damage, DiskFailure, SegmentError, Unusable},
     file_cache::FileCache,
     files::Files,
     health::DiskHealth,
     leader_epoch_cache::LeaderEpochCache,
     partition_dir::DirState,
-    prefetch::CachedTail,
     recent_batches::RecentBatches,
     scan::{BatchScanner, SCAN_BYTES, ScanError},
     segment::Segment,
-    unreadable::FailedRead,
-    wal::{WalNumber, WalReleases},
+    state::{
+        Availability, CacheEstimate, Checkpointed, Compaction, Durability, FailedRead, NewestSnapshot,
+        WalState,
+    },
+    wal::WalReleases,
 };
 use crate::{
     ids::{LeaderEpoch, Offset},
     protocol::fetch_response::EpochEndOffset,
-    runtime::{Clock, Disk, ErrorClass, Moment},
+    runtime::{Clock, Disk, ErrorClass},
 };
 
 /// Dependencies that the logs of a node share.
@@ -49,123 +50,30 @@ pub struct LogDirState {
     pub has_unpinned_writes: AtomicBool,
 }
 
-#[derive(Debug, Error)]
-#[error("{}: {source}", path.display())]
-pub struct DiskFailure {
-    /// The partition's directory, or a file in it.
-    pub path: PathBuf,
-    pub source: io::Error,
-}
-
-impl DiskFailure {
-    /// Returns whether a file is denied or missing: the disk works, and no sync has failed.
-    #[must_use]
-    pub fn is_inaccessible(&self) -> bool {
-        matches!(self.source.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::NotFound)
-    }
-}
-
-/// An invalid batch that is not a torn tail. Reads, appends and truncation fail until [`Log::truncate_at_damage`]
-/// removes it together with everything after it, and the replica is fetched from the leader again.
-#[derive(Clone, Debug, Error, PartialEq, Eq)]
-#[error("{}: byte {position}, offset {offset}: {reason}", file.display())]
-pub struct Damage {
-    pub file: PathBuf,
-    pub position: u32,
-    /// The first offset that cannot be read.
-    pub offset: Offset,
-    pub reason: String,
-}
-
-/// The reason why a log is out of service.
-#[derive(Clone, Debug, Error, PartialEq, Eq)]
-pub enum Unusable {
-    #[error("the log is damaged: {0}")]
-    Damaged(Damage),
-    /// A file or the directory cannot be opened.
-    #[error("the log could not be opened: {0}")]
-    Unopened(String),
-    /// Files were denied or removed while the log was open. They are left as they are until the next start.
-    #[error("the files of the log are not accessible: {0}")]
-    Inaccessible(String),
-    /// The log has committed records in whose place the leader has committed others.
-    #[error("the committed records from offset {0} on differ from those of the leader")]
-    Diverged(Offset),
-    /// The disk failed during a change of several files, so that files and memory may differ until the log is opened
-    /// again.
-    #[error("the disk failed before: {0}")]
-    Failed(String),
-}
-
 /// The log of one partition. The module documentation shows its offsets.
 pub struct Log {
     pub(super) files: Files,
     pub(super) config: LogConfig,
     pub(super) clock: Clock,
+    pub(super) shared: Arc<LogDirState>,
+    /// The log is a copy that is deleted after any failure.
+    pub(super) is_future: bool,
+
     /// Oldest first; never empty. The last segment is active.
     pub(super) segments: Vec<Segment>,
     pub(super) start: Offset,
     pub(super) end: Offset,
-    pub(super) synced: Offset,
-    /// Batches, indexes and leader epochs below are synced.
-    pub(super) recovery_point: Offset,
-    /// The largest recovery point or high watermark that the checkpoint files may contain.
-    pub(super) checkpointed_max: Offset,
-    /// True if the directory contains a marker that lowers the recovery point.
-    pub(super) has_marker: bool,
     pub(super) epochs: LeaderEpochCache,
-    /// Counts truncations. A sync job from before the last one is ignored.
-    pub(super) truncations: u64,
-    /// Counts how often all records were removed, to copy the log from another replica.
-    pub(super) full_truncations: u64,
-    /// Counts writes.
-    pub(super) write_count: u64,
-    /// The last write that created, renamed or deleted a file and is not synced; 0 if there is none.
-    pub(super) unsynced_dir_write: u64,
-    pub(super) unusable: Option<Unusable>,
-    /// Set if a failed read has made the log unusable.
-    pub(super) failed_read: Option<FailedRead>,
-    pub(super) shared: Arc<LogDirState>,
-    pub(super) dir_state: DirState,
-    /// Bytes that were appended, or recovered above the recovery point, since the log was opened.
-    pub(super) appended_bytes: u64,
-    /// The part of `appended_bytes` that survives a power cut.
-    pub(super) synced_bytes: u64,
-    /// Batches below are synced in their segments, not only in the WAL.
-    pub(super) flushed: Offset,
-    /// WAL entries with an older epoch are void.
-    pub(super) wal_epoch: i64,
-    /// The last WAL file that may have an entry of this log.
-    pub(super) wal_number: WalNumber,
-    pub(super) bypasses_wal: bool,
-    /// The log is a copy that is deleted after any failure.
-    pub(super) is_future: bool,
-    /// The content of the leader epoch checkpoint, if this process has synced it.
-    pub(super) synced_epochs: Option<String>,
-    /// Counts replacements of segments by the log cleaner.
-    pub(super) replacements: u64,
-    pub(super) cached: CachedTail,
-    /// The verified ranges of all segments are from after this time.
-    pub(super) verified_since: Moment,
-    /// Bytes appended since the recovery point was raised.
-    pub(super) bytes_past_recovery_point: u64,
     pub(super) recent: RecentBatches,
-    /// The offset of the newest producer snapshot.
-    pub(super) newest_snapshot: Offset,
-    /// Bytes appended since the newest producer snapshot was written.
-    pub(super) bytes_past_snapshot: u64,
-    /// Below, the log cleaner has removed records whose key has a newer one below.
-    pub(super) first_dirty: Offset,
-    /// See [`Log::removed_tombstones_end`].
-    pub(super) removed_tombstones_end: Offset,
-}
 
-impl Unusable {
-    /// True if the records must be fetched from another replica. After a disk failure the process ends instead.
-    #[must_use]
-    pub fn is_damage(&self) -> bool {
-        matches!(self, Self::Damaged(_) | Self::Unopened(_) | Self::Inaccessible(_) | Self::Diverged(_))
-    }
+    pub(super) availability: Availability,
+    pub(super) dir_state: DirState,
+    pub(super) durability: Durability,
+    pub(super) checkpointed: Checkpointed,
+    pub(super) wal: WalState,
+    pub(super) compaction: Compaction,
+    pub(super) snapshot: NewestSnapshot,
+    pub(super) cache: CacheEstimate,
 }
 
 impl Log {
@@ -195,13 +103,13 @@ impl Log {
     /// Records below survive a power cut. Only a truncation lowers it.
     #[must_use]
     pub fn synced_end(&self) -> Offset {
-        self.synced
+        self.durability.synced_end()
     }
 
     /// Batches, indexes and leader epochs below are synced. Recovery trusts them.
     #[must_use]
     pub fn recovery_point(&self) -> Offset {
-        self.recovery_point
+        self.durability.recovery_point()
     }
 
     #[must_use]
@@ -224,28 +132,24 @@ impl Log {
     /// Takes over the leader epochs of a log with the same records. They include epochs without records.
     pub fn restore_epochs(&mut self, epochs: LeaderEpochCache) {
         self.epochs = epochs;
-        self.write_count += 1;
     }
 
     /// The number of truncations since the log was opened.
     #[must_use]
     pub fn truncations(&self) -> u64 {
-        self.truncations
+        self.durability.truncations()
     }
 
     /// The number of times that all records were removed since the log was opened.
     #[must_use]
     pub fn full_truncations(&self) -> u64 {
-        self.full_truncations
+        self.durability.full_truncations()
     }
 
     /// Starts a leader epoch at the log end offset. A new leader calls it before its first append.
     pub fn assign_epoch_start_offset(&mut self, epoch: LeaderEpoch) {
-        // The leader's new records cannot lack tombstones yet.
-        self.removed_tombstones_end = self.removed_tombstones_end.min(self.end);
-        if self.epochs.assign(epoch, self.end) {
-            self.write_count += 1;
-        }
+        self.compaction.leader_epoch_started(self.end);
+        self.epochs.assign(epoch, self.end);
     }
 
     /// Replaces the configs. They apply from the next append and retention run on.
@@ -268,7 +172,15 @@ impl Log {
     /// The reason why the log is out of service; `None` while it is in service.
     #[must_use]
     pub fn unusable(&self) -> Option<&Unusable> {
-        self.unusable.as_ref()
+        self.availability.unusable()
+    }
+
+    pub(super) fn is_usable(&self) -> bool {
+        self.unusable().is_none()
+    }
+
+    pub(super) fn check_usable(&self) -> Result<(), Unusable> {
+        self.unusable().cloned().map_or(Ok(()), Err)
     }
 
     /// The index of the segment that contains `offset`, or of the one before the gap around it; 0 for earlier offsets.
@@ -296,17 +208,17 @@ impl Log {
     /// Bytes appended since the recovery point was raised: the maximum that recovery has to check after a crash.
     #[must_use]
     pub fn bytes_past_recovery_point(&self) -> u64 {
-        self.bytes_past_recovery_point
+        self.durability.bytes_past_recovery_point()
     }
 
     /// Takes the log out of service because its files are denied or missing. Other logs of the disk are not affected.
     pub fn mark_inaccessible(&mut self, error: &io::Error) {
-        if self.unusable.is_none() {
+        if self.is_usable() {
             tracing::error!(
                 "{} is out of service on this node: {error}; check the directory and its permissions, and start this node again",
                 self.files.dir.display()
             );
-            self.unusable = Some(Unusable::Inaccessible(error.to_string()));
+            self.availability.mark_unusable(Unusable::Inaccessible(error.to_string()));
         }
     }
 
@@ -331,7 +243,7 @@ impl Log {
         if source.kind() == io::ErrorKind::PermissionDenied {
             return self.failure(source);
         }
-        self.unusable.get_or_insert(Unusable::Failed(source.to_string()));
+        self.availability.mark_unusable(Unusable::Failed(source.to_string()));
         if self.is_future {
             return self.failure(source);
         }
@@ -381,9 +293,7 @@ impl Log {
 
     /// As [`Log::handle_scan_error`], without the rebuild.
     pub(super) fn record_scan_error(&mut self, at: usize, error: ScanError) -> SegmentError {
-        if error.is_unreadable() {
-            self.failed_read = Some(FailedRead::Change);
-        }
+        let failed_read = error.is_unreadable().then_some(FailedRead::Change);
         let (position, reason) = match error {
             ScanError::Io(source)
                 if source.kind() == io::ErrorKind::UnexpectedEof
@@ -405,7 +315,7 @@ impl Log {
         let damage = Damage { file, position, offset, reason };
         tracing::error!("the log is damaged, and this replica is out of service: {damage}");
         self.files.mark_damaged();
-        self.unusable = Some(Unusable::Damaged(damage.clone()));
+        self.availability.mark_damaged(damage.clone(), failed_read);
         SegmentError::Damaged(damage)
     }
 
@@ -442,15 +352,6 @@ impl Log {
     }
 }
 
-/// A [`ScanError`] with its segment's file.
-#[derive(Debug, Error)]
-pub(super) enum SegmentError {
-    #[error(transparent)]
-    Disk(DiskFailure),
-    #[error(transparent)]
-    Damaged(Damage),
-}
-
 impl Drop for Log {
     fn drop(&mut self) {
         self.close_files();
@@ -462,7 +363,7 @@ impl std::fmt::Debug for Log {
         f.debug_struct("Log")
             .field("dir", &self.files.dir)
             .field("start", &self.start)
-            .field("synced", &self.synced)
+            .field("synced", &self.synced_end())
             .field("end", &self.end)
             .finish_non_exhaustive()
     }

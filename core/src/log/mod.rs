@@ -26,6 +26,7 @@ mod damage_test;
 mod damaged_tail;
 mod deleted_files;
 mod epoch_recovery;
+mod error;
 mod file_cache;
 mod file_names;
 mod file_system_sync;
@@ -41,6 +42,7 @@ mod log;
 mod log_test;
 #[cfg(test)]
 mod model_test;
+mod offset_file;
 mod partition_dir;
 mod prefetch;
 mod producer_snapshots;
@@ -53,6 +55,7 @@ mod retention;
 mod scan;
 mod search;
 mod segment;
+mod state;
 mod sync;
 #[cfg(test)]
 mod testing;
@@ -66,6 +69,7 @@ pub mod wal;
 pub use append::{AppendError, AppendInfo};
 pub use config::{CompactionConfig, LogConfig};
 pub use deleted_files::DeletedFiles;
+pub use error::{Damage, DiskFailure, Unusable};
 pub use file_cache::FileCache;
 pub use file_names::{
     is_renamed_dir_name, parse_partition_dir_name, parse_renamed_dir_name, partition_dir_name,
@@ -75,11 +79,12 @@ pub use file_system_sync::FileSystemSync;
 pub(crate) use health::CallKind;
 pub use health::DiskHealth;
 pub use leader_epoch_cache::{EpochCheckpointError, EpochEntry, LeaderEpochCache};
-pub use log::{Damage, DiskFailure, Log, LogContext, LogDirState, Unusable};
+pub use log::{Log, LogContext, LogDirState};
 pub use partition_dir::{PARTITION_METADATA, read_topic_id};
 pub use prefetch::{Prefetch, PrefetchTarget, ReadPace};
 pub use read::{FetchDataInfo, ReadError, ReadRequest, StoredBatch};
 pub use recovery_report::{OpenError, PageCache, RecoveryOptions, RecoveryReport, TornTail};
 pub use retention::{DeletedSegments, DirSync};
-pub use sync::{SyncJob, SyncPoint, SyncScope};
+pub use state::{SyncPoint, SyncScope};
+pub use sync::SyncJob;
 pub use truncate::TruncateError;

@@ -1,7 +1,7 @@
 //! Reads old batches and their indexes into the page cache and verifies their checksums, without the replica's lock. The
 //! read that follows under the lock, and `sendfile` on a network thread, then wait for no disk.
 
-use std::{io, ops::Range, time::Duration};
+use std::{io, ops::Range};
 
 use super::{
     LeaderEpochCache, Log, LogConfig,
@@ -12,9 +12,6 @@ use super::{
 };
 use crate::{ids::Offset, runtime::Moment};
 
-/// Up to twice as many bytes at the end of a log count as cached.
-const CACHED_BYTES: u64 = 16 << 20;
-
 /// One byte is read at this distance, to wait for the read-ahead without copying the batches.
 const PROBE_BYTES: u64 = 64 << 10;
 
@@ -23,17 +20,6 @@ const STEP_BYTES: u64 = 128 << 10;
 
 /// Limits the copies of segments for one prefetch.
 const SMALL_SEGMENTS_MAX: usize = 256;
-
-/// Checksums are verified again after this time, because the batches may have left the page cache and come from the disk.
-const VERIFICATION_LIFETIME: Duration = Duration::from_secs(60);
-
-/// Estimates the end of a log that is in the page cache, because it was written recently.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct CachedTail {
-    start: Offset,
-    /// The log end offset and the appended bytes when `start` last moved.
-    next: (Offset, u64),
-}
 
 /// The read that a prefetch prepares.
 #[derive(Clone, Copy, Debug)]
@@ -79,32 +65,22 @@ impl Log {
     /// Batches from this offset on are expected in the page cache. Reads below need a [`Prefetch`].
     #[must_use]
     pub fn cached_start(&self) -> Offset {
-        self.cached.start.min(self.end)
+        self.cache.tail_start().min(self.end)
     }
 
     /// Stops expecting the batches from before the previous call in the page cache. Called periodically.
     pub fn age_cached_tail(&mut self) {
-        self.cached = CachedTail { start: self.cached.next.0, next: (self.end, self.appended_bytes) };
-    }
-
-    pub(super) fn limit_cached_tail(&mut self) {
-        if self.appended_bytes - self.cached.next.1 >= CACHED_BYTES {
-            self.age_cached_tail();
-        }
-    }
-
-    pub(super) fn clear_cached_tail(&mut self) {
-        self.cached = CachedTail { start: self.end, next: (self.end, self.appended_bytes) };
+        self.cache.age_tail(self.end);
     }
 
     /// Returns `None` if the log has no batch to read.
     #[must_use]
     pub fn begin_prefetch(&mut self, target: PrefetchTarget) -> Option<Prefetch> {
-        if self.clock.now().since(self.verified_since) >= VERIFICATION_LIFETIME {
+        if self.cache.is_verification_expired(self.clock.now()) {
             self.clear_verified();
         }
         let (first, count) = match target {
-            _ if self.unusable.is_some() || self.start == self.end => return None,
+            _ if !self.is_usable() || self.start == self.end => return None,
             PrefetchTarget::Batches { from, .. } => {
                 // A segment may end with emptied batches, and small ones after it have no others.
                 let first = self.segment_of(from);
@@ -145,11 +121,11 @@ impl Log {
     }
 
     fn segments_version(&self) -> SegmentsVersion {
-        (self.truncations, self.replacements, self.verified_since)
+        (self.truncations(), self.compaction.replacements(), self.cache.verified_since())
     }
 
     fn clear_verified(&mut self) {
-        self.verified_since = self.clock.now();
+        self.cache.restart_verification(self.clock.now());
         self.segments.iter_mut().for_each(|segment| segment.verified = VerifiedRanges::default());
     }
 }

@@ -7,8 +7,9 @@
 use std::io::{self, IoSlice};
 
 use super::{
+    error::DiskFailure,
     file_names::{FileKind, file_path, parse_file_name},
-    log::{DiskFailure, Log},
+    log::Log,
     producer_states::ProducerStates,
     read::ReadError,
     scan::{BatchScanner, SCAN_BYTES, ScanError},
@@ -23,14 +24,11 @@ use crate::{
 /// The maximum size of a snapshot: more than a million producers.
 const SNAPSHOT_BYTES_MAX: u64 = 256 << 20;
 
-/// Recovery reads fewer bytes faster than a snapshot file is replaced.
-const UNCOVERED_BYTES_MAX: u64 = 64 << 10;
-
 impl Log {
     /// Returns whether a snapshot should be written: recovery would read many batches, or need deleted ones.
     #[must_use]
     pub fn is_producer_snapshot_due(&self) -> bool {
-        self.bytes_past_snapshot >= UNCOVERED_BYTES_MAX || self.newest_snapshot < self.start
+        self.snapshot.is_outdated(self.start)
     }
 
     /// The first offset that recovery can read. A producer may retry a batch that lies below the log start offset.
@@ -69,7 +67,7 @@ impl Log {
     /// As [`Log::read`].
     pub fn reload_producer_states(&mut self) -> Result<ProducerStates, ReadError> {
         self.load_producer_states().map_err(|error| match error {
-            ReadError::Disk(failure) if self.unusable.is_none() => self.fail_log(failure.source).into(),
+            ReadError::Disk(failure) if self.is_usable() => self.fail_log(failure.source).into(),
             error => error,
         })
     }
@@ -95,8 +93,7 @@ impl Log {
 
     /// Makes the snapshot at an offset the newest one, and removes the one before it unless a segment starts there.
     fn replace_snapshot(&mut self, newest: Offset) -> io::Result<()> {
-        self.bytes_past_snapshot = 0;
-        let before = std::mem::replace(&mut self.newest_snapshot, newest);
+        let before = self.snapshot.replace(newest);
         if before == newest || self.is_segment_start(before) {
             return Ok(());
         }
@@ -178,7 +175,7 @@ impl Log {
         };
         let Some(found) = segment.locate(&self.files, &self.config, from)? else { return Ok(()) };
         let file = segment.file(&self.files)?;
-        self.bytes_past_snapshot += u64::from(segment.size() - found.position);
+        self.snapshot.appended(u64::from(segment.size() - found.position));
         let mut scan = BatchScanner::new(&*file, found.position, segment.size(), SCAN_BYTES);
         let mut end = segment.base().max(from);
         while let Some((position, header)) = scan.next()? {

@@ -5,7 +5,8 @@ use std::io;
 use thiserror::Error;
 
 use super::{
-    log::{DiskFailure, Log, SegmentError, Unusable},
+    error::{DiskFailure, SegmentError, Unusable},
+    log::Log,
     recovery::is_far,
     scan::{SCAN_BYTES, ScanError},
     segment::{BatchPosition, MaxTimestamp},
@@ -231,10 +232,6 @@ impl Log {
         let Some((at, MaxTimestamp { offset, .. })) = newest else { return Ok(None) };
         let found = self.with_segment(at, |segment, files, config| segment.locate(files, config, offset))?;
         found.map(|found| self.batch_at(at, found)).transpose()
-    }
-
-    pub(super) fn check_usable(&self) -> Result<(), Unusable> {
-        self.unusable.clone().map_or(Ok(()), Err)
     }
 
     /// Runs `work` on a segment. An invalid batch takes the log out of service.

@@ -18,25 +18,26 @@ use super::{
     cleaner::complete_replacement,
     config::LogConfig,
     damaged_tail::{ends_inside_batch, written_end},
+    error::{Damage, DiskFailure, Unusable},
     file_names::{DELETED, FileKind, parse_file_name},
     files::Files,
     index_recovery::resume_at,
     leader_epoch_cache::LeaderEpochCache,
-    log::{Damage, DiskFailure, Log, LogContext, Unusable},
+    log::{Log, LogContext},
     partition_dir::{DirState, read_topic_id, write_topic_id},
-    prefetch::CachedTail,
     recent_batches::RecentBatches,
     recovery_report::{OpenError, PageCache, RecoveryOptions, RecoveryReport, TornTail},
     scan::{BatchScanner, SCAN_BYTES, ScanError, find_batch},
     segment::{SEGMENT_BYTES_MAX, Segment},
-    truncate::{MARKER, OFFSET_FILE_BYTES_MAX, parse_offset_file},
-    unreadable::FailedRead,
-    wal::{WalNumber, read_wal_epoch},
+    state::{
+        Availability, CacheEstimate, Checkpointed, Compaction, Durability, FailedRead, NewestSnapshot,
+        WalState,
+    },
 };
 use crate::{
     ids::{LeaderEpoch, Offset, TopicId},
     protocol::batch::{BatchError, BatchHeader},
-    runtime::{is_path_error, read_file},
+    runtime::is_path_error,
 };
 
 impl Log {
@@ -72,7 +73,7 @@ impl Log {
     pub fn create(dir: &Path, topic: TopicId, config: LogConfig, context: &LogContext) -> Self {
         let mut log = Self::blank(dir, config, context, RecoveryOptions::unknown());
         log.segments = vec![Segment::empty(log.end, log.clock.wall_ms())];
-        (log.dir_state, log.wal_number) = (DirState::Missing(topic), WalNumber::default());
+        (log.dir_state, log.wal) = (DirState::Missing(topic), WalState::default());
         log
     }
 
@@ -81,7 +82,7 @@ impl Log {
     pub fn unopened(dir: &Path, config: LogConfig, context: &LogContext, reason: String) -> Self {
         let mut log = Self::blank(dir, config, context, RecoveryOptions::unknown());
         log.segments.push(Segment::empty(log.end, log.clock.wall_ms()));
-        log.unusable = Some(Unusable::Unopened(reason));
+        log.availability.mark_unusable(Unusable::Unopened(reason));
         log
     }
 
@@ -91,40 +92,23 @@ impl Log {
             files,
             config,
             clock: context.clock.clone(),
+            shared: context.shared.clone(),
+            is_future: false,
             segments: Vec::new(),
             start: Offset(0),
             end: Offset(0),
-            synced: Offset(0),
-            recovery_point: Offset(0),
-            checkpointed_max: options.recovery_point.max(options.high_watermark).unwrap_or_default(),
-            has_marker: false,
             epochs: LeaderEpochCache::default(),
-            truncations: 0,
-            full_truncations: 0,
-            // The last process may have died before it synced the directory.
-            write_count: 1,
-            unsynced_dir_write: 1,
-            unusable: None,
-            failed_read: None,
-            shared: context.shared.clone(),
-            dir_state: if options.recovery_point.is_some() { DirState::Synced } else { DirState::Unsynced },
-            appended_bytes: 0,
-            synced_bytes: 0,
-            flushed: Offset(0),
-            wal_epoch: 0,
-            wal_number: WalNumber::REPLAYED,
-            bypasses_wal: false,
-            is_future: false,
-            synced_epochs: None,
-            replacements: 0,
-            cached: CachedTail::default(),
-            verified_since: context.clock.now(),
-            bytes_past_recovery_point: 0,
             recent: RecentBatches::default(),
-            bytes_past_snapshot: 0,
-            newest_snapshot: Offset::default(),
-            first_dirty: options.first_dirty.unwrap_or_default(),
-            removed_tombstones_end: Offset(0),
+            availability: Availability::default(),
+            dir_state: if options.recovery_point.is_some() { DirState::Synced } else { DirState::Unsynced },
+            durability: Durability::new(Offset(0), 0),
+            checkpointed: Checkpointed::new(
+                options.recovery_point.max(options.high_watermark).unwrap_or_default(),
+            ),
+            wal: WalState::replayed(),
+            compaction: Compaction::new(options.first_dirty.unwrap_or_default()),
+            snapshot: NewestSnapshot::default(),
+            cache: CacheEstimate::new(context.clock.now()),
         }
     }
 }
@@ -155,9 +139,9 @@ pub(super) struct LogLoader {
 impl LogLoader {
     fn run(&mut self) -> Result<(), LoadError> {
         self.log.files.disk.create_dir_all(&self.log.files.dir)?;
-        self.log.load_removed_tombstones_end()?;
+        self.log.compaction.load(&self.log.files)?;
+        self.log.wal.load(&self.log.files)?;
         let Files { disk, dir, .. } = &self.log.files;
-        self.log.wal_epoch = read_wal_epoch(&**disk, dir)?;
         if self.options.rewrite
             && !self.log.is_dir_synced()
             && let Some(topic) = read_topic_id(&**disk, dir)?
@@ -168,8 +152,8 @@ impl LogLoader {
         self.remove_deleted_segments(&mut found)?;
         let first = found.first().map_or(self.options.log_start.unwrap_or_default(), |(base, _)| *base);
         let mut recovery_point = self.options.recovery_point.unwrap_or_default();
-        if let Some(lowered) = self.marker()? {
-            self.log.first_dirty = self.log.first_dirty.min(lowered);
+        if let Some(lowered) = self.log.checkpointed.load_marker(&self.log.files)? {
+            self.log.compaction.truncated(lowered);
             recovery_point = recovery_point.min(lowered);
             self.expected_end = self.expected_end.min(lowered);
             self.report.high_watermark = self.report.high_watermark.min(lowered);
@@ -195,8 +179,8 @@ impl LogLoader {
         self.finish(resume, trusted, whole)?;
         self.rebuild_missing_indexes(&unindexed);
         // The producers of a log that is opened out of service are not loaded.
-        self.log.failed_read = self.log.failed_read.and(Some(FailedRead::Change));
-        if self.log.unusable.is_none() {
+        self.log.availability.forbid_resuming();
+        if self.log.is_usable() {
             self.log.files.unmark_damaged();
         }
         Ok(())
@@ -206,7 +190,7 @@ impl LogLoader {
     fn rebuild_missing_indexes(&mut self, unindexed: &[Offset]) {
         for base in unindexed {
             let at = self.log.segment_of(*base);
-            if self.log.unusable.is_none() && at + 1 < self.log.segments.len() {
+            if self.log.is_usable() && at + 1 < self.log.segments.len() {
                 let _ = self
                     .log
                     .with_segment(at, |segment, files, config| segment.indexes(files, config).map(drop));
@@ -263,17 +247,6 @@ impl LogLoader {
         Ok(())
     }
 
-    fn marker(&mut self) -> io::Result<Option<Offset>> {
-        let files = &self.log.files;
-        let content = match read_file(&*files.disk, &files.dir.join(MARKER), OFFSET_FILE_BYTES_MAX) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            other => other?,
-        };
-        self.log.has_marker = true;
-        // An unreadable marker lowers the recovery point to 0: recovery reads more and loses nothing.
-        Ok(Some(parse_offset_file(&content).unwrap_or_default()))
-    }
-
     /// Checks the segments from the one with the recovery point on. Returns false if one is damaged.
     fn check_all(
         &mut self,
@@ -291,7 +264,7 @@ impl LogLoader {
                     self.cut(found, at, 0, reason, false)?;
                     return Ok(true);
                 }
-                self.report_damage(*base, 0, reason);
+                self.report_damage(*base, 0, reason, None);
                 return Ok(false);
             }
             self.log.end = self.log.end.max(*base);
@@ -301,7 +274,7 @@ impl LogLoader {
                 Err(ScanError::Io(error)) => return Err(error.into()),
                 Err(ScanError::Corrupt { position, reason }) => (position, reason),
             };
-            self.log.failed_read = (reason == BatchError::Unreadable).then_some(FailedRead::Change);
+            let failed_read = (reason == BatchError::Unreadable).then_some(FailedRead::Change);
             let is_never_torn = matches!(reason, BatchError::FutureEpoch { .. } | BatchError::Unreadable);
             let reason = reason.to_string();
             match self.finish_rebuild(*base, trusted) {
@@ -313,7 +286,7 @@ impl LogLoader {
                 self.cut(found, at, position, reason, behind)?;
                 return Ok(true);
             }
-            self.report_damage(*base, position, reason);
+            self.report_damage(*base, position, reason, failed_read);
             return Ok(false);
         }
         let listed = trusted.max(self.expected_end);
@@ -322,7 +295,7 @@ impl LogLoader {
         }
         let (base, size) = found.last().copied().unwrap_or((self.log.end, 0));
         let reason = format!("the log ends here, but the checkpoints or the WAL contain offset {listed}");
-        self.report_damage(base, size, reason);
+        self.report_damage(base, size, reason, None);
         Ok(false)
     }
 
@@ -483,7 +456,7 @@ impl LogLoader {
         size: u32,
         error: ScanError,
     ) -> Result<(), LoadError> {
-        self.log.failed_read = error.is_unreadable().then_some(FailedRead::Change);
+        let failed_read = error.is_unreadable().then_some(FailedRead::Change);
         let (position, reason) = match error {
             ScanError::Io(error) => return Err(error.into()),
             ScanError::Corrupt { position, reason } => (position, reason.to_string()),
@@ -494,38 +467,40 @@ impl LogLoader {
         self.log.segments.push(segment);
         let (position, end) = self.log.valid_end(at, position);
         self.log.end = end;
-        self.report_damage(base, position, reason);
+        self.report_damage(base, position, reason, failed_read);
         Ok(())
     }
 
-    fn report_damage(&mut self, base: Offset, position: u32, reason: String) {
+    fn report_damage(
+        &mut self,
+        base: Offset,
+        position: u32,
+        reason: String,
+        failed_read: Option<FailedRead>,
+    ) {
         let file = self.log.files.path(base, FileKind::Log);
         let damage = Damage { file, position, offset: self.log.end, reason };
         tracing::error!("the log is damaged, and this replica is out of service: {damage}");
         self.log.files.mark_damaged();
-        let known = self.expected_end.max(self.log.checkpointed_max).max(self.log.end.plus(1));
+        let known = self.expected_end.max(self.log.checkpointed.max()).max(self.log.end.plus(1));
         let written = written_end(&self.log.files, base, position, self.log.end).ok().flatten();
         self.report.written_end = written.filter(|written| written.end >= known);
         self.report.high_watermark = Offset::default();
         // Only in memory: a damaged log is not synced, so the checkpoint still fits a segment that is restored.
         self.log.epochs.truncate_to(self.log.end);
-        self.log.unusable = Some(Unusable::Damaged(damage.clone()));
+        self.log.availability.mark_damaged(damage.clone(), failed_read);
         self.report.damage = Some(damage);
     }
 
     /// Sets start offset, synced end and recovery point once the log end offset is known.
     fn finish(&mut self, resume: usize, trusted: Offset, whole: bool) -> Result<(), LoadError> {
         let log = &mut self.log;
-        log.synced = trusted.min(log.end);
-        log.recovery_point = log.synced;
+        log.durability = Durability::new(trusted.min(log.end), self.report.checked_bytes);
         if log.segments.is_empty() {
             log.segments.push(Segment::empty(log.end, log.clock.wall_ms()));
         }
-        log.flushed = log.synced;
-        log.bytes_past_recovery_point = self.report.checked_bytes;
-        log.appended_bytes = self.report.checked_bytes;
-        log.clear_cached_tail();
-        if self.options.rewrite && log.unusable.is_none() {
+        log.cache.clear_tail(log.end);
+        if self.options.rewrite && log.is_usable() {
             log.rewrite_from(resume)?;
         }
         if log.end > trusted || self.report.indexes_rebuilt || self.report.torn_tail.is_some() {
@@ -538,12 +513,12 @@ impl LogLoader {
             log.truncate_fully_and_start_at(start).map_err(|error| LoadError::Io(io::Error::other(error)))?;
         }
         log.start = log.start.min(log.end);
-        log.first_dirty = log.first_dirty.min(log.end);
-        log.synced = log.synced.max(log.start);
+        log.compaction.truncated(log.end);
+        log.durability.start_recovered(log.start);
         log.epochs.delete_before(log.start);
-        if log.unusable.is_none() {
+        if log.is_usable() {
             // Records that were lost with the page cache are not expected again at the next start.
-            log.lower_checkpointed(log.end)?;
+            log.checkpointed.lower(&log.files, log.end)?;
         }
         log.validate();
         Ok(())

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
-use super::log::{Damage, DiskFailure};
+use super::error::{Damage, DiskFailure};
 use crate::{
     ids::{LeaderEpoch, Offset},
     protocol::fetch_response::EpochEndOffset,

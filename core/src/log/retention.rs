@@ -3,11 +3,7 @@
 use std::io;
 
 use super::{
-    file_names::FileKind,
-    files::Files,
-    log::{DiskFailure, Log},
-    read::ReadError,
-    segment::Segment,
+    error::DiskFailure, file_names::FileKind, files::Files, log::Log, read::ReadError, segment::Segment,
 };
 use crate::{ids::Offset, runtime::is_out_of_space};
 
@@ -57,8 +53,8 @@ impl Log {
         }
         let (by_age, _) = self.count_past_retention_ms(now_ms, high_watermark)?;
         let count = self.roll_to_delete(by_age.max(self.count_past_retention_bytes(high_watermark)))?;
-        let write = self.unsynced_dir_write;
-        Ok((count > 0 && write != 0).then(|| DirSync { files: self.files.clone(), write }))
+        let write = self.durability.unsynced_dir_write().filter(|_| count > 0);
+        Ok(write.map(|write| DirSync { files: self.files.clone(), write }))
     }
 
     /// The offset where the oldest `count` segments end; `None` if the log has no further one.
@@ -73,9 +69,7 @@ impl Log {
     /// The sync has failed.
     pub fn finish_dir_sync(&mut self, sync: &DirSync, result: io::Result<()>) -> Result<(), DiskFailure> {
         result.map_err(|source| self.failure(source))?;
-        if self.unsynced_dir_write <= sync.write {
-            self.unsynced_dir_write = 0;
-        }
+        self.durability.dir_synced(sync.write);
         Ok(())
     }
 
@@ -205,7 +199,7 @@ impl Log {
         }
         let first = self.segments.first().map_or(self.start, Segment::base);
         self.remove_snapshots(|at| at < first).map_err(|source| self.failure(source))?;
-        self.mark_dir_unsynced();
+        self.durability.dir_changed();
         Ok(expired)
     }
 

@@ -32,7 +32,7 @@ pub(super) struct MaxTimestamp {
 /// An unsynced write.
 #[derive(Clone)]
 pub(super) struct Unsynced {
-    /// The sequence number of the last write, from [`super::Log`]'s counter.
+    /// The sequence number of the last write, from [`super::state::Durability::next_write`].
     pub(super) write: u64,
     /// Keeps the file open until it is synced: the kernel could otherwise drop a write-back error together with the
     /// descriptor and the inode. With more unsynced files than can be pinned, the sync of their file system reports it.

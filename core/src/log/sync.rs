@@ -6,13 +6,15 @@ use std::{io, io::IoSlice, path::PathBuf, sync::Arc};
 use smallvec::SmallVec;
 
 use super::{
+    error::{DiskFailure, SegmentError},
     file_names::FileKind,
     files::Files,
     leader_epoch_cache::EPOCH_FILE,
-    log::{DiskFailure, Log, SegmentError},
+    log::Log,
     partition_dir::{DirState, sync_new_dir},
     scan::SCAN_BYTES,
     segment::{Segment, Unsynced},
+    state::{SyncPoint, SyncScope},
     wal::WalReleases,
 };
 use crate::{
@@ -40,16 +42,6 @@ impl UnsyncedFiles {
     }
 }
 
-/// The files that a sync covers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SyncScope {
-    /// Record batches: raises the synced end.
-    Batches,
-    /// Record batches, indexes and leader epochs: raises the synced end and the recovery point. Needs more syncs, so it
-    /// runs less often.
-    Full,
-}
-
 /// Syncs a log up to [`SyncJob::end`].
 ///
 /// [`SyncJob::run`] needs no lock and may take long. After success pass the job to [`Log::finish_sync`]. After a
@@ -68,20 +60,11 @@ pub struct SyncJob {
     is_new_dir: bool,
 }
 
-/// The state of a log when a sync begins.
-#[derive(Clone, Copy, Debug)]
-pub struct SyncPoint {
-    truncations: u64,
-    pub(super) write: u64,
-    end: Offset,
-    appended_bytes: u64,
-}
-
 impl SyncJob {
     /// The log end offset that the job covers.
     #[must_use]
     pub fn end(&self) -> Offset {
-        self.point.end
+        self.point.end()
     }
 
     /// Syncs the files. On a real disk this blocks the polling thread.
@@ -168,7 +151,7 @@ impl std::fmt::Debug for SyncJob {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("SyncJob")
             .field("dir", &self.dir)
-            .field("end", &self.point.end)
+            .field("end", &self.point.end())
             .finish_non_exhaustive()
     }
 }
@@ -178,9 +161,11 @@ impl Log {
     #[must_use]
     pub fn needs_sync(&self, scope: SyncScope) -> bool {
         match scope {
-            SyncScope::Batches => self.synced < self.end || self.segments.iter().any(has_unsynced_batches),
+            SyncScope::Batches => {
+                self.synced_end() < self.end || self.segments.iter().any(has_unsynced_batches)
+            }
             SyncScope::Full => {
-                self.recovery_point < self.end
+                self.recovery_point() < self.end
                     || self.dir_state == DirState::Unsynced
                     || self.needs_sync(SyncScope::Batches)
             }
@@ -193,7 +178,7 @@ impl Log {
     /// # Errors
     /// A file cannot be opened, or an index cannot be written.
     pub fn begin_sync(&mut self, scope: SyncScope) -> Result<Option<SyncJob>, DiskFailure> {
-        if self.unusable.is_some() || !self.needs_sync(scope) {
+        if !self.is_usable() || !self.needs_sync(scope) {
             return Ok(None);
         }
         let mut files = UnsyncedFiles::default();
@@ -201,12 +186,9 @@ impl Log {
             self.collect(at, scope, &mut files)?;
         }
         let epochs = (scope == SyncScope::Full).then(|| self.epochs.encode());
-        let epochs = epochs.filter(|epochs| self.synced_epochs.as_ref() != Some(epochs));
-        if epochs.is_some() {
-            self.synced_epochs = None;
-        }
+        let epochs = epochs.and_then(|epochs| self.durability.begin_epochs_write(epochs));
         Ok(Some(SyncJob {
-            point: self.sync_point(),
+            point: self.durability.sync_point(self.end),
             is_new_dir: self.dir_state == DirState::Unsynced,
             scope,
             dir: self.files.dir.clone(),
@@ -214,7 +196,7 @@ impl Log {
             wal: self.shared.wal.clone(),
             files,
             epochs,
-            syncs_directory: self.unsynced_dir_write != 0,
+            syncs_directory: self.durability.unsynced_dir_write().is_some(),
         }))
     }
 
@@ -250,53 +232,29 @@ impl Log {
 
     /// Records a successful sync and returns the synced end. A job from before a truncation is ignored.
     pub fn finish_sync(&mut self, job: SyncJob) -> Offset {
-        if !self.raise_synced_end(job.point) {
-            return self.synced;
+        if !self.durability.files_synced(job.point, job.scope, job.epochs) {
+            return self.synced_end();
         }
         let is_full = job.scope == SyncScope::Full;
         for segment in &mut self.segments {
-            if segment.unsynced.as_ref().is_some_and(|unsynced| unsynced.write <= job.point.write) {
+            if segment.unsynced.as_ref().is_some_and(|unsynced| job.point.covers(unsynced.write)) {
                 segment.unsynced = None;
             }
-            if is_full && segment.unsynced_index_write <= job.point.write {
+            if is_full && job.point.covers(segment.unsynced_index_write) {
                 segment.unsynced_index_write = 0;
             }
-        }
-        if self.unsynced_dir_write <= job.point.write {
-            self.unsynced_dir_write = 0;
         }
         if job.is_new_dir {
             self.dir_state = DirState::Synced;
         }
-        self.synced_epochs = job.epochs.or(self.synced_epochs.take());
-        self.flushed = self.flushed.max(job.point.end);
-        if is_full {
-            self.recovery_point = self.recovery_point.max(job.point.end);
-            self.bytes_past_recovery_point = 0;
-        }
         self.validate();
-        self.synced
+        self.synced_end()
     }
 
     /// The size of the batches above the synced end.
     #[must_use]
     pub fn unsynced_bytes(&self) -> u64 {
-        self.appended_bytes - self.synced_bytes
-    }
-
-    pub(super) fn sync_point(&self) -> SyncPoint {
-        let Self { truncations, write_count: write, end, appended_bytes, .. } = *self;
-        SyncPoint { truncations, write, end, appended_bytes }
-    }
-
-    /// Records that the batches up to `point` are durable. Returns false if the log was truncated since.
-    pub(super) fn raise_synced_end(&mut self, point: SyncPoint) -> bool {
-        if point.truncations != self.truncations {
-            return false;
-        }
-        self.synced = self.synced.max(point.end);
-        self.synced_bytes = self.synced_bytes.max(point.appended_bytes);
-        true
+        self.durability.unsynced_bytes()
     }
 
     /// Syncs the batches under the lock, before a truncation. Without `is_complete`, the active segment and the names of
@@ -341,11 +299,11 @@ impl Log {
 
     /// Marks the segments from `at` on as unsynced. Recovery does so for everything above the recovery point.
     pub(super) fn mark_unsynced_from(&mut self, at: usize) {
-        self.write_count += 1;
-        self.unsynced_dir_write = self.write_count;
+        self.durability.dir_changed();
+        let write = self.durability.next_write();
         for segment in self.segments.iter_mut().skip(at).filter(|segment| segment.is_created()) {
-            segment.unsynced = Some(Unsynced { write: self.write_count, file: None });
-            segment.unsynced_index_write = self.write_count;
+            segment.unsynced = Some(Unsynced { write, file: None });
+            segment.unsynced_index_write = write;
         }
     }
 }

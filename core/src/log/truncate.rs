@@ -5,22 +5,12 @@ use std::io;
 use thiserror::Error;
 
 use super::{
+    error::{DiskFailure, SegmentError, Unusable},
     file_names::{FileKind, parse_file_name},
-    log::{DiskFailure, Log, SegmentError, Unusable},
+    log::Log,
     segment::Segment,
 };
-use crate::{
-    ids::Offset,
-    runtime::{read_file, replace_file},
-};
-
-/// A marker file that lowers the recovery point and the high watermark of this log below those in the checkpoints of
-/// the log directory. Without it, recovery after a truncation would treat new batches as synced, their torn tail as
-/// damage, and truncated records as lost.
-pub(super) const MARKER: &str = "recovery-point-lowered";
-
-/// The maximum size of a file with a version and an offset.
-pub(super) const OFFSET_FILE_BYTES_MAX: u64 = 64;
+use crate::ids::Offset;
 
 #[derive(Debug, Error)]
 pub enum TruncateError {
@@ -50,9 +40,7 @@ impl Log {
         self.check_usable()?;
         if end >= self.end {
             // A leader epoch without records is removed as well.
-            if self.epochs.truncate_to(end) {
-                self.write_count += 1;
-            }
+            self.epochs.truncate_to(end);
             return Ok(self.end);
         }
         if self.segments.first().is_none_or(|first| end < first.base()) {
@@ -78,7 +66,7 @@ impl Log {
         self.check_usable()?;
         self.create_dir().map_err(|source| self.failure(source))?;
         self.void_wal_entries()?;
-        self.lower_checkpointed(self.start.min(start)).map_err(|source| self.failure(source))?;
+        self.checkpointed.lower(&self.files, self.start.min(start)).map_err(|source| self.failure(source))?;
         let snapshots = self.list_snapshots().map_err(|source| self.failure(source))?;
         self.recreate_files(start, &snapshots).map_err(|source| self.fail_log(source))?;
         Ok(())
@@ -91,7 +79,7 @@ impl Log {
     /// # Errors
     /// [`TruncateError::Disk`], or [`TruncateError::Unusable`] if the log [is unreadable](Log::is_unreadable).
     pub fn truncate_at_damage(&mut self) -> Result<Offset, TruncateError> {
-        let Some(Unusable::Damaged(damage)) = self.unusable.clone() else { return Ok(self.end) };
+        let Some(Unusable::Damaged(damage)) = self.unusable().cloned() else { return Ok(self.end) };
         if self.is_unreadable() {
             return Err(Unusable::Damaged(damage).into());
         }
@@ -102,7 +90,7 @@ impl Log {
         let at = at.ok_or_else(|| self.failure(io::ErrorKind::NotFound.into()))?;
         self.remove_segments_behind_damage().map_err(|source| self.failure(source))?;
         self.cut(at, damage.position, damage.offset.min(self.end))?;
-        self.unusable = None;
+        self.availability.repaired();
         self.files.unmark_damaged();
         Ok(self.end)
     }
@@ -110,7 +98,7 @@ impl Log {
     /// Truncates segment `at` to `position`, which is offset `end`, and removes all later segments.
     pub(super) fn cut(&mut self, at: usize, position: u32, end: Offset) -> Result<(), DiskFailure> {
         self.void_wal_entries()?;
-        self.lower_checkpointed(end).map_err(|source| self.failure(source))?;
+        self.checkpointed.lower(&self.files, end).map_err(|source| self.failure(source))?;
         // Before the first change of the segments: a lack of file descriptors is then no reason to fail the log.
         self.remove_snapshots(|at| at > end).map_err(|source| self.failure(source))?;
         self.truncate_files(at, position, end).map_err(|source| self.fail_log(source))
@@ -130,7 +118,7 @@ impl Log {
         self.files.disk.sync_dir(&self.files.dir)?;
         self.after_truncation(end);
         if let Some(segment) = self.segments.get_mut(at) {
-            segment.unsynced_index_write = self.write_count;
+            segment.unsynced_index_write = self.durability.next_write();
         }
         Ok(())
     }
@@ -139,7 +127,7 @@ impl Log {
         self.remove_segments_from(0)?;
         // After the segments, so that a log that survives a crash in between still knows its producers.
         snapshots.iter().try_for_each(|at| self.files.remove(*at, FileKind::Snapshot))?;
-        self.reset_removed_tombstones_end()?;
+        self.compaction.reset_removed_tombstones(&self.files)?;
         let mut first = Segment::empty(start, self.clock.wall_ms());
         // The file name defines the log start offset.
         first.create(&self.files)?;
@@ -147,11 +135,8 @@ impl Log {
         self.files.disk.sync_dir(&self.files.dir)?;
         self.epochs.truncate_to(Offset(0));
         self.after_truncation(start);
-        self.full_truncations += 1;
         self.start = start;
-        self.end = start;
-        self.synced = start;
-        self.recovery_point = start;
+        self.durability.restarted(start);
         Ok(())
     }
 
@@ -177,38 +162,19 @@ impl Log {
 
     /// Updates offsets and leader epochs after the files were truncated.
     fn after_truncation(&mut self, end: Offset) {
-        self.truncations += 1;
-        self.write_count += 1;
         self.end = end;
         self.start = self.start.min(end);
-        self.synced = self.synced.min(end);
-        self.synced_bytes = self.appended_bytes;
-        self.flushed = self.flushed.min(end);
-        self.recovery_point = self.recovery_point.min(end);
-        self.first_dirty = self.first_dirty.min(end);
+        self.durability.truncated(end);
+        self.compaction.truncated(end);
         self.epochs.truncate_to(end);
         self.recent.clear();
-    }
-
-    /// Creates the marker if the checkpoints may contain more records than those below `end`.
-    pub(super) fn lower_checkpointed(&mut self, end: Offset) -> io::Result<()> {
-        if self.checkpointed_max <= end {
-            return Ok(());
-        }
-        let lowest = match self.has_marker {
-            true => read_marker(self).unwrap_or(end).min(end),
-            false => end,
-        };
-        replace_file(&*self.files.disk, &self.files.dir.join(MARKER), format!("0\n{lowest}\n").as_bytes())?;
-        self.has_marker = true;
-        Ok(())
     }
 
     /// Returns the recovery point for the checkpoint that is about to be written with `high_watermark`. The files may
     /// contain both from now on; [`Log::set_checkpointed`] confirms it.
     pub fn recovery_point_to_checkpoint(&mut self, high_watermark: Offset) -> Offset {
-        self.checkpointed_max = self.checkpointed_max.max(self.recovery_point).max(high_watermark);
-        self.recovery_point
+        self.checkpointed.begin_write(self.recovery_point().max(high_watermark));
+        self.recovery_point()
     }
 
     /// Confirms that the checkpoints have been synced with these values for this log. Must be called after every
@@ -221,24 +187,8 @@ impl Log {
         recovery_point: Offset,
         high_watermark: Offset,
     ) -> Result<(), DiskFailure> {
-        self.checkpointed_max = recovery_point.max(high_watermark);
-        if self.has_marker && recovery_point <= self.recovery_point && high_watermark <= self.end {
-            let removed = self.files.disk.remove_file(&self.files.dir.join(MARKER));
-            removed.map_err(|source| self.failure(source))?;
-            self.has_marker = false;
-        }
-        Ok(())
+        let is_reached = recovery_point <= self.recovery_point() && high_watermark <= self.end;
+        let max = recovery_point.max(high_watermark);
+        self.checkpointed.finish_write(&self.files, max, is_reached).map_err(|source| self.failure(source))
     }
-}
-
-/// Reads the offset in the marker; `None` if the marker is missing or malformed.
-fn read_marker(log: &Log) -> Option<Offset> {
-    parse_offset_file(&read_file(&*log.files.disk, &log.files.dir.join(MARKER), OFFSET_FILE_BYTES_MAX).ok()?)
-}
-
-/// Reads the content of a file with a version and an offset.
-pub(super) fn parse_offset_file(content: &[u8]) -> Option<Offset> {
-    let text = std::str::from_utf8(content).ok()?;
-    let offset: i64 = text.strip_prefix("0\n")?.strip_suffix('\n')?.parse().ok()?;
-    (offset >= 0).then_some(Offset(offset))
 }

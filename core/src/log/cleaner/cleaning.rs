@@ -8,7 +8,6 @@ use super::{
     batch_filter::{BatchFilter, FilteredBatch},
     batch_reader::BatchReader,
     offset_map::{MapLimits, OffsetMap},
-    removed_tombstones,
     replacement::CleanedSegment,
     segment_groups::{SourceSegment, group_len},
     segment_writer::SegmentWriter,
@@ -23,6 +22,7 @@ use crate::{
         leader_epoch_cache::LeaderEpochCache,
         producer_states::{ProducerState, ProducerStates},
         scan::ScanError,
+        state::Compaction,
         wal::WalEntries,
     },
     protocol::{batch::BatchError, record_filter::FilterError},
@@ -127,7 +127,7 @@ impl Log {
         let filter = BatchFilter {
             map: OffsetMap::new(first_dirty, request.map, request.rng),
             map_end,
-            last_batches: last_batches(producers, map_end, self.synced.min(request.limit)),
+            last_batches: last_batches(producers, map_end, self.synced_end().min(request.limit)),
             now_ms,
             delete_retention_ms: config.delete_retention_ms,
             unfetched_tombstones: request.unfetched_tombstones,
@@ -139,7 +139,7 @@ impl Log {
             cleaned_base: Offset(0),
             config: self.config,
             wal_entries: self.wal_entries_below(map_end),
-            truncations: self.truncations,
+            truncations: self.truncations(),
             first_dirty,
             segments,
             epochs: Arc::new(self.epochs.clone()),
@@ -159,15 +159,15 @@ impl Log {
     /// Takes the log out of service because of an invalid batch that a pass has found, unless the log has changed since.
     pub fn report_corrupt(&mut self, cleaning: &Cleaning, base: Offset, position: u32, reason: BatchError) {
         let at = self.segments.iter().position(|segment| segment.base() == base);
-        if let Some(at) = at.filter(|_| self.unusable.is_none() && cleaning.truncations == self.truncations) {
+        if let Some(at) = at.filter(|_| self.is_usable() && cleaning.truncations == self.truncations()) {
             self.handle_lookup_error(at, ScanError::Corrupt { position, reason });
         }
     }
 
     /// Ends a pass after [`Cleaning::sync`]: the log is clean up to the end of the pass.
     pub fn finish_cleaning(&mut self, cleaning: &Cleaning) {
-        if cleaning.truncations == self.truncations {
-            self.first_dirty = self.first_dirty.max(cleaning.filter.map_end);
+        if cleaning.truncations == self.truncations() {
+            self.compaction.cleaned(cleaning.filter.map_end);
         }
     }
 }
@@ -346,7 +346,7 @@ impl Cleaning {
         };
         let segment = writer.finish().await.map_err(|error| self.write_error(error))?;
         if removed_tombstones_end > Offset(0) {
-            let prepared = removed_tombstones::prepare(&self.files, removed_tombstones_end).await;
+            let prepared = Compaction::prepare_removed_tombstones(&self.files, removed_tombstones_end).await;
             prepared.map_err(|error| self.disk_error(error))?;
         }
         self.bytes.written += u64::from(segment.size());

@@ -43,7 +43,27 @@ impl Log {
     /// The offset up to which the log cleaner has cleaned the log.
     #[must_use]
     pub fn first_dirty_offset(&self) -> Offset {
-        self.first_dirty.max(self.start).min(self.end)
+        self.compaction.first_dirty().max(self.start).min(self.end)
+    }
+
+    /// The offset after the last tombstone that is missing in this log, removed here or by the leader that it was copied
+    /// from; 0 if none is missing. A log that ends below may have a record that the tombstone deletes. It can be beyond the
+    /// end of this log until a leader epoch begins.
+    #[must_use]
+    pub fn removed_tombstones_end(&self) -> Offset {
+        self.compaction.removed_tombstones_end()
+    }
+
+    /// Raises [`Log::removed_tombstones_end`] durably. Must be called before the log lacks the tombstones.
+    ///
+    /// # Errors
+    /// The disk failed.
+    pub fn raise_removed_tombstones_end(&mut self, end: Offset) -> Result<(), DiskFailure> {
+        if end <= self.compaction.removed_tombstones_end() {
+            return Ok(());
+        }
+        self.create_dir().map_err(|source| self.failure(source))?;
+        self.compaction.write_removed_tombstones(&self.files, end).map_err(|source| self.failure(source))
     }
 
     /// Makes the active segment of a compacted log cleanable while the disk is full, when no append would roll it. Returns
@@ -53,7 +73,7 @@ impl Log {
     /// The disk failed. The active segment stays active.
     pub fn roll_if_disk_full(&mut self) -> Result<bool, DiskFailure> {
         let is_large = self.segments.last().is_some_and(|active| active.size() >= FULL_DISK_ROLL_BYTES);
-        if !(is_large && self.is_compacted() && self.health().is_full() && self.unusable.is_none()) {
+        if !(is_large && self.is_compacted() && self.health().is_full() && self.is_usable()) {
             return Ok(false);
         }
         self.roll(self.end).map(|_| true)

@@ -25,7 +25,6 @@ mod dirty_log;
 #[cfg(test)]
 mod full_disk_test;
 mod offset_map;
-mod removed_tombstones;
 mod replacement;
 mod segment_groups;
 mod segment_writer;

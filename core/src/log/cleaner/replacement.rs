@@ -54,7 +54,8 @@ impl Log {
             let removed = CleanedSegment::remove_files(&cleaned.files, cleaned.segment.base());
             return removed.map(|()| false).map_err(|source| self.failure(source));
         };
-        self.commit_removed_tombstones_end(cleaned.removed_tombstones_end)
+        self.compaction
+            .commit_removed_tombstones(&self.files, cleaned.removed_tombstones_end)
             .map_err(|source| self.failure(source))?;
         // Producer snapshots inside of the cleaned segment serve only a truncation to there. Listing them needs a file
         // descriptor, so it precedes the swap, which must not fail half-way.
@@ -64,8 +65,8 @@ impl Log {
         self.swap_files(&cleaned).map_err(|source| self.fail_log(source))?;
         let end = at + cleaned.sources.len();
         self.segments.splice(at..end, [cleaned.segment]);
-        self.replacements += 1;
-        self.mark_dir_unsynced();
+        self.compaction.segments_replaced();
+        self.durability.dir_changed();
         self.validate();
         Ok(true)
     }
@@ -78,7 +79,7 @@ impl Log {
         let is_same = |(segment, source): (&Segment, &SourceSegment)| {
             segment.base() == source.base && segment.size() == source.size
         };
-        let is_usable = self.unusable.is_none() && self.truncations == cleaned.truncations;
+        let is_usable = self.is_usable() && self.truncations() == cleaned.truncations;
         (is_usable && have.iter().zip(&cleaned.sources).all(is_same)).then_some(at)
     }
 

@@ -3,7 +3,7 @@
 use super::{WalEntries, WalNumber, format::Location};
 use crate::{
     ids::Offset,
-    log::{Log, sync::SyncPoint},
+    log::{DiskFailure, Log, state::SyncPoint},
     protocol::outgoing::FileRegion,
 };
 
@@ -31,26 +31,24 @@ impl Log {
 
     /// While set, all batches are synced in their segments, so that the WAL gets no further entry of this log.
     pub fn bypass_wal(&mut self, bypasses: bool) {
-        self.bypasses_wal = bypasses;
+        self.wal.bypass(bypasses);
     }
 
     /// The position of the unsynced batches, if they are few and all in the active segment.
     fn unsynced_position(&self) -> Option<u32> {
         let bytes = u32::try_from(self.unsynced_bytes()).ok()?;
-        let active = self.segments.last().filter(|active| active.base() <= self.synced)?;
+        let active = self.segments.last().filter(|active| active.base() <= self.synced_end())?;
         // A replay restores a lost directory only from its first batch on.
         let has_dir = self.is_dir_synced() || active.base() == Offset(0);
-        let fits = !self.bypasses_wal
-            && has_dir
-            && self.unusable.is_none()
-            && (1..=ENTRY_BYTES_MAX).contains(&bytes);
+        let fits =
+            !self.wal.is_bypassed() && has_dir && self.is_usable() && (1..=ENTRY_BYTES_MAX).contains(&bytes);
         active.size().checked_sub(bytes).filter(|_| fits)
     }
 
     /// Returns the unsynced batches for the WAL file `number`; `None` if they have to be synced in their segments.
     pub fn begin_wal_append(&mut self, number: WalNumber) -> Option<WalAppend> {
         let position = self.unsynced_position()?;
-        let (point, epoch, end) = (self.sync_point(), self.wal_epoch, self.end);
+        let point = self.durability.sync_point(self.end);
         let is_new_dir = !self.is_dir_synced();
         let (active, files, _) = self.active();
         // The sync of the segment reports the error.
@@ -59,21 +57,33 @@ impl Log {
         let is_pinned = active.unsynced.as_ref().is_none_or(|unsynced| unsynced.file.is_some());
         let region =
             FileRegion { file, position: u64::from(position), length: (active.size() - position) as usize };
-        let location = Location { epoch, base: active.base(), position, end };
-        self.wal_number = number;
+        let base = active.base();
+        let location = Location { epoch: self.wal.add_entry(number), base, position, end: self.end };
         Some(WalAppend { location, region, is_new_dir, is_pinned, point })
     }
 
     /// Records a committed WAL entry and returns the synced end. An entry from before a truncation is ignored.
     pub fn finish_wal_append(&mut self, point: SyncPoint) -> Offset {
-        self.raise_synced_end(point);
-        self.synced
+        self.durability.batches_synced(point);
+        self.synced_end()
+    }
+
+    /// Syncs the batches of this log and voids its WAL entries, before a truncation reuses their positions.
+    pub(in crate::log) fn void_wal_entries(&mut self) -> Result<(), DiskFailure> {
+        let has_entries = !self.wal_entries().is_released();
+        self.sync_batches_now(has_entries)?;
+        if !has_entries {
+            return Ok(());
+        }
+        self.wal.void_entries(&self.files).map_err(|source| self.failure(source))?;
+        self.segments.iter_mut().for_each(|segment| segment.wal_number = WalNumber::default());
+        Ok(())
     }
 
     /// Returns all WAL entries of this log.
     #[must_use]
     pub fn wal_entries(&self) -> WalEntries {
-        self.shared.wal.entries_up_to(self.wal_number)
+        self.shared.wal.entries_up_to(self.wal.last_file())
     }
 
     /// Returns the WAL entries of the segments below an offset.

@@ -23,7 +23,7 @@ mod wal_test;
 mod write_back;
 mod writer;
 
-pub(super) use epoch::read_wal_epoch;
+pub(super) use epoch::{read_wal_epoch, write_wal_epoch};
 pub use log_entry::WalAppend;
 pub use open::{Wal, WalError, WalOptions};
 pub use release::{WalEntries, WalNumber, WalReleases};

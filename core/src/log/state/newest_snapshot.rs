@@ -1,0 +1,29 @@
+//! The distance of a log from its newest producer snapshot.
+
+use crate::ids::Offset;
+
+/// Recovery reads fewer bytes faster than a snapshot file is replaced.
+const UNCOVERED_BYTES_MAX: u64 = 64 << 10;
+
+#[derive(Default)]
+pub(in crate::log) struct NewestSnapshot {
+    offset: Offset,
+    /// The size of the batches after it.
+    uncovered_bytes: u64,
+}
+
+impl NewestSnapshot {
+    /// Returns whether recovery would read many batches, or need deleted ones.
+    pub(in crate::log) fn is_outdated(&self, log_start: Offset) -> bool {
+        self.uncovered_bytes >= UNCOVERED_BYTES_MAX || self.offset < log_start
+    }
+
+    pub(in crate::log) fn appended(&mut self, bytes: u64) {
+        self.uncovered_bytes += bytes;
+    }
+
+    /// Returns the offset of the previous snapshot.
+    pub(in crate::log) fn replace(&mut self, offset: Offset) -> Offset {
+        std::mem::replace(self, Self { offset, uncovered_bytes: 0 }).offset
+    }
+}
