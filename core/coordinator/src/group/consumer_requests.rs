@@ -7,7 +7,6 @@ use quorate_metadata::{Image, diff};
 use quorate_protocol::errors::ErrorCode;
 
 use super::{
-    GroupScope, GroupShard, Timeout,
     classic::ClassicGroup,
     consumer::{ConsumerGroup, GroupUpdate, MemberSessions},
     record::{ConsumerRecord, GroupRecord},
@@ -15,6 +14,8 @@ use super::{
         CommitOffsets, ConsumerGroupHeartbeat, DescribedConsumerGroup, FetchOffsets, GroupId, Heartbeat,
         JoinGroup, LeaveGroup, Request, Response, SyncGroup, UpgradeRefusal,
     },
+    scope::{GroupScope, Timeout},
+    shard::GroupShard,
 };
 use crate::{Context, Output, RequestId};
 

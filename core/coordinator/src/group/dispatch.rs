@@ -5,12 +5,15 @@ use std::{sync::Arc, time::Duration};
 use quorate_protocol::errors::ErrorCode;
 
 use super::{
-    GroupScope, GroupShard,
     classic::{CONSUMER, ClassicGroup},
     consumer::ConsumerGroup,
-    partition_of_group,
+    metrics::{GroupOffset, ShardMetrics},
+    partitioning::partition_of_group,
     record::{GroupRecord, OffsetCommitKey},
     request::{DescribedGroup, GroupId, JoinGroup, JoinedGroup, ListedGroup, Request, Response},
+    scope::GroupScope,
+    shard::GroupShard,
+    topic_offsets::TopicOffsets,
 };
 use crate::{Context, Output, RequestId};
 
@@ -145,7 +148,7 @@ impl GroupShard {
         !group.is_unused() || self.logged_classic_groups.contains_key(id)
     }
 
-    pub(super) fn list(&self) -> Vec<ListedGroup> {
+    fn list(&self) -> Vec<ListedGroup> {
         let classic = self.active_classic_groups.iter().filter(|(id, group)| self.exists(id, group));
         let classic = classic.map(|(id, group)| ListedGroup {
             group: id.clone(),
@@ -212,5 +215,33 @@ impl GroupShard {
         let consumer = self.consumer_groups.get(id).into_iter().flat_map(ConsumerGroup::tombstones);
         let consumer = consumer.map(|record| GroupRecord::Consumer(id.clone(), record));
         classic.into_iter().chain(consumer).map(|record| record.encode()).collect()
+    }
+
+    fn metrics(&mut self, offsets_max: usize) -> ShardMetrics {
+        let mut metrics = ShardMetrics {
+            skipped_records: self.skipped_records,
+            new_assignments: std::mem::take(&mut self.new_assignments),
+            ..ShardMetrics::default()
+        };
+        for group in self.list() {
+            *metrics.groups.entry((group.group_type, group.state)).or_default() += 1;
+        }
+        for (group, topics) in self.offsets.groups() {
+            let count: usize = topics.values().map(TopicOffsets::len).sum();
+            metrics.offset_count += count;
+            if metrics.offsets.len() + count > offsets_max {
+                continue;
+            }
+            for (topic, offsets) in topics {
+                metrics.offsets.extend(offsets.iter().map(|(partition, committed)| GroupOffset {
+                    group: group.clone(),
+                    topic: topic.clone(),
+                    topic_id: committed.topic_id,
+                    partition,
+                    offset: committed.offset.offset,
+                }));
+            }
+        }
+        metrics
     }
 }

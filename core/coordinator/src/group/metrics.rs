@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use quorate_consensus::ids::TopicId;
 
-use super::{GroupShard, request::GroupId, topic_offsets::TopicOffsets};
+use super::ids::GroupId;
 
 /// The numbers of one shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,34 +30,4 @@ pub struct GroupOffset {
     pub topic_id: TopicId,
     pub partition: i32,
     pub offset: i64,
-}
-
-impl GroupShard {
-    pub(super) fn metrics(&mut self, offsets_max: usize) -> ShardMetrics {
-        let mut metrics = ShardMetrics {
-            skipped_records: self.skipped_records,
-            new_assignments: std::mem::take(&mut self.new_assignments),
-            ..ShardMetrics::default()
-        };
-        for group in self.list() {
-            *metrics.groups.entry((group.group_type, group.state)).or_default() += 1;
-        }
-        for (group, topics) in self.offsets.groups() {
-            let count: usize = topics.values().map(TopicOffsets::len).sum();
-            metrics.offset_count += count;
-            if metrics.offsets.len() + count > offsets_max {
-                continue;
-            }
-            for (topic, offsets) in topics {
-                metrics.offsets.extend(offsets.iter().map(|(partition, committed)| GroupOffset {
-                    group: group.clone(),
-                    topic: topic.clone(),
-                    topic_id: committed.topic_id,
-                    partition,
-                    offset: committed.offset.offset,
-                }));
-            }
-        }
-        metrics
-    }
 }

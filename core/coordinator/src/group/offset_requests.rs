@@ -6,12 +6,12 @@ use quorate_metadata::Image;
 use quorate_protocol::errors::ErrorCode;
 
 use super::{
-    GroupShard,
     classic::{CONSUMER, ClassicGroup},
     consumer::ConsumerGroup,
     offsets::{GroupOffsets, OffsetAndMetadata},
     record::{GroupRecord, OffsetCommitKey, OffsetCommitValue},
     request::{CommitOffsets, DeleteOffsets, FetchOffsets, FetchedTopic, GroupId, Response},
+    shard::GroupShard,
     topic_offsets::TopicOffsets,
 };
 use crate::{Context, Output, RequestId};

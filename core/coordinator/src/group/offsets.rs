@@ -7,6 +7,7 @@ use std::{
 
 use quorate_consensus::ids::{Offset, TopicId};
 
+pub use super::offset_and_metadata::OffsetAndMetadata;
 use super::{
     record::{OffsetCommitKey, OffsetCommitValue},
     request::GroupId,
@@ -15,20 +16,6 @@ use super::{
 
 /// The capacity that the queue of replaced values keeps: some thousand commits in flight.
 const REPLACED_CAPACITY: usize = 4096;
-
-/// A committed offset with what the client stores beside it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OffsetAndMetadata {
-    /// The offset of the next record to consume.
-    pub offset: i64,
-    /// The leader epoch of the last consumed record; -1 if it is unknown (KIP-320).
-    pub leader_epoch: i32,
-    pub metadata: Box<str>,
-    /// In ms since the Unix epoch.
-    pub commit_time_ms: i64,
-    /// Set by clients that request a retention time, which only old versions of OffsetCommit have.
-    pub expire_time_ms: Option<i64>,
-}
 
 /// The offsets of one group by topic and partition.
 pub type GroupOffsets = BTreeMap<Arc<str>, TopicOffsets>;

@@ -9,15 +9,8 @@ use quorate_consensus::{
 };
 use quorate_protocol::{errors::ErrorCode, primitives::STRING_BYTES_MAX};
 
-use super::{metrics::ShardMetrics, offsets::OffsetAndMetadata};
-
-pub type GroupId = Arc<str>;
-
-/// The id of a member. Empty if the member has none yet.
-pub type MemberId = Arc<str>;
-
-/// `group.instance.id` of a static member (KIP-345).
-pub type InstanceId = Arc<str>;
+pub use super::ids::{GroupId, InstanceId, MemberId};
+use super::{metrics::ShardMetrics, offset_and_metadata::OffsetAndMetadata};
 
 /// Declares the requests with their responses, so that the caller of a request gets the response of its type.
 macro_rules! requests {

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use quorate_consensus::ids::TopicId;
 
-use super::{offsets::OffsetAndMetadata, record::OffsetCommitValue};
+use super::{offset_and_metadata::OffsetAndMetadata, record::OffsetCommitValue};
 
 /// A full array grows by an eighth. Doubling would leave up to half of it unused, because partitions are rarely added.
 const GROWTH_DIVISOR: usize = 8;

@@ -2,14 +2,16 @@
 //!
 //! The result depends on the arguments alone, so that it is the same after a failover.
 
+mod input;
 mod range;
 #[cfg(test)]
 mod tests;
 mod uniform;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use quorate_consensus::ids::{PartitionId, TopicId};
+pub use input::{Subscriber, Topics};
+use quorate_consensus::ids::PartitionId;
 
 /// An assignor, by the name that clients use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,18 +21,6 @@ pub enum Assignor {
     /// Gives each member adjacent partitions of each topic. Topics with equal numbers of partitions are assigned alike, so
     /// that they can be joined by key.
     Range,
-}
-
-/// The topics that can be assigned, with their numbers of partitions.
-pub type Topics = BTreeMap<TopicId, i32>;
-
-/// A member of a group as an assignor sees it.
-#[derive(Clone, Debug)]
-pub struct Subscriber<'a> {
-    /// The existing topics that the member subscribes to.
-    pub topics: &'a BTreeSet<TopicId>,
-    /// The previous target assignment.
-    pub assigned: &'a BTreeSet<PartitionId>,
 }
 
 impl Assignor {
@@ -58,8 +48,4 @@ impl Assignor {
             Self::Range => range::assign(topics, subscribers),
         }
     }
-}
-
-fn partitions(topic: TopicId, count: i32) -> impl Iterator<Item = PartitionId> {
-    (0..count).map(move |index| PartitionId { topic, index })
 }

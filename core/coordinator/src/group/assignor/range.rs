@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use quorate_consensus::ids::PartitionId;
 use quorate_protocol::consumer_protocol::ranges;
 
-use super::{Subscriber, Topics};
+use super::input::{Subscriber, Topics};
 
 /// Divides each topic into adjacent ranges, in the order of the subscribers.
 pub(super) fn assign(topics: &Topics, subscribers: &[Subscriber<'_>]) -> Vec<BTreeSet<PartitionId>> {

@@ -1,4 +1,5 @@
 use proptest::prelude::*;
+use quorate_consensus::ids::TopicId;
 use uuid::Uuid;
 
 use super::*;

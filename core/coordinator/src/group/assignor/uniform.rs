@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_consensus::ids::{PartitionId, TopicId};
 
-use super::{Subscriber, Topics, partitions};
+use super::input::{Subscriber, Topics, partitions};
 
 pub(super) fn assign(topics: &Topics, subscribers: &[Subscriber<'_>]) -> Vec<BTreeSet<PartitionId>> {
     let mut balancer = Balancer::new(topics, subscribers);

@@ -8,7 +8,6 @@ use quorate_protocol::consumer_protocol::Subscription;
 
 use super::{CONSUMER, ClassicGroup};
 use crate::group::{
-    GroupScope,
     consumer_protocol::{decode_assignment, partition_ids},
     record::{
         ClassicMemberMetadata, ConsumerGroupCurrentMemberAssignment, ConsumerGroupMemberMetadata,
@@ -16,6 +15,7 @@ use crate::group::{
         ConsumerRecord, GroupMetadata, GroupRecord, MemberState,
     },
     request::{GroupId, UpgradeRefusal},
+    scope::GroupScope,
 };
 
 impl ClassicGroup {

@@ -10,8 +10,9 @@ use super::{ClassicGroup, InitialDelay, Member, PendingMember, State, members::b
 use crate::{
     RequestId,
     group::{
-        GroupConfig, GroupScope, Timeout,
+        config::GroupConfig,
         request::{JoinGroup, JoinedGroup, MemberId, MemberIdentity, Response},
+        scope::{GroupScope, Timeout},
     },
 };
 

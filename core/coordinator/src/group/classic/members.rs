@@ -9,8 +9,9 @@ use super::{ClassicGroup, Member};
 use crate::{
     RequestId,
     group::{
-        GroupScope, Timeout, most_preferred,
+        preference::most_preferred,
         request::{JoinGroup, JoinedGroup, MemberId, Protocol, Response},
+        scope::{GroupScope, Timeout},
     },
 };
 

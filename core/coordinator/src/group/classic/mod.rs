@@ -27,13 +27,17 @@ use quorate_consensus::runtime::{Moment, RateLimiter};
 use quorate_protocol::{consumer_protocol::Subscription, errors::ErrorCode};
 
 use super::{
-    GroupScope, Timeout,
     request::{
         DescribedGroup, DescribedMember, GroupId, InstanceId, JoinedMember, MemberId, MemberIdentity,
         Protocol,
     },
+    scope::{GroupScope, Timeout},
 };
 use crate::RequestId;
+
+/// The rate of a group's records for removed members. Each record has all the others: without a limit, the shutdown of 1,000
+/// members with 10 KB of metadata each would write 5 GB.
+const REMOVAL_BYTES_PER_SECOND: f64 = 1e6;
 
 /// A group of the classic protocol.
 #[derive(Debug)]
@@ -143,7 +147,7 @@ impl ClassicGroup {
             sync_deadline: None,
             state_time_ms: wall_ms,
             has_unlogged_removal: false,
-            removal_limiter: RateLimiter::new(persistence::REMOVAL_BYTES_PER_SECOND),
+            removal_limiter: RateLimiter::new(REMOVAL_BYTES_PER_SECOND),
         }
     }
 

@@ -11,16 +11,13 @@ use quorate_consensus::runtime::Moment;
 
 use super::{ClassicGroup, Member, State};
 use crate::group::{
-    GroupScope,
     record::{GroupMetadata, GroupMetadataMember, GroupRecord},
     request::{GroupId, Protocol},
+    scope::GroupScope,
 };
 
-/// The rate of a group's records for removed members. Each record has all the others: without a limit, the shutdown of 1,000
-/// members with 10 KB of metadata each would write 5 GB.
-pub(super) const REMOVAL_BYTES_PER_SECOND: f64 = 1e6;
-
-/// The time by which the records may be ahead of this rate. So the members of a small group can leave together.
+/// The time by which the records for removed members may be ahead of their rate. So the members of a small group can leave
+/// together.
 const REMOVAL_BURST: Duration = Duration::from_secs(1);
 
 impl ClassicGroup {

@@ -6,8 +6,8 @@ use super::{ClassicGroup, State};
 use crate::{
     RequestId,
     group::{
-        GroupScope, Timeout,
         request::{Heartbeat, MemberId, MemberIdentity, Response},
+        scope::{GroupScope, Timeout},
     },
 };
 

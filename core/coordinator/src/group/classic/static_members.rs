@@ -6,8 +6,8 @@ use super::{ClassicGroup, State};
 use crate::{
     RequestId,
     group::{
-        GroupScope,
         request::{JoinGroup, MemberId, Response},
+        scope::GroupScope,
     },
 };
 

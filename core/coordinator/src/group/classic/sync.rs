@@ -9,8 +9,8 @@ use super::{ClassicGroup, State};
 use crate::{
     RequestId,
     group::{
-        GroupScope,
         request::{MemberId, Response, SyncGroup, SyncedGroup},
+        scope::GroupScope,
     },
 };
 

@@ -9,7 +9,7 @@ use quorate_protocol::errors::ErrorCode;
 
 use crate::group::{
     assignor::Assignor,
-    most_preferred,
+    preference::most_preferred,
     record::{
         ConsumerGroupCurrentMemberAssignment, ConsumerGroupMemberMetadata, ConsumerGroupMetadata,
         ConsumerGroupRegularExpression, ConsumerGroupTargetAssignmentMetadata, ConsumerRecord, MemberState,

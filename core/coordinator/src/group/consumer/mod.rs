@@ -10,19 +10,20 @@
 mod classic_members;
 mod group;
 mod heartbeat;
+mod member_sessions;
 mod members;
 mod reconciliation;
 mod sessions;
 mod target;
 
 pub(super) use group::ConsumerGroup;
+pub(super) use member_sessions::MemberSessions;
 use quorate_metadata::configs::Configs;
-pub(super) use sessions::MemberSessions;
 
 use super::{
-    GroupScope,
     record::{ConsumerGroupMetadata, ConsumerRecord, GroupRecord},
     request::GroupId,
+    scope::GroupScope,
 };
 
 /// The member epoch of a request that leaves the group.

@@ -1,11 +1,9 @@
-//! The sessions of the members. They are not replicated: after an election, all of them begin again.
+//! Begins, extends and expires the sessions of the members, and sets their heartbeat intervals.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
-use quorate_consensus::runtime::Moment;
-
-use super::GroupUpdate;
-use crate::group::{Timeout, record::MemberState, request::MemberId};
+use super::{GroupUpdate, member_sessions::MemberSessions};
+use crate::group::{record::MemberState, request::MemberId, scope::Timeout};
 
 /// The shortest heartbeat interval of members that have their target assignment. The longer it is, the later they notice a
 /// new one.
@@ -20,54 +18,6 @@ const GROUP_INTERVAL_MIN: Duration = Duration::from_millis(1);
 
 /// The minimum time that a member has to revoke partitions.
 const REVOCATION_TIMEOUT_MIN: Duration = Duration::from_secs(1);
-
-/// The sessions of a group.
-#[derive(Debug, Default)]
-pub(in crate::group) struct MemberSessions {
-    members: BTreeMap<MemberId, MemberSession>,
-    /// The time of the next target assignment, if it had to be delayed.
-    assignment: Option<Moment>,
-}
-
-#[derive(Debug, Default)]
-struct MemberSession {
-    /// The end of the session, unless the member sends a request.
-    end: Moment,
-    /// The end of the member's step in a rebalance: it has to revoke partitions, or to send JoinGroup or SyncGroup.
-    step_end: Option<Moment>,
-    /// The earliest scheduled check.
-    check: Option<Moment>,
-    /// The assignment has changed within the member's epoch, and the member has not reported it as owned.
-    is_unacknowledged: bool,
-}
-
-impl MemberSession {
-    /// The time at which the member is removed.
-    fn deadline(&self) -> Moment {
-        self.step_end.map_or(self.end, |end| end.min(self.end))
-    }
-}
-
-impl MemberSessions {
-    pub(in crate::group) fn is_empty(&self) -> bool {
-        self.members.is_empty()
-    }
-
-    pub(super) fn has_step(&self, id: &MemberId) -> bool {
-        self.members.get(id).is_some_and(|session| session.step_end.is_some())
-    }
-
-    /// Returns whether the member has yet to acknowledge a change of its assignment.
-    pub(super) fn track_acknowledgement(&mut self, id: &MemberId, is_changed: bool, is_owned: bool) -> bool {
-        let Some(session) = self.members.get_mut(id) else { return false };
-        session.is_unacknowledged = (session.is_unacknowledged || is_changed) && !is_owned;
-        session.is_unacknowledged
-    }
-
-    pub(super) fn remove(&mut self, id: &MemberId) {
-        self.members.remove(id);
-    }
-}
 
 impl GroupUpdate<'_, '_> {
     /// Begins the sessions of all members.

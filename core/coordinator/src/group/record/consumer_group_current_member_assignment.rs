@@ -7,9 +7,8 @@ use quorate_consensus::ids::PartitionId;
 use quorate_protocol::primitives::{Malformed, Writer as _};
 
 use super::{
-    RecordError,
+    fields::{RecordError, versioned},
     topic_partitions::{read_partitions_with_epochs, write_partitions_with_epochs},
-    versioned,
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

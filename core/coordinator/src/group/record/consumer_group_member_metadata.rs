@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use quorate_protocol::primitives::{Malformed, Reader, Writer as _};
 
-use super::{RecordError, duration, milliseconds, versioned};
+use super::fields::{RecordError, duration, milliseconds, versioned};
 use crate::group::request::{InstanceId, Protocol};
 
 const TAG_CLASSIC: u32 = 0;

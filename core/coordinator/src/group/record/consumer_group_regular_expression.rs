@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use quorate_protocol::primitives::Writer as _;
 
-use super::{RecordError, versioned};
+use super::fields::{RecordError, versioned};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ConsumerGroupRegularExpression {

@@ -7,9 +7,8 @@ use quorate_consensus::ids::PartitionId;
 use quorate_protocol::primitives::Writer as _;
 
 use super::{
-    RecordError,
+    fields::{RecordError, versioned},
     topic_partitions::{read_partitions, write_partitions},
-    versioned,
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

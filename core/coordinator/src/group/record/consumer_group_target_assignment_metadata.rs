@@ -3,7 +3,7 @@
 use bytes::{BufMut as _, Bytes, BytesMut};
 use quorate_protocol::primitives::Writer as _;
 
-use super::{RecordError, versioned};
+use super::fields::{RecordError, versioned};
 
 const TAG_TIME: u32 = 0;
 

@@ -6,9 +6,13 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use quorate_protocol::primitives::Reader;
 
 use super::{
-    ConsumerGroupCurrentMemberAssignment, ConsumerGroupMemberMetadata, ConsumerGroupMetadata,
-    ConsumerGroupRegularExpression, ConsumerGroupTargetAssignmentMember,
-    ConsumerGroupTargetAssignmentMetadata, RecordError, write_text,
+    consumer_group_current_member_assignment::ConsumerGroupCurrentMemberAssignment,
+    consumer_group_member_metadata::ConsumerGroupMemberMetadata,
+    consumer_group_metadata::ConsumerGroupMetadata,
+    consumer_group_regular_expression::ConsumerGroupRegularExpression,
+    consumer_group_target_assignment_member::ConsumerGroupTargetAssignmentMember,
+    consumer_group_target_assignment_metadata::ConsumerGroupTargetAssignmentMetadata,
+    fields::{RecordError, write_text},
 };
 use crate::{
     Record,

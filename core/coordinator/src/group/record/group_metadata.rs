@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use quorate_protocol::primitives::{Malformed, Reader, Writer as _};
 
-use super::{RecordError, duration, milliseconds, versioned, write_text};
+use super::fields::{RecordError, duration, milliseconds, versioned, write_text};
 use crate::group::request::{InstanceId, MemberId};
 
 /// The version that Kafka writes.

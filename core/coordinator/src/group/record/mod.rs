@@ -11,15 +11,14 @@ mod consumer_group_target_assignment_metadata;
 mod consumer_record;
 #[cfg(test)]
 mod consumer_record_test;
+mod fields;
 mod group_metadata;
 mod offset_commit;
 #[cfg(test)]
 mod record_test;
 mod topic_partitions;
 
-use std::time::Duration;
-
-use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use bytes::{BufMut as _, BytesMut};
 pub(super) use consumer_group_current_member_assignment::{
     ConsumerGroupCurrentMemberAssignment, MemberState,
 };
@@ -31,9 +30,9 @@ pub(super) use consumer_group_target_assignment_metadata::ConsumerGroupTargetAss
 pub(super) use consumer_record::ConsumerRecord;
 pub(super) use group_metadata::{GroupMetadata, GroupMetadataMember};
 pub(super) use offset_commit::{OffsetCommitKey, OffsetCommitValue};
-use quorate_protocol::primitives::{Malformed, Reader};
-use thiserror::Error;
+use quorate_protocol::primitives::Reader;
 
+use self::fields::{RecordError, write_text};
 use crate::Record;
 
 /// The key's type of an offset commit. Kafka before 0.9 wrote 0 with the same fields.
@@ -49,17 +48,6 @@ pub(super) enum GroupRecord {
     GroupMetadata(std::sync::Arc<str>, Option<GroupMetadata>),
     /// A part of a consumer group, by the group's id.
     Consumer(std::sync::Arc<str>, ConsumerRecord),
-}
-
-#[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
-pub(super) enum RecordError {
-    /// Written by a newer release, or for a feature that this release does not have.
-    #[error("unknown key type {0}")]
-    KeyType(i16),
-    #[error("unknown version {version} of the value for key type {key_type}")]
-    ValueVersion { key_type: i16, version: i16 },
-    #[error("the record is malformed: {0}")]
-    Malformed(#[from] Malformed),
 }
 
 impl GroupRecord {
@@ -108,27 +96,4 @@ impl GroupRecord {
             }
         }
     }
-}
-
-/// Appends a STRING. Ids and names in requests are not longer than its maximum.
-fn write_text(buffer: &mut BytesMut, text: &str) {
-    use quorate_protocol::primitives::Writer as _;
-    buffer.nullable_string(false, Some(text));
-}
-
-/// Splits the version off a value and checks it.
-fn versioned(value: &Bytes, key_type: i16, version_max: i16) -> Result<(i16, Reader<'_>), RecordError> {
-    let version = value.get(..2).ok_or(Malformed::Truncated)?.get_i16();
-    if !(0..=version_max).contains(&version) {
-        return Err(RecordError::ValueVersion { key_type, version });
-    }
-    Ok((version, Reader::new(value.get(2..).unwrap_or_default())))
-}
-
-fn milliseconds(duration: Duration) -> i32 {
-    i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
-}
-
-fn duration(milliseconds: i32) -> Duration {
-    Duration::from_millis(u64::try_from(milliseconds).unwrap_or(0))
 }

@@ -7,8 +7,8 @@ use quorate_consensus::ids::TopicId;
 use quorate_protocol::primitives::{Malformed, Reader, Writer as _};
 use uuid::Uuid;
 
-use super::{RecordError, versioned, write_text};
-use crate::group::offsets::OffsetAndMetadata;
+use super::fields::{RecordError, versioned, write_text};
+use crate::group::offset_and_metadata::OffsetAndMetadata;
 
 /// The only version with a time of expiry.
 const WITH_EXPIRY: i16 = 1;

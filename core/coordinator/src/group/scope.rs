@@ -1,0 +1,34 @@
+//! The inputs and effects of a decision, for both types of groups.
+
+use super::{
+    config::GroupConfig,
+    request::{GroupId, MemberId, Response},
+};
+use crate::{Context, Output, timers::Timers};
+
+/// A timeout, which may have been replaced by a later one.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Timeout {
+    /// The join or sync phase of a classic group.
+    Rebalance(GroupId),
+    /// The session of a member of a classic group.
+    Session(GroupId, MemberId),
+    /// The session or revocation of a member of a consumer group.
+    ConsumerSession(GroupId, MemberId),
+    /// The next target assignment of a consumer group.
+    Assignment(GroupId),
+    /// The update of all consumer groups after changes of topics.
+    TopicsUpdate,
+    /// The same for one group.
+    GroupTopicsUpdate(GroupId),
+    /// The next removal of expired offsets.
+    OffsetsRetention,
+}
+
+/// The environment of a decision about one group.
+pub(super) struct GroupScope<'a> {
+    pub(super) context: &'a Context<'a>,
+    pub(super) config: &'a GroupConfig,
+    pub(super) timers: &'a mut Timers<Timeout>,
+    pub(super) output: &'a mut Output<Response>,
+}
