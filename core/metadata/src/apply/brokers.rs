@@ -6,7 +6,8 @@ use std::{collections::BTreeSet, sync::Arc};
 use quorate_consensus::ids::{BrokerEpoch, DirectoryId, NodeId, PartitionId, TopicId};
 
 use super::{
-    CommandOutput, Rejection,
+    draft::current_broker,
+    outcome::{CommandOutput, Rejection},
     partitions::{Wanted, change_all, change_each, elect_offline_partitions},
 };
 use crate::{
@@ -107,7 +108,7 @@ pub(super) fn unregister(draft: &mut Image, node: NodeId) -> Result<CommandOutpu
 /// Fences a broker: removes it from every ISR, and elects new leaders for the partitions that it leads.
 pub(super) fn fence(draft: &mut Image, command: FenceBroker) -> Result<CommandOutput, Rejection> {
     let node = NodeId(command.node);
-    let broker = current(draft, node, command.broker_epoch)?;
+    let broker = current_broker(draft, node, command.broker_epoch)?;
     if broker.fenced {
         return Ok(CommandOutput::Done);
     }
@@ -119,7 +120,7 @@ pub(super) fn fence(draft: &mut Image, command: FenceBroker) -> Result<CommandOu
 /// Unfences a broker. It can lead partitions without a leader in whose ISR or ELR it is.
 pub(super) fn unfence(draft: &mut Image, command: UnfenceBroker) -> Result<CommandOutput, Rejection> {
     let node = NodeId(command.node);
-    let broker = current(draft, node, command.broker_epoch)?;
+    let broker = current_broker(draft, node, command.broker_epoch)?;
     if !broker.fenced {
         return Ok(CommandOutput::Done);
     }
@@ -138,22 +139,13 @@ pub(super) fn shutting_down(
     command: BrokerShuttingDown,
 ) -> Result<CommandOutput, Rejection> {
     let node = NodeId(command.node);
-    let broker = current(draft, node, command.broker_epoch)?;
+    let broker = current_broker(draft, node, command.broker_epoch)?;
     if broker.shutting_down {
         return Ok(CommandOutput::Done);
     }
     draft.brokers.insert(node, Arc::new(BrokerRegistration { shutting_down: true, ..broker }));
     change_all(draft, |_, _, partition| leaves(partition, node, None))?;
     Ok(CommandOutput::Done)
-}
-
-/// Returns a broker if `epoch` is that of its current registration.
-pub(super) fn current(draft: &Image, node: NodeId, epoch: i64) -> Result<BrokerRegistration, Rejection> {
-    let broker = draft.brokers.get(&node).ok_or(Rejection::UnknownBroker(node))?;
-    if broker.epoch != BrokerEpoch(epoch) {
-        return Err(Rejection::StaleBrokerEpoch { node, present: broker.epoch });
-    }
-    Ok(BrokerRegistration::clone(broker))
 }
 
 /// Returns the partition's ISR without this broker, if that changes the partition.

@@ -9,7 +9,8 @@ use quorate_consensus::{
 };
 
 use super::{
-    CommandOutput, Rejection, brokers,
+    draft::current_broker,
+    outcome::{CommandOutput, Rejection},
     partitions::{change_all, change_in, unchanged},
 };
 use crate::{
@@ -177,7 +178,7 @@ pub(super) fn allocate_producer_ids(
     draft: &mut Image,
     command: AllocateProducerIds,
 ) -> Result<CommandOutput, Rejection> {
-    brokers::current(draft, NodeId(command.node), command.broker_epoch)?;
+    current_broker(draft, NodeId(command.node), command.broker_epoch)?;
     if command.count <= 0 {
         return Err(Rejection::Malformed("a block of producer ids is not empty"));
     }

@@ -1,10 +1,14 @@
 //! Changes of partitions: AlterPartition and ElectLeaders requests, and the effects of broker states and configs.
 
-use std::{collections::BTreeSet, ops::RangeBounds, sync::Arc};
+use std::{collections::BTreeSet, ops::RangeBounds};
 
 use quorate_consensus::ids::{BrokerEpoch, NodeId, PartitionId, TopicId};
 
-use super::{AlterPartitionError, CommandOutput, ElectionError, Rejection, brokers, reassignments};
+use super::{
+    draft::{current_broker, find, store},
+    outcome::{AlterPartitionError, CommandOutput, ElectionError, Rejection},
+    reassignments,
+};
 use crate::{
     command::{AlterPartitions, ElectLeaders, Election, IsrChange, uuid},
     election::{self, Change, Exhausted, Loss, Rules},
@@ -77,7 +81,7 @@ pub(super) fn unchanged(partition: &Partition) -> Wanted {
 /// ISRs that a leader proposes, each with its own result (KIP-497, KIP-841, KIP-903).
 pub(super) fn alter(draft: &mut Image, command: &AlterPartitions) -> Result<CommandOutput, Rejection> {
     let sender = NodeId(command.node);
-    brokers::current(draft, sender, command.broker_epoch)?;
+    current_broker(draft, sender, command.broker_epoch)?;
     let mut results = Vec::with_capacity(command.changes.len());
     for change in &command.changes {
         results.push(match alter_one(draft, sender, change) {
@@ -326,11 +330,6 @@ fn elect_one(
     Ok(())
 }
 
-pub(super) fn find(draft: &Image, id: PartitionId) -> Option<(Arc<Topic>, &Partition)> {
-    let topic = draft.topics.get(&id.topic)?;
-    Some((topic.clone(), topic.partition(id.index)?))
-}
-
 fn partition_change(
     image: &Image,
     topic: &Topic,
@@ -355,14 +354,4 @@ fn partition_change(
 fn replace(draft: &mut Image, id: PartitionId, change: Change) -> Result<(), Exhausted> {
     store(draft, id, change);
     reassignments::try_complete(draft, id)
-}
-
-pub(super) fn store(draft: &mut Image, id: PartitionId, change: Change) {
-    draft.unclean_elections = draft.unclean_elections.saturating_add(u64::from(change.unclean));
-    let (Some(topic), Ok(index)) = (draft.topics.get_mut(&id.topic), usize::try_from(id.index)) else {
-        return;
-    };
-    if topic.partitions.get(index).is_some_and(|partition| *partition != change.after) {
-        Arc::make_mut(topic).partitions.set(index, change.after);
-    }
 }

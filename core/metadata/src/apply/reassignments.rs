@@ -3,8 +3,8 @@
 use quorate_consensus::ids::{NodeId, PartitionId, TopicId};
 
 use super::{
-    CommandOutput, Rejection,
-    partitions::{find, store},
+    draft::{find, store},
+    outcome::{CommandOutput, Rejection},
 };
 use crate::{
     command::{ReassignPartitions, uuid},

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_consensus::ids::{NodeId, PartitionId, TopicId};
 
-use super::{CommandOutput, Rejection};
+use super::outcome::{CommandOutput, Rejection};
 use crate::{
     command::{Assignment, CreatePartitions, CreateTopic, DeleteTopic, uuid},
     image::{Image, Nodes, Partition, Partitions, Topic},
