@@ -26,6 +26,7 @@ mod engine;
 mod network;
 mod node;
 mod peers;
+mod proposal_state;
 mod proposals;
 mod reads;
 mod scoped_runtime;

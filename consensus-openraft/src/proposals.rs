@@ -1,10 +1,5 @@
 //! Appends proposals, and waits until they are committed.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
-};
-
 use bytes::Bytes;
 use openraft::error::ClientWriteError;
 use quorate_consensus::{
@@ -15,43 +10,12 @@ use quorate_consensus_kit::proposal_limit::ProposalPermit;
 
 use crate::{
     node::Node,
+    proposal_state::{Proposal, ProposalState},
     types::{epoch_of, index_of, node_of},
 };
 
 /// Timeouts without leadership after which the outcome of a proposal is unknown.
 const TIMEOUTS_WITHOUT_LEADERSHIP_MAX: u32 = 2;
-
-#[derive(Debug)]
-pub(crate) struct Proposal {
-    pub(crate) data: Bytes,
-    pub(crate) state: Arc<ProposalState>,
-}
-
-/// The state that a proposal's entry shares with its caller.
-#[derive(Debug)]
-pub(crate) struct ProposalState {
-    epoch: Epoch,
-    is_appended: AtomicBool,
-    /// Held until openraft has dropped the entry too.
-    _permit: ProposalPermit,
-}
-
-impl ProposalState {
-    fn new(epoch: Epoch, permit: ProposalPermit) -> Arc<Self> {
-        Arc::new(Self { epoch, is_appended: AtomicBool::new(false), _permit: permit })
-    }
-
-    /// Records that the entry is appended in `epoch`. Returns whether it was proposed for that epoch.
-    pub(crate) fn append_in(&self, epoch: Epoch) -> bool {
-        self.is_appended.store(true, Ordering::Release);
-        self.epoch == epoch
-    }
-
-    /// Returns whether the entry was appended. One that was not, and that openraft has rejected, is never committed.
-    fn is_appended(&self) -> bool {
-        self.is_appended.load(Ordering::Acquire)
-    }
-}
 
 impl Node {
     /// Appends an entry and waits until it is committed. The wait is limited, because the leader may have lost its quorum, or

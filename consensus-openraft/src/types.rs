@@ -26,7 +26,7 @@ use quorate_consensus_kit::{
 };
 
 use crate::{
-    proposals::{Proposal, ProposalState},
+    proposal_state::{Proposal, ProposalState},
     scoped_runtime::ScopedRuntime,
 };
 

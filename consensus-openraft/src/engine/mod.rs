@@ -3,6 +3,7 @@
 
 mod campaign;
 mod command;
+mod state;
 mod step_down;
 
 use std::{
@@ -16,14 +17,10 @@ use quorate_consensus::{
     ids::{DirectoryId, Epoch, LogIndex, NodeId},
     runtime::{Moment, Runtime},
 };
-use quorate_consensus_kit::{
-    commands::{Command, PendingCommands},
-    membership::Member,
-    transport::Event,
-};
+use quorate_consensus_kit::{commands::Command, membership::Member, transport::Event};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use self::step_down::LeadershipTransfer;
+use self::state::State;
 use crate::{
     config::{EngineContext, Raft, Recovered, Shared, Timings, raft_config},
     election_timer::ElectionTimer,
@@ -54,44 +51,6 @@ pub(crate) struct Engine {
     metrics: Metrics,
     epoch_start: EpochStart,
     state: State,
-}
-
-/// The state that openraft does not keep.
-struct State {
-    raft: RaftStatus,
-    /// The time at which openraft has reported it.
-    reported: Moment,
-    started: Moment,
-    next_tick: Moment,
-    next_heartbeat: Moment,
-    /// The time at which this node has lost its quorum as leader.
-    quorum_lost: Option<Moment>,
-    /// Receives whether a quorum would vote for this node.
-    pre_vote: Option<oneshot::Receiver<bool>>,
-    commands: PendingCommands,
-    /// Receives the index of the membership entry that openraft appends.
-    membership_step: Option<oneshot::Receiver<Result<LogIndex, String>>>,
-    transfer: Option<LeadershipTransfer>,
-    /// Receives the end of the requests that end this node's term.
-    ending_term: Option<oneshot::Receiver<()>>,
-}
-
-impl State {
-    fn new(raft: RaftStatus, now: Moment) -> Self {
-        Self {
-            raft,
-            reported: now,
-            started: now,
-            next_tick: now,
-            next_heartbeat: now,
-            quorum_lost: None,
-            pre_vote: None,
-            commands: PendingCommands::default(),
-            membership_step: None,
-            transfer: None,
-            ending_term: None,
-        }
-    }
 }
 
 impl Engine {

@@ -14,15 +14,8 @@ use quorate_consensus::{
 };
 use tokio::sync::oneshot;
 
-use super::Engine;
+use super::{Engine, state::LeadershipTransfer};
 use crate::{node::Node, transport::Request};
-
-/// A transfer of leadership in progress.
-pub(super) struct LeadershipTransfer {
-    /// The beginning of the wait for the successor's log, or, once the term is ended, that of the requests.
-    since: Moment,
-    is_ending_term: bool,
-}
 
 impl Engine {
     /// Transfers leadership where a request demands it.
