@@ -45,7 +45,7 @@ impl State {
     /// Returns the high watermark with the leader epoch of the record before it; `None` if there is no such record, or an
     /// unclean election may have discarded it.
     pub(super) fn committed_end(&self) -> Option<EpochEndOffset> {
-        self.damage_recovery.is_consistent.then(|| self.with_epoch(self.high_watermark))?
+        self.damage_recovery.membership.is_consistent.then(|| self.with_epoch(self.high_watermark))?
     }
 
     /// Adds the leader epoch of the record before `end`; `None` if the log has no such record.

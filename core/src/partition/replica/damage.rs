@@ -31,39 +31,69 @@ const READ_FAILURE_GAP_MAX: Duration = Duration::from_millis(4500);
 /// Progress of the recovery.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct DamageRecovery {
-    /// The log was damaged before this leader epoch or this process began: the current leader has received no fetch that
-    /// reads past the damage.
-    predates_epoch: bool,
-    /// The replica is in ISR or ELR.
-    in_isr_or_elr: bool,
-    /// The partition has no other replica.
-    is_sole: bool,
-    /// Another replica is in the ISR.
-    has_in_sync_peer: bool,
+    stage: Stage,
+    pub(super) membership: Membership,
     /// The first and the last of a series of failed reads.
     failed_reads: Option<(Moment, Moment)>,
-    /// Leader epoch and partition epoch of the known metadata.
-    version: Option<(LeaderEpoch, PartitionEpoch)>,
     /// Epochs of the last request to leave ISR and ELR, or to report the log.
     requested: Option<(LeaderEpoch, PartitionEpoch)>,
-    /// The replica was the only one in ISR and ELR when it left them.
-    was_last_complete: bool,
-    /// The replica is in neither ISR nor ELR, and its log cannot be opened or may be the only one with some records.
-    is_replaceable: bool,
     /// Set if the log was damaged when it was opened: [`RecoveryReport::written_end`].
     recovered_end: Option<Option<EpochEndOffset>>,
     /// The log is readable and may lack acknowledged records. The replica does not lead before it has withdrawn.
     pub(super) may_lack_records: bool,
+}
+
+/// The steps from damage to its repair.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Stage {
+    /// The leader may rely on fetches of this replica. Its log is intact, or was damaged in this leader epoch.
+    #[default]
+    Trusted,
+    /// The log was damaged before this leader epoch or this process began: the current leader has received no fetch that
+    /// reads past the damage.
+    PredatesEpoch,
+    /// The replica is also in neither ISR nor ELR, and its log cannot be opened or may be the only one with some records.
+    Replaceable,
+}
+
+/// The place of the replica in the last state of the partition.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Membership {
+    /// `None` before the first state.
+    version: Option<(LeaderEpoch, PartitionEpoch)>,
+    in_isr_or_elr: bool,
+    /// The replica is the only one in ISR and ELR, or was when it left them.
+    was_last_complete: bool,
+    /// The partition has no other replica.
+    is_sole: bool,
+    /// Another replica is in the ISR.
+    has_in_sync_peer: bool,
     /// See [`Partition::consistent`].
     pub(super) is_consistent: bool,
     /// See [`Partition::awaits_log_summary`].
     is_summary_awaited: bool,
 }
 
+impl Membership {
+    fn next(self, node: NodeId, partition: &Partition) -> Self {
+        let in_isr_or_elr = partition.is_complete(node);
+        let is_alone = partition.isr.iter().chain(&partition.elr).all(|other| *other == node);
+        Self {
+            version: Some((partition.leader_epoch, partition.partition_epoch)),
+            in_isr_or_elr,
+            was_last_complete: if in_isr_or_elr { is_alone } else { self.was_last_complete },
+            is_sole: partition.replicas.len() == 1,
+            has_in_sync_peer: partition.isr.iter().any(|other| *other != node),
+            is_consistent: partition.consistent.contains(&node),
+            is_summary_awaited: partition.awaits_log_summary(node),
+        }
+    }
+}
+
 impl DamageRecovery {
     /// Returns the state after the log was opened.
     pub(super) fn opened(is_damaged: bool) -> Self {
-        Self { predates_epoch: is_damaged, ..Self::default() }
+        Self { stage: if is_damaged { Stage::PredatesEpoch } else { Stage::Trusted }, ..Self::default() }
     }
 
     /// Allows a rejected withdrawal to be sent again.
@@ -105,7 +135,7 @@ impl Replica {
     /// Returns whether an empty log can take the place of this one, whose files are kept.
     #[must_use]
     pub fn is_replaceable(&self) -> bool {
-        self.state.lock().damage_recovery.is_replaceable
+        self.state.lock().damage_recovery.stage == Stage::Replaceable
     }
 
     /// Truncates a damaged log at the damage if no record is lost by that: the replica is in neither ISR nor ELR, and
@@ -118,17 +148,20 @@ impl Replica {
     /// epoch, such a change is rejected, because it has the old broker epoch or leader epoch.
     pub(super) fn repair(&self, state: &mut State, partition: &Partition) {
         state.apply_membership(self.node, partition);
-        if !state.damage_recovery.has_in_sync_peer {
+        let membership = state.damage_recovery.membership;
+        if !membership.has_in_sync_peer {
             state.resume_reads();
         }
         let (is_damaged, is_new_epoch) = (state.is_damaged(), partition.leader_epoch > state.leader_epoch());
         let is_unopened = state.log.is_unreadable()
             || matches!(state.log.unusable(), Some(Unusable::Unopened(_) | Unusable::Diverged(_)));
-        let recovery = &mut state.damage_recovery;
-        recovery.predates_epoch |= is_damaged && is_new_epoch;
-        let can_refetch = recovery.predates_epoch && partition.can_refetch(self.node);
+        let stage = &mut state.damage_recovery.stage;
+        if *stage == Stage::Trusted && is_damaged && is_new_epoch {
+            *stage = Stage::PredatesEpoch;
+        }
+        let can_refetch = *stage != Stage::Trusted && partition.can_refetch(self.node);
         let permits_unclean = self.settings.load().unclean_election;
-        let is_unclean_leader = (recovery.is_sole || recovery.is_consistent)
+        let is_unclean_leader = (membership.is_sole || membership.is_consistent)
             && !is_unopened
             && permits_unclean
             && is_new_epoch
@@ -139,15 +172,15 @@ impl Replica {
             return;
         }
         if is_unopened
-            || (can_refetch && (recovery.was_last_complete || partition.was_passed_over(self.node)))
+            || (can_refetch && (membership.was_last_complete || partition.was_passed_over(self.node)))
         {
-            recovery.is_replaceable = true;
+            *stage = Stage::Replaceable;
             return;
         }
         let truncated = state.log.truncate_at_damage();
         match truncated.map(|_| self.reload_producers(state)) {
             Ok(Ok(())) => {
-                (state.damage_recovery.predates_epoch, state.damage_recovery.recovered_end) = (false, None);
+                (state.damage_recovery.stage, state.damage_recovery.recovered_end) = (Stage::Trusted, None);
                 state.high_watermark = state.high_watermark.min(state.log.end_offset());
                 let (topic, index, end) = (&self.topic, self.partition.index, state.log.end_offset());
                 if is_unclean_leader {
@@ -174,7 +207,9 @@ impl Replica {
             self.topic,
             self.partition.index
         );
-        state.damage_recovery.is_replaceable = can_refetch;
+        if can_refetch {
+            state.damage_recovery.stage = Stage::Replaceable;
+        }
     }
 }
 
@@ -198,33 +233,24 @@ impl State {
         let first = series.map_or(now, |(first, _)| first);
         recovery.failed_reads = Some((first, now));
         let may_pass = matches!(self.role, Role::Leader(_)) && now.since(first) < READ_RETRY_TIME;
-        if may_pass || !recovery.has_in_sync_peer {
+        if may_pass || !recovery.membership.has_in_sync_peer {
             self.resume_reads();
         }
     }
 
     fn resume_reads(&mut self) {
         if self.log.resume_reads() {
-            self.damage_recovery.predates_epoch = false;
+            self.damage_recovery.stage = Stage::Trusted;
         }
     }
 
     /// Records the place of the replica of `node` in the partition's state.
     fn apply_membership(&mut self, node: NodeId, partition: &Partition) {
         let recovery = &mut self.damage_recovery;
-        recovery.in_isr_or_elr = partition.is_complete(node);
-        if recovery.in_isr_or_elr {
-            recovery.was_last_complete =
-                !partition.isr.iter().chain(&partition.elr).any(|other| *other != node);
-        }
-        recovery.has_in_sync_peer = partition.isr.iter().any(|other| *other != node);
-        recovery.is_sole = partition.replicas.len() == 1;
-        recovery.is_consistent = partition.consistent.contains(&node);
-        recovery.is_summary_awaited = partition.awaits_log_summary(node);
-        recovery.version = Some((partition.leader_epoch, partition.partition_epoch));
+        recovery.membership = recovery.membership.next(node, partition);
+        let Membership { in_isr_or_elr, is_consistent, is_sole, .. } = recovery.membership;
         // A partition has consistent replicas only if its metadata version can elect the longest log.
-        let has_to_withdraw =
-            recovery.in_isr_or_elr && recovery.is_consistent && !recovery.is_sole && !partition.recovering;
+        let has_to_withdraw = in_isr_or_elr && is_consistent && !is_sole && !partition.recovering;
         if recovery.may_lack_records && !has_to_withdraw {
             recovery.may_lack_records = false;
             self.log.unmark_incomplete();
@@ -241,23 +267,26 @@ impl State {
     /// Returns whether the replica must withdraw: it is in ISR or ELR, or its leader knows a fetch from before the
     /// damage.
     fn must_withdraw(&self) -> bool {
-        let DamageRecovery { predates_epoch, in_isr_or_elr, is_sole, may_lack_records, .. } =
-            self.damage_recovery;
+        let DamageRecovery { stage, membership, may_lack_records, .. } = self.damage_recovery;
         // If no other replica can lead and the log is unreadable, there is nothing to recover.
-        let can_recover = !is_sole || self.can_be_truncated();
-        may_lack_records || (self.is_damaged() && can_recover && (in_isr_or_elr || !predates_epoch))
+        let can_recover = !membership.is_sole || self.can_be_truncated();
+        may_lack_records
+            || (self.is_damaged() && can_recover && (membership.in_isr_or_elr || stage == Stage::Trusted))
     }
 
     /// Returns whether the replica must withdraw or report its log. Once per partition epoch.
     pub(super) fn has_report(&self) -> bool {
-        let DamageRecovery { version, requested, is_summary_awaited, .. } = self.damage_recovery;
-        version.is_some() && requested != version && (is_summary_awaited || self.must_withdraw())
+        let Membership { version, is_summary_awaited, .. } = self.damage_recovery.membership;
+        version.is_some()
+            && self.damage_recovery.requested != version
+            && (is_summary_awaited || self.must_withdraw())
     }
 
     /// Returns the request to withdraw or to report the log, once.
     pub(super) fn take_report(&mut self, node: NodeId) -> Option<AlterPartition> {
-        let (leader_epoch, partition_epoch) = self.damage_recovery.version.filter(|_| self.has_report())?;
-        self.damage_recovery.requested = self.damage_recovery.version;
+        let (leader_epoch, partition_epoch) =
+            self.damage_recovery.membership.version.filter(|_| self.has_report())?;
+        self.damage_recovery.requested = Some((leader_epoch, partition_epoch));
         let (withdraws, log) = (self.must_withdraw(), Some(self.summary(node)));
         Some(AlterPartition { leader_epoch, partition_epoch, isr: Vec::new(), withdraws, log })
     }
