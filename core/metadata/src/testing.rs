@@ -1,5 +1,7 @@
 //! Builds images for tests.
 
+pub mod script;
+
 use std::sync::Arc;
 
 use quorate_consensus::{

@@ -250,22 +250,11 @@ fn bytes(text: &str) -> Bytes {
 
 #[test]
 fn groups_behave_as_in_the_scenarios() {
-    let directory = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src/group/scenarios");
-    #[expect(clippy::disallowed_methods, reason = "UPDATE_SCENARIOS=1 writes the responses into the scripts")]
-    let is_update = std::env::var("UPDATE_SCENARIOS").is_ok();
-    let mut count = 0;
-    for entry in std::fs::read_dir(directory).unwrap() {
-        let path = entry.unwrap().path();
-        if path.extension().is_some_and(|extension| extension == "txt") {
-            let text = std::fs::read_to_string(&path).unwrap();
-            let played = script::play(&text);
-            if is_update {
-                std::fs::write(&path, played).unwrap();
-            } else {
-                assert_eq!(played, text, "{}", path.display());
-            }
-            count += 1;
-        }
-    }
-    assert!(count > 0);
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/group/scenarios");
+    let new = || Coordinator::new(GroupConfig::default());
+    quorate_metadata::testing::script::check(directory, new, |coordinator, words| {
+        coordinator.run(words);
+        coordinator.check_replay();
+        std::mem::take(&mut coordinator.lines)
+    });
 }

@@ -2,32 +2,14 @@
 
 use std::{fmt::Write as _, time::Duration};
 
+use quorate_metadata::testing::script::duration;
+
 use super::*;
 use crate::group::MigrationPolicy;
 
-/// Plays a script, and returns it with the responses that were given.
-pub(super) fn play(text: &str) -> String {
-    let mut coordinator = Coordinator::new(GroupConfig::default());
-    let mut played = String::new();
-    for line in text.lines().filter(|line| !line.starts_with('>')) {
-        played.push_str(line);
-        played.push('\n');
-        let command = line.split('#').next().unwrap_or_default().trim();
-        if !command.is_empty() {
-            coordinator.run(command);
-            coordinator.check_replay();
-            for line in coordinator.lines.drain(..) {
-                writeln!(played, "> {line}").unwrap();
-            }
-        }
-    }
-    played
-}
-
 impl Coordinator {
-    fn run(&mut self, command: &str) {
-        let words: Vec<&str> = command.split_whitespace().collect();
-        match words.as_slice() {
+    pub(super) fn run(&mut self, words: &[&str]) {
+        match words {
             [time, "pass" | "passes"] => self.pass(duration(time)),
             ["initial", "delay", time] => {
                 self.config.initial_rebalance_delay = duration(time);
@@ -315,18 +297,5 @@ impl Client {
     pub(super) fn identity(&self) -> MemberIdentity {
         let member = self.member.clone().unwrap_or_else(|| "".into());
         MemberIdentity { member, instance: self.instance.clone() }
-    }
-}
-
-fn duration(text: &str) -> Duration {
-    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap());
-    let number: u64 = number.parse().unwrap();
-    match unit {
-        "ms" => Duration::from_millis(number),
-        "s" => Duration::from_secs(number),
-        "min" => Duration::from_mins(number),
-        "h" => Duration::from_hours(number),
-        "d" => Duration::from_hours(24 * number),
-        other => panic!("unknown unit {other}"),
     }
 }
