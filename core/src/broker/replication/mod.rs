@@ -23,6 +23,8 @@ mod follower_fetch_test;
 mod reassignment_test;
 #[cfg(test)]
 pub(crate) mod replication_test;
+#[cfg(test)]
+mod scenarios;
 
 use std::sync::Arc;
 
