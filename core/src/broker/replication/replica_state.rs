@@ -1,4 +1,4 @@
-//! The state of a local replica and its transitions. Pure: the reconciler performs the actions.
+//! The state of a local replica and its transitions. Pure: the reconciler performs the actions. The common paths:
 //!
 //! ```text
 //!   Stored ──► Loading ──► Running ◄──► Dormant ◄──► Absent
@@ -30,7 +30,7 @@ use crate::{
 };
 
 #[derive(Clone, Debug)]
-pub(crate) enum ReplicaState<R> {
+pub(super) enum ReplicaState<R> {
     Absent,
     /// The name is in use on the disks, without a replica or a job.
     Stored,
@@ -47,15 +47,15 @@ pub(crate) enum ReplicaState<R> {
 
 /// A partition that an image places on this node.
 #[derive(Clone, Copy)]
-pub(crate) struct Placement<'a> {
-    pub(crate) image: &'a Image,
-    pub(crate) node: NodeId,
-    pub(crate) topic: &'a Topic,
-    pub(crate) id: PartitionId,
-    pub(crate) partition: &'a Partition,
+pub(super) struct Placement<'a> {
+    pub(super) image: &'a Image,
+    pub(super) node: NodeId,
+    pub(super) topic: &'a Topic,
+    pub(super) id: PartitionId,
+    pub(super) partition: &'a Partition,
 }
 
-pub(crate) enum Event<'a, R> {
+pub(super) enum Event<'a, R> {
     /// The partition is new on this node, or has changed.
     Placed(Placement<'a>),
     /// The partition was deleted, or has no replica on this node.
@@ -72,7 +72,7 @@ pub(crate) enum Event<'a, R> {
 }
 
 /// The result of loading a log.
-pub(crate) enum Loaded<R> {
+pub(super) enum Loaded<R> {
     Replica(R),
     /// An earlier topic of the same name, or an interrupted creation, has left the files.
     Obsolete,
@@ -85,7 +85,7 @@ pub(crate) enum Loaded<R> {
     },
 }
 
-pub(crate) enum Action<'a, R> {
+pub(super) enum Action<'a, R> {
     None,
     Load(Placement<'a>, Priority),
     AddDormant(Placement<'a>),
@@ -113,7 +113,7 @@ pub(crate) enum Action<'a, R> {
 }
 
 impl<R> ReplicaState<R> {
-    pub(crate) fn next(self, event: Event<'_, R>) -> (Self, Action<'_, R>) {
+    pub(super) fn next(self, event: Event<'_, R>) -> (Self, Action<'_, R>) {
         use ReplicaState::{Absent, Closed, Denied, Dormant, Loading, Removing, Running, Stored};
         match (self, event) {
             (Absent, Event::Placed(placed)) | (Removing, Event::Removed(Some(placed), Ok(()))) => {
@@ -193,7 +193,7 @@ impl<R> ReplicaState<R> {
 
 impl<'a> Placement<'a> {
     /// Returns the partition of a name, if it has a replica on `node`.
-    pub(crate) fn of(image: &'a Image, node: NodeId, (topic, index): &PartitionName) -> Option<Self> {
+    pub(super) fn of(image: &'a Image, node: NodeId, (topic, index): &PartitionName) -> Option<Self> {
         Self::in_topic(image, node, image.topic(topic)?, *index)
     }
 
