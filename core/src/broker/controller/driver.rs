@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 
 use super::{ControllerServer, active_controller::ActiveController, offline_partitions, upgrade};
 use crate::{
-    broker::node::ControllerLocation,
+    broker::node::{ControllerLocation, NodeContext},
     controller::{self, Decision, Liveness},
     ids::{BrokerEpoch, Epoch, NodeId},
     metadata::{
@@ -60,7 +60,7 @@ pub(crate) async fn lead(server: &Arc<ControllerServer>, leading: Leading) {
     }
     let is_bootstrapped = |image: &Image| image.bootstrap.is_some();
     if !is_bootstrapped(&node.image())
-        && !propose_until_applied(server, epoch, &bootstrap(server), is_bootstrapped).await
+        && !propose_until_applied(server, epoch, &bootstrap(&server.node), is_bootstrapped).await
     {
         return;
     }
@@ -118,8 +118,8 @@ async fn propose_until_applied(
 }
 
 /// The command that bootstraps a new cluster.
-fn bootstrap(server: &ControllerServer) -> Command {
-    let config = &server.node.config.bootstrap;
+fn bootstrap(node: &NodeContext) -> Command {
+    let config = &node.config.bootstrap;
     let features = [
         ("metadata.version", METADATA_VERSION),
         ("kraft.version", KRAFT_VERSION),
@@ -129,7 +129,7 @@ fn bootstrap(server: &ControllerServer) -> Command {
     let feature = |(name, level): (&str, u32)| FeatureLevel { name: name.to_owned(), level };
     let entry = |(name, value): (&String, &String)| ConfigEntry { name: name.clone(), value: value.clone() };
     // The log of the first generation has the cluster's id.
-    let cluster = uuid::Uuid::from_bytes(server.node.image().log_id.0);
+    let cluster = uuid::Uuid::from_bytes(node.image().log_id.0);
     let is_known = |(name, _): &(&String, &String)| configs::broker_key(name).is_ok();
     Command::BootstrapCluster(BootstrapCluster {
         cluster: Some(cluster.into()),
@@ -170,7 +170,8 @@ async fn decide_until_lost(server: &Arc<ControllerServer>, controller: &Arc<Acti
             }
             continue;
         }
-        wait(server, controller, &mut applied, decision.next.unwrap_or(rebalance_at).min(rebalance_at)).await;
+        wait(&server.node, controller, &mut applied, decision.next.unwrap_or(rebalance_at).min(rebalance_at))
+            .await;
     }
 }
 
@@ -205,7 +206,7 @@ async fn perform(server: &Arc<ControllerServer>, epoch: Epoch, decision: &Decisi
 }
 
 async fn wait(
-    server: &ControllerServer,
+    node: &NodeContext,
     controller: &ActiveController,
     applied: &mut watch::Receiver<ApplyProgress>,
     until: Moment,
@@ -213,7 +214,7 @@ async fn wait(
     tokio::select! { biased;
         () = controller.wake.notified() => {}
         _ = applied.changed() => {}
-        () = server.node.runtime.clock.sleep_until(until) => {}
+        () = node.runtime.clock.sleep_until(until) => {}
     }
 }
 

@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 
 use super::ControllerServer;
 use crate::{
+    broker::node::NodeContext,
     controller::{UpgradeStep, next_upgrade_step},
     ids::{Epoch, NodeId},
     metadata::{ApplyResult, Command, version},
@@ -71,7 +72,7 @@ async fn controller_levels(server: &Arc<ControllerServer>) -> BTreeMap<NodeId, u
         .into_iter()
         .filter(|(node, _)| *node != server.node.id() && !image.brokers.contains_key(node));
     let levels = unregistered.map(|(node, endpoint)| async move {
-        let level = supported_level(server, &endpoint).await;
+        let level = supported_level(&server.node, &endpoint).await;
         if let Err(error) = &level {
             tracing::debug!(%node, %error, "the controller's metadata version is unknown");
         }
@@ -80,9 +81,9 @@ async fn controller_levels(server: &Arc<ControllerServer>) -> BTreeMap<NodeId, u
     join_all(levels).await.into_iter().collect()
 }
 
-async fn supported_level(server: &ControllerServer, endpoint: &str) -> Result<u32, ClientError> {
-    let timeout = server.node.config.timings.connect;
-    let client = Client::connect(&server.node.runtime, endpoint, "quorate", timeout).await?;
+async fn supported_level(node: &NodeContext, endpoint: &str) -> Result<u32, ClientError> {
+    let timeout = node.config.timings.connect;
+    let client = Client::connect(&node.runtime, endpoint, "quorate", timeout).await?;
     let request = ApiVersionsRequest::default()
         .with_client_software_name(text("quorate"))
         .with_client_software_version(text(env!("CARGO_PKG_VERSION")));

@@ -23,7 +23,7 @@ use crate::{
 /// Registers, then sends heartbeats until the controlled shutdown is complete or the node stops.
 pub(crate) async fn run(client: Arc<ControllerClient>) {
     let node = &client.node;
-    let runtime = Runtime { tasks: node.runtime.tasks.here(), ..client.node.runtime.clone() };
+    let runtime = Runtime { tasks: node.runtime.tasks.here(), ..node.runtime.clone() };
     let channel = ControllerChannel::default();
     let mut session = BrokerSession {
         node: node.clone(),
@@ -36,7 +36,7 @@ pub(crate) async fn run(client: Arc<ControllerClient>) {
     };
     let mut applied = node.applied();
     loop {
-        let before = start_progress(&client);
+        let before = start_progress(node);
         let mut location = node.controller_location.subscribe();
         let pause = tokio::select! { biased;
             () = node.runtime.tasks.stopping() => return,
@@ -50,16 +50,16 @@ pub(crate) async fn run(client: Arc<ControllerClient>) {
             // Both are sent at once instead of with the next heartbeat.
             _ = wants_shutdown.changed() => {}
             _ = location.changed() => {}
-            _ = applied.wait_for(|_| start_progress(&client) != before) => {}
+            _ = applied.wait_for(|_| start_progress(node) != before) => {}
         }
     }
 }
 
 /// The changes of the image that permit the next step of the start: the cluster has an id, this process is registered, and
 /// it is unfenced.
-fn start_progress(client: &ControllerClient) -> (bool, BrokerEpoch, bool) {
-    let image = client.node.image();
-    (image.bootstrap.is_some(), client.node.broker_epoch(), image.is_active(client.node.id()))
+fn start_progress(node: &NodeContext) -> (bool, BrokerEpoch, bool) {
+    let image = node.image();
+    (image.bootstrap.is_some(), node.broker_epoch(), image.is_active(node.id()))
 }
 
 struct BrokerSession {

@@ -9,6 +9,7 @@ use crate::{
             TAG_CONTROLLER, TAG_DIRECTORY_EPOCHS, TAG_DURABILITY_CHANGE, TAG_MISSING_DIRECTORIES,
             TAG_PAGE_CACHE_LOST, TAG_SYNC_FAILED, encode_directory_epochs, encode_missing,
         },
+        node::NodeContext,
         storage::identity::broker_epoch_file,
     },
     ids::{BrokerEpoch, base64_id},
@@ -68,7 +69,7 @@ pub(super) async fn register(
             Err(reason)
         }
         ErrorCode::LOG_DIR_NOT_FOUND => {
-            let reason = missing_directory(client);
+            let reason = missing_directory(&client.node);
             node.fail(&reason);
             Err(reason)
         }
@@ -85,9 +86,9 @@ pub(super) async fn register(
 }
 
 /// The error message for a node whose log directory is missing.
-fn missing_directory(client: &ControllerClient) -> String {
-    let image = client.node.image();
-    let mut dependent = image.dependent_on(client.node.id()).map(|(_, name)| name);
+fn missing_directory(node: &NodeContext) -> String {
+    let image = node.image();
+    let mut dependent = image.dependent_on(node.id()).map(|(_, name)| name);
     let listed: Vec<String> = dependent.by_ref().take(LISTED_PARTITIONS_MAX).collect();
     let more = match dependent.count() {
         0 => String::new(),

@@ -10,7 +10,7 @@ mod truncation;
 use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
-    broker::replication::Replication,
+    broker::{node::NodeContext, replication::Replication},
     ids::{BrokerEpoch, NodeId, PartitionId},
     partition::{replica::Replica, work_queue::WorkQueue},
 };
@@ -54,15 +54,15 @@ pub(crate) async fn run(replication: Arc<Replication>) {
 }
 
 /// Returns whether the fetch session with `leader` stays open without partitions.
-fn may_announce(replication: &Replication, leader: NodeId) -> bool {
-    super::dormant::may_announce(&replication.node.image(), leader)
-        && leader != replication.node.id()
-        && replication.node.broker_epoch() != BrokerEpoch::NONE
+fn may_announce(node: &NodeContext, leader: NodeId) -> bool {
+    super::dormant::may_announce(&node.image(), leader)
+        && leader != node.id()
+        && node.broker_epoch() != BrokerEpoch::NONE
 }
 
 fn spawn_for_announcements(replication: &Arc<Replication>, fetchers: &mut BTreeMap<NodeId, Updates>) {
     for leader in
-        replication.node.image_arc().brokers.keys().filter(|leader| may_announce(replication, **leader))
+        replication.node.image_arc().brokers.keys().filter(|leader| may_announce(&replication.node, **leader))
     {
         fetchers.entry(*leader).or_insert_with(|| spawn(replication, *leader));
     }

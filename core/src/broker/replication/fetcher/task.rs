@@ -109,7 +109,7 @@ impl Fetcher {
     }
 
     fn is_unused(&self) -> bool {
-        self.session.is_empty() && !may_announce(&self.replication, self.leader)
+        self.session.is_empty() && !may_announce(&self.node, self.leader)
     }
 
     /// Connects to the leader's node, and identifies this broker by a Hello request.

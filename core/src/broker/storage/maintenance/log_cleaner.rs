@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use super::log_maintenance::delete_old_segments;
 use crate::{
     broker::{
+        node::NodeContext,
         settings::CleanerSettings,
         storage::{Storage, layout::checkpoints::PartitionName},
     },
@@ -132,7 +133,7 @@ async fn apply_configs(storage: Arc<Storage>) {
     loop {
         let limit = storage.node.settings(CleanerSettings::read).bytes_per_second_max;
         storage.log_cleaner.throttler.set_limit(limit);
-        start_threads(&storage, thread_count(&storage));
+        start_threads(&storage, thread_count(&storage.node));
         tokio::select! { biased;
             () = storage.node.runtime.tasks.stopping() => return,
             changed = applied.changed() => if changed.is_err() { return },
@@ -156,7 +157,7 @@ fn start_threads(storage: &Arc<Storage>, count: usize) {
 /// Cleans one log after the other until the node stops, or `log.cleaner.threads` is reduced.
 async fn run(storage: Arc<Storage>, number: usize) {
     while !storage.node.runtime.tasks.is_stopping() && storage.node.fatal().borrow().is_none() {
-        let threads = thread_count(&storage);
+        let threads = thread_count(&storage.node);
         if number >= threads {
             storage.log_cleaner.state.lock().threads.remove(&number);
             return;
@@ -166,17 +167,16 @@ async fn run(storage: Arc<Storage>, number: usize) {
         {
             continue;
         }
-        back_off(&storage).await;
+        back_off(&storage.node).await;
     }
 }
 
-fn thread_count(storage: &Storage) -> usize {
-    storage.node.settings(CleanerSettings::read).threads.min(THREADS_MAX)
+fn thread_count(node: &NodeContext) -> usize {
+    node.settings(CleanerSettings::read).threads.min(THREADS_MAX)
 }
 
 /// Waits for `log.cleaner.backoff.ms`, which may change meanwhile, or until the node stops.
-async fn back_off(storage: &Storage) {
-    let node = &storage.node;
+async fn back_off(node: &NodeContext) {
     let (begun, mut applied) = (node.runtime.clock.now(), node.applied());
     loop {
         let backoff = node.settings(CleanerSettings::read).backoff;

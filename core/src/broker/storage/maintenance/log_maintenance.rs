@@ -129,7 +129,7 @@ pub(crate) async fn write_checkpoints(
         && write_once(&storage, &directory, &replicas(&storage, &directory), |_| false).await
             == CheckpointResult::Durable
         && is_synced
-        && let Err(error) = write_clean_shutdown(&storage, &directory)
+        && let Err(error) = write_clean_shutdown(&storage.node, &directory)
     {
         tracing::warn!(target: LOGGER, "{}: {CLEAN_SHUTDOWN} was not written: {error}", directory.path.display());
     }
@@ -244,9 +244,9 @@ fn replicas(storage: &Storage, directory: &LogDirectory) -> Vec<Arc<Replica>> {
     .collect()
 }
 
-fn write_clean_shutdown(storage: &Storage, directory: &LogDirectory) -> io::Result<()> {
-    let content = format!("{{\"version\":\"0\",\"broker_epoch\":\"{}\"}}", storage.node.broker_epoch());
-    replace_file(&*storage.node.runtime.disk, &directory.path.join(CLEAN_SHUTDOWN), content.as_bytes())
+fn write_clean_shutdown(node: &NodeContext, directory: &LogDirectory) -> io::Result<()> {
+    let content = format!("{{\"version\":\"0\",\"broker_epoch\":\"{}\"}}", node.broker_epoch());
+    replace_file(&*node.runtime.disk, &directory.path.join(CLEAN_SHUTDOWN), content.as_bytes())
 }
 
 fn remove_clean_shutdown(disk: &dyn Disk, directory: &LogDirectory) -> io::Result<()> {

@@ -8,9 +8,12 @@ use std::{
 use futures_util::future::join_all;
 
 use crate::{
-    broker::storage::{
-        Storage,
-        layout::{log_directory::LogDirectory, partition_dirs::with_path},
+    broker::{
+        node::NodeContext,
+        storage::{
+            Storage,
+            layout::{log_directory::LogDirectory, partition_dirs::with_path},
+        },
     },
     log::{DiskFailure, SyncScope},
     partition::replica::Replica,
@@ -35,16 +38,16 @@ pub(crate) async fn sync_replicas(
     }
     let mut errors = Vec::new();
     for chunk in replicas.chunks(concurrency) {
-        let results = join_all(chunk.iter().map(|replica| sync_replica(storage, replica))).await;
+        let results = join_all(chunk.iter().map(|replica| sync_replica(&storage.node, replica))).await;
         errors.extend(results.into_iter().filter_map(Result::err));
     }
     errors
 }
 
 /// Requests the sync from the [`Syncer`](super::syncer::Syncer), and waits for it.
-async fn sync_replica(storage: &Storage, replica: &Arc<Replica>) -> io::Result<()> {
+async fn sync_replica(node: &NodeContext, replica: &Arc<Replica>) -> io::Result<()> {
     let failed = || io::Error::other("this node has failed");
-    let mut fatal = storage.node.fatal();
+    let mut fatal = node.fatal();
     tokio::select! { biased;
         result = replica.request_full_sync() => result.unwrap_or_else(|_| Err(failed())),
         _ = fatal.wait_for(Option::is_some) => Err(failed()),

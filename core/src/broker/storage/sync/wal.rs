@@ -3,7 +3,10 @@
 use std::{io, sync::Arc, time::Duration};
 
 use crate::{
-    broker::storage::{Storage, layout::log_directory::LogDirectory},
+    broker::{
+        node::NodeContext,
+        storage::{Storage, layout::log_directory::LogDirectory},
+    },
     log::wal::{CommitError, WriteBack},
     metadata::version::{self, MetadataVersion},
     partition::replica::Replica,
@@ -30,7 +33,7 @@ pub(crate) async fn commit_appends(
             _ = requests.changed() => return,
         };
         while replicas.len() > 0 {
-            if let Err(error) = commit_block(&storage, &directory, &mut replicas).await {
+            if let Err(error) = commit_block(&storage.node, &directory, &mut replicas).await {
                 let failed = format!("fsync of the write-ahead log in {}", directory.path.display());
                 return storage.fail_disk(&failed, &error);
             }
@@ -40,13 +43,12 @@ pub(crate) async fn commit_appends(
 
 /// Commits as many replicas as fit into a block. Those that the WAL cannot take are synced in their segments.
 async fn commit_block(
-    storage: &Storage,
+    node: &NodeContext,
     directory: &LogDirectory,
     replicas: &mut impl Iterator<Item = Arc<Replica>>,
 ) -> io::Result<()> {
     let mut writer = directory.wal_writer.lock().await;
-    let number =
-        writer.number().filter(|_| version::of(&storage.node.image()) >= MetadataVersion::WriteAheadLog);
+    let number = writer.number().filter(|_| version::of(&node.image()) >= MetadataVersion::WriteAheadLog);
     let mut added = Vec::new();
     while !writer.is_block_full()
         && let Some(replica) = replicas.next()
@@ -60,11 +62,11 @@ async fn commit_block(
     if added.is_empty() {
         return Ok(());
     }
-    let begun = storage.node.runtime.clock.now();
+    let begun = node.runtime.clock.now();
     *directory.last_wal_commit.lock() = Some(begun);
     let committed = writer.commit().await;
     drop(writer);
-    directory.sync_latency.record(storage.node.runtime.clock.now().since(begun));
+    directory.sync_latency.record(node.runtime.clock.now().since(begun));
     match committed {
         Ok(()) => added.iter().for_each(|(replica, point)| replica.finish_wal_append(*point)),
         Err(CommitError::NoSpace) => {
