@@ -265,3 +265,18 @@ fn a_number_is_used_from_the_file_if_and_only_if_a_request_may_set_it() {
         assert!(rejected(&format!("node.id=0\n{line}")).contains("from 1 to"), "{line}");
     }
 }
+
+/// The backend is a library with its own defaults, and the table lists its keys also in a build without it.
+#[cfg(feature = "etcd")]
+#[tokio::test]
+async fn the_listed_defaults_of_etcd_are_those_of_the_backend() {
+    let runtime = quorate_consensus::runtime::Runtime::real();
+    let backend = quorate_consensus_etcd::EtcdConfig::new(NodeId(1), String::new(), Vec::new(), runtime);
+    for (name, default) in [
+        ("consensus.etcd.lease.ttl.s", backend.lease_ttl.as_secs().to_string()),
+        ("consensus.etcd.prefix", backend.prefix),
+        ("consensus.etcd.quota.bytes", backend.quota_bytes.to_string()),
+    ] {
+        assert_eq!(Settings::default().get(name).unwrap().value, default, "{name}");
+    }
+}
