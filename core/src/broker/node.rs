@@ -2,7 +2,6 @@
 
 use std::{
     path::PathBuf,
-    str::FromStr,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
@@ -211,11 +210,6 @@ impl NodeContext {
     /// The current value of one broker config.
     pub(crate) fn value<T: Value>(&self, key: &'static TypedKey<T>) -> T {
         Values::of_broker(&self.image(), self.id(), &self.config.file).get(key)
-    }
-
-    /// The effective value of a numeric broker config.
-    pub(crate) fn numeric_setting<T: FromStr>(&self, name: &str) -> Option<T> {
-        self.setting(name)?.parse().ok()
     }
 
     /// Subscribes to changes of the active controller.

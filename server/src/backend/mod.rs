@@ -153,17 +153,17 @@ fn voters(config: &ServerConfig) -> BTreeMap<NodeId, String> {
 #[cfg(any(feature = "openraft", feature = "raftrs"))]
 fn voter(context: BackendContext<'_>, dir: &str) -> quorate_consensus_kit::config::VoterConfig {
     use quorate_consensus_kit::config::{CATCH_UP_ENTRIES, Timings, VoterConfig};
-    use quorate_core::metadata::configs::keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS;
+    use quorate_core::metadata::configs::{Values, keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS};
 
     let BackendContext { config, runtime, directory_id, peers, .. } = context;
-    let election_timeout = CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS.set_in(&config.file);
+    let election_timeout = Values::of(&config.file).get(CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS);
     VoterConfig {
         node: config.node,
         directory_id,
         dir: config.metadata_dir.join(CONSENSUS_DIR).join(dir),
         voters: voters(config),
         incoming: peers,
-        timings: election_timeout.map(Timings::with_election_timeout).unwrap_or_default(),
+        timings: Timings::with_election_timeout(election_timeout),
         catch_up_entries: CATCH_UP_ENTRIES,
         runtime: runtime.clone(),
     }

@@ -105,7 +105,7 @@ impl Plan {
             dir: dir.join(format!("node-{node}")),
         });
         let mut extra = Vec::new();
-        for (key, setting) in settings.all_set().filter(|(key, _)| *key != "consensus") {
+        for (key, setting) in settings.all_set().filter(|(key, _)| *key != keys::CONSENSUS.name) {
             if RESERVED_KEYS.contains(&key) {
                 return Err(format!(
                     "{}: {key} is set by 'quorate dev'; use 'quorate server' to configure it",
@@ -188,7 +188,7 @@ impl Plan {
             (keys::CONTROLLER_QUORUM_VOTERS.name, voters.join(",")),
             (keys::QUORATE_HTTP_LISTENER.name, node.http()),
             (keys::LOG_DIRS.name, node.dir.join("data").display().to_string()),
-            ("consensus", self.consensus.clone()),
+            (keys::CONSENSUS.name, self.consensus.clone()),
         ];
         if self.is_plugin() {
             let listener = |other: &NodePlan| format!("127.0.0.1:{}", other.port + 4);
