@@ -1,4 +1,5 @@
 //! Builds images for tests.
+#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "only tests call this")]
 
 pub mod script;
 
