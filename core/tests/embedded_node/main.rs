@@ -34,14 +34,15 @@ async fn a_program_starts_probes_and_stops_a_node() {
     let config = config::single_node(dir.path());
     let life = async {
         let node = Node::start(config.clone()).await;
-        let client = Client::connect(&runtime, &node.address, "embedded", TIMEOUT).await.unwrap();
+        let client = Client::connect(&runtime, &node.addresses[0], "embedded", TIMEOUT).await.unwrap();
         let topic = CreatableTopic::default().with_name(topic_name(TOPIC));
         let topic = topic.with_num_partitions(1).with_replication_factor(1);
         let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
         let created = client.call(&request, TIMEOUT).await.unwrap();
         assert_eq!(ErrorCode(created.topics[0].error_code), ErrorCode::NONE);
+        let producer = Client::connect(&runtime, &node.addresses[1], "producer", TIMEOUT).await.unwrap();
         // The replica is opened after the response.
-        while produce(&client, TopicId(created.topics[0].topic_id)).await.is_retriable() {
+        while produce(&producer, TopicId(created.topics[0].topic_id)).await.is_retriable() {
             runtime.clock.sleep(Duration::from_millis(10)).await;
         }
 

@@ -30,8 +30,8 @@ use quorate_core::{
 use tracing::level_filters::LevelFilter;
 
 pub(crate) struct Node {
-    /// The address of the listener for clients.
-    pub(crate) address: String,
+    /// The addresses of the listeners for clients and for brokers.
+    pub(crate) addresses: [String; 2],
     pub(crate) server: Arc<Server>,
     started: Started,
     _locks: DirectoryLocks,
@@ -48,7 +48,7 @@ impl Node {
     pub(crate) async fn start(mut config: BrokerConfig) -> Self {
         let runtime = Runtime { network: Arc::new(RealNetwork), ..Runtime::real() };
         let (sockets, advertised) = bind(&mut config);
-        let address = sockets[0].local_addr().unwrap().to_string();
+        let addresses = [0, 1].map(|index| sockets[index].local_addr().unwrap().to_string());
         let (locks, dirs) = open_dirs(&runtime, &config).unwrap();
         let voter_id = log_dirs::voter_id(&runtime, &config.metadata_dir, dirs[0].directory).unwrap();
         let consensus = backend(&runtime, &config, voter_id);
@@ -77,7 +77,7 @@ impl Node {
         applied.changed().await.unwrap();
         state.wait_for(|state| *state == BrokerState::Running).await.unwrap();
         assert_eq!(*hanging_disk.borrow(), None::<std::path::PathBuf>);
-        Self { address, server, started, _locks: locks }
+        Self { addresses, server, started, _locks: locks }
     }
 
     pub(crate) fn broker(&self) -> &Broker {
@@ -103,7 +103,12 @@ impl Server {
             self.contexts.lock().push(context.clone());
             let (handlers, tasks, listener) = (self.handlers.clone(), self.tasks.clone(), listener.clone());
             self.tasks.spawn(async move {
-                handler::serve_with_context(handlers, tasks, connection, context, &listener).await;
+                match listener.purpose {
+                    ListenerPurpose::Client => {
+                        handler::serve_with_context(handlers, tasks, connection, context, &listener).await
+                    }
+                    _ => handler::serve(handlers, tasks, connection, peer, &listener).await,
+                }
             });
         }
     }

@@ -108,7 +108,9 @@ fn check_configs(broker: &Broker) {
 
 fn check_image(image: &Image) {
     assert_eq!((image.topics.len(), image.brokers.len(), image.unclean_elections), (1, 1, 0));
-    assert!(image.index.0 > 0 && image.brokers.values().all(|broker| !broker.fenced));
+    assert!(
+        image.index.0 > 0 && image.is_active(NODE) && image.brokers.values().all(|broker| !broker.fenced)
+    );
     assert!(MetadataVersion::Initial.level() < MetadataVersion::LATEST.level());
     let topic = image.topics.values().next().unwrap();
     for partition in &topic.partitions {
