@@ -5,7 +5,8 @@
 
 use std::{cmp::Ordering, collections::BTreeMap};
 
-use super::planner::Assignments;
+/// The replicas of each partition by topic and index, the preferred leader first.
+pub type Assignments = BTreeMap<(String, i32), Vec<i32>>;
 
 /// The tolerance of a broker's total in percent of the mean.
 const TOLERANCE_PERCENT: usize = 10;

@@ -6,9 +6,7 @@ use std::{
 };
 
 use super::leaders;
-
-/// The replicas of each partition by topic and index, the preferred leader first.
-pub type Assignments = BTreeMap<(String, i32), Vec<i32>>;
+pub use super::leaders::Assignments;
 
 /// The registered brokers by id.
 pub(crate) type Brokers = BTreeMap<i32, Broker>;
