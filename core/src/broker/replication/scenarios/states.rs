@@ -5,7 +5,7 @@ use super::{TOPIC, metadata, numbers, reassign};
 use crate::{
     broker::{
         replication::replica_state::{Action, Event, Loaded, Placement, ReplicaState},
-        storage::partition_dirs::Disposal,
+        storage::layout::partition_dirs::Disposal,
     },
     ids::{NodeId, PartitionId, TopicId},
     metadata::{
