@@ -1,9 +1,12 @@
 //! Task scopes: every task has a scope that stops it and waits for its end.
 
-use std::{future::Future, io, time::Duration};
+use std::{any::Any, future::Future, io, pin::Pin, time::Duration};
 
 use quorate_os::set_time_slice;
-use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::{
+    runtime::{Builder, Handle, Runtime},
+    task::JoinHandle,
+};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::is_out_of_descriptors;
@@ -13,6 +16,10 @@ const DESCRIPTOR_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The time slice of threads that wait for disks: the shortest that the kernel accepts.
 const DISK_TIME_SLICE: Duration = Duration::from_micros(100);
+
+/// Tasks are boxed, so that tokio's task and the start of a thread are compiled once and not for each future.
+type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
+type BlockingWork = Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>;
 
 /// A group of tasks that end together.
 ///
@@ -80,6 +87,10 @@ impl TaskScope {
     where
         F: Future<Output = ()> + Send + 'static,
     {
+        self.spawn_boxed(Box::pin(task));
+    }
+
+    fn spawn_boxed(&self, task: Task) {
         let killed = self.killed.clone();
         self.tracker.spawn_on(
             async move {
@@ -100,10 +111,7 @@ impl TaskScope {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        if !self.threads {
-            return self.spawn(task);
-        }
-        let started = self.start_thread(name, Builder::enable_all, || {}, task);
+        let started = self.start_thread(name, Builder::enable_all, || {}, Box::pin(task));
         started.unwrap_or_else(|error| panic!("cannot start the thread '{name}': {error}"));
     }
 
@@ -117,16 +125,7 @@ impl TaskScope {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        if !self.threads {
-            self.spawn(task);
-            return Ok(());
-        }
-        let prepare = || {
-            if let Err(error) = set_time_slice(DISK_TIME_SLICE) {
-                tracing::debug!(%error, "cannot set the time slice of a disk thread");
-            }
-        };
-        self.start_thread(name, Builder::enable_time, prepare, task)
+        self.start_thread(name, Builder::enable_time, shorten_time_slice, Box::pin(task))
     }
 
     /// Runs `work`, which may block, on a pooled thread and waits for it. The caller limits the number of concurrent
@@ -138,23 +137,28 @@ impl TaskScope {
         if !self.threads {
             return Some(work());
         }
-        // The scope waits for the work even if the caller does not.
-        match self.tracker.spawn_blocking_on(work, &self.runtime).await {
+        match self.spawn_blocking(Box::new(|| Box::new(work()))).await {
             Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-            result => result.ok(),
+            result => Some(*result.ok()?.downcast().expect("the work returns a T")),
         }
     }
 
-    fn start_thread<F>(
+    /// The scope waits for the work even if the caller does not.
+    fn spawn_blocking(&self, work: BlockingWork) -> JoinHandle<Box<dyn Any + Send>> {
+        self.tracker.spawn_blocking_on(work, &self.runtime)
+    }
+
+    fn start_thread(
         &self,
         name: &str,
         drivers: fn(&mut Builder) -> &mut Builder,
         prepare: fn(),
-        task: F,
-    ) -> io::Result<()>
-    where
-        F: Future<Output = ()> + Send + 'static,
-    {
+        task: Task,
+    ) -> io::Result<()> {
+        if !self.threads {
+            self.spawn_boxed(task);
+            return Ok(());
+        }
         let killed = self.killed.clone();
         let token = self.tracker.token();
         let body = move || {
@@ -196,6 +200,12 @@ impl TaskScope {
         self.killed.cancel();
         self.stopping.cancel();
         self.tracker.close();
+    }
+}
+
+fn shorten_time_slice() {
+    if let Err(error) = set_time_slice(DISK_TIME_SLICE) {
+        tracing::debug!(%error, "cannot set the time slice of a disk thread");
     }
 }
 
