@@ -1,74 +1,79 @@
 //! Finds the modules that a file imports, in `use` items, paths and macros.
 
-use std::{collections::BTreeSet, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use syn::{
-    Attribute, ImplItemFn, Item, ItemMod, ItemUse, Macro, UseTree,
+    Attribute, Ident, ImplItemFn, Item, ItemMod, ItemUse, Macro, UseTree, Visibility,
     visit::{self, Visit},
 };
 
-/// The modules at the root of a crate, as a file of that crate refers to them.
+/// The segments of a path from the root of a crate. A path into another crate of the workspace begins with that crate.
+pub(crate) type ItemPath = Vec<String>;
+
+/// The items that a file refers to, without its tests.
+#[derive(Default)]
 pub(crate) struct Uses {
-    /// The path from the crate's root to the module that is being read.
-    module: Vec<String>,
-    found: BTreeSet<String>,
+    /// The module that is being read.
+    module: ItemPath,
+    /// A name that is not an item of the workspace, such as `std`, counts as one of the file's own module.
+    pub(crate) paths: BTreeSet<ItemPath>,
+    /// The names that `use` items add to the module, with their targets.
+    pub(crate) aliases: BTreeMap<ItemPath, ItemPath>,
+    /// The targets of `pub use`, on which the code of the file need not depend.
+    exports: BTreeSet<ItemPath>,
 }
 
 impl Uses {
-    /// Returns the first path segment below the crate's root of everything that `source` refers to, without its tests.
-    /// `path` is the file's path below `src`. Another crate of the workspace counts by its name.
-    pub(crate) fn of(path: &str, source: &str) -> Result<BTreeSet<String>, syn::Error> {
-        let file = syn::parse_file(source)?;
-        let mut uses = Self { module: module_path(path), found: BTreeSet::new() };
-        uses.visit_file(&file);
-        Ok(uses.found)
+    /// `path` is the file's path below `src`.
+    pub(crate) fn read(path: &str, source: &str) -> Result<Self, syn::Error> {
+        let mut uses = Self { module: module_path(path), ..Self::default() };
+        uses.visit_file(&syn::parse_file(source)?);
+        Ok(uses)
     }
 
-    /// Resolves a path that begins with `crate`, `super`, `self` or a crate of the workspace.
-    fn add(&mut self, path: &[String]) {
+    /// Returns the first segment of each path in `source`.
+    pub(crate) fn of(path: &str, source: &str) -> Result<BTreeSet<String>, syn::Error> {
+        let uses = Self::read(path, source)?;
+        Ok(uses.paths.union(&uses.exports).filter_map(|path| path.first().cloned()).collect())
+    }
+
+    fn absolute(&self, path: &[String]) -> ItemPath {
         let mut at = self.module.clone();
-        let mut rest = path.iter();
-        let mut is_relative = false;
-        for segment in rest.by_ref() {
+        for segment in path {
             match segment.as_str() {
                 "crate" | "$crate" => at.clear(),
-                "super" => {
-                    at.pop();
-                }
+                "super" => drop(at.pop()),
                 "self" => {}
-                name if is_relative => {
-                    at.push(name.to_owned());
-                    break;
-                }
-                name => {
-                    if name.starts_with("quorate_") {
-                        self.found.insert(name.to_owned());
-                    }
-                    return;
-                }
+                name if name.starts_with("quorate_") => at = vec![segment.clone()],
+                _ => at.push(segment.clone()),
             }
-            is_relative = true;
         }
-        self.found.extend(at.into_iter().next());
+        at
     }
 
-    fn add_tree(&mut self, prefix: &mut Vec<String>, tree: &UseTree) {
-        match tree {
-            UseTree::Path(path) => {
-                prefix.push(path.ident.to_string());
-                self.add_tree(prefix, &path.tree);
-                prefix.pop();
-            }
-            UseTree::Group(group) => group.items.iter().for_each(|tree| self.add_tree(prefix, tree)),
-            UseTree::Name(name) => self.add_leaf(prefix, name.ident.to_string()),
-            UseTree::Rename(rename) => self.add_leaf(prefix, rename.ident.to_string()),
-            UseTree::Glob(_) => self.add(prefix),
-        }
+    fn add(&mut self, path: &[String]) {
+        self.paths.insert(self.absolute(path));
     }
 
-    fn add_leaf(&mut self, prefix: &[String], name: String) {
-        let path: Vec<String> = prefix.iter().cloned().chain([name]).collect();
-        self.add(&path);
+    fn add_tree(&mut self, prefix: &[String], tree: &UseTree, is_export: bool) {
+        let with = |name: &Ident| [prefix, &[name.to_string()]].concat();
+        let (name, alias) = match tree {
+            UseTree::Path(path) => return self.add_tree(&with(&path.ident), &path.tree, is_export),
+            UseTree::Group(group) => {
+                return group.items.iter().for_each(|tree| self.add_tree(prefix, tree, is_export));
+            }
+            UseTree::Glob(_) => return self.add(prefix),
+            UseTree::Name(name) => (&name.ident, &name.ident),
+            UseTree::Rename(rename) => (&rename.ident, &rename.rename),
+        };
+        let target = self.absolute(&with(name));
+        if alias != "self" {
+            self.aliases.insert(self.absolute(&[alias.to_string()]), target.clone());
+        }
+        if is_export { &mut self.exports } else { &mut self.paths }.insert(target);
     }
 }
 
@@ -92,12 +97,16 @@ impl<'ast> Visit<'ast> for Uses {
     }
 
     fn visit_item_use(&mut self, item: &'ast ItemUse) {
-        self.add_tree(&mut Vec::new(), &item.tree);
+        self.add_tree(&[], &item.tree, !matches!(item.vis, Visibility::Inherited));
     }
+
+    /// `pub(super)` imports nothing.
+    fn visit_visibility(&mut self, _: &'ast Visibility) {}
 
     fn visit_path(&mut self, path: &'ast syn::Path) {
         let segments: Vec<String> = path.segments.iter().map(|segment| segment.ident.to_string()).collect();
-        if segments.len() > 1 {
+        // A single name in lower case is usually a variable.
+        if segments.len() > 1 || segments.iter().any(|name| name.starts_with(char::is_uppercase)) {
             self.add(&segments);
         }
         visit::visit_path(self, path);
@@ -121,7 +130,7 @@ impl<'ast> Visit<'ast> for Uses {
 }
 
 /// `a/b/mod.rs` and `a/b.rs` hold `a::b`, `lib.rs` holds the root.
-fn module_path(path: &str) -> Vec<String> {
+pub(crate) fn module_path(path: &str) -> ItemPath {
     let path = Path::new(path).with_extension("");
     let names = path.iter().map(|name| name.to_string_lossy().into_owned());
     names.filter(|name| !matches!(name.as_str(), "mod" | "lib" | "main")).collect()

@@ -1,11 +1,12 @@
 //! Rules for the source code: permitted imports, sizes of files, language, and forbidden text.
 
 mod book;
+mod circles;
 mod imports;
 mod prose;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
     process::Command,
@@ -13,16 +14,16 @@ use std::{
 
 use imports::Uses;
 
-/// The modules of `core` from the bottom up with their permitted imports. Each module may also import `ids`.
+/// The modules and crates of `core` from the bottom up with their permitted imports. Each module may also import `ids`.
 const MODULES: [(&str, &[&str]); 13] = [
-    ("protocol", &["runtime", "quorate_consensus"]),
+    ("protocol", &["quorate_consensus"]),
     ("log", &["runtime", "protocol"]),
     ("metadata", &["quorate_consensus"]),
-    ("metrics", &["runtime", "protocol"]),
-    ("telemetry", &["runtime", "protocol", "metadata", "metrics"]),
-    ("controller", &["runtime", "quorate_consensus", "protocol", "metadata", "telemetry"]),
+    ("metrics", &["quorate_consensus", "protocol"]),
+    ("telemetry", &["quorate_consensus", "protocol", "metadata", "metrics"]),
+    ("controller", &["quorate_consensus", "protocol", "metadata", "telemetry"]),
     ("partition", &["runtime", "protocol", "log", "metadata"]),
-    ("coordinator", &["runtime", "protocol", "metadata"]),
+    ("coordinator", &["quorate_consensus", "protocol", "metadata"]),
     (
         "broker",
         &[
@@ -59,6 +60,9 @@ const MODULES: [(&str, &[&str]); 13] = [
     ("runtime", &["quorate_consensus"]),
 ];
 
+/// These files only export items of all layers at their public paths.
+const FACADE: [&str; 2] = ["lib.rs", "protocol.rs"];
+
 const FILE_LINES_MAX: usize = 600;
 /// The limit for nine of ten files.
 const MOST_FILES_LINES_MAX: usize = 400;
@@ -87,17 +91,22 @@ fn modules_of_core_have_only_permitted_imports() {
     let modules: BTreeMap<_, _> = MODULES.into_iter().collect();
     let mut wrong = Vec::new();
     for (name, text) in tracked(&[".rs"]) {
-        let Some(path) = name.strip_prefix("core/src/").filter(|path| !is_test(path) && *path != "lib.rs")
+        let Some(path) =
+            path_in_core(&name).filter(|path| !is_test(path) && !FACADE.contains(&path.as_str()))
         else {
             continue;
         };
+        let (_, in_crate) = name.split_once("/src/").expect("a file of a crate");
+        let is_own_crate = in_crate != path;
         let module = path.split(['/', '.']).next().expect("a module");
         let Some(allowed) = modules.get(module) else {
             wrong.push(format!("{name}: the module '{module}' is not in the table"));
             continue;
         };
-        let used = Uses::of(path, &text).unwrap_or_else(|error| panic!("{name}: {error}"));
-        for used in used.iter().map(String::as_str) {
+        let used = Uses::of(in_crate, &text).unwrap_or_else(|error| panic!("{name}: {error}"));
+        for used in used.iter().filter(|used| !is_own_crate || used.starts_with("quorate_")) {
+            let layer = used.strip_prefix("quorate_").filter(|layer| *layer != "consensus");
+            let used = layer.filter(|layer| modules.contains_key(layer)).unwrap_or(used);
             let is_module = modules.contains_key(used) || used.starts_with("quorate_");
             if is_module && used != module && used != "ids" && !allowed.contains(&used) {
                 wrong.push(format!("{name}: '{module}' may not import '{used}'"));
@@ -107,32 +116,15 @@ fn modules_of_core_have_only_permitted_imports() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
+/// Returns the path that a source file of `core`, or of a crate below it, has as a module of `quorate_core`.
+fn path_in_core(name: &str) -> Option<String> {
+    let (layer, path) = name.strip_prefix("core/")?.split_once("src/")?;
+    Some(format!("{layer}{path}"))
+}
+
 /// Returns true for files that exist in test builds only.
 fn is_test(path: &str) -> bool {
     path.ends_with("_test.rs") || path.ends_with("testing.rs")
-}
-
-/// Imports within the server, by the modules at its root.
-#[test]
-fn modules_of_the_server_have_no_circular_imports() {
-    let mut imports: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for (name, text) in tracked(&[".rs"]) {
-        let Some(path) = name.strip_prefix("server/src/").filter(|path| *path != "main.rs") else { continue };
-        let module = path.split(['/', '.']).next().expect("a module").to_owned();
-        let used = Uses::of(path, &text).unwrap_or_else(|error| panic!("{name}: {error}"));
-        let others = used.into_iter().filter(|used| *used != module);
-        imports.entry(module.clone()).or_default().extend(others);
-    }
-    // Removes modules without imports until only circles are left.
-    loop {
-        let before = imports.len();
-        let modules: BTreeSet<String> = imports.keys().cloned().collect();
-        imports.retain(|_, used| !used.is_disjoint(&modules));
-        if imports.len() == before {
-            break;
-        }
-    }
-    assert!(imports.is_empty(), "circular imports between {:?}", imports.keys());
 }
 
 #[test]
@@ -140,7 +132,7 @@ fn only_the_server_depends_on_backends() {
     let backends = ["raftrs", "etcd", "openraft"];
     let mut wrong = Vec::new();
     for (name, text) in tracked(&[".rs"]) {
-        let inside = name.starts_with("core/src/");
+        let inside = path_in_core(&name).is_some();
         let other = name.starts_with("consensus-");
         for (at, line) in production(&text).lines().enumerate() {
             let code = line.split("//").next().unwrap_or("");
@@ -183,7 +175,7 @@ fn configuration_and_construction_of_a_backend_are_synchronous() {
 fn code_in_the_simulator_is_deterministic() {
     for (name, text) in tracked(&[".rs"]) {
         let code = production(&text);
-        if !name.starts_with("core/src/") && !name.starts_with("consensus/port/src/memory/") {
+        if path_in_core(&name).is_none() && !name.starts_with("consensus/port/src/memory/") {
             continue;
         }
         let imports = code.split("use tokio::").skip(1).filter_map(|import| import.split(';').next());
