@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use super::{
     broker_loggers::{LoggerError, Loggers},
-    fetch::sessions::FetchSessions,
+    fetch_session::sessions::FetchSessions,
     other_thread::LargeResponses,
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
     telemetry_receiver::Telemetry,

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
-    fetch::replica_selector::DEBUGGING_REPLICA,
+    fetch_session::replica_selector::DEBUGGING_REPLICA,
     handlers::{Handler, Handlers},
     partitions::find_replica,
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},

@@ -47,7 +47,7 @@ pub struct ConnectionContext {
     /// See [`ConnectionContext::last_request`].
     last_request: AtomicU64,
     pub(super) producing_since: OnceLock<crate::partition::unknown_producers::ProducingSince>,
-    pub(super) redirects: parking_lot::Mutex<super::fetch::redirects::Redirects>,
+    pub(super) redirects: parking_lot::Mutex<super::redirects::Redirects>,
 }
 
 impl ConnectionContext {

@@ -4,9 +4,11 @@ use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
 use uuid::Uuid;
 
-use super::{fetcher::Fetcher, session::FetchSession};
 use crate::{
-    handler::testing::{Bench, LIMITS, Peer, batch},
+    handler::{
+        fetch_session::{fetcher::Fetcher, session::FetchSession},
+        testing::{Bench, LIMITS, Peer, batch},
+    },
     ids::{BrokerEpoch, DirectoryId, LeaderEpoch, NodeId, Offset},
     metadata::image::DurabilityLevel,
     partition::replica::Acks,

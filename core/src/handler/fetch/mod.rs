@@ -5,16 +5,6 @@
 //! progress of its partitions until `max_wait_ms` expires. Old batches are first loaded by another thread, so that
 //! the network thread waits for no disk.
 
-mod announcements;
-mod fetcher;
-mod progress_watchers;
-pub(super) mod redirects;
-pub(super) mod replica_selector;
-mod session;
-pub(super) mod sessions;
-mod slot;
-mod throttle;
-
 #[cfg(test)]
 mod fetch_test;
 #[cfg(test)]
@@ -24,12 +14,12 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::sync::oneshot;
 
-use self::{
-    fetcher::Fetcher,
-    replica_selector::ReplicaSelector,
-    sessions::{CheckedOut, SessionError},
-};
 use super::{
+    fetch_session::{
+        fetcher::Fetcher,
+        replica_selector::ReplicaSelector,
+        sessions::{CheckedOut, SessionError},
+    },
     handlers::{Handler, Handlers, WAIT_MAX},
     partitions::CurrentLeaders,
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},

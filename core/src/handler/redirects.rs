@@ -12,7 +12,7 @@ const PAUSE: Duration = Duration::from_secs(60);
 
 /// The recent redirects on one connection.
 #[derive(Debug, Default)]
-pub(in crate::handler) struct Redirects {
+pub(super) struct Redirects {
     /// Only the first partition of a window is counted: one that loops is soon the first.
     partition: Option<PartitionId>,
     count: u32,

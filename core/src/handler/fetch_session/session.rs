@@ -42,19 +42,19 @@ const FOLLOWER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state of the response after the due partitions were read.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct ReadProgress {
+pub(crate) struct ReadProgress {
     /// Bytes of records.
-    pub(super) bytes: usize,
+    pub(crate) bytes: usize,
     /// A limit excludes available records, so that waiting would add none of them.
-    pub(super) is_limited: bool,
+    pub(crate) is_limited: bool,
     /// The response has an error, or anything else that is sent without waiting for more bytes.
-    pub(super) is_urgent: bool,
+    pub(crate) is_urgent: bool,
     /// The fetch has no partitions, and does not wait for announcements.
-    pub(super) is_empty: bool,
+    pub(crate) is_empty: bool,
 }
 
 /// Partitions and their positions.
-pub(super) struct FetchSession {
+pub(crate) struct FetchSession {
     slots: Slab<Slot>,
     peak_len: usize,
     places: BTreeMap<(TopicRef, i32), usize>,
@@ -85,7 +85,7 @@ pub(super) struct FetchSession {
 
 impl FetchSession {
     /// Returns a session without partitions.
-    pub(super) fn new(is_replica: bool) -> Self {
+    pub(crate) fn new(is_replica: bool) -> Self {
         Self {
             slots: Slab::new(),
             peak_len: 0,
@@ -109,7 +109,7 @@ impl FetchSession {
     }
 
     /// The number of partitions.
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.slots.len()
     }
 
@@ -125,7 +125,7 @@ impl FetchSession {
 
     /// Begins a request that arrived at `now`, and was sent while `in_flight` responses had not arrived at the
     /// client.
-    pub(super) fn begin(&mut self, in_flight: u64, now: Moment) {
+    pub(crate) fn begin(&mut self, in_flight: u64, now: Moment) {
         self.last_request.record(now);
         self.announcements.begin_request(now);
         self.request += 1;
@@ -133,7 +133,7 @@ impl FetchSession {
     }
 
     /// Sets the selector of the current request.
-    pub(super) fn set_selector(&mut self, selector: ReplicaSelector, now: Moment) {
+    pub(crate) fn set_selector(&mut self, selector: ReplicaSelector, now: Moment) {
         if self.selector.permits_followers() && now >= self.next_follower_check {
             self.next_follower_check = now.plus(FOLLOWER_CHECK_INTERVAL);
             let followers = self.slots.iter().filter(|(_, slot)| slot.route == Route::AnyReplica);
@@ -144,7 +144,7 @@ impl FetchSession {
 
     /// Adds a partition or sets its position. `keep` copies the topic's name, which is a slice of the request's
     /// frame.
-    pub(super) fn update(&mut self, mut wanted: FetchPartition, keep: bool) {
+    pub(crate) fn update(&mut self, mut wanted: FetchPartition, keep: bool) {
         let key = (wanted.topic.clone(), wanted.index);
         if let Some(place) = self.places.get(&key).copied() {
             if let Some(slot) = self.slots.get_mut(place) {
@@ -165,7 +165,7 @@ impl FetchSession {
     }
 
     /// Removes a partition.
-    pub(super) fn forget(&mut self, topic: &TopicRef, index: i32) {
+    pub(crate) fn forget(&mut self, topic: &TopicRef, index: i32) {
         if let Some(place) = self.places.remove(&(topic.clone(), index))
             && let Some(slot) = self.slots.try_remove(place)
         {
@@ -178,7 +178,7 @@ impl FetchSession {
 
     /// Returns the places and reads of the due partitions whose batches may not be in the page cache, in the order of the
     /// response.
-    pub(super) fn cold_reads(&mut self, broker: &Arc<Broker>) -> (Vec<usize>, Vec<ColdRead>) {
+    pub(crate) fn cold_reads(&mut self, broker: &Arc<Broker>) -> (Vec<usize>, Vec<ColdRead>) {
         self.poll_watchers();
         let cold_read = |place: usize| {
             let slot = self.slots.get(place).filter(|slot| !slot.is_in_flight(self.acknowledged))?;
@@ -197,7 +197,7 @@ impl FetchSession {
     }
 
     /// Records that the prefetch of `places` has excluded the last `count` of them.
-    pub(super) fn set_unloaded(&mut self, places: &[usize], count: usize) {
+    pub(crate) fn set_unloaded(&mut self, places: &[usize], count: usize) {
         self.unloaded = places.iter().rev().take(count).copied().collect();
     }
 
@@ -219,7 +219,7 @@ impl FetchSession {
     }
 
     /// Reads the partitions that are due, within `bytes_max` and their own limits.
-    pub(super) fn read_due_partitions(
+    pub(crate) fn read_due_partitions(
         &mut self,
         broker: &Arc<Broker>,
         fetcher: Fetcher,
@@ -298,12 +298,12 @@ impl FetchSession {
     }
 
     /// Returns the announcements of the response.
-    pub(super) fn take_announced(&mut self) -> Vec<PartitionId> {
+    pub(crate) fn take_announced(&mut self) -> Vec<PartitionId> {
         std::mem::take(&mut self.announcements.pending)
     }
 
     /// Waits until a partition has made progress or has first records, or old batches are loaded.
-    pub(super) async fn changed(&mut self) {
+    pub(crate) async fn changed(&mut self) {
         let loaded = OptionFuture::from(self.prefetch.as_ref().map(|(_, prefetch)| prefetch.clone()));
         tokio::select! { biased;
             place = self.watchers.next() => self.progressed(place),
@@ -313,7 +313,7 @@ impl FetchSession {
     }
 
     /// Returns the response: all partitions for the first request, later those with records, errors or new offsets.
-    pub(super) fn take_response(&mut self, fetcher: Fetcher) -> Vec<FetchedPartition> {
+    pub(crate) fn take_response(&mut self, fetcher: Fetcher) -> Vec<FetchedPartition> {
         let is_first = self.request == 1;
         let mut response = Vec::new();
         for (turn, place) in std::mem::take(&mut self.read) {
@@ -357,7 +357,7 @@ impl FetchSession {
 
     /// The number of watched replicas.
     #[cfg(test)]
-    pub(super) fn watchers(&self) -> usize {
+    pub(crate) fn watchers(&self) -> usize {
         self.watchers.len()
     }
 }

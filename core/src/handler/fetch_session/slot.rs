@@ -18,6 +18,9 @@ use crate::{
     },
 };
 
+/// The level of the logger of Fetch applies to its reads too.
+const LOGGER: &str = "quorate_core::handler::fetch::slot";
+
 /// One partition of a fetch.
 pub(super) struct Slot {
     /// The partition and its fetch position, from the last request that named it.
@@ -260,7 +263,7 @@ fn failed(topic: TopicRef, index: i32, error: &FetchError, is_replica: bool) -> 
     fetched.aborted = None;
     match error {
         FetchError::Storage(storage) => {
-            tracing::warn!("partition {index} of a topic cannot be read: {storage}");
+            tracing::warn!(target: LOGGER, "partition {index} of a topic cannot be read: {storage}");
         }
         // A follower whose log ends before the leader's log start offset continues there.
         FetchError::OutOfRange { start, .. } if is_replica => fetched.log_start = *start,

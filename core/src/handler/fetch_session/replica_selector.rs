@@ -18,7 +18,7 @@ use crate::{
 const FOLLOWER_FETCH_VERSION: i16 = 11;
 
 /// Kafka's replica id of tools that compare replicas.
-pub(in crate::handler) const DEBUGGING_REPLICA: NodeId = NodeId(-2);
+pub(crate) const DEBUGGING_REPLICA: NodeId = NodeId(-2);
 
 /// The decision about one read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,13 +30,13 @@ pub(super) enum Route {
 }
 
 /// The rule for the partitions of one request.
-pub(super) enum ReplicaSelector {
+pub(crate) enum ReplicaSelector {
     LeaderOnly,
     AnyReplica,
     Rack(RackSelector),
 }
 
-pub(super) struct RackSelector {
+pub(crate) struct RackSelector {
     rack: String,
     connection: Arc<ConnectionContext>,
     /// `replica.selector.class` is set, and this broker is in another rack.
@@ -47,7 +47,7 @@ pub(super) struct RackSelector {
 }
 
 impl ReplicaSelector {
-    pub(super) fn of(
+    pub(crate) fn of(
         broker: &Broker,
         connection: &Arc<ConnectionContext>,
         request: &FetchRequest,

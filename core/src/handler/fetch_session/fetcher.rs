@@ -4,7 +4,7 @@ use crate::ids::{BrokerEpoch, NodeId};
 
 /// The client that fetches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fetcher {
+pub(crate) enum Fetcher {
     Consumer,
     /// Another broker, identified by its Hello request.
     Replica {
@@ -15,7 +15,7 @@ pub(super) enum Fetcher {
 
 impl Fetcher {
     /// The replica's node id; [`NodeId::NONE`] for a consumer.
-    pub(super) fn node(self) -> NodeId {
+    pub(crate) fn node(self) -> NodeId {
         match self {
             Self::Consumer => NodeId::NONE,
             Self::Replica { node, .. } => node,

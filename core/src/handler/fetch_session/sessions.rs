@@ -29,10 +29,10 @@ const INITIAL_EPOCH: i32 = 0;
 
 /// The error of a request whose session cannot be continued. The client opens another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct SessionError(pub(super) ErrorCode);
+pub(crate) struct SessionError(pub(crate) ErrorCode);
 
 /// The cache of fetch sessions of all connections.
-pub(in crate::handler) struct FetchSessions {
+pub(crate) struct FetchSessions {
     kept: Arc<Mutex<BTreeMap<i32, Kept>>>,
     next_expiry: Mutex<Moment>,
     clock: Clock,
@@ -54,7 +54,7 @@ struct Kept {
 
 /// A session that one request uses. Dropping it without `release` closes the session, because the connection has
 /// ended.
-pub(super) struct CheckedOut {
+pub(crate) struct CheckedOut {
     kept: Arc<Mutex<BTreeMap<i32, Kept>>>,
     clock: Clock,
     /// 0 if the session is not cached.
@@ -63,18 +63,18 @@ pub(super) struct CheckedOut {
 }
 
 impl FetchSessions {
-    pub(in crate::handler) fn new(clock: Clock, sessions_max: usize) -> Self {
+    pub(crate) fn new(clock: Clock, sessions_max: usize) -> Self {
         Self { kept: Arc::default(), next_expiry: Mutex::default(), clock, sessions_max }
     }
 
     /// The number of cached sessions, and of their partitions.
-    pub(in crate::handler) fn size(&self) -> (usize, usize) {
+    pub(crate) fn size(&self) -> (usize, usize) {
         let kept = self.kept.lock();
         (kept.len(), kept.values().map(|kept| kept.partitions).sum())
     }
 
     /// Returns the session of a request, updated with the request's partitions.
-    pub(super) fn open(
+    pub(crate) fn open(
         &self,
         requested: &mut FetchRequest,
         fetcher: Fetcher,
@@ -206,12 +206,12 @@ fn in_flight(requested: &FetchRequest, fetcher: Fetcher) -> u64 {
 }
 
 impl CheckedOut {
-    pub(super) fn get(&mut self) -> &mut FetchSession {
+    pub(crate) fn get(&mut self) -> &mut FetchSession {
         &mut self.session
     }
 
     /// Returns the session to the cache, and its id; 0 if it is not cached.
-    pub(super) fn release(mut self) -> i32 {
+    pub(crate) fn release(mut self) -> i32 {
         let id = std::mem::take(&mut self.id);
         if id == 0 {
             return 0;

@@ -1,0 +1,10 @@
+//! Fetch sessions (KIP-227): the state that lasts from one Fetch request to the next, and the reads of its partitions.
+
+mod announcements;
+pub(super) mod fetcher;
+mod progress_watchers;
+pub(super) mod replica_selector;
+pub(super) mod session;
+pub(super) mod sessions;
+mod slot;
+mod throttle;
