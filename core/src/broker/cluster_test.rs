@@ -424,7 +424,7 @@ async fn a_shutdown_is_not_clean_after_a_failed_sync_that_nobody_has_handled() {
     assert!(!node.started.stop().await);
     let next =
         RunFile::open(broker.disk.unmonitored(), &broker.config.metadata_dir, true, StorageState::default());
-    assert!(next.unwrap().previous.sync_failed);
+    assert!(next.unwrap().previous.storage.sync_failed);
 }
 
 #[tokio::test(start_paused = true)]

@@ -39,7 +39,7 @@ use super::{
         cold_reads::{self, ColdRead},
         layout::{future_dir::FutureDir, log_directory::LogDirectory},
         maintenance::log_cleaner::CleanerStatus,
-        previous_run::{PreviousRun, RunFile},
+        previous_run::{RunFile, StorageState},
     },
 };
 use crate::{
@@ -121,10 +121,10 @@ impl Broker {
 
 /// Storage.
 impl Broker {
-    /// The report of the previous run, once the node's directories are read.
+    /// The state of the node's directories, once they are read.
     #[must_use]
-    pub fn storage_state(&self) -> Option<&PreviousRun> {
-        Some(&self.run.get()?.previous)
+    pub fn storage_state(&self) -> Option<&StorageState> {
+        Some(&self.run.get()?.previous.storage)
     }
 
     /// The log directories, in the order of `log.dirs`; empty until they are open.

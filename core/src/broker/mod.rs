@@ -7,6 +7,7 @@
 //! the parts, so that the listeners respond before anything else runs.
 
 pub mod config;
+mod context_methods;
 pub mod controller;
 mod controller_client;
 mod coordinator;
@@ -33,4 +34,4 @@ pub use node::{BoundListeners, ControllerLocation, HasPart, NodeContext};
 pub use replication::partitions::{Partitions, ReplicaMetrics};
 pub(crate) use storage::cold_reads::ColdRead;
 pub use storage::maintenance::log_cleaner::CleanerStatus;
-pub use storage::previous_run::{PreviousRun, PreviousRun as StorageState};
+pub use storage::previous_run::StorageState;

@@ -27,7 +27,7 @@ use crate::{
         storage::{
             Storage,
             layout::partition_dirs,
-            previous_run::{PreviousRun, RunFile},
+            previous_run::{RunFile, StorageState},
             start::{LogDirectoryError, OpenedDirectories},
         },
     },
@@ -120,9 +120,9 @@ impl Bound {
     ///
     /// # Errors
     /// [`StartError`].
-    pub async fn start(self, previous: PreviousRun) -> Result<Started, StartError> {
+    pub async fn start(self, storage_state: StorageState) -> Result<Started, StartError> {
         let Self { broker, consensus, listeners } = self;
-        let (image, run, opened) = recover(&broker, previous)?;
+        let (image, run, opened) = recover(&broker, storage_state)?;
         let log_id = (image.log_id != LogId::default()).then_some(image.log_id).or(run.previous.log_id());
         let resume = Resume { log_id, applied: image.index, chain: image.chain };
         let run = broker.run.get_or_init(|| Arc::new(run)).clone();
@@ -148,7 +148,7 @@ impl Bound {
 /// Loads the durable image, replays the WALs, and completes the report of the previous run.
 fn recover(
     node: &NodeContext,
-    given: PreviousRun,
+    given: StorageState,
 ) -> Result<(Image, RunFile, OpenedDirectories), StartError> {
     let (disk, dir) = (&*node.runtime.disk, &node.config.metadata_dir);
     let metadata = |error| StartError::Metadata { dir: dir.display().to_string(), error };
@@ -164,7 +164,7 @@ fn recover(
     if run.has_lost_directories() {
         let intact =
             partition_dirs::find_all(disk, &node.config.log_dirs).map_err(StartError::LogDirectory)?;
-        run.previous.missing_directories = MissingDirectories::Lost { intact };
+        run.previous.storage.missing_directories = MissingDirectories::Lost { intact };
     }
     Ok((image, run, opened))
 }
@@ -185,19 +185,23 @@ fn spawn(broker: &Broker, parts: &Parts, opened: OpenedDirectories) {
 
 /// Compares the durable image with the log directories. An image of an earlier generation is dropped: an operator has
 /// accepted the loss of that log, and the next generation replaces it.
-fn check_image(image: Image, previous: &PreviousRun, dir: impl Fn() -> String) -> Result<Image, StartError> {
-    let (Some(bootstrap), Some(cluster)) = (image.bootstrap, previous.cluster) else { return Ok(image) };
+fn check_image(
+    image: Image,
+    storage_state: &StorageState,
+    dir: impl Fn() -> String,
+) -> Result<Image, StartError> {
+    let (Some(bootstrap), Some(cluster)) = (image.bootstrap, storage_state.cluster) else { return Ok(image) };
     if bootstrap.cluster != cluster {
         let (metadata, records) = (base64_id(bootstrap.cluster), base64_id(cluster));
         return Err(StartError::Foreign { dir: dir(), metadata, records });
     }
-    match bootstrap.generation.cmp(&previous.generation) {
+    match bootstrap.generation.cmp(&storage_state.generation) {
         Ordering::Less => Ok(Image::default()),
         Ordering::Equal => Ok(image),
         Ordering::Greater => Err(StartError::Generation {
             dir: dir(),
             metadata: bootstrap.generation,
-            records: previous.generation,
+            records: storage_state.generation,
         }),
     }
 }

@@ -67,5 +67,5 @@ async fn a_starting_node_reports_its_directories_and_records_a_failed_fsync() {
     assert_eq!(broker.hello(ConnectionPurpose::Controller).directory, storage_state(1).directories[0]);
     broker.fail_sync("fsync of the votes failed");
     let next = RunFile::open(&*broker.runtime.disk, &broker.config.metadata_dir, true, storage_state(1));
-    assert!(next.unwrap().previous.sync_failed && broker.fatal().borrow().is_some());
+    assert!(next.unwrap().previous.storage.sync_failed && broker.fatal().borrow().is_some());
 }

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use quorate_consensus::{
     Consensus,
-    ids::DirectoryId,
+    ids::{DirectoryId, LogIndex},
     memory::{Memory, MemoryCluster, MemoryConfig},
     runtime::{Rng, Runtime, TaskScope},
 };
@@ -22,6 +22,7 @@ use quorate_core::{
             start::LogDirectoryError,
         },
     },
+    controller::MissingDirectories,
     handler::{self, ConnectionContext, Handlers, Loggers, ROOT_LOGGER},
     log::wal::WalError,
     metadata::image::Endpoint,
@@ -63,14 +64,17 @@ impl Node {
         }
         // These subscriptions are older than the parts that send to them.
         let (mut state, mut applied, hanging_disk) =
-            (broker.state(), broker.applied(), broker.hanging_disk());
+            (broker.state(), Broker::applied(&broker), broker.hanging_disk());
         crate::probes::check_before_start(&broker, &server.handlers).await;
 
         let storage_state = StorageState {
             cluster: dirs.iter().find_map(|dir| dir.cluster),
             generation: dirs[0].generation,
             directories: dirs.iter().map(|dir| dir.directory).collect(),
-            ..StorageState::default()
+            page_cache_lost: false,
+            synced_durability_change: LogIndex(0),
+            sync_failed: false,
+            missing_directories: MissingDirectories::MayReturn,
         };
         let started = bound.start(storage_state).await.map_err(|error| start_failure(&error)).unwrap();
         broker.runtime.tasks.spawn_thread("meta", log_dirs::record_cluster(broker.clone(), dirs));

@@ -116,7 +116,7 @@ fn clear_reported_losses(client: &ControllerClient) {
 fn request(client: &ControllerClient) -> Option<BrokerRegistrationRequest> {
     let node = &client.node;
     let cluster = node.image().bootstrap?.cluster;
-    let previous = &client.storage.run.previous;
+    let previous = &client.storage.run.previous.storage;
     let listener = |endpoint: &Endpoint| {
         Listener::default()
             .with_name(text(endpoint.listener.clone()))

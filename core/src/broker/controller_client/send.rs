@@ -13,7 +13,7 @@ use crate::{
     broker::{
         controller::service::{ControllerRequest, Peer, ServeError},
         node::{ControllerLocation, NodeContext},
-        storage::previous_run::PreviousRun,
+        storage::previous_run::StorageState,
     },
     ids::{DirectoryId, Epoch, LogIndex, NodeId},
     protocol::{
@@ -199,7 +199,7 @@ impl ControllerClient {
     }
 
     pub(crate) fn hello(&self, purpose: ConnectionPurpose) -> HelloRequest {
-        hello(&self.node, Some(&self.storage.run.previous), purpose)
+        hello(&self.node, Some(&self.storage.run.previous.storage), purpose)
     }
 }
 
@@ -220,10 +220,10 @@ pub(crate) async fn known_controller(
 /// The Hello request with which this node opens an internal connection.
 pub(crate) fn hello(
     node: &NodeContext,
-    previous: Option<&PreviousRun>,
+    storage: Option<&StorageState>,
     purpose: ConnectionPurpose,
 ) -> HelloRequest {
-    let directory = previous.and_then(|previous| previous.directories.first().copied());
+    let directory = storage.and_then(|storage| storage.directories.first().copied());
     HelloRequest {
         cluster: node.image().bootstrap.map_or(Uuid::nil(), |bootstrap| bootstrap.cluster),
         node: node.id(),

@@ -20,7 +20,7 @@ pub(crate) async fn run(replication: Arc<Replication>) {
 async fn record_changes(replication: &Replication) {
     let mut changes = replication.partitions.last_durability_change.subscribe();
     let (run, disk) = (&replication.storage.run, &*replication.node.runtime.disk);
-    let mut recorded = run.previous.synced_durability_change;
+    let mut recorded = run.previous.storage.synced_durability_change;
     while let Ok(change) = changes.wait_for(|change| *change > recorded).await.map(|change| *change) {
         while !wait_for_syncs(replication).await {
             replication.node.runtime.clock.sleep(POLL_INTERVAL).await;

@@ -27,12 +27,27 @@ const FILE_BYTES: usize = 512;
 
 const DIRECTORIES_LOST: &str = "log.dirs.lost";
 
-/// The state in which the previous run has left a node's directories.
+/// The state in which the previous run has left a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct PreviousRun {
+    pub(crate) storage: StorageState,
+    /// The process has synced all logs, or there was none.
+    pub(crate) was_clean: bool,
+    /// The log directories have WAL files.
+    pub(crate) had_wal: bool,
+    /// The machine went down since the last clean shutdown: the tails of logs may be torn.
+    pub(crate) has_torn_logs: bool,
+    /// An fsync failed in this boot: the kernel may have marked pages as clean that were never written. After a
+    /// reboot, reads return the content of the disk.
+    pub(crate) is_page_cache_suspect: bool,
+}
+
+/// The identity and the losses of a node's directories: the public part of the report of its previous run.
 ///
 /// The caller of [`start`](crate::broker::start::Bound::start) sets `cluster`, `generation` and `directories`, and may report
-/// losses. The start adds the losses that it detects, and sets the other fields.
+/// losses. The start adds the losses that it detects, and sets `synced_durability_change`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PreviousRun {
+pub struct StorageState {
     /// The cluster id in `meta.properties`; `None` for new directories.
     pub cluster: Option<Uuid>,
     /// The generation of the metadata log, from 1.
@@ -48,18 +63,9 @@ pub struct PreviousRun {
     pub missing_directories: MissingDirectories,
     /// The last change of a topic to `synced` after which the earlier records were synced; 0 if none.
     pub synced_durability_change: LogIndex,
-    /// The process has synced all logs, or there was none.
-    pub was_clean: bool,
-    /// The log directories have WAL files.
-    pub had_wal: bool,
-    /// The machine went down since the last clean shutdown: the tails of logs may be torn.
-    pub has_torn_logs: bool,
-    /// An fsync failed in this boot: the kernel may have marked pages as clean that were never written. After a
-    /// reboot, reads return the content of the disk.
-    pub is_page_cache_suspect: bool,
 }
 
-impl Default for PreviousRun {
+impl Default for StorageState {
     /// The report for new directories.
     fn default() -> Self {
         Self {
@@ -70,26 +76,22 @@ impl Default for PreviousRun {
             sync_failed: false,
             missing_directories: MissingDirectories::MayReturn,
             synced_durability_change: LogIndex(0),
-            was_clean: false,
-            had_wal: false,
-            has_torn_logs: false,
-            is_page_cache_suspect: false,
         }
     }
 }
 
 impl PreviousRun {
     pub(crate) fn page_cache(&self) -> PageCache {
-        if self.has_torn_logs || self.page_cache_lost { PageCache::Lost } else { PageCache::Kept }
+        if self.has_torn_logs || self.storage.page_cache_lost { PageCache::Lost } else { PageCache::Kept }
     }
 
     /// The metadata log that the log directories belong to; `None` for new ones.
     pub(crate) fn log_id(&self) -> Option<LogId> {
-        Some(LogId::of(self.cluster?, self.generation))
+        Some(LogId::of(self.storage.cluster?, self.storage.generation))
     }
 
     fn has_lost_directories(&self) -> bool {
-        self.missing_directories != MissingDirectories::MayReturn
+        self.storage.missing_directories != MissingDirectories::MayReturn
     }
 }
 
@@ -109,7 +111,7 @@ pub(crate) struct RunFile {
 impl RunFile {
     /// Completes the `given` report from the file, and durably marks this run as not clean. `is_used` states whether the
     /// node's directories have content.
-    pub(crate) fn open(disk: &dyn Disk, dir: &Path, is_used: bool, given: PreviousRun) -> io::Result<Self> {
+    pub(crate) fn open(disk: &dyn Disk, dir: &Path, is_used: bool, given: StorageState) -> io::Result<Self> {
         let path = dir.join(NAME);
         let boot = disk.boot_id()?;
         let text = match read_file(disk, &path, FILE_BYTES_MAX) {
@@ -127,7 +129,7 @@ impl RunFile {
             // Without the file, used directories may have been copied from another machine.
             None => is_used,
         };
-        let next = PreviousRun {
+        let stored = StorageState {
             page_cache_lost: page_cache_lost || is_set("page.cache.lost"),
             sync_failed: is_set("sync.failed"),
             missing_directories: match is_set(DIRECTORIES_LOST) {
@@ -137,19 +139,22 @@ impl RunFile {
             synced_durability_change: LogIndex(
                 value("durability.change").and_then(|index| index.parse().ok()).unwrap_or(0),
             ),
+            ..given
+        };
+        let next = PreviousRun {
+            storage: stored.clone(),
             was_clean: false,
             had_wal: is_set("wal"),
             has_torn_logs: page_cache_lost || (is_set("torn") && !is_set("ended")),
             is_page_cache_suspect: value("sync.failed.in.boot") == Some(boot.as_str()),
-            ..given
         };
-        let previous = PreviousRun {
-            page_cache_lost: next.page_cache_lost || given.page_cache_lost,
-            sync_failed: next.sync_failed || given.sync_failed,
+        let storage = StorageState {
+            page_cache_lost: stored.page_cache_lost || given.page_cache_lost,
+            sync_failed: stored.sync_failed || given.sync_failed,
             missing_directories: given.missing_directories,
-            was_clean: is_set("ended") || !is_used,
-            ..next.clone()
+            ..stored
         };
+        let previous = PreviousRun { storage, was_clean: is_set("ended") || !is_used, ..next };
         let file = Self { previous, next: Mutex::new(next), has_failed: AtomicBool::new(false), path, boot };
         file.write(disk, &file.next.lock())?;
         Ok(file)
@@ -165,29 +170,29 @@ impl RunFile {
         if self.previous.had_wal && !has_lost {
             return Ok(());
         }
-        self.previous.sync_failed |= has_lost;
+        self.previous.storage.sync_failed |= has_lost;
         let mut next = self.next.lock();
         next.had_wal = true;
-        next.sync_failed |= has_lost;
+        next.storage.sync_failed |= has_lost;
         self.write(disk, &next)
     }
 
     /// Clears the losses that the controller has committed.
     pub(crate) fn mark_reported(&self, disk: &dyn Disk) -> io::Result<()> {
         let mut next = self.next.lock();
-        if !next.page_cache_lost && !next.sync_failed && !next.has_lost_directories() {
+        if !next.storage.page_cache_lost && !next.storage.sync_failed && !next.has_lost_directories() {
             return Ok(());
         }
-        next.page_cache_lost = false;
-        next.sync_failed = self.has_failed.load(Relaxed);
-        next.missing_directories = MissingDirectories::MayReturn;
+        next.storage.page_cache_lost = false;
+        next.storage.sync_failed = self.has_failed.load(Relaxed);
+        next.storage.missing_directories = MissingDirectories::MayReturn;
         self.write(disk, &next)
     }
 
     /// Records that the replicas have synced their records from before this change of a topic to `synced`.
     pub(crate) fn mark_durability_synced(&self, disk: &dyn Disk, change: LogIndex) -> io::Result<()> {
         let mut next = self.next.lock();
-        next.synced_durability_change = change;
+        next.storage.synced_durability_change = change;
         self.write(disk, &next)
     }
 
@@ -213,7 +218,7 @@ impl RunFile {
     /// If the file cannot be replaced, it is overwritten: until a reboot, the page cache suffices.
     fn mark_sync_failed(&self, disk: &dyn Disk) -> io::Result<()> {
         let mut next = self.next.lock();
-        (next.sync_failed, next.is_page_cache_suspect) = (true, true);
+        (next.storage.sync_failed, next.is_page_cache_suspect) = (true, true);
         self.has_failed.store(true, Relaxed);
         self.write(disk, &next).or_else(|_| {
             let file = disk.open(&self.path, Open::Write)?;
@@ -227,7 +232,8 @@ impl RunFile {
     }
 
     fn encode(&self, run: &PreviousRun) -> String {
-        let PreviousRun { was_clean, has_torn_logs, page_cache_lost, sync_failed, had_wal, .. } = run;
+        let PreviousRun { was_clean, has_torn_logs, had_wal, .. } = run;
+        let StorageState { page_cache_lost, sync_failed, .. } = run.storage;
         let boot = self.boot.as_str();
         let failed_in = if run.is_page_cache_suspect { boot } else { "" };
         let text = format!(
@@ -235,7 +241,7 @@ impl RunFile {
              sync.failed={sync_failed}\nsync.failed.in.boot={failed_in}\n{DIRECTORIES_LOST}={}\nwal={had_wal}\n\
              durability.change={}\n",
             run.has_lost_directories(),
-            run.synced_durability_change.0
+            run.storage.synced_durability_change.0
         );
         format!("{text:<width$}\n", width = FILE_BYTES - 1)
     }
@@ -280,26 +286,27 @@ mod tests {
     }
 
     fn open(disk: &SimulatedDisk) -> RunFile {
-        RunFile::open(disk, "/meta".as_ref(), true, PreviousRun::default()).unwrap()
+        RunFile::open(disk, "/meta".as_ref(), true, StorageState::default()).unwrap()
     }
 
     #[tokio::test]
     async fn a_killed_process_loses_nothing_and_a_reboot_loses_the_page_cache() {
         let disk = disk();
         assert!(
-            !RunFile::open(&disk, "/meta".as_ref(), false, PreviousRun::default())
+            !RunFile::open(&disk, "/meta".as_ref(), false, StorageState::default())
                 .unwrap()
                 .previous
+                .storage
                 .page_cache_lost
         );
         disk.crash(Crash::Process);
-        assert!(!open(&disk).previous.page_cache_lost, "only the process was killed");
+        assert!(!open(&disk).previous.storage.page_cache_lost, "only the process was killed");
         disk.crash(Crash::PowerLoss);
-        assert!(open(&disk).previous.page_cache_lost);
-        assert!(open(&disk).previous.page_cache_lost, "until it is reported");
+        assert!(open(&disk).previous.storage.page_cache_lost);
+        assert!(open(&disk).previous.storage.page_cache_lost, "until it is reported");
         let state = open(&disk);
         state.mark_reported(&disk).unwrap();
-        assert!(!open(&disk).previous.page_cache_lost);
+        assert!(!open(&disk).previous.storage.page_cache_lost);
         assert!(
             open(&disk).previous.has_torn_logs,
             "a log that was not opened since may still have a torn tail"
@@ -307,7 +314,10 @@ mod tests {
         open(&disk).mark_clean(&disk).unwrap();
         disk.crash(Crash::PowerLoss);
         let state = open(&disk);
-        assert!(!state.previous.page_cache_lost && !state.previous.has_torn_logs, "after a clean shutdown");
+        assert!(
+            !state.previous.storage.page_cache_lost && !state.previous.has_torn_logs,
+            "after a clean shutdown"
+        );
     }
 
     #[tokio::test]
@@ -316,10 +326,16 @@ mod tests {
         let state = open(&disk);
         state.mark_sync_failed(&disk).unwrap();
         state.mark_reported(&disk).unwrap();
-        assert!(open(&disk).previous.sync_failed, "the registration had been sent before the failure");
+        assert!(
+            open(&disk).previous.storage.sync_failed,
+            "the registration had been sent before the failure"
+        );
         open(&disk).mark_reported(&disk).unwrap();
         let state = open(&disk);
-        assert!(!state.previous.sync_failed && state.previous.is_page_cache_suspect, "same page cache");
+        assert!(
+            !state.previous.storage.sync_failed && state.previous.is_page_cache_suspect,
+            "same page cache"
+        );
         disk.crash(Crash::PowerLoss);
         assert!(!open(&disk).previous.is_page_cache_suspect, "the page cache is gone");
     }
@@ -332,11 +348,11 @@ mod tests {
         state.mark_sync_failed(&disk).unwrap();
         disk.set_capacity(None);
         let state = open(&disk);
-        assert!(state.previous.sync_failed && state.previous.is_page_cache_suspect);
+        assert!(state.previous.storage.sync_failed && state.previous.is_page_cache_suspect);
     }
 
     #[tokio::test]
     async fn used_directories_without_the_file_may_have_lost_the_page_cache() {
-        assert!(open(&disk()).previous.page_cache_lost);
+        assert!(open(&disk()).previous.storage.page_cache_lost);
     }
 }

@@ -43,7 +43,7 @@ impl OpenedDirectories {
     pub(crate) fn open(node: &NodeContext, previous: &PreviousRun) -> Result<Self, LogDirectoryError> {
         let wal_bytes = node.settings(StorageSettings::read).wal_bytes;
         let directories = node.config.log_dirs.iter().enumerate().map(|(at, path)| {
-            let id = previous.directories.get(at).copied().unwrap_or_default();
+            let id = previous.storage.directories.get(at).copied().unwrap_or_default();
             let health = node.disk.health_of(path).cloned().unwrap_or_default();
             LogDirectory::open(&node.runtime, path, id, previous, wal_bytes, health)
                 .map_err(|error| LogDirectoryError { dir: path.display().to_string(), error })

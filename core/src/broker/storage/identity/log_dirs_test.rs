@@ -2,7 +2,7 @@ use uuid::Uuid;
 
 use super::{meta_properties::remove_previous, *};
 use crate::{
-    broker::storage::previous_run::{PreviousRun, RunFile},
+    broker::storage::previous_run::{RunFile, StorageState},
     runtime::RealDisk,
 };
 
@@ -237,14 +237,14 @@ async fn an_accepted_loss_is_kept_until_it_is_reported() {
     let machine = Machine::new();
     machine.open(&["a", "b"], 1, "raftrs").unwrap();
     let (disk, a) = (RealDisk, machine.root.path().join("a"));
-    RunFile::open(&disk, &a, false, PreviousRun::default()).unwrap().mark_clean(&disk).unwrap();
+    RunFile::open(&disk, &a, false, StorageState::default()).unwrap().mark_clean(&disk).unwrap();
     machine.accept_loss(&["a"]).unwrap();
-    let state = RunFile::open(&disk, &a, true, PreviousRun::default()).unwrap();
-    assert!(state.has_lost_directories() && !state.previous.page_cache_lost, "{state:?}");
-    let state = RunFile::open(&disk, &a, true, PreviousRun::default()).unwrap();
+    let state = RunFile::open(&disk, &a, true, StorageState::default()).unwrap();
+    assert!(state.has_lost_directories() && !state.previous.storage.page_cache_lost, "{state:?}");
+    let state = RunFile::open(&disk, &a, true, StorageState::default()).unwrap();
     assert!(state.has_lost_directories());
     state.mark_reported(&disk).unwrap();
-    assert!(!RunFile::open(&disk, &a, true, PreviousRun::default()).unwrap().has_lost_directories());
+    assert!(!RunFile::open(&disk, &a, true, StorageState::default()).unwrap().has_lost_directories());
 }
 
 #[tokio::test]
@@ -255,7 +255,7 @@ async fn metadata_in_another_log_directory_is_rejected() {
     let dirs = [path("b"), path("a")];
     let check = |metadata: &str| check_metadata_dir(&machine.runtime, &dirs, &path(metadata));
     assert!(check("b").is_ok(), "the node has not run yet");
-    RunFile::open(&RealDisk, &path("a"), false, PreviousRun::default()).unwrap();
+    RunFile::open(&RealDisk, &path("a"), false, StorageState::default()).unwrap();
     assert!(check("a").is_ok());
     let error = check("b").unwrap_err().to_string();
     assert!(error.contains(&format!("metadata.log.dir={}", path("a").display())), "{error}");

@@ -61,7 +61,7 @@ impl TestDirectory {
         let (node, previous) = (&broker.node, PreviousRun::default());
         disk.mount("/meta".as_ref()).unwrap();
         let opened = OpenedDirectories::open(node, &previous).unwrap();
-        let run = Arc::new(RunFile::open(&disk, "/meta".as_ref(), false, previous).unwrap());
+        let run = Arc::new(RunFile::open(&disk, "/meta".as_ref(), false, previous.storage).unwrap());
         let storage = Storage::new(node.clone(), run, &opened, broker.partitions.clone());
         let (dirs, directory) = (&storage.dirs, storage.dirs.directories[0].clone());
         let id = PartitionId { topic: TopicId(Uuid::from_u128(7)), index: 0 };
