@@ -5,6 +5,8 @@
 //! [`Shard::apply`], which is the only way to change the replicated state. Followers apply the same records, so that a new
 //! leader has the state already. What is not replicated, such as sessions and waiting requests, begins with a leader epoch
 //! and ends with it.
+//!
+//! The `LOGGER` of a file is its path in `quorate_core`, by which operators set the level.
 #![forbid(unsafe_code)]
 
 pub mod group;
@@ -17,9 +19,6 @@ use quorate_consensus::{
 };
 use quorate_metadata::Image;
 use quorate_protocol::errors::ErrorCode;
-
-/// The target of log lines. Operators set levels by the path at which `quorate_core` exports this crate.
-const LOGGER: &str = "quorate_core::coordinator::group";
 
 /// Identifies a request until its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -21,6 +21,8 @@ use quorate_protocol::re2;
 use regex::bytes::Regex;
 use uuid::Uuid;
 
+const LOGGER: &str = "quorate_core::telemetry::subscriptions";
+
 /// The prefix that stands for all metrics.
 const ALL_METRICS: &str = "*";
 
@@ -119,7 +121,7 @@ impl Subscriptions {
             match ClientMatcher::parse(&Values::of(configs).get(MATCH)) {
                 Ok(matcher) => matchers.push((matcher, configs.clone())),
                 Err(problem) => {
-                    tracing::warn!(target: crate::LOGGER, "the subscription '{name}' matches no client: {problem}")
+                    tracing::warn!(target: LOGGER, "the subscription '{name}' matches no client: {problem}")
                 }
             }
         }

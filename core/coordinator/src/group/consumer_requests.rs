@@ -19,6 +19,8 @@ use super::{
 };
 use crate::{Context, Output, RequestId};
 
+const LOGGER: &str = "quorate_core::coordinator::group::consumer_requests";
+
 /// The time until the consumer groups handle a change of topics. Topics are often created one after the other.
 pub(super) const TOPICS_UPDATE_DELAY: Duration = Duration::from_secs(1);
 
@@ -50,7 +52,7 @@ impl GroupShard {
         let policy = self.config.consumer.migration_policy;
         let is_downgrade = result.is_ok() && policy.permits_downgrade() && group.is_classic();
         if is_downgrade {
-            tracing::info!(target: crate::LOGGER, group = &**id, "the group changes to the classic protocol");
+            tracing::info!(target: LOGGER, group = &**id, "the group changes to the classic protocol");
             let tombstones = group.tombstones().into_iter();
             let tombstones = tombstones.map(|record| GroupRecord::Consumer(id.clone(), record).encode());
             scope.output.records.extend(tombstones);
@@ -149,7 +151,7 @@ impl GroupShard {
             Ok(upgrade) => upgrade,
             Err(refusal) => {
                 tracing::warn!(
-                    target: crate::LOGGER,
+                    target: LOGGER,
                     group = &**group,
                     "the classic group cannot change to the consumer protocol: {refusal}"
                 );
@@ -194,7 +196,7 @@ impl GroupShard {
             return Err(UpgradeRefusal::Policy);
         }
         let records = classic.consumer_records(image)?;
-        tracing::info!(target: crate::LOGGER, group = &*request.group, "the group changes to the consumer protocol");
+        tracing::info!(target: LOGGER, group = &*request.group, "the group changes to the consumer protocol");
         Ok(records)
     }
 

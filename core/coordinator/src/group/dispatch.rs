@@ -17,6 +17,8 @@ use super::{
 };
 use crate::{Context, Output, RequestId};
 
+const LOGGER: &str = "quorate_core::coordinator::group::dispatch";
+
 /// The state and type of a group that has offsets alone.
 const EMPTY: &str = "Empty";
 const CLASSIC: &str = "classic";
@@ -187,7 +189,7 @@ impl GroupShard {
         } else if !is_known && self.offsets.group(id).is_none() {
             output.fail(request, ErrorCode::GROUP_ID_NOT_FOUND);
         } else {
-            tracing::info!(target: crate::LOGGER, group = &**id, "deleting the group and its offsets on request");
+            tracing::info!(target: LOGGER, group = &**id, "deleting the group and its offsets on request");
             output.records = self.tombstones(id);
             self.active_classic_groups.remove(id);
             output.respond(request, Response::DeleteGroup(()));

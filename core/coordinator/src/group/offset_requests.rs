@@ -16,6 +16,8 @@ use super::{
 };
 use crate::{Context, Output, RequestId};
 
+const LOGGER: &str = "quorate_core::coordinator::group::offset_requests";
+
 impl GroupShard {
     pub(super) fn commit_offsets(
         &mut self,
@@ -143,7 +145,7 @@ impl GroupShard {
         }
         if !output.records.is_empty() {
             let partitions = output.records.len();
-            tracing::info!(target: crate::LOGGER, group = &*request.group, partitions, "deleting offsets on request");
+            tracing::info!(target: LOGGER, group = &*request.group, partitions, "deleting offsets on request");
         }
         output.respond(id, Response::DeleteOffsets(results));
         output
@@ -163,7 +165,7 @@ impl GroupShard {
             let count: usize = offsets.values().map(TopicOffsets::len).sum();
             if !expired.is_empty() {
                 let partitions = expired.len();
-                tracing::info!(target: crate::LOGGER, group = &*id, partitions, "deleting offsets after offsets.retention.minutes");
+                tracing::info!(target: LOGGER, group = &*id, partitions, "deleting offsets after offsets.retention.minutes");
             }
             output
                 .records

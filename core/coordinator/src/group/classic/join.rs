@@ -16,6 +16,8 @@ use crate::{
     },
 };
 
+const LOGGER: &str = "quorate_core::coordinator::group::classic::join";
+
 /// The maximum wait of a new member for the end of a rebalance. The client then sends the request again. Without it, a
 /// client that disconnects during a long rebalance would stay in the group (KAFKA-7610).
 const NEW_MEMBER_JOIN_TIMEOUT: Duration = Duration::from_mins(5);
@@ -66,7 +68,7 @@ impl ClassicGroup {
         let before = known.map_or(0, |member| bytes_of(&member.protocols));
         if self.metadata_bytes - before + bytes_of(&request.protocols) > metadata_bytes_max {
             tracing::warn!(
-                target: crate::LOGGER,
+                target: LOGGER,
                 group = &*self.id,
                 "JoinGroup rejected with GROUP_MAX_SIZE_REACHED: the subscriptions of the members would exceed {metadata_bytes_max} bytes. Use group.protocol=consumer, list fewer assignors, or raise offsets.topic.segment.bytes and segment.bytes of __consumer_offsets"
             );
@@ -177,7 +179,7 @@ impl ClassicGroup {
             State::Stable => false,
         };
         tracing::info!(
-            target: crate::LOGGER,
+            target: LOGGER,
             group = &*self.id,
             "rebalance begins after generation {} in state {}: {reason}",
             self.generation,
@@ -244,7 +246,7 @@ impl ClassicGroup {
         let is_absent = |member: &Member| member.join.is_none() && member.instance.is_none();
         let absent = self.members.iter().filter(|(_, member)| is_absent(member));
         for member in absent.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
-            tracing::info!(target: crate::LOGGER, group = &*self.id, "member {member} removed: it has not joined the rebalance");
+            tracing::info!(target: LOGGER, group = &*self.id, "member {member} removed: it has not joined the rebalance");
             self.remove(&member, scope);
         }
         if self.members.is_empty() {
@@ -285,7 +287,7 @@ impl ClassicGroup {
         self.state = State::Empty;
         self.state_time_ms = scope.context.wall_ms;
         (self.protocol, self.leader) = (None, None);
-        tracing::info!(target: crate::LOGGER, group = &*self.id, "the group is empty in generation {}", self.generation);
+        tracing::info!(target: LOGGER, group = &*self.id, "the group is empty in generation {}", self.generation);
         self.log_state(scope);
     }
 }

@@ -11,6 +11,8 @@ use crate::{
     },
 };
 
+const LOGGER: &str = "quorate_core::coordinator::group::classic::sessions";
+
 impl ClassicGroup {
     pub(in super::super) fn heartbeat(
         &mut self,
@@ -71,7 +73,7 @@ impl ClassicGroup {
                 Err(error) => return error,
             }
         };
-        tracing::info!(target: crate::LOGGER, group = &*self.id, "member {member} left");
+        tracing::info!(target: LOGGER, group = &*self.id, "member {member} left");
         self.remove(&member, scope);
         ErrorCode::NONE
     }
@@ -107,7 +109,7 @@ impl ClassicGroup {
             member.session_check = Some(end);
             return scope.timers.schedule(end, Timeout::Session(self.id.clone(), id.clone()));
         }
-        tracing::info!(target: crate::LOGGER, group = &*self.id, "member {id} removed: its session timed out");
+        tracing::info!(target: LOGGER, group = &*self.id, "member {id} removed: its session timed out");
         self.remove(id, scope);
         self.member_left(&format!("the session of member {id} timed out"), scope);
     }
@@ -119,7 +121,7 @@ impl ClassicGroup {
         let is_new = self.members.get(&id).is_some_and(|member| member.is_new);
         self.take_join(&id);
         if is_new {
-            tracing::info!(target: crate::LOGGER, group = &*self.id, "member {id} removed: its client disconnected");
+            tracing::info!(target: LOGGER, group = &*self.id, "member {id} removed: its client disconnected");
             self.remove(&id, scope);
             self.member_left("a new member disconnected", scope);
         } else {

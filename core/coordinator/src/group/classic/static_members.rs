@@ -11,6 +11,8 @@ use crate::{
     },
 };
 
+const LOGGER: &str = "quorate_core::coordinator::group::classic::static_members";
+
 impl ClassicGroup {
     /// Replaces the member id of a static member. The assignment stays, and requests with the former id are fenced. A stable
     /// group needs no rebalance unless the protocol changes.
@@ -26,7 +28,7 @@ impl ClassicGroup {
         let Some(mut replaced) = self.remove_with(before, ErrorCode::FENCED_INSTANCE_ID, scope) else {
             return;
         };
-        tracing::info!(target: crate::LOGGER, group = &*self.id, "static member {before} replaced by {member}");
+        tracing::info!(target: LOGGER, group = &*self.id, "static member {before} replaced by {member}");
         replaced.session_check = None;
         replaced.client_id.clone_from(&request.client_id);
         replaced.client_host.clone_from(&request.client_host);

@@ -14,6 +14,8 @@ use crate::{
     },
 };
 
+const LOGGER: &str = "quorate_core::coordinator::group::classic::sync";
+
 impl ClassicGroup {
     pub(in super::super) fn sync(&mut self, id: RequestId, request: SyncGroup, scope: &mut GroupScope<'_>) {
         if let Err(error) = self.validate_sync(&request) {
@@ -69,7 +71,7 @@ impl ClassicGroup {
         self.state = State::Stable;
         self.state_time_ms = scope.context.wall_ms;
         tracing::info!(
-            target: crate::LOGGER,
+            target: LOGGER,
             group = &*self.id,
             "stable in generation {} with {} members",
             self.generation,
@@ -112,7 +114,7 @@ impl ClassicGroup {
             return;
         }
         for member in &absent {
-            tracing::info!(target: crate::LOGGER, group = &*self.id, "member {member} removed: it has not sent SyncGroup");
+            tracing::info!(target: LOGGER, group = &*self.id, "member {member} removed: it has not sent SyncGroup");
             self.remove(member, scope);
         }
         self.member_left("members have not sent SyncGroup", scope);

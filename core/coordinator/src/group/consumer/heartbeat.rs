@@ -11,6 +11,8 @@ use crate::group::{
     request::{ConsumerGroupHeartbeat, HeartbeatAssignment, MemberId},
 };
 
+const LOGGER: &str = "quorate_core::coordinator::group::consumer::heartbeat";
+
 impl GroupUpdate<'_, '_> {
     /// Handles a heartbeat. After an error, nothing has changed.
     pub(in crate::group) fn heartbeat(
@@ -161,7 +163,7 @@ impl GroupUpdate<'_, '_> {
         let next = member.current.reconcile(&target, owned);
         if next != *member.current {
             tracing::debug!(
-                target: crate::LOGGER,
+                target: LOGGER,
                 group = &**self.id,
                 "member {id} moves from epoch {} to {}, {:?} with {} partitions",
                 member.current.epoch,

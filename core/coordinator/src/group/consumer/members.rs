@@ -20,6 +20,8 @@ use crate::group::{
     },
 };
 
+const LOGGER: &str = "quorate_core::coordinator::group::consumer::members";
+
 /// A regular expression that is new to the group, with the topics that match it.
 pub(super) type NewRegex = (Arc<str>, ConsumerGroupRegularExpression);
 
@@ -38,10 +40,10 @@ impl GroupUpdate<'_, '_> {
         self.validate(&request.identity)?;
         let id = &request.identity.member;
         if request.epoch == LEAVE_EPOCH {
-            tracing::info!(target: crate::LOGGER, group = &**self.id, "member {id} left");
+            tracing::info!(target: LOGGER, group = &**self.id, "member {id} left");
             self.remove(std::slice::from_ref(id));
         } else {
-            tracing::info!(target: crate::LOGGER, group = &**self.id, "static member {id} left temporarily");
+            tracing::info!(target: LOGGER, group = &**self.id, "static member {id} left temporarily");
             self.leave_temporarily(id);
         }
         Ok(HeartbeatAssignment {
@@ -89,7 +91,7 @@ impl GroupUpdate<'_, '_> {
     /// Gives the assignment of a static member to another member id. The group epoch stays.
     pub(super) fn replace_static_member(&mut self, before: &MemberId, id: &MemberId) {
         let Some((metadata, member)) = self.group.member(before) else { return };
-        tracing::info!(target: crate::LOGGER, group = &**self.id, "static member {before} replaced by {id}");
+        tracing::info!(target: LOGGER, group = &**self.id, "static member {before} replaced by {id}");
         let (metadata, member) = (metadata.clone(), member.clone());
         let current = ConsumerGroupCurrentMemberAssignment {
             epoch: 0,

@@ -5,6 +5,8 @@ use std::time::Duration;
 use super::{GroupUpdate, member_sessions::MemberSessions};
 use crate::group::{record::MemberState, request::MemberId, scope::Timeout};
 
+const LOGGER: &str = "quorate_core::coordinator::group::consumer::sessions";
+
 /// The shortest heartbeat interval of members that have their target assignment. The longer it is, the later they notice a
 /// new one.
 const STABLE_INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -92,7 +94,7 @@ impl GroupUpdate<'_, '_> {
         }
         let reason =
             if session.end > now { "it has not revoked its partitions" } else { "its session timed out" };
-        tracing::info!(target: crate::LOGGER, group = &**self.id, "member {id} removed: {reason}");
+        tracing::info!(target: LOGGER, group = &**self.id, "member {id} removed: {reason}");
         self.remove(std::slice::from_ref(id));
     }
 

@@ -14,6 +14,8 @@ use crate::group::{
     request::MemberId,
 };
 
+const LOGGER: &str = "quorate_core::coordinator::group::consumer::target";
+
 impl GroupUpdate<'_, '_> {
     pub(super) fn assignor(&self) -> Assignor {
         self.group.assignor(self.scope.config.consumer.default_assignor())
@@ -67,7 +69,7 @@ impl GroupUpdate<'_, '_> {
         let assignor = self.assignor();
         let assignments = assignor.assign(&topics, &subscribers);
         tracing::info!(
-            target: crate::LOGGER,
+            target: LOGGER,
             group = &**self.id,
             "assignment of epoch {} by {}: {} members, {} topics",
             self.group.epoch(),
