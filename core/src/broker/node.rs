@@ -104,6 +104,16 @@ impl<P, N: HasPart<P>> HasPart<P> for Arc<N> {
     }
 }
 
+impl<P, N: HasPart<P>> HasPart<P> for &N {
+    fn context(&self) -> &NodeContext {
+        N::context(self)
+    }
+
+    fn part(&self) -> Option<&Arc<P>> {
+        N::part(self)
+    }
+}
+
 impl NodeContext {
     pub(super) fn new(config: BrokerConfig, mut runtime: Runtime) -> Arc<Self> {
         let disk =
