@@ -155,4 +155,4 @@ with_nulls! {
 
 #[cfg(test)]
 #[path = "bodies_test.rs"]
-mod tests;
+pub(crate) mod tests;

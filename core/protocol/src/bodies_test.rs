@@ -99,68 +99,10 @@ fn mangled<M: Decodable>(schema: Layout, bytes: &Bytes, version: i16, flexible: 
     }
 }
 
-fn prove_both<R: Request>() {
+/// `schemas!` calls this for each of its entries.
+pub(crate) fn prove_both<R: Request>() {
     prove::<R>(R::KEY, schemas::request(ApiKey(R::KEY)));
     prove::<R::Response>(R::KEY, schemas::response(ApiKey(R::KEY)));
-}
-
-#[test]
-fn schemas_of_client_messages_match_the_codec() {
-    prove_both::<ListOffsetsRequest>();
-    prove_both::<MetadataRequest>();
-    prove_both::<ApiVersionsRequest>();
-    prove_both::<CreateTopicsRequest>();
-    prove_both::<DeleteTopicsRequest>();
-    prove_both::<InitProducerIdRequest>();
-    prove_both::<OffsetForLeaderEpochRequest>();
-    prove_both::<DescribeConfigsRequest>();
-    prove_both::<IncrementalAlterConfigsRequest>();
-    prove_both::<AlterReplicaLogDirsRequest>();
-    prove_both::<DescribeQuorumRequest>();
-    prove_both::<DescribeClusterRequest>();
-    prove_both::<GetTelemetrySubscriptionsRequest>();
-    prove_both::<PushTelemetryRequest>();
-    prove_both::<AlterPartitionReassignmentsRequest>();
-    prove_both::<ListPartitionReassignmentsRequest>();
-    prove_both::<UnregisterBrokerRequest>();
-    prove_both::<DescribeTopicPartitionsRequest>();
-    prove_both::<DeleteRecordsRequest>();
-    prove_both::<DescribeAclsRequest>();
-    prove_both::<CreateAclsRequest>();
-    prove_both::<DeleteAclsRequest>();
-    prove_both::<AlterConfigsRequest>();
-    prove_both::<DescribeLogDirsRequest>();
-    prove_both::<UpdateFeaturesRequest>();
-    prove_both::<DescribeProducersRequest>();
-    prove_both::<ListConfigResourcesRequest>();
-    prove_both::<AddRaftVoterRequest>();
-    prove_both::<RemoveRaftVoterRequest>();
-}
-
-#[test]
-fn schemas_of_group_requests_match_the_codec() {
-    prove_both::<FindCoordinatorRequest>();
-    prove_both::<JoinGroupRequest>();
-    prove_both::<SyncGroupRequest>();
-    prove_both::<HeartbeatRequest>();
-    prove_both::<LeaveGroupRequest>();
-    prove_both::<DescribeGroupsRequest>();
-    prove_both::<ListGroupsRequest>();
-    prove_both::<CreatePartitionsRequest>();
-    prove_both::<DeleteGroupsRequest>();
-    prove_both::<ElectLeadersRequest>();
-    prove_both::<OffsetDeleteRequest>();
-    prove_both::<ConsumerGroupHeartbeatRequest>();
-    prove_both::<ConsumerGroupDescribeRequest>();
-}
-
-#[test]
-fn schemas_of_messages_between_brokers_match_the_codec() {
-    prove_both::<AlterPartitionRequest>();
-    prove_both::<EnvelopeRequest>();
-    prove_both::<BrokerRegistrationRequest>();
-    prove_both::<BrokerHeartbeatRequest>();
-    prove_both::<AllocateProducerIdsRequest>();
 }
 
 #[test]

@@ -40,6 +40,11 @@ macro_rules! schemas {
         }
 
         $($($(error_paths!(generated::$response, $errors);)?)?)*
+
+        #[test]
+        fn layouts_match_the_codec() {
+            $($($($crate::bodies::tests::prove_both::<generated::$request>();)?)?)*
+        }
     };
 }
 
