@@ -16,7 +16,7 @@ pub(crate) struct StorageSettings {
 
 impl StorageSettings {
     pub(crate) fn read(values: Values<'_>) -> Self {
-        // A negative size disables the feature.
+        // An invalid size disables the feature.
         let bytes = |key| values.try_get(key).unwrap_or(0);
         Self {
             recovery_threads_per_directory: values.get(keys::NUM_RECOVERY_THREADS_PER_DATA_DIR),

@@ -7,13 +7,14 @@ use super::{
     is_test, tracked,
 };
 
-const FOLDERS: [&str; 9] = [
+const FOLDERS: [&str; 10] = [
     "consensus-openraft/src/",
     "core/coordinator/src/group/",
     "core/metadata/src/apply/",
     "core/src/broker/",
     "core/src/handler/",
     "core/src/handler/fetch/",
+    "core/src/handler/fetch_session/",
     "core/src/handler/group/",
     "server/client/src/",
     "server/src/",

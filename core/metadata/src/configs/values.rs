@@ -13,7 +13,7 @@ use crate::{Image, image::Topic};
 /// The effective configs of a broker or topic.
 ///
 /// The server and the controller store only valid values, in their canonical text. Other texts come from a program that
-/// builds the config of a broker itself.
+/// builds the config of a broker itself. So [`Values::get`] is the method for a new key; the others treat such texts differently.
 #[derive(Clone, Copy)]
 pub struct Values<'a> {
     sources: Sources<'a>,

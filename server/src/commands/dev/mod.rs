@@ -72,7 +72,9 @@ fn prepare(args: &DevArgs) -> Result<(DataDir, Plan), Failure> {
     for note in &settings.notes {
         errorln!("quorate: {note}");
     }
-    let configured = settings.explicit("consensus").map(|setting| setting.value.clone());
+    let configured = settings
+        .explicit(quorate_core::metadata::configs::keys::CONSENSUS.name)
+        .map(|setting| setting.value.clone());
     let consensus = args.consensus.clone().or(configured);
     let requested = RequestedSpec { nodes: args.nodes, consensus, port: args.port };
     if let Some(name) = &requested.consensus {
