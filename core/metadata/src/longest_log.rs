@@ -2,6 +2,8 @@
 //!
 //! Each replica of a partition without a leader sends a [`LogSummary`], which the image keeps until a leader is elected. The
 //! logs do not change meanwhile. A summary is dropped when its broker is fenced or registers again, or its replica withdraws.
+//!
+//! The summaries are in the image so that the election stays a pure function of it.
 
 use std::cmp::Reverse;
 

@@ -6,6 +6,9 @@
 //!         └───────────── cancel ────────────┘
 //! ```
 //! The entry that makes the completion safe also completes the reassignment, so that the controller has no state of its own.
+//!
+//! An added replica counts as a lost log until it joins the ISR, and does not raise the minimum of the ISR before the
+//! completion.
 
 use prost::Message;
 use quorate_consensus::ids::NodeId;

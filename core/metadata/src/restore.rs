@@ -1,6 +1,9 @@
 //! Creates the first image of a new generation of the metadata log, after the old log was lost. It is made from the
 //! newest image that a node has kept. Numbers that the lost entries may have used are skipped: leader epochs are in the
 //! logs of partitions, broker epochs are log indexes, and producers hold blocks of producer ids.
+//!
+//! The metadata does not continue from the backup of the log: that may be older than the records, and have an ISR whose
+//! members lack acknowledged ones.
 
 use std::sync::Arc;
 

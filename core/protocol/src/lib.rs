@@ -1,5 +1,11 @@
 //! The Kafka protocol and record format: frames, requests, responses and record batches. Other modules see no protocol
 //! versions.
+//!
+//! Message bodies come from the crate `kafka-protocol`, which has those of Kafka 4.1 and trusts their lengths, so a
+//! body is checked first. Produce, Fetch, OffsetCommit and OffsetFetch have codecs of their own, and so does every API
+//! or version beyond the crate. There is no generator: it would be larger than these codecs, and need Kafka's schema
+//! files in the tree or its jars in the build. `make compare` checks the agreement with the schemas: Kafka's own
+//! classes write every version of a request and read its response.
 #![forbid(unsafe_code)]
 
 pub mod apis;

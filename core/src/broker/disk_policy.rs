@@ -6,6 +6,10 @@
 //!      └─────calls return in time─────┘
 //! ```
 //! A failed write or sync ends the process at once.
+//!
+//! The node closes its connections because a client waits on an open one until its request times out, after 30 or 60 s,
+//! but looks for the new leader at once when it closes. Calls are counted in rounds instead of timed one by one, so
+//! that a call takes no lock and reads no clock.
 
 use std::{path::Path, sync::Arc, time::Duration};
 

@@ -1,4 +1,7 @@
 //! Syncs many logs by one sync of their file system.
+//!
+//! `syncfs` also waits for the writes of other topics and processes. So it serves only checkpoints and write-backs of
+//! many logs, or of segments that could not stay open.
 
 use std::{io, sync::Arc};
 

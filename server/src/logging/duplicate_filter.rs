@@ -1,4 +1,6 @@
 //! Drops duplicate log lines: a lasting condition is logged when it begins, and then once a minute.
+//!
+//! This is the one place that drops them, so a loop can log its state each time.
 
 use std::{
     collections::HashMap,

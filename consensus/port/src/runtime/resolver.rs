@@ -1,5 +1,8 @@
 //! Looks up host names. A lookup runs on a thread of its own until it ends, whether a caller still waits or not, and the
 //! last addresses of a host serve while its lookups are slow or fail.
+//!
+//! A failover must not wait for a name server, so the runtime opens all connections, also those to etcd. If another
+//! node has reused an address meanwhile, Hello or the backend's handshake detects it.
 
 use std::{
     collections::BTreeMap,

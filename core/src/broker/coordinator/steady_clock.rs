@@ -1,4 +1,6 @@
 //! A clock that stands still while the process does, so that a pause of the process ends no sessions.
+//!
+//! The members could not reach their coordinator during the pause, so their silence proves nothing.
 
 use std::time::Duration;
 

@@ -1,5 +1,9 @@
 //! A controller node that reads the log from its own backend while it is a voter, and as an observer while it is not:
 //! because it was not added yet, was removed, or lost its disk.
+//!
+//! The node observes whenever its backend has no leader or no quorum, so these cases need no distinction. A voter that
+//! has lost its disk keeps running, and reports the problem until it is removed and added again. An observer does not
+//! serve other observers.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,4 +1,8 @@
 //! Loads old batches for the network threads, which must not wait for a disk.
+//!
+//! Clients read in small steps while the WAL is in use: an fsync is several operations of the disk, and each waits
+//! behind the reads in its queue. Readers never wait for the WAL's lock, because a busy network thread would pass its
+//! delay on to the WAL.
 
 use std::{sync::Arc, time::Duration};
 

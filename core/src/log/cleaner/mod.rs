@@ -15,6 +15,8 @@
 //!   seen it by then would bring the deleted key back: see [`Log::removed_tombstones_end`](super::Log::removed_tombstones_end).
 //! - Control batches stay as they are.
 //! - Only records that survive a power cut supersede others.
+//!
+//! The last batch of a segment stays even without records, so that every reader reaches the high watermark.
 
 mod batch_filter;
 mod batch_reader;

@@ -10,6 +10,9 @@
 //! - A truncation first syncs the log and raises its *WAL epoch*, which voids its entries.
 //! - The log cleaner and the deletion of a partition wait until the entries are released, see [`WalEntries`].
 //! - Retention does not wait: a replay creates no segment below the first one.
+//!
+//! Two files alternate, and the write-back of one releases it as a whole, so that the WAL needs no trim point and no
+//! order between files.
 
 mod epoch;
 mod format;

@@ -3,6 +3,9 @@
 //! A follower sends the end of its committed records with each fetch, and never truncates below it. A leader that lacks them
 //! withdraws. If it has committed other records in their place, both histories were acknowledged: the leader stays, and the
 //! follower's files are kept for the operator.
+//!
+//! Only an unclean election permits a follower to truncate committed records. So the protection covers the replicas
+//! that have been in the ISR since the last one, which the image lists.
 
 use std::sync::Arc;
 

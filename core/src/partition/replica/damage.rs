@@ -6,6 +6,10 @@
 //!
 //! A read error may pass, and may hit all replicas at once. A replica gives up for it only while another one is in the ISR, and
 //! its log is then replaced instead of truncated.
+//!
+//! A missing partition directory counts as damage, and so does a complete replica that ends below its checkpointed high
+//! watermark. A replica that may have the only copy of some records remains for the operator, as does one whose files
+//! are denied. If an unclean election chooses another replica, the damaged directory is renamed to `…-stray`.
 
 use std::{io, sync::Arc, time::Duration};
 

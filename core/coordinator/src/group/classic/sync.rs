@@ -1,4 +1,7 @@
 //! The sync phase of a rebalance (SyncGroup): the leader's assignment is logged, and then sent to all members.
+//!
+//! An assignment that cannot be stored resets the group to its state in the log. The members join again, so none of
+//! them works with an assignment that the next coordinator does not have.
 
 use std::sync::Arc;
 

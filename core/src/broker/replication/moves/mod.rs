@@ -3,6 +3,9 @@
 //! The [`mover`] copies one log at a time while its replica serves. Then the reconciler closes the replica, the mover copies
 //! the rest and [switches the directories](crate::broker::storage::layout::future_dir), and the reconciler loads the log. The
 //! controller takes no part: the metadata does not contain the log directory of a replica.
+//!
+//! The rename of the old directory commits a move. The replica is closed for the switch so that it never has entries in
+//! two WALs.
 
 pub(super) mod mover;
 #[cfg(test)]
