@@ -1,4 +1,5 @@
-//! Finds the error codes in responses, for metrics: Kafka's `AbstractResponse.errorCounts`.
+//! Finds the error codes in responses, as Kafka's `AbstractResponse.errorCounts` does. They are counted for metrics, and a
+//! forwarded request is retried if one of them is NOT_CONTROLLER: a schema must list every path to a code.
 
 use super::errors::ErrorCode;
 

@@ -1,4 +1,4 @@
-//! Builds the table that dispatches requests at compile time.
+//! Builds, at compile time, the table that dispatches requests.
 #![expect(clippy::indexing_slicing, reason = "evaluated at compile time")]
 
 use super::handlers::{Handler, Route};
