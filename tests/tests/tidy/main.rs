@@ -12,7 +12,7 @@ use std::{
     process::Command,
 };
 
-use imports::Uses;
+use imports::{Uses, module_path};
 
 /// The modules and crates of `core` from the bottom up with their permitted imports. Each module may also import `ids`.
 const MODULES: [(&str, &[&str]); 13] = [
@@ -114,6 +114,18 @@ fn modules_of_core_have_only_permitted_imports() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn crates_below_core_log_by_their_paths_in_core() {
+    for (name, text) in tracked(&[".rs"]) {
+        let Some(path) = path_in_core(&name).filter(|_| !name.starts_with("core/src/")) else { continue };
+        let code = production(&text);
+        let lines = code.matches("tracing::").count();
+        let logger = format!("const LOGGER: &str = \"quorate_core::{}\";", module_path(&path).join("::"));
+        assert!(lines == 0 || code.contains(&logger), "{name} needs {logger}");
+        assert_eq!(code.matches("target: LOGGER").count(), lines, "{name}: a log line without its target");
+    }
 }
 
 /// Returns the path that a source file of `core`, or of a crate below it, has as a module of `quorate_core`.
