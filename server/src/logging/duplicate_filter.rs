@@ -1,6 +1,5 @@
 //! Drops duplicate log lines: a lasting condition is logged when it begins, and then once a minute.
-//!
-//! This is the one place that drops them, so a loop can log its state each time.
+//! So a loop can log its state each time.
 
 use std::{
     collections::HashMap,
