@@ -11,7 +11,7 @@ use std::{
 const BUGS: &str = "bugs.diff";
 const CORE: &str = "../../core";
 /// The crates below `core` that have a bug or depend on one that has. Each becomes the module as which the broker exports it.
-const CRATES: [&str; 4] = ["controller", "coordinator", "metadata", "telemetry"];
+const CRATES: [&str; 5] = ["controller", "coordinator", "metadata", "security", "telemetry"];
 const ANY: &str = "ANY";
 
 struct Bug<'a> {

@@ -34,6 +34,7 @@ use super::{
     metadata_log::MetadataLog,
     node::{BoundListeners, HasPart, NodeContext},
     replication::{Replication, partitions::Partitions, quota::ReplicationQuota},
+    security::Security,
     storage::{
         Storage,
         cold_reads::{self, ColdRead},
@@ -87,8 +88,14 @@ impl Broker {
     /// Creates a node with an empty image and without parts, without access to disk or network.
     #[must_use]
     pub fn new(config: BrokerConfig, runtime: Runtime) -> Arc<Self> {
+        Self::with_security(config, Security::default(), runtime)
+    }
+
+    /// Like [`Broker::new`], for a node that authenticates or authorizes its peers.
+    #[must_use]
+    pub fn with_security(config: BrokerConfig, security: Security, runtime: Runtime) -> Arc<Self> {
         Arc::new(Self {
-            node: NodeContext::new(config, runtime),
+            node: NodeContext::new(config, security, runtime),
             partitions: Arc::default(),
             groups: Arc::new(GroupShards::groups()),
             producer_ids: Arc::default(),

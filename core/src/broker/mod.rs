@@ -17,6 +17,7 @@ pub mod metadata_log;
 pub(crate) mod monitored_disk;
 mod node;
 mod replication;
+pub mod security;
 pub(crate) mod settings;
 pub mod start;
 pub mod storage;

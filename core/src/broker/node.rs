@@ -13,7 +13,7 @@ use arc_swap::{ArcSwap, Guard};
 use quorate_consensus::activation::ApplyProgress;
 use uuid::Uuid;
 
-use super::{config::BrokerConfig, monitored_disk::MonitoredDisk};
+use super::{config::BrokerConfig, monitored_disk::MonitoredDisk, security::Security};
 use crate::{
     ids::{BrokerEpoch, Epoch, LogIndex, NodeId},
     metadata::{
@@ -36,6 +36,8 @@ pub struct NodeContext {
     pub runtime: Runtime,
     /// The incarnation id of this process: new at each start.
     pub incarnation: Uuid,
+    /// The settings of authentication and authorization.
+    pub security: Security,
     image: PublishedImage,
     pub(super) durable_metadata: Arc<DurableMetadata>,
     pub(super) controller_location: watch::Sender<ControllerLocation>,
@@ -115,12 +117,13 @@ impl<P, N: HasPart<P>> HasPart<P> for &N {
 }
 
 impl NodeContext {
-    pub(super) fn new(config: BrokerConfig, mut runtime: Runtime) -> Arc<Self> {
+    pub(super) fn new(config: BrokerConfig, security: Security, mut runtime: Runtime) -> Arc<Self> {
         let disk =
             Arc::new(MonitoredDisk::new(runtime.disk, config.log_dirs.iter().chain([&config.metadata_dir])));
         runtime.disk = disk.clone();
         Arc::new(Self {
             config,
+            security,
             incarnation: runtime.rng.uuid(),
             runtime,
             image: PublishedImage::default(),

@@ -27,6 +27,7 @@ use crate::{
         response_errors::ResponseErrors,
     },
     runtime::Moment,
+    security::Principal,
 };
 
 /// A connection's listener and peer.
@@ -42,6 +43,7 @@ pub struct ConnectionContext {
     pub hello: OnceLock<HelloRequest>,
     /// Name and version of the client's software, set by its ApiVersions request (KIP-511).
     pub software: OnceLock<(String, String)>,
+    principal: OnceLock<Principal>,
     /// The start of the first client id, for the log.
     client_id: OnceLock<String>,
     /// See [`ConnectionContext::last_request`].
@@ -65,11 +67,23 @@ impl ConnectionContext {
             peer,
             hello: OnceLock::new(),
             software: OnceLock::new(),
+            principal: OnceLock::new(),
             client_id: OnceLock::new(),
             last_request: AtomicU64::new(0),
             producing_since: OnceLock::new(),
             redirects: parking_lot::Mutex::default(),
         }
+    }
+
+    /// The authenticated peer; `None` before its login.
+    #[must_use]
+    pub fn principal(&self) -> Option<&Principal> {
+        self.principal.get()
+    }
+
+    /// Completes the login. Only the first call has an effect: a connection never changes its principal.
+    pub fn set_principal(&self, principal: Principal) {
+        self.principal.get_or_init(|| principal);
     }
 
     /// The arrival of the last request; the origin of the clock before the first.

@@ -15,13 +15,14 @@ use std::{
 use imports::{Uses, module_path};
 
 /// The modules and crates of `core` from the bottom up with their permitted imports. Each module may also import `ids`.
-const MODULES: [(&str, &[&str]); 13] = [
+const MODULES: [(&str, &[&str]); 14] = [
     ("protocol", &["quorate_consensus"]),
     ("log", &["runtime", "protocol"]),
     ("metadata", &["quorate_consensus"]),
     ("metrics", &["quorate_consensus", "protocol"]),
     ("telemetry", &["quorate_consensus", "protocol", "metadata", "metrics"]),
-    ("controller", &["quorate_consensus", "protocol", "metadata", "telemetry"]),
+    ("security", &["quorate_consensus", "protocol", "metadata"]),
+    ("controller", &["quorate_consensus", "protocol", "metadata", "security", "telemetry"]),
     ("partition", &["runtime", "protocol", "log", "metadata"]),
     ("coordinator", &["quorate_consensus", "protocol", "metadata"]),
     (
@@ -36,6 +37,7 @@ const MODULES: [(&str, &[&str]); 13] = [
             "partition",
             "coordinator",
             "metrics",
+            "security",
         ],
     ),
     (
@@ -51,6 +53,7 @@ const MODULES: [(&str, &[&str]); 13] = [
             "coordinator",
             "broker",
             "metrics",
+            "security",
             "telemetry",
         ],
     ),

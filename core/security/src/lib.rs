@@ -1,0 +1,10 @@
+//! Authentication, authorization and quotas. Pure: bytes, the metadata image and the time are arguments.
+
+pub mod audit;
+mod principal;
+mod properties;
+mod secret;
+
+pub use principal::Principal;
+pub use properties::{InvalidProperty, Properties};
+pub use secret::Secret;

@@ -1,0 +1,1 @@
+//! TLS for nodes and clients, configured by Kafka's `ssl.*` keys.
