@@ -1,6 +1,6 @@
 //! The keys of APIs, and the declarations of those that a node serves. `schemas` defines the constants of the keys.
 
-use std::ops::RangeInclusive;
+use std::{fmt, ops::RangeInclusive};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ApiKey(pub i16);
@@ -48,6 +48,7 @@ pub struct Declaration<H> {
     pub key: ApiKey,
     pub versions: RangeInclusive<i16>,
     pub listeners: ListenerPurposes,
+    pub permission: Permission,
     /// A request may begin while earlier requests of this pipeline wait.
     pub pipelining: Pipelining,
     pub startup: StartupWait,
@@ -57,9 +58,40 @@ pub struct Declaration<H> {
 impl<H> Declaration<H> {
     /// The same API with another handler.
     pub const fn with_handler<T>(&self, handler: T) -> Declaration<T> {
-        let Self { key, listeners, pipelining, startup, .. } = *self;
+        let Self { key, listeners, permission, pipelining, startup, .. } = *self;
         let versions = *self.versions.start()..=*self.versions.end();
-        Declaration { key, versions, listeners, pipelining, startup, handler }
+        Declaration { key, versions, listeners, permission, pipelining, startup, handler }
+    }
+}
+
+/// The permission that a request needs on a node with an authorizer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Permission {
+    /// None. The handler has access to no resource.
+    Open,
+    /// An operation on the cluster, which is checked before the handler runs.
+    Cluster(ClusterOperation),
+    /// Operations on the resources that the request names, which the handler checks. The text is for the manual.
+    Resources(&'static str),
+}
+
+/// The operations on the cluster that guard a whole API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClusterOperation {
+    Describe,
+    Alter,
+    DescribeConfigs,
+    AlterConfigs,
+    ClusterAction,
+}
+
+impl fmt::Display for Permission {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Open => formatter.write_str("none"),
+            Self::Cluster(operation) => write!(formatter, "{operation:?} on the cluster"),
+            Self::Resources(text) => formatter.write_str(text),
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use super::{
     request::{CloseReason, ConnectionContext, Request, Response},
 };
 use crate::protocol::{
-    apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
     bodies::{
         CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse, DescribeAclsRequest,
         DescribeAclsResponse, StrBytes, create_acls_response::AclCreationResult,
@@ -18,6 +18,7 @@ pub(super) const DESCRIBE_API: Declaration<Handler> = Declaration {
     key: ApiKey::DESCRIBE_ACLS,
     versions: 1..=3,
     listeners: ListenerPurposes::ALL,
+    permission: Permission::Cluster(ClusterOperation::Describe),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Immediate(describe),
@@ -27,6 +28,7 @@ pub(super) const CREATE_API: Declaration<Handler> = Declaration {
     key: ApiKey::CREATE_ACLS,
     versions: 1..=3,
     listeners: ListenerPurposes::ALL,
+    permission: Permission::Cluster(ClusterOperation::Alter),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Immediate(create),
@@ -36,6 +38,7 @@ pub(super) const DELETE_API: Declaration<Handler> = Declaration {
     key: ApiKey::DELETE_ACLS,
     versions: 1..=3,
     listeners: ListenerPurposes::ALL,
+    permission: Permission::Cluster(ClusterOperation::Alter),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Immediate(delete),

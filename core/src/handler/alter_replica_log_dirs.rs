@@ -7,7 +7,7 @@ use super::{
     request::{CloseReason, ConnectionContext, Request, Response},
 };
 use crate::protocol::{
-    apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
     bodies::{
         AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, TopicName,
         alter_replica_log_dirs_response::*,
@@ -19,6 +19,7 @@ pub(super) const API: Declaration<Handler> = Declaration {
     key: ApiKey::ALTER_REPLICA_LOG_DIRS,
     versions: 1..=2,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Cluster(ClusterOperation::Alter),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Immediate(handle),

@@ -8,7 +8,7 @@ use crate::{
     ids::{NodeId, base64_id},
     metadata::version::SUPPORTED_FEATURES,
     protocol::{
-        apis::{Api, ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{Api, ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{self, ApiVersionsResponse, api_versions_response::*, text},
         errors::ErrorCode,
         header::{self, InternalFields},
@@ -21,6 +21,7 @@ pub(super) const API: Declaration<Handler> = Declaration {
     key: ApiKey::API_VERSIONS,
     versions: 0..=5,
     listeners: ListenerPurposes::ALL,
+    permission: Permission::Open,
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Immediate(handle),

@@ -14,7 +14,7 @@ use crate::{
     metadata::{Image, internal_topics},
     partition::replica::Progress,
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
             DeleteRecordsRequest, DeleteRecordsResponse,
             delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult},
@@ -29,6 +29,7 @@ pub(super) const API: Declaration<Handler> = Declaration {
     key: ApiKey::DELETE_RECORDS,
     versions: 0..=2,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources("Delete on the topic"),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Deferred(begin),

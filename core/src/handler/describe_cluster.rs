@@ -14,7 +14,7 @@ use crate::{
     ids::{NodeId, base64_id},
     metadata::Image,
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{DescribeClusterRequest, DescribeClusterResponse, describe_cluster_response::*, text},
         errors::ErrorCode,
     },
@@ -26,6 +26,7 @@ pub(super) const API: Declaration<Handler> = Declaration {
     key: ApiKey::DESCRIBE_CLUSTER,
     versions: 0..=2,
     listeners: ListenerPurposes::ALL,
+    permission: Permission::Resources("none; on a controller, Alter on the cluster"),
     pipelining: Pipelining::None,
     startup: StartupWait::Image,
     handler: Handler::Deferred(begin),

@@ -21,7 +21,7 @@ use crate::{
         image::{Configs, Topic},
     },
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
             DescribeConfigsRequest, DescribeConfigsResponse, WithNulls as _,
             describe_configs_request::DescribeConfigsResource, describe_configs_response::*, text,
@@ -34,6 +34,7 @@ pub(super) const API: Declaration<Handler> = Declaration {
     key: ApiKey::DESCRIBE_CONFIGS,
     versions: 1..=4,
     listeners: ListenerPurposes::ALL,
+    permission: Permission::Resources("DescribeConfigs on the topic, group or cluster"),
     pipelining: Pipelining::None,
     startup: StartupWait::Image,
     handler: Handler::Deferred(begin),

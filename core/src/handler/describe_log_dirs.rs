@@ -11,7 +11,7 @@ use super::{
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
 use crate::protocol::{
-    apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
     bodies::{
         DescribeLogDirsRequest, DescribeLogDirsResponse, describe_log_dirs_response::*, text, topic_name,
     },
@@ -23,6 +23,7 @@ pub(super) const API: Declaration<Handler> = Declaration {
     key: ApiKey::DESCRIBE_LOG_DIRS,
     versions: 1..=5,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Cluster(ClusterOperation::Describe),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Deferred(begin),

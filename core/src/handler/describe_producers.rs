@@ -12,7 +12,7 @@ use crate::{
     ids::Offset,
     metadata::Image,
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
             DescribeProducersRequest, DescribeProducersResponse, TopicName, WithNulls as _,
             describe_producers_response::{PartitionResponse, ProducerState, TopicResponse},
@@ -27,6 +27,7 @@ pub(super) const API: Declaration<Handler> = Declaration {
     key: ApiKey::DESCRIBE_PRODUCERS,
     versions: 0..=0,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources("Read on the topic"),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Immediate(handle),

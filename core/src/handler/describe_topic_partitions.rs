@@ -16,7 +16,7 @@ use crate::{
         internal_topics::is_internal,
     },
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
             BrokerId, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, WithNulls as _,
             describe_topic_partitions_response::*, topic_name,
@@ -29,6 +29,7 @@ pub(super) const API: Declaration<Handler> = Declaration {
     key: ApiKey::DESCRIBE_TOPIC_PARTITIONS,
     versions: 0..=0,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources("Describe on the topic"),
     pipelining: Pipelining::None,
     startup: StartupWait::Image,
     handler: Handler::Immediate(handle),

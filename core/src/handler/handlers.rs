@@ -24,7 +24,7 @@ use crate::{
     metadata::configs::{Values, keys},
     metrics::RequestMetrics,
     protocol::{
-        apis::{Api, ApiKey, Pipelining, StartupWait},
+        apis::{Api, ApiKey, Permission, Pipelining, StartupWait},
         errors::ErrorCode,
         memory_pool::MemoryPool,
     },
@@ -90,6 +90,7 @@ impl Limits {
 #[derive(Clone, Copy)]
 pub(super) struct Route {
     pub(super) api: Api,
+    pub(super) permission: Permission,
     pub(super) pipelining: Pipelining,
     pub(super) startup: StartupWait,
     pub(super) handler: Handler,

@@ -9,7 +9,9 @@ use crate::{
     broker::controller::service,
     ids::{BrokerEpoch, NodeId},
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{
+            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
+        },
         errors::ErrorCode,
         internal::{ConnectionPurpose, HelloRequest},
     },
@@ -19,6 +21,7 @@ pub(super) const API: Declaration<Handler> = Declaration {
     key: ApiKey::HELLO,
     versions: 0..=0,
     listeners: ListenerPurposes::NODES,
+    permission: Permission::Cluster(ClusterOperation::ClusterAction),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Immediate(handle),

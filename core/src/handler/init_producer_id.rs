@@ -9,7 +9,7 @@ use super::{
 use crate::{
     ids::ProducerId,
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{InitProducerIdRequest, InitProducerIdResponse},
         errors::ErrorCode,
     },
@@ -19,6 +19,9 @@ pub(super) const API: Declaration<Handler> = Declaration {
     key: ApiKey::INIT_PRODUCER_ID,
     versions: 0..=5,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources(
+        "Write on the transactional id; without one, Write on any topic or IdempotentWrite on the cluster",
+    ),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Deferred(begin),

@@ -10,7 +10,9 @@ use crate::{
         configs::resource_type::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC},
     },
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{
+            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
+        },
         bodies::{
             ListConfigResourcesRequest, ListConfigResourcesResponse,
             list_config_resources_response::ConfigResource, text,
@@ -23,6 +25,7 @@ pub(super) const API: Declaration<Handler> = Declaration {
     key: ApiKey::LIST_CONFIG_RESOURCES,
     versions: 0..=1,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Cluster(ClusterOperation::DescribeConfigs),
     pipelining: Pipelining::None,
     startup: StartupWait::Image,
     handler: Handler::Immediate(handle),

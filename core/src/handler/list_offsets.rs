@@ -16,7 +16,7 @@ use crate::{
     metadata::Image,
     partition::replica::{FoundOffset, OffsetSpec},
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
             ListOffsetsRequest, ListOffsetsResponse,
             list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
@@ -31,6 +31,7 @@ pub(super) const API: Declaration<Handler> = Declaration {
     key: ApiKey::LIST_OFFSETS,
     versions: 1..=11,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources("Describe on the topic"),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Deferred(begin),

@@ -18,7 +18,7 @@ use crate::{
         internal_topics::is_internal,
     },
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
             BrokerId, MetadataRequest, MetadataResponse, WithNulls as _, metadata_request::*,
             metadata_response::*, text, topic_name,
@@ -32,6 +32,7 @@ pub(super) const API: Declaration<Handler> = Declaration {
     key: ApiKey::METADATA,
     versions: 0..=13,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources("Describe on the topic; to create it, Create on the topic or cluster"),
     pipelining: Pipelining::None,
     startup: StartupWait::Image,
     handler: Handler::Deferred(begin),

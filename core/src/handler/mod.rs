@@ -53,7 +53,7 @@ use std::sync::Arc;
 use self::handlers::{Handler, Route};
 use crate::{
     broker::Broker,
-    protocol::apis::{Api, Declaration},
+    protocol::apis::{Api, ApiKey, Declaration, Permission},
 };
 
 pub use broker_loggers::{Loggers, ROOT_LOGGER};
@@ -107,6 +107,12 @@ const LOCAL_APIS: &[Declaration<Handler>] = &[
 
 const ROUTES: &[Route] = &routes::merge(LOCAL_APIS);
 pub(crate) const APIS: &[Api] = &routes::apis(ROUTES);
+
+/// Returns the permission that the requests of an API need; `None` if the API is not served.
+#[must_use]
+pub fn permission(key: ApiKey) -> Option<Permission> {
+    ROUTES.iter().find(|route| route.api.key == key).map(|route| route.permission)
+}
 
 impl Handlers {
     /// Returns the handlers of a broker, which may start later.

@@ -9,7 +9,9 @@ use super::{
 use crate::{
     broker,
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{
+            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
+        },
         internal::ConnectionPurpose,
         observe::ObserveRequest,
     },
@@ -19,6 +21,7 @@ pub(super) const API: Declaration<Handler> = Declaration {
     key: ApiKey::OBSERVE,
     versions: 0..=0,
     listeners: ListenerPurposes::CONTROLLER,
+    permission: Permission::Cluster(ClusterOperation::ClusterAction),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Deferred(begin),

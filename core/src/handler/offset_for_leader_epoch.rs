@@ -9,7 +9,7 @@ use crate::{
     ids::LeaderEpoch,
     metadata::Image,
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
             OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, TopicName,
             offset_for_leader_epoch_request::OffsetForLeaderPartition, offset_for_leader_epoch_response::*,
@@ -24,6 +24,7 @@ pub(super) const API: Declaration<Handler> = Declaration {
     key: ApiKey::OFFSET_FOR_LEADER_EPOCH,
     versions: 2..=4,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources("Describe on the topic or ClusterAction on the cluster"),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Immediate(handle),

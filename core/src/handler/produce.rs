@@ -18,7 +18,7 @@ use crate::{
         unknown_producers::ProducingSince,
     },
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         batch::BatchHeader,
         bodies::{StrBytes, text},
         compression::Codec,
@@ -33,6 +33,7 @@ pub(super) const API: Declaration<Handler> = Declaration {
     key: ApiKey::PRODUCE,
     versions: 3..=13,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources("Write on the topic, and on the transactional id of a transaction"),
     pipelining: Pipelining::Produce,
     startup: StartupWait::None,
     handler: Handler::Deferred(begin),

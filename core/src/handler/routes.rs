@@ -35,7 +35,7 @@ pub(super) const fn apis(routes: &[Route]) -> [Api; SCHEMAS.len()] {
 
 const fn route(local: &[Declaration<Handler>], schema: &Schema) -> Route {
     let Schema { key, flexible, .. } = *schema;
-    let Declaration { key, versions, listeners, pipelining, startup, handler } =
+    let Declaration { key, versions, listeners, permission, pipelining, startup, handler } =
         match (find(local, key), find(FORWARDED_APIS, key), find(BROKER_APIS, key)) {
             (Some(api), _, None) => api.with_handler(api.handler),
             (None, Some(api), None) => api.with_handler(Handler::Forwarded(api.handler)),
@@ -50,7 +50,8 @@ const fn route(local: &[Declaration<Handler>], schema: &Schema) -> Route {
         "only a forwarded request waits until the broker is unfenced"
     );
     let advertised = listeners.intersects(ListenerPurposes::CLIENTS);
-    Route { api: Api { key, min, max, flexible, listeners, advertised }, pipelining, startup, handler }
+    let api = Api { key, min, max, flexible, listeners, advertised };
+    Route { api, permission, pipelining, startup, handler }
 }
 
 const fn find<H>(apis: &[Declaration<H>], key: ApiKey) -> Option<&Declaration<H>> {

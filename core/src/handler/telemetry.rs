@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
             GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, PushTelemetryRequest,
             PushTelemetryResponse, text,
@@ -25,6 +25,7 @@ pub(super) const SUBSCRIBE_API: Declaration<Handler> = Declaration {
     key: ApiKey::GET_TELEMETRY_SUBSCRIPTIONS,
     versions: 0..=0,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Open,
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Immediate(subscribe),
@@ -34,6 +35,7 @@ pub(super) const PUSH_API: Declaration<Handler> = Declaration {
     key: ApiKey::PUSH_TELEMETRY,
     versions: 0..=0,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Open,
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Immediate(push),

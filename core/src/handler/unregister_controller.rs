@@ -11,7 +11,9 @@ use super::{
 use crate::{
     ids::NodeId,
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{
+            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
+        },
         errors::ErrorCode,
         newer_bodies,
     },
@@ -21,6 +23,7 @@ pub(super) const API: Declaration<Handler> = Declaration {
     key: ApiKey::UNREGISTER_CONTROLLER,
     versions: 0..=0,
     listeners: ListenerPurposes::ALL,
+    permission: Permission::Cluster(ClusterOperation::Alter),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Deferred(begin),

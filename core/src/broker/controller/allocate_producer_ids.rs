@@ -8,7 +8,9 @@ use crate::{
     controller::PRODUCER_ID_BLOCK,
     metadata::{Command, CommandOutput, command::AllocateProducerIds},
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{
+            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
+        },
         bodies::{AllocateProducerIdsRequest, AllocateProducerIdsResponse, ProducerId},
         errors::ErrorCode,
     },
@@ -18,6 +20,7 @@ pub(super) const API: Declaration<BrokerRequestHandler> = Declaration {
     key: ApiKey::ALLOCATE_PRODUCER_IDS,
     versions: 0..=0,
     listeners: ListenerPurposes::CONTROLLER,
+    permission: Permission::Cluster(ClusterOperation::ClusterAction),
     pipelining: Pipelining::Controller,
     startup: StartupWait::None,
     handler: BrokerRequestHandler::of::<AllocateProducerIdsRequest>(),

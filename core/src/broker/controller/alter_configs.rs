@@ -10,7 +10,7 @@ use crate::{
     ids::LogIndex,
     metadata::{Image, command::ConfigOperation, configs::ignored_reason},
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
             AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
             IncrementalAlterConfigsResponse, StrBytes, WithNulls as _, alter_configs_response,
@@ -24,6 +24,7 @@ pub(super) const API: Declaration<ForwardedHandler> = Declaration {
     key: ApiKey::ALTER_CONFIGS,
     versions: 0..=2,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources("AlterConfigs on the topic, group or cluster"),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: ForwardedHandler::of::<AlterConfigsRequest>(),
@@ -33,6 +34,7 @@ pub(crate) const INCREMENTAL_API: Declaration<ForwardedHandler> = Declaration {
     key: ApiKey::INCREMENTAL_ALTER_CONFIGS,
     versions: 0..=1,
     listeners: ListenerPurposes::ALL,
+    permission: Permission::Resources("AlterConfigs on the topic, group or cluster"),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: ForwardedHandler::of::<IncrementalAlterConfigsRequest>(),

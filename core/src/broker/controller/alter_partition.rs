@@ -17,7 +17,9 @@ use crate::{
         longest_log::LogSummary,
     },
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{
+            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
+        },
         bodies::{
             AlterPartitionRequest, AlterPartitionResponse, BrokerId, alter_partition_request,
             alter_partition_response::{PartitionData, TopicData},
@@ -30,6 +32,7 @@ pub(super) const API: Declaration<BrokerRequestHandler> = Declaration {
     key: ApiKey::ALTER_PARTITION,
     versions: 2..=3,
     listeners: ListenerPurposes::CONTROLLER,
+    permission: Permission::Cluster(ClusterOperation::ClusterAction),
     pipelining: Pipelining::Controller,
     startup: StartupWait::None,
     handler: BrokerRequestHandler::of::<AlterPartitionRequest>(),

@@ -14,7 +14,9 @@ use crate::{
         version::{self, MetadataVersion},
     },
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{
+            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
+        },
         bodies::{
             AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, WithNulls as _,
             alter_partition_reassignments_request::ReassignablePartition,
@@ -30,6 +32,7 @@ pub(super) const API: Declaration<ForwardedHandler> = Declaration {
     key: ApiKey::ALTER_PARTITION_REASSIGNMENTS,
     versions: 0..=1,
     listeners: ListenerPurposes::ALL,
+    permission: Permission::Cluster(ClusterOperation::Alter),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: ForwardedHandler::of::<AlterPartitionReassignmentsRequest>(),

@@ -8,7 +8,9 @@ use crate::{
     controller::Heartbeat,
     ids::{BrokerEpoch, LogIndex, NodeId},
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{
+            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
+        },
         bodies::{BrokerHeartbeatRequest, BrokerHeartbeatResponse},
         errors::ErrorCode,
     },
@@ -18,6 +20,7 @@ pub(super) const API: Declaration<BrokerRequestHandler> = Declaration {
     key: ApiKey::BROKER_HEARTBEAT,
     versions: 0..=1,
     listeners: ListenerPurposes::CONTROLLER,
+    permission: Permission::Cluster(ClusterOperation::ClusterAction),
     pipelining: Pipelining::Controller,
     startup: StartupWait::None,
     handler: BrokerRequestHandler::of::<BrokerHeartbeatRequest>(),

@@ -15,7 +15,9 @@ use crate::{
         image::{Endpoint, ProcessRoles},
     },
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{
+            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
+        },
         bodies::{
             BrokerRegistrationRequest, BrokerRegistrationResponse, broker_registration_request::Listener,
         },
@@ -27,6 +29,7 @@ pub(super) const API: Declaration<BrokerRequestHandler> = Declaration {
     key: ApiKey::BROKER_REGISTRATION,
     versions: 0..=4,
     listeners: ListenerPurposes::CONTROLLER,
+    permission: Permission::Cluster(ClusterOperation::ClusterAction),
     pipelining: Pipelining::Controller,
     startup: StartupWait::None,
     handler: BrokerRequestHandler::of::<BrokerRegistrationRequest>(),

@@ -12,7 +12,7 @@ use crate::{
     ids::{LogIndex, NodeId},
     metadata::Image,
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
             CreatePartitionsRequest, CreatePartitionsResponse, WithNulls as _,
             create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic},
@@ -27,6 +27,7 @@ pub(super) const API: Declaration<ForwardedHandler> = Declaration {
     key: ApiKey::CREATE_PARTITIONS,
     versions: 0..=3,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources("Alter on the topic"),
     pipelining: Pipelining::None,
     startup: StartupWait::Unfenced,
     handler: ForwardedHandler::of::<CreatePartitionsRequest>(),

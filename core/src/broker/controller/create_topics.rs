@@ -16,7 +16,7 @@ use crate::{
         image::{Partitions, Topic},
     },
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
             CreateTopicsRequest, CreateTopicsResponse, WithNulls as _,
             create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig},
@@ -31,6 +31,7 @@ pub(super) const API: Declaration<ForwardedHandler> = Declaration {
     key: ApiKey::CREATE_TOPICS,
     versions: 2..=7,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources("Create on the topic or cluster"),
     pipelining: Pipelining::None,
     startup: StartupWait::Unfenced,
     handler: ForwardedHandler::of::<CreateTopicsRequest>(),

@@ -14,7 +14,7 @@ use crate::{
     ids::TopicId,
     metadata::Image,
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
             self, DeleteTopicsRequest, DeleteTopicsResponse, WithNulls as _,
             delete_topics_request::DeleteTopicState, delete_topics_response::DeletableTopicResult, text,
@@ -29,6 +29,7 @@ pub(super) const API: Declaration<ForwardedHandler> = Declaration {
     key: ApiKey::DELETE_TOPICS,
     versions: 1..=6,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources("Delete on the topic or cluster"),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: ForwardedHandler::of::<DeleteTopicsRequest>(),

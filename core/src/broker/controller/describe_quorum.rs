@@ -23,7 +23,9 @@ use crate::{
     ids::{Epoch, LogIndex, NodeId},
     metadata::Image,
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{
+            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
+        },
         bodies::{
             DescribeQuorumRequest, DescribeQuorumResponse, describe_quorum_response::*, text, topic_name,
         },
@@ -37,6 +39,7 @@ pub(crate) const API: Declaration<ForwardedHandler> = Declaration {
     key: ApiKey::DESCRIBE_QUORUM,
     versions: 0..=2,
     listeners: ListenerPurposes::ALL,
+    permission: Permission::Cluster(ClusterOperation::Describe),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: ForwardedHandler::of::<DescribeQuorumRequest>(),

@@ -12,7 +12,9 @@ use crate::{
     ids::LogIndex,
     metadata::{CommandOutput, apply::ElectionError, command::Election},
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{
+            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
+        },
         bodies::{
             ElectLeadersRequest, ElectLeadersResponse, WithNulls as _,
             elect_leaders_response::{PartitionResult, ReplicaElectionResult},
@@ -26,6 +28,7 @@ pub(super) const API: Declaration<ForwardedHandler> = Declaration {
     key: ApiKey::ELECT_LEADERS,
     versions: 0..=2,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Cluster(ClusterOperation::Alter),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: ForwardedHandler::of::<ElectLeadersRequest>(),

@@ -12,7 +12,9 @@ use super::{
 use crate::{
     broker::metadata_log::request_ids::RequestTag,
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{
+            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
+        },
         bodies::{EnvelopeRequest, EnvelopeResponse},
         errors::ErrorCode,
         header::{self, InternalFields},
@@ -24,6 +26,7 @@ pub(super) const API: Declaration<BrokerRequestHandler> = Declaration {
     key: ApiKey::ENVELOPE,
     versions: 0..=0,
     listeners: ListenerPurposes::CONTROLLER,
+    permission: Permission::Cluster(ClusterOperation::ClusterAction),
     pipelining: Pipelining::Controller,
     startup: StartupWait::None,
     handler: BrokerRequestHandler::of::<EnvelopeRequest>(),

@@ -12,7 +12,9 @@ use crate::{
     ids::{NodeId, PartitionId},
     metadata::Image,
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{
+            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
+        },
         bodies::{
             BrokerId, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, WithNulls as _,
             list_partition_reassignments_response::{OngoingPartitionReassignment, OngoingTopicReassignment},
@@ -26,6 +28,7 @@ pub(super) const API: Declaration<ForwardedHandler> = Declaration {
     key: ApiKey::LIST_PARTITION_REASSIGNMENTS,
     versions: 0..=0,
     listeners: ListenerPurposes::ALL,
+    permission: Permission::Cluster(ClusterOperation::Describe),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: ForwardedHandler::of::<ListPartitionReassignmentsRequest>(),

@@ -9,7 +9,9 @@ use crate::{
     controller::RequestError,
     metadata::{Command, Image, apply::validate, command::UnregisterBroker},
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{
+            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
+        },
         bodies::{UnregisterBrokerRequest, UnregisterBrokerResponse, WithNulls as _, text},
     },
 };
@@ -18,6 +20,7 @@ pub(super) const API: Declaration<ForwardedHandler> = Declaration {
     key: ApiKey::UNREGISTER_BROKER,
     versions: 0..=0,
     listeners: ListenerPurposes::ALL,
+    permission: Permission::Cluster(ClusterOperation::Alter),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: ForwardedHandler::of::<UnregisterBrokerRequest>(),

@@ -17,7 +17,9 @@ use crate::{
         version::SUPPORTED_FEATURES,
     },
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{
+            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
+        },
         bodies::{
             self, UpdateFeaturesRequest, UpdateFeaturesResponse, WithNulls as _, text,
             update_features_response::UpdatableFeatureResult,
@@ -31,6 +33,7 @@ pub(super) const API: Declaration<ForwardedHandler> = Declaration {
     key: ApiKey::UPDATE_FEATURES,
     versions: 0..=2,
     listeners: ListenerPurposes::ALL,
+    permission: Permission::Cluster(ClusterOperation::Alter),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: ForwardedHandler::of::<UpdateFeaturesRequest>(),

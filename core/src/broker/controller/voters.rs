@@ -17,7 +17,9 @@ use crate::{
     ids::{NodeId, base64_id},
     metadata::Image,
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{
+            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
+        },
         bodies::{
             self, AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
             WithNulls as _, text,
@@ -32,6 +34,7 @@ pub(super) const ADD_API: Declaration<ForwardedHandler> = Declaration {
     key: ApiKey::ADD_RAFT_VOTER,
     versions: 0..=1,
     listeners: ListenerPurposes::ALL,
+    permission: Permission::Cluster(ClusterOperation::Alter),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: ForwardedHandler::of::<AddRaftVoterRequest>(),
@@ -41,6 +44,7 @@ pub(super) const REMOVE_API: Declaration<ForwardedHandler> = Declaration {
     key: ApiKey::REMOVE_RAFT_VOTER,
     versions: 0..=0,
     listeners: ListenerPurposes::ALL,
+    permission: Permission::Cluster(ClusterOperation::Alter),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: ForwardedHandler::of::<RemoveRaftVoterRequest>(),

@@ -27,7 +27,7 @@ use super::{
 use crate::{
     broker::ColdRead,
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         errors::ErrorCode,
         fetch::FetchRequest,
         fetch_response::{FetchResponse, FetchedPartition},
@@ -41,6 +41,7 @@ pub(super) const API: Declaration<Handler> = Declaration {
     key: ApiKey::FETCH,
     versions: 4..=18,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources("Read on the topic; for a replica, ClusterAction on the cluster"),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Deferred(begin),

@@ -13,7 +13,7 @@ use crate::{
     ids::PartitionId,
     metadata::Image,
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
             ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId, WithNulls as _,
             consumer_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions},
@@ -27,6 +27,7 @@ pub(in crate::handler) const API: Declaration<Handler> = Declaration {
     key: ApiKey::CONSUMER_GROUP_DESCRIBE,
     versions: 0..=1,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources("Describe on the group and the topic"),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Deferred(begin),

@@ -14,7 +14,7 @@ use crate::{
     },
     ids::{PartitionId, TopicId},
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
             ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, StrBytes, WithNulls as _,
             consumer_group_heartbeat_response::{Assignment, TopicPartitions},
@@ -28,6 +28,7 @@ pub(in crate::handler) const API: Declaration<Handler> = Declaration {
     key: ApiKey::CONSUMER_GROUP_HEARTBEAT,
     versions: 0..=1,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources("Read on the group and Describe on the topic"),
     // A member that commits often must not lose its session.
     pipelining: Pipelining::OffsetCommit,
     startup: StartupWait::None,

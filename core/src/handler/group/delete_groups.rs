@@ -10,7 +10,7 @@ use crate::{
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{DeleteGroupsRequest, DeleteGroupsResponse, delete_groups_response::DeletableGroupResult},
         newer_bodies,
     },
@@ -20,6 +20,7 @@ pub(in crate::handler) const API: Declaration<Handler> = Declaration {
     key: ApiKey::DELETE_GROUPS,
     versions: 0..=3,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources("Delete on the group"),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Deferred(begin),

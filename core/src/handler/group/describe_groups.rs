@@ -11,7 +11,7 @@ use crate::{
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
             DescribeGroupsRequest, DescribeGroupsResponse, GroupId, WithNulls as _,
             describe_groups_response::{DescribedGroup, DescribedGroupMember},
@@ -25,6 +25,7 @@ pub(in crate::handler) const API: Declaration<Handler> = Declaration {
     key: ApiKey::DESCRIBE_GROUPS,
     versions: 0..=6,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources("Describe on the group"),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Deferred(begin),

@@ -10,7 +10,7 @@ use crate::{
     },
     metadata::{Image, internal_topics::CONSUMER_OFFSETS},
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
             FindCoordinatorRequest, FindCoordinatorResponse, find_coordinator_response::Coordinator, text,
         },
@@ -22,6 +22,7 @@ pub(in crate::handler) const API: Declaration<Handler> = Declaration {
     key: ApiKey::FIND_COORDINATOR,
     versions: 0..=6,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources("Describe on the group or transactional id"),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Deferred(begin),

@@ -10,7 +10,7 @@ use crate::{
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{HeartbeatRequest, HeartbeatResponse},
         errors::ErrorCode,
     },
@@ -20,6 +20,7 @@ pub(in crate::handler) const API: Declaration<Handler> = Declaration {
     key: ApiKey::HEARTBEAT,
     versions: 0..=4,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources("Read on the group"),
     // A member that commits often must not lose its session.
     pipelining: Pipelining::OffsetCommit,
     startup: StartupWait::None,

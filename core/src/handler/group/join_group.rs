@@ -12,7 +12,7 @@ use crate::{
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
             JoinGroupRequest, JoinGroupResponse, StrBytes, WithNulls as _,
             join_group_response::JoinGroupResponseMember, text,
@@ -25,6 +25,7 @@ pub(in crate::handler) const API: Declaration<Handler> = Declaration {
     key: ApiKey::JOIN_GROUP,
     versions: 0..=9,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources("Read on the group"),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Deferred(begin),

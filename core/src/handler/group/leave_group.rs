@@ -10,7 +10,7 @@ use crate::{
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
             LeaveGroupRequest, LeaveGroupResponse, leave_group_request::MemberIdentity,
             leave_group_response::MemberResponse,
@@ -23,6 +23,7 @@ pub(in crate::handler) const API: Declaration<Handler> = Declaration {
     key: ApiKey::LEAVE_GROUP,
     versions: 0..=5,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources("Read on the group"),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Deferred(begin),

@@ -10,7 +10,7 @@ use crate::{
     },
     metadata::internal_topics::CONSUMER_OFFSETS,
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
             GroupId, ListGroupsRequest, ListGroupsResponse, StrBytes, list_groups_response::ListedGroup, text,
         },
@@ -22,6 +22,7 @@ pub(in crate::handler) const API: Declaration<Handler> = Declaration {
     key: ApiKey::LIST_GROUPS,
     versions: 0..=5,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources("Describe on the group or cluster"),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Deferred(begin),

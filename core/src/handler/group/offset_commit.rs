@@ -16,7 +16,7 @@ use crate::{
     ids::BrokerEpoch,
     metadata::image::Topic,
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         errors::ErrorCode,
         offset_commit::{OffsetCommitPartition, OffsetCommitRequest, OffsetCommitResponse},
     },
@@ -27,6 +27,7 @@ pub(in crate::handler) const API: Declaration<Handler> = Declaration {
     key: ApiKey::OFFSET_COMMIT,
     versions: 2..=10,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources("Read on the group and the topic"),
     pipelining: Pipelining::OffsetCommit,
     startup: StartupWait::None,
     handler: Handler::Deferred(begin),

@@ -10,7 +10,7 @@ use crate::{
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
             OffsetDeleteRequest, OffsetDeleteResponse,
             offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic},
@@ -23,6 +23,7 @@ pub(in crate::handler) const API: Declaration<Handler> = Declaration {
     key: ApiKey::OFFSET_DELETE,
     versions: 0..=0,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources("Delete on the group and Read on the topic"),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Deferred(begin),

@@ -18,7 +18,7 @@ use crate::{
     ids::TopicId,
     metadata::Image,
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::text,
         errors::ErrorCode,
         offset_fetch::{
@@ -32,6 +32,7 @@ pub(in crate::handler) const API: Declaration<Handler> = Declaration {
     key: ApiKey::OFFSET_FETCH,
     versions: 1..=10,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources("Describe on the group and the topic"),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Deferred(begin),

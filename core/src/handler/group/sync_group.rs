@@ -12,7 +12,7 @@ use crate::{
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Pipelining, StartupWait},
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{SyncGroupRequest, SyncGroupResponse, WithNulls as _, text},
         errors::ErrorCode,
     },
@@ -22,6 +22,7 @@ pub(in crate::handler) const API: Declaration<Handler> = Declaration {
     key: ApiKey::SYNC_GROUP,
     versions: 0..=5,
     listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources("Read on the group"),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Deferred(begin),
