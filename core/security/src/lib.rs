@@ -3,6 +3,7 @@
 pub mod audit;
 mod principal;
 mod properties;
+pub mod properties_file;
 mod secret;
 
 pub use principal::Principal;

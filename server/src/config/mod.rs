@@ -8,13 +8,13 @@ mod former_keys;
 mod ignored_keys;
 mod keys;
 mod origin;
-pub(crate) mod properties;
 mod providers;
 mod server_config;
 pub(crate) mod settings;
 mod values;
 pub(crate) mod variables;
 
+pub(crate) use quorate_core::security::properties_file as properties;
 pub(crate) use server_config::{ListenerConfig, ServerConfig};
 
 /// The environment of the process, without variables that are not UTF-8. Nothing else reads the environment.

@@ -5,24 +5,24 @@
 use thiserror::Error;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Property {
-    pub(crate) key: String,
-    pub(crate) value: String,
+pub struct Property {
+    pub key: String,
+    pub value: String,
     /// The first line of the property, from 1.
-    pub(crate) line: usize,
+    pub line: usize,
 }
 
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("invalid escape '{escape}': \\u takes four hexadecimal digits")]
-pub(crate) struct SyntaxError {
+pub struct SyntaxError {
     /// The first line of the property, from 1.
-    pub(crate) line: usize,
+    pub line: usize,
     escape: String,
 }
 
 /// Converts the bytes of a file to text, without byte order marks. A line is UTF-8 if it is valid as such, and otherwise
 /// ISO-8859-1, as every line is for Kafka. UTF-16 needs its mark.
-pub(crate) fn decode(bytes: &[u8]) -> String {
+pub fn decode(bytes: &[u8]) -> String {
     let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         let units = rest.chunks(2).map(|pair| pair.try_into().map_or(0xfffd, unit));
         String::from_utf16_lossy(&units.collect::<Vec<_>>())
@@ -48,7 +48,7 @@ pub(crate) fn decode(bytes: &[u8]) -> String {
 ///
 /// # Errors
 /// [`SyntaxError`] for a malformed `\u` escape, the only syntax error of the format.
-pub(crate) fn read(text: &str) -> Result<Vec<Property>, SyntaxError> {
+pub fn read(text: &str) -> Result<Vec<Property>, SyntaxError> {
     let mut properties = Vec::new();
     for (line, logical) in logical_lines(text) {
         let (key, value) = split(&logical);
@@ -60,7 +60,7 @@ pub(crate) fn read(text: &str) -> Result<Vec<Property>, SyntaxError> {
 }
 
 /// Escapes a value so that [`read`] returns it unchanged, except for blanks at its ends.
-pub(crate) fn escape_value(value: &str) -> String {
+pub fn escape_value(value: &str) -> String {
     let mut escaped = String::with_capacity(value.len());
     for c in value.chars() {
         match c {
