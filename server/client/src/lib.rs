@@ -29,6 +29,7 @@
 #![forbid(unsafe_code)]
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
+pub mod acls;
 pub mod brokers;
 mod cluster;
 pub mod disks;

@@ -4,5 +4,6 @@ pub mod escape;
 #[macro_use]
 pub mod output;
 pub mod plural;
+pub mod shell;
 pub mod signals;
 pub(crate) mod table;

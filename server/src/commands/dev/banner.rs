@@ -2,7 +2,7 @@
 
 use std::{fmt::Write as _, path::Path, time::Duration};
 
-use quorate_client::terminal::plural::plural;
+use quorate_client::terminal::{plural::plural, shell::quoted};
 use quorate_core::metadata::configs::keys;
 
 use super::{
@@ -44,7 +44,7 @@ pub(crate) fn started(plan: &Plan, program: &Path, pid: impl Fn(ProcessRole) -> 
 
 /// The message after all nodes have become ready.
 pub(crate) fn ready(plan: &Plan, program: &Path, took: Duration) -> String {
-    let program = quoted(program);
+    let program = quoted(program.display());
     let first = plan.nodes.first().map(NodePlan::address).unwrap_or_default();
     let bootstrap = if plan.port == 9092 { String::new() } else { format!(" -b {first}") };
     format!(
@@ -57,7 +57,7 @@ pub(crate) fn ready(plan: &Plan, program: &Path, took: Duration) -> String {
 
 /// The command line to restart a node.
 pub(crate) fn restart(program: &Path, node: &NodePlan) -> String {
-    format!("{} server {}", quoted(program), quoted(&node.properties()))
+    format!("{} server {}", quoted(program.display()), quoted(node.properties().display()))
 }
 
 fn etcd_note(plan: &Plan) -> String {
@@ -88,13 +88,6 @@ fn durability(plan: &Plan) -> String {
     }
 }
 
-/// Quotes a path for a shell.
-fn quoted(path: &Path) -> String {
-    let text = path.display().to_string();
-    let plain = |c: char| c.is_ascii_alphanumeric() || "/._-+:@%".contains(c);
-    if text.chars().all(plain) { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -119,11 +112,5 @@ mod tests {
         }
         let text = ready(&plan, Path::new("/bin/quorate"), Duration::from_millis(812));
         assert!(text.starts_with("ready in 812 ms\n"), "{text}");
-    }
-
-    #[test]
-    fn paths_are_quoted_for_a_shell() {
-        assert_eq!(quoted(Path::new("/a b/it's")), r"'/a b/it'\''s'");
-        assert_eq!(quoted(Path::new("/a-b/c.d")), "/a-b/c.d");
     }
 }
