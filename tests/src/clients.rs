@@ -106,7 +106,19 @@ impl Client {
     /// If the client fails or receives fewer.
     #[must_use]
     pub fn consume(self, bootstrap: &str, topic: &str, partition: usize, count: usize) -> Vec<Record> {
-        let mut command = self.command();
+        self.consume_with(self.command(), bootstrap, topic, partition, count)
+    }
+
+    /// As [`Client::consume`], with a `command` of this client that has further settings.
+    #[must_use]
+    pub fn consume_with(
+        self,
+        mut command: Command,
+        bootstrap: &str,
+        topic: &str,
+        partition: usize,
+        count: usize,
+    ) -> Vec<Record> {
         let (partition, count) = (partition.to_string(), count.to_string());
         if self == Self::Kcat {
             command.args(["-C", "-q", "-J", "-e", "-b", bootstrap, "-t", topic, "-p", &partition]);

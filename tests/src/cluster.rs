@@ -2,6 +2,8 @@
 #![expect(clippy::disallowed_methods, reason = "real processes run on real time")]
 #![expect(clippy::indexing_slicing, reason = "a panic here is a failed test")]
 
+mod secured;
+
 use std::{
     fmt::Write as _,
     fs,
@@ -15,16 +17,18 @@ use std::{
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::namespace::Namespace;
 pub use crate::{
     backend::Backend,
     command::{Background, Output, run},
 };
+use crate::{clients::Client, namespace::Namespace, security::Credentials};
 
 /// A cluster. Its processes are killed and its files are removed on drop.
 pub struct Cluster {
     directory: TempDir,
     nodes: Vec<Node>,
+    /// `None` in an open cluster.
+    credentials: Option<Credentials>,
 }
 
 /// A node, whose process may be running or not.
@@ -123,7 +127,7 @@ impl Cluster {
             fs::write(&node.properties, text).expect("the properties");
             nodes.push(node);
         }
-        Self { directory, nodes }
+        Self { directory, nodes, credentials: None }
     }
 
     /// Waits until every running node is ready.
@@ -139,8 +143,12 @@ impl Cluster {
     /// The client listeners, for `bootstrap.servers`.
     #[must_use]
     pub fn bootstrap(&self) -> String {
+        self.broker_addresses(Node::address)
+    }
+
+    fn broker_addresses(&self, address: fn(&Node) -> String) -> String {
         let brokers = self.nodes.iter().filter(|node| node.roles != ProcessRoles::Controller);
-        let addresses: Vec<String> = brokers.map(Node::address).collect();
+        let addresses: Vec<String> = brokers.map(address).collect();
         addresses.join(",")
     }
 
@@ -190,25 +198,17 @@ impl Cluster {
     /// # Panics
     /// If it fails.
     pub fn create_topic(&self, name: &str, partitions: u32, replication: u32) {
-        let out = run(
-            Command::new(binary())
-                .args(["topic", "create", name, "--bootstrap-server", &self.bootstrap()])
-                .args([
-                    "--partitions",
-                    &partitions.to_string(),
-                    "--replication-factor",
-                    &replication.to_string(),
-                ]),
-            "",
-            Duration::from_secs(60),
-        );
+        let (partitions, replication) = (partitions.to_string(), replication.to_string());
+        let create =
+            ["topic", "create", name, "--partitions", &partitions, "--replication-factor", &replication];
+        let out = self.quorate(&create, "");
         assert!(out.ok, "topic create: {out:?}");
     }
 
     /// The leader of each partition in a client's metadata; -1 without a leader.
     #[must_use]
     pub fn leaders(&self, topic: &str) -> Vec<i64> {
-        let mut kcat = Command::new("kcat");
+        let mut kcat = self.client(Client::Kcat);
         let out = run(
             kcat.args(["-b", &self.bootstrap(), "-L", "-J", "-t", topic, "-m", "10"]),
             "",

@@ -1,11 +1,14 @@
 //! Checks that every record that was acknowledged under load is in the log once, in order and at its offset.
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic here is a failed test")]
 
-use std::{process::Command, time::Duration};
+use std::time::Duration;
 
 use quorate_checker::{ConsumedRecord, ProduceResult, anomalies, longest_gap};
 
-use crate::cluster::{Cluster, installed, run};
+use crate::{
+    clients::Client,
+    cluster::{Cluster, run},
+};
 
 /// The partitions of the topic `history`.
 pub const PARTITIONS: usize = 4;
@@ -18,11 +21,10 @@ pub fn check_history<T: std::fmt::Debug>(
     faults: impl FnOnce(&mut Cluster) -> T,
 ) -> usize {
     let bootstrap = cluster.bootstrap();
-    let client = installed("bin/quorate-go-client");
+    let mut command = cluster.client(Client::Go);
     let partitions = PARTITIONS.to_string();
     let (workload, done) = std::thread::scope(|threads| {
         let workload = threads.spawn(|| {
-            let mut command = Command::new(&client);
             command.args(["workload", &bootstrap, "history", &partitions, &seconds.to_string()]);
             run(&mut command, "", Duration::from_secs(seconds + 90))
         });
@@ -39,7 +41,7 @@ pub fn check_history<T: std::fmt::Debug>(
         *end = (*end).max(outcome.offset + 1);
     }
     let ends: Vec<String> = ends.iter().map(i64::to_string).collect();
-    let mut command = Command::new(&client);
+    let mut command = cluster.client(Client::Go);
     command.args(["dump", &bootstrap, "history", &partitions, &ends.join(",")]);
     let dump = run(&mut command, "", Duration::from_secs(120));
     assert!(dump.ok, "{}\n{}", dump.stderr, cluster.logs());

@@ -12,6 +12,7 @@ use tempfile::TempDir;
 use crate::{
     clients::{java, jvm},
     cluster::{free_ports, run},
+    security::{Credentials, MUTUAL_TLS_PORT_OFFSET, scram_users},
 };
 
 /// A cluster of Apache Kafka. Each node is broker and controller.
@@ -19,6 +20,8 @@ pub struct Kafka {
     directory: TempDir,
     nodes: Vec<Child>,
     ports: Vec<u16>,
+    /// `None` in an open cluster.
+    credentials: Option<Credentials>,
 }
 
 /// All nodes must be formatted with the same id.
@@ -38,22 +41,37 @@ impl Kafka {
         cluster
     }
 
+    /// As [`Kafka::start`], with the settings of [`crate::security`]. Keys in `extra` override them.
+    #[must_use]
+    pub fn start_secured(count: u16, extra: &str) -> Self {
+        let mut cluster = Self::format(count, extra, Some(Credentials::generate()));
+        for id in 1..=count {
+            cluster.run(id);
+        }
+        cluster
+    }
+
     /// Formats `count` nodes without starting them.
     ///
     /// # Panics
     /// If the storage tool fails.
     #[must_use]
     pub fn formatted(count: u16, extra: &str) -> Self {
+        Self::format(count, extra, None)
+    }
+
+    fn format(count: u16, extra: &str, credentials: Option<Credentials>) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let base = free_ports(count * 10);
         let port = |id: u16| base + (id - 1) * 10;
         let voters: Vec<String> = (1..=count).map(|id| format!("{id}@127.0.0.1:{}", port(id) + 1)).collect();
         let (voters, replication) = (voters.join(","), count.min(3));
-        let cluster = Self { directory, nodes: Vec::new(), ports: (1..=count).map(port).collect() };
+        let ports = (1..=count).map(port).collect();
+        let cluster = Self { directory, nodes: Vec::new(), ports, credentials };
         for id in 1..=count {
             let (client, controller) = (port(id), port(id) + 1);
             let data = cluster.data(id);
-            let text = format!(
+            let mut text = format!(
                 "node.id={id}\nprocess.roles=broker,controller\n\
                  listeners=PLAINTEXT://127.0.0.1:{client},CONTROLLER://127.0.0.1:{controller}\n\
                  controller.listener.names=CONTROLLER\ncontroller.quorum.voters={voters}\n\
@@ -64,9 +82,16 @@ impl Kafka {
                 if count >= 3 { 2 } else { 1 },
             );
             let file = cluster.properties(id);
-            fs::write(&file, text).expect("the properties");
             let mut format = java("kafka.tools.StorageTool");
             format.args(["format", "-t", CLUSTER_ID, "-c"]).arg(&file);
+            if let Some(credentials) = &cluster.credentials {
+                let listeners = format!("INTERNAL://127.0.0.1:{},CONTROLLER://", client + 3);
+                let open =
+                    text.replace("CONTROLLER://", &listeners) + "\ninter.broker.listener.name=INTERNAL";
+                text = credentials.secure(&open, id.into(), count.into(), client);
+                format.args(scram_users().iter().flat_map(|user| ["--add-scram", user]));
+            }
+            fs::write(&file, text).expect("the properties");
             let out = run(&mut format, "", Duration::from_secs(60));
             assert!(out.ok, "{}{}", out.stdout, out.stderr);
         }
@@ -119,6 +144,22 @@ impl Kafka {
     pub fn bootstrap(&self) -> String {
         let addresses: Vec<String> = self.ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         addresses.join(",")
+    }
+
+    /// The listeners for clients with certificates, in a secured cluster.
+    #[must_use]
+    pub fn mutual_tls_bootstrap(&self) -> String {
+        let address = |port| format!("127.0.0.1:{}", port + MUTUAL_TLS_PORT_OFFSET);
+        self.ports.iter().map(address).collect::<Vec<_>>().join(",")
+    }
+
+    /// The certificates and client files.
+    ///
+    /// # Panics
+    /// If the cluster is open.
+    #[must_use]
+    pub fn credentials(&self) -> &Credentials {
+        self.credentials.as_ref().expect("a secured cluster")
     }
 
     /// The process ids, in the order of the node ids.

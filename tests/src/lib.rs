@@ -11,4 +11,5 @@ pub mod history;
 pub mod kafka;
 pub mod namespace;
 pub mod scenarios;
+pub mod security;
 pub mod test_clusters;

@@ -20,7 +20,8 @@
 //	quorate-go-client fill-keys    BOOTSTRAP TOPIC RECORDS BYTES      produces two records for each key
 //	quorate-go-client set-config   BOOTSTRAP TOPIC NAME VALUE         sets a topic config
 //
-// With GROUP_PROTOCOLS=consumer, members use the consumer protocol (KIP-848).
+// With GROUP_PROTOCOLS=consumer, members use the consumer protocol (KIP-848). CLIENT_CONFIG names a file with the
+// settings for TLS and SASL.
 package main
 
 import (
@@ -44,6 +45,10 @@ func main() {
 	args := os.Args
 	if len(args) > 2 && slices.Contains([]string{"create", "list", "delete"}, args[1]) {
 		administer(args[1], args[2], args[3:])
+		return
+	}
+	if len(args) == 2 && args[1] == "logins" {
+		logins()
 		return
 	}
 	if len(args) < 6 {
@@ -110,6 +115,9 @@ func client(bootstrap string, options ...kgo.Opt) *kgo.Client {
 	options = append(options, kgo.SeedBrokers(strings.Split(bootstrap, ",")...), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if os.Getenv("GROUP_PROTOCOLS") == "consumer" {
 		options = append(options, kgo.ServerSideBalancer())
+	}
+	if file := os.Getenv("CLIENT_CONFIG"); file != "" {
+		options = append(options, security(file)...)
 	}
 	c, err := kgo.NewClient(options...)
 	check(err)

@@ -30,6 +30,7 @@ mod quickstart;
 mod rack_awareness;
 mod reassignment;
 mod roles;
+mod security;
 mod silence;
 mod slow_lookups;
 mod startup;

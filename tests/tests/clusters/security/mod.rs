@@ -1,0 +1,1 @@
+//! Secured clusters: TLS, logins, ACLs and quotas.
