@@ -44,6 +44,10 @@ impl From<Rejection> for RequestError {
             Rejection::TopicExists(_) => ErrorCode::TOPIC_ALREADY_EXISTS,
             Rejection::TopicCollides { .. } => ErrorCode::INVALID_TOPIC_EXCEPTION,
             Rejection::PartitionCount { .. } => ErrorCode::INVALID_PARTITIONS,
+            Rejection::Limit { .. } => ErrorCode::POLICY_VIOLATION,
+            Rejection::InvalidCredential(_) => ErrorCode::UNACCEPTABLE_CREDENTIAL,
+            Rejection::UnknownCredential(_) => ErrorCode::RESOURCE_NOT_FOUND,
+            Rejection::UnknownToken => ErrorCode::DELEGATION_TOKEN_NOT_FOUND,
             Rejection::UnknownTopic => ErrorCode::UNKNOWN_TOPIC_ID,
             Rejection::InvalidAssignment(_) | Rejection::NoActiveReplica(_) => {
                 ErrorCode::INVALID_REPLICA_ASSIGNMENT

@@ -9,6 +9,7 @@ use uuid::Uuid;
 pub use super::{
     isr_change::{AlterPartitions, IsrChange, IsrMember},
     reassignment::{ReassignPartitions, TargetAssignment},
+    security::{AclList, AlterQuotas, AlterToken, AlterUsers, DelegationToken, RemoveExpiredTokens},
 };
 
 /// Format version that this build writes, and the highest that it reads.
@@ -71,6 +72,30 @@ pub enum Command {
     /// Removes the registration of a fenced broker (KIP-631).
     #[prost(message, tag = "33")]
     UnregisterBroker(UnregisterBroker),
+    /// Creates the ACLs that do not exist yet (KIP-140).
+    #[prost(message, tag = "34")]
+    CreateAcls(AclList),
+    /// Deletes the ACLs that still exist.
+    #[prost(message, tag = "35")]
+    DeleteAcls(AclList),
+    /// Sets and deletes SCRAM credentials (KIP-554).
+    #[prost(message, tag = "36")]
+    AlterUsers(AlterUsers),
+    /// Creates the users that do not exist yet. Applied once; rejected after that.
+    #[prost(message, tag = "37")]
+    CreateFirstUsers(AlterUsers),
+    /// Creates a delegation token (KIP-48).
+    #[prost(message, tag = "38")]
+    CreateToken(DelegationToken),
+    /// Renews or expires a delegation token.
+    #[prost(message, tag = "39")]
+    AlterToken(AlterToken),
+    /// Removes the delegation tokens that have expired by the clock of the controller.
+    #[prost(message, tag = "40")]
+    RemoveExpiredTokens(RemoveExpiredTokens),
+    /// Sets and removes quotas of clients (KIP-546).
+    #[prost(message, tag = "41")]
+    AlterQuotas(AlterQuotas),
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -82,7 +107,7 @@ struct Entry {
     request: Option<Id>,
     #[prost(
         oneof = "Command",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41"
     )]
     command: Option<Command>,
 }
@@ -166,6 +191,14 @@ impl Command {
             Self::CreatePartitions(_) => "CreatePartitions",
             Self::ReassignPartitions(_) => "ReassignPartitions",
             Self::UnregisterBroker(_) => "UnregisterBroker",
+            Self::CreateAcls(_) => "CreateAcls",
+            Self::DeleteAcls(_) => "DeleteAcls",
+            Self::AlterUsers(_) => "AlterUsers",
+            Self::CreateFirstUsers(_) => "CreateFirstUsers",
+            Self::CreateToken(_) => "CreateToken",
+            Self::AlterToken(_) => "AlterToken",
+            Self::RemoveExpiredTokens(_) => "RemoveExpiredTokens",
+            Self::AlterQuotas(_) => "AlterQuotas",
         }
     }
 }

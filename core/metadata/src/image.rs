@@ -17,7 +17,7 @@ pub use super::{
     command::{DurabilityLevel, SecurityProtocol},
     partitions::Partitions,
 };
-use super::{longest_log::LogSummary, reassignment::Reassignment};
+use super::{longest_log::LogSummary, reassignment::Reassignment, security::SecurityMetadata};
 
 /// State of the cluster after the entry at [`Image::index`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -49,6 +49,8 @@ pub struct Image {
     pub group_configs: OrdMap<Arc<str>, Arc<Configs>>,
     /// Subscriptions to metrics of clients (KIP-714) by name; each has at least one config.
     pub client_metrics_configs: OrdMap<Arc<str>, Arc<Configs>>,
+    /// ACLs, users, delegation tokens and quotas.
+    pub security: Arc<SecurityMetadata>,
     /// Finalized features with a level above 0.
     pub features: OrdMap<Arc<str>, u32>,
     /// First producer id that is not allocated.

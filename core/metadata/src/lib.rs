@@ -20,6 +20,7 @@ mod partitions;
 pub mod reassignment;
 mod replica_bitmap;
 pub mod restore;
+pub mod security;
 pub mod settings;
 pub mod snapshot;
 pub mod version;

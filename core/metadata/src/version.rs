@@ -54,11 +54,13 @@ pub enum MetadataVersion {
     DurabilityChanges = 10,
     /// An unclean election chooses the longest log, and followers keep committed records unless an election was unclean.
     LongestLog = 11,
+    /// The metadata has ACLs, users, delegation tokens and quotas.
+    Security = 12,
 }
 
 impl MetadataVersion {
     /// The highest level that this build supports. A new cluster starts with it.
-    pub const LATEST: Self = Self::LongestLog;
+    pub const LATEST: Self = Self::Security;
 
     #[must_use]
     pub fn level(self) -> u32 {
@@ -82,7 +84,8 @@ pub fn of(image: &Image) -> MetadataVersion {
         8 => MetadataVersion::DormantReplicas,
         9 => MetadataVersion::ClientMetrics,
         10 => MetadataVersion::DurabilityChanges,
-        _ => MetadataVersion::LongestLog,
+        11 => MetadataVersion::LongestLog,
+        _ => MetadataVersion::Security,
     }
 }
 

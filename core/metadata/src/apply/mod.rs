@@ -11,6 +11,7 @@ mod draft;
 mod outcome;
 mod partitions;
 mod reassignments;
+mod security;
 mod topics;
 
 pub use outcome::{AlterPartitionError, ApplyError, ApplyResult, CommandOutput, ElectionError, Rejection};
@@ -99,5 +100,15 @@ fn run(draft: &mut Image, command: Command) -> Result<CommandOutput, Rejection> 
         Command::UpdateFeatures(command) => cluster::update_features(draft, command),
         Command::CreatePartitions(command) => topics::create_partitions(draft, &command),
         Command::ReassignPartitions(command) => reassignments::alter(draft, &command),
+        Command::CreateAcls(command) => security::create_acls(security::of(draft)?, command),
+        Command::DeleteAcls(command) => security::delete_acls(security::of(draft)?, command),
+        Command::AlterUsers(command) => security::alter_users(security::of(draft)?, command),
+        Command::CreateFirstUsers(command) => security::create_first_users(security::of(draft)?, command),
+        Command::CreateToken(command) => security::create_token(security::of(draft)?, command),
+        Command::AlterToken(command) => security::alter_token(security::of(draft)?, &command),
+        Command::RemoveExpiredTokens(command) => {
+            Ok(security::remove_expired_tokens(security::of(draft)?, command))
+        }
+        Command::AlterQuotas(command) => security::alter_quotas(security::of(draft)?, &command),
     }
 }

@@ -6,7 +6,11 @@ use quorate_consensus::ids::{BrokerEpoch, DirectoryId, Epoch, LogIndex, NodeId};
 use thiserror::Error;
 
 use crate::{
-    command::CommandError, election::Exhausted, image::Partition, reassignment::ReassignmentError,
+    command::CommandError,
+    election::Exhausted,
+    image::Partition,
+    reassignment::ReassignmentError,
+    security::{Acl, DelegationToken, InvalidCredential, ScramMechanism},
     version::MetadataVersion,
 };
 
@@ -36,6 +40,10 @@ pub enum CommandOutput {
     Reassigned(Vec<Result<(), ReassignmentError>>),
     /// The first producer id of the block.
     ProducerIds(i64),
+    /// The ACLs that were created or deleted.
+    Acls(Arc<[Arc<Acl>]>),
+    /// The token after its creation or change.
+    Token(Arc<DelegationToken>),
 }
 
 /// A command was rejected.
@@ -116,6 +124,14 @@ pub enum Rejection {
     PartitionCount { topic: Arc<str>, count: usize },
     #[error("the range of a number is exhausted")]
     Exhausted,
+    #[error("the change exceeds the limit of {max} {unit}")]
+    Limit { max: usize, unit: &'static str },
+    #[error(transparent)]
+    InvalidCredential(#[from] InvalidCredential),
+    #[error("the user has no credential for {0}")]
+    UnknownCredential(ScramMechanism),
+    #[error("unknown delegation token")]
+    UnknownToken,
 }
 
 /// Errors of ISR changes, in Kafka's order of checks.

@@ -10,6 +10,7 @@
 
 mod reader;
 mod record;
+mod security;
 mod writer;
 
 pub use quorate_consensus::SNAPSHOT_CHUNK_BYTES;

@@ -139,6 +139,10 @@ impl Reader {
                     [record.original, record.target].map(|nodes| nodes.into_iter().map(NodeId).collect());
                 image.reassignments.insert(id, Reassignment { original, target });
             }
+            Body::Security(record) => {
+                let added = record.add_to(Arc::make_mut(&mut image.security));
+                added.ok_or_else(|| damaged("an ACL, a user, a token or a quota is invalid"))?;
+            }
             Body::Trailer(trailer) => {
                 end_topic(image, self.topic.take());
                 self.verify(&trailer)?;

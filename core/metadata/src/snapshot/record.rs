@@ -3,6 +3,7 @@
 use prost::{Message, Oneof};
 use quorate_consensus::ids::{BrokerEpoch, DirectoryId, LeaderEpoch, NodeId, PartitionEpoch};
 
+use super::security::SecurityRecord;
 use crate::{
     command::{ConfigEntry, FeatureRange, Id, ListenerEndpoint, uuid},
     image::{BrokerRegistration, Endpoint, Nodes, Partition, ProcessRoles},
@@ -11,7 +12,7 @@ use crate::{
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Record {
-    #[prost(oneof = "Body", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "Body", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
     pub(super) body: Option<Body>,
 }
 
@@ -39,6 +40,9 @@ pub(super) enum Body {
     /// Follows the topics, in order of the partitions.
     #[prost(message, tag = "8")]
     Reassignment(ReassignmentRecord),
+    /// Follows the reassignments.
+    #[prost(message, tag = "9")]
+    Security(SecurityRecord),
 }
 
 #[derive(Clone, PartialEq, Message)]

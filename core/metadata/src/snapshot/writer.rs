@@ -13,6 +13,7 @@ use super::{
         Body, BootstrapRecord, BrokerRecord, ConfigsOf, ConfigsRecord, ControllerRecord, Header,
         IsolatedControllerRecord, PartitionsRecord, ReassignmentRecord, Record, TopicRecord, Trailer,
     },
+    security::{self, SecurityRecords},
 };
 use crate::{
     command::ConfigEntry,
@@ -24,6 +25,7 @@ use crate::{
 pub struct Chunks {
     image: Arc<Image>,
     next: Stage,
+    security: SecurityRecords,
     pending: BytesMut,
     records: u64,
     hash: Sha256,
@@ -37,6 +39,7 @@ enum Stage {
     Topic(Bound<TopicId>),
     Partitions(Arc<Topic>, usize),
     Reassignment(Bound<PartitionId>),
+    Security,
     Trailer,
     End,
 }
@@ -44,8 +47,15 @@ enum Stage {
 impl Chunks {
     #[must_use]
     pub fn of(image: Arc<Image>) -> Self {
-        let mut chunks =
-            Self { image, next: Stage::Header, pending: BytesMut::new(), records: 0, hash: Sha256::new() };
+        let security = security::records(&image.security);
+        let mut chunks = Self {
+            image,
+            next: Stage::Header,
+            security,
+            pending: BytesMut::new(),
+            records: 0,
+            hash: Sha256::new(),
+        };
         chunks.hash.update(MAGIC);
         chunks.pending.put_slice(MAGIC);
         chunks
@@ -109,6 +119,7 @@ impl Chunks {
                 }
             }
             Stage::Reassignment(after) => self.push_reassignment(&image, *after),
+            Stage::Security => self.push_security(),
             Stage::Trailer => {
                 let sha256 = self.hash.clone().finalize().to_vec();
                 self.push(Body::Trailer(Trailer { records: self.records, sha256 }));
@@ -120,7 +131,7 @@ impl Chunks {
 
     fn push_reassignment(&mut self, image: &Image, after: Bound<PartitionId>) -> Stage {
         let Some((id, reassignment)) = image.reassignments.range((after, Bound::Unbounded)).next() else {
-            return Stage::Trailer;
+            return Stage::Security;
         };
         self.push(Body::Reassignment(ReassignmentRecord {
             topic: Some(id.topic.0.into()),
@@ -129,6 +140,12 @@ impl Chunks {
             target: reassignment.target.iter().map(|node| node.0).collect(),
         }));
         Stage::Reassignment(Bound::Excluded(*id))
+    }
+
+    fn push_security(&mut self) -> Stage {
+        let Some(record) = self.security.next() else { return Stage::Trailer };
+        self.push(Body::Security(record));
+        Stage::Security
     }
 
     fn push_configs(&mut self, of: ConfigsOf, configs: &Configs) {
