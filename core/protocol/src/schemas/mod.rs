@@ -6,6 +6,7 @@ mod groups;
 mod nodes;
 pub(crate) mod notation;
 mod partitions;
+mod security;
 mod topics;
 
 use std::fmt;
@@ -19,7 +20,7 @@ use super::{
 pub(crate) mod generated {
     pub use super::{
         cluster::generated::*, configs::generated::*, groups::generated::*, nodes::generated::*,
-        partitions::generated::*, topics::generated::*,
+        partitions::generated::*, security::generated::*, topics::generated::*,
     };
 }
 
@@ -29,6 +30,7 @@ const SUBJECTS: &[&[Schema]] = &[
     groups::SCHEMAS,
     nodes::SCHEMAS,
     partitions::SCHEMAS,
+    security::SCHEMAS,
     topics::SCHEMAS,
 ];
 

@@ -52,7 +52,7 @@ macro_rules! schemas {
 ///
 /// | field | meaning |
 /// |--|--|
-/// | `timeout_ms: int32` | also `bool`, `int8`, `int16`, `uint16`, `int64`, `uuid`, `string` and `bytes` |
+/// | `timeout_ms: int32` | also `bool`, `int8`, `int16`, `uint16`, `int64`, `float64`, `uuid`, `string` and `bytes` |
 /// | `topic_id(10..): uuid` | only in these versions; also `..=3` and `8..=10` |
 /// | `replicas: [int32]`, `topics: [{ name: string }]` | an array |
 /// | `cursor: { name: string } or null` | a nullable struct; strings, bytes and arrays may always be null |
@@ -77,6 +77,7 @@ macro_rules! layout {
     (@kind uint16) => { $crate::schema::Kind::Fixed(2) };
     (@kind int32) => { $crate::schema::Kind::Fixed(4) };
     (@kind int64) => { $crate::schema::Kind::Fixed(8) };
+    (@kind float64) => { $crate::schema::Kind::Fixed(8) };
     (@kind uuid) => { $crate::schema::Kind::Fixed(16) };
     (@kind string) => { $crate::schema::Kind::String };
     (@kind bytes) => { $crate::schema::Kind::Bytes };
