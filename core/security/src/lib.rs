@@ -4,6 +4,7 @@ pub mod audit;
 mod principal;
 mod properties;
 pub mod properties_file;
+pub mod sasl;
 mod secret;
 
 pub use principal::Principal;

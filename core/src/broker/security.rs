@@ -6,12 +6,14 @@ use super::config::BrokerConfig;
 use crate::security::{
     InvalidProperty, Properties,
     audit::{Audit, Event},
+    sasl::TokenKey,
 };
 
 /// Authentication and authorization of a node. The default is an open node.
 #[derive(Default)]
 pub struct Security {
     audit: Option<Arc<dyn Audit>>,
+    token_key: Option<TokenKey>,
 }
 
 impl Security {
@@ -19,8 +21,14 @@ impl Security {
     ///
     /// # Errors
     /// The first config that cannot be honoured.
-    pub fn read(_config: &BrokerConfig, _properties: &Properties) -> Result<Self, InvalidProperty> {
-        Ok(Self::default())
+    pub fn read(_config: &BrokerConfig, properties: &Properties) -> Result<Self, InvalidProperty> {
+        Ok(Self { token_key: TokenKey::read(properties), ..Self::default() })
+    }
+
+    /// The key of delegation tokens; `None` if they are disabled.
+    #[must_use]
+    pub fn token_key(&self) -> Option<&TokenKey> {
+        self.token_key.as_ref()
     }
 
     /// Sends logins, denials and changes to `audit`.

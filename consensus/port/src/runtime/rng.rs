@@ -5,7 +5,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-/// A source of random numbers for ids and jitter. Not for cryptographic keys.
+/// A source of random numbers for ids, nonces and jitter. Only [`Rng::system`] is cryptographically secure.
 #[derive(Clone, Debug)]
 pub struct Rng(Source);
 
@@ -36,6 +36,13 @@ impl Rng {
             Source::System => getrandom::u64().unwrap_or_else(|error| panic!("no random numbers: {error}")),
             Source::Seeded(state) => split_mix(&mut state.lock()),
         }
+    }
+
+    /// Random bytes, for a nonce or a salt.
+    #[must_use]
+    pub fn bytes<const N: usize>(&self) -> [u8; N] {
+        let mut random = std::iter::repeat_with(|| self.next_u64().to_le_bytes()).flatten();
+        [(); N].map(|()| random.next().unwrap_or_default())
     }
 
     /// A random number in `0..bound`; 0 if `bound` is 0.
