@@ -16,6 +16,7 @@ use super::{
     controller::{
         ControllerServer,
         request::{ControllerRequest, ControllerResponse, Peer, ServeError},
+        requester::{BrokerAccess, Requester, parse_principal},
     },
     controller_client::{
         ControllerClient,
@@ -260,18 +261,30 @@ impl Broker {
         client: &ClientIdentity,
         deadline: Moment,
     ) -> Result<R::Response, ForwardError> {
+        let requester =
+            Requester::new(parse_principal(&client.principal)?, client.address, BrokerAccess::NoAuthorizer);
+        self.forward_for(request, &requester, deadline).await
+    }
+
+    /// Like [`Broker::forward`], for the peer of a connection or for this node.
+    pub(crate) async fn forward_for<R: RequestBody>(
+        &self,
+        request: &R,
+        requester: &Requester,
+        deadline: Moment,
+    ) -> Result<R::Response, ForwardError> {
         let request = ControllerRequest::encode(request)?;
-        let body = self.forward_encoded(&request, client, deadline).await?;
+        let body = self.forward_encoded(&request, requester, deadline).await?;
         Ok(bodies::decode_response::<R>(body, request.version)?)
     }
 
     pub(crate) async fn forward_encoded(
         &self,
         request: &ControllerRequest,
-        client: &ClientIdentity,
+        requester: &Requester,
         deadline: Moment,
     ) -> Result<Bytes, ForwardError> {
-        self.controller_client(deadline).await?.forward(request, client, deadline).await
+        self.controller_client(deadline).await?.forward(request, requester, deadline).await
     }
 
     /// Assigns a producer id. Waits for the controller only if this broker has none left.

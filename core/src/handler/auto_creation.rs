@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use super::{forwarding, handlers::Handlers, request::ConnectionContext};
 use crate::{
+    broker::controller::requester::Requester,
     broker::settings::OffsetsTopicSettings,
     metadata::{
         configs::keys,
@@ -47,20 +48,25 @@ impl Handlers {
                 .with_num_partitions(own(keys::NUM_PARTITIONS.name).parse().unwrap_or(-1))
                 .with_replication_factor(own(keys::DEFAULT_REPLICATION_FACTOR.name).parse().unwrap_or(-1))
         };
-        self.create(context, names.iter().map(topic).collect());
+        self.create(context, forwarding::requester(context), names.iter().map(topic).collect());
     }
 
     /// Requests the creation of topics whose names are in `creations`.
-    fn create(self: &Arc<Self>, context: &ConnectionContext, topics: Vec<CreatableTopic>) {
+    fn create(
+        self: &Arc<Self>,
+        context: &ConnectionContext,
+        requester: Requester,
+        topics: Vec<CreatableTopic>,
+    ) {
         let names: Vec<String> = topics.iter().map(|topic| topic.name.to_string()).collect();
         let request = CreateTopicsRequest::default().with_topics(topics);
-        let (handlers, client, peer) = (self.clone(), forwarding::client_identity(context), context.peer);
+        let (handlers, peer) = (self.clone(), context.peer);
         let deadline = self.broker.runtime.clock.now().plus(self.broker.config.timings.request);
         self.broker.runtime.tasks.spawn(async move {
             let stopping = handlers.broker.runtime.tasks.clone();
             let made = tokio::select! { biased;
                 () = stopping.stopping() => return,
-                made = handlers.broker.forward(&request, &client, deadline) => made,
+                made = handlers.broker.forward_for(&request, &requester, deadline) => made,
             };
             match made {
                 Ok(response) => {
@@ -101,7 +107,7 @@ impl Handlers {
                 config(keys::topic::COMPRESSION_TYPE.name, "producer".to_owned()),
                 config(keys::topic::SEGMENT_BYTES.name, settings.segment_bytes.to_string()),
             ]);
-        self.create(context, vec![topic]);
+        self.create(context, Requester::node(), vec![topic]);
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{
-    authorized_operations, describe_quorum, forwarding,
+    authorized_operations, describe_quorum,
     handlers::{Handler, Handlers},
     metadata::{self, Reachable},
     request::{CloseReason, ConnectionContext, PendingResponse, Request},
@@ -67,9 +67,9 @@ fn begin(
         }
         return Ok(PendingResponse::Ready(request.respond(&response)));
     }
-    let (broker, client) = (Arc::clone(&handlers.broker), forwarding::client_identity(context));
+    let broker = Arc::clone(&handlers.broker);
     Ok(PendingResponse::later(async move {
-        let controllers = describe_quorum::controllers(&broker, &client).await;
+        let controllers = describe_quorum::controllers(&broker).await;
         request.respond(&with_nodes(response, controllers.active, controllers.members))
     }))
 }

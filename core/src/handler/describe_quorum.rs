@@ -12,7 +12,11 @@ use super::{
     request::{CloseReason, ConnectionContext, PendingResponse, Request},
 };
 use crate::{
-    broker::{Broker, ClientIdentity, ControllerLocation, controller, describe_quorum},
+    broker::{
+        Broker, ControllerLocation,
+        controller::{self, requester::Requester},
+        describe_quorum,
+    },
     controller::METADATA_TOPIC,
     ids::NodeId,
     protocol::{
@@ -34,7 +38,7 @@ fn begin(
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: DescribeQuorumRequest = request.decode()?;
-    let (broker, client) = (handlers.broker.clone(), forwarding::client_identity(context));
+    let (broker, client) = (handlers.broker.clone(), forwarding::requester(context));
     Ok(PendingResponse::later(async move {
         request.respond(&to_version(describe(&broker, &client, &requested).await, request.version))
     }))
@@ -48,11 +52,13 @@ pub(super) struct Controllers {
     pub(super) members: Vec<Reachable>,
 }
 
-pub(super) async fn controllers(broker: &Arc<Broker>, client: &ClientIdentity) -> Controllers {
+pub(super) async fn controllers(broker: &Arc<Broker>) -> Controllers {
     let topic = TopicData::default()
         .with_topic_name(topic_name(METADATA_TOPIC))
         .with_partitions(vec![PartitionData::default()]);
-    let quorum = describe(broker, client, &DescribeQuorumRequest::default().with_topics(vec![topic])).await;
+    let quorum =
+        describe(broker, &Requester::node(), &DescribeQuorumRequest::default().with_topics(vec![topic]))
+            .await;
     let partition = quorum.topics.first().and_then(|topic| topic.partitions.first());
     let members = quorum.nodes.iter().filter_map(|node| {
         let listener = node.listeners.first()?;
@@ -68,7 +74,7 @@ pub(super) async fn controllers(broker: &Arc<Broker>, client: &ClientIdentity) -
 /// Returns the response of the active controller, or the state of this node if there is none.
 async fn describe(
     broker: &Arc<Broker>,
-    client: &ClientIdentity,
+    client: &Requester,
     requested: &DescribeQuorumRequest,
 ) -> DescribeQuorumResponse {
     let is_elsewhere = matches!(*broker.controller_location().borrow(), ControllerLocation::Remote { .. });
@@ -76,7 +82,7 @@ async fn describe(
         return describe_quorum(broker, requested);
     }
     let deadline = broker.runtime.clock.now().plus(broker.config.timings.request);
-    broker.forward(requested, client, deadline).await.unwrap_or_else(|error| {
+    broker.forward_for(requested, client, deadline).await.unwrap_or_else(|error| {
         tracing::debug!("DescribeQuorum was not forwarded to the active controller: {error}");
         describe_quorum(broker, requested)
     })

@@ -7,9 +7,16 @@ use super::{
     startup,
 };
 use crate::{
-    broker::{ClientIdentity, ForwardError, controller::forwarded::ForwardedHandler},
+    broker::{
+        ForwardError,
+        controller::{
+            forwarded::ForwardedHandler,
+            requester::{BrokerAccess, Requester},
+        },
+    },
     controller::RequestError,
     protocol::apis::{ListenerPurposes, StartupWait},
+    security::Principal,
 };
 
 /// Begins a request that the active controller serves.
@@ -21,7 +28,9 @@ pub(super) fn begin(
     wait: StartupWait,
 ) -> Result<PendingResponse, CloseReason> {
     let body = (handler.read)(request.body.clone(), request.version)?;
-    let (broker, client) = (handlers.broker.clone(), client_identity(context));
+    let broker = handlers.broker.clone();
+    let (client_id, version) = (request.client_id().into_owned(), Some(request.version));
+    let requester = Requester { client_id, version, ..requester(context) };
     let deadline = match body.timeout_ms() {
         Some(timeout_ms) => handlers.deadline(timeout_ms),
         None => broker.runtime.clock.now().plus(broker.config.timings.request),
@@ -36,7 +45,7 @@ pub(super) fn begin(
                     return Err(ForwardError::StillFenced);
                 }
             }
-            let encoded = broker.forward_encoded(&body.to_controller()?, &client, deadline).await?;
+            let encoded = broker.forward_encoded(&body.to_controller()?, &requester, deadline).await?;
             Ok(body.response(encoded, request.version)?)
         };
         let response =
@@ -50,7 +59,9 @@ pub(super) fn request_error(error: &ForwardError) -> RequestError {
     RequestError::new(error.code(), error.to_string())
 }
 
-/// The client as the controller sees it. Without authentication, every client is anonymous.
-pub(super) fn client_identity(context: &ConnectionContext) -> ClientIdentity {
-    ClientIdentity { principal: "User:ANONYMOUS".to_owned(), address: context.peer.ip() }
+/// The peer of a connection as the controller sees it.
+pub(super) fn requester(context: &ConnectionContext) -> Requester {
+    let principal = context.principal().cloned().unwrap_or_else(Principal::anonymous);
+    let client_id = context.client_id().unwrap_or_default().to_owned();
+    Requester { client_id, ..Requester::new(principal, context.peer.ip(), BrokerAccess::NoAuthorizer) }
 }

@@ -39,11 +39,11 @@ fn begin(
         _ => Err((ErrorCode::INVALID_REQUEST, "name the loggers of one broker, once".to_owned())),
     };
     let mut responses: Vec<_> = loggers.iter().map(|resource| response(resource, alter(resource))).collect();
-    let (broker, client) = (handlers.broker.clone(), forwarding::client_identity(context));
+    let (broker, client) = (handlers.broker.clone(), forwarding::requester(context));
     let deadline = broker.runtime.clock.now().plus(broker.config.timings.request);
     Ok(PendingResponse::later(async move {
         if !body.resources.is_empty() {
-            let forwarded = broker.forward(&body, &client, deadline).await;
+            let forwarded = broker.forward_for(&body, &client, deadline).await;
             let failed = |error| body.error_response(&forwarding::request_error(&error));
             responses.extend(forwarded.unwrap_or_else(failed).responses);
         }

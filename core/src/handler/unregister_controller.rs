@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::{
-    describe_quorum, forwarding,
+    describe_quorum,
     handlers::{Handler, Handlers},
     request::{CloseReason, ConnectionContext, PendingResponse, Request},
 };
@@ -31,17 +31,16 @@ pub(super) const API: Declaration<Handler> = Declaration {
 
 fn begin(
     handlers: &Arc<Handlers>,
-    context: &Arc<ConnectionContext>,
+    _: &Arc<ConnectionContext>,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let node = newer_bodies::decode_unregister_controller(&request.body)?;
-    let (broker, client) = (handlers.broker.clone(), forwarding::client_identity(context));
+    let broker = handlers.broker.clone();
     Ok(PendingResponse::later(async move {
-        let (error, message) =
-            match check_removed(&describe_quorum::controllers(&broker, &client).await, node) {
-                Ok(()) => (ErrorCode::NONE, None),
-                Err((error, message)) => (error, Some(message)),
-            };
+        let (error, message) = match check_removed(&describe_quorum::controllers(&broker).await, node) {
+            Ok(()) => (ErrorCode::NONE, None),
+            Err((error, message)) => (error, Some(message)),
+        };
         request.respond_raw(&error, |buffer| {
             newer_bodies::encode_unregister_controller(buffer, error, message.as_deref())
         })

@@ -6,14 +6,18 @@ use quorate_consensus::ProposeError;
 use tokio::sync::OnceCell;
 use uuid::Uuid;
 
-use super::request::{RequestContext, not_controller, unexpected_result};
+use super::{
+    request::{RequestContext, not_controller, unexpected_result},
+    requester::Requester,
+};
 use crate::{
     broker::metadata_log::request_ids::RequestTag,
     controller::{RequestError, TopicPlanner},
     ids::LogIndex,
     metadata::{ApplyResult, Command, CommandOutput, Image},
-    protocol::errors::ErrorCode,
+    protocol::{apis::ApiKey, errors::ErrorCode},
     runtime::Moment,
+    security::audit::Event,
 };
 
 /// Attempts to plan a change; each after the first follows a conflicting change of the metadata.
@@ -29,6 +33,10 @@ const EXISTENCE_ERRORS: [ErrorCode; 3] =
 /// A client's request that a broker forwarded.
 pub(crate) struct ClientRequest<'a> {
     pub(super) context: &'a RequestContext<'a>,
+    pub(super) api: ApiKey,
+    pub(super) requester: Requester,
+    /// This node or the forwarding broker has an authorizer.
+    pub(super) has_authorizer: bool,
     pub(super) tag: RequestTag,
     pub(super) deadline: Moment,
     /// The result of [`ClientRequest::is_active_controller`], for all parts.
@@ -56,6 +64,12 @@ impl ClientRequest<'_> {
     /// Whether the broker has sent the request before, so that its changes may already be applied.
     pub(super) fn is_retry(&self) -> bool {
         self.tag.repeated_since.is_some()
+    }
+
+    /// Records a committed change of an ACL, a user, a delegation token or a quota.
+    pub(super) fn audit_change(&self, description: &str) {
+        let event = Event::Change { principal: &self.requester.principal, api: self.api, description };
+        self.context.server.node.security.audit(self.requester.address, event);
     }
 
     /// The id of one part of the request, equal in all attempts.

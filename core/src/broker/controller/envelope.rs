@@ -8,6 +8,7 @@ use super::{
     client_request::ClientRequest,
     forwarded::ForwardedHandler,
     request::{ControllerRequest, ControllerResponse, Peer, RequestContext, ServeError},
+    requester::{BrokerAccess, Requester},
 };
 use crate::{
     broker::metadata_log::request_ids::RequestTag,
@@ -58,6 +59,10 @@ impl BrokerRequest for EnvelopeRequest {
         request: Self,
     ) -> Result<ControllerResponse<Self::Response>, ServeError> {
         let (server, controller) = (context.server, context.controller.clone());
+        let Ok(requester) = Requester::of(&request) else {
+            return Ok(Self::failed(ErrorCode::PRINCIPAL_DESERIALIZATION_FAILURE));
+        };
+        let api = header::read_prefix(&request.request_data)?.key;
         let tag = request.unknown_tagged_fields.get(&RequestTag::TAG);
         let tag = tag.map(|bytes| RequestTag::decode(bytes)).transpose()?;
         // Brokers of earlier releases send no id and never repeat a request.
@@ -73,8 +78,15 @@ impl BrokerRequest for EnvelopeRequest {
                 let _serving = server.log.request_ids.begin_serving(tag.id).await;
                 let context = RequestContext { server: &server, controller, image: server.node.image_arc() };
                 let deadline = server.node.runtime.clock.now().plus(tag.time_left);
-                let client =
-                    ClientRequest { context: &context, tag, deadline, is_confirmed: OnceCell::new() };
+                let client = ClientRequest {
+                    context: &context,
+                    api,
+                    has_authorizer: requester.access != BrokerAccess::NoAuthorizer,
+                    requester,
+                    tag,
+                    deadline,
+                    is_confirmed: OnceCell::new(),
+                };
                 serve_inner(&client, request.request_data).await
             };
             let response = tokio::select! { biased;

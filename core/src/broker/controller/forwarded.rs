@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     controller::RequestError,
+    metadata::version::MetadataVersion,
     protocol::{
         bodies::{self, EncodeError, RequestBody, ResponseBody},
         primitives::Malformed,
@@ -16,6 +17,9 @@ use crate::{
 
 /// A request that is forwarded. [`Forwarded::serve`] runs on the active controller, the rest on the client's broker.
 pub(crate) trait Forwarded: RequestBody<Response: ResponseBody> + Send + Sync + 'static {
+    /// The metadata version from which every controller serves the API. An older one would close the connection.
+    const SINCE: Option<MetadataVersion> = None;
+
     /// Serves the request. If the response contains NOT_CONTROLLER, the broker repeats the request at the next controller.
     fn serve(
         client: &ClientRequest<'_>,
@@ -46,6 +50,7 @@ pub(crate) trait Forwarded: RequestBody<Response: ResponseBody> + Send + Sync + 
 pub(crate) struct ForwardedHandler {
     pub(super) serve: for<'a> fn(&'a ClientRequest<'a>, &'a ControllerRequest) -> Serving<'a>,
     pub(crate) read: fn(Bytes, i16) -> ReadResult,
+    pub(crate) since: Option<MetadataVersion>,
 }
 
 type ReadResult = Result<Box<dyn ForwardedBody>, Malformed>;
@@ -57,6 +62,7 @@ impl ForwardedHandler {
                 Box::pin(async move { Ok(R::serve(client, &request.decode()?).await.boxed()) })
             },
             read: |body, version| Ok(Box::new(R::read(body, version)?)),
+            since: R::SINCE,
         }
     }
 }

@@ -23,6 +23,7 @@ pub(crate) mod forwarded;
 mod list_partition_reassignments;
 mod offline_partitions;
 pub(super) mod request;
+pub(crate) mod requester;
 pub(crate) mod roles;
 pub mod service;
 mod unregister_broker;

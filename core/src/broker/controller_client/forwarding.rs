@@ -6,7 +6,10 @@ use bytes::{Bytes, BytesMut};
 
 use super::{ControllerClient, channel::ForwardError};
 use crate::{
-    broker::{controller::service::ControllerRequest, metadata_log::request_ids::RequestTag},
+    broker::{
+        controller::{requester::Requester, service::ControllerRequest},
+        metadata_log::request_ids::RequestTag,
+    },
     ids::LogIndex,
     protocol::{
         bodies::{EnvelopeRequest, EnvelopeResponse},
@@ -32,7 +35,7 @@ impl ControllerClient {
     pub(crate) async fn forward(
         &self,
         request: &ControllerRequest,
-        client: &ClientIdentity,
+        requester: &Requester,
         deadline: Moment,
     ) -> Result<Bytes, ForwardError> {
         let (schema, version) = (schemas::find(request.key).ok_or(Malformed::Version)?, request.version);
@@ -40,20 +43,13 @@ impl ControllerClient {
             key: schema.key,
             version,
             correlation_id: 0,
-            client_id: Some(b"forwarded"),
+            client_id: Some(requester.client_id.as_bytes()),
             internal_fields: InternalFields::default(),
         };
         let mut inner = BytesMut::new();
         header::write_request(&mut inner, &header, schema.is_flexible(version));
         inner.extend_from_slice(&request.body);
-        let address = match client.address {
-            IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
-            IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
-        };
-        let envelope = EnvelopeRequest::default()
-            .with_request_data(inner.freeze())
-            .with_request_principal(Some(Bytes::copy_from_slice(client.principal.as_bytes())))
-            .with_client_host_address(address);
+        let envelope = requester.envelope(inner.freeze());
         let (response, index) = self.send_envelope(&envelope, deadline).await?;
         let code = ErrorCode(response.error_code);
         let Some(data) = response.response_data.filter(|_| code.is_none()) else {
@@ -81,7 +77,7 @@ impl ControllerClient {
             let time_left = deadline.since(self.node.runtime.clock.now());
             let repeated_since = last_error.as_ref().map(|_| first_sent);
             let tag = RequestTag { id, time_left, repeated_since }.encode();
-            let envelope = envelope.clone().with_unknown_tagged_fields([(RequestTag::TAG, tag)].into());
+            let envelope = envelope.clone().with_unknown_tagged_field(RequestTag::TAG, tag);
             let channel = &self.channel;
             let error = match self.send_over(channel, &self.node.runtime, &envelope, false, deadline).await {
                 Ok((response, _)) if ErrorCode(response.error_code) == ErrorCode::NOT_CONTROLLER => {
