@@ -1,6 +1,9 @@
 //! Generates `docs/protocol.md` from the table that dispatches requests.
 
-use quorate_core::protocol::apis::{APIS, Api, ListenerPurposes};
+use quorate_core::{
+    handler,
+    protocol::apis::{APIS, Api, ListenerPurposes},
+};
 use quorate_tests::generated::assert_current;
 
 const INTRODUCTION: &str = "\
@@ -13,7 +16,7 @@ the responses that differ. The APIs of [missing features](differences.md#missing
 
 - A request for another API or version closes the connection. Only ApiVersions responds with `UNSUPPORTED_VERSION`.
 - Produce is advertised from version 0, as in Kafka, because librdkafka before 2.11 would otherwise not compress.
-- The ACL APIs respond with `SECURITY_DISABLED`, like Kafka without an authorizer.
+- Permissions apply on nodes with an [authorizer](acls.md). Without one, the ACL APIs respond with `SECURITY_DISABLED`.
 - Tools with `--bootstrap-controller` (KIP-919) can use the APIs of the controller listener.
 
 ## For clients and tools
@@ -32,7 +35,7 @@ fn the_protocol_page_is_current() {
 
 fn table(advertised: bool) -> String {
     let rows: String = APIS.iter().filter(|api| api.advertised == advertised).map(row).collect();
-    format!("| key | API | versions | listeners |\n|--:|---|---|---|\n{rows}")
+    format!("| key | API | versions | listeners | permission |\n|--:|---|---|---|---|\n{rows}")
 }
 
 fn row(api: &Api) -> String {
@@ -47,5 +50,6 @@ fn row(api: &Api) -> String {
     ];
     let served = purposes.into_iter().filter(|(purpose, _)| api.listeners.intersects(*purpose));
     let listeners: Vec<&str> = served.map(|(_, name)| name).collect();
-    format!("| {} | {name} | {versions} | {} |\n", api.key.0, listeners.join(", "))
+    let permission = handler::permission(api.key).expect("the API is served");
+    format!("| {} | {name} | {versions} | {} | {permission} |\n", api.key.0, listeners.join(", "))
 }

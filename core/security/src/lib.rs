@@ -1,6 +1,7 @@
 //! Authentication, authorization and quotas. Pure: bytes, the metadata image and the time are arguments.
 
 pub mod audit;
+pub mod authorizer;
 mod principal;
 mod properties;
 pub mod properties_file;

@@ -1,6 +1,7 @@
 //! The context that all parts of a node share. It exists before them, so that listeners can read it and subscribe to it.
 
 use std::{
+    net::IpAddr,
     path::PathBuf,
     sync::{
         Arc, OnceLock,
@@ -13,7 +14,11 @@ use arc_swap::{ArcSwap, Guard};
 use quorate_consensus::activation::ApplyProgress;
 use uuid::Uuid;
 
-use super::{config::BrokerConfig, monitored_disk::MonitoredDisk, security::Security};
+use super::{
+    config::BrokerConfig,
+    monitored_disk::MonitoredDisk,
+    security::{AclsNotLoaded, Security},
+};
 use crate::{
     ids::{BrokerEpoch, Epoch, LogIndex, NodeId},
     metadata::{
@@ -22,7 +27,9 @@ use crate::{
         image::Endpoint,
     },
     partition::durable_metadata::DurableMetadata,
+    protocol::apis::ApiKey,
     runtime::{Elapsed, Moment, Runtime, watch},
+    security::{Principal, authorizer::Caller},
 };
 
 /// The logger of failures that concern the whole node.
@@ -39,6 +46,8 @@ pub struct NodeContext {
     /// The settings of authentication and authorization.
     pub security: Security,
     image: PublishedImage,
+    /// True once a controller's image has caught up with the metadata log. That of a broker has when it is unfenced.
+    pub(super) has_caught_up: watch::Sender<bool>,
     pub(super) durable_metadata: Arc<DurableMetadata>,
     pub(super) controller_location: watch::Sender<ControllerLocation>,
     /// The disk of `runtime`.
@@ -127,6 +136,7 @@ impl NodeContext {
             incarnation: runtime.rng.uuid(),
             runtime,
             image: PublishedImage::default(),
+            has_caught_up: watch::Sender::default(),
             durable_metadata: Arc::default(),
             controller_location: watch::Sender::default(),
             disk,
@@ -166,6 +176,32 @@ impl NodeContext {
     /// True from the first image in which this process is an unfenced broker. Earlier images may be as old as the last stop.
     pub(crate) fn was_unfenced(&self) -> bool {
         self.image.was_unfenced.load(Ordering::Acquire)
+    }
+
+    /// Returns the permissions of a request's sender.
+    ///
+    /// # Errors
+    /// [`AclsNotLoaded`], unless the node has no authorizer or the principal is a super user.
+    pub fn caller(&self, principal: &Principal, peer: IpAddr, api: ApiKey) -> Result<Caller, AclsNotLoaded> {
+        let needs_acls = || self.security.authorizer().is_some_and(|rules| !rules.is_super_user(principal));
+        if !self.are_acls_loaded() && needs_acls() {
+            return Err(AclsNotLoaded);
+        }
+        Ok(self.security.caller(&self.image(), principal, peer, api))
+    }
+
+    /// Stricter than [`Self::is_image_loaded`]: an image from the disk, or from a part of the log, may lack a denial.
+    fn are_acls_loaded(&self) -> bool {
+        self.was_unfenced() || *self.has_caught_up.borrow()
+    }
+
+    /// Waits until [`Self::caller`] succeeds for every principal.
+    pub(crate) async fn acls_loaded(&self) {
+        let (mut applied, mut has_caught_up) = (self.applied(), self.has_caught_up.subscribe());
+        tokio::select! { biased;
+            _ = applied.wait_for(|_| self.was_unfenced()) => {}
+            _ = has_caught_up.wait_for(|has_caught_up| *has_caught_up) => {}
+        }
     }
 
     /// The last applied entry. [`Self::image`] is at least as new.

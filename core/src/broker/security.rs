@@ -3,16 +3,24 @@
 use std::{net::IpAddr, sync::Arc};
 
 use super::config::BrokerConfig;
-use crate::security::{
-    InvalidProperty, Properties,
-    audit::{Audit, Event},
-    sasl::TokenKey,
+use crate::{
+    ids::NodeId,
+    metadata::Image,
+    protocol::apis::ApiKey,
+    security::{
+        InvalidProperty, Principal, Properties,
+        audit::{Audit, Event},
+        authorizer::{Authorizer, Caller, NodePrincipal},
+        sasl::TokenKey,
+    },
 };
 
 /// Authentication and authorization of a node. The default is an open node.
 #[derive(Default)]
 pub struct Security {
     audit: Option<Arc<dyn Audit>>,
+    authorizer: Option<Arc<Authorizer>>,
+    node_principal: Option<NodePrincipal>,
     token_key: Option<TokenKey>,
 }
 
@@ -22,7 +30,12 @@ impl Security {
     /// # Errors
     /// The first config that cannot be honoured.
     pub fn read(_config: &BrokerConfig, properties: &Properties) -> Result<Self, InvalidProperty> {
-        Ok(Self { token_key: TokenKey::read(properties), ..Self::default() })
+        Ok(Self {
+            audit: None,
+            authorizer: Authorizer::read(properties)?.map(Arc::new),
+            node_principal: NodePrincipal::read(properties)?,
+            token_key: TokenKey::read(properties),
+        })
     }
 
     /// The key of delegation tokens; `None` if they are disabled.
@@ -45,3 +58,41 @@ impl Security {
         }
     }
 }
+
+/// Authorization.
+impl Security {
+    /// `None` if every principal may do everything.
+    #[must_use]
+    pub fn authorizer(&self) -> Option<&Authorizer> {
+        self.authorizer.as_deref()
+    }
+
+    /// False if `quorate.node.principal` binds the id `node` to another principal.
+    #[must_use]
+    pub fn may_claim_node(&self, principal: &Principal, node: NodeId) -> bool {
+        self.node_principal.as_ref().is_none_or(|nodes| nodes.matches(principal, node))
+    }
+
+    /// True if `quorate.node.principal` gives the name of `principal` to some node.
+    #[must_use]
+    pub fn is_node_principal(&self, principal: &Principal) -> bool {
+        self.node_principal.as_ref().is_some_and(|nodes| nodes.node_of(principal).is_some())
+    }
+
+    /// True if `principal` may use the transport of the consensus. ACLs cannot permit this, because they arrive over it.
+    #[must_use]
+    pub fn may_join_quorum(&self, principal: &Principal) -> bool {
+        self.authorizer().is_none_or(|authorizer| authorizer.is_super_user(principal))
+    }
+
+    pub(super) fn caller(&self, image: &Image, principal: &Principal, peer: IpAddr, api: ApiKey) -> Caller {
+        self.authorizer.clone().map_or_else(Caller::unrestricted, |authorizer| {
+            Caller::new(authorizer, image, principal.clone(), peer, api, self.audit.clone())
+        })
+    }
+}
+
+/// The node cannot decide a request yet. This is no denial, which clients treat as fatal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the ACLs are not loaded yet; until then only super.users are served")]
+pub struct AclsNotLoaded;

@@ -21,7 +21,7 @@ pub(super) const DESCRIBE_API: Declaration<Handler> = Declaration {
     permission: Permission::Cluster(ClusterOperation::Describe),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
-    handler: Handler::Immediate(describe),
+    handler: Handler::Guarded(&Handler::Immediate(describe), denied),
 };
 
 pub(super) const CREATE_API: Declaration<Handler> = Declaration {
@@ -31,7 +31,7 @@ pub(super) const CREATE_API: Declaration<Handler> = Declaration {
     permission: Permission::Cluster(ClusterOperation::Alter),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
-    handler: Handler::Immediate(create),
+    handler: Handler::Guarded(&Handler::Immediate(create), denied),
 };
 
 pub(super) const DELETE_API: Declaration<Handler> = Declaration {
@@ -41,7 +41,7 @@ pub(super) const DELETE_API: Declaration<Handler> = Declaration {
     permission: Permission::Cluster(ClusterOperation::Alter),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
-    handler: Handler::Immediate(delete),
+    handler: Handler::Guarded(&Handler::Immediate(delete), denied),
 };
 
 const DISABLED: i16 = ErrorCode::SECURITY_DISABLED.0;
@@ -68,4 +68,8 @@ fn delete(_: &Handlers, _: &ConnectionContext, request: &Request) -> Result<Resp
     let result = DeleteAclsFilterResult::default().with_error_code(DISABLED).with_error_message(message());
     let results = vec![result; requested.filters.len()];
     Ok(request.respond(&DeleteAclsResponse::default().with_filter_results(results)))
+}
+
+fn denied(_: &Request) -> Result<Response, CloseReason> {
+    Err(CloseReason(ErrorCode::CLUSTER_AUTHORIZATION_FAILED.to_string()))
 }

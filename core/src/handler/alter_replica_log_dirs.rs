@@ -22,10 +22,17 @@ pub(super) const API: Declaration<Handler> = Declaration {
     permission: Permission::Cluster(ClusterOperation::Alter),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
-    handler: Handler::Immediate(handle),
+    handler: Handler::Guarded(&Handler::Immediate(handle), denied),
 };
 
 fn handle(handlers: &Handlers, _: &ConnectionContext, request: &Request) -> Result<Response, CloseReason> {
+    respond(request, |topic, index, path| handlers.broker.alter_replica_log_dir(topic, index, path))
+}
+
+fn respond(
+    request: &Request,
+    alter: impl Fn(&str, i32, &Path) -> Result<(), ErrorCode>,
+) -> Result<Response, CloseReason> {
     let requested: AlterReplicaLogDirsRequest = request.decode()?;
     // As in Kafka, the last directory of a repeated partition counts.
     let mut topics: BTreeMap<&TopicName, BTreeMap<i32, &Path>> = BTreeMap::new();
@@ -37,7 +44,7 @@ fn handle(handlers: &Handlers, _: &ConnectionContext, request: &Request) -> Resu
     }
     let results = topics.into_iter().map(|(topic, partitions)| {
         let partitions = partitions.into_iter().map(|(index, path)| {
-            let error = handlers.broker.alter_replica_log_dir(topic, index, path).err();
+            let error = alter(topic, index, path).err();
             AlterReplicaLogDirPartitionResult::default()
                 .with_partition_index(index)
                 .with_error_code(error.unwrap_or(ErrorCode::NONE).0)
@@ -47,4 +54,8 @@ fn handle(handlers: &Handlers, _: &ConnectionContext, request: &Request) -> Resu
             .with_partitions(partitions.collect())
     });
     Ok(request.respond(&AlterReplicaLogDirsResponse::default().with_results(results.collect())))
+}
+
+fn denied(request: &Request) -> Result<Response, CloseReason> {
+    respond(request, |_, _, _| Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED))
 }

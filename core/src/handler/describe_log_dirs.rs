@@ -26,7 +26,7 @@ pub(super) const API: Declaration<Handler> = Declaration {
     permission: Permission::Cluster(ClusterOperation::Describe),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
-    handler: Handler::Deferred(begin),
+    handler: Handler::Guarded(&Handler::Deferred(begin), denied),
 };
 
 /// The size of a volume that is unknown.
@@ -120,4 +120,11 @@ fn respond(handlers: &Handlers, request: &Request, requested: &DescribeLogDirsRe
 
 fn saturated(bytes: u64) -> i64 {
     i64::try_from(bytes).unwrap_or(i64::MAX)
+}
+
+fn denied(request: &Request) -> Result<Response, CloseReason> {
+    // Older versions have no error code.
+    let error = if request.version >= 3 { ErrorCode::CLUSTER_AUTHORIZATION_FAILED } else { ErrorCode::NONE };
+    // Without directories, all later versions have the same fields.
+    Ok(request.respond_up_to(&DescribeLogDirsResponse::default().with_error_code(error.0), GENERATED_MAX))
 }

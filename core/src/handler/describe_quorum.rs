@@ -9,7 +9,7 @@ use super::{
     forwarding,
     handlers::{Handler, Handlers},
     metadata::Reachable,
-    request::{CloseReason, ConnectionContext, PendingResponse, Request},
+    request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
 use crate::{
     broker::{
@@ -24,13 +24,15 @@ use crate::{
         bodies::{
             DescribeQuorumRequest, DescribeQuorumResponse,
             describe_quorum_request::{PartitionData, TopicData},
-            topic_name,
+            text, topic_name,
         },
+        errors::ErrorCode,
     },
+    security::authorizer::denial_message,
 };
 
 pub(super) const API: Declaration<Handler> =
-    controller::describe_quorum::API.with_handler(Handler::Deferred(begin));
+    controller::describe_quorum::API.with_handler(Handler::Guarded(&Handler::Deferred(begin), denied));
 
 fn begin(
     handlers: &Arc<Handlers>,
@@ -105,4 +107,12 @@ fn to_version(mut response: DescribeQuorumResponse, version: i16) -> DescribeQuo
         }
     }
     response
+}
+
+fn denied(request: &Request) -> Result<Response, CloseReason> {
+    let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+    let response = DescribeQuorumResponse::default()
+        .with_error_code(error.0)
+        .with_error_message(Some(text(denial_message(error))));
+    Ok(request.respond(&to_version(response, request.version)))
 }

@@ -8,11 +8,15 @@ use super::{
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
     startup,
 };
-use crate::protocol::{
-    apis::{ApiKey, StartupWait},
-    frame::Frame,
-    header,
-    primitives::Reader,
+use crate::{
+    broker::Broker,
+    protocol::{
+        apis::{ApiKey, Permission, StartupWait},
+        frame::Frame,
+        header,
+        primitives::Reader,
+    },
+    security::authorizer::Caller,
 };
 
 /// Begins a request. Everything that depends on the order of requests is complete when this returns.
@@ -48,41 +52,84 @@ fn dispatch(
     let mut reader = Reader::new(&bytes);
     let (header, _) = header::decode_request(&mut reader).map_err(|error| CloseReason(error.to_string()))?;
     let timer = handlers.request_metrics.begin(api, header.version, context.hello.get().is_some());
-    let request = Request {
+    let mut request = Request {
         api,
         version: header.version,
         correlation_id: header.correlation_id,
         internal_fields: header.internal_fields,
+        caller: Caller::default(),
         body: bytes.slice(reader.position()..),
         frame: bytes,
         memory,
         timer: timer.ok_or_else(unserved)?,
     };
-    if route.startup == StartupWait::Image && startup::must_wait(&handlers.broker, context) {
-        let (handlers, context) = (handlers.clone(), context.clone());
-        return Ok(PendingResponse::cancellable(async move {
-            let waited = startup::wait(&handlers.broker, &context).await;
-            match waited.and_then(|()| handle(&handlers, &context, route, request)) {
-                Ok(PendingResponse::Ready(response)) => response,
-                Ok(PendingResponse::Waiting { response, .. }) => response.await,
-                Err(reason) => Response::Close(reason),
-            }
-        }));
+    match caller(&handlers.broker, context, route) {
+        Ok(caller) if !waits_for_image(&handlers.broker, context, route) => request.caller = caller,
+        _ => {
+            let waiting = handle_when_loaded(handlers.clone(), context.clone(), route, request);
+            return Ok(PendingResponse::cancellable(async { waiting.await.unwrap_or_else(Response::Close) }));
+        }
     }
     let named = |CloseReason(reason)| CloseReason(format!("{} version {}: {reason}", peek.key, peek.version));
-    handle(handlers, context, route, request).map_err(named)
+    handle(handlers, context, route, route.handler, request).map_err(named)
+}
+
+fn caller(broker: &Broker, context: &ConnectionContext, route: &Route) -> Result<Caller, CloseReason> {
+    if broker.security.authorizer().is_none() {
+        return Ok(Caller::unrestricted());
+    }
+    if route.permission == Permission::Open {
+        return Ok(Caller::default());
+    }
+    let principal =
+        context.principal().ok_or_else(|| CloseReason("a request before the login".to_owned()))?;
+    broker.caller(principal, context.peer.ip(), route.api.key).map_err(|error| CloseReason(error.to_string()))
+}
+
+fn waits_for_image(broker: &Broker, context: &ConnectionContext, route: &Route) -> bool {
+    route.startup == StartupWait::Image && startup::must_wait(broker, context)
+}
+
+/// Serves a request that has arrived before the metadata that it needs.
+async fn handle_when_loaded(
+    handlers: Arc<Handlers>,
+    context: Arc<ConnectionContext>,
+    route: &Route,
+    mut request: Request,
+) -> Result<Response, CloseReason> {
+    let broker = &handlers.broker;
+    if caller(broker, &context, route).is_err() {
+        startup::wait_for_acls(broker).await;
+    }
+    request.caller = caller(broker, &context, route)?;
+    if waits_for_image(broker, &context, route) {
+        startup::wait(broker, &context).await?;
+    }
+    Ok(match handle(&handlers, &context, route, route.handler, request)? {
+        PendingResponse::Ready(response) => response,
+        PendingResponse::Waiting { response, .. } => response.await,
+    })
 }
 
 fn handle(
     handlers: &Arc<Handlers>,
     context: &Arc<ConnectionContext>,
     route: &Route,
+    handler: Handler,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
-    match route.handler {
+    match handler {
         Handler::Immediate(respond) => respond(handlers, context, &request).map(PendingResponse::Ready),
         Handler::Deferred(begin) => begin(handlers, context, request),
+        Handler::Guarded(handler, denied) => match request.caller.check_declared(route.permission) {
+            Ok(()) => handle(handlers, context, route, *handler, request),
+            Err(_) => denied(&request).map(PendingResponse::Ready),
+        },
+        // The active controller checks the permission, with the newest ACLs.
         Handler::Forwarded(handler) => forwarding::begin(handlers, context, request, handler, route.startup),
-        Handler::Controller(handler) => controller::begin(handlers, context, request, handler),
+        Handler::Controller(handler) => match request.caller.check_declared(route.permission) {
+            Ok(()) => controller::begin(handlers, context, request, handler),
+            Err(error) => Ok(PendingResponse::Ready(request.respond(&*(handler.failed)(error).body))),
+        },
     }
 }

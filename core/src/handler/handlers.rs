@@ -103,6 +103,8 @@ pub(super) enum Handler {
     Immediate(fn(&Handlers, &ConnectionContext, &Request) -> Result<Response, CloseReason>),
     /// May respond later. Everything that depends on the order of requests is complete when the function returns.
     Deferred(Begin),
+    /// The handler of an API with [`Permission::Cluster`], and the response to a principal without that permission.
+    Guarded(&'static Handler, fn(&Request) -> Result<Response, CloseReason>),
     /// The active controller serves the client's request.
     Forwarded(ForwardedHandler),
     /// This node serves a broker's request if it is the active controller.

@@ -1,5 +1,7 @@
 //! Hello (key 32000): identifies the node that opened an internal connection. It is served on internal listeners
-//! only. There is no authentication yet: access to these listeners has to be restricted by the network.
+//! only. Replica fetches and requests to the controller must name the node of their connection's Hello.
+
+use uuid::Uuid;
 
 use super::{
     handlers::{Handler, Handlers},
@@ -13,7 +15,12 @@ use crate::{
             ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
         },
         errors::ErrorCode,
-        internal::{ConnectionPurpose, HelloRequest},
+        internal::{ConnectionPurpose, HelloRequest, HelloResponse},
+    },
+    security::{
+        Principal,
+        audit::{Access, Event},
+        authorizer::{Cluster, Operation, Resource as _},
     },
 };
 
@@ -24,7 +31,7 @@ pub(super) const API: Declaration<Handler> = Declaration {
     permission: Permission::Cluster(ClusterOperation::ClusterAction),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
-    handler: Handler::Immediate(handle),
+    handler: Handler::Guarded(&Handler::Immediate(handle), denied),
 };
 
 /// Checks the peer's identity and stores it for the connection.
@@ -34,6 +41,10 @@ fn handle(
     request: &Request,
 ) -> Result<Response, CloseReason> {
     let hello = HelloRequest::decode(&request.body)?;
+    if !may_claim(handlers, context, hello.node) {
+        let message = format!("quorate.node.principal names another principal for node {}", hello.node);
+        return Ok(refused(request, message));
+    }
     let mut response = service::hello(&handlers.broker, &hello);
     if let (true, Some((error, message))) = (response.error.is_none(), problem(handlers, context, &hello)) {
         response.error = error;
@@ -43,6 +54,25 @@ fn handle(
         return Err(CloseReason("second Hello on a connection".to_owned()));
     }
     Ok(request.respond_raw(&response, |buffer| response.encode(buffer)))
+}
+
+fn may_claim(handlers: &Handlers, context: &ConnectionContext, node: NodeId) -> bool {
+    let (security, principal) =
+        (&handlers.broker.security, context.principal().cloned().unwrap_or_else(Principal::anonymous));
+    let may_claim = security.may_claim_node(&principal, node);
+    if !may_claim {
+        let access = Access {
+            principal: &principal,
+            api: ApiKey::HELLO,
+            operation: Operation::ClusterAction.name(),
+            resource_type: Cluster.resource_type().name(),
+            resource: Cluster.name(),
+            rule: Some(&format!("quorate.node.principal of node {node}")),
+            image_index: handlers.broker.image().index.0,
+        };
+        security.audit(context.peer.ip(), Event::Denial(access));
+    }
+    may_claim
 }
 
 fn problem(
@@ -73,4 +103,20 @@ fn registered(handlers: &Handlers, node: NodeId, hello: &HelloRequest) -> Option
     let own = image.brokers.get(&node)?;
     let same = own.incarnation == hello.incarnation || own.epoch < hello.broker_epoch;
     (!same).then(|| (ErrorCode::STALE_BROKER_EPOCH, format!("another process is registered as node {node}")))
+}
+
+fn denied(request: &Request) -> Result<Response, CloseReason> {
+    Ok(refused(request, "the principal of the node lacks ClusterAction: add it to super.users".to_owned()))
+}
+
+/// The response identifies neither this node nor its cluster.
+fn refused(request: &Request, message: String) -> Response {
+    let response = HelloResponse {
+        error: ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
+        message: Some(message),
+        cluster: Uuid::nil(),
+        node: NodeId::NONE,
+        incarnation: Uuid::nil(),
+    };
+    request.respond_raw(&response, |buffer| response.encode(buffer))
 }

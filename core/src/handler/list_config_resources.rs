@@ -28,7 +28,7 @@ pub(super) const API: Declaration<Handler> = Declaration {
     permission: Permission::Cluster(ClusterOperation::DescribeConfigs),
     pipelining: Pipelining::None,
     startup: StartupWait::Image,
-    handler: Handler::Immediate(handle),
+    handler: Handler::Guarded(&Handler::Immediate(handle), denied),
 };
 
 const TYPES: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
@@ -68,4 +68,9 @@ fn names(image: &Image, resource_type: i8) -> Vec<String> {
         GROUP => image.group_configs.keys().map(ToString::to_string).collect(),
         _ => Vec::new(),
     }
+}
+
+fn denied(request: &Request) -> Result<Response, CloseReason> {
+    let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+    Ok(request.respond(&ListConfigResourcesResponse::default().with_error_code(error.0)))
 }

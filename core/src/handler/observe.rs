@@ -24,7 +24,7 @@ pub(super) const API: Declaration<Handler> = Declaration {
     permission: Permission::Cluster(ClusterOperation::ClusterAction),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
-    handler: Handler::Deferred(begin),
+    handler: Handler::Guarded(&Handler::Deferred(begin), denied),
 };
 
 fn begin(
@@ -44,4 +44,9 @@ fn begin(
             None => Response::Close(CloseReason("the metadata log is not started".to_owned())),
         }
     }))
+}
+
+fn denied(_: &Request) -> Result<Response, CloseReason> {
+    // The response has no error code.
+    Err(CloseReason("the principal lacks ClusterAction on the cluster".to_owned()))
 }

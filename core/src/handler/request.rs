@@ -27,7 +27,7 @@ use crate::{
         response_errors::ResponseErrors,
     },
     runtime::Moment,
-    security::Principal,
+    security::{Principal, authorizer::Caller},
 };
 
 /// A connection's listener and peer.
@@ -122,6 +122,8 @@ pub(super) struct Request {
     pub(super) version: i16,
     pub(super) correlation_id: i32,
     pub(super) internal_fields: InternalFields,
+    /// The permissions of the sender.
+    pub(super) caller: Caller,
     /// Header and body.
     pub(super) frame: Bytes,
     pub(super) body: Bytes,

@@ -5,7 +5,7 @@ use super::handlers::{Handler, Route};
 use crate::{
     broker::controller::{envelope::FORWARDED_APIS, service::BROKER_APIS},
     protocol::{
-        apis::{Api, ApiKey, Declaration, ListenerPurposes, StartupWait},
+        apis::{Api, ApiKey, Declaration, ListenerPurposes, Permission, StartupWait},
         schema::Schema,
         schemas::SCHEMAS,
     },
@@ -66,6 +66,12 @@ const fn route(local: &[Declaration<Handler>], schema: &Schema) -> Route {
         !matches!(startup, StartupWait::Unfenced) || matches!(handler, Handler::Forwarded(_)),
         "only a forwarded request waits until the broker is unfenced"
     );
+    let is_checked = match handler {
+        Handler::Immediate(_) | Handler::Deferred(_) => !matches!(permission, Permission::Cluster(_)),
+        Handler::Guarded(..) | Handler::Controller(_) => matches!(permission, Permission::Cluster(_)),
+        Handler::Forwarded(_) => true,
+    };
+    assert!(is_checked, "a permission on the cluster and the response to its denial require each other");
     let advertised = listeners.intersects(ListenerPurposes::CLIENTS);
     let api = Api { key, min, max, flexible, listeners, advertised };
     Route { api, permission, pipelining, startup, handler }

@@ -39,6 +39,11 @@ pub(super) async fn wait(broker: &Broker, context: &ConnectionContext) -> Result
     Ok(())
 }
 
+/// Returns when the ACLs are loaded, or the request has waited too long for them.
+pub(super) async fn wait_for_acls(broker: &Broker) {
+    drop(broker.runtime.clock.timeout(IMAGE_WAIT_MAX, broker.acls_loaded()).await);
+}
+
 /// Returns when the broker is unfenced, or after `timeout`.
 pub(super) async fn wait_until_unfenced(broker: &Broker, timeout: Duration) {
     let mut applied = broker.applied();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{
     describe_quorum,
     handlers::{Handler, Handlers},
-    request::{CloseReason, ConnectionContext, PendingResponse, Request},
+    request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
 use crate::{
     ids::NodeId,
@@ -17,6 +17,7 @@ use crate::{
         errors::ErrorCode,
         newer_bodies,
     },
+    security::authorizer::denial_message,
 };
 
 pub(super) const API: Declaration<Handler> = Declaration {
@@ -26,7 +27,7 @@ pub(super) const API: Declaration<Handler> = Declaration {
     permission: Permission::Cluster(ClusterOperation::Alter),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
-    handler: Handler::Deferred(begin),
+    handler: Handler::Guarded(&Handler::Deferred(begin), denied),
 };
 
 fn begin(
@@ -61,4 +62,11 @@ fn check_removed(
         return Err((ErrorCode::INVALID_REQUEST, message));
     }
     Ok(())
+}
+
+fn denied(request: &Request) -> Result<Response, CloseReason> {
+    let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+    Ok(request.respond_raw(&error, |buffer| {
+        newer_bodies::encode_unregister_controller(buffer, error, Some(denial_message(error)));
+    }))
 }

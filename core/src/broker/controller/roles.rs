@@ -28,18 +28,30 @@ async fn perform(server: &Arc<ControllerServer>, role: Role) {
     match role {
         Role::Leading(leading) => {
             let epoch = leading.epoch();
+            server.node.has_caught_up.send_replace(true);
             driver::lead(server, leading).await;
             // Without an active controller in this epoch, another epoch must begin.
             server.log.consensus.resign(epoch).await;
         }
         Role::Following(known) => {
             server.node.controller_location.send_replace(remote_controller(server, &known));
+            if !server.node.config.roles.broker && server.node.security.authorizer().is_some() {
+                catch_up(server).await;
+            }
         }
         Role::Leaderless => {
             server.node.controller_location.send_replace(ControllerLocation::Unknown);
         }
     }
     std::future::pending::<()>().await;
+}
+
+/// Lets a standby controller authorize requests once it has applied the entries that it knows to be committed.
+async fn catch_up(server: &ControllerServer) {
+    let (committed, mut applied) = (server.log.consensus.status().committed, server.node.applied());
+    if applied.wait_for(|applied| applied.index >= committed).await.is_ok() {
+        server.node.has_caught_up.send_replace(true);
+    }
 }
 
 fn remote_controller(server: &ControllerServer, known: &LeaderKnown) -> ControllerLocation {
