@@ -13,12 +13,13 @@ use crate::{
     },
     protocol::{
         bodies::{
-            CreateTopicsRequest,
+            CreateTopicsRequest, TopicName,
             create_topics_request::{CreatableTopic, CreatableTopicConfig},
             text, topic_name,
         },
         errors::ErrorCode,
     },
+    security::authorizer::Allowed,
 };
 
 /// Limits the automatic creations in progress on this broker. Further topics are created by a later request.
@@ -26,7 +27,12 @@ const CREATIONS_MAX: usize = 1000;
 
 impl Handlers {
     /// Requests the creation of missing topics from the active controller, without waiting for it.
-    pub(super) fn create_missing(self: &Arc<Self>, context: &ConnectionContext, names: &BTreeSet<String>) {
+    pub(super) fn create_missing(
+        self: &Arc<Self>,
+        context: &ConnectionContext,
+        names: &[Allowed<TopicName>],
+    ) {
+        let names: BTreeSet<String> = names.iter().map(|name| name.to_string()).collect();
         // Internal topics have their own configs.
         if names.contains(CONSUMER_OFFSETS) {
             self.create_offsets_topic(context);

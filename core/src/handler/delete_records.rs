@@ -6,12 +6,12 @@ use tokio::sync::oneshot;
 
 use super::{
     handlers::{Handler, Handlers},
-    partitions::find_replica,
+    partitions::{find_named_topic, find_replica, is_denied},
     request::{CloseReason, ConnectionContext, PendingResponse, Request},
 };
 use crate::{
     ids::Offset,
-    metadata::{Image, internal_topics},
+    metadata::{image::Topic, internal_topics},
     partition::replica::Progress,
     protocol::{
         apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
@@ -20,9 +20,9 @@ use crate::{
             delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult},
         },
         errors::ErrorCode,
-        topics::TopicRef,
     },
     runtime::{Moment, watch},
+    security::authorizer::{Allowed, Operation},
 };
 
 pub(super) const API: Declaration<Handler> = Declaration {
@@ -61,13 +61,15 @@ fn begin(
     let mut seen = BTreeSet::new();
     let mut deletions = Vec::new();
     for topic in &requested.topics {
+        let found = find_named_topic(&image, &request.caller, Operation::Delete, &topic.name);
         for partition in &topic.partitions {
             let is_first = seen.insert((topic.name.as_str(), partition.partition_index));
-            deletions.push(match is_first {
-                true => {
-                    handlers.delete_records(&image, &topic.name, partition.partition_index, partition.offset)
-                }
-                false => Err(ErrorCode::INVALID_REQUEST),
+            deletions.push(match found {
+                _ if is_denied(&found) => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
+                _ if !is_first => Err(ErrorCode::INVALID_REQUEST),
+                _ if internal_topics::is_internal(&topic.name) => Err(ErrorCode::INVALID_TOPIC_EXCEPTION),
+                Ok(topic) => handlers.delete_records(topic, partition.partition_index, partition.offset),
+                Err(error) => Err(error),
             });
         }
     }
@@ -102,20 +104,11 @@ fn begin(
 
 impl Handlers {
     /// Deletes the records of this node's replica.
-    fn delete_records(
-        &self,
-        image: &Image,
-        topic: &str,
-        index: i32,
-        before: i64,
-    ) -> Result<Deletion, ErrorCode> {
-        if internal_topics::is_internal(topic) {
-            return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
-        }
-        let replica = find_replica(&self.broker, image, &TopicRef::Name(topic.to_owned().into()), index)?;
+    fn delete_records(&self, topic: Allowed<&Topic>, index: i32, before: i64) -> Result<Deletion, ErrorCode> {
+        let replica = find_replica(&self.broker, topic, index)?;
         let before = (before != HIGH_WATERMARK).then_some(Offset(before));
         let before = replica.delete_records(before).map_err(|error| {
-            tracing::debug!("{topic}-{index}: no records were deleted: {error}");
+            tracing::debug!("{}-{index}: no records were deleted: {error}", topic.name);
             error.error_code()
         })?;
         Ok(Deletion {

@@ -18,6 +18,7 @@ use crate::{
         bodies::{DescribeClusterRequest, DescribeClusterResponse, describe_cluster_response::*, text},
         errors::ErrorCode,
     },
+    security::authorizer::{Cluster, Operation, denial_message},
 };
 
 pub use crate::protocol::tags::TAG_SHUTTING_DOWN;
@@ -44,13 +45,19 @@ fn begin(
     let requested: DescribeClusterRequest = request.decode()?;
     let own_type =
         if context.purposes.intersects(ListenerPurposes::CONTROLLER) { CONTROLLERS } else { BROKERS };
+    if own_type == CONTROLLERS
+        && let Err(error) = request.caller.check(Operation::Alter, Cluster)
+    {
+        return Ok(PendingResponse::Ready(request.respond(&failed(error, denial_message(error)))));
+    }
     if requested.endpoint_type != own_type {
         return Ok(PendingResponse::Ready(
             request.respond(&wrong_type(requested.endpoint_type, request.version)),
         ));
     }
     let image = handlers.broker.image_arc();
-    let operations = authorized_operations::cluster(requested.include_cluster_authorized_operations);
+    let operations =
+        authorized_operations::cluster(&request.caller, requested.include_cluster_authorized_operations);
     let response = DescribeClusterResponse::default()
         .with_endpoint_type(own_type)
         .with_cluster_id(text(
@@ -94,7 +101,10 @@ fn wrong_type(requested: i8, version: i16) -> DescribeClusterResponse {
         _ => (ErrorCode::UNSUPPORTED_ENDPOINT_TYPE, "an endpoint is a broker's (1) or a controller's (2)"),
     };
     // Version 0 has neither error.
-    let error = if version == 0 { ErrorCode::INVALID_REQUEST } else { error };
+    failed(if version == 0 { ErrorCode::INVALID_REQUEST } else { error }, message)
+}
+
+fn failed(error: ErrorCode, message: &str) -> DescribeClusterResponse {
     DescribeClusterResponse::default()
         .with_controller_id(NodeId::NONE.0.into())
         .with_error_code(error.0)

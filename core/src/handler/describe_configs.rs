@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use super::{
     handlers::{Handler, Handlers},
     metadata,
+    partitions::find_named_topic,
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
 use crate::{
@@ -28,6 +29,7 @@ use crate::{
         },
         errors::ErrorCode,
     },
+    security::authorizer::{Caller, Operation, config_resource, denial_message},
 };
 
 pub(super) const API: Declaration<Handler> = Declaration {
@@ -66,6 +68,7 @@ fn respond(handlers: &Handlers, request: &Request, requested: DescribeConfigsReq
     let image = handlers.broker.image_arc();
     let describer = Describer {
         handlers,
+        caller: &request.caller,
         image: &image,
         node: handlers.broker.node(),
         file: &handlers.broker.config.file,
@@ -85,6 +88,7 @@ fn respond(handlers: &Handlers, request: &Request, requested: DescribeConfigsReq
 
 struct Describer<'a> {
     handlers: &'a Handlers,
+    caller: &'a Caller,
     image: &'a Image,
     node: NodeId,
     file: &'a Configs,
@@ -100,6 +104,12 @@ impl Describer<'_> {
         let result = DescribeConfigsResult::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone());
+        let protected = config_resource(resource.resource_type, &resource.resource_name);
+        if let Some(Err(error)) =
+            protected.map(|resource| self.caller.check(Operation::DescribeConfigs, resource))
+        {
+            return result.with_error_code(error.0).with_error_message(Some(text(denial_message(error))));
+        }
         let described = match resource.resource_type {
             _ if is_too_large => Err((
                 ErrorCode::INVALID_REQUEST,
@@ -131,14 +141,14 @@ impl Describer<'_> {
         if !metadata::is_topic_name(name) {
             return Err((ErrorCode::INVALID_TOPIC_EXCEPTION, format!("'{name}' is not a valid topic name")));
         }
-        let Some(topic) = self.image.topic(name) else {
+        let Ok(topic) = find_named_topic(self.image, self.caller, Operation::DescribeConfigs, name) else {
             return Err((ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, format!("there is no topic '{name}'")));
         };
         Ok(topic_keys()
             .filter(|key| !is_internal_key(key) || topic.configs.contains_key(key.name))
             .map(|key| {
-                let setting = topic_setting(self.image, topic, self.node, self.file, key);
-                self.describe(key, &setting, self.topic_synonyms(topic, key), false)
+                let setting = topic_setting(self.image, &topic, self.node, self.file, key);
+                self.describe(key, &setting, self.topic_synonyms(&topic, key), false)
             })
             .collect())
     }

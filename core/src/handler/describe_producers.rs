@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{
     handlers::{Handler, Handlers},
     metadata,
-    partitions::find_replica,
+    partitions::{find_named_topic, find_replica},
     request::{CloseReason, ConnectionContext, Request, Response},
 };
 use crate::{
@@ -19,8 +19,8 @@ use crate::{
             text,
         },
         errors::ErrorCode,
-        topics::TopicRef,
     },
+    security::authorizer::{Caller, Operation},
 };
 
 pub(super) const API: Declaration<Handler> = Declaration {
@@ -45,7 +45,7 @@ fn handle(handlers: &Handlers, _: &ConnectionContext, request: &Request) -> Resu
             topic.partition_indexes.iter().filter(|index| seen.insert((**index, topic.name.clone())));
         let partitions = indexes.map(|index| {
             let response = PartitionResponse::with_nulls().with_partition_index(*index);
-            match producers(handlers, &image, &topic.name, *index) {
+            match producers(handlers, &request.caller, &image, &topic.name, *index) {
                 Ok(producers) => response.with_active_producers(producers),
                 Err(error) => {
                     response.with_error_code(error.0).with_error_message(Some(text(error.to_string())))
@@ -60,6 +60,7 @@ fn handle(handlers: &Handlers, _: &ConnectionContext, request: &Request) -> Resu
 
 fn producers(
     handlers: &Handlers,
+    caller: &Caller,
     image: &Image,
     topic: &TopicName,
     index: i32,
@@ -67,7 +68,8 @@ fn producers(
     if !metadata::is_topic_name(topic) {
         return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
     }
-    let replica = find_replica(&handlers.broker, image, &TopicRef::Name(topic.0.clone()), index)?;
+    let topic = find_named_topic(image, caller, Operation::Read, topic)?;
+    let replica = find_replica(&handlers.broker, topic, index)?;
     let states = replica.inspect_log(|_, producers| {
         let described = producers.iter().map(|(id, state)| {
             ProducerState::default()

@@ -1,11 +1,11 @@
 //! DescribeTopicPartitions (KIP-966): the leaders and replicas of topics, with eligible leader replicas, in pages.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use super::{
-    authorized_operations,
     handlers::{Handler, Handlers},
     metadata,
+    partitions::{find_named_topic, is_denied, visible_topics},
     request::{CloseReason, ConnectionContext, Request, Response},
 };
 use crate::{
@@ -23,6 +23,7 @@ use crate::{
         },
         errors::ErrorCode,
     },
+    security::authorizer::{Allowed, Caller, Operation, ResourceType},
 };
 
 pub(super) const API: Declaration<Handler> = Declaration {
@@ -42,11 +43,7 @@ fn handle(handlers: &Handlers, _: &ConnectionContext, request: &Request) -> Resu
     let requested: DescribeTopicPartitionsRequest = request.decode()?;
     let image = handlers.broker.image_arc();
     let every = requested.topics.is_empty();
-    let names: BTreeSet<&str> = if every {
-        image.names.keys().map(AsRef::as_ref).collect()
-    } else {
-        requested.topics.iter().map(|topic| topic.name.as_str()).collect()
-    };
+    let names: BTreeSet<&str> = requested.topics.iter().map(|topic| topic.name.as_str()).collect();
     let (first_name, first_partition) = requested
         .cursor
         .as_ref()
@@ -57,32 +54,44 @@ fn handle(handlers: &Handlers, _: &ConnectionContext, request: &Request) -> Resu
         return Ok(request.respond(&DescribeTopicPartitionsResponse::default().with_topics(topics.collect())));
     };
     let limit = usize::try_from(requested.response_partition_limit.clamp(1, PARTITIONS_MAX)).unwrap_or(1);
-    let mut page = Page { left: limit, topics: Vec::new(), next: None };
-    for name in names.into_iter().filter(|name| *name >= first_name) {
-        let skip = if name == first_name { first_partition } else { 0 };
-        match image.topic(name) {
-            Some(topic) => page.add(&image, topic, skip),
-            // A topic that was deleted between two pages is not an error.
-            None if name == first_name && every => {}
-            None => page.add_unknown(name),
-        }
-        if page.next.is_some() {
-            break;
+    let caller = &request.caller;
+    let mut page = Page { caller, left: limit, topics: Vec::new(), next: None };
+    let skip = |name: &str| if name == first_name { first_partition } else { 0 };
+    if every {
+        for topic in visible_topics(&image, caller, first_name) {
+            page.add(&image, topic, skip(&topic.name));
+            if page.next.is_some() {
+                break;
+            }
         }
     }
+    let mut denied = Vec::new();
+    for name in names.into_iter().filter(|name| *name >= first_name) {
+        match find_named_topic(&image, caller, Operation::Describe, name) {
+            // As in Kafka, these do not count for the size of the page.
+            found if is_denied(&found) => {
+                denied.push(failed(name, ErrorCode::TOPIC_AUTHORIZATION_FAILED).with_is_internal(false))
+            }
+            _ if page.next.is_some() => {}
+            Ok(topic) => page.add(&image, topic, skip(name)),
+            Err(_) => page.add_unknown(name),
+        }
+    }
+    page.topics.extend(denied);
     let response =
         DescribeTopicPartitionsResponse::default().with_topics(page.topics).with_next_cursor(page.next);
     Ok(request.respond(&response))
 }
 
-struct Page {
+struct Page<'a> {
+    caller: &'a Caller,
     left: usize,
     topics: Vec<DescribeTopicPartitionsResponseTopic>,
     next: Option<Cursor>,
 }
 
-impl Page {
-    fn add(&mut self, image: &Image, topic: &Arc<Topic>, skip: usize) {
+impl Page<'_> {
+    fn add(&mut self, image: &Image, topic: Allowed<&Topic>, skip: usize) {
         let cursor = |index: usize| {
             Cursor::default()
                 .with_topic_name(topic_name(topic.name.to_string()))
@@ -110,7 +119,7 @@ impl Page {
                 .with_name(Some(topic_name(topic.name.to_string())))
                 .with_topic_id(topic.id.0)
                 .with_is_internal(is_internal(&topic.name))
-                .with_topic_authorized_operations(authorized_operations::topic(true))
+                .with_topic_authorized_operations(self.caller.operations(*topic))
                 .with_partitions(selected),
         );
     }
@@ -121,8 +130,8 @@ impl Page {
         } else {
             ErrorCode::INVALID_TOPIC_EXCEPTION
         };
-        self.topics
-            .push(failed(name, error).with_topic_authorized_operations(authorized_operations::topic(true)));
+        let operations = self.caller.operations((ResourceType::Topic, name));
+        self.topics.push(failed(name, error).with_topic_authorized_operations(operations));
     }
 }
 

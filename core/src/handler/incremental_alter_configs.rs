@@ -19,6 +19,7 @@ use crate::{
         },
         errors::ErrorCode,
     },
+    security::authorizer::{Cluster, Operation, denial_message},
 };
 
 pub(super) const API: Declaration<Handler> =
@@ -33,6 +34,8 @@ fn begin(
     let loggers: Vec<_> = body.resources.extract_if(.., |one| one.resource_type == BROKER_LOGGER).collect();
     let alter = |resource: &AlterConfigsResource| match loggers.len() {
         1 => {
+            let allowed = request.caller.check(Operation::AlterConfigs, Cluster);
+            allowed.map_err(|error| (error, denial_message(error).to_owned()))?;
             let loggers = handlers.loggers_of(&resource.resource_name)?;
             broker_loggers::alter(loggers, resource, body.validate_only)
         }

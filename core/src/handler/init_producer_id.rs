@@ -13,6 +13,7 @@ use crate::{
         bodies::{InitProducerIdRequest, InitProducerIdResponse},
         errors::ErrorCode,
     },
+    security::authorizer::{Caller, Cluster, Operation},
 };
 
 pub(super) const API: Declaration<Handler> = Declaration {
@@ -35,16 +36,7 @@ fn begin(
     let requested: InitProducerIdRequest = request.decode()?;
     let handlers = handlers.clone();
     Ok(PendingResponse::later(async move {
-        let id = match &requested.transactional_id {
-            // A producer has both an id and an epoch, or neither (KIP-360).
-            _ if (requested.producer_id.0 == -1) != (requested.producer_epoch == -1) => {
-                Err(ErrorCode::INVALID_REQUEST)
-            }
-            Some(id) if id.is_empty() => Err(ErrorCode::INVALID_REQUEST),
-            // There is no transaction coordinator yet. The error is retriable, and clients log it.
-            Some(_) => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
-            None => handlers.next_producer_id().await,
-        };
+        let id = handlers.producer_id(&request.caller, &requested).await;
         let response = match id {
             Ok(id) => InitProducerIdResponse::default().with_producer_id(id.0.into()).with_producer_epoch(0),
             Err(error) => InitProducerIdResponse::default()
@@ -57,6 +49,28 @@ fn begin(
 }
 
 impl Handlers {
+    async fn producer_id(
+        &self,
+        caller: &Caller,
+        requested: &InitProducerIdRequest,
+    ) -> Result<ProducerId, ErrorCode> {
+        if let Some(id) = &requested.transactional_id {
+            caller.check(Operation::Write, id)?;
+        } else if !caller.may_write_any_topic() {
+            caller.check(Operation::IdempotentWrite, Cluster)?;
+        }
+        match &requested.transactional_id {
+            // A producer has both an id and an epoch, or neither (KIP-360).
+            _ if (requested.producer_id.0 == -1) != (requested.producer_epoch == -1) => {
+                Err(ErrorCode::INVALID_REQUEST)
+            }
+            Some(id) if id.is_empty() => Err(ErrorCode::INVALID_REQUEST),
+            // There is no transaction coordinator yet. The error is retriable, and clients log it.
+            Some(_) => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
+            None => self.next_producer_id().await,
+        }
+    }
+
     async fn next_producer_id(&self) -> Result<ProducerId, ErrorCode> {
         // The broker has no block yet and may never get one, so the client should ask another.
         if !self.broker.was_unfenced() {

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use super::{
     fetch_session::replica_selector::DEBUGGING_REPLICA,
     handlers::{Handler, Handlers},
-    partitions::find_replica,
+    partitions::{find_named_topic, find_replica, is_denied},
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     controller::duplicates,
     ids::LeaderEpoch,
     log::PrefetchTarget,
-    metadata::Image,
+    metadata::image::Topic,
     partition::replica::{FoundOffset, OffsetSpec},
     protocol::{
         apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
@@ -23,8 +23,8 @@ use crate::{
             list_offsets_response::*,
         },
         errors::ErrorCode,
-        topics::TopicRef,
     },
+    security::authorizer::{Allowed, Caller, Operation},
 };
 
 pub(super) const API: Declaration<Handler> = Declaration {
@@ -58,7 +58,7 @@ fn begin(
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: ListOffsetsRequest = request.decode_up_to(SCHEMA_MAX)?;
-    let cold = cold_reads(handlers, &requested);
+    let cold = cold_reads(handlers, &request.caller.unaudited(), &requested);
     let partitions = requested.topics.iter().flat_map(|topic| &topic.partitions);
     let searches =
         partitions.filter(|partition| partition.timestamp >= 0 || partition.timestamp == MAX_TIMESTAMP);
@@ -75,7 +75,7 @@ fn begin(
 }
 
 /// Returns the searches by timestamp in logs whose batches may not be in the page cache.
-fn cold_reads(handlers: &Handlers, requested: &ListOffsetsRequest) -> Vec<ColdRead> {
+fn cold_reads(handlers: &Handlers, caller: &Caller, requested: &ListOffsetsRequest) -> Vec<ColdRead> {
     let image = handlers.broker.image();
     let cold_read = |topic: &ListOffsetsTopic, partition: &ListOffsetsPartition| {
         let target = match partition.timestamp {
@@ -83,8 +83,8 @@ fn cold_reads(handlers: &Handlers, requested: &ListOffsetsRequest) -> Vec<ColdRe
             time if time >= 0 => PrefetchTarget::Timestamp(time),
             _ => return None,
         };
-        let topic = TopicRef::Name(topic.name.0.clone());
-        let replica = find_replica(&handlers.broker, &image, &topic, partition.partition_index).ok()?;
+        let topic = find_named_topic(&image, caller, Operation::Describe, &topic.name).ok()?;
+        let replica = find_replica(&handlers.broker, topic, partition.partition_index).ok()?;
         let progress = replica.progress();
         (progress.log_start < progress.cached_start).then_some((replica, target))
     };
@@ -98,7 +98,7 @@ fn respond(handlers: &Handlers, request: &Request, requested: &ListOffsetsReques
     let image = handlers.broker.image_arc();
     let lister = Lister {
         handlers,
-        image: &image,
+
         is_consumer: requested.replica_id.0 != DEBUGGING_REPLICA.0,
         version: request.version,
     };
@@ -107,12 +107,18 @@ fn respond(handlers: &Handlers, request: &Request, requested: &ListOffsetsReques
     }));
     let mut seen = BTreeSet::new();
     let topics = requested.topics.iter().filter(|topic| !topic.partitions.is_empty()).map(|topic| {
+        let allowed = find_named_topic(&image, &request.caller, Operation::Describe, &topic.name);
         let key = |partition: &ListOffsetsPartition| (topic.name.as_str(), partition.partition_index);
         let partitions =
             topic.partitions.iter().filter(|partition| seen.insert(key(partition))).map(|partition| {
                 let twice = repeated.contains(&key(partition));
-                let found =
-                    if twice { Err(ErrorCode::INVALID_REQUEST) } else { lister.find(topic, partition) };
+                let found = if is_denied(&allowed) {
+                    Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
+                } else if twice {
+                    Err(ErrorCode::INVALID_REQUEST)
+                } else {
+                    lister.find(allowed, partition)
+                };
                 lister.response(partition.partition_index, found)
             });
         let partitions = partitions.collect();
@@ -124,7 +130,7 @@ fn respond(handlers: &Handlers, request: &Request, requested: &ListOffsetsReques
 
 struct Lister<'a> {
     handlers: &'a Handlers,
-    image: &'a Image,
+
     is_consumer: bool,
     version: i16,
 }
@@ -132,7 +138,7 @@ struct Lister<'a> {
 impl Lister<'_> {
     fn find(
         &self,
-        topic: &ListOffsetsTopic,
+        topic: Result<Allowed<&Topic>, ErrorCode>,
         partition: &ListOffsetsPartition,
     ) -> Result<Option<FoundOffset>, ErrorCode> {
         let wanted = match partition.timestamp {
@@ -146,8 +152,7 @@ impl Lister<'_> {
             time if time >= 0 => Some(OffsetSpec::ForTimestamp(time)),
             _ => return Err(ErrorCode::UNSUPPORTED_VERSION),
         };
-        let topic = TopicRef::Name(topic.name.0.clone());
-        let replica = find_replica(&self.handlers.broker, self.image, &topic, partition.partition_index)?;
+        let replica = find_replica(&self.handlers.broker, topic?, partition.partition_index)?;
         let Some(wanted) = wanted else { return Ok(None) };
         // Versions before 4 have no epoch; the codec sets -1.
         let epoch = LeaderEpoch(partition.current_leader_epoch);

@@ -1,11 +1,12 @@
 //! Metadata: the brokers, and the topics with their partitions' leaders (KIP-516 for topic ids, KIP-951 for leader
 //! epochs).
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{cell::LazyCell, sync::Arc};
 
 use super::{
     authorized_operations,
     handlers::{Handler, Handlers},
+    partitions::{find_named_topic, find_topic, visible_topics},
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
 use crate::{
@@ -24,8 +25,9 @@ use crate::{
             metadata_response::*, text, topic_name,
         },
         errors::ErrorCode,
-        topics::NAME_LENGTH_MAX,
+        topics::{NAME_LENGTH_MAX, TopicRef},
     },
+    security::authorizer::{Allowed, Caller, Operation},
 };
 
 pub(super) const API: Declaration<Handler> = Declaration {
@@ -92,8 +94,9 @@ fn respond(
     requested: MetadataRequest,
 ) -> Response {
     let image = handlers.broker.image_arc();
-    let version = request.version;
+    let (version, caller) = (request.version, &request.caller);
     let describer = TopicDescriber {
+        caller,
         image: &image,
         listener: &context.listener,
         version,
@@ -102,37 +105,40 @@ fn respond(
     let mut response = frame(handlers, context, &image);
     if (8..=10).contains(&version) {
         response.cluster_authorized_operations =
-            authorized_operations::cluster(requested.include_cluster_authorized_operations);
+            authorized_operations::cluster(caller, requested.include_cluster_authorized_operations);
     }
     if wants_all(&requested, version) {
-        response.topics = image
-            .names
-            .values()
-            .filter_map(|id| image.topics.get(id))
-            .map(|topic| describer.topic(topic))
-            .collect();
+        response.topics = visible_topics(&image, caller, "").map(|topic| describer.topic(topic)).collect();
         return request.respond(&response);
     }
-    let mut missing = BTreeSet::new();
+    let is_enabled = || handlers.broker.settings(|values| values.is(keys::AUTO_CREATE_TOPICS_ENABLE, true));
+    let may_create = requested.allow_auto_topic_creation || version < AUTO_CREATION_VERSION_MIN;
+    let creates = LazyCell::new(|| may_create && is_enabled());
+    let mut missing = Vec::new();
     let key = |topic: &MetadataRequestTopic| {
         (topic.topic_id, topic.name.clone().filter(|_| topic.topic_id.is_nil()))
     };
     for topic in distinct(requested.topics.unwrap_or_default(), key) {
-        response.topics.push(match describer.find(&topic) {
-            Ok(topic) => describer.topic(topic),
-            Err(error) => {
-                if let (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, Some(name)) = (error, &topic.name) {
-                    missing.insert(name.to_string());
+        let name = topic.name.as_ref().filter(|_| topic.topic_id.is_nil());
+        response.topics.push(match (describer.find(&topic), name) {
+            (Ok(topic), _) => describer.topic(topic),
+            (Err(error @ ErrorCode::TOPIC_AUTHORIZATION_FAILED), _) => {
+                unknown(&topic, error).with_name(name.cloned()).with_is_internal(false)
+            }
+            (Err(error), None) => unknown(&topic, error),
+            (Err(error), Some(name)) => {
+                match creates.then(|| caller.check_or_cluster(Operation::Create, name.clone())).transpose() {
+                    Ok(created) => {
+                        missing.extend(created.filter(|_| error == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
+                        let operations = authorized_operations::of(caller, name, describer.operations);
+                        unknown(&topic, error).with_topic_authorized_operations(operations)
+                    }
+                    Err(denied) => unknown(&topic, denied),
                 }
-                let operations =
-                    authorized_operations::topic(describer.operations && topic.topic_id.is_nil());
-                unknown(&topic, error).with_topic_authorized_operations(operations)
             }
         });
     }
-    let may_create = requested.allow_auto_topic_creation || version < AUTO_CREATION_VERSION_MIN;
-    let is_enabled = || handlers.broker.settings(|values| values.is(keys::AUTO_CREATE_TOPICS_ENABLE, true));
-    if may_create && !missing.is_empty() && is_enabled() {
+    if !missing.is_empty() {
         handlers.create_missing(context, &missing);
     }
     request.respond(&response)
@@ -224,6 +230,7 @@ pub(super) fn is_topic_name(name: &str) -> bool {
 
 /// Describes topics in a version of the response, with the endpoints of a listener.
 struct TopicDescriber<'a> {
+    caller: &'a Caller,
     image: &'a Image,
     listener: &'a str,
     version: i16,
@@ -231,20 +238,21 @@ struct TopicDescriber<'a> {
 }
 
 impl<'a> TopicDescriber<'a> {
-    fn find(&self, requested: &MetadataRequestTopic) -> Result<&'a Arc<Topic>, ErrorCode> {
+    fn find(&self, requested: &MetadataRequestTopic) -> Result<Allowed<&'a Topic>, ErrorCode> {
         if !requested.topic_id.is_nil() {
-            return self.image.topics.get(&TopicId(requested.topic_id)).ok_or(ErrorCode::UNKNOWN_TOPIC_ID);
+            let id = TopicRef::Id(TopicId(requested.topic_id));
+            return find_topic(self.image, self.caller, Operation::Describe, &id);
         }
         let Some(name) = &requested.name else { return Err(ErrorCode::UNKNOWN_TOPIC_ID) };
-        let missing = if is_topic_name(name) {
-            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
-        } else {
-            ErrorCode::INVALID_TOPIC_EXCEPTION
-        };
-        self.image.topic(name).ok_or(missing)
+        match find_named_topic(self.image, self.caller, Operation::Describe, name) {
+            Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) if !is_topic_name(name) => {
+                Err(ErrorCode::INVALID_TOPIC_EXCEPTION)
+            }
+            found => found,
+        }
     }
 
-    fn topic(&self, topic: &Topic) -> MetadataResponseTopic {
+    fn topic(&self, topic: Allowed<&Topic>) -> MetadataResponseTopic {
         let partitions =
             topic.partitions.iter().zip(0..).map(|(partition, index)| self.partition(partition, index));
         let mut described = MetadataResponseTopic::with_nulls()
@@ -255,7 +263,8 @@ impl<'a> TopicDescriber<'a> {
             described.topic_id = topic.id.0;
         }
         if self.version >= 8 {
-            described.topic_authorized_operations = authorized_operations::topic(self.operations);
+            described.topic_authorized_operations =
+                authorized_operations::of(self.caller, *topic, self.operations);
         }
         described
     }

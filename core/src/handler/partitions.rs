@@ -1,53 +1,80 @@
-//! Looks up the partitions of requests, and the current leaders for clients with outdated metadata.
+//! Looks up the topics and partitions of requests, and the current leaders for clients with outdated metadata.
+//!
+//! Handlers reach topics only through this module, and so only through a check of their caller.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
     broker::Broker,
     ids::{NodeId, PartitionId},
-    metadata::{
-        Image,
-        image::{Partition, Topic},
-    },
+    metadata::{Image, image::Topic},
     partition::replica::Replica,
     protocol::{
         current_leader::{CurrentLeader, NodeEndpoint},
         errors::ErrorCode,
         topics::TopicRef,
     },
+    security::authorizer::{Allowed, Caller, Operation, ResourceType},
 };
 
-/// Returns a requested topic.
-pub(super) fn find_topic<'i>(image: &'i Image, topic: &TopicRef) -> Result<&'i Topic, ErrorCode> {
-    let (found, missing) = match topic {
-        TopicRef::Name(name) => (image.topic(name), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
-        TopicRef::Id(id) => (image.topics.get(id), ErrorCode::UNKNOWN_TOPIC_ID),
-    };
-    found.map(|topic| &**topic).ok_or(missing)
+/// Returns a requested topic, if the caller may perform `operation` on it.
+pub(super) fn find_topic<'i>(
+    image: &'i Image,
+    caller: &Caller,
+    operation: Operation,
+    topic: &TopicRef,
+) -> Result<Allowed<&'i Topic>, ErrorCode> {
+    match topic {
+        TopicRef::Name(name) => find_named_topic(image, caller, operation, name),
+        TopicRef::Id(id) => match image.topics.get(id) {
+            Some(topic) => caller.check(operation, &**topic),
+            None => Err(missing(image, ErrorCode::UNKNOWN_TOPIC_ID)),
+        },
+    }
 }
 
-/// Returns the id and state of a requested partition.
-fn locate<'i>(
+/// Like [`find_topic`]. A denied caller gets the same error whether the topic exists or not.
+pub(super) fn find_named_topic<'i>(
     image: &'i Image,
-    topic: &TopicRef,
-    index: i32,
-) -> Result<(PartitionId, &'i Partition), ErrorCode> {
-    if image.bootstrap.is_none() {
-        return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
-    }
-    let topic = find_topic(image, topic)?;
-    let partition = topic.partition(index).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
-    Ok((PartitionId { topic: topic.id, index }, partition))
+    caller: &Caller,
+    operation: Operation,
+    name: &str,
+) -> Result<Allowed<&'i Topic>, ErrorCode> {
+    let Some(topic) = image.topic(name) else {
+        caller.check(operation, (ResourceType::Topic, name))?;
+        return Err(missing(image, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
+    };
+    caller.check(operation, &**topic)
+}
+
+/// Without an image, the topic may exist.
+fn missing(image: &Image, error: ErrorCode) -> ErrorCode {
+    if image.bootstrap.is_some() { error } else { ErrorCode::NOT_LEADER_OR_FOLLOWER }
+}
+
+/// Returns the topics that the caller may describe, sorted by name, beginning at the name `first`.
+pub(super) fn visible_topics<'i>(
+    image: &'i Image,
+    caller: &Caller,
+    first: &str,
+) -> impl Iterator<Item = Allowed<&'i Topic>> {
+    let names = image.names.iter().skip_while(move |(name, _)| ***name < *first);
+    names.filter_map(|(_, id)| caller.filter(Operation::Describe, &**image.topics.get(id)?))
+}
+
+/// True if the caller lacks the permission for a topic. As in Kafka, this error has precedence over most others.
+pub(super) fn is_denied<T>(found: &Result<T, ErrorCode>) -> bool {
+    matches!(found, Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED))
 }
 
 /// Returns the replica for a request of a consumer or producer.
 pub(super) fn find_replica(
     broker: &Broker,
-    image: &Image,
-    topic: &TopicRef,
+    topic: Allowed<&Topic>,
     index: i32,
 ) -> Result<Arc<Replica>, ErrorCode> {
-    let (id, state) = locate(image, topic, index)?;
+    let id = PartitionId { topic: topic.id, index };
+    let state = topic.partition(index).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
     // Until the reconciler has applied the image, the replica may still have the role of the leader.
     let is_current = |replica: &Arc<Replica>| {
         state.leader == broker.node() || replica.progress().leader_epoch >= state.leader_epoch

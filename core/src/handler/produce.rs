@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 
 use super::{
     handlers::{Handler, Handlers},
-    partitions::{CurrentLeaders, find_replica},
+    partitions::{CurrentLeaders, find_replica, find_topic, is_denied},
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
 use crate::{
@@ -19,7 +19,7 @@ use crate::{
     },
     protocol::{
         apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        batch::BatchHeader,
+        batch::{BatchHeader, Batches},
         bodies::{StrBytes, text},
         compression::Codec,
         errors::ErrorCode,
@@ -27,6 +27,7 @@ use crate::{
         topics::TopicRef,
     },
     runtime::Moment,
+    security::authorizer::{Caller, Operation, ResourceType},
 };
 
 pub(super) const API: Declaration<Handler> = Declaration {
@@ -67,13 +68,20 @@ fn begin(
 ) -> Result<PendingResponse, CloseReason> {
     let requested = ProduceRequest::decode(&request.body, request.version)?;
     let image = handlers.broker.image_arc();
-    let acks = match acks(&requested) {
+    let acks = match check_transaction(&request.caller, &requested).and_then(|()| acks(&requested)) {
         Ok(acks) => acks,
         Err(error) if requested.acks == 0 => return Err(close_with_error(&request, error)),
         Err(error) => {
-            let refused = requested.partitions.into_iter();
             let refused =
-                refused.map(|partition| ProducedPartition::failed(partition.topic, partition.index, error));
+                requested.partitions.into_iter().map(|ProducePartition { topic, index, .. }| {
+                    let is_denied = error != ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+                        && is_denied(&find_topic(&image, &request.caller, Operation::Write, &topic));
+                    ProducedPartition::failed(
+                        topic,
+                        index,
+                        if is_denied { ErrorCode::TOPIC_AUTHORIZATION_FAILED } else { error },
+                    )
+                });
             return Ok(PendingResponse::Ready(respond(&request, &image, context, refused.collect())));
         }
     };
@@ -87,7 +95,7 @@ fn begin(
         deadline: handlers.deadline(requested.timeout_ms),
     };
     for partition in requested.partitions {
-        appended.append(handlers, &image, partition, request.version);
+        appended.append(handlers, &image, partition, &request);
     }
     if acks == Acks::None {
         return without_response(handlers, &request, appended);
@@ -109,6 +117,19 @@ fn begin(
     // The connection polls all its requests at each event. In a set, this one is polled only when it was woken.
     let mut response = FuturesUnordered::from_iter([response]);
     Ok(PendingResponse::pipelined(async move { response.select_next_some().await }, pipelining))
+}
+
+/// The batches decide whether a request is transactional, because a client can omit the id (CVE-2018-17196).
+fn check_transaction(caller: &Caller, requested: &ProduceRequest) -> Result<(), ErrorCode> {
+    let is_transactional = |partition: &ProducePartition| {
+        let mut batches = Batches::of(partition.records.as_deref().unwrap_or_default()).map_while(Result::ok);
+        batches.any(|batch| batch.header().attributes.is_transactional())
+    };
+    if caller.is_unrestricted() || !requested.partitions.iter().any(is_transactional) {
+        return Ok(());
+    }
+    let id = requested.transactional_id.as_deref().ok_or(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)?;
+    caller.check(Operation::Write, (ResourceType::TransactionalId, id)).map(|_| ())
 }
 
 /// Decodes `acks`. An error rejects the whole request.
@@ -178,10 +199,11 @@ fn respond(
 }
 
 impl Appended {
-    fn append(&mut self, handlers: &Handlers, image: &Image, partition: ProducePartition, version: i16) {
+    fn append(&mut self, handlers: &Handlers, image: &Image, partition: ProducePartition, request: &Request) {
         let ProducePartition { topic, index, records } = partition;
         let at = self.partitions.len();
-        let replica = match find_replica(&handlers.broker, image, &topic, index) {
+        let found = find_topic(image, &request.caller, Operation::Write, &topic);
+        let replica = match found.and_then(|topic| find_replica(&handlers.broker, topic, index)) {
             Ok(replica) => replica,
             Err(error) => return self.partitions.push(ProducedPartition::failed(topic, index, error)),
         };
@@ -192,7 +214,7 @@ impl Appended {
             return self.partitions.push(failed);
         }
         let records = records.as_deref().unwrap_or_default();
-        if version < ZSTD_VERSION_MIN
+        if request.version < ZSTD_VERSION_MIN
             && BatchHeader::parse(records).is_ok_and(|header| header.codec() == Some(Codec::Zstd))
         {
             let error = ErrorCode::UNSUPPORTED_COMPRESSION_TYPE;

@@ -219,6 +219,11 @@ impl Request {
         self.respond_with(body, &InternalFields::default())
     }
 
+    /// Like [`Request::respond`], for a handler that could have responded later.
+    pub(super) fn ready(&self, body: &dyn ResponseBody) -> PendingResponse {
+        PendingResponse::Ready(self.respond(body))
+    }
+
     /// Encodes a response of a generated schema with the internal fields of brokers.
     pub(super) fn respond_with(&self, body: &dyn ResponseBody, internal_fields: &InternalFields) -> Response {
         self.encode_response(body, internal_fields, self.version)

@@ -41,7 +41,7 @@ pub(super) async fn wait(broker: &Broker, context: &ConnectionContext) -> Result
 
 /// Returns when the ACLs are loaded, or the request has waited too long for them.
 pub(super) async fn wait_for_acls(broker: &Broker) {
-    drop(broker.runtime.clock.timeout(IMAGE_WAIT_MAX, broker.acls_loaded()).await);
+    let _ = broker.runtime.clock.timeout(IMAGE_WAIT_MAX, broker.acls_loaded()).await;
 }
 
 /// Returns when the broker is unfenced, or after `timeout`.

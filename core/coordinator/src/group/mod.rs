@@ -22,6 +22,7 @@ pub mod request;
 mod scenarios;
 mod scope;
 mod shard;
+mod topic_filter;
 mod topic_offsets;
 
 pub use assignor::{Assignor, Subscriber, Topics};
@@ -29,3 +30,4 @@ pub use config::{ConsumerGroupConfig, GroupConfig, GroupTime, MigrationPolicy};
 pub use consumer::{LEAVE_EPOCH, LEAVE_TEMPORARILY_EPOCH};
 pub use partitioning::partition_of_group;
 pub use shard::GroupShard;
+pub use topic_filter::TopicFilter;

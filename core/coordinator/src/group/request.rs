@@ -10,7 +10,7 @@ use quorate_consensus::{
 use quorate_protocol::{errors::ErrorCode, primitives::STRING_BYTES_MAX};
 
 pub use super::ids::{GroupId, InstanceId, MemberId};
-use super::{metrics::ShardMetrics, offset_and_metadata::OffsetAndMetadata};
+use super::{metrics::ShardMetrics, offset_and_metadata::OffsetAndMetadata, topic_filter::TopicFilter};
 
 /// Declares the requests with their responses, so that the caller of a request gets the response of its type.
 macro_rules! requests {
@@ -323,6 +323,8 @@ pub struct ConsumerGroupHeartbeat {
     pub topics: Option<BTreeSet<Arc<str>>>,
     /// Empty if the member does not subscribe by regular expression any more.
     pub regex: Option<Arc<str>>,
+    /// Limits the topics of the regular expression. Every request has it.
+    pub topic_filter: TopicFilter,
     /// The preferred assignor.
     pub assignor: Option<Arc<str>>,
     /// The partitions that the client has not revoked.

@@ -22,6 +22,7 @@ use crate::{
         internal::{ConnectionPurpose, HelloRequest, HelloResponse},
         topics::TopicRef,
     },
+    security::authorizer::Caller,
 };
 
 const VERSION: i16 = 18;
@@ -449,6 +450,7 @@ async fn a_replica_of_an_earlier_build_gets_the_next_records_once_it_has_moved_p
 async fn a_partition_that_leaves_a_session_and_returns_takes_up_no_more_memory() {
     let bench = alone();
     let mut session = FetchSession::new(false);
+    session.set_caller(Caller::unrestricted());
     for _ in 0..100 {
         session.begin(0, crate::runtime::Moment::default());
         session.update(from(&bench, 0), true);
@@ -568,6 +570,7 @@ async fn forgotten_partitions_count_for_the_memory_of_the_sessions() {
         let session = bench.handlers.sessions.open(
             &mut requested,
             Fetcher::Consumer,
+            None,
             VERSION,
             &bench.handlers.broker.runtime.rng,
         );

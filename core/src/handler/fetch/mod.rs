@@ -35,6 +35,7 @@ use crate::{
         internal::ConnectionPurpose,
     },
     runtime::Moment,
+    security::authorizer::{Caller, Cluster, Operation},
 };
 
 pub(super) const API: Declaration<Handler> = Declaration {
@@ -57,20 +58,29 @@ fn begin(
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let mut requested = FetchRequest::decode(&request.body, request.version)?;
+    let Ok(reader) = reader(&request.caller, &requested) else {
+        let response = refused(&requested, ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+        return Ok(PendingResponse::Ready(respond(
+            &request,
+            FetchResponse { error: ErrorCode::NONE, ..response },
+        )));
+    };
     let fetcher = match fetcher(context, &requested) {
         Ok(fetcher) => fetcher,
-        Err(error) => return Ok(PendingResponse::Ready(refused(&request, &requested, error))),
+        Err(error) => return Ok(PendingResponse::Ready(respond(&request, refused(&requested, error)))),
     };
     if let Fetcher::Replica { node, .. } = fetcher {
         handlers.broker.partitions.first_records.contacts.record(node, handlers.broker.runtime.clock.now());
     }
     let rng = &handlers.broker.runtime.rng;
-    let mut session = match handlers.sessions.open(&mut requested, fetcher, request.version, rng) {
-        Ok(session) => session,
-        Err(SessionError(error)) => return Ok(PendingResponse::Ready(failed(&request, error))),
-    };
+    let mut session =
+        match handlers.sessions.open(&mut requested, fetcher, context.principal(), request.version, rng) {
+            Ok(session) => session,
+            Err(SessionError(error)) => return Ok(PendingResponse::Ready(failed(&request, error))),
+        };
     let now = handlers.broker.runtime.clock.now();
     let selector = ReplicaSelector::of(&handlers.broker, context, &requested, request.version);
+    session.get().set_caller(reader);
     session.get().set_selector(selector, now);
     let wait = Duration::from_millis(u64::try_from(requested.max_wait_ms).unwrap_or(0));
     let bytes_max = bytes_max(handlers, fetcher, &requested);
@@ -108,6 +118,14 @@ fn begin(
         pipelining: Pipelining::None,
         is_cancelled_on_close: true,
     })
+}
+
+/// Returns the permissions for the partitions. A replica needs ClusterAction, and then reads every topic.
+fn reader(caller: &Caller, requested: &FetchRequest) -> Result<Caller, ErrorCode> {
+    if requested.replica.0 < 0 {
+        return Ok(caller.clone());
+    }
+    caller.check(Operation::ClusterAction, Cluster).map(|_| Caller::unrestricted())
 }
 
 /// Identifies the client. A replica must use an inter-broker listener and the node id of its Hello request.
@@ -217,11 +235,11 @@ fn failed(request: &Request, error: ErrorCode) -> Response {
 
 /// Returns the error for the request and for every partition, because old versions have no field for the request's
 /// error.
-fn refused(request: &Request, requested: &FetchRequest, error: ErrorCode) -> Response {
+fn refused(requested: &FetchRequest, error: ErrorCode) -> FetchResponse {
     let mut response = FetchResponse::failed(error);
     let partitions = requested.partitions.iter();
     response.partitions = partitions
         .map(|requested| FetchedPartition::failed(requested.topic.clone(), requested.index, error))
         .collect();
-    respond(request, response)
+    response
 }

@@ -29,12 +29,12 @@ use super::{
 };
 use crate::{
     broker::{Broker, ColdRead},
-    handler::partitions::find_replica,
     ids::{Offset, PartitionId},
     log::PrefetchTarget,
     partition::{last_request::LastRequest, replica::Replica},
     protocol::{bodies::StrBytes, fetch::FetchPartition, fetch_response::FetchedPartition, topics::TopicRef},
     runtime::Moment,
+    security::authorizer::Caller,
 };
 
 /// The interval in which a follower reads the idle partitions of a consumer: it makes no progress when it falls out of sync.
@@ -63,6 +63,7 @@ pub(crate) struct FetchSession {
     /// Slots that the current request has read.
     read: BTreeSet<(u64, usize)>,
     withheld: Withheld,
+    caller: Caller,
     selector: ReplicaSelector,
     next_follower_check: Moment,
     turns: u64,
@@ -93,6 +94,7 @@ impl FetchSession {
             due: BTreeSet::new(),
             read: BTreeSet::new(),
             withheld: Withheld::default(),
+            caller: Caller::default(),
             selector: ReplicaSelector::LeaderOnly,
             next_follower_check: Moment::default(),
             turns: 0,
@@ -130,6 +132,14 @@ impl FetchSession {
         self.announcements.begin_request(now);
         self.request += 1;
         self.acknowledged = (self.request - 1).saturating_sub(in_flight);
+    }
+
+    /// Sets the permissions of the current request. If they may have changed, idle partitions are checked too.
+    pub(crate) fn set_caller(&mut self, caller: Caller) {
+        if self.request > 1 && caller.subject() != self.caller.subject() {
+            self.due.extend(self.slots.iter().map(|(place, slot)| (slot.turn, place)));
+        }
+        self.caller = caller;
     }
 
     /// Sets the selector of the current request.
@@ -182,8 +192,8 @@ impl FetchSession {
         self.poll_watchers();
         let cold_read = |place: usize| {
             let slot = self.slots.get(place).filter(|slot| !slot.is_in_flight(self.acknowledged))?;
-            let FetchPartition { ref topic, index, offset: from, max_bytes, .. } = slot.wanted;
-            let find = || find_replica(broker, &broker.image(), topic, index).ok();
+            let FetchPartition { offset: from, max_bytes, .. } = slot.wanted;
+            let find = || slot.find_replica(broker, &broker.image(), &self.caller.unaudited()).ok();
             let replica = slot.replica.clone().or_else(find)?;
             let progress = replica.progress();
             let end = if self.is_replica { progress.log_end } else { progress.high_watermark };
@@ -256,7 +266,7 @@ impl FetchSession {
             if is_in_flight && slot.is_reported {
                 continue;
             }
-            let replica = match find_replica(broker, &image, &slot.wanted.topic, slot.wanted.index) {
+            let replica = match slot.find_replica(broker, &image, &self.caller) {
                 Ok(replica) => replica,
                 Err(error) => {
                     slot.fail(error);

@@ -13,6 +13,7 @@ use crate::{
     ids::NodeId,
     protocol::{errors::ErrorCode, fetch::FetchRequest, schema::ELEMENTS_MAX},
     runtime::{Clock, Moment, Rng},
+    security::Principal,
 };
 
 /// Limits the sum of [`FetchSession::peak_len`]. Each partition takes about 1 kB.
@@ -42,6 +43,8 @@ pub(crate) struct FetchSessions {
 
 struct Kept {
     owner: NodeId,
+    /// Only this principal continues or closes the session.
+    principal: Option<Principal>,
     by_id: bool,
     /// The session epoch of the next request.
     epoch: i32,
@@ -50,6 +53,12 @@ struct Kept {
     peak_partitions: usize,
     /// `None` while a request reads from it.
     session: Option<FetchSession>,
+}
+
+impl Kept {
+    fn belongs_to(&self, fetcher: Fetcher, principal: Option<&Principal>) -> bool {
+        self.owner == fetcher.node() && self.principal.as_ref() == principal
+    }
 }
 
 /// A session that one request uses. Dropping it without `release` closes the session, because the connection has
@@ -78,6 +87,7 @@ impl FetchSessions {
         &self,
         requested: &mut FetchRequest,
         fetcher: Fetcher,
+        principal: Option<&Principal>,
         version: i16,
         rng: &Rng,
     ) -> Result<CheckedOut, SessionError> {
@@ -86,10 +96,10 @@ impl FetchSessions {
         // A session has a copy of the name for each partition.
         let is_cacheable = requested.partitions.iter().all(|partition| partition.topic.extra_elements() == 0);
         if requested.session_epoch > INITIAL_EPOCH && is_cacheable {
-            return self.resume(requested, fetcher, by_id);
+            return self.resume(requested, fetcher, principal, by_id);
         }
         if let Entry::Occupied(found) = self.kept.lock().entry(requested.session_id)
-            && found.get().owner == fetcher.node()
+            && found.get().belongs_to(fetcher, principal)
         {
             found.remove();
         }
@@ -102,7 +112,7 @@ impl FetchSessions {
             && is_cacheable
             && (fetcher != Fetcher::Consumer || !requested.partitions.is_empty());
         requested.partitions.drain(..).for_each(|partition| session.update(partition, is_kept));
-        let id = if is_kept { self.allocate(fetcher, by_id, &session, rng) } else { 0 };
+        let id = if is_kept { self.allocate(fetcher, principal, by_id, &session, rng) } else { 0 };
         Ok(self.checked_out(id, session))
     }
 
@@ -121,13 +131,16 @@ impl FetchSessions {
         &self,
         requested: &mut FetchRequest,
         fetcher: Fetcher,
+        principal: Option<&Principal>,
         by_id: bool,
     ) -> Result<CheckedOut, SessionError> {
         let mut kept = self.kept.lock();
         let others: usize = kept.values().map(|kept| kept.peak_partitions).sum();
         let unknown = SessionError(ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
-        let found =
-            kept.get_mut(&requested.session_id).filter(|kept| kept.owner == fetcher.node()).ok_or(unknown)?;
+        let found = kept
+            .get_mut(&requested.session_id)
+            .filter(|kept| kept.belongs_to(fetcher, principal))
+            .ok_or(unknown)?;
         if found.by_id != by_id {
             return Err(SessionError(ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR));
         }
@@ -151,7 +164,14 @@ impl FetchSessions {
 
     /// Allocates an id for a new session, and evicts others if the cache is full. Returns 0 if that is not permitted;
     /// the client then fetches without a session.
-    fn allocate(&self, fetcher: Fetcher, by_id: bool, session: &FetchSession, rng: &Rng) -> i32 {
+    fn allocate(
+        &self,
+        fetcher: Fetcher,
+        principal: Option<&Principal>,
+        by_id: bool,
+        session: &FetchSession,
+        rng: &Rng,
+    ) -> i32 {
         let now = self.clock.now();
         let owner = fetcher.node();
         let mut kept = self.kept.lock();
@@ -186,7 +206,16 @@ impl FetchSessions {
         let (partitions, peak_partitions) = (session.len(), session.peak_len());
         kept.insert(
             id,
-            Kept { owner, by_id, epoch: 1, used_at: now, partitions, peak_partitions, session: None },
+            Kept {
+                owner,
+                principal: principal.cloned(),
+                by_id,
+                epoch: 1,
+                used_at: now,
+                partitions,
+                peak_partitions,
+                session: None,
+            },
         );
         id
     }

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use super::{fetcher::Fetcher, progress_watchers::Watch, replica_selector::Route};
 use crate::{
+    broker::Broker,
+    handler::partitions::{find_replica, find_topic},
     ids::{NodeId, Offset},
+    metadata::Image,
     partition::{
         last_request::LastRequest,
         replica::{FetchError, FetchQuery, LogReadResult, Reader, Replica},
@@ -16,6 +19,7 @@ use crate::{
         outgoing::{FramePart, TransferableRecords},
         topics::TopicRef,
     },
+    security::authorizer::{Caller, Operation},
 };
 
 /// The level of the logger of Fetch applies to its reads too.
@@ -121,6 +125,20 @@ impl Slot {
         }
         self.wanted = FetchPartition { topic: self.wanted.topic.clone(), ..wanted };
         self.is_reported = false;
+    }
+
+    /// Returns the partition's replica, if the caller may read it.
+    pub(super) fn find_replica(
+        &self,
+        broker: &Broker,
+        image: &Image,
+        caller: &Caller,
+    ) -> Result<Arc<Replica>, ErrorCode> {
+        find_replica(
+            broker,
+            find_topic(image, caller, Operation::Read, &self.wanted.topic)?,
+            self.wanted.index,
+        )
     }
 
     /// Reads the partition at its position for the session of `last_request`.

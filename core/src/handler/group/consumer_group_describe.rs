@@ -2,12 +2,14 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use super::coordinator::Group;
 use crate::{
     controller::distinct,
     coordinator::group::request::{DescribeConsumerGroup, DescribedConsumerMember},
     handler::{
         authorized_operations,
         handlers::{Handler, Handlers},
+        partitions::find_topic,
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     ids::PartitionId,
@@ -20,7 +22,9 @@ use crate::{
             text, topic_name,
         },
         errors::ErrorCode,
+        topics::TopicRef,
     },
+    security::authorizer::{Caller, Operation},
 };
 
 pub(in crate::handler) const API: Declaration<Handler> = Declaration {
@@ -46,8 +50,10 @@ fn begin(
     Ok(PendingResponse::later(async move {
         let mut groups = Vec::with_capacity(requested.group_ids.len());
         for group in distinct(requested.group_ids, Clone::clone) {
-            let described = describe(&handlers, group, request.version).await;
-            let operations = authorized_operations::group(
+            let described = describe(&handlers, &request.caller, group, request.version).await;
+            let operations = authorized_operations::of(
+                &request.caller,
+                &described.group_id,
                 requested.include_authorized_operations && described.error_code == 0,
             );
             groups.push(described.with_authorized_operations(operations));
@@ -56,10 +62,13 @@ fn begin(
     }))
 }
 
-async fn describe(handlers: &Handlers, id: GroupId, version: i16) -> DescribedGroup {
-    let request = DescribeConsumerGroup { group: (**id).into() };
+async fn describe(handlers: &Handlers, caller: &Caller, id: GroupId, version: i16) -> DescribedGroup {
+    let found = match caller.check(Operation::Describe, Group::new(&id)) {
+        Ok(group) => handlers.call_named_group(&group, DescribeConsumerGroup { group: group.id() }).await,
+        Err(error) => Err(error),
+    };
     let described = DescribedGroup::with_nulls();
-    let group = match handlers.broker.call_named_group(&id, request).await {
+    let group = match found {
         Ok(group) => group,
         Err(error) => {
             let is_missing = error == ErrorCode::GROUP_ID_NOT_FOUND;
@@ -69,17 +78,29 @@ async fn describe(handlers: &Handlers, id: GroupId, version: i16) -> DescribedGr
         }
     };
     let image = handlers.broker.image_arc();
-    let members = group.members.into_iter().map(|found| member(&image, found, version));
+    let members = group.members.into_iter().map(|found| member(&image, caller, found, version));
+    let members = match members.collect() {
+        Ok(members) => members,
+        Err(ErrorCode(error)) => {
+            let message = text("The group is assigned a topic that this principal may not describe.");
+            return described.with_group_id(id).with_error_code(error).with_error_message(Some(message));
+        }
+    };
     described
         .with_group_id(id)
         .with_group_state(text(group.state))
         .with_group_epoch(group.epoch)
         .with_assignment_epoch(group.assignment_epoch)
         .with_assignor_name(text(group.assignor))
-        .with_members(members.collect())
+        .with_members(members)
 }
 
-fn member(image: &Image, member: DescribedConsumerMember, version: i16) -> Member {
+fn member(
+    image: &Image,
+    caller: &Caller,
+    member: DescribedConsumerMember,
+    version: i16,
+) -> Result<Member, ErrorCode> {
     let shared = |name: Option<Arc<str>>| name.map(|name| text(&*name));
     let mut described = Member::with_nulls()
         .with_member_id(text(&*member.member))
@@ -90,19 +111,26 @@ fn member(image: &Image, member: DescribedConsumerMember, version: i16) -> Membe
         .with_client_host(text(&*member.client_host))
         .with_subscribed_topic_names(member.topics.iter().map(|name| topic_name(&**name)).collect())
         .with_subscribed_topic_regex(Some(shared(member.regex).unwrap_or_default()))
-        .with_assignment(assignment(image, &member.assigned))
-        .with_target_assignment(assignment(image, &member.target));
+        .with_assignment(assignment(image, caller, &member.assigned)?)
+        .with_target_assignment(assignment(image, caller, &member.target)?);
     if version >= MEMBER_TYPE {
         described.member_type = i8::from(!member.is_classic);
     }
-    described
+    Ok(described)
 }
 
 /// Deleted topics have no name, and are left out.
-fn assignment(image: &Image, partitions: &BTreeSet<PartitionId>) -> Assignment {
+fn assignment(
+    image: &Image,
+    caller: &Caller,
+    partitions: &BTreeSet<PartitionId>,
+) -> Result<Assignment, ErrorCode> {
     let mut topics: Vec<TopicPartitions> = Vec::new();
     for partition in partitions {
-        let Some(topic) = image.topics.get(&partition.topic) else { continue };
+        let topic = match find_topic(image, caller, Operation::Describe, &TopicRef::Id(partition.topic)) {
+            Err(ErrorCode::UNKNOWN_TOPIC_ID) => continue,
+            found => found?,
+        };
         if topics.last().is_none_or(|last| last.topic_id != topic.id.0) {
             let named = TopicPartitions::default().with_topic_id(topic.id.0);
             topics.push(named.with_topic_name(topic_name(&*topic.name)));
@@ -111,5 +139,5 @@ fn assignment(image: &Image, partitions: &BTreeSet<PartitionId>) -> Assignment {
             last.partitions.push(partition.index);
         }
     }
-    Assignment::default().with_topic_partitions(topics)
+    Ok(Assignment::default().with_topic_partitions(topics))
 }

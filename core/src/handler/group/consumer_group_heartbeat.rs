@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use super::member;
+use super::{coordinator::Group, member};
 use crate::{
     coordinator::group::{
-        LEAVE_EPOCH, LEAVE_TEMPORARILY_EPOCH,
+        LEAVE_EPOCH, LEAVE_TEMPORARILY_EPOCH, TopicFilter,
         request::{ConsumerGroupHeartbeat, HeartbeatAssignment},
     },
     handler::{
@@ -22,6 +22,7 @@ use crate::{
         },
         errors::ErrorCode,
     },
+    security::authorizer::{Allowed, Caller, Operation, ResourceType},
 };
 
 pub(in crate::handler) const API: Declaration<Handler> = Declaration {
@@ -44,6 +45,10 @@ fn begin(
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: ConsumerGroupHeartbeatRequest = request.decode()?;
+    let group = match authorize(&request.caller, &requested) {
+        Ok(group) => group,
+        Err(error) => return Ok(request.ready(&failed(error, None))),
+    };
     if let Err(message) = validate(&requested, request.version) {
         let error = if is_incremental_join(&requested) {
             ErrorCode::FENCED_MEMBER_EPOCH
@@ -53,27 +58,47 @@ fn begin(
         let response = failed(error, Some(message.to_owned()));
         return Ok(PendingResponse::Ready(request.respond(&response)));
     }
-    let mut heartbeat = heartbeat(&requested, context, &request);
+    let mut heartbeat = heartbeat(&group, &requested, context, &request);
     if heartbeat.identity.member.is_empty() {
         heartbeat.identity.member = handlers.broker.runtime.rng.uuid().to_string().into();
     }
     let handlers = handlers.clone();
     Ok(PendingResponse::later(async move {
-        let group = heartbeat.group.clone();
         let requested = heartbeat.clone();
-        let response = match handlers.broker.call_group(&group, heartbeat).await {
+        let response = match handlers.call_group(&group, heartbeat).await {
             Ok(Ok(assignment)) => {
                 handlers.broker.record_member_heartbeat();
                 response(assignment)
             }
             Ok(Err(refusal)) => {
-                let message = format!("Cannot upgrade classic group {group} to a consumer group: {refusal}");
+                let message =
+                    format!("Cannot upgrade classic group {} to a consumer group: {refusal}", group.id());
                 failed(ErrorCode::GROUP_ID_NOT_FOUND, Some(message))
             }
             Err(error) => failed(error, message(error, &requested)),
         };
         request.respond(&response)
     }))
+}
+
+fn authorize(
+    caller: &Caller,
+    requested: &ConsumerGroupHeartbeatRequest,
+) -> Result<Allowed<Group>, ErrorCode> {
+    let group = caller.check(Operation::Read, Group::new(&requested.group_id))?;
+    for topic in requested.subscribed_topic_names.iter().flatten() {
+        caller.check(Operation::Describe, topic)?;
+    }
+    Ok(group)
+}
+
+/// Limits a regular expression to the topics that the member may describe.
+fn topic_filter(caller: &Caller) -> TopicFilter {
+    if caller.is_unrestricted() {
+        return TopicFilter::default();
+    }
+    let (key, caller) = (format!("{:?}", caller.subject()), caller.clone());
+    TopicFilter::new(key, move |topic| caller.may(Operation::Describe, (ResourceType::Topic, topic)))
 }
 
 /// librdkafka 2.12 joins with only its subscription if it has unsubscribed during a revocation. INVALID_REQUEST would be
@@ -122,6 +147,7 @@ fn validate(requested: &ConsumerGroupHeartbeatRequest, version: i16) -> Result<(
 
 /// Copies the request, so that the frame can be freed.
 fn heartbeat(
+    group: &Group,
     requested: &ConsumerGroupHeartbeatRequest,
     context: &ConnectionContext,
     request: &Request,
@@ -134,7 +160,7 @@ fn heartbeat(
         topic.partitions.iter().map(move |index| PartitionId { topic: id, index: *index })
     });
     ConsumerGroupHeartbeat {
-        group: (**requested.group_id).into(),
+        group: group.id(),
         identity: member::identity(&requested.member_id, requested.instance_id.as_ref()),
         epoch: requested.member_epoch,
         client_id: request.client_id().into(),
@@ -143,6 +169,7 @@ fn heartbeat(
         rebalance_timeout: timeout_ms.map(Duration::from_millis),
         topics: topics.map(|topics| topics.iter().map(|name| Arc::from(&***name)).collect()),
         regex: shared(&requested.subscribed_topic_regex),
+        topic_filter: topic_filter(&request.caller),
         assignor: shared(&requested.server_assignor),
         owned: requested.topic_partitions.as_ref().map(|_| owned.collect()),
     }

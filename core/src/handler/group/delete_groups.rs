@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::coordinator::Group;
 use crate::{
     controller::distinct,
     coordinator::group::request::DeleteGroup,
@@ -14,6 +15,7 @@ use crate::{
         bodies::{DeleteGroupsRequest, DeleteGroupsResponse, delete_groups_response::DeletableGroupResult},
         newer_bodies,
     },
+    security::authorizer::Operation,
 };
 
 pub(in crate::handler) const API: Declaration<Handler> = Declaration {
@@ -39,7 +41,10 @@ fn begin(
     Ok(PendingResponse::later(async move {
         let mut results = Vec::with_capacity(requested.groups_names.len());
         for id in distinct(requested.groups_names, Clone::clone) {
-            let deleted = handlers.broker.call_group(&id, DeleteGroup { group: (**id).into() }).await;
+            let deleted = match request.caller.check(Operation::Delete, Group::new(&id)) {
+                Ok(group) => handlers.call_group(&group, DeleteGroup { group: group.id() }).await,
+                Err(error) => Err(error),
+            };
             let error = deleted.err().map_or(0, |error| error.0);
             results.push(DeletableGroupResult::default().with_group_id(id).with_error_code(error));
         }

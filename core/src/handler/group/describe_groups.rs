@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::coordinator::Group;
 use crate::{
     controller::distinct,
     coordinator::group::request::DescribeGroup,
@@ -19,6 +20,7 @@ use crate::{
         },
         errors::ErrorCode,
     },
+    security::authorizer::{Caller, Operation},
 };
 
 pub(in crate::handler) const API: Declaration<Handler> = Declaration {
@@ -44,10 +46,13 @@ fn begin(
     Ok(PendingResponse::later(async move {
         let mut groups = Vec::with_capacity(requested.groups.len());
         for group in distinct(requested.groups, Clone::clone) {
-            let mut described = describe(&handlers, group, request.version).await;
+            let mut described = describe(&handlers, &request.caller, group, request.version).await;
             if request.version >= 3 && described.error_code == 0 {
-                described.authorized_operations =
-                    authorized_operations::group(requested.include_authorized_operations);
+                described.authorized_operations = authorized_operations::of(
+                    &request.caller,
+                    &described.group_id,
+                    requested.include_authorized_operations,
+                );
             }
             groups.push(described);
         }
@@ -55,8 +60,11 @@ fn begin(
     }))
 }
 
-async fn describe(handlers: &Handlers, id: GroupId, version: i16) -> DescribedGroup {
-    let found = handlers.broker.call_group(&id, DescribeGroup { group: (**id).into() }).await;
+async fn describe(handlers: &Handlers, caller: &Caller, id: GroupId, version: i16) -> DescribedGroup {
+    let found = match caller.check(Operation::Describe, Group::new(&id)) {
+        Ok(group) => handlers.call_group(&group, DescribeGroup { group: group.id() }).await,
+        Err(error) => Err(error),
+    };
     let described = DescribedGroup::with_nulls();
     let group = match found {
         Ok(group) => group,

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use super::coordinator::Group;
 use crate::{
     coordinator::group::partition_of_group,
     handler::{
@@ -16,6 +17,7 @@ use crate::{
         },
         errors::ErrorCode,
     },
+    security::authorizer::{Allowed, Cluster, Operation, Resource as _, ResourceType},
 };
 
 pub(in crate::handler) const API: Declaration<Handler> = Declaration {
@@ -50,18 +52,28 @@ fn begin(
     let requested: FindCoordinatorRequest = request.decode()?;
     let (handlers, context) = (handlers.clone(), context.clone());
     Ok(PendingResponse::later(async move {
-        let image = if requested.key_type == GROUP {
+        let keys =
+            if request.version < SEVERAL_KEYS { vec![requested.key] } else { requested.coordinator_keys };
+        let caller = &request.caller;
+        let is_any_allowed =
+            keys.iter().any(|key| caller.may(Operation::Describe, (ResourceType::Group, &**key)));
+        let image = if requested.key_type == GROUP && is_any_allowed {
             handlers.image_with_offsets_topic(&context).await
         } else {
             handlers.broker.image_arc()
         };
-        let keys =
-            if request.version < SEVERAL_KEYS { vec![requested.key] } else { requested.coordinator_keys };
         let found = keys.into_iter().map(|key| {
+            let missing = Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
             let found = match requested.key_type {
-                GROUP => find(&image, &key, &context.listener),
-                TRANSACTION => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
-                SHARE if request.version >= SHARE_KEYS => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
+                GROUP => caller
+                    .check(Operation::Describe, Group::new(&key))
+                    .and_then(|group| find(&image, &group, &context.listener)),
+                TRANSACTION => {
+                    caller.check(Operation::Describe, (ResourceType::TransactionalId, &*key)).and(missing)
+                }
+                SHARE if request.version >= SHARE_KEYS => {
+                    caller.check(Operation::ClusterAction, Cluster).and(missing)
+                }
                 _ => Err(ErrorCode::INVALID_REQUEST),
             };
             found.unwrap_or_else(unavailable).with_key(key)
@@ -70,9 +82,9 @@ fn begin(
     }))
 }
 
-fn find(image: &Image, group: &str, listener: &str) -> Result<Coordinator, ErrorCode> {
+fn find(image: &Image, group: &Allowed<Group>, listener: &str) -> Result<Coordinator, ErrorCode> {
     let unavailable = ErrorCode::COORDINATOR_NOT_AVAILABLE;
-    let partition = partition_of_group(image, group).and_then(|partition| image.partition(partition));
+    let partition = partition_of_group(image, group.name()).and_then(|partition| image.partition(partition));
     let leader = partition.map(|partition| partition.leader);
     let broker = leader.and_then(|leader| image.brokers.get(&leader)).filter(|broker| !broker.fenced);
     let broker = broker.ok_or(unavailable)?;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::member;
+use super::{coordinator::Group, member};
 use crate::{
     coordinator::group::request::Heartbeat,
     handler::{
@@ -14,6 +14,7 @@ use crate::{
         bodies::{HeartbeatRequest, HeartbeatResponse},
         errors::ErrorCode,
     },
+    security::authorizer::Operation,
 };
 
 pub(in crate::handler) const API: Declaration<Handler> = Declaration {
@@ -33,15 +34,18 @@ fn begin(
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: HeartbeatRequest = request.decode()?;
+    let group = match request.caller.check(Operation::Read, Group::new(&requested.group_id)) {
+        Ok(group) => group,
+        Err(error) => return Ok(request.ready(&HeartbeatResponse::default().with_error_code(error.0))),
+    };
     let heartbeat = Heartbeat {
-        group: (**requested.group_id).into(),
+        group: group.id(),
         identity: member::identity(&requested.member_id, requested.group_instance_id.as_ref()),
         generation: requested.generation_id,
     };
     let handlers = handlers.clone();
     Ok(PendingResponse::later(async move {
-        let group = heartbeat.group.clone();
-        let error = match handlers.broker.call_named_group(&group, heartbeat).await {
+        let error = match handlers.call_named_group(&group, heartbeat).await {
             // All sessions begin when the coordinator is loaded, so that no heartbeat is missed.
             Ok(()) | Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS) => {
                 handlers.broker.record_member_heartbeat();

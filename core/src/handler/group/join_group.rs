@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::member;
+use super::{coordinator::Group, member};
 use crate::{
     coordinator::group::request::{JoinGroup, JoinedGroup, Protocol},
     handler::{
@@ -19,6 +19,7 @@ use crate::{
         },
         errors::ErrorCode,
     },
+    security::authorizer::Operation,
 };
 
 pub(in crate::handler) const API: Declaration<Handler> = Declaration {
@@ -47,20 +48,26 @@ fn begin(
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: JoinGroupRequest = request.decode()?;
+    let group = match request.caller.check(Operation::Read, Group::new(&requested.group_id)) {
+        Ok(group) => group,
+        Err(error) => {
+            return Ok(request.ready(&response(JoinedGroup::failed("".into(), error), request.version)));
+        }
+    };
     if requested.protocols.len() > PROTOCOLS_MAX {
         let failed =
             JoinedGroup::failed((*requested.member_id).into(), ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
         return Ok(PendingResponse::Ready(request.respond(&response(failed, request.version))));
     }
-    let join = join_group(&requested, context, &request);
+    let join = join_group(&group, &requested, context, &request);
     handlers.broker.record_member_join(&join.group);
     // The request may wait for minutes, and needs none of the frame.
     drop(requested);
     let request = request.without_body();
     let handlers = handlers.clone();
     Ok(PendingResponse::cancellable(async move {
-        let (group, member) = (join.group.clone(), join.member.clone());
-        let joined = handlers.broker.call_named_group(&group, join).await;
+        let member = join.member.clone();
+        let joined = handlers.call_named_group(&group, join).await;
         let joined = joined.unwrap_or_else(|error| JoinedGroup::failed(member, error));
         // The leader of a group gets one response in each generation, and another one if it restarts as a static member.
         if joined.error.is_none() && joined.leader == joined.member && !joined.skip_assignment {
@@ -71,7 +78,12 @@ fn begin(
 }
 
 /// Copies the request, so that the frame can be freed.
-fn join_group(requested: &JoinGroupRequest, context: &ConnectionContext, request: &Request) -> JoinGroup {
+fn join_group(
+    group: &Group,
+    requested: &JoinGroupRequest,
+    context: &ConnectionContext,
+    request: &Request,
+) -> JoinGroup {
     let session_timeout = member::milliseconds(requested.session_timeout_ms);
     let mut protocols: Vec<Protocol> = Vec::with_capacity(requested.protocols.len());
     for protocol in &requested.protocols {
@@ -82,7 +94,7 @@ fn join_group(requested: &JoinGroupRequest, context: &ConnectionContext, request
         }
     }
     JoinGroup {
-        group: (**requested.group_id).into(),
+        group: group.id(),
         member: (*requested.member_id).into(),
         instance: requested.group_instance_id.as_deref().map(Arc::from),
         client_id: request.client_id().into(),

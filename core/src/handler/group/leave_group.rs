@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::member;
+use super::{coordinator::Group, member};
 use crate::{
     coordinator::group::request::LeaveGroup,
     handler::{
@@ -17,6 +17,7 @@ use crate::{
         },
         errors::ErrorCode,
     },
+    security::authorizer::Operation,
 };
 
 pub(in crate::handler) const API: Declaration<Handler> = Declaration {
@@ -38,6 +39,10 @@ fn begin(
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: LeaveGroupRequest = request.decode()?;
+    let group = match request.caller.check(Operation::Read, Group::new(&requested.group_id)) {
+        Ok(group) => group,
+        Err(error) => return Ok(request.ready(&LeaveGroupResponse::default().with_error_code(error.0))),
+    };
     let members = if request.version >= MEMBERS {
         requested.members
     } else {
@@ -45,11 +50,10 @@ fn begin(
     };
     let identities =
         members.iter().map(|member| member::identity(&member.member_id, member.group_instance_id.as_ref()));
-    let leave = LeaveGroup { group: (**requested.group_id).into(), members: identities.collect() };
+    let leave = LeaveGroup { group: group.id(), members: identities.collect() };
     let handlers = handlers.clone();
     Ok(PendingResponse::later(async move {
-        let group = leave.group.clone();
-        let results = match handlers.broker.call_named_group(&group, leave).await {
+        let results = match handlers.call_named_group(&group, leave).await {
             // An unknown group has none of the members.
             Err(ErrorCode::UNKNOWN_MEMBER_ID) => Ok(vec![ErrorCode::UNKNOWN_MEMBER_ID; members.len()]),
             results => results,

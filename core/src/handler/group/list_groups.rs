@@ -16,6 +16,7 @@ use crate::{
         },
         errors::ErrorCode,
     },
+    security::authorizer::{Cluster, Operation},
 };
 
 pub(in crate::handler) const API: Declaration<Handler> = Declaration {
@@ -37,7 +38,12 @@ fn begin(
     let handlers = handlers.clone();
     Ok(PendingResponse::later(async move {
         let response = match list(&handlers, &requested, request.version).await {
-            Ok(groups) => ListGroupsResponse::default().with_groups(groups),
+            Ok(mut groups) => {
+                if !request.caller.may(Operation::Describe, Cluster) {
+                    groups.retain(|group| request.caller.may(Operation::Describe, &group.group_id));
+                }
+                ListGroupsResponse::default().with_groups(groups)
+            }
             Err(error) => ListGroupsResponse::default().with_error_code(error.0),
         };
         request.respond(&response)

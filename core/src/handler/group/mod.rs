@@ -2,6 +2,7 @@
 
 pub(super) mod consumer_group_describe;
 pub(super) mod consumer_group_heartbeat;
+mod coordinator;
 pub(super) mod delete_groups;
 pub(super) mod describe_groups;
 pub(super) mod find_coordinator;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::member;
+use super::{coordinator::Group, member};
 use crate::{
     coordinator::group::{
         offsets::OffsetAndMetadata,
@@ -21,6 +21,7 @@ use crate::{
         offset_commit::{OffsetCommitPartition, OffsetCommitRequest, OffsetCommitResponse},
     },
     runtime::Moment,
+    security::authorizer::Operation,
 };
 
 pub(in crate::handler) const API: Declaration<Handler> = Declaration {
@@ -42,12 +43,16 @@ fn begin(
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested = OffsetCommitRequest::decode(&request.body, request.version)?;
+    let group = match request.caller.check(Operation::Read, Group::new(&requested.group)) {
+        Ok(group) => group,
+        Err(error) => return Ok(PendingResponse::Ready(denied(&request, requested, error))),
+    };
     let image = handlers.broker.image_arc();
     let wall_ms = handlers.broker.runtime.clock.wall_ms();
     let expire_time_ms =
         (requested.retention_ms >= 0).then(|| wall_ms.saturating_add(requested.retention_ms));
     let mut commit = CommitOffsets {
-        group: (*requested.group).into(),
+        group: group.id(),
         identity: member::identity(&requested.member, requested.instance.as_ref()),
         generation: requested.generation,
         supports_group_id_not_found: request.version >= GROUP_ID_NOT_FOUND,
@@ -55,7 +60,7 @@ fn begin(
     };
     let mut response = OffsetCommitResponse::default();
     for (topic, partitions) in requested.topics.into_iter().filter(|(_, partitions)| !partitions.is_empty()) {
-        let found = find_topic(&image, &topic);
+        let found = find_topic(&image, &request.caller, Operation::Read, &topic);
         // The error of partitions that exist comes from the coordinator.
         let error = |index| match found {
             Ok(topic) if topic.partition(index).is_some() => ErrorCode::NONE,
@@ -67,7 +72,7 @@ fn begin(
         let results = partitions.iter().map(|one| (one.index, error(one.index))).collect();
         if let Ok(found) = found {
             let existing = partitions.into_iter().filter(|one| found.partition(one.index).is_some());
-            commit.offsets.extend(existing.map(|one| offset_commit(found, one, wall_ms, expire_time_ms)));
+            commit.offsets.extend(existing.map(|one| offset_commit(&found, one, wall_ms, expire_time_ms)));
         }
         response.topics.push((topic, results));
     }
@@ -82,8 +87,8 @@ fn begin(
     }
     let waiting =
         Waiting { received: handlers.broker.runtime.clock.now(), count: commit.offsets.len(), request };
-    let (handlers, group) = (handlers.clone(), commit.group.clone());
-    Ok(match handlers.broker.reserve_group_call(&group) {
+    let handlers = handlers.clone();
+    Ok(match handlers.reserve_group_call(&group) {
         // The commits of a connection keep their order while several wait.
         Some(call) => {
             let results = call.begin(commit);
@@ -92,10 +97,18 @@ fn begin(
         }
         // The coordinator loads its partition, or has a full queue.
         None => PendingResponse::later(async move {
-            let results = handlers.broker.call_group(&group, commit).await;
+            let results = handlers.call_group(&group, commit).await;
             waiting.respond(&handlers, response, results)
         }),
     })
+}
+
+fn denied(request: &Request, requested: OffsetCommitRequest, error: ErrorCode) -> Response {
+    let mut response = OffsetCommitResponse::default();
+    for (topic, partitions) in requested.topics {
+        response.topics.push((topic, partitions.iter().map(|one| (one.index, error)).collect()));
+    }
+    request.respond_raw(&response, |buffer| response.encode(buffer, request.version))
 }
 
 /// A request whose offsets were sent to the coordinator.

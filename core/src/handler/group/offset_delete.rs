@@ -2,11 +2,13 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use super::coordinator::Group;
 use crate::{
     controller::distinct,
     coordinator::group::request::DeleteOffsets,
     handler::{
         handlers::{Handler, Handlers},
+        partitions::find_named_topic,
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     protocol::{
@@ -17,6 +19,7 @@ use crate::{
         },
         errors::ErrorCode,
     },
+    security::authorizer::Operation,
 };
 
 pub(in crate::handler) const API: Declaration<Handler> = Declaration {
@@ -35,32 +38,37 @@ fn begin(
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: OffsetDeleteRequest = request.decode()?;
+    let group = match request.caller.check(Operation::Delete, Group::new(&requested.group_id)) {
+        Ok(group) => group,
+        Err(error) => return Ok(request.ready(&OffsetDeleteResponse::default().with_error_code(error.0))),
+    };
     let image = handlers.broker.image_arc();
-    let partitions = requested.topics.iter().flat_map(|topic| {
-        let name: Arc<str> = (**topic.name).into();
-        topic.partitions.iter().map(move |partition| (name.clone(), partition.partition_index))
-    });
-    let known: Vec<_> = partitions
-        .filter(|(name, index)| image.topic(name).is_some_and(|topic| topic.partition(*index).is_some()))
-        .collect();
+    // For each topic, the error of the partitions that the coordinator does not get.
+    let (mut known, mut errors) = (Vec::new(), Vec::new());
+    for topic in &requested.topics {
+        let found = find_named_topic(&image, &request.caller, Operation::Read, &topic.name);
+        errors.push(found.err().unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
+        let Ok(found) = found else { continue };
+        let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
+        let existing = indexes.filter(|index| found.partition(*index).is_some());
+        known.extend(existing.map(|index| (found.name.clone(), index)));
+    }
     let known = distinct(known, Clone::clone);
-    let delete = DeleteOffsets { group: (**requested.group_id).into(), partitions: known.clone() };
+    let delete = DeleteOffsets { group: group.id(), partitions: known.clone() };
     let handlers = handlers.clone();
     Ok(PendingResponse::later(async move {
-        let group = delete.group.clone();
-        let results = match handlers.broker.call_named_group(&group, delete).await {
+        let results = match handlers.call_named_group(&group, delete).await {
             Ok(results) => results,
             Err(error) => {
                 return request.respond(&OffsetDeleteResponse::default().with_error_code(error.0));
             }
         };
         let results: BTreeMap<_, _> = known.into_iter().zip(results).collect();
-        let topics = requested.topics.into_iter().map(|topic| {
+        let topics = requested.topics.into_iter().zip(errors).map(|(topic, error)| {
             let name: Arc<str> = (**topic.name).into();
             let partitions = topic.partitions.iter().map(|partition| {
                 let index = partition.partition_index;
-                let error =
-                    results.get(&(name.clone(), index)).unwrap_or(&ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+                let error = results.get(&(name.clone(), index)).unwrap_or(&error);
                 OffsetDeleteResponsePartition::default().with_partition_index(index).with_error_code(error.0)
             });
             let partitions = partitions.collect();

@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use super::coordinator::Group;
 use crate::{
     controller::distinct,
     coordinator::group::{
@@ -13,9 +14,9 @@ use crate::{
     },
     handler::{
         handlers::{Handler, Handlers},
+        partitions::{find_named_topic, find_topic},
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
-    ids::TopicId,
     metadata::Image,
     protocol::{
         apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
@@ -26,6 +27,7 @@ use crate::{
         },
         topics::TopicRef,
     },
+    security::authorizer::{Caller, Operation, ResourceType},
 };
 
 pub(in crate::handler) const API: Declaration<Handler> = Declaration {
@@ -51,7 +53,9 @@ fn begin(
     Ok(PendingResponse::later(async move {
         let mut response = OffsetFetchResponse::default();
         for group in distinct(requested.groups, |one| one.group.clone()) {
-            response.groups.push(fetch(&handlers, group, requested.require_stable, request.version).await);
+            response.groups.push(
+                fetch(&handlers, &request.caller, group, requested.require_stable, request.version).await,
+            );
         }
         request.respond_raw(&response, |buffer| response.encode(buffer, request.version))
     }))
@@ -59,68 +63,76 @@ fn begin(
 
 async fn fetch(
     handlers: &Handlers,
+    caller: &Caller,
     requested: OffsetFetchGroup,
     require_stable: bool,
     version: i16,
 ) -> FetchedGroup {
+    let group = match caller.check(Operation::Describe, Group::new(&requested.group)) {
+        Ok(group) => group,
+        Err(error) => return failed_group(requested, error, version),
+    };
     let image = handlers.broker.image_arc();
-    let (mut known, mut unknown) = (Vec::new(), Vec::new());
+    let (mut known, mut refused) = (Vec::new(), Vec::new());
     let mut seen: BTreeMap<&TopicRef, BTreeSet<i32>> = BTreeMap::new();
     for (topic, partitions) in requested.topics.iter().flatten() {
         // A repeated partition would repeat its metadata.
         let seen = seen.entry(topic).or_default();
         let partitions: Vec<i32> = partitions.iter().copied().filter(|index| seen.insert(*index)).collect();
-        match topic_name(&image, topic) {
-            Some(name) => known.push((name, partitions)),
-            None => unknown.push((topic.clone(), partitions)),
+        match topic_name(&image, caller, topic) {
+            Ok(name) => known.push((name, partitions)),
+            Err(error) => refused.push((topic.clone(), failed(&partitions, error))),
         }
     }
     let query = FetchOffsets {
-        group: (*requested.group).into(),
+        group: group.id(),
         member: requested.member.as_ref().map(|member| ((**member).into(), requested.member_epoch)),
         topics: requested.topics.as_ref().map(|_| known),
         require_stable,
     };
-    let fetched = handlers.broker.call_group(&requested.group, query).await;
-    let mut response = FetchedGroup { group: requested.group, error: ErrorCode::NONE, topics: Vec::new() };
-    match fetched {
+    match handlers.call_group(&group, query).await {
         Ok(topics) => {
-            let topics = topics.into_iter().filter_map(|topic| fetched_topic(&image, topic, version));
-            response.topics = topics.collect();
+            let topics = topics.into_iter().filter_map(|topic| fetched_topic(&image, caller, topic, version));
+            FetchedGroup {
+                group: requested.group,
+                error: ErrorCode::NONE,
+                topics: topics.chain(refused).collect(),
+            }
         }
-        // Version 1 has errors in the partitions alone.
-        Err(error) if version == 1 => {
-            let topics = requested.topics.into_iter().flatten();
-            response.topics = topics.map(|(topic, partitions)| (topic, failed(&partitions, error))).collect();
-        }
-        Err(error) => response.error = error,
+        Err(error) => failed_group(requested, error, version),
     }
-    if response.error.is_none() {
-        let unknown = unknown.into_iter();
-        let missing =
-            unknown.map(|(topic, partitions)| (topic, failed(&partitions, ErrorCode::UNKNOWN_TOPIC_ID)));
-        response.topics.extend(missing);
-    }
-    response
 }
 
-/// The name of a requested topic; `None` for an unknown id. Offsets of deleted topics can be requested by name.
-fn topic_name(image: &Image, topic: &TopicRef) -> Option<Arc<str>> {
+fn failed_group(requested: OffsetFetchGroup, error: ErrorCode, version: i16) -> FetchedGroup {
+    if version > 1 {
+        return FetchedGroup { group: requested.group, error, topics: Vec::new() };
+    }
+    // Version 1 has errors in the partitions alone.
+    let topics = requested.topics.into_iter().flatten();
+    let topics = topics.map(|(topic, partitions)| (topic, failed(&partitions, error))).collect();
+    FetchedGroup { group: requested.group, error: ErrorCode::NONE, topics }
+}
+
+/// The name of a requested topic. Offsets of deleted topics can be requested by name.
+fn topic_name(image: &Image, caller: &Caller, topic: &TopicRef) -> Result<Arc<str>, ErrorCode> {
     match topic {
-        TopicRef::Name(name) => Some((**name).into()),
-        TopicRef::Id(id) => image.topics.get(id).map(|topic| topic.name.clone()),
+        TopicRef::Name(name) => {
+            caller.check(Operation::Describe, (ResourceType::Topic, &**name)).map(|_| (**name).into())
+        }
+        TopicRef::Id(_) => Ok(find_topic(image, caller, Operation::Describe, topic)?.name.clone()),
     }
 }
 
-/// Returns `None` for a topic without an id, if the version needs one.
+/// Returns `None` for a topic that the caller may not describe, and for one without an id if the version needs one.
 fn fetched_topic(
     image: &Image,
+    caller: &Caller,
     fetched: FetchedTopic,
     version: i16,
 ) -> Option<(TopicRef, Vec<FetchedOffset>)> {
+    caller.filter(Operation::Describe, (ResourceType::Topic, &*fetched.topic))?;
     let topic = if version >= TOPIC_IDS {
-        let id: TopicId = *image.names.get(&fetched.topic)?;
-        TopicRef::Id(id)
+        TopicRef::Id(find_named_topic(image, caller, Operation::Describe, &fetched.topic).ok()?.id)
     } else {
         TopicRef::Name(text(&*fetched.topic))
     };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::member;
+use super::{coordinator::Group, member};
 use crate::{
     coordinator::group::request::SyncGroup,
     handler::{
@@ -16,6 +16,7 @@ use crate::{
         bodies::{SyncGroupRequest, SyncGroupResponse, WithNulls as _, text},
         errors::ErrorCode,
     },
+    security::authorizer::Operation,
 };
 
 pub(in crate::handler) const API: Declaration<Handler> = Declaration {
@@ -43,11 +44,15 @@ fn begin(
             SyncGroupResponse::with_nulls().with_error_code(ErrorCode::INCONSISTENT_GROUP_PROTOCOL.0);
         return Ok(PendingResponse::Ready(request.respond(&response)));
     }
+    let group = match request.caller.check(Operation::Read, Group::new(&requested.group_id)) {
+        Ok(group) => group,
+        Err(error) => return Ok(request.ready(&SyncGroupResponse::with_nulls().with_error_code(error.0))),
+    };
     let assignments = requested.assignments.iter();
     let assignments =
         assignments.map(|one| ((*one.member_id).into(), Bytes::copy_from_slice(&one.assignment))).collect();
     let sync = SyncGroup {
-        group: (**requested.group_id).into(),
+        group: group.id(),
         identity: member::identity(&requested.member_id, requested.group_instance_id.as_ref()),
         generation: requested.generation_id,
         protocol_type: requested.protocol_type.as_deref().map(Arc::from),
@@ -58,8 +63,7 @@ fn begin(
     let request = request.without_body();
     let handlers = handlers.clone();
     Ok(PendingResponse::later(async move {
-        let group = sync.group.clone();
-        let response = match handlers.broker.call_named_group(&group, sync).await {
+        let response = match handlers.call_named_group(&group, sync).await {
             Ok(synced) => SyncGroupResponse::with_nulls()
                 .with_protocol_type(synced.protocol_type.map(|name| text(&*name)))
                 .with_protocol_name(synced.protocol.map(|name| text(&*name)))

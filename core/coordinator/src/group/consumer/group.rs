@@ -154,6 +154,10 @@ impl ConsumerGroup {
         self.regexes.iter().map(|(regex, resolved)| (regex, &**resolved))
     }
 
+    pub(super) fn topics_of(&self, regex: &str) -> Option<&BTreeSet<Arc<str>>> {
+        self.regexes.get(regex).map(|resolved| &resolved.topics)
+    }
+
     pub(super) fn is_resolved(&self, regex: &str) -> bool {
         self.regexes.contains_key(regex)
     }

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use quorate_consensus::ids::PartitionId;
 use quorate_protocol::errors::ErrorCode;
 
-use super::{GroupUpdate, LEAVE_EPOCH, LEAVE_TEMPORARILY_EPOCH, members::NewRegex, reconciliation::Target};
+use super::{GroupUpdate, LEAVE_EPOCH, LEAVE_TEMPORARILY_EPOCH, reconciliation::Target, regexes::NewRegex};
 use crate::group::{
     record::{ConsumerGroupMemberMetadata, ConsumerRecord},
     request::{ConsumerGroupHeartbeat, HeartbeatAssignment, MemberId},
@@ -27,12 +27,13 @@ impl GroupUpdate<'_, '_> {
         if request.assignor.as_ref().is_some_and(|name| !is_supported(name)) {
             return Err(ErrorCode::UNSUPPORTED_ASSIGNOR);
         }
-        let regex = self.resolve(request.regex.as_deref())?;
+        let regex = self.resolve(request.regex.as_deref(), &request.topic_filter)?;
         self.admit(request)?;
         let id = &request.identity.member;
         let (epoch, before) = (self.epoch(id), self.assigned(id));
         self.update_member(id, self.updated(request), regex);
         self.renew_session(id);
+        self.apply_filter(id, &request.topic_filter);
         self.update_target();
         self.reconcile(id, request.owned.as_ref());
         let assigned = self.assigned(id);
@@ -142,7 +143,7 @@ impl GroupUpdate<'_, '_> {
             self.write(ConsumerRecord::RegularExpression(regex, Some(topics)));
         }
         self.write(ConsumerRecord::MemberMetadata(id.clone(), Some(metadata)));
-        self.remove_unused_regex(before.and_then(|before| before.regex));
+        self.release_regex(before.and_then(|before| before.regex).filter(|_| !keeps_subscription));
         if !keeps_subscription || assignor.is_some_and(|before| before != self.assignor()) {
             self.begin_epoch();
         }

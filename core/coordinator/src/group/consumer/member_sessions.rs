@@ -1,10 +1,10 @@
 //! The sessions of the members. They are not replicated: after an election, all of them begin again.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use quorate_consensus::runtime::Moment;
 
-use crate::group::request::MemberId;
+use crate::group::{request::MemberId, topic_filter::TopicFilter};
 
 /// The sessions of a group.
 #[derive(Debug, Default)]
@@ -24,6 +24,8 @@ pub(super) struct MemberSession {
     pub(super) check: Option<Moment>,
     /// The assignment has changed within the member's epoch, and the member has not reported it as owned.
     pub(super) is_unacknowledged: bool,
+    /// The member's regular expression, and the filter that was applied to it; `None` before its first heartbeat with one.
+    pub(super) filtered: Option<(Arc<str>, TopicFilter)>,
 }
 
 impl MemberSession {

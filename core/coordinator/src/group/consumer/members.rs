@@ -1,6 +1,6 @@
-//! The members of a consumer group: who they are, how they leave, and what they subscribe to by regular expression.
+//! The members of a consumer group: who they are, and how they leave.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use quorate_consensus::ids::PartitionId;
 use quorate_protocol::errors::ErrorCode;
@@ -9,11 +9,9 @@ use super::{ConsumerGroup, GroupUpdate, LEAVE_EPOCH, LEAVE_TEMPORARILY_EPOCH, gr
 use crate::group::{
     assignor::Assignor,
     record::{
-        ConsumerGroupCurrentMemberAssignment, ConsumerGroupRegularExpression,
-        ConsumerGroupTargetAssignmentMember, ConsumerGroupTargetAssignmentMetadata, ConsumerRecord,
-        MemberState,
+        ConsumerGroupCurrentMemberAssignment, ConsumerGroupTargetAssignmentMember,
+        ConsumerGroupTargetAssignmentMetadata, ConsumerRecord, MemberState,
     },
-    regex::TopicRegex,
     request::{
         ConsumerGroupHeartbeat, DescribedConsumerGroup, DescribedConsumerMember, HeartbeatAssignment,
         MemberId, MemberIdentity,
@@ -21,9 +19,6 @@ use crate::group::{
 };
 
 const LOGGER: &str = "quorate_core::coordinator::group::consumer::members";
-
-/// A regular expression that is new to the group, with the topics that match it.
-pub(super) type NewRegex = (Arc<str>, ConsumerGroupRegularExpression);
 
 impl GroupUpdate<'_, '_> {
     /// Checks the sender of a request (KIP-345).
@@ -76,7 +71,7 @@ impl GroupUpdate<'_, '_> {
         for id in ids {
             let regex = self.group.member(id).and_then(|(metadata, _)| metadata.regex.clone());
             member_tombstones(id).into_iter().for_each(|tombstone| self.write(tombstone));
-            self.remove_unused_regex(regex);
+            self.release_regex(regex);
             self.sessions.remove(id);
         }
         self.begin_epoch();
@@ -106,49 +101,6 @@ impl GroupUpdate<'_, '_> {
         self.write(ConsumerRecord::MemberMetadata(id.clone(), Some(metadata)));
         self.write(ConsumerRecord::TargetAssignmentMember(id.clone(), Some(target)));
         self.write(ConsumerRecord::CurrentMemberAssignment(id.clone(), Some(current)));
-    }
-
-    /// Finds the topics that match a regular expression, unless the group has it already.
-    pub(super) fn resolve(&self, regex: Option<&str>) -> Result<Option<NewRegex>, ErrorCode> {
-        match regex.filter(|regex| !regex.is_empty() && !self.group.is_resolved(regex)) {
-            Some(regex) => {
-                let matcher = TopicRegex::compile(regex)?;
-                Ok(Some((regex.into(), self.matching_topics(&matcher))))
-            }
-            None => Ok(None),
-        }
-    }
-
-    fn matching_topics(&self, regex: &TopicRegex) -> ConsumerGroupRegularExpression {
-        let context = self.scope.context;
-        ConsumerGroupRegularExpression {
-            topics: regex.matching(context.image).cloned().collect(),
-            version: i64::try_from(context.image.index.0).unwrap_or(i64::MAX),
-            time_ms: context.wall_ms,
-        }
-    }
-
-    pub(super) fn remove_unused_regex(&mut self, regex: Option<Arc<str>>) {
-        if let Some(regex) =
-            regex.filter(|regex| self.group.is_resolved(regex) && !self.group.uses_regex(regex))
-        {
-            self.write(ConsumerRecord::RegularExpression(regex, None));
-        }
-    }
-
-    /// Called when topics were created or deleted, or have more partitions. Members get them with the next target assignment.
-    pub(in crate::group) fn topics_changed(&mut self) {
-        let regexes: Vec<(Arc<str>, BTreeSet<Arc<str>>)> =
-            self.group.regexes().map(|(regex, resolved)| (regex.clone(), resolved.topics.clone())).collect();
-        for (regex, before) in regexes {
-            // Only valid expressions are stored.
-            let Ok(matcher) = TopicRegex::compile_valid(&regex) else { continue };
-            let resolved = self.matching_topics(&matcher);
-            if resolved.topics != before {
-                self.write(ConsumerRecord::RegularExpression(regex, Some(resolved)));
-            }
-        }
-        self.update_epoch();
     }
 
     /// Begins a group epoch unless the current one has the subscribed partitions.

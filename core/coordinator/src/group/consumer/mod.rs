@@ -13,6 +13,7 @@ mod heartbeat;
 mod member_sessions;
 mod members;
 mod reconciliation;
+mod regexes;
 mod sessions;
 mod target;
 

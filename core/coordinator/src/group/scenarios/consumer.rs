@@ -74,6 +74,7 @@ impl Coordinator {
             rebalance_timeout: None,
             topics: None,
             regex: None,
+            topic_filter: Default::default(),
             assignor: client.protocols.first().map(|name| name.as_str().into()),
             owned: Some(client.owned.clone()),
         };
