@@ -38,5 +38,6 @@ pub mod response_errors;
 pub mod schema;
 pub mod schemas;
 pub mod tags;
+pub mod throttle_time;
 pub mod topics;
 pub mod validate;

@@ -140,6 +140,30 @@ impl OutgoingFrame {
         self.parts.extend(records.0);
     }
 
+    /// The bytes before the first records.
+    pub(crate) fn head(&self) -> &[u8] {
+        match self.parts.first() {
+            None => &self.tail,
+            Some(FramePart::Bytes(head)) => head,
+            Some(FramePart::File(_)) => &[],
+        }
+    }
+
+    /// Replaces bytes of [`Self::head`]; `None` if it is too short.
+    pub(crate) fn overwrite_head(&mut self, position: usize, bytes: &[u8]) -> Option<()> {
+        let range = position..position + bytes.len();
+        match self.parts.first_mut() {
+            None => self.tail.get_mut(range)?.copy_from_slice(bytes),
+            Some(FramePart::Bytes(head)) => {
+                let mut copy = head.to_vec();
+                copy.get_mut(range)?.copy_from_slice(bytes);
+                *head = copy.into();
+            }
+            Some(FramePart::File(_)) => return None,
+        }
+        Some(())
+    }
+
     fn seal(&mut self) {
         if !self.tail.is_empty() {
             let tail = self.tail.split().freeze();

@@ -50,6 +50,7 @@ pub struct Field {
     pub(crate) kind: Kind,
     pub(crate) versions: RangeInclusive<i16>,
     pub(crate) tag: Option<u32>,
+    pub(crate) is_throttle_time: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -74,6 +75,20 @@ pub fn check_response(layout: Layout, body: &[u8], version: i16, flexible: bool)
     let mut checker =
         SchemaChecker { reader: Reader::new(body), version, flexible, elements: RESPONSE_ELEMENTS_MAX };
     checker.structure(layout)
+}
+
+/// Skips the fields of a response before its throttle time; `None` if the version has none.
+pub(crate) fn skip_to_throttle_time(
+    layout: Layout,
+    reader: Reader<'_>,
+    version: i16,
+    flexible: bool,
+) -> Option<Reader<'_>> {
+    let before =
+        layout.iter().position(|field| field.is_throttle_time && field.versions.contains(&version))?;
+    let mut checker = SchemaChecker { reader, version, flexible, elements: RESPONSE_ELEMENTS_MAX };
+    untagged(layout.get(..before)?, version).try_for_each(|kind| checker.value(kind)).ok()?;
+    Some(checker.reader)
 }
 
 struct SchemaChecker<'a> {

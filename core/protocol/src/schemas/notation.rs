@@ -65,8 +65,11 @@ macro_rules! layout {
             kind: layout!(@kind $kind $($null)?),
             versions: layout!(@versions $($($versions)+)?),
             tag: $crate::schemas::notation::first!($(Some($tag),)? None),
+            is_throttle_time: layout!(@is_throttle_time $name),
         }),*]
     };
+    (@is_throttle_time throttle_time_ms) => { true };
+    (@is_throttle_time $other:ident) => { false };
     (@versions) => { 0..=i16::MAX };
     (@versions ..=$max:literal) => { 0..=$max };
     (@versions $min:literal..) => { $min..=i16::MAX };
