@@ -5,6 +5,7 @@ pub mod authorizer;
 mod principal;
 mod properties;
 pub mod properties_file;
+pub mod quota;
 pub mod sasl;
 mod secret;
 

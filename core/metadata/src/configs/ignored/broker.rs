@@ -12,7 +12,6 @@ use super::{
 const BUFFERS: &str = "the kernel sizes socket buffers";
 const CHECKPOINTS: &str = "checkpoints are written when offsets move and at a clean shutdown";
 const CONNECTING: &str = "socket.connection.setup.timeout.ms applies to every attempt";
-const CONNECTION_RATE: &str = "the rate of new connections is not limited yet";
 const CONTROLLER_TIMEOUT: &str = "request.timeout.ms limits requests to the controller";
 const CORDONS: &str = "log directories cannot be cordoned yet";
 const ELECTIONS: &str = "a leader is elected as soon as a replica may lead";
@@ -66,7 +65,6 @@ pub(super) const KEYS: &[Key] = &[
     key("log.initial.task.delay.ms", Long(0, i64::MAX), Some("30000"), ReadOnly, RETENTION_DELAY),
     key("log.preallocate", Boolean, Some("false"), ClusterWide, PREALLOCATION),
     key("log.segment.delete.delay.ms", Long(0, i64::MAX), Some("60000"), ClusterWide, DELETION),
-    key("max.connection.creation.rate", Int(1, MAX), Some("2147483647"), ClusterWide, CONNECTION_RATE),
     key(
         "max.decompressed.message.bytes",
         Int(1, 2_147_483_639),

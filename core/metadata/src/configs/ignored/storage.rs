@@ -10,23 +10,19 @@ use super::{
 };
 
 const BUFFERS: &str = "the log cleaner's buffers hold 1 MiB or one batch";
-const QUOTAS: &str = "quotas are not supported yet";
+const QUOTAS: &str = "quotas are set by user, client id and address";
 const WINDOWS: &str = "replication quotas permit a burst of one second";
 
 pub(super) const KEYS: &[Key] = &[
-    key("alter.log.dirs.replication.quota.window.num", Int(1, MAX), Some("11"), ReadOnly, QUOTAS),
-    key("alter.log.dirs.replication.quota.window.size.seconds", Int(1, MAX), Some("1"), ReadOnly, QUOTAS),
+    key("alter.log.dirs.replication.quota.window.num", Int(1, MAX), Some("11"), ReadOnly, WINDOWS),
+    key("alter.log.dirs.replication.quota.window.size.seconds", Int(1, MAX), Some("1"), ReadOnly, WINDOWS),
     key("client.quota.callback.class", Class, None, ReadOnly, QUOTAS),
-    key("controller.quota.window.num", Int(1, MAX), Some("11"), ReadOnly, QUOTAS),
-    key("controller.quota.window.size.seconds", Int(1, MAX), Some("1"), ReadOnly, QUOTAS),
     key("follower.fetch.last.tiered.offset.enable", Boolean, Some("false"), ClusterWide, TIERS),
     key("log.cleaner.io.buffer.size", Int(0, MAX), Some("524288"), ClusterWide, BUFFERS),
     key("log.local.retention.bytes", Long(-2, i64::MAX), Some("-2"), ClusterWide, TIERS),
     key("log.local.retention.ms", Long(-2, i64::MAX), Some("-2"), ClusterWide, TIERS),
     key("log.remote.copy.lag.bytes", Long(-1, i64::MAX), Some("-1"), ClusterWide, TIERS),
     key("log.remote.copy.lag.ms", Long(-1, i64::MAX), Some("0"), ClusterWide, TIERS),
-    key("quota.window.num", Int(1, MAX), Some("11"), ReadOnly, QUOTAS),
-    key("quota.window.size.seconds", Int(1, MAX), Some("1"), ReadOnly, QUOTAS),
     key("remote.fetch.max.wait.ms", Int(1, MAX), Some("500"), ClusterWide, TIERS),
     key("remote.list.offsets.request.timeout.ms", Long(1, i64::MAX), Some("30000"), ClusterWide, TIERS),
     key(

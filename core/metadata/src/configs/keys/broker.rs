@@ -66,6 +66,13 @@ keys! {
     /// Controllers as id@host:port.
     CONTROLLER_QUORUM_VOTERS: String = key("controller.quorum.voters", List(&[]), Some(""), ReadOnly);
 
+    /// Number of samples whose `controller_mutation_rate` a client may use at once.
+    CONTROLLER_QUOTA_WINDOW_NUM: i32 = key("controller.quota.window.num", Int(1, MAX), Some("11"), ReadOnly);
+
+    /// Length of a sample of `controller.quota.window.num`.
+    CONTROLLER_QUOTA_WINDOW_SIZE_SECONDS: i32 =
+        key("controller.quota.window.size.seconds", Int(1, MAX), Some("1"), ReadOnly);
+
     /// Replication factor of topics that are created without one. The active controller's value applies, except that a
     /// broker that sets this key uses it for automatic creation.
     DEFAULT_REPLICATION_FACTOR: usize = key("default.replication.factor", Int(1, 32767), Some("1"), ReadOnly);
@@ -163,6 +170,11 @@ keys! {
     /// log.roll.jitter.ms in hours.
     LOG_ROLL_JITTER_HOURS: i32 = key("log.roll.jitter.hours", Int(0, MAX), Some("0"), ReadOnly);
 
+    /// Maximum number of new client connections per second. Further connections wait. With the prefix of a listener, an
+    /// additional limit for that listener.
+    MAX_CONNECTION_CREATION_RATE: i32 =
+        key("max.connection.creation.rate", Int(1, MAX), Some("2147483647"), ClusterWide);
+
     /// Maximum number of client connections. Connections between nodes count only on a listener that also serves
     /// clients.
     MAX_CONNECTIONS: usize = key("max.connections", Int(1, MAX), Some("2147483647"), ClusterWide);
@@ -238,6 +250,12 @@ keys! {
     /// Memory for the pushed metrics of all clients, in bytes. A push that does not fit is dropped.
     QUORATE_TELEMETRY_MEMORY_BYTES: usize =
         key("quorate.telemetry.memory.bytes", Long(0, i64::MAX), Some("33554432"), ReadOnly);
+
+    /// Number of samples over which the rates of client quotas and of new connections are measured.
+    QUOTA_WINDOW_NUM: i32 = key("quota.window.num", Int(1, MAX), Some("11"), ReadOnly);
+
+    /// Length of a sample of `quota.window.num`.
+    QUOTA_WINDOW_SIZE_SECONDS: i32 = key("quota.window.size.seconds", Int(1, MAX), Some("1"), ReadOnly);
 
     /// Bytes per second at which this broker copies replicas between its log directories.
     REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND: i64 = key(
