@@ -7,6 +7,7 @@
 mod backoff;
 mod clock;
 mod connect;
+mod connection;
 mod descriptors;
 mod disk;
 mod error_class;
@@ -20,13 +21,14 @@ pub mod watch;
 
 pub use backoff::Backoff;
 pub use clock::{Clock, Elapsed, Moment};
+pub use connection::{Connection, ReadHalf, TlsRead, TlsWrite, USER_TIMEOUT, WriteHalf};
 pub use descriptors::{Descriptors, is_out_of_descriptors};
 pub use disk::{
     Disk, DiskFile, Open, RealDisk, create_dir_durably, is_out_of_space, is_path_error, read_file,
     replace_file,
 };
 pub use error_class::ErrorClass;
-pub use network::{Connection, Listener, Network, ReadHalf, RealNetwork, USER_TIMEOUT, WriteHalf};
+pub use network::{Listener, Network, RealNetwork};
 pub use rate_limiter::RateLimiter;
 pub use rng::Rng;
 pub use tasks::TaskScope;

@@ -1,39 +1,21 @@
-//! Connections. An enum instead of a trait object, so that `sendfile` and vectored writes work on sockets.
+//! The network of a node: connecting and listening.
 
-use std::{
-    io,
-    net::SocketAddr,
-    pin::Pin,
-    task::{Context, Poll},
-    time::Duration,
-};
+use std::{io, net::SocketAddr, time::Duration};
 
 use async_trait::async_trait;
-use socket2::{SockRef, TcpKeepalive};
-use tokio::{
-    io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, DuplexStream, Interest, ReadBuf},
-    net::{TcpListener, TcpStream, tcp},
-    sync::mpsc,
-};
+use tokio::{net::TcpListener, sync::mpsc};
 
 use super::{
-    Clock, DiskFile, Elapsed,
+    Clock, Elapsed,
     connect::connect,
+    connection::{Connection, set_user_timeout},
     resolver::{Resolved, Resolver},
 };
-
-/// TCP's user timeout of connections between nodes: a connection ends after this time without an acknowledgement, with
-/// data in flight or idle. Otherwise TCP retransmits at intervals that double: after a minute of packet loss a
-/// connection can stay silent for another minute.
-pub const USER_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// The interval of keep-alive probes on an idle connection. Linux accepts whole seconds.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The network of one node.
 #[async_trait]
 pub trait Network: Send + Sync + 'static {
-    /// Connects to `host:port`. The connection ends after [`USER_TIMEOUT`] without an acknowledgement.
+    /// Connects to `host:port`. The connection ends after [`super::USER_TIMEOUT`] without an acknowledgement.
     ///
     /// # Errors
     /// The system's error. There is no timeout: see [`super::Runtime::connect`].
@@ -57,107 +39,6 @@ pub trait Network: Send + Sync + 'static {
     /// # Errors
     /// The system's error, for example if the address is in use or does not belong to this machine.
     fn listen(&self, address: SocketAddr) -> io::Result<Listener>;
-}
-
-/// A connection: a stream of bytes in both directions.
-#[derive(Debug)]
-pub enum Connection {
-    /// A TCP socket.
-    Tcp(TcpStream),
-    /// A connection within one process, for simulation.
-    Memory(DuplexStream),
-}
-
-impl Connection {
-    /// Applies [`USER_TIMEOUT`] to an accepted connection of another node.
-    ///
-    /// # Errors
-    /// The system's error, for example if the other node has closed the connection.
-    pub fn set_user_timeout(&self) -> io::Result<()> {
-        match self {
-            Self::Tcp(stream) => set_user_timeout(stream),
-            Self::Memory(_) => Ok(()),
-        }
-    }
-
-    /// Splits the connection into its two directions. Dropping the write half closes its direction.
-    #[must_use]
-    pub fn into_split(self) -> (ReadHalf, WriteHalf) {
-        match self {
-            Self::Tcp(stream) => {
-                let (read, write) = stream.into_split();
-                (ReadHalf::Tcp(read), WriteHalf::Tcp(write))
-            }
-            Self::Memory(stream) => {
-                let (read, write) = tokio::io::split(stream);
-                (ReadHalf::Memory(read), WriteHalf::Memory(write))
-            }
-        }
-    }
-}
-
-/// The read half of a connection.
-#[derive(Debug)]
-pub enum ReadHalf {
-    /// Of a TCP socket.
-    Tcp(tcp::OwnedReadHalf),
-    /// Within one process.
-    Memory(tokio::io::ReadHalf<DuplexStream>),
-}
-
-/// The write half of a connection.
-#[derive(Debug)]
-pub enum WriteHalf {
-    /// Of a TCP socket.
-    Tcp(tcp::OwnedWriteHalf),
-    /// Within one process.
-    Memory(tokio::io::WriteHalf<DuplexStream>),
-}
-
-/// Bytes that are copied at a time if `sendfile` is not available.
-const COPY_BYTES: usize = 64 << 10;
-
-impl WriteHalf {
-    /// Sends a part of a file, with `sendfile` if it has a descriptor. Not cancel safe: a part may have been sent.
-    ///
-    /// # Errors
-    /// The system's error; [`io::ErrorKind::UnexpectedEof`] if the file is too short.
-    pub async fn send_file(&mut self, file: &dyn DiskFile, mut offset: u64, length: usize) -> io::Result<()> {
-        let mut left = length;
-        if let (Self::Tcp(half), true) = (&*self, file.descriptor().is_some()) {
-            let socket: &TcpStream = half.as_ref();
-            while left > 0 {
-                socket.writable().await?;
-                let sent = socket.try_io(Interest::WRITABLE, || {
-                    let source = file.descriptor().ok_or(io::ErrorKind::Unsupported)?;
-                    Ok(rustix::fs::sendfile(socket, source, Some(&mut offset), left)?)
-                });
-                match sent {
-                    Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                    Ok(count) => left = left.saturating_sub(count),
-                    Err(error) if retriable(&error) => {}
-                    Err(error) => return Err(error),
-                }
-            }
-            return Ok(());
-        }
-        let mut buffer = vec![0; left.min(COPY_BYTES)];
-        while left > 0 {
-            let step = left.min(buffer.len());
-            let part = buffer.get_mut(..step).unwrap_or_default();
-            if file.read_at(part, offset)? < step {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            }
-            self.write_all(part).await?;
-            offset += step as u64;
-            left -= step;
-        }
-        Ok(())
-    }
-}
-
-fn retriable(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted)
 }
 
 /// A listener, which accepts connections.
@@ -246,124 +127,5 @@ impl Network for RealNetwork {
         socket.bind(&address.into())?;
         socket.listen(BACKLOG)?;
         Ok(Listener::Tcp(TcpListener::from_std(socket.into())?))
-    }
-}
-
-/// Applies [`USER_TIMEOUT`].
-fn set_user_timeout(stream: &TcpStream) -> io::Result<()> {
-    let socket = SockRef::from(stream);
-    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_INTERVAL).with_interval(KEEPALIVE_INTERVAL);
-    socket.set_tcp_keepalive(&keepalive)?;
-    // Other systems detect a dead connection only by the probes, while it is idle.
-    #[cfg(target_os = "linux")]
-    socket.set_tcp_user_timeout(Some(USER_TIMEOUT))?;
-    Ok(())
-}
-
-impl AsyncRead for Connection {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Self::Tcp(stream) => Pin::new(stream).poll_read(cx, buffer),
-            Self::Memory(stream) => Pin::new(stream).poll_read(cx, buffer),
-        }
-    }
-}
-
-impl AsyncWrite for Connection {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            Self::Tcp(stream) => Pin::new(stream).poll_write(cx, bytes),
-            Self::Memory(stream) => Pin::new(stream).poll_write(cx, bytes),
-        }
-    }
-
-    fn poll_write_vectored(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        slices: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            Self::Tcp(stream) => Pin::new(stream).poll_write_vectored(cx, slices),
-            Self::Memory(stream) => Pin::new(stream).poll_write_vectored(cx, slices),
-        }
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        match self {
-            Self::Tcp(stream) => stream.is_write_vectored(),
-            Self::Memory(stream) => stream.is_write_vectored(),
-        }
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Self::Tcp(stream) => Pin::new(stream).poll_flush(cx),
-            Self::Memory(stream) => Pin::new(stream).poll_flush(cx),
-        }
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Self::Tcp(stream) => Pin::new(stream).poll_shutdown(cx),
-            Self::Memory(stream) => Pin::new(stream).poll_shutdown(cx),
-        }
-    }
-}
-
-impl AsyncRead for ReadHalf {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Self::Tcp(half) => Pin::new(half).poll_read(cx, buffer),
-            Self::Memory(half) => Pin::new(half).poll_read(cx, buffer),
-        }
-    }
-}
-
-impl AsyncWrite for WriteHalf {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            Self::Tcp(half) => Pin::new(half).poll_write(cx, bytes),
-            Self::Memory(half) => Pin::new(half).poll_write(cx, bytes),
-        }
-    }
-
-    fn poll_write_vectored(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        slices: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            Self::Tcp(half) => Pin::new(half).poll_write_vectored(cx, slices),
-            Self::Memory(half) => Pin::new(half).poll_write_vectored(cx, slices),
-        }
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        match self {
-            Self::Tcp(half) => half.is_write_vectored(),
-            Self::Memory(half) => half.is_write_vectored(),
-        }
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Self::Tcp(half) => Pin::new(half).poll_flush(cx),
-            Self::Memory(half) => Pin::new(half).poll_flush(cx),
-        }
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Self::Tcp(half) => Pin::new(half).poll_shutdown(cx),
-            Self::Memory(half) => Pin::new(half).poll_shutdown(cx),
-        }
     }
 }
