@@ -1,9 +1,28 @@
 //! TLS for nodes and clients, configured by Kafka's `ssl.*` keys.
+//!
+//! An [`Acceptor`] or a [`Connector`] turns a TCP connection into an encrypted one. Reading and reloading them blocks
+//! for files. Handshakes have no timeout of their own.
+//!
+//! Sessions are not resumed: connections to brokers are long-lived, and a resumed one would skip the trust store and
+//! the expiry of the peer's certificate.
 
+mod acceptor;
 mod authority;
 mod certificate;
+mod connector;
+mod context;
 mod distinguished_name;
+mod error;
+mod handshake;
 mod pem;
+mod principal_mapping;
+mod stores;
+mod stream;
 
+pub use acceptor::{Accepted, Acceptor};
 pub use authority::{Authority, IssueError, Issued};
 pub use certificate::{Certificate, InvalidCertificate, Validity};
+pub use connector::Connector;
+pub use context::{Authentication, Expiry};
+pub use error::HandshakeError;
+pub use handshake::is_client_hello;

@@ -1,0 +1,188 @@
+//! The settings and stores that handshakes use, and their reload.
+
+mod client;
+mod server;
+mod settings;
+
+use std::{fmt, io, sync::Arc};
+
+use arc_swap::ArcSwap;
+use parking_lot::Mutex;
+use quorate_consensus::runtime::Clock;
+use quorate_security::{InvalidProperty, Principal, Properties};
+use rustls::ClientConfig;
+
+pub use self::server::Authentication;
+pub(crate) use self::server::ClientAuth;
+use self::{server::Server, settings::Settings};
+use crate::{
+    error::HandshakeError,
+    handshake,
+    stores::{KeyStore, Sources, TrustStore},
+};
+
+/// The earliest expiry of a certificate in each configured store, in milliseconds since 1970.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Expiry {
+    pub key_store_ms: Option<i64>,
+    pub trust_store_ms: Option<i64>,
+}
+
+#[derive(Debug)]
+pub(crate) enum Role {
+    Client,
+    Server(Authentication),
+    /// Both: a listener that nodes connect to, at `host` if that is known.
+    Peer {
+        authentication: Authentication,
+        host: Option<String>,
+    },
+}
+
+/// The current [`Context`] of a listener or client.
+pub(crate) struct Reloadable {
+    role: Role,
+    current: ArcSwap<Context>,
+    /// The properties for the next reload. The lock serializes reloads; handshakes do not take it.
+    requested: Mutex<Properties>,
+}
+
+/// One checked version of the settings and stores.
+pub(crate) struct Context {
+    pub(crate) expiry: Expiry,
+    properties: Properties,
+    sources: Sources,
+    settings: Settings,
+    key_store: Option<KeyStore>,
+    server: Option<Server>,
+    client: Option<Arc<ClientConfig>>,
+}
+
+impl Reloadable {
+    pub(crate) fn read(properties: &Properties, role: Role) -> Result<Arc<Self>, InvalidProperty> {
+        let context = Context::new(properties, Sources::read(properties)?, &role)?;
+        Ok(Arc::new(Self {
+            role,
+            current: ArcSwap::from_pointee(context),
+            requested: Mutex::new(properties.clone()),
+        }))
+    }
+
+    pub(crate) fn current(&self) -> Arc<Context> {
+        self.current.load_full()
+    }
+
+    pub(crate) fn reload(&self, properties: Option<&Properties>) -> Result<bool, InvalidProperty> {
+        let mut requested = self.requested.lock();
+        if let Some(properties) = properties {
+            requested.clone_from(properties);
+        }
+        let (old, sources) = (self.current(), Sources::read(&requested)?);
+        let changed = sources != old.sources;
+        let has_expired_authority =
+            old.expiry.trust_store_ms.is_some_and(|ms| ms < Clock::system().wall_ms());
+        if changed || has_expired_authority || *requested != old.properties {
+            let new = Context::new(&requested, sources, &self.role)?;
+            new.check_replaces(&old, &self.role)?;
+            self.current.store(Arc::new(new));
+        }
+        Ok(changed)
+    }
+}
+
+impl fmt::Debug for Reloadable {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.role.fmt(formatter)
+    }
+}
+
+impl Context {
+    pub(crate) fn server(&self) -> io::Result<&Server> {
+        self.server.as_ref().ok_or_else(|| io::ErrorKind::Unsupported.into())
+    }
+
+    pub(crate) fn client(&self) -> io::Result<Arc<ClientConfig>> {
+        self.client.clone().ok_or_else(|| io::ErrorKind::Unsupported.into())
+    }
+
+    fn new(properties: &Properties, sources: Sources, role: &Role) -> Result<Self, InvalidProperty> {
+        let (settings, now_ms) = (Settings::read(properties)?, Clock::system().wall_ms());
+        let key_store = sources.key_store.as_ref().map(|source| KeyStore::parse(source, properties, now_ms));
+        let trust_store =
+            sources.trust_store.as_ref().map(|source| TrustStore::parse(source, properties, now_ms));
+        let (key_store, trust_store) = (key_store.transpose()?, trust_store.transpose()?);
+        let (keys, trusted) = (key_store.as_ref(), trust_store.as_ref());
+        let server = |authentication| Server::new(properties, &settings, authentication, keys, trusted);
+        let client = || client::config(properties, &settings, keys, trusted);
+        let (server, client) = match *role {
+            Role::Client => (None, Some(client()?)),
+            Role::Server(authentication) => (Some(server(authentication)?), None),
+            Role::Peer { authentication, .. } => (Some(server(authentication)?), Some(client()?)),
+        };
+        let expiry = Expiry {
+            key_store_ms: keys.map(|store| store.expiry_ms),
+            trust_store_ms: trusted.map(|store| store.expiry_ms),
+        };
+        let context =
+            Self { expiry, properties: properties.clone(), sources, settings, key_store, server, client };
+        context.check_as_client(role)?;
+        Ok(context)
+    }
+
+    fn client_auth(&self) -> Option<ClientAuth> {
+        self.server.as_ref().map(|server| server.client_auth)
+    }
+
+    fn check_as_client(&self, role: &Role) -> Result<(), InvalidProperty> {
+        let (Some(key_store), Some(_)) = (&self.key_store, &self.client) else { return Ok(()) };
+        if self.client_auth() != Some(ClientAuth::None) {
+            client::check_certificate(key_store)?;
+        }
+        let Role::Peer { host, .. } = role else { return Ok(()) };
+        self.connect_to(self, host.as_deref())
+            .map(drop)
+            .map_err(|error| key_store.invalid(format!("would be refused by the other nodes: {error}")))
+    }
+
+    /// Kafka's rules for a reload: ACLs and clients keep working, and so do nodes that still have the old stores.
+    fn check_replaces(&self, old: &Self, role: &Role) -> Result<(), InvalidProperty> {
+        if self.client_auth() != old.client_auth() {
+            return Err(self.properties.invalid(server::CLIENT_AUTH, "a change needs a restart"));
+        }
+        let (Some(store), Some(old_store)) = (&self.key_store, &old.key_store) else { return Ok(()) };
+        let (after, before) = (&store.certificate, &old_store.certificate);
+        if after.subject != before.subject && !self.settings.allows_subject_change {
+            let remedy = "keep the subject, or set ssl.allow.dn.changes=true";
+            return Err(store.invalid(format!("would replace {:?}; {remedy}", before.subject)));
+        }
+        let lost =
+            before.hosts.iter().find(|host| !after.hosts.iter().any(|kept| kept.eq_ignore_ascii_case(host)));
+        if let (Some(lost), false) = (lost, self.settings.allows_host_loss) {
+            let remedy = "keep it, or set ssl.allow.san.changes=true";
+            return Err(store.invalid(format!("lacks the subject alternative name {lost:?}; {remedy}")));
+        }
+        // After an expiry there is nothing left to be compatible with.
+        if !matches!(role, Role::Peer { .. }) || old.connect_to(old, None).is_err() {
+            return Ok(());
+        }
+        self.connect_to(old, None).and_then(|_| old.connect_to(self, None)).map(drop).map_err(|error| {
+            store.invalid(format!(
+                "would cut off nodes with the current stores ({error}); first add a new CA on all nodes, \
+                 then replace the certificates, then remove the old CA"
+            ))
+        })
+    }
+
+    /// Runs a handshake in memory, with `host` or else with a host of the server's certificate. Returns the client's
+    /// principal.
+    pub(crate) fn connect_to(
+        &self,
+        other: &Self,
+        host: Option<&str>,
+    ) -> Result<Option<Principal>, HandshakeError> {
+        let listed = other.key_store.as_ref().and_then(|store| store.certificate.hosts.first());
+        let host = host.or(listed.map(String::as_str)).unwrap_or("localhost").replace('*', "any");
+        let server = other.server()?;
+        server.principal(&handshake::in_memory(self.client()?, server.config.clone(), &host)?)
+    }
+}

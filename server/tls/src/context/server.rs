@@ -1,0 +1,134 @@
+//! The configuration of a listener.
+
+use std::sync::Arc;
+
+use quorate_security::{InvalidProperty, Principal, Properties};
+use rustls::{
+    ServerConfig,
+    server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier},
+};
+
+use super::settings::{CIPHER_SUITES, Settings, choice};
+use crate::{
+    error::HandshakeError,
+    handshake,
+    principal_mapping::MappingRules,
+    stores::{KEY_STORE_LOCATION, KeyStore, TRUST_STORE_LOCATION, TrustStore},
+};
+
+pub(super) const CLIENT_AUTH: &str = "ssl.client.auth";
+const MAPPING_RULES: &str = "ssl.principal.mapping.rules";
+
+/// The source of the principals of a listener.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Authentication {
+    /// The client's certificate.
+    Certificate,
+    /// A login after the handshake. As in Kafka, `ssl.client.auth` then counts only with the listener's prefix.
+    Sasl,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ClientAuth {
+    None,
+    Requested,
+    Required,
+}
+
+pub(crate) struct Server {
+    pub(crate) config: Arc<ServerConfig>,
+    pub(crate) client_auth: ClientAuth,
+    /// `None` if certificates are not the source of principals.
+    mapping: Option<MappingRules>,
+}
+
+impl Server {
+    pub(super) fn new(
+        properties: &Properties,
+        settings: &Settings,
+        authentication: Authentication,
+        key_store: Option<&KeyStore>,
+        trust_store: Option<&TrustStore>,
+    ) -> Result<Self, InvalidProperty> {
+        let key_store = key_store.ok_or_else(|| {
+            properties.invalid(
+                KEY_STORE_LOCATION,
+                "a TLS listener needs a key store; `quorate secure` generates one",
+            )
+        })?;
+        check_certificate(key_store, settings)?;
+        let mapping = MappingRules::parse(properties.get(MAPPING_RULES).unwrap_or("DEFAULT"))
+            .map_err(|error| properties.invalid(MAPPING_RULES, error))?;
+        let client_auth = ClientAuth::read(properties, authentication)?;
+        let mut config = ServerConfig::builder_with_provider(settings.provider.clone())
+            .with_protocol_versions(&settings.versions)
+            .map_err(|error| properties.invalid(CIPHER_SUITES, error))?
+            .with_client_cert_verifier(client_auth.verifier(properties, settings, trust_store)?)
+            .with_cert_resolver(key_store.resolver());
+        config.ignore_client_order = true;
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+        let mapping = (authentication == Authentication::Certificate).then_some(mapping);
+        Ok(Self { config: Arc::new(config), client_auth, mapping })
+    }
+
+    pub(crate) fn principal(
+        &self,
+        session: &rustls::Connection,
+    ) -> Result<Option<Principal>, HandshakeError> {
+        let Some(mapping) = &self.mapping else { return Ok(None) };
+        let Some(certificate) = handshake::peer_certificate(session)? else { return Ok(None) };
+        let name =
+            mapping.apply(&certificate.subject).ok_or(HandshakeError::Unmapped(certificate.subject))?;
+        Ok(Some(Principal::user(&name)))
+    }
+}
+
+impl ClientAuth {
+    fn read(properties: &Properties, authentication: Authentication) -> Result<Self, InvalidProperty> {
+        let choices = [("none", Self::None), ("requested", Self::Requested), ("required", Self::Required)];
+        let applies =
+            authentication == Authentication::Certificate || properties.get_prefixed(CLIENT_AUTH).is_some();
+        Ok(choice(properties, CLIENT_AUTH, &choices)?.filter(|_| applies).unwrap_or(Self::None))
+    }
+
+    fn verifier(
+        self,
+        properties: &Properties,
+        settings: &Settings,
+        trust_store: Option<&TrustStore>,
+    ) -> Result<Arc<dyn ClientCertVerifier>, InvalidProperty> {
+        if self == Self::None {
+            return Ok(WebPkiClientVerifier::no_client_auth());
+        }
+        let trust_store = trust_store.ok_or_else(|| {
+            let reason =
+                format!("client certificates need a trust store; set {TRUST_STORE_LOCATION} to their CA");
+            properties.invalid(CLIENT_AUTH, reason)
+        })?;
+        let builder =
+            WebPkiClientVerifier::builder_with_provider(trust_store.roots.clone(), settings.provider.clone());
+        let builder = if self == Self::Requested { builder.allow_unauthenticated() } else { builder };
+        builder.build().map_err(|error| properties.invalid(TRUST_STORE_LOCATION, error))
+    }
+}
+
+fn check_certificate(key_store: &KeyStore, settings: &Settings) -> Result<(), InvalidProperty> {
+    let algorithm = key_store.key.key.algorithm();
+    let fault = if !key_store.certificate.for_servers {
+        "lacks the extended key usage serverAuth; issue it with extendedKeyUsage=serverAuth,clientAuth"
+    } else if settings.checks_host && key_store.certificate.hosts.is_empty() {
+        "has no subject alternative name; issue it with subjectAltName=DNS:HOST, or set an empty \
+         ssl.endpoint.identification.algorithm here and in the clients"
+    } else if !settings
+        .provider
+        .cipher_suites
+        .iter()
+        .any(|suite| suite.usable_for_signature_algorithm(algorithm))
+    {
+        "has a type of key that fits no suite of ssl.cipher.suites; add one"
+    } else {
+        return Ok(());
+    };
+    Err(key_store.invalid(fault))
+}

@@ -1,0 +1,10 @@
+//! Key stores and trust stores. The content of a store decides its format, not `ssl.keystore.type`.
+
+mod key_store;
+mod pkcs12;
+mod source;
+mod trust_store;
+
+pub(crate) use key_store::KeyStore;
+pub(crate) use source::{KEY_STORE_LOCATION, Sources, TRUST_STORE_LOCATION, non_empty};
+pub(crate) use trust_store::TrustStore;
