@@ -2,6 +2,7 @@
 
 pub mod audit;
 pub mod authorizer;
+pub mod jaas;
 mod principal;
 mod properties;
 pub mod properties_file;

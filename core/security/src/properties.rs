@@ -53,6 +53,11 @@ impl Properties {
         self.values.get(&self.prefixed(key)).map(|value| value.expose().trim())
     }
 
+    /// Returns all keys as the file has them, with their values.
+    pub fn entries(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.values.iter().map(|(key, value)| (key.as_str(), value.expose().trim()))
+    }
+
     /// Returns `key` with the longest prefix.
     #[must_use]
     pub fn prefixed(&self, key: &str) -> String {

@@ -6,6 +6,9 @@ use quorate_metadata::security::{ScramCredential, ScramMechanism};
 use ring::{digest, hmac, pbkdf2};
 use zeroize::Zeroizing;
 
+pub(super) const ITERATIONS_MIN: u32 = *ScramCredential::ITERATIONS.start();
+pub(super) const ITERATIONS_MAX: u32 = *ScramCredential::ITERATIONS.end();
+
 /// Derives SaltedPassword, which takes milliseconds. It is as secret as the password.
 #[must_use]
 pub fn salted_password(
@@ -42,6 +45,17 @@ pub fn credential(
 
 pub(super) fn client_key(mechanism: ScramMechanism, salted_password: &[u8]) -> Zeroizing<Vec<u8>> {
     Zeroizing::new(sign(mechanism, salted_password, "Client Key"))
+}
+
+/// Turns ClientKey into ClientProof, and back.
+pub(super) fn mask(
+    mechanism: ScramMechanism,
+    stored_key: &[u8],
+    auth_message: &str,
+    bytes: &[u8],
+) -> Zeroizing<Vec<u8>> {
+    let signature = sign(mechanism, stored_key, auth_message);
+    Zeroizing::new(signature.iter().zip(bytes).map(|(left, right)| left ^ right).collect())
 }
 
 pub(super) fn sign(mechanism: ScramMechanism, key: &[u8], message: &str) -> Vec<u8> {

@@ -1,0 +1,82 @@
+//! Finds the JAAS login module of a mechanism.
+
+use super::{
+    config::{self, PACKAGE},
+    mechanism::{KERBEROS, Mechanism},
+};
+use crate::{
+    InvalidProperty, Properties,
+    jaas::{self, FILE_KEY, Module},
+};
+
+pub const KEY: &str = "sasl.jaas.config";
+const SERVER_SECTION: &str = "KafkaServer";
+
+/// Reads a client's `sasl.jaas.config`.
+pub fn of_client(properties: &Properties, mechanism: Mechanism) -> Result<Option<Module>, InvalidProperty> {
+    let module = config::text(properties, KEY).map(|line| from_line(line, mechanism));
+    module.transpose().map_err(|reason| properties.invalid(KEY, reason))
+}
+
+/// Reads the mechanism's `sasl.jaas.config`, or else the listener's section of the JAAS file.
+pub fn of_listener(listener: &Properties, mechanism: Mechanism) -> Result<Option<Module>, InvalidProperty> {
+    let properties = listener.of_mechanism(mechanism.name());
+    if properties.get_prefixed(KEY).is_some_and(|line| !line.is_empty()) {
+        return of_client(&properties, mechanism);
+    }
+    let section = listener.prefixed(SERVER_SECTION);
+    let file = listener.get(FILE_KEY).unwrap_or_default();
+    from_file(file, section.trim_start_matches("listener.name."), mechanism)
+        .map_err(|reason| listener.invalid(FILE_KEY, reason))
+}
+
+/// Returns the error for a module that lacks `options`, with the line to add.
+#[must_use]
+pub fn missing(properties: &Properties, mechanism: Mechanism, options: &str) -> InvalidProperty {
+    let class = class(mechanism);
+    properties.invalid(KEY, format!("{mechanism} needs a value such as: {class} required {options};"))
+}
+
+fn from_line(line: &str, mechanism: Mechanism) -> Result<Module, String> {
+    let module = Module::parse(line).map_err(|error| error.to_string())?;
+    // Java takes a user name and password from either of the two modules that have one.
+    if (mechanism_of(&module)? == Mechanism::OAuthBearer) != (mechanism == Mechanism::OAuthBearer) {
+        return Err(format!("{mechanism} needs the login module {}", class(mechanism)));
+    }
+    Ok(module)
+}
+
+fn from_file(file: &str, own_section: &str, mechanism: Mechanism) -> Result<Option<Module>, String> {
+    let sections = jaas::parse_file(file).map_err(|error| error.to_string())?;
+    let find = |wanted: &str| sections.iter().find(|(name, _)| name == wanted);
+    let Some((_, modules)) = find(own_section).or_else(|| find(SERVER_SECTION)) else { return Ok(None) };
+    let mut merged: Option<Module> = None;
+    // The first module that has an option decides it.
+    for module in modules.iter().rev() {
+        mechanism_of(module)?;
+        // Taken literally, the name of the property would be the password.
+        if module.options.values().any(|value| value.expose().contains("${")) {
+            return Err(format!("Java's system properties, ${{NAME}}, are not expanded: use {KEY} instead"));
+        }
+        if module.class == class(mechanism) {
+            merged.get_or_insert_with(|| module.clone()).options.extend(module.options.clone());
+        }
+    }
+    Ok(merged)
+}
+
+fn mechanism_of(module: &Module) -> Result<Mechanism, String> {
+    Mechanism::VALUES.into_iter().find(|mechanism| class(*mechanism) == module.class).ok_or_else(|| {
+        let fault = if module.class.ends_with("Krb5LoginModule") { KERBEROS } else { "unknown login module" };
+        format!("{fault}: use the full name of Kafka's PlainLoginModule, ScramLoginModule or OAuthBearerLoginModule")
+    })
+}
+
+fn class(mechanism: Mechanism) -> String {
+    let name = match mechanism {
+        Mechanism::Plain => "plain.Plain",
+        Mechanism::Scram(_) => "scram.Scram",
+        Mechanism::OAuthBearer => "oauthbearer.OAuthBearer",
+    };
+    format!("{PACKAGE}{name}LoginModule")
+}

@@ -1,0 +1,53 @@
+//! The names of the supported mechanisms.
+
+use std::{fmt, str::FromStr};
+
+use quorate_metadata::security::ScramMechanism;
+
+pub(super) const KERBEROS: &str = "Kerberos (GSSAPI) is not supported";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mechanism {
+    Plain,
+    Scram(ScramMechanism),
+    OAuthBearer,
+}
+
+impl Mechanism {
+    pub const VALUES: [Self; 4] = [
+        Self::Plain,
+        Self::Scram(ScramMechanism::Sha256),
+        Self::Scram(ScramMechanism::Sha512),
+        Self::OAuthBearer,
+    ];
+
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Plain => "PLAIN",
+            Self::Scram(mechanism) => mechanism.name(),
+            Self::OAuthBearer => "OAUTHBEARER",
+        }
+    }
+}
+
+/// Parses a name in a config. Names in requests are case-sensitive.
+impl FromStr for Mechanism {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<Self, String> {
+        Self::VALUES.into_iter().find(|mechanism| mechanism.name().eq_ignore_ascii_case(name)).ok_or_else(
+            || {
+                let fault =
+                    if name.eq_ignore_ascii_case("GSSAPI") { KERBEROS } else { "unknown SASL mechanism" };
+                format!("{fault}: use one of {}", Self::VALUES.map(Self::name).join(", "))
+            },
+        )
+    }
+}
+
+impl fmt::Display for Mechanism {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(self.name())
+    }
+}

@@ -1,0 +1,13 @@
+//! OAUTHBEARER (RFC 7628) with signed JWTs, whose keys an identity provider publishes (KIP-768).
+
+mod claims;
+mod key_cache;
+mod key_set;
+mod message;
+mod signature;
+mod validator;
+
+pub use key_cache::{KeyCache, RefreshRequest};
+pub use key_set::KeySet;
+pub use message::{ERROR_CHALLENGE, client_message};
+pub use validator::{JWKS_URL_KEY, Validator};

@@ -1,0 +1,86 @@
+//! The SASL settings of a listener.
+
+use std::{sync::Arc, time::Duration};
+
+use quorate_metadata::security::ScramMechanism;
+
+use super::{config, exchange::Exchange, login_module, mechanism::Mechanism, oauth::Validator, plain};
+use crate::{InvalidProperty, Properties};
+
+const MECHANISMS_KEY: &str = "sasl.enabled.mechanisms";
+/// Fits the largest tokens of common identity providers.
+const FRAME_BYTES_DEFAULT: usize = 64 << 10;
+
+#[derive(Debug)]
+pub struct ListenerSettings {
+    /// `sasl.enabled.mechanisms`.
+    pub mechanisms: Vec<EnabledMechanism>,
+    /// `sasl.server.max.receive.size`.
+    pub frame_bytes_max: usize,
+    /// `connection.failed.authentication.delay.ms`.
+    pub failure_delay: Duration,
+}
+
+#[derive(Debug)]
+pub struct EnabledMechanism {
+    pub mechanism: Mechanism,
+    /// The state before the client's first message.
+    pub exchange: Exchange,
+    /// `connections.max.reauth.ms`; `None` without a limit.
+    pub lifetime_max: Option<Duration>,
+}
+
+impl ListenerSettings {
+    /// Reads the configs of a listener with SASL.
+    pub fn read(listener: &Properties) -> Result<Self, InvalidProperty> {
+        config::check_node_keys(listener)?;
+        let mut mechanisms: Vec<EnabledMechanism> = Vec::new();
+        for name in config::list(listener, MECHANISMS_KEY) {
+            let mechanism =
+                name.parse().map_err(|reason: String| listener.invalid(MECHANISMS_KEY, reason))?;
+            if mechanisms.iter().all(|enabled| enabled.mechanism != mechanism) {
+                mechanisms.push(EnabledMechanism::read(listener, mechanism)?);
+            }
+        }
+        if mechanisms.is_empty() {
+            let example = Mechanism::Scram(ScramMechanism::Sha512);
+            return Err(config::missing_mechanism(&listener.prefixed(MECHANISMS_KEY), example));
+        }
+        Ok(Self {
+            mechanisms,
+            frame_bytes_max: config::number(listener, "sasl.server.max.receive.size", FRAME_BYTES_DEFAULT)?,
+            failure_delay: config::milliseconds(listener, "connection.failed.authentication.delay.ms", 100)?,
+        })
+    }
+
+    /// True if clients send passwords or tokens, which only TLS protects.
+    #[must_use]
+    pub fn sends_secrets(&self) -> bool {
+        self.mechanisms.iter().any(|enabled| !matches!(enabled.mechanism, Mechanism::Scram(_)))
+    }
+
+    /// The validator of OAUTHBEARER, if that is enabled.
+    #[must_use]
+    pub fn validator(&self) -> Option<&Arc<Validator>> {
+        self.mechanisms.iter().find_map(|enabled| enabled.exchange.validator())
+    }
+}
+
+impl EnabledMechanism {
+    fn read(listener: &Properties, mechanism: Mechanism) -> Result<Self, InvalidProperty> {
+        let properties = listener.of_mechanism(mechanism.name());
+        let module = login_module::of_listener(listener, mechanism)?;
+        let exchange = match mechanism {
+            Mechanism::Plain => {
+                let missing = || login_module::missing(&properties, mechanism, "user_NAME=\"PASSWORD\"");
+                Exchange::plain(plain::Users::of(&module.ok_or_else(missing)?))
+            }
+            Mechanism::Scram(mechanism) => Exchange::scram(mechanism),
+            Mechanism::OAuthBearer => {
+                Exchange::oauth(Validator::read(&properties, module.unwrap_or_default())?)
+            }
+        };
+        let lifetime_max = config::milliseconds(&properties, "connections.max.reauth.ms", 0)?;
+        Ok(Self { mechanism, exchange, lifetime_max: Some(lifetime_max).filter(|max| !max.is_zero()) })
+    }
+}
