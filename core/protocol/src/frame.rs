@@ -40,10 +40,22 @@ pub enum FrameError {
     Stalled,
 }
 
+impl FrameError {
+    /// True if the peer has begun a TLS handshake.
+    #[must_use]
+    pub fn is_tls(&self) -> bool {
+        matches!(self, Self::Length { length, .. } if is_tls(*length))
+    }
+}
+
+fn is_tls(length: i32) -> bool {
+    matches!(length.to_be_bytes(), [0x16, 0x03, ..])
+}
+
 /// Explains common invalid lengths.
 fn hint(length: i32) -> &'static str {
     match length.to_be_bytes() {
-        [0x16, 0x03, ..] => "; this looks like TLS on a plain listener",
+        _ if is_tls(length) => "; this looks like TLS on a plain listener",
         [b'G', b'E', b'T', b' ']
         | [b'P', b'O', b'S', b'T']
         | [b'H', b'E', b'A', b'D']

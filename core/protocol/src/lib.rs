@@ -40,4 +40,5 @@ pub mod schemas;
 pub mod tags;
 pub mod throttle_time;
 pub mod topics;
+pub mod unbuffered;
 pub mod validate;

@@ -5,13 +5,13 @@ use std::{net::IpAddr, sync::Arc};
 use super::config::BrokerConfig;
 use crate::{
     ids::NodeId,
-    metadata::Image,
+    metadata::{Image, command::SecurityProtocol},
     protocol::apis::ApiKey,
     security::{
         InvalidProperty, Principal, Properties,
         audit::{Audit, Event},
         authorizer::{Authorizer, Caller, NodePrincipal},
-        sasl::TokenKey,
+        sasl::{ListenerSettings, TokenKey},
     },
 };
 
@@ -21,6 +21,8 @@ pub struct Security {
     audit: Option<Arc<dyn Audit>>,
     authorizer: Option<Arc<Authorizer>>,
     node_principal: Option<NodePrincipal>,
+    /// By the name of the listener.
+    sasl: Vec<(String, ListenerSettings)>,
     token_key: Option<TokenKey>,
 }
 
@@ -29,13 +31,20 @@ impl Security {
     ///
     /// # Errors
     /// The first config that cannot be honoured.
-    pub fn read(_config: &BrokerConfig, properties: &Properties) -> Result<Self, InvalidProperty> {
+    pub fn read(config: &BrokerConfig, properties: &Properties) -> Result<Self, InvalidProperty> {
         Ok(Self {
             audit: None,
             authorizer: Authorizer::read(properties)?.map(Arc::new),
             node_principal: NodePrincipal::read(properties)?,
+            sasl: read_sasl(config, properties)?,
             token_key: TokenKey::read(properties),
         })
+    }
+
+    /// The SASL settings of a listener; `None` if its protocol has no SASL.
+    #[must_use]
+    pub fn sasl(&self, listener: &str) -> Option<&ListenerSettings> {
+        self.sasl.iter().find(|(name, _)| name == listener).map(|(_, settings)| settings)
     }
 
     /// The key of delegation tokens; `None` if they are disabled.
@@ -96,3 +105,13 @@ impl Security {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the ACLs are not loaded yet; until then only super.users are served")]
 pub struct AclsNotLoaded;
+
+fn read_sasl(
+    config: &BrokerConfig,
+    properties: &Properties,
+) -> Result<Vec<(String, ListenerSettings)>, InvalidProperty> {
+    let has_sasl = |protocol| matches!(protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl);
+    let names =
+        config.listeners.iter().filter(|listener| has_sasl(listener.protocol)).map(|listener| &listener.name);
+    names.map(|name| Ok((name.clone(), ListenerSettings::read(&properties.of_listener(name))?))).collect()
+}

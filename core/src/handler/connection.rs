@@ -25,6 +25,7 @@ use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::Fu
 use super::{
     controller, dispatch,
     handlers::Handlers,
+    login::{ActiveSession, audit_tls_client, login},
     request::{CloseReason, ConnectionContext, PendingResponse, Response},
 };
 use crate::{
@@ -90,10 +91,16 @@ pub fn serve_with_context(
 async fn serve_connection(
     handlers: Arc<Handlers>,
     tasks: TaskScope,
-    connection: Connection,
+    mut connection: Connection,
     context: Arc<ConnectionContext>,
     listener: &ListenerConfig,
 ) {
+    if context.principal().is_none() {
+        tokio::select! { biased;
+            () = tasks.stopping() => return,
+            succeeded = login(&handlers, &mut connection, &context, listener) => if !succeeded { return },
+        }
+    }
     let (read, output) = connection.into_split();
     let limits = handlers.limits;
     let memory = handlers.memory(listener).clone();
@@ -106,6 +113,7 @@ async fn serve_connection(
             .then_some(async move { hanging_disk.wait_for(Option::is_some).await.is_ok() }),
     );
     let mut connection_loop = ConnectionLoop {
+        session: ActiveSession::of(&handlers, &context),
         handlers,
         context,
         input,
@@ -168,6 +176,8 @@ async fn read(input: &mut FrameReader<ReadHalf>, next: NextRequest) -> Event {
 struct ConnectionLoop {
     handlers: Arc<Handlers>,
     context: Arc<ConnectionContext>,
+    /// `None` without SASL.
+    session: Option<Box<ActiveSession>>,
     input: FrameReader<ReadHalf>,
     /// The pool that holds the memory of requests.
     memory: MemoryPool,
@@ -238,6 +248,8 @@ impl ConnectionLoop {
         let now = self.clock.now();
         if !self.pending.is_empty() {
             waiting.active = now;
+        } else if let Some(session) = &self.session {
+            session.check_credential()?;
         }
         let is_partial = self.next_request() != NextRequest::Blocked && self.input.has_partial_frame();
         waiting.partial = is_partial.then(|| waiting.partial.unwrap_or(now));
@@ -287,6 +299,7 @@ impl ConnectionLoop {
             // Received requests begin before responses are written, so that one write has several responses.
             while self.ready_bytes() < WRITE_BATCH_BYTES
                 && self.input.has_frame()
+                && !self.session.as_ref().is_some_and(|session| session.has_handshake())
                 && self.next_request() == NextRequest::Ready
             {
                 match self.input.next().now_or_never() {
@@ -295,7 +308,11 @@ impl ConnectionLoop {
                     None => break,
                 }
             }
-            if !self.write_ready().await? {
+            let has_written = self.write_ready().await?;
+            // A handshake is not pipelined, so all earlier responses have been written.
+            if let Some(session) = self.session.as_mut().filter(|session| session.has_handshake()) {
+                Box::pin(session.reauthenticate(&mut self.input, &mut self.output)).await?;
+            } else if !has_written {
                 return Ok(());
             }
         }
@@ -308,10 +325,14 @@ impl ConnectionLoop {
                 self.context.record_request(self.clock.now());
                 self.pending_max =
                     (WAITING_BYTES_MAX / frame.bytes.len().max(1)).clamp(2, WAITING_PRODUCE_MAX);
-                self.pending.push_back(dispatch::begin(&self.handlers, &self.context, frame));
+                match &mut self.session {
+                    None => self.pending.push_back(dispatch::begin(&self.handlers, &self.context, frame)),
+                    Some(session) => self.pending.extend(session.begin(frame)),
+                }
                 Ok(())
             }
             Err(error @ FrameError::Length { .. }) => {
+                audit_tls_client(&self.handlers, &self.context, &error);
                 Err(CloseReason(format!("{error}; the limit is socket.request.max.bytes")))
             }
             Err(error @ FrameError::Stalled) => {

@@ -29,30 +29,25 @@ pub(super) fn begin(
         .unwrap_or_else(|reason| PendingResponse::Ready(Response::Close(reason)))
 }
 
-fn dispatch(
+/// Decodes the header of a request that the listener serves. Its caller has no permission yet.
+pub(super) fn decode(
     handlers: &Arc<Handlers>,
     context: &Arc<ConnectionContext>,
     frame: Frame,
-) -> Result<PendingResponse, CloseReason> {
+) -> Result<(&'static Route, Request), CloseReason> {
     let Frame { bytes, memory } = frame;
     let peek = header::read_prefix(&bytes)?;
     let unserved =
         || CloseReason(format!("{} version {} is not supported on this listener", peek.key, peek.version));
     let route @ Route { api, .. } = handlers.route(peek.key).ok_or_else(unserved)?;
-    if !api.listeners.intersects(context.purposes) {
-        return Err(unserved());
-    }
-    if !api.serves(peek.version) {
-        if peek.key == ApiKey::API_VERSIONS {
-            return Ok(PendingResponse::Ready(api_versions::unsupported(api, peek.correlation_id)));
-        }
+    if !api.listeners.intersects(context.purposes) || !api.serves(peek.version) {
         return Err(unserved());
     }
     let bytes = bytes.freeze();
     let mut reader = Reader::new(&bytes);
     let (header, _) = header::decode_request(&mut reader).map_err(|error| CloseReason(error.to_string()))?;
     let timer = handlers.request_metrics.begin(api, header.version, context.hello.get().is_some());
-    let mut request = Request {
+    let request = Request {
         api,
         version: header.version,
         correlation_id: header.correlation_id,
@@ -63,6 +58,21 @@ fn dispatch(
         memory,
         timer: timer.ok_or_else(unserved)?,
     };
+    Ok((route, request))
+}
+
+fn dispatch(
+    handlers: &Arc<Handlers>,
+    context: &Arc<ConnectionContext>,
+    frame: Frame,
+) -> Result<PendingResponse, CloseReason> {
+    let peek = header::read_prefix(&frame.bytes)?;
+    if peek.key == ApiKey::API_VERSIONS
+        && let Some(route) = handlers.route(peek.key).filter(|route| !route.api.serves(peek.version))
+    {
+        return Ok(PendingResponse::Ready(api_versions::unsupported(&route.api, peek.correlation_id)));
+    }
+    let (route, mut request) = decode(handlers, context, frame)?;
     match caller(&handlers.broker, context, route) {
         Ok(caller) if !waits_for_image(&handlers.broker, context, route) => request.caller = caller,
         _ => {

@@ -31,6 +31,7 @@ mod incremental_alter_configs;
 mod init_producer_id;
 mod list_config_resources;
 mod list_offsets;
+mod login;
 mod metadata;
 mod metrics;
 mod observe;
@@ -41,6 +42,8 @@ mod produce;
 mod redirects;
 mod request;
 mod routes;
+mod sasl_authenticate;
+mod sasl_handshake;
 mod startup;
 mod telemetry;
 mod telemetry_receiver;
@@ -60,6 +63,7 @@ pub use broker_loggers::{Loggers, ROOT_LOGGER};
 pub use connection::{serve, serve_with_context};
 pub use describe_cluster::TAG_SHUTTING_DOWN;
 pub use handlers::{Handlers, Limits};
+pub use login::login;
 pub use metrics::HandlerMetrics;
 pub use request::ConnectionContext;
 
@@ -100,6 +104,8 @@ const LOCAL_APIS: &[Declaration<Handler>] = &[
     observe::API,
     offset_for_leader_epoch::API,
     produce::API,
+    sasl_authenticate::API,
+    sasl_handshake::API,
     telemetry::PUSH_API,
     telemetry::SUBSCRIBE_API,
     unregister_controller::API,

@@ -27,7 +27,7 @@ use crate::{
         response_errors::ResponseErrors,
     },
     runtime::Moment,
-    security::{Principal, authorizer::Caller},
+    security::{Principal, authorizer::Caller, sasl::Session},
 };
 
 /// A connection's listener and peer.
@@ -44,6 +44,8 @@ pub struct ConnectionContext {
     /// Name and version of the client's software, set by its ApiVersions request (KIP-511).
     pub software: OnceLock<(String, String)>,
     principal: OnceLock<Principal>,
+    /// Set by a SASL login. The connection loop has the sessions of re-authentications.
+    pub(super) first_session: OnceLock<Session>,
     /// The start of the first client id, for the log.
     client_id: OnceLock<String>,
     /// See [`ConnectionContext::last_request`].
@@ -68,6 +70,7 @@ impl ConnectionContext {
             hello: OnceLock::new(),
             software: OnceLock::new(),
             principal: OnceLock::new(),
+            first_session: OnceLock::new(),
             client_id: OnceLock::new(),
             last_request: AtomicU64::new(0),
             producing_since: OnceLock::new(),

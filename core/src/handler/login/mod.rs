@@ -1,0 +1,63 @@
+//! Gives a connection its principal, and keeps its SASL session valid.
+//!
+//! ```text
+//!  ApiVersions ─► SaslHandshake ─► SaslAuthenticate … ─► other requests ─► expired or revoked: closed
+//!                       ▲                                      │
+//!                       └────── re-authentication (KIP-368) ───┘
+//! ```
+//! Clients do not retry after SASL_AUTHENTICATION_FAILED. So a node that lacks current metadata or signing keys waits for
+//! them, and then closes the connection without that error.
+
+mod attempt;
+mod channel;
+mod responses;
+mod session;
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+
+pub(super) use self::session::ActiveSession;
+use self::{attempt::Attempt, channel::Channel};
+use super::{handlers::Handlers, request::ConnectionContext};
+use crate::{
+    broker::config::ListenerConfig,
+    metadata::command::SecurityProtocol,
+    protocol::frame::FrameError,
+    runtime::Connection,
+    security::{Principal, audit::Event},
+};
+
+/// Sets the principal of a new connection, and reads no byte beyond the login. After false, the connection must be closed.
+///
+/// Without SASL, the principal is the one that the caller has set from a certificate, or else ANONYMOUS.
+#[must_use]
+pub fn login<'a>(
+    handlers: &'a Arc<Handlers>,
+    connection: &'a mut Connection,
+    context: &'a Arc<ConnectionContext>,
+    listener: &ListenerConfig,
+) -> BoxFuture<'a, bool> {
+    if matches!(listener.protocol, SecurityProtocol::Plaintext | SecurityProtocol::Ssl) {
+        context.set_principal(Principal::anonymous());
+        return Box::pin(async { true });
+    }
+    Box::pin(async move {
+        let Some(mut attempt) = Attempt::new(handlers, context, Channel::New(connection)) else {
+            return false;
+        };
+        let Some(session) = attempt.run(None).await else { return false };
+        let principal = context.first_session.get_or_init(|| session).principal();
+        context.set_principal(principal.clone());
+        context.principal() == Some(principal)
+    })
+}
+
+/// Records a failed login if the error shows a TLS client on a listener without TLS and SASL.
+pub(super) fn audit_tls_client(handlers: &Handlers, context: &ConnectionContext, error: &FrameError) {
+    if error.is_tls() {
+        let reason = "a TLS client on a listener without TLS: the client needs security.protocol=PLAINTEXT";
+        let event = Event::FailedLogin { listener: &context.listener, mechanism: "SSL", user: None, reason };
+        handlers.broker.security.audit(context.peer.ip(), event);
+    }
+}

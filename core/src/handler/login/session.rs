@@ -1,0 +1,101 @@
+//! The SASL session of a connection that serves requests.
+
+use std::{sync::Arc, time::Duration};
+
+use super::{attempt::Attempt, channel::Channel};
+use crate::{
+    handler::{
+        dispatch,
+        handlers::Handlers,
+        request::{CloseReason, ConnectionContext, PendingResponse, Response},
+    },
+    protocol::{
+        apis::ApiKey,
+        frame::{Frame, FrameReader},
+        header,
+    },
+    runtime::{Moment, ReadHalf, WriteHalf},
+    security::sasl::{Session, SessionEnd},
+};
+
+/// Limits the work that one connection causes. A faster client is delayed, because an error would be fatal for it.
+const REAUTHENTICATION_INTERVAL_MIN: Duration = Duration::from_secs(1);
+
+pub(in crate::handler) struct ActiveSession {
+    handlers: Arc<Handlers>,
+    context: Arc<ConnectionContext>,
+    session: Session,
+    /// Begins a re-authentication when all earlier responses have been sent.
+    handshake: Option<Frame>,
+    next_reauthentication: Moment,
+}
+
+impl ActiveSession {
+    /// Returns `None` for a connection without SASL.
+    pub(in crate::handler) fn of(
+        handlers: &Arc<Handlers>,
+        context: &Arc<ConnectionContext>,
+    ) -> Option<Box<Self>> {
+        let session = context.first_session.get()?.clone();
+        let (handlers, context) = (handlers.clone(), context.clone());
+        Some(Box::new(Self {
+            handlers,
+            context,
+            next_reauthentication: session.began,
+            session,
+            handshake: None,
+        }))
+    }
+
+    /// Begins a request if the session is valid. A handshake is kept for [`Self::reauthenticate`].
+    pub(in crate::handler) fn begin(&mut self, frame: Frame) -> Option<PendingResponse> {
+        if self.session.lifetime.is_some()
+            && header::read_prefix(&frame.bytes).is_ok_and(|prefix| prefix.key == ApiKey::SASL_HANDSHAKE)
+        {
+            self.handshake = Some(frame);
+            return None;
+        }
+        Some(match self.check() {
+            Ok(()) => dispatch::begin(&self.handlers, &self.context, frame),
+            Err(end) => PendingResponse::Ready(Response::Close(end.into())),
+        })
+    }
+
+    fn check(&self) -> Result<(), SessionEnd> {
+        // Nodes do not re-authenticate, and the end of their connections would interrupt replication and heartbeats.
+        if self.context.hello.get().is_none() {
+            self.session.check_lifetime(self.context.last_request())?;
+        }
+        self.check_credential()
+    }
+
+    pub(in crate::handler) fn check_credential(&self) -> Result<(), SessionEnd> {
+        let broker = &self.handlers.broker;
+        self.session.check_credential(&broker.image().security, || broker.runtime.clock.wall_ms())
+    }
+
+    /// True if no request may begin before [`Self::reauthenticate`].
+    pub(in crate::handler) fn has_handshake(&self) -> bool {
+        self.handshake.is_some()
+    }
+
+    pub(in crate::handler) async fn reauthenticate(
+        &mut self,
+        input: &mut FrameReader<ReadHalf>,
+        output: &mut WriteHalf,
+    ) -> Result<(), CloseReason> {
+        let failed = || CloseReason("the re-authentication has failed".to_owned());
+        self.handlers.broker.runtime.clock.sleep_until(self.next_reauthentication).await;
+        let mut attempt =
+            Attempt::new(&self.handlers, &self.context, Channel::Served(input, output)).ok_or_else(failed)?;
+        self.session = attempt.run(self.handshake.take()).await.ok_or_else(failed)?;
+        self.next_reauthentication = self.session.began.plus(REAUTHENTICATION_INTERVAL_MIN);
+        Ok(())
+    }
+}
+
+impl From<SessionEnd> for CloseReason {
+    fn from(end: SessionEnd) -> Self {
+        Self(end.to_string())
+    }
+}
