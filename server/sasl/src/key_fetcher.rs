@@ -1,0 +1,86 @@
+//! Keeps the signing keys of an OAUTHBEARER listener current. The last keys stay in use while the endpoint fails.
+
+use std::{sync::Arc, time::Duration};
+
+use quorate_consensus::runtime::{Backoff, Clock};
+use quorate_security::{
+    InvalidProperty,
+    sasl::{
+        config,
+        oauth::{JWKS_URL_KEY, KeySet, Validator},
+    },
+};
+
+use crate::endpoint::Endpoint;
+
+/// Limits the requests that tokens with unknown keys cause. Their logins wait, so it is well below the login timeout.
+const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(3);
+const BACKOFF_MIN: Duration = Duration::from_millis(10);
+
+pub struct KeyFetcher {
+    listener: String,
+    validator: Arc<Validator>,
+    endpoint: Endpoint,
+    refresh_interval: Duration,
+    backoff: Backoff,
+}
+
+impl KeyFetcher {
+    /// Checks the configs, without access to the endpoint.
+    pub fn new(listener: &str, validator: &Arc<Validator>) -> Result<Self, InvalidProperty> {
+        let duration = |name: &str, default| {
+            let key = format!("sasl.oauthbearer.jwks.endpoint.{name}");
+            config::milliseconds(&validator.properties, &key, default)
+                .map(|duration| duration.max(BACKOFF_MIN))
+        };
+        Ok(Self {
+            listener: listener.to_owned(),
+            validator: validator.clone(),
+            endpoint: Endpoint::read(&validator.properties, JWKS_URL_KEY, &validator.module)?,
+            refresh_interval: duration("refresh.ms", 3_600_000)?,
+            backoff: Backoff::new(
+                duration("retry.backoff.ms", 100)?,
+                duration("retry.backoff.max.ms", 10_000)?,
+            ),
+        })
+    }
+
+    /// Fetches the keys at the refresh interval, and when a login needs a key that is unknown. Never returns.
+    pub async fn run(self, clock: Clock) {
+        let (cache, mut failures) = (&self.validator.keys, 0u32);
+        let pause = FETCH_INTERVAL_MIN.min(self.refresh_interval);
+        loop {
+            let request = cache.latest_request();
+            match self.fetch().await {
+                Ok(keys) => {
+                    cache.store(request, keys);
+                    failures = 0;
+                    clock.sleep(pause).await;
+                    // The timeout leads to a fetch too.
+                    let _ =
+                        clock.timeout(self.refresh_interval - pause, cache.requested_after(request)).await;
+                }
+                Err(reason) => {
+                    tracing::warn!(
+                        listener = self.listener,
+                        "cannot fetch {JWKS_URL_KEY}, retrying: {reason}"
+                    );
+                    clock.sleep(self.backoff.after(failures)).await;
+                    failures = failures.saturating_add(1);
+                }
+            }
+        }
+    }
+
+    async fn fetch(&self) -> Result<KeySet, String> {
+        let keys = KeySet::parse(&self.endpoint.fetch(None).await?)
+            .ok_or("the content is not a JSON Web Key Set")?;
+        if keys.is_empty() {
+            tracing::warn!(
+                listener = self.listener,
+                "{JWKS_URL_KEY} has no signing key of type RSA, P-256, P-384 or Ed25519"
+            );
+        }
+        Ok(keys)
+    }
+}

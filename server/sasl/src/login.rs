@@ -1,0 +1,165 @@
+//! The client's side of a SASL login.
+
+use std::{io, time::Duration};
+
+use quorate_consensus::runtime::{Connection, Rng, TaskScope};
+use quorate_metadata::security::ScramMechanism;
+use quorate_security::{
+    InvalidProperty, Properties, Secret,
+    jaas::Module,
+    sasl::{Mechanism, config, login_module, oauth, plain, scram},
+};
+
+use crate::{
+    error::{LoginError, printable},
+    requests::{self, ServerMessage},
+    token_source::TokenSource,
+};
+
+const CONTROLLER_KEY: &str = "sasl.mechanism.controller.protocol";
+
+/// A mechanism with the credentials of a client or a node.
+#[derive(Debug)]
+pub struct Login(Credentials);
+
+#[derive(Debug)]
+enum Credentials {
+    Plain(Account),
+    Scram(ScramMechanism, Account),
+    OAuth(Box<TokenSource>),
+}
+
+#[derive(Debug)]
+struct Account {
+    user: String,
+    password: Secret,
+    /// The two are the id and the HMAC of a delegation token.
+    is_token: bool,
+}
+
+impl Login {
+    /// Reads a client's file, with the keys of Java or librdkafka.
+    pub fn of_client(properties: &Properties) -> Result<Self, InvalidProperty> {
+        config::check_client_classes(properties)?;
+        let key =
+            if properties.get("sasl.mechanisms").is_some() { "sasl.mechanisms" } else { "sasl.mechanism" };
+        let mechanism = read_mechanism(properties, key, Mechanism::Scram(ScramMechanism::Sha512))?;
+        Self::read(
+            mechanism,
+            properties,
+            &login_module::of_client(properties, mechanism)?.unwrap_or_default(),
+        )
+    }
+
+    /// Reads the login of a node at a listener of the other nodes. The value of `mechanism_key` is the mechanism.
+    pub fn of_listener(listener: &Properties, mechanism_key: &str) -> Result<Self, InvalidProperty> {
+        config::check_node_keys(listener)?;
+        let mechanism = read_mechanism(listener, mechanism_key, Mechanism::Plain)?;
+        if mechanism_key == CONTROLLER_KEY && matches!(mechanism, Mechanism::Scram(_)) {
+            let reason = "SCRAM users are in the metadata, which a node receives only after this login: use PLAIN or mutual TLS";
+            return Err(listener.invalid(mechanism_key, reason));
+        }
+        let module = login_module::of_listener(listener, mechanism)?.unwrap_or_default();
+        Self::read(mechanism, &listener.of_mechanism(mechanism.name()), &module)
+    }
+
+    #[must_use]
+    pub fn mechanism(&self) -> Mechanism {
+        match self.0 {
+            Credentials::Plain(_) => Mechanism::Plain,
+            Credentials::Scram(mechanism, _) => Mechanism::Scram(mechanism),
+            Credentials::OAuth(_) => Mechanism::OAuthBearer,
+        }
+    }
+
+    /// The name of the principal; `None` if a token decides it.
+    #[must_use]
+    pub fn user(&self) -> Option<&str> {
+        match &self.0 {
+            Credentials::Plain(account) | Credentials::Scram(_, account) if !account.is_token => {
+                Some(&account.user)
+            }
+            _ => None,
+        }
+    }
+
+    /// Logs in on a new connection, and reads no byte beyond the login. Returns the lifetime of the session, if that is
+    /// limited. The caller limits the time.
+    pub async fn authenticate(&self, connection: &mut Connection) -> Result<Option<Duration>, LoginError> {
+        requests::handshake(connection, self.mechanism()).await?;
+        let last = match &self.0 {
+            Credentials::Plain(Account { user, password, .. }) => {
+                requests::authenticate(connection, plain::client_message(user, password).expose()).await
+            }
+            Credentials::Scram(mechanism, account) => exchange_scram(connection, *mechanism, account).await,
+            Credentials::OAuth(source) => Box::pin(exchange_oauth(connection, source)).await,
+        };
+        Ok(last?.session_lifetime)
+    }
+
+    fn read(mechanism: Mechanism, properties: &Properties, module: &Module) -> Result<Self, InvalidProperty> {
+        let missing =
+            || login_module::missing(properties, mechanism, "username=\"NAME\" password=\"PASSWORD\"");
+        let account = || Account::read(properties, module).ok_or_else(missing);
+        Ok(Self(match mechanism {
+            Mechanism::Plain => Credentials::Plain(account()?),
+            Mechanism::Scram(mechanism) => Credentials::Scram(mechanism, account()?),
+            Mechanism::OAuthBearer => Credentials::OAuth(Box::new(TokenSource::read(properties, module)?)),
+        }))
+    }
+}
+
+impl Account {
+    fn read(properties: &Properties, module: &Module) -> Option<Self> {
+        let value = |option, key| {
+            module.option(option).or_else(|| properties.get(key)).filter(|text| !text.is_empty())
+        };
+        Some(Self {
+            user: value("username", "sasl.username")?.to_owned(),
+            password: Secret::new(value("password", "sasl.password")?),
+            is_token: module.option("tokenauth").is_some_and(|flag| flag.eq_ignore_ascii_case("true")),
+        })
+    }
+}
+
+fn read_mechanism(
+    properties: &Properties,
+    key: &str,
+    example: Mechanism,
+) -> Result<Mechanism, InvalidProperty> {
+    let name = config::text(properties, key).ok_or_else(|| config::missing_mechanism(key, example))?;
+    name.parse().map_err(|reason: String| properties.invalid(key, reason))
+}
+
+async fn exchange_scram(
+    connection: &mut Connection,
+    mechanism: ScramMechanism,
+    account: &Account,
+) -> Result<ServerMessage, LoginError> {
+    let nonce = scram::encode_nonce(Rng::system().bytes());
+    let client = scram::Client::new(mechanism, &account.user, account.is_token, &nonce);
+    let challenge = requests::authenticate(connection, &client.first_message()).await?;
+    let password = account.password.clone();
+    let derived =
+        TaskScope::threaded().run_blocking(move || client.final_message(&challenge.text, &password)).await;
+    let (message, signature) = derived.ok_or_else(|| io::Error::other("the process stops"))??;
+    let last = requests::authenticate(connection, &message).await?;
+    signature.verify(&last.text)?;
+    Ok(last)
+}
+
+async fn exchange_oauth(
+    connection: &mut Connection,
+    source: &TokenSource,
+) -> Result<ServerMessage, LoginError> {
+    let token = source.token().await.map_err(LoginError::Token)?;
+    let last = requests::authenticate(connection, oauth::client_message(&token, &source.extensions).expose())
+        .await?;
+    if last.text.is_empty() {
+        return Ok(last);
+    }
+    source.discard().await;
+    // The server sends its error code after this acknowledgement.
+    requests::authenticate(connection, "\x01").await?;
+    Err(LoginError::Rejected(printable(&last.text)))
+}
