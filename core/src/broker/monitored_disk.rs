@@ -78,13 +78,25 @@ impl MonitoredDisk {
         }
         result
     }
+
+    fn monitor(&self, path: &Path, inner: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
+        let Some(health) = self.health_of(path).cloned() else { return inner };
+        Arc::new(MonitoredFile { inner, health, path: path.into(), unsynced_bytes: AtomicU64::new(0) })
+    }
 }
 
 impl Disk for MonitoredDisk {
     fn open(&self, path: &Path, open: Open) -> io::Result<Arc<dyn DiskFile>> {
-        let inner = self.call(path, |disk| disk.open(path, open))?;
-        let Some(health) = self.health_of(path).cloned() else { return Ok(inner) };
-        Ok(Arc::new(MonitoredFile { inner, health, path: path.into(), unsynced_bytes: AtomicU64::new(0) }))
+        Ok(self.monitor(path, self.call(path, |disk| disk.open(path, open))?))
+    }
+
+    fn create_private(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        Ok(self.monitor(path, self.call(path, |disk| disk.create_private(path))?))
+    }
+
+    fn make_private(&self, path: &Path) -> io::Result<()> {
+        // A denied change of a mode is no fault of the disk.
+        self.inner.make_private(path)
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {

@@ -21,7 +21,7 @@ use crate::{
         coordinator::Coordinators,
         disk_policy,
         facade::{Broker, Parts},
-        metadata_log::{MetadataLog, image_file},
+        metadata_log::{MetadataLog, image_file, private_files},
         node::{BoundListeners, ControllerLocation, NodeContext},
         replication::Replication,
         storage::{
@@ -153,6 +153,7 @@ fn recover(
     let (disk, dir) = (&*node.runtime.disk, &node.config.metadata_dir);
     let metadata = |error| StartError::Metadata { dir: dir.display().to_string(), error };
     let image = create_dir_durably(disk, dir).and_then(|()| image_file::load(disk, dir)).map_err(metadata)?;
+    private_files::restrict(disk, dir);
     let is_used = given.cluster.is_some() || image.bootstrap.is_some();
     let image = check_image(image, &given, || dir.display().to_string())?;
     let mut run = RunFile::open(disk, dir, is_used, given).map_err(metadata)?;

@@ -5,7 +5,7 @@ use std::{
     io::IoSlice,
     os::{
         fd::{AsFd as _, BorrowedFd},
-        unix::fs::FileExt,
+        unix::fs::{FileExt, OpenOptionsExt as _, PermissionsExt as _},
     },
     path::Path,
     sync::Arc,
@@ -106,6 +106,20 @@ pub trait Disk: Send + Sync + 'static {
     /// # Errors
     /// The system's error.
     fn open(&self, path: &Path, open: Open) -> io::Result<Arc<dyn DiskFile>>;
+    /// As [`Open::CreateNew`], for a file that only its owner can open. The default is for a disk without users.
+    ///
+    /// # Errors
+    /// The system's error.
+    fn create_private(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        self.open(path, Open::CreateNew)
+    }
+    /// Removes the permissions of the group and of others from a file or directory. The default is for a disk without users.
+    ///
+    /// # Errors
+    /// The system's error.
+    fn make_private(&self, _path: &Path) -> io::Result<()> {
+        Ok(())
+    }
     /// Creates a directory and its missing parents. Their names are durable only after [`Disk::sync_dir`] of the
     /// parents.
     ///
@@ -253,6 +267,20 @@ impl Disk for RealDisk {
             }
         }
         Ok(Arc::new(RealFile(options.open(path)?)))
+    }
+
+    fn create_private(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        let file = fs::OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path)?;
+        Ok(Arc::new(RealFile(file)))
+    }
+
+    fn make_private(&self, path: &Path) -> io::Result<()> {
+        const GROUP_AND_OTHERS: u32 = 0o077;
+        let mode = fs::metadata(path)?.permissions().mode();
+        if mode & GROUP_AND_OTHERS == 0 {
+            return Ok(());
+        }
+        fs::set_permissions(path, fs::Permissions::from_mode(mode & !GROUP_AND_OTHERS))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {

@@ -20,6 +20,7 @@ use crate::{
 };
 
 const PREFIX: &str = "image-";
+pub(super) const TEMPORARY: &str = "image.tmp";
 /// Images that are kept: the newest, and the one before in case the newest is damaged.
 const IMAGES_KEPT: usize = 2;
 
@@ -55,11 +56,11 @@ pub(crate) fn load(disk: &dyn Disk, dir: &Path) -> io::Result<Image> {
 /// IO errors. After a failed fsync the state of the disk is unknown.
 pub(crate) async fn store(runtime: &Runtime, dir: &Path, image: &Arc<Image>) -> io::Result<SnapshotMeta> {
     let disk = runtime.disk.as_ref();
-    let (path, temporary) = (path(dir, image), dir.join("image.tmp"));
+    let (path, temporary) = (path(dir, image), dir.join(TEMPORARY));
     if disk.exists(&temporary)? {
         disk.remove_file(&temporary)?;
     }
-    let file = disk.open(&temporary, Open::CreateNew)?;
+    let file = disk.create_private(&temporary)?;
     let mut bytes = 0;
     for chunk in Chunks::of(image.clone()) {
         file.write_at(&mut [IoSlice::new(&chunk)], bytes)?;
@@ -97,7 +98,7 @@ fn path(dir: &Path, image: &Image) -> PathBuf {
 }
 
 /// The names of the image files, the oldest first.
-fn names(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<String>> {
+pub(super) fn names(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<String>> {
     let mut names = match disk.list(dir) {
         Ok(names) => names,
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),

@@ -7,6 +7,7 @@ mod durable_image;
 pub(crate) mod image_file;
 pub mod observer_client;
 pub mod observer_server;
+pub(super) mod private_files;
 mod propose;
 pub mod quorum_node;
 pub(crate) mod request_ids;

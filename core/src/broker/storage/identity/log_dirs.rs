@@ -110,7 +110,8 @@ pub fn voter_id(runtime: &Runtime, metadata_dir: &Path, first: DirectoryId) -> i
             return Ok(DirectoryId(id));
         }
     }
-    create_dir_durably(disk, metadata_dir)?;
+    // The directory of the votes exists before the backend starts, so that it is private before it has a file.
+    create_dir_durably(disk, &metadata_dir.join(CONSENSUS_DIR))?;
     replace_file(disk, &path, format!("{first}\n").as_bytes())?;
     Ok(first)
 }
