@@ -2,6 +2,8 @@
 
 pub mod audit;
 pub mod authorizer;
+pub mod delegation;
+mod first_users;
 pub mod jaas;
 mod principal;
 mod properties;
@@ -10,6 +12,7 @@ pub mod quota;
 pub mod sasl;
 mod secret;
 
+pub use first_users::{FirstUsers, InvalidFirstUser};
 pub use principal::Principal;
 pub use properties::{InvalidProperty, Properties};
 pub use secret::Secret;

@@ -8,7 +8,7 @@ use crate::{
     metadata::{Image, command::SecurityProtocol},
     protocol::apis::ApiKey,
     security::{
-        InvalidProperty, Principal, Properties,
+        FirstUsers, InvalidProperty, Principal, Properties,
         audit::{Audit, Event},
         authorizer::{Authorizer, Caller, NodePrincipal},
         sasl::{ListenerSettings, TokenKey},
@@ -24,6 +24,7 @@ pub struct Security {
     /// By the name of the listener.
     sasl: Vec<(String, ListenerSettings)>,
     token_key: Option<TokenKey>,
+    first_users: FirstUsers,
 }
 
 impl Security {
@@ -38,6 +39,7 @@ impl Security {
             node_principal: NodePrincipal::read(properties)?,
             sasl: read_sasl(config, properties)?,
             token_key: TokenKey::read(properties),
+            first_users: FirstUsers::default(),
         })
     }
 
@@ -51,6 +53,17 @@ impl Security {
     #[must_use]
     pub fn token_key(&self) -> Option<&TokenKey> {
         self.token_key.as_ref()
+    }
+
+    /// Sets the users that this node creates as the active controller, unless the cluster has had its first users.
+    #[must_use]
+    pub fn with_first_users(mut self, users: FirstUsers) -> Self {
+        self.first_users = users;
+        self
+    }
+
+    pub(crate) fn first_users(&self) -> &FirstUsers {
+        &self.first_users
     }
 
     /// Sends logins, denials and changes to `audit`.

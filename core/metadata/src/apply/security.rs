@@ -45,14 +45,20 @@ pub(super) fn delete_acls(draft: &mut SecurityMetadata, command: AclList) -> Out
 }
 
 pub(super) fn alter_users(draft: &mut SecurityMetadata, command: AlterUsers) -> Outcome {
-    for change in command.changes {
+    for change in &command.changes {
         let mechanism = change.mechanism().ok_or(Rejection::Malformed("unknown SCRAM mechanism"))?;
         match &change.credential {
             Some(credential) => credential.validate(&change.user)?,
             None if draft.users.get(&change.user, mechanism).is_some() => {}
             None => return Err(Rejection::UnknownCredential(mechanism)),
         }
-        draft.users.set(&change.user, mechanism, change.credential);
+        draft.users.set(&change.user, mechanism, change.credential.clone());
+    }
+    // A deleted user must not keep its access through a token.
+    for change in &command.changes {
+        if draft.users.credentials(&change.user).is_empty() {
+            remove_tokens(draft, |token| token.owner.strip_prefix("User:") == Some(&change.user));
+        }
     }
     if draft.secret.expose().is_empty() {
         draft.secret = command.secret.unwrap_or_default();
@@ -94,9 +100,7 @@ pub(super) fn remove_expired_tokens(
     draft: &mut SecurityMetadata,
     command: RemoveExpiredTokens,
 ) -> CommandOutput {
-    for (id, _) in draft.tokens.clone().iter().filter(|(_, token)| token.is_expired(command.now_ms)) {
-        draft.tokens.remove(id);
-    }
+    remove_tokens(draft, |token| token.is_expired(command.now_ms));
     CommandOutput::Done
 }
 
@@ -122,6 +126,12 @@ pub(super) fn alter_quotas(draft: &mut SecurityMetadata, command: &AlterQuotas) 
         draft.quotas.insert(entity, quotas);
     }
     limit(draft.quotas.len(), QUOTA_ENTITIES_MAX, "quota entities in a cluster")
+}
+
+fn remove_tokens(draft: &mut SecurityMetadata, is_removed: impl Fn(&DelegationToken) -> bool) {
+    for (id, _) in draft.tokens.clone().iter().filter(|(_, token)| is_removed(token)) {
+        draft.tokens.remove(id);
+    }
 }
 
 fn decode(list: AclList) -> Result<Vec<Acl>, Rejection> {

@@ -1,6 +1,9 @@
 //! The messages of the security commands, which snapshots use too. Field numbers are persisted and never reused.
 
+use std::fmt;
+
 use prost::Message;
+use quorate_consensus::runtime::Rng;
 
 use super::{
     acl::{Acl, Operation, PatternType, PermissionType, ResourceType},
@@ -138,6 +141,13 @@ impl AclRecord {
     }
 }
 
+impl AlterUsers {
+    #[must_use]
+    pub fn new(changes: Vec<CredentialChange>, rng: &Rng) -> Self {
+        Self { changes, secret: Some(SecretBytes::new(rng.bytes::<32>().to_vec())) }
+    }
+}
+
 impl CredentialChange {
     #[must_use]
     pub fn new(user: &str, mechanism: ScramMechanism, credential: Option<ScramCredential>) -> Self {
@@ -148,6 +158,15 @@ impl CredentialChange {
     #[must_use]
     pub fn mechanism(&self) -> Option<ScramMechanism> {
         ScramMechanism::from_field(self.mechanism)
+    }
+}
+
+/// Describes the change for logs, without its hashes.
+impl fmt::Display for CredentialChange {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let action = if self.credential.is_some() { "set" } else { "deleted" };
+        let mechanism = self.mechanism().map_or("unknown", ScramMechanism::name);
+        write!(formatter, "{action} the {mechanism} credential of user {:?}", self.user)
     }
 }
 

@@ -1,5 +1,7 @@
 //! Delegation tokens (KIP-48, KIP-373).
 
+use std::fmt;
+
 use prost::Message;
 
 /// A token without its HMAC, which nodes derive from the id and `delegation.token.secret.key`. Principals are `User:NAME`.
@@ -24,8 +26,15 @@ pub struct DelegationToken {
     pub max_ms: i64,
 }
 
+/// Escapes the owner, for logs and terminals.
+impl fmt::Display for DelegationToken {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "delegation token {} of {:?}", self.id, self.owner)
+    }
+}
+
 impl DelegationToken {
-    /// Returns the principals that may describe, renew and expire the token without an ACL.
+    /// Returns the principals that may describe the token without an ACL.
     pub fn principals(&self) -> impl Iterator<Item = &str> {
         [&self.owner, &self.requester].into_iter().chain(&self.renewers).map(String::as_str)
     }

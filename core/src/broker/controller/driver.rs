@@ -11,7 +11,9 @@ use quorate_consensus::{
 };
 use tokio::sync::Notify;
 
-use super::{ControllerServer, active_controller::ActiveController, offline_partitions, upgrade};
+use super::{
+    ControllerServer, active_controller::ActiveController, first_users, offline_partitions, upgrade,
+};
 use crate::{
     broker::node::{ControllerLocation, NodeContext},
     controller::{self, Decision, Liveness},
@@ -64,6 +66,8 @@ pub(crate) async fn lead(server: &Arc<ControllerServer>, leading: Leading) {
     {
         return;
     }
+    // Brokers may log in to each other as these users, so no broker registers or is unfenced before.
+    first_users::create(server, epoch).await;
     tracing::info!(controller_epoch = %epoch, "this node is the active controller");
     let liveness = Liveness::new(node.runtime.clock.now(), node.config.timings.session);
     let controller =

@@ -19,6 +19,7 @@ pub mod describe_quorum;
 mod driver;
 mod elect_leaders;
 pub(crate) mod envelope;
+mod first_users;
 pub(crate) mod forwarded;
 mod list_partition_reassignments;
 mod offline_partitions;

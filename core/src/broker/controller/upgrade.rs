@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 
-use super::ControllerServer;
+use super::{ControllerServer, first_users};
 use crate::{
     broker::node::NodeContext,
     controller::{UpgradeStep, next_upgrade_step},
@@ -21,6 +21,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Checks the versions of all nodes until this future is dropped.
 pub(super) async fn run(server: &Arc<ControllerServer>, epoch: Epoch) {
     let mut last = UpgradeStep::Complete;
+    let mut finalized = version::of(&server.node.image());
     loop {
         let image = server.node.image_arc();
         let mut step = next_upgrade_step(&image, &BTreeMap::new());
@@ -41,6 +42,11 @@ pub(super) async fn run(server: &Arc<ControllerServer>, epoch: Epoch) {
             UpgradeStep::Finalize(command) => finalize(server, epoch, command).await,
         }
         last = step;
+        // An operator may have raised the version too.
+        let current = version::of(&server.node.image());
+        if std::mem::replace(&mut finalized, current) < current {
+            first_users::create(server, epoch).await;
+        }
         server.node.runtime.clock.sleep(CHECK_INTERVAL).await;
     }
 }
