@@ -56,6 +56,7 @@ use crate::{
         internal::{ConnectionPurpose, HelloRequest},
     },
     runtime::{Moment, Runtime, watch},
+    security::Principal,
 };
 
 /// One node. It dereferences to its [`NodeContext`], which has the configuration, the runtime and the metadata image.
@@ -261,8 +262,9 @@ impl Broker {
         client: &ClientIdentity,
         deadline: Moment,
     ) -> Result<R::Response, ForwardError> {
-        let requester =
-            Requester::new(parse_principal(&client.principal)?, client.address, BrokerAccess::NoAuthorizer);
+        let principal = parse_principal(&client.principal).unwrap_or_else(|_| Principal::anonymous());
+        let access = BrokerAccess::of(&self.security, &principal);
+        let requester = Requester::new(principal, client.address, access);
         self.forward_for(request, &requester, deadline).await
     }
 

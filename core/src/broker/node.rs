@@ -29,7 +29,11 @@ use crate::{
     partition::durable_metadata::DurableMetadata,
     protocol::apis::ApiKey,
     runtime::{Elapsed, Moment, Runtime, watch},
-    security::{Principal, authorizer::Caller},
+    security::{
+        Principal,
+        authorizer::Caller,
+        quota::{Client, Quota, QuotaKey, QuotaTable},
+    },
 };
 
 /// The logger of failures that concern the whole node.
@@ -45,6 +49,8 @@ pub struct NodeContext {
     pub incarnation: Uuid,
     /// The settings of authentication and authorization.
     pub security: Security,
+    /// The usage of the quotas of clients.
+    pub quotas: QuotaTable,
     image: PublishedImage,
     /// True once a controller's image has caught up with the metadata log. That of a broker has when it is unfenced.
     pub(super) has_caught_up: watch::Sender<bool>,
@@ -63,6 +69,7 @@ struct PublishedImage {
     applied: watch::Sender<ApplyProgress>,
     loaded_at: OnceLock<Moment>,
     was_unfenced: AtomicBool,
+    has_quotas: AtomicBool,
 }
 
 /// The location of the active controller, as far as this node knows it.
@@ -131,6 +138,7 @@ impl NodeContext {
             Arc::new(MonitoredDisk::new(runtime.disk, config.log_dirs.iter().chain([&config.metadata_dir])));
         runtime.disk = disk.clone();
         Arc::new(Self {
+            quotas: QuotaTable::new(Values::of(&config.file).trimmed()),
             config,
             security,
             incarnation: runtime.rng.uuid(),
@@ -204,6 +212,17 @@ impl NodeContext {
         }
     }
 
+    /// False if the cluster has no quota. Cheaper than a read of the image.
+    pub(crate) fn has_quotas(&self) -> bool {
+        self.image.has_quotas.load(Ordering::Relaxed)
+    }
+
+    /// Returns the current quota of a client on this node; `None` if it is unlimited.
+    #[must_use]
+    pub fn quota(&self, key: QuotaKey, client: &Client) -> Option<Quota> {
+        self.quotas.find(&self.image().security, key, client, self.runtime.clock.now())
+    }
+
     /// The last applied entry. [`Self::image`] is at least as new.
     #[must_use]
     pub fn applied(&self) -> watch::Receiver<ApplyProgress> {
@@ -229,6 +248,7 @@ impl NodeContext {
         let applied = image.applied();
         let registered = image.brokers.get(&self.id());
         let is_unfenced = registered.is_some_and(|own| own.incarnation == self.incarnation && !own.fenced);
+        self.image.has_quotas.store(!image.security.quotas.is_empty(), Ordering::Relaxed);
         self.image.current.store(image);
         self.image.was_unfenced.fetch_or(is_unfenced, Ordering::Release);
         if self.is_image_loaded() {

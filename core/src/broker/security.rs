@@ -108,9 +108,24 @@ impl Security {
     }
 
     pub(super) fn caller(&self, image: &Image, principal: &Principal, peer: IpAddr, api: ApiKey) -> Caller {
-        self.authorizer.clone().map_or_else(Caller::unrestricted, |authorizer| {
-            Caller::new(authorizer, image, principal.clone(), peer, api, self.audit.clone())
-        })
+        self.caller_or(None, image, principal, peer, api)
+    }
+
+    /// Like [`Self::caller`], but `fallback` decides on a node without an authorizer.
+    pub(super) fn caller_or(
+        &self,
+        fallback: Option<Authorizer>,
+        image: &Image,
+        principal: &Principal,
+        peer: IpAddr,
+        api: ApiKey,
+    ) -> Caller {
+        self.authorizer
+            .clone()
+            .or_else(|| fallback.map(Arc::new))
+            .map_or_else(Caller::unrestricted, |authorizer| {
+                Caller::new(authorizer, image, principal.clone(), peer, api, self.audit.clone())
+            })
     }
 }
 

@@ -54,7 +54,7 @@ impl Handlers {
                 .with_num_partitions(own(keys::NUM_PARTITIONS.name).parse().unwrap_or(-1))
                 .with_replication_factor(own(keys::DEFAULT_REPLICATION_FACTOR.name).parse().unwrap_or(-1))
         };
-        self.create(context, forwarding::requester(context), names.iter().map(topic).collect());
+        self.create(context, forwarding::requester(self, context), names.iter().map(topic).collect());
     }
 
     /// Requests the creation of topics whose names are in `creations`.

@@ -23,10 +23,11 @@ use std::{
 use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 
 use super::{
-    controller, dispatch,
+    controller,
     handlers::Handlers,
     login::{ActiveSession, audit_tls_client, login},
     request::{CloseReason, ConnectionContext, PendingResponse, Response},
+    throttling,
 };
 use crate::{
     broker::config::{ListenerConfig, ListenerPurpose},
@@ -197,7 +198,7 @@ enum NextRequest {
     NotReceived,
     /// Received at least in part, and permitted to begin.
     Ready,
-    /// Waits for the response to an earlier request.
+    /// Waits for the response to an earlier request, or for the end of a throttle time.
     Blocked,
     /// The peer has closed its side.
     EndOfInput,
@@ -208,6 +209,7 @@ enum Event {
     /// The next request has been received at least in part.
     Arrived,
     Received(Result<Option<Frame>, FrameError>),
+    Unmuted,
     Tick,
 }
 
@@ -229,7 +231,7 @@ impl ConnectionLoop {
                 return Ok(());
             }
             match self.next_event(tick.as_mut()).await {
-                Event::ResponseReady => waiting.active = self.clock.now(),
+                Event::ResponseReady | Event::Unmuted => waiting.active = self.clock.now(),
                 Event::Arrived => waiting = Waiting { active: self.clock.now(), partial: None },
                 Event::Received(frame) => {
                     self.take(frame)?;
@@ -289,6 +291,7 @@ impl ConnectionLoop {
         tokio::select! { biased;
             () = poll_fn(|context| poll_responses(pending, context)) => Event::ResponseReady,
             event = read(input, next), if reads => event,
+            () = self.context.quotas.unmute(&self.clock), if self.context.quotas.is_muted() => Event::Unmuted,
             () = tick => Event::Tick,
         }
     }
@@ -326,7 +329,7 @@ impl ConnectionLoop {
                 self.pending_max =
                     (WAITING_BYTES_MAX / frame.bytes.len().max(1)).clamp(2, WAITING_PRODUCE_MAX);
                 match &mut self.session {
-                    None => self.pending.push_back(dispatch::begin(&self.handlers, &self.context, frame)),
+                    None => self.pending.push_back(throttling::begin(&self.handlers, &self.context, frame)),
                     Some(session) => self.pending.extend(session.begin(frame)),
                 }
                 Ok(())
@@ -367,6 +370,9 @@ impl ConnectionLoop {
 
     /// True if a request may begin while earlier ones wait. Its header must have been received.
     fn may_begin(&self, request: &[u8]) -> bool {
+        if self.context.quotas.is_muted() && !self.input.holds_memory() {
+            return false;
+        }
         if self.pending.is_empty() {
             return true;
         }

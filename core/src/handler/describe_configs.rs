@@ -53,15 +53,15 @@ const INLINE_RESOURCES_MAX: usize = 100;
 
 fn begin(
     handlers: &Arc<Handlers>,
-    _: &Arc<ConnectionContext>,
+    context: &Arc<ConnectionContext>,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: DescribeConfigsRequest = request.decode()?;
     if requested.resources.len() <= INLINE_RESOURCES_MAX {
         return Ok(PendingResponse::Ready(respond(handlers, &request, requested)));
     }
-    let describe = move |handlers: &Arc<Handlers>| respond(handlers, &request, requested);
-    Ok(PendingResponse::later(handlers.clone().on_other_thread(ApiKey::DESCRIBE_CONFIGS, describe)))
+    let describe = move |handlers: &Arc<Handlers>, request: &Request| respond(handlers, request, requested);
+    Ok(PendingResponse::later(handlers.clone().on_other_thread(context.clone(), request, describe)))
 }
 
 fn respond(handlers: &Handlers, request: &Request, requested: DescribeConfigsRequest) -> Response {

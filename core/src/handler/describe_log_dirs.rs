@@ -38,12 +38,12 @@ const GENERATED_MAX: i16 = 4;
 /// Every request visits all replicas of the node.
 fn begin(
     handlers: &Arc<Handlers>,
-    _: &Arc<ConnectionContext>,
+    context: &Arc<ConnectionContext>,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: DescribeLogDirsRequest = request.decode_up_to(GENERATED_MAX)?;
-    let describe = move |handlers: &Arc<Handlers>| respond(handlers, &request, &requested);
-    Ok(PendingResponse::later(handlers.clone().on_other_thread(ApiKey::DESCRIBE_LOG_DIRS, describe)))
+    let describe = move |handlers: &Arc<Handlers>, request: &Request| respond(handlers, request, &requested);
+    Ok(PendingResponse::later(handlers.clone().on_other_thread(context.clone(), request, describe)))
 }
 
 fn respond(handlers: &Handlers, request: &Request, requested: &DescribeLogDirsRequest) -> Response {

@@ -40,7 +40,7 @@ fn begin(
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: DescribeQuorumRequest = request.decode()?;
-    let (broker, client) = (handlers.broker.clone(), forwarding::requester(context));
+    let (broker, client) = (handlers.broker.clone(), forwarding::requester(handlers, context));
     Ok(PendingResponse::later(async move {
         request.respond(&to_version(describe(&broker, &client, &requested).await, request.version))
     }))

@@ -30,7 +30,7 @@ pub(super) fn begin(
     let body = (handler.read)(request.body.clone(), request.version)?;
     let broker = handlers.broker.clone();
     let (client_id, version) = (request.client_id().into_owned(), Some(request.version));
-    let requester = Requester { client_id, version, ..requester(context) };
+    let requester = Requester { client_id, version, ..requester(handlers, context) };
     let deadline = match body.timeout_ms() {
         Some(timeout_ms) => handlers.deadline(timeout_ms),
         None => broker.runtime.clock.now().plus(broker.config.timings.request),
@@ -60,8 +60,9 @@ pub(super) fn request_error(error: &ForwardError) -> RequestError {
 }
 
 /// The peer of a connection as the controller sees it.
-pub(super) fn requester(context: &ConnectionContext) -> Requester {
+pub(super) fn requester(handlers: &Handlers, context: &ConnectionContext) -> Requester {
     let principal = context.principal().cloned().unwrap_or_else(Principal::anonymous);
     let client_id = context.client_id().unwrap_or_default().to_owned();
-    Requester { client_id, ..Requester::new(principal, context.peer.ip(), BrokerAccess::NoAuthorizer) }
+    let access = BrokerAccess::of(&handlers.broker.security, &principal);
+    Requester { client_id, ..Requester::new(principal, context.peer.ip(), access) }
 }

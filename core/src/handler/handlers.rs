@@ -168,18 +168,25 @@ impl Handlers {
         self.broker.runtime.clock.now().plus(timeout)
     }
 
-    /// Runs `respond` on another thread, when a permit of `api` is free.
+    /// Runs `respond` on another thread, when a permit of the API is free. Its time counts for the client's quota.
     pub(super) async fn on_other_thread(
         self: Arc<Self>,
-        api: ApiKey,
-        respond: impl FnOnce(&Arc<Self>) -> Response + Send + 'static,
+        context: Arc<ConnectionContext>,
+        request: Request,
+        respond: impl FnOnce(&Arc<Self>, &Request) -> Response + Send + 'static,
     ) -> Response {
         // The semaphore is never closed.
-        let permit = self.large_responses.permits(api).acquire_owned().await;
+        let permit = self.large_responses.permits(request.api.key).acquire_owned().await;
         let tasks = self.broker.runtime.tasks.clone();
         let work = move || {
             let _permit = permit;
-            respond(&self)
+            let (clock, quotas) =
+                (&self.broker.runtime.clock, context.client_quotas(&self.broker, &request.frame));
+            let (begun, response) = (clock.now(), respond(&self, &request));
+            if let Some(quotas) = quotas {
+                quotas.record_request_time(clock.now().since(begun), clock.now());
+            }
+            response
         };
         tasks
             .run_blocking(work)

@@ -42,7 +42,7 @@ fn begin(
         _ => Err((ErrorCode::INVALID_REQUEST, "name the loggers of one broker, once".to_owned())),
     };
     let mut responses: Vec<_> = loggers.iter().map(|resource| response(resource, alter(resource))).collect();
-    let (broker, client) = (handlers.broker.clone(), forwarding::requester(context));
+    let (broker, client) = (handlers.broker.clone(), forwarding::requester(handlers, context));
     let deadline = broker.runtime.clock.now().plus(broker.config.timings.request);
     Ok(PendingResponse::later(async move {
         if !body.resources.is_empty() {

@@ -54,7 +54,7 @@ const INLINE_SEARCHES_MAX: usize = 4;
 
 fn begin(
     handlers: &Arc<Handlers>,
-    _: &Arc<ConnectionContext>,
+    context: &Arc<ConnectionContext>,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: ListOffsetsRequest = request.decode_up_to(SCHEMA_MAX)?;
@@ -66,11 +66,15 @@ fn begin(
     if cold.is_empty() && is_inline {
         return Ok(PendingResponse::Ready(respond(handlers, &request, &requested)));
     }
-    let handlers = handlers.clone();
+    let (handlers, context) = (handlers.clone(), context.clone());
     Ok(PendingResponse::later(async move {
         handlers.broker.prefetch(cold, usize::MAX).await;
-        let list = move |handlers: &Arc<Handlers>| respond(handlers, &request, &requested);
-        if is_inline { list(&handlers) } else { handlers.on_other_thread(ApiKey::LIST_OFFSETS, list).await }
+        let list = move |handlers: &Arc<Handlers>, request: &Request| respond(handlers, request, &requested);
+        if is_inline {
+            list(&handlers, &request)
+        } else {
+            handlers.on_other_thread(context, request, list).await
+        }
     }))
 }
 

@@ -62,9 +62,10 @@ fn begin(
     if !wants_all(&requested, request.version) || is_small(&handlers.broker.image()) {
         return Ok(PendingResponse::Ready(respond(handlers, context, &request, requested)));
     }
-    let context = context.clone();
-    let describe = move |handlers: &Arc<Handlers>| respond(handlers, &context, &request, requested);
-    Ok(PendingResponse::later(handlers.clone().on_other_thread(ApiKey::METADATA, describe)))
+    let connection = context.clone();
+    let describe =
+        move |handlers: &Arc<Handlers>, request: &Request| respond(handlers, &connection, request, requested);
+    Ok(PendingResponse::later(handlers.clone().on_other_thread(context.clone(), request, describe)))
 }
 
 fn is_small(image: &Image) -> bool {

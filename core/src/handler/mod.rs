@@ -10,8 +10,10 @@ mod authorized_operations;
 mod auto_creation;
 mod broker_loggers;
 mod connection;
+mod connection_quotas;
 mod controller;
 mod delete_records;
+mod describe_client_quotas;
 mod describe_cluster;
 mod describe_configs;
 mod describe_log_dirs;
@@ -49,6 +51,7 @@ mod telemetry;
 mod telemetry_receiver;
 #[cfg(test)]
 mod testing;
+mod throttling;
 mod unregister_controller;
 
 use std::sync::Arc;
@@ -75,6 +78,7 @@ const LOCAL_APIS: &[Declaration<Handler>] = &[
     alter_replica_log_dirs::API,
     api_versions::API,
     delete_records::API,
+    describe_client_quotas::API,
     describe_cluster::API,
     describe_configs::API,
     describe_log_dirs::API,

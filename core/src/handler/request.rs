@@ -4,7 +4,7 @@ use std::{
     borrow::Cow,
     net::SocketAddr,
     sync::{
-        OnceLock,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -13,8 +13,12 @@ use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
+use super::connection_quotas::{ClientQuotas, ConnectionQuotas};
 use crate::{
-    broker::config::{ListenerConfig, ListenerPurpose},
+    broker::{
+        Broker,
+        config::{ListenerConfig, ListenerPurpose},
+    },
     metrics::RequestTimer,
     protocol::{
         apis::{Api, ListenerPurposes, Pipelining},
@@ -51,6 +55,7 @@ pub struct ConnectionContext {
     /// See [`ConnectionContext::last_request`].
     last_request: AtomicU64,
     pub(super) producing_since: OnceLock<crate::partition::unknown_producers::ProducingSince>,
+    pub(super) quotas: ConnectionQuotas,
     pub(super) redirects: parking_lot::Mutex<super::redirects::Redirects>,
 }
 
@@ -74,6 +79,7 @@ impl ConnectionContext {
             client_id: OnceLock::new(),
             last_request: AtomicU64::new(0),
             producing_since: OnceLock::new(),
+            quotas: ConnectionQuotas::default(),
             redirects: parking_lot::Mutex::default(),
         }
     }
@@ -104,6 +110,14 @@ impl ConnectionContext {
     #[must_use]
     pub fn client_id(&self) -> Option<&str> {
         self.client_id.get().map(String::as_str)
+    }
+
+    /// Returns the quotas of an encoded request; `None` if none applies. Nodes have none.
+    pub(super) fn client_quotas(&self, broker: &Broker, request: &[u8]) -> Option<Arc<ClientQuotas>> {
+        if !broker.has_quotas() || self.hello.get().is_some() {
+            return None;
+        }
+        self.quotas.find(broker, self.principal(), header::read_client_id(request).unwrap_or_default())
     }
 
     /// Records the client id from the start of a request, which may be one that is not served.

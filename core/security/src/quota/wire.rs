@@ -38,6 +38,8 @@ pub enum InvalidQuota {
     Address(String),
     #[error("{0:?} is given twice.")]
     Duplicate(String),
+    #[error("The request names this entity twice.")]
+    DuplicateEntity,
     #[error(
         "{0:?} is no quota of this entity. An ip has connection_creation_rate; the others have producer_byte_rate, \
          consumer_byte_rate, request_percentage and controller_mutation_rate."

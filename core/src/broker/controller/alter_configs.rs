@@ -3,10 +3,10 @@
 use super::{
     client_request::{ClientRequest, Plan, run_parts},
     forwarded::{Forwarded, ForwardedHandler},
-    request::{ControllerResponse, RequestContext, unexpected_result},
+    request::{ControllerResponse, RequestContext, denied, unexpected_result},
 };
 use crate::{
-    controller::{ConfigPlan, ConfigPlanner, RequestError, plan_configs},
+    controller::{ConfigPlan, ConfigPlanner, RequestError, duplicates, plan_configs},
     ids::LogIndex,
     metadata::{Image, command::ConfigOperation, configs::ignored_reason},
     protocol::{
@@ -18,6 +18,7 @@ use crate::{
         },
         errors::ErrorCode,
     },
+    security::authorizer::{Operation, config_resource},
 };
 
 pub(super) const API: Declaration<ForwardedHandler> = Declaration {
@@ -131,7 +132,16 @@ fn code_and_message(error: Option<&RequestError>) -> (i16, Option<StrBytes>) {
 async fn alter(client: &ClientRequest<'_>, wanted: &[ConfigPlan], validate_only: bool) -> Altered {
     let context = client.context;
     let plans = plan_configs(config_state(context, &context.image), wanted);
+    let repeated = &duplicates(wanted.iter().map(|wanted| (wanted.resource_type, &wanted.resource_name)));
     let proposals = wanted.iter().zip(plans).enumerate().map(|(part, (wanted, plan))| async move {
+        let is_repeated = repeated.contains(&(wanted.resource_type, &wanted.resource_name));
+        let Some(resource) =
+            config_resource(wanted.resource_type, &wanted.resource_name).filter(|_| !is_repeated)
+        else {
+            // These errors disclose no metadata.
+            return Err(plan.err().unwrap_or_else(unexpected_result));
+        };
+        client.caller.check(Operation::AlterConfigs, resource).map_err(denied)?;
         if validate_only || (wanted.changes.is_empty() && !wanted.deletes_others) {
             return plan.map(|_| None);
         }

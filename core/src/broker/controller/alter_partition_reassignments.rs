@@ -76,7 +76,18 @@ impl Forwarded for AlterPartitionReassignmentsRequest {
     }
 
     fn error_response(&self, error: &RequestError) -> Self::Response {
+        let failed = ReassignablePartitionResponse::default()
+            .with_error_code(error.code.0)
+            .with_error_message(Some(text(&error.message)));
+        let topics = self.topics.iter().map(|topic| {
+            let partitions =
+                topic.partitions.iter().map(|one| failed.clone().with_partition_index(one.partition_index));
+            ReassignableTopicResponse::default()
+                .with_name(topic.name.clone())
+                .with_partitions(partitions.collect())
+        });
         AlterPartitionReassignmentsResponse::default()
+            .with_responses(topics.collect())
             .with_error_code(error.code.0)
             .with_error_message(Some(text(&error.message)))
     }

@@ -17,7 +17,7 @@ use crate::{
     metadata::{ApplyResult, Command, CommandOutput, Image},
     protocol::{apis::ApiKey, errors::ErrorCode},
     runtime::Moment,
-    security::audit::Event,
+    security::{audit::Event, authorizer::Caller},
 };
 
 /// Attempts to plan a change; each after the first follows a conflicting change of the metadata.
@@ -35,8 +35,7 @@ pub(crate) struct ClientRequest<'a> {
     pub(super) context: &'a RequestContext<'a>,
     pub(super) api: ApiKey,
     pub(super) requester: Requester,
-    /// This node or the forwarding broker has an authorizer.
-    pub(super) has_authorizer: bool,
+    pub(super) caller: Caller,
     pub(super) tag: RequestTag,
     pub(super) deadline: Moment,
     /// The result of [`ClientRequest::is_active_controller`], for all parts.

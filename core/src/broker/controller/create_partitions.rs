@@ -5,22 +5,24 @@ use std::collections::BTreeSet;
 use super::{
     client_request::{ClientRequest, Plan, run_parts},
     forwarded::{Forwarded, ForwardedHandler},
-    request::ControllerResponse,
+    mutation_quota::MutationQuota,
+    request::{ControllerResponse, denied},
 };
 use crate::{
     controller::{PartitionsRequest, RequestError, check_added_partitions, duplicates, plan_partitions},
     ids::{LogIndex, NodeId},
-    metadata::Image,
+    metadata::{Command, Image},
     protocol::{
         apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
-            CreatePartitionsRequest, CreatePartitionsResponse, WithNulls as _,
+            CreatePartitionsRequest, CreatePartitionsResponse, TopicName, WithNulls as _,
             create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic},
             create_partitions_response::CreatePartitionsTopicResult,
             text,
         },
         errors::ErrorCode,
     },
+    security::authorizer::{Allowed, Operation},
 };
 
 pub(super) const API: Declaration<ForwardedHandler> = Declaration {
@@ -33,20 +35,32 @@ pub(super) const API: Declaration<ForwardedHandler> = Declaration {
     handler: ForwardedHandler::of::<CreatePartitionsRequest>(),
 };
 
+/// The first version with THROTTLING_QUOTA_EXCEEDED.
+const STRICT_QUOTA_VERSION: i16 = 3;
+
 impl Forwarded for CreatePartitionsRequest {
     async fn serve(client: &ClientRequest<'_>, request: &Self) -> ControllerResponse<Self::Response> {
-        let requests: Vec<PartitionsRequest> = request.topics.iter().map(partitions_request).collect();
-        let repeated = &duplicates(requests.iter().map(|wanted| &wanted.topic));
-        let within_limit = &check_added_partitions(&client.context.image, &requests);
-        let proposals = requests.iter().enumerate().map(|(part, wanted)| async move {
+        let quota = &MutationQuota::of(client, STRICT_QUOTA_VERSION);
+        let repeated = duplicates(request.topics.iter().map(|topic| &topic.name));
+        let admit = |topic: &CreatePartitionsTopic| {
+            if repeated.contains(&topic.name) {
+                return Err(RequestError::new(ErrorCode::INVALID_REQUEST, "Duplicate topic name."));
+            }
+            Ok(partitions_request(client.caller.check(Operation::Alter, &topic.name).map_err(denied)?, topic))
+        };
+        let requests: Vec<_> = request.topics.iter().map(admit).collect();
+        let admitted: Vec<_> = requests.iter().flatten().cloned().collect();
+        let within_limit = &check_added_partitions(&client.context.image, &admitted);
+        let proposals = requests.into_iter().enumerate().map(|(part, wanted)| async move {
+            let wanted = &wanted?;
             let plan = |image: &Image| -> Plan<()> {
-                if repeated.contains(&wanted.topic) {
-                    return Err(RequestError::new(ErrorCode::INVALID_REQUEST, "Duplicate topic name."));
-                }
                 within_limit.clone()?;
                 Ok(((), plan_partitions(&client.topics(image), wanted)?))
             };
             let planned = plan(&client.context.image);
+            if let Ok(((), Command::CreatePartitions(added))) = &planned {
+                quota.admit(added.partitions.len())?;
+            }
             if request.validate_only {
                 return planned.map(|_| None);
             }
@@ -67,7 +81,10 @@ impl Forwarded for CreatePartitionsRequest {
             }
         });
         let results: Vec<CreatePartitionsTopicResult> = results.collect();
-        ControllerResponse { body: CreatePartitionsResponse::default().with_results(results), index }
+        let body = CreatePartitionsResponse::default()
+            .with_results(results)
+            .with_throttle_time_ms(quota.throttle_ms());
+        ControllerResponse { body, index }
     }
 
     fn error_response(&self, error: &RequestError) -> Self::Response {
@@ -85,12 +102,12 @@ impl Forwarded for CreatePartitionsRequest {
     }
 }
 
-fn partitions_request(topic: &CreatePartitionsTopic) -> PartitionsRequest {
+fn partitions_request(name: Allowed<&TopicName>, topic: &CreatePartitionsTopic) -> PartitionsRequest {
     let nodes = |assignment: &CreatePartitionsAssignment| {
         assignment.broker_ids.iter().map(|node| NodeId(node.0)).collect()
     };
     PartitionsRequest {
-        topic: topic.name.to_string(),
+        topic: name.to_string(),
         count: topic.count,
         assignments: topic.assignments.as_ref().map(|assignments| assignments.iter().map(nodes).collect()),
     }

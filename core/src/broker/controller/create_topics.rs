@@ -5,10 +5,11 @@ use std::{collections::BTreeSet, sync::Arc};
 use super::{
     client_request::{ClientRequest, Plan, run_parts},
     forwarded::{Forwarded, ForwardedHandler},
+    mutation_quota::MutationQuota,
     request::{ControllerResponse, RequestContext, unexpected_result},
 };
 use crate::{
-    controller::{PlannedTopic, RequestError, TopicRequest, plan_topics},
+    controller::{METADATA_TOPIC, PlannedTopic, RequestError, TopicRequest, duplicates, plan_topics},
     ids::{LogIndex, NodeId, TopicId},
     metadata::{
         Image,
@@ -18,13 +19,14 @@ use crate::{
     protocol::{
         apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
-            CreateTopicsRequest, CreateTopicsResponse, WithNulls as _,
+            CreateTopicsRequest, CreateTopicsResponse, TopicName, WithNulls as _,
             create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig},
             create_topics_response::{CreatableTopicConfigs, CreatableTopicResult},
             text,
         },
         errors::ErrorCode,
     },
+    security::authorizer::{Allowed, Operation},
 };
 
 pub(super) const API: Declaration<ForwardedHandler> = Declaration {
@@ -40,13 +42,21 @@ pub(super) const API: Declaration<ForwardedHandler> = Declaration {
 /// Results after which the other tasks of the thread run. Each has all configs, and 10,000 take as long as an election timeout.
 const TURN_TOPICS: usize = 64;
 
+/// The first version with THROTTLING_QUOTA_EXCEEDED.
+const STRICT_QUOTA_VERSION: i16 = 6;
+
 impl Forwarded for CreateTopicsRequest {
     async fn serve(client: &ClientRequest<'_>, request: &Self) -> ControllerResponse<Self::Response> {
         let context = client.context;
-        let ids = (0..).map(|part| TopicId(client.part_id(part)));
-        let requests: Vec<TopicRequest> = request.topics.iter().zip(ids).map(topic_request).collect();
-        let plans = plan_topics(client.topics(&context.image), &requests);
-        let proposals = requests.iter().zip(plans).enumerate().map(|(part, (wanted, plan))| async move {
+        let quota = &MutationQuota::of(client, STRICT_QUOTA_VERSION);
+        let (admitted, requests) = admit(client, request);
+        let mut plans = requests.iter().zip(plan_topics(client.topics(&context.image), &requests));
+        let plans = admitted
+            .into_iter()
+            .map(|admitted| admitted.and_then(|()| plans.next().ok_or_else(unexpected_result)));
+        let proposals = plans.enumerate().map(|(part, planned)| async move {
+            let (wanted, plan) = planned?;
+            let plan = plan.and_then(|plan| quota.admit(plan.0.partitions).map(|()| plan));
             if request.validate_only {
                 return Ok((Some(plan?.0), None));
             }
@@ -63,11 +73,15 @@ impl Forwarded for CreateTopicsRequest {
         });
         let results: Vec<Result<(_, Option<LogIndex>), RequestError>> = run_parts(proposals).await;
         let index = results.iter().filter_map(|result| result.as_ref().ok()?.1).max();
-        let topics = requests.iter().zip(&request.topics).zip(results).map(|((wanted, topic), result)| {
+        let topics = request.topics.iter().zip(results).enumerate().map(|(part, (topic, result))| {
             let response = CreatableTopicResult::with_nulls().with_name(topic.name.clone());
+            let id = TopicId(client.part_id(part));
             match result {
+                Ok(_) if !client.caller.may(Operation::DescribeConfigs, &topic.name) => response
+                    .with_topic_id(id.0)
+                    .with_topic_config_error_code(ErrorCode::TOPIC_AUTHORIZATION_FAILED.0),
                 Ok((Some(plan), _)) => created(context, response, &plan),
-                Ok((None, _)) => created_before(context, response, wanted.id),
+                Ok((None, _)) => created_before(context, response, id),
                 Err(error) => response
                     .with_error_code(error.code.0)
                     .with_error_message(Some(text(error.message)))
@@ -85,7 +99,9 @@ impl Forwarded for CreateTopicsRequest {
                 tokio::task::yield_now().await;
             }
         }
-        ControllerResponse { body: CreateTopicsResponse::default().with_topics(topics), index }
+        let body =
+            CreateTopicsResponse::default().with_topics(topics).with_throttle_time_ms(quota.throttle_ms());
+        ControllerResponse { body, index }
     }
 
     fn error_response(&self, error: &RequestError) -> Self::Response {
@@ -101,6 +117,29 @@ impl Forwarded for CreateTopicsRequest {
     fn timeout_ms(&self) -> Option<i32> {
         Some(self.timeout_ms)
     }
+}
+
+/// Returns the result of each topic's checks that need no metadata of topics, and the requests of those that pass.
+fn admit(
+    client: &ClientRequest<'_>,
+    request: &CreateTopicsRequest,
+) -> (Vec<Result<(), RequestError>>, Vec<TopicRequest>) {
+    let repeated = duplicates(request.topics.iter().map(|topic| &topic.name));
+    let mut requests = Vec::new();
+    let results = request.topics.iter().enumerate().map(|(part, topic)| {
+        if repeated.contains(&topic.name) {
+            return Err(RequestError::new(ErrorCode::INVALID_REQUEST, "Duplicate topic name."));
+        }
+        if topic.name.as_str() == METADATA_TOPIC {
+            let message = format!("Creation of internal topic {METADATA_TOPIC} is prohibited.");
+            return Err(RequestError::new(ErrorCode::INVALID_REQUEST, message));
+        }
+        let name = client.caller.check_or_cluster(Operation::Create, &topic.name);
+        let name = name.map_err(|error| RequestError::new(error, "Authorization failed."))?;
+        requests.push(topic_request(name, topic, TopicId(client.part_id(part))));
+        Ok(())
+    });
+    (results.collect(), requests)
 }
 
 /// The result for a topic that an earlier attempt of the same request has created. If it was deleted since, its partition
@@ -153,7 +192,7 @@ fn created(
         .with_configs(Some(configs.collect()))
 }
 
-fn topic_request((topic, id): (&CreatableTopic, TopicId)) -> TopicRequest {
+fn topic_request(name: Allowed<&TopicName>, topic: &CreatableTopic, id: TopicId) -> TopicRequest {
     let assignment = |assignment: &CreatableReplicaAssignment| {
         let nodes = assignment.broker_ids.iter().map(|node| NodeId(node.0)).collect();
         (assignment.partition_index, nodes)
@@ -163,7 +202,7 @@ fn topic_request((topic, id): (&CreatableTopic, TopicId)) -> TopicRequest {
     };
     TopicRequest {
         id,
-        name: topic.name.to_string(),
+        name: name.to_string(),
         partitions: topic.num_partitions,
         replication_factor: topic.replication_factor,
         assignments: topic.assignments.iter().map(assignment).collect(),

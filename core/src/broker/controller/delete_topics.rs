@@ -7,7 +7,8 @@ use bytes::Bytes;
 use super::{
     client_request::{ClientRequest, Plan, run_parts},
     forwarded::{Forwarded, ForwardedHandler},
-    request::ControllerResponse,
+    mutation_quota::MutationQuota,
+    request::{ControllerResponse, denied},
 };
 use crate::{
     controller::{RequestError, duplicates, plan_deletion},
@@ -23,6 +24,7 @@ use crate::{
         errors::ErrorCode,
         primitives::Malformed,
     },
+    security::authorizer::{Cluster, Operation, ResourceType},
 };
 
 pub(super) const API: Declaration<ForwardedHandler> = Declaration {
@@ -35,42 +37,33 @@ pub(super) const API: Declaration<ForwardedHandler> = Declaration {
     handler: ForwardedHandler::of::<DeleteTopicsRequest>(),
 };
 
+/// A topic by name or id.
+type Named = (Option<String>, TopicId);
+
+/// The first version with THROTTLING_QUOTA_EXCEEDED.
+const STRICT_QUOTA_VERSION: i16 = 5;
+
 impl Forwarded for DeleteTopicsRequest {
     async fn serve(client: &ClientRequest<'_>, request: &Self) -> ControllerResponse<Self::Response> {
         let by_name = request.topic_names.iter().map(|name| (Some(name.to_string()), TopicId::default()));
         let by_either = request.topics.iter();
         let by_either = by_either
             .map(|topic| (topic.name.as_ref().map(|name| name.to_string()), TopicId(topic.topic_id)));
-        let requested: Vec<(Option<String>, TopicId)> = by_name.chain(by_either).collect();
-        let repeated = &duplicates(&requested);
-        let image = &client.context.image;
-        let ids = requested
-            .iter()
-            .map(|(name, id)| name.as_ref().and_then(|name| image.topic(name)).map_or(*id, |topic| topic.id));
-        let repeated_ids = &duplicates(ids);
-        let proposals = requested.iter().enumerate().map(|(part, topic)| async move {
-            let (name, id) = topic;
-            let plan = |image: &Image| -> Plan<(Option<String>, TopicId)> {
-                let duplicate =
-                    || Err(RequestError::new(ErrorCode::INVALID_REQUEST, "Duplicate topic name or id."));
-                if repeated.contains(topic) {
-                    return duplicate();
-                }
-                let (id, name, command) = plan_deletion(&client.topics(image), name.as_deref(), *id)?;
-                if repeated_ids.contains(&id) {
-                    return duplicate();
-                }
-                Ok(((Some(name), id), command))
-            };
-            let replan = |newer: &Image| match plan(newer)? {
+        let requested: Vec<Named> = by_name.chain(by_either).collect();
+        let (image, quota) = (&client.context.image, &MutationQuota::of(client, STRICT_QUOTA_VERSION));
+        let plans = plan_all(client, &requested);
+        let proposals = requested.iter().zip(plans).enumerate().map(|(part, (topic, planned))| async move {
+            let partitions = |(_, id): &Named| image.topics.get(id).map_or(0, |topic| topic.partitions.len());
+            let planned = planned.and_then(|planned| quota.admit(partitions(&planned.0)).map(|()| planned));
+            let replan = |newer: &Image| match plan(client, newer, topic)? {
                 ((_, id), _) if !image.topics.contains_key(&id) => Err(RequestError::new(
                     ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
                     "Another request has deleted the topic. The new topic of that name is kept.",
                 )),
                 planned => Ok(planned),
             };
-            let (index, deleted) = client.apply(part, plan(image), replan).await?;
-            Ok((deleted.unwrap_or_else(|| (name.clone(), *id)), index))
+            let (index, deleted) = client.apply(part, planned, replan).await?;
+            Ok((deleted.unwrap_or_else(|| topic.clone()), index))
         });
         let results: Vec<Result<_, RequestError>> = run_parts(proposals).await;
         let index = results.iter().filter_map(|result| result.as_ref().ok().map(|(_, index)| *index)).max();
@@ -79,7 +72,7 @@ impl Forwarded for DeleteTopicsRequest {
         let responses = results.map(|(requested, result)| {
             let ((name, id), error) = match result {
                 Ok((deleted, _)) => (deleted, None),
-                Err(error) => (requested.clone(), Some(error)),
+                Err(error) => (disclosed(client, requested, error.code), Some(error)),
             };
             let response =
                 DeletableTopicResult::with_nulls().with_name(name.map(topic_name)).with_topic_id(id.0);
@@ -91,7 +84,10 @@ impl Forwarded for DeleteTopicsRequest {
             }
         });
         let responses: Vec<_> = responses.collect();
-        ControllerResponse { body: DeleteTopicsResponse::default().with_responses(responses), index }
+        let body = DeleteTopicsResponse::default()
+            .with_responses(responses)
+            .with_throttle_time_ms(quota.throttle_ms());
+        ControllerResponse { body, index }
     }
 
     fn error_response(&self, error: &RequestError) -> Self::Response {
@@ -130,4 +126,53 @@ impl Forwarded for DeleteTopicsRequest {
         }
         response
     }
+}
+
+/// Plans the deletions in the order of the request. The results keep that order, which discloses nothing.
+fn plan_all(client: &ClientRequest<'_>, requested: &[Named]) -> Vec<Plan<Named>> {
+    let duplicate = || Err(RequestError::new(ErrorCode::INVALID_REQUEST, "Duplicate topic name or id."));
+    let plans: Vec<_> = requested.iter().map(|topic| plan(client, &client.context.image, topic)).collect();
+    // Only permitted deletions count, or the error would disclose the id of a name.
+    let repeated_ids = duplicates(plans.iter().flatten().map(|((_, id), _)| *id));
+    let repeated = duplicates(requested);
+    let plans = requested.iter().zip(plans).map(|(topic, plan)| match plan {
+        _ if repeated.contains(topic) => duplicate(),
+        Ok(((_, id), _)) if repeated_ids.contains(&id) => duplicate(),
+        plan => plan,
+    });
+    plans.collect()
+}
+
+/// Plans a deletion if it is permitted. Without Describe, a name has the same result whether or not its topic exists.
+fn plan(client: &ClientRequest<'_>, image: &Image, (name, id): &Named) -> Plan<Named> {
+    let (caller, planned) = (&client.caller, plan_deletion(&client.topics(image), name.as_deref(), *id));
+    let shows_existence =
+        planned.as_ref().err().is_none_or(|error| error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    if let Some(name) = name.as_deref().filter(|_| shows_existence)
+        && !caller.may(Operation::Delete, Cluster)
+        && !caller.may(Operation::Describe, (ResourceType::Topic, name))
+    {
+        // The audit log names Delete if that is missing too, because an ACL for it implies Describe.
+        let topic = (ResourceType::Topic, name);
+        let missing =
+            if caller.may(Operation::Delete, topic) { Operation::Describe } else { Operation::Delete };
+        caller.check(missing, topic).map_err(denied)?;
+    }
+    let (id, name, command) = planned?;
+    caller.check_or_cluster(Operation::Delete, (ResourceType::Topic, name.as_str())).map_err(denied)?;
+    Ok(((Some(name), id), command))
+}
+
+/// The name and id in the result of a failed deletion.
+fn disclosed(client: &ClientRequest<'_>, requested: &Named, error: ErrorCode) -> Named {
+    let image = &client.context.image;
+    let topic = match (requested, error) {
+        ((None, id), ErrorCode::TOPIC_AUTHORIZATION_FAILED) => {
+            image.topics.get(id).filter(|topic| client.caller.may(Operation::Describe, topic.as_ref()))
+        }
+        ((None, id), ErrorCode::THROTTLING_QUOTA_EXCEEDED) => image.topics.get(id),
+        ((Some(name), _), ErrorCode::THROTTLING_QUOTA_EXCEEDED) => image.topic(name),
+        _ => None,
+    };
+    topic.map_or_else(|| requested.clone(), |topic| (Some(topic.name.to_string()), topic.id))
 }

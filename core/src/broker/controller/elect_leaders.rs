@@ -88,7 +88,18 @@ impl Forwarded for ElectLeadersRequest {
     }
 
     fn error_response(&self, error: &RequestError) -> Self::Response {
-        ElectLeadersResponse::default().with_error_code(error.code.0)
+        let failed = PartitionResult::default()
+            .with_error_code(error.code.0)
+            .with_error_message(Some(text(&error.message)));
+        let topics = self.topic_partitions.iter().flatten().map(|topic| {
+            let partitions = topic.partitions.iter().map(|index| failed.clone().with_partition_id(*index));
+            ReplicaElectionResult::default()
+                .with_topic(topic.topic.clone())
+                .with_partition_result(partitions.collect())
+        });
+        ElectLeadersResponse::default()
+            .with_error_code(error.code.0)
+            .with_replica_election_results(topics.collect())
     }
 
     fn timeout_ms(&self) -> Option<i32> {

@@ -7,8 +7,8 @@ use super::{
     broker_request::{BrokerRequest, BrokerRequestHandler},
     client_request::ClientRequest,
     forwarded::ForwardedHandler,
-    request::{ControllerRequest, ControllerResponse, Peer, RequestContext, ServeError},
-    requester::{BrokerAccess, Requester},
+    request::{ControllerRequest, ControllerResponse, Peer, RequestContext, ServeError, denied},
+    requester::Requester,
 };
 use crate::{
     broker::metadata_log::request_ids::RequestTag,
@@ -35,6 +35,7 @@ pub(super) const API: Declaration<BrokerRequestHandler> = Declaration {
 
 /// The APIs of clients that the active controller serves.
 pub(crate) const FORWARDED_APIS: &[Declaration<ForwardedHandler>] = &[
+    super::alter_client_quotas::API,
     super::alter_configs::API,
     super::alter_configs::INCREMENTAL_API,
     super::alter_partition_reassignments::API,
@@ -78,10 +79,11 @@ impl BrokerRequest for EnvelopeRequest {
                 let _serving = server.log.request_ids.begin_serving(tag.id).await;
                 let context = RequestContext { server: &server, controller, image: server.node.image_arc() };
                 let deadline = server.node.runtime.clock.now().plus(tag.time_left);
+                let security = &server.node.security;
                 let client = ClientRequest {
                     context: &context,
                     api,
-                    has_authorizer: requester.access != BrokerAccess::NoAuthorizer,
+                    caller: requester.caller(security, &context.image, api),
                     requester,
                     tag,
                     deadline,
@@ -116,7 +118,13 @@ async fn serve_inner(
     let (key, version) = (header.key, header.version);
     let body = data.slice(reader.position().min(data.len())..);
     let declared = FORWARDED_APIS.iter().find(|api| api.key == key).ok_or(ServeError::NotServed(key))?;
-    let response = (declared.handler.serve)(client, &ControllerRequest { key, version, body }).await?;
+    let response = match client.caller.check_declared(declared.permission) {
+        Ok(()) => (declared.handler.serve)(client, &ControllerRequest { key, version, body }).await?,
+        Err(error) => {
+            let body = (declared.handler.read)(body, version)?.failed(&denied(error), version);
+            ControllerResponse { body, index: None }
+        }
+    };
     let mut buffer = BytesMut::new();
     let flexible = schema.has_flexible_response_header(version);
     header::write_response(&mut buffer, header.correlation_id, flexible, &InternalFields::default());

@@ -55,7 +55,15 @@ impl Forwarded for ListPartitionReassignmentsRequest {
     }
 
     fn error_response(&self, error: &RequestError) -> Self::Response {
+        let topics = self.topics.iter().flatten().map(|topic| {
+            let partition =
+                |index: &i32| OngoingPartitionReassignment::default().with_partition_index(*index);
+            OngoingTopicReassignment::default()
+                .with_name(topic.name.clone())
+                .with_partitions(topic.partition_indexes.iter().map(partition).collect())
+        });
         ListPartitionReassignmentsResponse::default()
+            .with_topics(topics.collect())
             .with_error_code(error.code.0)
             .with_error_message(Some(text(&error.message)))
     }

@@ -5,6 +5,7 @@
 
 mod active_controller;
 mod allocate_producer_ids;
+mod alter_client_quotas;
 pub(crate) mod alter_configs;
 pub(crate) mod alter_partition;
 mod alter_partition_reassignments;
@@ -22,6 +23,7 @@ pub(crate) mod envelope;
 mod first_users;
 pub(crate) mod forwarded;
 mod list_partition_reassignments;
+mod mutation_quota;
 mod offline_partitions;
 pub(super) mod request;
 pub(crate) mod requester;

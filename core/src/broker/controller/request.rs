@@ -21,6 +21,7 @@ use crate::{
         header::InternalFields,
         primitives::Malformed,
     },
+    security::authorizer::denial_message,
 };
 
 pub(crate) use crate::controller::not_controller;
@@ -160,6 +161,11 @@ pub(crate) fn not_sender() -> RequestError {
         ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
         "The request's broker id or incarnation id is not the sender's.",
     )
+}
+
+/// The error of a denied operation.
+pub(super) fn denied(error: ErrorCode) -> RequestError {
+    RequestError::new(error, denial_message(error))
 }
 
 pub(crate) fn unexpected_result() -> RequestError {

@@ -1,16 +1,25 @@
-//! The client of a forwarded request, and its encoding in an Envelope.
+//! The client of a forwarded request: its encoding in an Envelope, and its permissions on the active controller.
+//!
+//! The controller trusts an Envelope, whose sender has ClusterAction. The broker builds it, and the header inside of it, from
+//! the client's connection: a client supplies only its id and the body.
 
 use std::net::{IpAddr, Ipv4Addr};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 
 use crate::{
+    broker::security::Security,
+    metadata::Image,
     protocol::{
+        apis::ApiKey,
         bodies::EnvelopeRequest,
         header,
         primitives::{Malformed, Reader, Writer as _},
     },
-    security::Principal,
+    security::{
+        Principal,
+        authorizer::{Authorizer, Caller},
+    },
 };
 
 /// The tagged field of the Envelope with the fields of [`Requester`] that Kafka lacks.
@@ -42,6 +51,17 @@ pub(crate) enum BrokerAccess {
     AclsOrEveryone = 4,
 }
 
+impl BrokerAccess {
+    pub(crate) fn of(security: &Security, principal: &Principal) -> Self {
+        match security.authorizer() {
+            None => Self::NoAuthorizer,
+            Some(authorizer) if authorizer.is_super_user(principal) => Self::SuperUser,
+            Some(authorizer) if authorizer.allows_everyone() => Self::AclsOrEveryone,
+            Some(_) => Self::Acls,
+        }
+    }
+}
+
 impl Requester {
     pub(crate) fn new(principal: Principal, address: IpAddr, access: BrokerAccess) -> Self {
         Self { principal, address, client_id: String::new(), version: None, access }
@@ -50,6 +70,18 @@ impl Requester {
     /// The forwarding node itself.
     pub(crate) fn node() -> Self {
         Self::new(Principal::anonymous(), Ipv4Addr::UNSPECIFIED.into(), BrokerAccess::Node)
+    }
+
+    /// Returns the permissions on a controller. One without an authorizer decides as the forwarding broker would, so that the
+    /// broker's clients stay restricted while an authorizer is added or removed node by node.
+    pub(crate) fn caller(&self, security: &Security, image: &Image, api: ApiKey) -> Caller {
+        let fallback = match self.access {
+            BrokerAccess::Node => return Caller::unrestricted(),
+            BrokerAccess::NoAuthorizer | BrokerAccess::SuperUser => None,
+            BrokerAccess::Acls => Some(Authorizer::new("", false)),
+            BrokerAccess::AclsOrEveryone => Some(Authorizer::new("", true)),
+        };
+        security.caller_or(fallback, image, &self.principal, self.address, api)
     }
 
     /// Returns the Envelope of an encoded request, whose header has the client id.

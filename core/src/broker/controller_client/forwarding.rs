@@ -4,13 +4,20 @@ use std::net::IpAddr;
 
 use bytes::{Bytes, BytesMut};
 
-use super::{ControllerClient, channel::ForwardError};
+use super::{ControllerClient, channel::ForwardError, send::known_controller};
 use crate::{
     broker::{
-        controller::{requester::Requester, service::ControllerRequest},
+        controller::{
+            envelope::FORWARDED_APIS,
+            forwarded::ForwardedHandler,
+            requester::{BrokerAccess, Requester},
+            service::ControllerRequest,
+        },
         metadata_log::request_ids::RequestTag,
     },
+    controller::RequestError,
     ids::LogIndex,
+    metadata::version::{self, MetadataVersion},
     protocol::{
         bodies::{EnvelopeRequest, EnvelopeResponse},
         errors::ErrorCode,
@@ -39,6 +46,16 @@ impl ControllerClient {
         deadline: Moment,
     ) -> Result<Bytes, ForwardError> {
         let (schema, version) = (schemas::find(request.key).ok_or(Malformed::Version)?, request.version);
+        // The image has the metadata version once it has a controller.
+        known_controller(&self.node, deadline).await?;
+        if let Some(declared) = FORWARDED_APIS.iter().find(|api| api.key == request.key)
+            && let Err(error) = self.check_release(declared.handler, requester)
+        {
+            let (body, mut response) =
+                ((declared.handler.read)(request.body.clone(), version)?, BytesMut::new());
+            body.failed(&error, version).append_to(&mut response, request.key, version)?;
+            return Ok(response.freeze());
+        }
         let header = RequestHeader {
             key: schema.key,
             version,
@@ -62,6 +79,17 @@ impl ControllerClient {
             tracing::debug!(%index, "responding before this node's image contains the changes");
         }
         Ok(body)
+    }
+
+    /// Rejects a request that a controller of an earlier release would not serve, or would serve although it is denied.
+    fn check_release(&self, handler: ForwardedHandler, requester: &Requester) -> Result<(), RequestError> {
+        let image = self.node.image();
+        // The cluster cannot have ACLs yet, so the decision is the same for all resources.
+        if requester.access == BrokerAccess::Acls && version::of(&image) < MetadataVersion::Security {
+            let message = "Only super.users are authorized until all nodes run a release that stores ACLs.";
+            return Err(RequestError::new(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, message));
+        }
+        Ok(version::require(&image, handler.since.unwrap_or_default())?)
     }
 
     /// Sends an Envelope until a controller has served it. Each attempt has the same request id, by which the

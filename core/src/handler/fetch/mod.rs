@@ -33,9 +33,13 @@ use crate::{
         fetch_response::{FetchResponse, FetchedPartition},
         header::InternalFields,
         internal::ConnectionPurpose,
+        throttle_time,
     },
     runtime::Moment,
-    security::authorizer::{Caller, Cluster, Operation},
+    security::{
+        authorizer::{Caller, Cluster, Operation},
+        quota::Quota,
+    },
 };
 
 pub(super) const API: Declaration<Handler> = Declaration {
@@ -83,12 +87,16 @@ fn begin(
     session.get().set_caller(reader);
     session.get().set_selector(selector, now);
     let wait = Duration::from_millis(u64::try_from(requested.max_wait_ms).unwrap_or(0));
-    let bytes_max = bytes_max(handlers, fetcher, &requested);
+    let quota =
+        context.client_quotas(&handlers.broker, &request.frame).and_then(|quotas| quotas.fetch.clone());
+    let bytes_max = bytes_max(handlers, fetcher, &requested, quota.as_ref());
     let mut fetching = Fetching {
         bytes_max,
         bytes_min: usize::try_from(requested.min_bytes).unwrap_or(0).min(bytes_max),
         deadline: now.plus(wait.min(WAIT_MAX)),
         read_committed: requested.isolation == 1,
+        is_incremental: requested.session_epoch > 0,
+        quota,
         fetcher,
         session,
         handlers: handlers.clone(),
@@ -145,9 +153,16 @@ fn fetcher(context: &ConnectionContext, requested: &FetchRequest) -> Result<Fetc
     }
 }
 
-fn bytes_max(handlers: &Handlers, fetcher: Fetcher, requested: &FetchRequest) -> usize {
+fn bytes_max(
+    handlers: &Handlers,
+    fetcher: Fetcher,
+    requested: &FetchRequest,
+    quota: Option<&Quota>,
+) -> usize {
     let configured = match fetcher {
-        Fetcher::Consumer => handlers.limits.fetch_bytes,
+        Fetcher::Consumer => {
+            handlers.limits.fetch_bytes.min(quota.map_or(BYTES_MAX, |quota| quota.burst() as usize))
+        }
         Fetcher::Replica { .. } => BYTES_MAX,
     };
     usize::try_from(requested.max_bytes).unwrap_or(0).min(configured).min(BYTES_MAX)
@@ -159,6 +174,9 @@ struct Fetching {
     context: Arc<ConnectionContext>,
     fetcher: Fetcher,
     session: CheckedOut,
+    is_incremental: bool,
+    /// `consumer_byte_rate`.
+    quota: Option<Quota>,
     /// Limits the bytes of records; the first batch may exceed it.
     bytes_max: usize,
     /// `min_bytes`, limited by the size of the response.
@@ -199,7 +217,23 @@ impl Fetching {
         }
     }
 
-    fn finish(self) -> FetchResponse {
+    /// Returns the response, which is empty if its records exceed the quota.
+    fn finish(mut self) -> FetchResponse {
+        let Some(quota) = &self.quota else { return self.into_response() };
+        let now = self.handlers.broker.runtime.clock.now();
+        let (throttle, response) = match quota.try_record(self.session.get().response_bytes() as f64, now) {
+            Ok(throttle) => (throttle, self.into_response()),
+            Err(throttle) if self.is_incremental => {
+                self.session.get().discard_response();
+                (throttle, self.into_response())
+            }
+            // The first response of a session must have all partitions, so none is opened.
+            Err(throttle) => (throttle, FetchResponse::default()),
+        };
+        FetchResponse { throttle_ms: throttle_time::millis(throttle), ..response }
+    }
+
+    fn into_response(self) -> FetchResponse {
         let Self { handlers, context, fetcher, mut session, read_committed, version, .. } = self;
         let image = handlers.broker.image_arc();
         let mut current_leaders = CurrentLeaders::new(&image, &context.listener);

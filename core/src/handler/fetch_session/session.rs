@@ -351,6 +351,20 @@ impl FetchSession {
         response
     }
 
+    /// The bytes of records that [`FetchSession::take_response`] would return.
+    pub(crate) fn response_bytes(&self) -> usize {
+        self.read.iter().filter_map(|(_, place)| self.slots.get(*place)).map(Slot::bytes).sum()
+    }
+
+    /// Leaves the partitions that were read to the next request.
+    pub(crate) fn discard_response(&mut self) {
+        for (turn, place) in std::mem::take(&mut self.read) {
+            let Some(slot) = self.slots.get_mut(place) else { continue };
+            slot.outcome = None;
+            self.due.insert((turn, place));
+        }
+    }
+
     fn poll_watchers(&mut self) {
         while let Some(place) = self.watchers.poll() {
             self.progressed(place);
