@@ -26,3 +26,10 @@ pub use connector::Connector;
 pub use context::{Authentication, Expiry};
 pub use error::HandshakeError;
 pub use handshake::is_client_hello;
+
+/// The configuration of property tests.
+#[cfg(test)]
+fn seeded() -> proptest::test_runner::Config {
+    let rng_seed = proptest::test_runner::RngSeed::Fixed(1);
+    proptest::test_runner::Config { rng_seed, failure_persistence: None, ..Default::default() }
+}

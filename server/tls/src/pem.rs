@@ -46,3 +46,35 @@ fn section(text: &str) -> Result<Section<'_>, InvalidPem> {
     let der = STANDARD.decode(encoded.as_bytes()).map_err(|_| InvalidPem::Base64)?;
     Ok(Section { label, der: Zeroizing::new(der) })
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(crate::seeded())]
+
+        #[test]
+        fn line_breaks_and_surrounding_text_do_not_matter(
+            der: Vec<u8>,
+            gap in r"(\n|\r\n| |\t|\\n){0,2}",
+            around in "[^-]{0,20}",
+            width in 1..80_usize,
+        ) {
+            let encoded = STANDARD.encode(&der);
+            let lines: Vec<_> = encoded.as_bytes().chunks(width).map(String::from_utf8_lossy).collect();
+            let text = format!("{around}{BEGIN}A B-----{gap}{}{gap}{END}A B-----", lines.join(&gap)).repeat(2);
+            let found: Vec<_> = sections(&text).unwrap().iter().map(|one| (one.label, one.der.to_vec())).collect();
+            prop_assert_eq!(found, vec![("A B", der); 2]);
+        }
+
+        #[test]
+        fn every_begin_line_gives_a_section_or_an_error(text in "(-----|-----BEGIN |-----END |QQ==|.){0,12}") {
+            if let Ok(found) = sections(&text) {
+                prop_assert_eq!(found.len(), text.matches(BEGIN).count());
+            }
+        }
+    }
+}

@@ -163,3 +163,61 @@ fn expand(replacement: &[Piece], captures: &Captures<'_>, name: &mut Vec<u8>) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn rules_give_the_names_that_kafka_gives() {
+        let subject = "CN=Zoë,OU=a/b,O=Shop";
+        for (rules, expected) in [
+            ("DEFAULT", Some(subject)),
+            ("RULE:^CN=(.*?),.*$/$1/", Some("Zoë")),
+            (r"RULE:CN=([^,]+),OU=a\/b,O=(\w+)/$1_at_$2/U", Some("ZOË_AT_SHOP")),
+            ("RULE:CN=x/x/ , RULE:CN=(Zoë),.{1,20}/$1/L,DEFAULT,", Some("zoë")),
+            ("RULE:CN=Zoë/part/", None),
+            (r"RULE:.*O=(?<shop>.+)/${shop}\/\$/", Some("Shop/$")),
+            ("RULE:.*O=(.+)/$12$7/", Some("Shop2$7")),
+            ("RULE:(x)?CN.*/a$1/", Some("a")),
+            ("RULE:.*/all/", Some("allall")),
+            ("RULE:CN=(.*?)/$1/", Some("Zoë,OU=a/b,O=Shop")),
+        ] {
+            assert_eq!(MappingRules::parse(rules).unwrap().apply(subject).as_deref(), expected, "{rules}");
+        }
+    }
+
+    #[test]
+    fn invalid_rules_are_refused() {
+        let error = |rules| MappingRules::parse(rules).unwrap_err();
+        for rules in ["", "default", "RULE:a/b", "RULE:a/b/X", "RULE:a/b/ DEFAULT"] {
+            assert!(matches!(error(rules), InvalidRule::Syntax(_)), "{rules}");
+        }
+        for rules in ["RULE:(?=a)a/b/", r"RULE:(a)\1/b/", "RULE:a)|(b/c/", "RULE:(a{999}){999}/b/"] {
+            assert!(matches!(error(rules), InvalidRule::Pattern(_)), "{rules}");
+        }
+        for rules in ["RULE:a/$/", "RULE:a/${b}/"] {
+            assert!(matches!(error(rules), InvalidRule::Replacement(_)), "{rules}");
+        }
+    }
+
+    proptest! {
+        #![proptest_config(crate::seeded())]
+
+        #[test]
+        fn no_rule_causes_a_panic(
+            rules in r"(RULE:(\(\.\*\)|\(\.\)|[a|?é\\]){0,3}/[$01{}é\\]{0,3}/L?,|.){1,2}",
+            subject in ".{0,6}",
+        ) {
+            let _ = MappingRules::parse(&rules).map(|rules| rules.apply(&subject));
+        }
+
+        #[test]
+        fn the_text_of_a_subject_is_not_expanded(name in r"[a$1\\{}é/]{0,10}") {
+            let rules = MappingRules::parse("RULE:^CN=(.*),O=x$/$1/").unwrap();
+            prop_assert_eq!(rules.apply(&format!("CN={name},O=x")), Some(name));
+        }
+    }
+}
