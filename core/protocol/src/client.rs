@@ -5,7 +5,9 @@ use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use parking_lot::Mutex;
-use quorate_consensus::runtime::{Clock, Connection, ReadHalf, Runtime, TaskScope, WriteHalf, watch};
+use quorate_consensus::runtime::{
+    Clock, Connection, Elapsed, NodeListener, ReadHalf, Runtime, TaskScope, WriteHalf, watch,
+};
 use thiserror::Error;
 use tokio::{
     io::AsyncWriteExt as _,
@@ -91,7 +93,26 @@ impl Client {
         client_id: &str,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        let connecting = runtime.connect(endpoint, timeout).await;
+        Self::connected(runtime.connect(endpoint, timeout).await, runtime, endpoint, client_id)
+    }
+
+    /// Like [`Client::connect`], from a node to a listener of another one, with that listener's security protocol.
+    pub async fn connect_node(
+        runtime: &Runtime,
+        listener: NodeListener,
+        endpoint: &str,
+        client_id: &str,
+        timeout: Duration,
+    ) -> Result<Self, ClientError> {
+        Self::connected(runtime.connect_node(listener, endpoint, timeout).await, runtime, endpoint, client_id)
+    }
+
+    fn connected(
+        connecting: Result<io::Result<Connection>, Elapsed>,
+        runtime: &Runtime,
+        endpoint: &str,
+        client_id: &str,
+    ) -> Result<Self, ClientError> {
         let connected = connecting.map_err(|_| ClientError::Timeout(endpoint.to_owned()))?;
         let connection =
             connected.map_err(|reason| ClientError::Connect { endpoint: endpoint.to_owned(), reason })?;

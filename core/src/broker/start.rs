@@ -24,6 +24,7 @@ use crate::{
         metadata_log::{MetadataLog, image_file, private_files},
         node::{BoundListeners, ControllerLocation, NodeContext},
         replication::Replication,
+        security::Security,
         storage::{
             Storage,
             layout::partition_dirs,
@@ -92,6 +93,17 @@ impl Constructed {
     #[must_use]
     pub fn new(config: BrokerConfig, runtime: Runtime, consensus: Box<dyn Consensus>) -> Self {
         Self { broker: Broker::new(config, runtime), consensus }
+    }
+
+    /// Like [`Constructed::new`], for a node that authenticates or authorizes its peers.
+    #[must_use]
+    pub fn with_security(
+        config: BrokerConfig,
+        security: Security,
+        runtime: Runtime,
+        consensus: Box<dyn Consensus>,
+    ) -> Self {
+        Self { broker: Broker::with_security(config, security, runtime), consensus }
     }
 
     /// The broker, for accept loops.

@@ -38,7 +38,7 @@ pub(super) async fn accept(inner: Arc<Inner>, mut incoming: mpsc::Receiver<(Conn
             let Ok(permit) = handshakes.clone().acquire_owned().await else { return };
             let inner_of_one = inner.clone();
             inner.runtime.tasks.spawn(async move {
-                let accepted = handshake(&inner_of_one, connection).await;
+                let accepted = handshake(&inner_of_one, connection, from).await;
                 drop(permit);
                 match accepted {
                     Ok(Some((connection, request))) => serve(&inner_of_one, connection, request),
@@ -59,11 +59,13 @@ pub(super) async fn accept(inner: Arc<Inner>, mut incoming: mpsc::Receiver<(Conn
 async fn handshake(
     inner: &Inner,
     mut connection: Connection,
+    from: SocketAddr,
 ) -> Result<Option<(Connection, HandshakeRequest)>, String> {
     inner.with_timeout("handshake", read_preamble(&mut connection)).await?;
     let request = inner.with_timeout("handshake", read_frame(&mut connection, HANDSHAKE_BYTES_MAX)).await?;
     let request = HandshakeRequest::decode(&request).ok_or("its handshake is malformed")?;
-    let mut rejection = address_conflict(inner, &request);
+    let mut rejection =
+        principal_conflict(inner, from, request.info.node).or_else(|| address_conflict(inner, &request));
     if rejection.is_none() {
         update_bootstrap(inner, &request).await?;
         rejection = member_conflict(inner, &request);
@@ -72,6 +74,12 @@ async fn handshake(
     let response = HandshakeResponse { info: inner.bootstrap.info(), rejection };
     inner.with_timeout("handshake", write_frame(&mut connection, &response.encode())).await?;
     Ok(is_accepted.then_some((connection, request)))
+}
+
+/// Returns why the peer is not the node that it claims to be.
+fn principal_conflict(inner: &Inner, from: SocketAddr, claimed: NodeId) -> Option<String> {
+    (!inner.runtime.network.verify_peer(from, claimed))
+        .then(|| format!("the principal of the connection is not quorate.node.principal of node {claimed}"))
 }
 
 /// Returns why this node is not the one that the peer wants to connect to.

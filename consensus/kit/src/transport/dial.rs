@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use quorate_consensus::{
     ids::{DirectoryId, LogIndex, NodeId},
-    runtime::{Backoff, Connection},
+    runtime::{Backoff, Connection, NodeListener},
 };
 use tokio::io::AsyncWriteExt as _;
 
@@ -43,7 +43,8 @@ impl From<String> for ConnectError {
 
 /// Connects to one endpoint, and checks that the target responds there.
 async fn dial(inner: &Inner, target: Target<'_>) -> Result<(Connection, NodeInfo), ConnectError> {
-    let connected = inner.runtime.connect(target.endpoint, inner.config.timeout).await;
+    let connected =
+        inner.runtime.connect_node(NodeListener::Controller, target.endpoint, inner.config.timeout).await;
     let connected = connected.map_err(|_| "connecting: timed out".to_owned())?;
     let mut connection = connected.map_err(|error| ConnectError {
         problem: format!("connecting: {error}"),

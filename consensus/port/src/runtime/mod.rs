@@ -28,7 +28,7 @@ pub use disk::{
     replace_file,
 };
 pub use error_class::ErrorClass;
-pub use network::{Listener, Network, RealNetwork};
+pub use network::{Listener, Network, NodeListener, RealNetwork};
 pub use rate_limiter::RateLimiter;
 pub use rng::Rng;
 pub use tasks::TaskScope;
@@ -73,5 +73,21 @@ impl Runtime {
         timeout: Duration,
     ) -> Result<io::Result<Connection>, Elapsed> {
         self.network.connect_within(endpoint, &self.clock, timeout).await
+    }
+
+    /// As [`Runtime::connect`], followed by [`Network::authenticate`], which has its own timeout.
+    ///
+    /// # Errors
+    /// Those of both steps.
+    pub async fn connect_node(
+        &self,
+        listener: NodeListener,
+        endpoint: &str,
+        timeout: Duration,
+    ) -> Result<io::Result<Connection>, Elapsed> {
+        Ok(match self.connect(endpoint, timeout).await? {
+            Ok(connection) => self.network.authenticate(connection, listener, endpoint).await,
+            Err(error) => Err(error),
+        })
     }
 }

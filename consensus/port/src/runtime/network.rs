@@ -11,6 +11,16 @@ use super::{
     connection::{Connection, set_user_timeout},
     resolver::{Resolved, Resolver},
 };
+use crate::ids::NodeId;
+
+/// The listener of another node that a connection goes to. Each has its own security protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NodeListener {
+    /// The listener of `inter.broker.listener.name`.
+    InterBroker,
+    /// The controller listener, which also accepts the connections of the consensus backend.
+    Controller,
+}
 
 /// The network of one node.
 #[async_trait]
@@ -32,6 +42,25 @@ pub trait Network: Send + Sync + 'static {
         timeout: Duration,
     ) -> Result<io::Result<Connection>, Elapsed> {
         clock.timeout(timeout, self.connect(endpoint)).await
+    }
+
+    /// Performs the TLS handshake and the login that a listener requires, on a new connection to `host:port`.
+    ///
+    /// # Errors
+    /// The fault and its remedy, also after a timeout. It is never [`io::ErrorKind::ConnectionRefused`].
+    async fn authenticate(
+        &self,
+        connection: Connection,
+        _listener: NodeListener,
+        _endpoint: &str,
+    ) -> io::Result<Connection> {
+        Ok(connection)
+    }
+
+    /// Returns whether the peer of an accepted connection may claim a node id. A backend calls it once for each
+    /// connection of the controller listener, before it acts on the first message.
+    fn verify_peer(&self, _peer: SocketAddr, _claimed: NodeId) -> bool {
+        true
     }
 
     /// Binds `address` and accepts connections into the backlog. Must be called on a tokio runtime.

@@ -14,6 +14,7 @@ use crate::{
         bodies::{ApiVersionsRequest, text},
         client::{Client, ClientError},
     },
+    runtime::NodeListener,
 };
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -89,7 +90,8 @@ async fn controller_levels(server: &Arc<ControllerServer>) -> BTreeMap<NodeId, u
 
 async fn supported_level(node: &NodeContext, endpoint: &str) -> Result<u32, ClientError> {
     let timeout = node.config.timings.connect;
-    let client = Client::connect(&node.runtime, endpoint, "quorate", timeout).await?;
+    let client =
+        Client::connect_node(&node.runtime, NodeListener::Controller, endpoint, "quorate", timeout).await?;
     let request = ApiVersionsRequest::default()
         .with_client_software_name(text("quorate"))
         .with_client_software_version(text(env!("CARGO_PKG_VERSION")));

@@ -25,7 +25,7 @@ use crate::{
         primitives::Malformed,
         schemas,
     },
-    runtime::{Elapsed, Moment, Runtime},
+    runtime::{Elapsed, Moment, NodeListener, Runtime},
 };
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
@@ -187,7 +187,8 @@ impl ControllerClient {
             return Ok(client);
         }
         let timeout = self.node.config.timings.connect;
-        let client = Client::connect(runtime, endpoint, "quorate", timeout).await?;
+        let client =
+            Client::connect_node(runtime, NodeListener::Controller, endpoint, "quorate", timeout).await?;
         let response = client.hello(&self.hello(ConnectionPurpose::Controller), timeout).await?;
         if response.node != node {
             let message = format!("expected node {node}, connected to node {}", response.node);

@@ -25,7 +25,7 @@ use crate::{
         client::{Client, ClientError},
         errors::ErrorCode,
     },
-    runtime::Moment,
+    runtime::{Moment, NodeListener},
 };
 
 /// A group and a topic.
@@ -164,7 +164,14 @@ impl Coordinators {
         let endpoint = endpoint.and_then(|broker| broker.endpoint(&self.node.config.inter_broker_listener));
         let Some(endpoint) = endpoint else { return Ok(BTreeMap::new()) };
         let endpoint = format!("{}:{}", endpoint.host, endpoint.port);
-        let client = Client::connect(&self.node.runtime, &endpoint, "group-lag", READ_TIMEOUT).await?;
+        let client = Client::connect_node(
+            &self.node.runtime,
+            NodeListener::InterBroker,
+            &endpoint,
+            "group-lag",
+            READ_TIMEOUT,
+        )
+        .await?;
         let response = client.call(&latest_offsets(image, partitions), READ_TIMEOUT).await?;
         Ok(read_latest_offsets(image, response))
     }

@@ -16,6 +16,7 @@ use crate::{
         client::{Client, ClientError},
         observe::{ObserveContent, ObserveRequest, ObserveResponse},
     },
+    runtime::NodeListener,
 };
 
 /// Time that a voter waits for the next entry before it responds.
@@ -189,7 +190,14 @@ impl CommittedTail {
 }
 
 async fn connect(shared: &Shared, endpoint: &str) -> Result<Client, ClientError> {
-    let client = Client::connect(&shared.runtime, endpoint, "quorate", RESPONSE_TIMEOUT).await?;
+    let client = Client::connect_node(
+        &shared.runtime,
+        NodeListener::Controller,
+        endpoint,
+        "quorate",
+        RESPONSE_TIMEOUT,
+    )
+    .await?;
     client.hello(&shared.hello, RESPONSE_TIMEOUT).await?;
     Ok(client)
 }

@@ -15,7 +15,7 @@ use crate::{
         fetch_response::FetchResponse,
         internal::ConnectionPurpose,
     },
-    runtime::{Backoff, Clock, Moment, Runtime},
+    runtime::{Backoff, Clock, Moment, NodeListener, Runtime},
 };
 
 /// One request that waits at the leader, and a newer one that makes it return.
@@ -132,7 +132,8 @@ impl Fetcher {
         let timeout = replication.node.config.timings.connect;
         let runtime =
             Runtime { tasks: replication.node.runtime.tasks.here(), ..replication.node.runtime.clone() };
-        let client = Client::connect(&runtime, &endpoint, "replica", timeout).await;
+        let client =
+            Client::connect_node(&runtime, NodeListener::InterBroker, &endpoint, "replica", timeout).await;
         let client = client.map_err(|error| error.to_string())?;
         let hello =
             client.hello(&replication.controller.hello(ConnectionPurpose::Replication), timeout).await;
