@@ -7,7 +7,7 @@ use quorate_metadata::{
     configs::{
         AddressLimits, ConfigError, ConfigScope, Configs, Key, Kind, affects_flushes, broker_key,
         broker_keys, broker_setting, client_metrics_keys, conflict, flush_conflict, group_conflict,
-        group_key, items,
+        group_key, items, listener_key,
         resource_type::{BROKER, CLIENT_METRICS, GROUP, TOPIC},
         topic_key, topic_setting,
     },
@@ -320,7 +320,10 @@ fn key(target: &ConfigTarget, name: &str) -> Result<&'static Key, ConfigError> {
         ConfigTarget::Topic(_) => return topic_key(name),
         ConfigTarget::Group(_) => return group_key(name),
         ConfigTarget::ClientMetrics(_) => return client_metrics_keys::key(name),
-        ConfigTarget::Broker(_) | ConfigTarget::Cluster(_) => broker_key(name)?,
+        ConfigTarget::Broker(_) | ConfigTarget::Cluster(_) => match listener_key(name) {
+            Some((_, key)) if key.scope == ConfigScope::ReadOnly => key,
+            _ => broker_key(name)?,
+        },
     };
     match (key.scope, target) {
         (ConfigScope::ReadOnly, _) => Err(ConfigError::ReadOnly(key.name)),

@@ -21,6 +21,7 @@ pub mod reassignment;
 mod replica_bitmap;
 pub mod restore;
 pub mod security;
+mod security_protocol;
 pub mod settings;
 pub mod snapshot;
 pub mod version;

@@ -15,7 +15,7 @@ use crate::{
         Image,
         configs::{
             ConfigScope, Key, Setting, Source, broker_key, broker_keys, broker_setting, broker_synonyms,
-            client_metrics_keys, group_keys, ignored_reason, is_internal_key,
+            client_metrics_keys, group_keys, ignored_reason, is_internal_key, listener_key,
             resource_type::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC},
             topic_keys, topic_setting,
         },
@@ -182,12 +182,19 @@ impl Describer<'_> {
             );
             return Err((ErrorCode::INVALID_REQUEST, message));
         }
+        let of_listeners = self.file.iter().filter_map(|(name, value)| {
+            let (_, key) = listener_key(name)?;
+            let setting =
+                Setting { value: Some(value.clone()), source: Source::StaticBroker, name: key.name };
+            Some(self.describe(key, &setting, Vec::new(), true).with_name(text(name.clone())))
+        });
         Ok(broker_keys()
             .map(|key| (key, broker_setting(self.image, self.node, self.file, key)))
             .filter(|(key, setting)| setting.source != Source::Default || !is_internal_key(key))
             .map(|(key, setting)| {
                 self.describe(key, &setting, self.broker_synonyms(key), key.scope == ConfigScope::ReadOnly)
             })
+            .chain(of_listeners)
             .collect())
     }
 

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use super::{
     broker_loggers::{LoggerError, Loggers},
     fetch_session::sessions::FetchSessions,
+    key_stores::KeyStores,
     other_thread::LargeResponses,
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
     telemetry_receiver::Telemetry,
@@ -53,6 +54,7 @@ pub struct Handlers {
     pub(super) request_metrics: RequestMetrics,
     pub(super) telemetry: Telemetry,
     loggers: OnceLock<Box<dyn Loggers>>,
+    pub(super) key_stores: OnceLock<Arc<dyn KeyStores>>,
 }
 
 /// Limits on connections, fixed when the node starts.
@@ -127,8 +129,20 @@ impl Handlers {
             request_metrics: RequestMetrics::new(clock.clone()),
             telemetry: Telemetry::new(&broker),
             loggers: OnceLock::new(),
+            key_stores: OnceLock::new(),
             broker,
         })
+    }
+
+    /// The node whose requests these handlers serve.
+    #[must_use]
+    pub fn broker(&self) -> &Arc<Broker> {
+        &self.broker
+    }
+
+    /// Lets clients trigger a reload of these stores. Only the first call has an effect.
+    pub fn expose_key_stores(&self, key_stores: Arc<dyn KeyStores>) {
+        self.key_stores.get_or_init(|| key_stores);
     }
 
     /// Lets clients describe and alter these loggers. Only the first call has an effect.

@@ -1,10 +1,12 @@
-//! IncrementalAlterConfigs (KIP-339). All resources but this node's loggers are forwarded to the active controller.
+//! IncrementalAlterConfigs (KIP-339). All resources but this node's loggers and key stores are forwarded to the
+//! active controller.
 
 use std::sync::Arc;
 
 use super::{
     broker_loggers, forwarding,
     handlers::{Handler, Handlers},
+    key_stores,
     request::{CloseReason, ConnectionContext, PendingResponse, Request},
 };
 use crate::{
@@ -34,8 +36,7 @@ fn begin(
     let loggers: Vec<_> = body.resources.extract_if(.., |one| one.resource_type == BROKER_LOGGER).collect();
     let alter = |resource: &AlterConfigsResource| match loggers.len() {
         1 => {
-            let allowed = request.caller.check(Operation::AlterConfigs, Cluster);
-            allowed.map_err(|error| (error, denial_message(error).to_owned()))?;
+            check_permission(&request)?;
             let loggers = handlers.loggers_of(&resource.resource_name)?;
             broker_loggers::alter(loggers, resource, body.validate_only)
         }
@@ -43,8 +44,13 @@ fn begin(
     };
     let mut responses: Vec<_> = loggers.iter().map(|resource| response(resource, alter(resource))).collect();
     let (broker, client) = (handlers.broker.clone(), forwarding::requester(handlers, context));
+    let is_reload = |one: &mut _| key_stores::is_reload(&broker.config, one);
+    let (reloaded, handlers) = (body.resources.extract_if(.., is_reload).next(), handlers.clone());
     let deadline = broker.runtime.clock.now().plus(broker.config.timings.request);
     Ok(PendingResponse::later(async move {
+        if let Some(resource) = reloaded {
+            responses.push(response(&resource, reload(&handlers, &request, body.validate_only).await));
+        }
         if !body.resources.is_empty() {
             let forwarded = broker.forward_for(&body, &client, deadline).await;
             let failed = |error| body.error_response(&forwarding::request_error(&error));
@@ -52,6 +58,24 @@ fn begin(
         }
         request.respond(&IncrementalAlterConfigsResponse::default().with_responses(responses))
     }))
+}
+
+fn check_permission(request: &Request) -> Result<(), (ErrorCode, String)> {
+    let allowed = request.caller.check(Operation::AlterConfigs, Cluster);
+    allowed.map(drop).map_err(|error| (error, denial_message(error).to_owned()))
+}
+
+async fn reload(
+    handlers: &Handlers,
+    request: &Request,
+    validate_only: bool,
+) -> Result<(), (ErrorCode, String)> {
+    check_permission(request)?;
+    let Some(stores) = handlers.key_stores.get().filter(|_| !validate_only).cloned() else { return Ok(()) };
+    let reloaded = handlers.broker.runtime.tasks.run_blocking(move || stores.reload_now()).await;
+    reloaded
+        .unwrap_or_else(|| Err("the node stops".to_owned()))
+        .map_err(|fault| (ErrorCode::INVALID_REQUEST, fault))
 }
 
 fn response(

@@ -116,16 +116,11 @@ pub fn items(text: &str) -> Vec<&str> {
 /// Keys that promise a protection that this build does not have, with the effect of ignoring them.
 const UNSAFE_TO_IGNORE: &[(&str, &str)] = &[
     ("alter.config.policy.class.name", "config changes would not be checked by the policy"),
-    (
-        "authorizer.class.name",
-        "authorization is not supported yet: every client could read and write all topics",
-    ),
     ("cordoned.log.dirs", "new partitions would still be placed in a cordoned log directory"),
     ("create.topic.policy.class.name", "new topics would not be checked by the policy"),
     ("max.decompressed.message.bytes", "larger records would still be accepted"),
     ("remote.log.storage.system.enable", "tiered storage is not supported yet: local disks would fill up"),
     ("remote.storage.enable", "tiered storage is not supported yet: local disks would fill up"),
-    ("security.inter.broker.protocol", "replication would not be encrypted"),
 ];
 
 /// Topic keys that would have an effect in Kafka. They are rejected, because a client does not see a broker's warnings.
@@ -141,7 +136,8 @@ impl Key {
     pub fn read(&'static self, value: &str) -> Result<String, ConfigError> {
         /// The longest string of the protocol.
         const VALUE_BYTES_MAX: usize = i16::MAX as usize;
-        let shown = || value.chars().take(100).collect();
+        let shown =
+            || if self.is_sensitive() { "[hidden]".to_owned() } else { value.chars().take(100).collect() };
         let invalid = |expected| ConfigError::Invalid { name: self.name, value: shown(), expected };
         if value.len() > VALUE_BYTES_MAX {
             return Err(invalid(format!("at most {VALUE_BYTES_MAX} bytes")));

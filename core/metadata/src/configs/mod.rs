@@ -10,6 +10,7 @@ mod ignored;
 mod internal_keys;
 pub mod keys;
 mod kind;
+mod listener_keys;
 mod precedence;
 pub mod resource_type;
 mod synonyms;
@@ -23,8 +24,11 @@ pub use controller_keys::CONTROLLER_KEYS;
 pub use flush::{affects_flushes, flush_conflict};
 pub use group_limits::group_conflict;
 pub use internal_keys::is_internal_key;
-use keys::{BROKER_KEYS, COORDINATOR_KEYS, TOPIC_DEFAULT_KEYS, group::GROUP_KEYS, topic::TOPIC_KEYS};
+use keys::{
+    BROKER_KEYS, COORDINATOR_KEYS, SECURITY_KEYS, TOPIC_DEFAULT_KEYS, group::GROUP_KEYS, topic::TOPIC_KEYS,
+};
 pub use kind::{Kind, items};
+pub use listener_keys::{LISTENER_PREFIX, listener_key};
 pub use precedence::{Setting, Source, broker_setting, file_value, topic_setting};
 pub use synonyms::broker_synonyms;
 use thiserror::Error;
@@ -102,8 +106,13 @@ pub enum ConfigError {
 
 /// Iterates over the keys of brokers. Those with an effect come first, because they are looked up for every partition.
 pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
-    let keys = BROKER_KEYS.iter().chain(TOPIC_DEFAULT_KEYS).chain(COORDINATOR_KEYS);
+    let keys = BROKER_KEYS.iter().chain(TOPIC_DEFAULT_KEYS).chain(COORDINATOR_KEYS).chain(SECURITY_KEYS);
     keys.chain(ignored::BROKER_KEYS.into_iter().flatten())
+}
+
+/// Iterates over the broker keys of encryption, authentication and authorization.
+pub fn security_keys() -> impl Iterator<Item = &'static Key> {
+    SECURITY_KEYS.iter().chain(ignored::security::KEYS)
 }
 
 /// Iterates over the keys of topics.
@@ -218,7 +227,8 @@ mod tests {
 
     #[test]
     fn keys_are_sorted_and_unique() {
-        let tables = [TOPIC_KEYS, GROUP_KEYS, BROKER_KEYS, COORDINATOR_KEYS, TOPIC_DEFAULT_KEYS];
+        let tables =
+            [TOPIC_KEYS, GROUP_KEYS, BROKER_KEYS, COORDINATOR_KEYS, SECURITY_KEYS, TOPIC_DEFAULT_KEYS];
         let tables = tables.into_iter().chain([ignored::TOPIC_KEYS, ignored::GROUP_KEYS]);
         for keys in tables.chain(ignored::BROKER_KEYS) {
             let names: Vec<&str> = keys.iter().map(|key| key.name).collect();

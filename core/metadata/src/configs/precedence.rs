@@ -8,7 +8,7 @@ use super::{
         QUORATE_DURABILITY,
         topic::{FLUSH_MESSAGES, FLUSH_MS},
     },
-    synonyms,
+    security_keys, synonyms,
 };
 use crate::{
     Image,
@@ -96,6 +96,10 @@ pub(super) fn broker_value<'a>(
     key: &Key,
 ) -> (Option<&'a str>, Source) {
     let own = image.broker_configs.get(&node).and_then(|configs| configs.get(key.name));
+    // Earlier releases have stored security configs, which have no effect.
+    let own = own.filter(|_| {
+        key.scope != ConfigScope::ReadOnly || security_keys().all(|other| other.name != key.name)
+    });
     let places = [
         (own, Source::DynamicBroker),
         (image.cluster_configs.get(key.name), Source::DynamicCluster),

@@ -6,7 +6,7 @@ use super::{
         Key,
         Kind::{Boolean, Class, Int, List, Long, Text},
     },
-    ANY_INT, ANY_LONG, DECOMPRESSION, DELETION, FLUSHING, LZ4, MAX, PREALLOCATION, UNLIMITED, key,
+    ANY_INT, ANY_LONG, DECOMPRESSION, DELETION, FLUSHING, JAVA, LZ4, MAX, PREALLOCATION, UNLIMITED, key,
 };
 
 const BUFFERS: &str = "the kernel sizes socket buffers";
@@ -17,7 +17,6 @@ const CORDONS: &str = "log directories cannot be cordoned yet";
 const ELECTIONS: &str = "a leader is elected as soon as a replica may lead";
 const FETCHERS: &str = "one replica fetcher per broker pipelines its requests";
 const INTERNAL: &str = "it is for Kafka's own tests";
-const JAVA: &str = "Java classes are not loaded";
 const LISTENERS: &str = "all listeners are bound before the broker starts";
 const LOG: &str = "the metadata log belongs to the consensus backend, whose keys begin with 'consensus.'";
 const METRICS: &str = "metrics are read from /metrics; see quorate.http.listener";

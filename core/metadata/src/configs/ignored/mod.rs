@@ -3,7 +3,7 @@
 
 mod broker;
 mod groups;
-mod security;
+pub(super) mod security;
 mod storage;
 
 use super::{
@@ -14,6 +14,7 @@ use super::{
 const DECOMPRESSION: &str = "the limit is 64 MiB plus 100 times the compressed size of a batch";
 const DELETION: &str = "deleted segments are removed at once; reads in progress keep their open file";
 const FLUSHING: &str = "quorate.durability and a topic's flush.messages control fsync";
+const JAVA: &str = "Java classes are not loaded";
 const LZ4: &str = "the LZ4 encoder has one level";
 const PREALLOCATION: &str = "segments are not preallocated";
 const SHARE: &str = "share groups are not supported yet";

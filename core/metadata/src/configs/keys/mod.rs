@@ -27,11 +27,13 @@ mod broker;
 pub mod client_metrics;
 mod coordinator;
 pub mod group;
+mod security;
 pub mod topic;
 mod topic_defaults;
 
 pub use broker::*;
 pub use coordinator::*;
+pub use security::*;
 pub use topic_defaults::*;
 
 use super::{ConfigScope, Key, Kind, TypedKey};
