@@ -32,6 +32,7 @@
 pub mod acls;
 pub mod brokers;
 mod cluster;
+pub mod dial;
 pub mod disks;
 pub mod groups;
 pub mod offsets;

@@ -193,7 +193,9 @@ fn etcd(
     runtime: &Runtime,
     generation: u64,
 ) -> Result<quorate_consensus_etcd::EtcdConfig, String> {
-    let option = |name: &str| config.consensus.options.get(&format!("consensus.etcd.{name}")).cloned();
+    let option = |name: &str| {
+        config.consensus.options.get(&format!("consensus.etcd.{name}")).map(|value| value.expose().to_owned())
+    };
     let advertised = config.controller_endpoint().unwrap_or_default();
     let etcd = quorate_consensus_etcd::EtcdConfig::parse(config.node, advertised, option, runtime.clone());
     let etcd = etcd.map_err(|error| error.to_string())?;

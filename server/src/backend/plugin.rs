@@ -8,11 +8,11 @@ use quorate_consensus::{
 };
 pub(crate) use quorate_consensus_plugin::Library;
 use quorate_consensus_plugin::PluginConfig;
-use quorate_core::broker::storage::log_dirs::CONSENSUS_DIR;
+use quorate_core::{broker::storage::log_dirs::CONSENSUS_DIR, security::Secret};
 
 use crate::config::{
     ServerConfig,
-    consensus_keys::{LISTENER, PEERS},
+    consensus_keys::{LISTENER, LISTENER_PROTECTED, PEERS},
     endpoints::{Endpoint, parse_voters},
 };
 
@@ -48,12 +48,18 @@ fn plugin_config(
     directory_id: DirectoryId,
 ) -> Result<PluginConfig, String> {
     let set =
-        |key: &str| config.consensus.options.get(key).map(String::as_str).filter(|text| !text.is_empty());
+        |key: &str| config.consensus.options.get(key).map(Secret::expose).filter(|text| !text.is_empty());
     let listener = set(LISTENER).map(Endpoint::parse).transpose();
     let listener = listener.map_err(|problem| format!("{LISTENER}: {problem}"))?;
     let peers = set(PEERS).map(parse_voters).transpose().map_err(|problem| format!("{PEERS}: {problem}"))?;
     if listener.is_some() != peers.is_some() {
         return Err(format!("{LISTENER} and {PEERS} must be set together"));
+    }
+    if listener.is_some() && config.security.is_secured() && set(LISTENER_PROTECTED) != Some("true") {
+        return Err(format!(
+            "{LISTENER}: the TLS, SASL and ACLs of this node do not apply to it, and its peers can change all metadata: \
+             restrict it to the controllers, see docs/plugin.md, and set {LISTENER_PROTECTED}=true"
+        ));
     }
     let same = |peers: &BTreeMap<NodeId, Endpoint>| peers.keys().eq(config.voters.keys());
     if !peers.as_ref().is_none_or(same) {
@@ -62,7 +68,7 @@ fn plugin_config(
     let dir = config.metadata_dir.join(CONSENSUS_DIR).join(format!("plugin-{name}-1"));
     let dir = std::path::absolute(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
     let options = config.consensus.options.iter().filter_map(|(key, value)| {
-        key.strip_prefix(OPTIONS).map(|option| (option.to_owned(), value.clone()))
+        key.strip_prefix(OPTIONS).map(|option| (option.to_owned(), value.expose().to_owned()))
     });
     Ok(PluginConfig {
         node: config.node,
@@ -113,6 +119,14 @@ mod tests {
     fn without_addresses_of_its_own_a_plugin_receives_the_voters() {
         let config = made("").unwrap();
         assert_eq!((config.listener, config.peers.len()), (None, 2));
+    }
+
+    #[test]
+    fn a_secured_node_requires_the_confirmation_that_the_listener_is_protected() {
+        let text =
+            "consensus.listener=h:3\nconsensus.peers=1@h:3,2@i:3\nlistener.security.protocol.map=C:SSL\n";
+        assert!(made(text).unwrap_err().contains("set consensus.listener.protected=true"));
+        made(&format!("{text}consensus.listener.protected=true")).unwrap();
     }
 
     #[test]

@@ -26,9 +26,9 @@ pub(crate) fn run(args: &ServerArgs) -> Result<(), Failure> {
     let filter = environment.iter().find(|(name, _)| name == "RUST_LOG").map(|(_, value)| value.clone());
     let (settings, config) = load(args.file.as_deref(), &args.all_overrides(), environment)?;
     if args.check {
-        node::check(&config)?;
+        let warnings = node::check(&config)?;
         output!("{}", check::report(&settings));
-        for note in &settings.notes {
+        for note in settings.notes.iter().chain(&warnings) {
             errorln!("quorate: {note}");
         }
         return Ok(());
@@ -44,7 +44,11 @@ pub(crate) fn run(args: &ServerArgs) -> Result<(), Failure> {
         consensus = config.consensus.name,
         "starting"
     );
-    node::run(&config, log_filter)
+    // They contain the secrets.
+    drop(settings);
+    let args = args.clone();
+    let reload = move || Ok(load(args.file.as_deref(), &args.all_overrides(), config::environment())?.1);
+    node::run(&config, log_filter, Box::new(reload))
 }
 
 /// Loads a node's configuration.

@@ -3,7 +3,6 @@
 use quorate_core::{
     broker::config::{BrokerConfig, ClusterDefaults, ListenerConfig, Timings},
     metadata::{
-        command::SecurityProtocol,
         configs::{Values, keys},
         image::DurabilityLevel,
     },
@@ -20,8 +19,7 @@ impl ServerConfig {
     pub(crate) fn broker_config(&self) -> BrokerConfig {
         let listeners = self.listeners.iter().map(|listener| ListenerConfig {
             name: listener.name.clone(),
-            // The configuration permits no other yet.
-            protocol: SecurityProtocol::Plaintext,
+            protocol: self.security.protocol(&listener.name),
             purpose: listener.purpose,
         });
         let voters = self.voters.iter().map(|(node, endpoint)| (*node, endpoint.to_string()));

@@ -209,7 +209,7 @@ fn all_errors_are_reported_at_once() {
 fn configs_of_the_backend_keep_their_full_names() {
     let config = config("node.id=1\nconsensus=etcd\nconsensus.etcd.prefix=/q").unwrap();
     assert_eq!(config.consensus.name, "etcd");
-    assert_eq!(config.consensus.options.get("consensus.etcd.prefix").map(String::as_str), Some("/q"));
+    assert_eq!(config.consensus.options.get("consensus.etcd.prefix").map(|value| value.expose()), Some("/q"));
 }
 
 /// Numbers at the bounds of a key's range, just outside of them, and those that often mean "off".

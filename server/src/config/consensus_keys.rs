@@ -4,6 +4,7 @@ use quorate_core::metadata::configs::{ConfigScope, Key, Kind};
 
 pub(crate) const ETCD_ENDPOINTS: &str = "consensus.etcd.endpoints";
 pub(crate) const LISTENER: &str = "consensus.listener";
+pub(crate) const LISTENER_PROTECTED: &str = "consensus.listener.protected";
 pub(crate) const PEERS: &str = "consensus.peers";
 
 const fn key(name: &'static str, kind: Kind, default: Option<&'static str>, doc: &'static str) -> Key {
@@ -67,6 +68,12 @@ pub(super) const KEYS: &[Key] = &[
         Kind::Text,
         None,
         "The address at which a plugin (consensus=plugin:…) listens for its peers, host:port. Requires consensus.peers.",
+    ),
+    key(
+        LISTENER_PROTECTED,
+        Kind::Boolean,
+        Some("false"),
+        "Confirms that the plugin or the network admits only controllers to consensus.listener. A secured node requires it.",
     ),
     key(
         PEERS,

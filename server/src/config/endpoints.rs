@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_consensus::ids::NodeId;
+use quorate_core::metadata::command::SecurityProtocol;
 pub(crate) use quorate_core::protocol::endpoint::Endpoint;
 
 /// Parses `NAME://host:port,…`. Names are converted to upper case, as in Kafka.
@@ -81,15 +82,14 @@ pub(crate) fn parse_servers(text: &str) -> Result<Vec<Endpoint>, String> {
 ///
 /// # Errors
 /// Names the first malformed entry or unknown protocol.
-pub(crate) fn parse_protocols(text: &str) -> Result<BTreeMap<String, String>, String> {
+pub(crate) fn parse_protocols(text: &str) -> Result<BTreeMap<String, SecurityProtocol>, String> {
     let mut protocols = BTreeMap::new();
     for item in items(text) {
         let (name, protocol) =
             item.split_once(':').ok_or_else(|| format!("'{item}' is not NAME:PROTOCOL"))?;
         let protocol = protocol.trim().to_uppercase();
-        if !["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"].contains(&protocol.as_str()) {
-            return Err(format!("unknown security protocol '{protocol}'"));
-        }
+        let protocol = SecurityProtocol::from_name(&protocol)
+            .ok_or_else(|| format!("unknown security protocol '{protocol}'"))?;
         protocols.insert(name.trim().to_uppercase(), protocol);
     }
     Ok(protocols)

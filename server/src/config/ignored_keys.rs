@@ -32,7 +32,7 @@ const REMOVED: &str = "
 const PREFIXES: &[(&str, &str)] = &[
     ("zookeeper.", REMOVED_CONFIG),
     ("password.encoder.", REMOVED_CONFIG),
-    ("listener.name.", "is a listener config, which is not supported yet"),
+    ("listener.name.", "is not supported for a single listener"),
     ("client.quota.callback.static.", PLUG_IN_CONFIG),
     ("confluent.", PLUG_IN_CONFIG),
     ("cruise.control.", PLUG_IN_CONFIG),
@@ -43,8 +43,6 @@ const PREFIXES: &[(&str, &str)] = &[
     ("rsm.config.", PLUG_IN_CONFIG),
     ("schema.registry.", PLUG_IN_CONFIG),
     ("strimzi.", PLUG_IN_CONFIG),
-    ("allow.everyone.if.no.acl.found", PLUG_IN_CONFIG),
-    ("super.users", PLUG_IN_CONFIG),
     ("consumer.", CLIENT_CONFIG),
     ("producer.override.", CLIENT_CONFIG),
 ];

@@ -2,7 +2,7 @@
 
 use quorate_core::metadata::configs::{self, ConfigScope, Key, Kind, keys};
 
-use super::consensus_keys;
+use super::{consensus_keys, secrets};
 
 /// The prefix of the consensus backends' keys.
 pub(crate) const BACKEND_PREFIX: &str = "consensus.";
@@ -21,11 +21,12 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Key> {
     configs::broker_keys().chain(FILE_KEYS).chain(consensus_keys::KEYS)
 }
 
-/// The key of this name, or the longest pattern that matches it.
+/// The key of this name, also with the prefix of a listener, or the longest pattern that matches it.
 pub(crate) fn find(name: &str) -> Option<&'static Key> {
     let longest = |key: &&'static Key| key.name.len();
     all()
         .find(|key| key.name == name)
+        .or_else(|| configs::listener_key(name).map(|(_, key)| key))
         .or_else(|| all().filter(|key| matches_pattern(key, name)).max_by_key(longest))
 }
 
@@ -36,8 +37,12 @@ fn matches_pattern(key: &Key, name: &str) -> bool {
 
 /// The message for an unknown key, with the most similar one.
 pub(crate) fn unknown(name: &str) -> String {
-    let hint = nearest(name).map(|near| format!("; did you mean '{near}'?"));
-    format!("unknown key '{name}'{}", hint.unwrap_or_default())
+    let shown = secrets::shown_key(name);
+    let bare = [".ssl.", ".sasl."].iter().filter_map(|family| shown.rfind(family)).max();
+    let (prefix, bare) =
+        shown.split_at(bare.filter(|_| shown.starts_with(configs::LISTENER_PREFIX)).map_or(0, |at| at + 1));
+    let hint = nearest(bare).map(|near| format!("; did you mean '{prefix}{near}'?"));
+    format!("unknown key '{shown}'{}", hint.unwrap_or_default())
 }
 
 /// Keys whose absence puts records at risk. Each is followed by the keys that can take its place.
@@ -78,7 +83,7 @@ pub(super) fn misspells_protection(name: &str, is_set: impl Fn(&str) -> bool) ->
     configs::nearest(name, 0, missing.filter_map(|keys| keys.first().copied())).is_some()
 }
 
-fn normalized(name: &str) -> String {
+pub(super) fn normalized(name: &str) -> String {
     name.to_lowercase().replace(['_', '-'], ".")
 }
 

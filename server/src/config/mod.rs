@@ -9,6 +9,9 @@ mod ignored_keys;
 mod keys;
 mod origin;
 mod providers;
+mod secrets;
+pub(crate) mod security;
+mod security_keys;
 mod server_config;
 pub(crate) mod settings;
 mod values;
@@ -30,3 +33,5 @@ mod config_test;
 mod kafka_test;
 #[cfg(test)]
 mod reference_test;
+#[cfg(test)]
+mod security_test;

@@ -28,7 +28,7 @@ impl fmt::Display for Origin {
 }
 
 /// A key and its value before placeholders are resolved.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(super) struct Assignment {
     pub(super) key: String,
     pub(super) value: String,

@@ -17,7 +17,7 @@ const PROVIDERS: &str = keys::CONFIG_PROVIDERS.key.name;
 const CLASSES: &str = "org.apache.kafka.common.config.provider.";
 
 /// The declared providers.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Providers<'a> {
     /// An invalid provider is an error only if a value needs it.
     named: BTreeMap<String, Result<Provider, String>>,
@@ -57,8 +57,8 @@ impl<'a> Providers<'a> {
     /// Replaces every `${name:path:key}` and `${name:key}` in `value`. Inserted text is not resolved again.
     ///
     /// # Errors
-    /// Names the first placeholder that cannot be resolved.
-    pub(super) fn resolve(&self, value: &str) -> Result<String, String> {
+    /// Names the first placeholder that cannot be resolved. In a secret it must have a declared provider to be named.
+    pub(super) fn resolve(&self, value: &str, is_secret: bool) -> Result<String, String> {
         let mut resolved = String::with_capacity(value.len());
         let mut rest = value;
         while let Some((before, after)) = rest.split_once("${") {
@@ -74,6 +74,11 @@ impl<'a> Providers<'a> {
             let found = match self.named.get(name) {
                 Some(Ok(provider)) => provider.get(variable, &self.environment),
                 Some(Err(problem)) => Err(format!("{PROVIDERS}.{name}.{problem}")),
+                None if is_secret => {
+                    return Err(format!(
+                        "a placeholder has an unknown config provider: declare it in {PROVIDERS}"
+                    ));
+                }
                 None => Err(format!("unknown config provider '{name}': declare it in {PROVIDERS}")),
             };
             resolved.push_str(&found.map_err(|problem| format!("${{{name}:{variable}}}: {problem}"))?);

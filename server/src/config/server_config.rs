@@ -12,12 +12,14 @@ use quorate_core::{
         configs::{AddressLimits, Key, Values, keys},
         image::{Configs, ProcessRoles},
     },
+    security::Secret,
 };
 
 use super::{
     endpoints::{self, Endpoint, items},
-    keys::BACKEND_PREFIX,
+    keys::{BACKEND_PREFIX, find},
     origin::{ConfigError, ConfigErrors},
+    security::SecurityConfig,
     settings::Settings,
 };
 
@@ -52,7 +54,8 @@ pub(crate) struct ServerConfig {
     pub(crate) max_per_ip: AddressLimits,
     /// `quorate.log.format` is `json`: the format of the messages on standard error.
     pub(crate) json_logs: bool,
-    /// All configured broker and topic configs.
+    pub(crate) security: SecurityConfig,
+    /// All configured broker and topic configs. The values of secrets are empty.
     pub(crate) file: Configs,
 }
 
@@ -72,7 +75,7 @@ pub(crate) struct ConsensusConfig {
     /// The value of `consensus`.
     pub(crate) name: String,
     /// The configured keys `consensus.*`, by their full names.
-    pub(crate) options: BTreeMap<String, String>,
+    pub(crate) options: BTreeMap<String, Secret>,
 }
 
 impl ServerConfig {
@@ -119,8 +122,11 @@ impl Reader<'_> {
         let metadata_dir = metadata_dir.or_else(|| log_dirs.first().cloned()).unwrap_or_default();
         let file = self.file();
         let values = Values::of(&file);
+        let names = listeners.iter().map(|listener| listener.name.as_str());
+        let security = SecurityConfig::read(self.settings, names, &mut self.errors);
         ServerConfig {
             node,
+            security,
             roles,
             listeners,
             inter_broker_listener,
@@ -185,10 +191,6 @@ impl Reader<'_> {
             endpoints_by_name
                 .retain(|(name, _)| if controllers.contains(name) { controller } else { broker });
         }
-        // A broker connects to the first controller listener, though it has none itself.
-        self.reject_protocols(
-            endpoints_by_name.iter().map(|(name, _)| name).chain(controllers.first()).collect(),
-        );
         // A file for nodes of both roles advertises listeners that this node does not have.
         for (name, endpoint) in advertised.iter().filter(|(name, _)| broker && !controllers.contains(name)) {
             if endpoint.is_wildcard() && !endpoint.host.is_empty() {
@@ -232,19 +234,6 @@ impl Reader<'_> {
         (listeners, inter_broker)
     }
 
-    fn reject_protocols(&mut self, listeners: BTreeSet<&String>) {
-        let protocols = self.parsed(keys::LISTENER_SECURITY_PROTOCOL_MAP, endpoints::parse_protocols);
-        for name in listeners {
-            let protocol = protocols.get(name).unwrap_or(name);
-            if ["SSL", "SASL_PLAINTEXT", "SASL_SSL"].contains(&protocol.as_str()) {
-                let problem = format!(
-                    "the listener {name} uses {protocol}, which is not supported yet: use PLAINTEXT on a trusted network"
-                );
-                self.fail(keys::LISTENERS, problem);
-            }
-        }
-    }
-
     fn inter_broker(
         &mut self,
         broker: bool,
@@ -260,6 +249,19 @@ impl Reader<'_> {
             .map(|(name, _)| name)
             .filter(|name| !controllers.contains(name))
             .collect();
+        // The listener with the name of the protocol is the default, as in Kafka.
+        let protocol = self.text(keys::SECURITY_INTER_BROKER_PROTOCOL).filter(|name| name != "PLAINTEXT");
+        if let Some(name) = protocol {
+            if set.is_some() {
+                self.fail(
+                    keys::SECURITY_INTER_BROKER_PROTOCOL,
+                    "excludes inter.broker.listener.name: remove one",
+                );
+            } else if !clients.contains(&&name) {
+                self.fail(keys::SECURITY_INTER_BROKER_PROTOCOL, format!("{name} is not among the listeners"));
+            }
+            return name;
+        }
         if let Some(name) = set {
             if controllers.contains(&name) {
                 self.fail(keys::INTER_BROKER_LISTENER_NAME, format!("{name} is a controller listener"));
@@ -351,13 +353,17 @@ impl Reader<'_> {
         let options = self.settings.all_set().filter(|(key, _)| key.starts_with(BACKEND_PREFIX));
         ConsensusConfig {
             name: self.text(keys::CONSENSUS).unwrap_or_default(),
-            options: options.map(|(key, setting)| (key.to_owned(), setting.value.clone())).collect(),
+            options: options.map(|(key, setting)| (key.to_owned(), Secret::new(&setting.value))).collect(),
         }
     }
 
     fn file(&self) -> Configs {
         let own = self.settings.all_set().filter(|(key, _)| !key.starts_with(BACKEND_PREFIX));
-        let mut file: Configs = own.map(|(key, setting)| (key.to_owned(), setting.value.clone())).collect();
+        let public = |key, value: &String| {
+            if find(key).is_some_and(Key::is_sensitive) { String::new() } else { value.clone() }
+        };
+        let mut file: Configs =
+            own.map(|(key, setting)| (key.to_owned(), public(key, &setting.value))).collect();
         if let Some(id) = self.text(keys::NODE_ID).or_else(|| self.text(keys::BROKER_ID)) {
             file.extend([keys::NODE_ID, keys::BROKER_ID].map(|key| (key.name.to_owned(), id.clone())));
         }

@@ -20,6 +20,7 @@ use super::{
     origin::{Assignment, ConfigError, ConfigErrors, Origin},
     properties::{self, Property},
     providers::Providers,
+    secrets, security_keys,
     values::{self, Accepted},
     variables,
 };
@@ -27,16 +28,28 @@ use super::{
 const HEARTBEAT_INTERVAL: &str = BROKER_HEARTBEAT_INTERVAL_MS.key.name;
 const SESSION_TIMEOUT: &str = BROKER_SESSION_TIMEOUT_MS.key.name;
 
+/// Stands for the directory of the file in its values.
+const CONFIG_DIR: &str = "${quorate.config.dir}";
+/// Does not quote the escape, which may be a part of a password.
+const INVALID_ESCAPE: &str = r"invalid escape: \u takes four hexadecimal digits";
+
 /// One effective value.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Setting {
     /// Without blanks at both ends.
     pub(crate) value: String,
     pub(crate) origin: Origin,
 }
 
+/// The value may be a secret.
+impl fmt::Debug for Setting {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Setting").field("origin", &self.origin).finish_non_exhaustive()
+    }
+}
+
 /// The sources of the configuration.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Sources<'a> {
     /// The file's name as given, and its text.
     pub(crate) file: Option<(&'a Path, &'a str)>,
@@ -52,6 +65,10 @@ pub(crate) struct Settings {
     set: BTreeMap<String, Setting>,
     /// Warnings to log once at startup, such as keys without effect and unknown variables.
     pub(crate) notes: Vec<String>,
+    /// The ignored security configs. They are among the notes, and errors if the node turns out to be secured.
+    pub(super) unhonoured: Vec<ConfigError>,
+    /// The path of the JAAS file in `KAFKA_OPTS`.
+    pub(super) jaas_file: Option<String>,
 }
 
 impl Settings {
@@ -60,7 +77,7 @@ impl Settings {
     /// # Errors
     /// All rejected keys, malformed values and unresolvable placeholders, not only the first.
     pub(crate) fn gather(sources: &Sources<'_>) -> Result<Self, ConfigErrors> {
-        let mut gathered = Self::default();
+        let mut gathered = Self { jaas_file: variables::jaas_file(&sources.environment), ..Self::default() };
         let mut errors = Vec::new();
         let mut assignments = gathered.read_file(sources, &mut errors);
         assignments.extend(variables::read(&sources.environment, &mut gathered.notes));
@@ -68,13 +85,20 @@ impl Settings {
         let providers = Providers::declared(&assignments, &sources.environment);
         let last: BTreeMap<&str, &Assignment> =
             assignments.iter().map(|one| (one.key.as_str(), one)).collect();
-        let roles = last.get(PROCESS_ROLES.name).and_then(|roles| providers.resolve(&roles.value).ok());
+        let roles =
+            last.get(PROCESS_ROLES.name).and_then(|roles| providers.resolve(&roles.value, false).ok());
         let has_role = |role| {
             roles.as_ref().is_none_or(|roles| items(roles).any(|item| item.eq_ignore_ascii_case(role)))
         };
         let roles = ProcessRoles { broker: has_role("broker"), controller: has_role("controller") };
         for assignment in assignments.iter().filter(|one| last.get(one.key.as_str()) == Some(one)) {
             let outcome = match keys::find(&assignment.key) {
+                Some(key) if security_keys::is_inert_if_open(key, &assignment.key) => {
+                    if let Err(problem) = gathered.set(key, assignment, &providers, roles) {
+                        gathered.note_unhonoured(assignment.origin.clone(), problem);
+                    }
+                    Ok(())
+                }
                 Some(key) => gathered.set(key, assignment, &providers, roles),
                 None => gathered.ignore(assignment, |key| last.contains_key(key)),
             };
@@ -97,14 +121,35 @@ impl Settings {
     fn read_file(&mut self, sources: &Sources<'_>, errors: &mut Vec<ConfigError>) -> Vec<Assignment> {
         let Some((path, text)) = sources.file else { return Vec::new() };
         let origin = |line| Origin::File(path.display().to_string(), line);
-        let properties = properties::read(text).unwrap_or_else(|error| {
-            errors.push(ConfigError { origin: origin(error.line), problem: error.to_string() });
+        let mut properties = properties::read(text).unwrap_or_else(|error| {
+            errors.push(ConfigError { origin: origin(error.line), problem: INVALID_ESCAPE.to_owned() });
             Vec::new()
         });
+        for line in secrets::remove_fragments(&mut properties, |key| {
+            keys::find(key).is_some() || ignored_keys::reason(key).is_some()
+        }) {
+            let problem =
+                "this line seems to continue a secret: end the line before it with a backslash, and no blank";
+            self.note_unhonoured(origin(line), problem.to_owned());
+        }
+        let dir = std::path::absolute(path).ok().and_then(|file| Some(file.parent()?.to_str()?.to_owned()));
+        for Property { key, value, line } in
+            properties.iter_mut().filter(|one| one.value.contains(CONFIG_DIR))
+        {
+            match dir.as_ref().filter(|dir| !dir.contains(',') && !dir.contains("${")) {
+                Some(dir) => *value = value.replace(CONFIG_DIR, dir),
+                None => {
+                    let problem =
+                        format!("{key}: {CONFIG_DIR} must be UTF-8 without ',' and '${{': move the file");
+                    errors.push(ConfigError { origin: origin(*line), problem });
+                }
+            }
+        }
         let mut lines = BTreeMap::new();
         for property in &properties {
             if let Some(earlier) = lines.insert(&property.key, property.line) {
-                let (key, here, there) = (&property.key, origin(property.line), origin(earlier));
+                let (key, here, there) =
+                    (secrets::shown_key(&property.key), origin(property.line), origin(earlier));
                 self.notes.push(format!("{here}: {key} overrides the value at {there}"));
             }
         }
@@ -219,7 +264,14 @@ impl Settings {
         roles: ProcessRoles,
     ) -> Result<(), String> {
         let Assignment { key, value, origin } = assignment;
-        let value = match providers.resolve(value) {
+        if let Some(other) = secrets::swallowed_key(value)
+            .filter(|_| !known.is_sensitive() && !key.starts_with(keys::BACKEND_PREFIX))
+        {
+            return Err(format!(
+                "{key}: the value contains the line of {other}: remove the backslash before that"
+            ));
+        }
+        let value = match providers.resolve(value, known.is_sensitive()) {
             Ok(resolved) => resolved,
             Err(_) if values::is_irrelevant(known, roles) => value.clone(),
             Err(problem) => return Err(format!("{key}: {problem}")),
@@ -237,12 +289,21 @@ impl Settings {
         let is_rejected = keys::is_unsafe_to_ignore(key, is_set)
             || (*origin == Origin::Flag && !former_keys::was_accepted(key));
         let problem = match ignored_keys::reason(key) {
-            Some(reason) => format!("{key} {reason}"),
             None if is_rejected => return Err(keys::unknown(key)),
+            _ if security_keys::resembles(key) => {
+                self.note_unhonoured(origin.clone(), keys::unknown(key));
+                return Ok(());
+            }
+            Some(reason) => format!("{} {reason}", secrets::shown_key(key)),
             None => keys::unknown(key),
         };
         self.notes.push(format!("{origin}: {problem}; ignored"));
         Ok(())
+    }
+
+    fn note_unhonoured(&mut self, origin: Origin, problem: String) {
+        self.notes.push(format!("{origin}: {problem}; ignored"));
+        self.unhonoured.push(ConfigError { origin, problem });
     }
 
     /// The configured value of `key`, else its default.
@@ -279,7 +340,7 @@ fn read_overrides(sources: &Sources<'_>, errors: &mut Vec<ConfigError>) -> Vec<A
                 assignments.push(Assignment { key, value, origin: Origin::Flag });
             }
             None => {
-                let problem = format!("'{assignment}' is not key=value");
+                let problem = format!("'{}' is not key=value", secrets::shown_key(assignment));
                 errors.push(ConfigError { origin: Origin::Flag, problem });
             }
         }

@@ -37,8 +37,6 @@ const DYNAMIC_IN_KAFKA: [&str; 3] = [
 /// Protections that only controllers apply.
 const CONTROLLER_PROTECTIONS: [&str; 2] =
     ["alter.config.policy.class.name", "create.topic.policy.class.name"];
-/// The only protection that nodes of both roles apply.
-const AUTHORIZER: &str = "authorizer.class.name";
 
 const BROKER_ID: &str = keys::BROKER_ID.key.name;
 const SELECTOR: &str = keys::REPLICA_SELECTOR_CLASS.key.name;
@@ -50,7 +48,6 @@ const ASSIGNOR_CLASSES: [(&str, &str); 2] = [
 ];
 
 /// An accepted value.
-#[derive(Debug)]
 pub(super) struct Accepted {
     /// In canonical form; `None` if the key counts as not set.
     pub(super) value: Option<String>,
@@ -63,7 +60,7 @@ pub(super) fn is_irrelevant(key: &Key, roles: ProcessRoles) -> bool {
     match key.unsupported_reason() {
         None => configs::ignored_reason(key.name).is_some(),
         Some(_) if CONTROLLER_PROTECTIONS.contains(&key.name) => !roles.controller,
-        Some(_) => key.name != AUTHORIZER && !roles.broker,
+        Some(_) => !roles.broker,
     }
 }
 
@@ -73,7 +70,9 @@ pub(super) fn is_irrelevant(key: &Key, roles: ProcessRoles) -> bool {
 /// If the value is invalid or not supported, and the key is relevant.
 pub(super) fn read(key: &'static Key, value: &str, roles: ProcessRoles) -> Result<Accepted, ConfigError> {
     let value = respelled(key, value.trim());
-    let error = match key.read(&value) {
+    // No response contains a secret, so that it may be longer than a string of the protocol.
+    let read = if key.is_sensitive() { Ok(value.clone()) } else { key.read(&value) };
+    let error = match read {
         Ok(value) => {
             let warning = configs::ignored_reason(key.name).map(|reason| format!("has no effect: {reason}"));
             return Ok(Accepted { value: Some(value), warning });

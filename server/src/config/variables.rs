@@ -4,11 +4,14 @@ use super::{
     endpoints::{self, Endpoint},
     ignored_keys, keys,
     origin::{Assignment, Origin},
+    security_keys,
 };
 
 pub(crate) const KAFKA_PREFIX: &str = "KAFKA_";
 /// The prefixes of the variables. A later one overrides an earlier one.
 pub(crate) const PREFIXES: [&str; 2] = [KAFKA_PREFIX, "QUORATE_"];
+
+const JVM_OPTIONS: &str = "KAFKA_OPTS";
 
 /// Returns the configs in the environment. Unknown keys are added to `notes`, because other programs use the prefixes too.
 /// Those that resemble a key which protects records are returned, and judged like the keys of a file.
@@ -21,8 +24,11 @@ pub(super) fn read(environment: &[(String, String)], notes: &mut Vec<String>) ->
             // `QUORATE_SHARDS` is `quorate.shards`, without a second prefix.
             match [key_of(name), key_of(variable)].into_iter().find(|key| keys::find(key).is_some()) {
                 Some(key) => assignments.push(Assignment { key, value: value.clone(), origin }),
-                None if is_service_variable(name) => {}
-                None if keys::misspells_protection(&key_of(name), |_| false) => {
+                None if is_service_variable(name) || variable == "QUORATE_COMMAND_CONFIG" => {}
+                None if variable == JVM_OPTIONS && jaas_file(environment).is_some() => {}
+                None if keys::misspells_protection(&key_of(name), |_| false)
+                    || security_keys::resembles(&key_of(name)) =>
+                {
                     assignments.push(Assignment { key: key_of(name), value: value.clone(), origin });
                 }
                 None => notes.push(format!("{origin}: {}; ignored", ignored_reason(name))),
@@ -33,6 +39,16 @@ pub(super) fn read(environment: &[(String, String)], notes: &mut Vec<String>) ->
         notes.push(format!("environment CLUSTER_ID: {}; ignored", ignored_reason("CLUSTER_ID")));
     }
     assignments
+}
+
+/// The path of the JAAS file among the options of the JVM.
+pub(super) fn jaas_file(environment: &[(String, String)]) -> Option<String> {
+    let (_, options) = environment.iter().find(|(variable, _)| variable == JVM_OPTIONS)?;
+    let mut options = options.split_whitespace().rev().map(|option| option.trim_matches(['"', '\'']));
+    let path = options.find_map(|option| option.strip_prefix("-Djava.security.auth.login.config="))?;
+    // With a second `=`, Java reads no other file.
+    let path = path.trim_start_matches(['=', '"', '\'']);
+    Some(path.strip_prefix("file:").unwrap_or(path).to_owned())
 }
 
 /// The image's default of `listeners`: those of `KAFKA_ADVERTISED_LISTENERS`, on all interfaces.

@@ -1,5 +1,6 @@
 //! The HTTP listener: `/livez`, `/readyz`, `/metrics` and `/metrics/clients`.
 
+pub(crate) mod authentication;
 pub(crate) mod client;
 
 use std::{fmt, io, net::TcpListener as StdListener, sync::Arc, time::Duration};
@@ -8,6 +9,7 @@ use axum::{
     Json, Router,
     extract::State,
     http::{HeaderMap, StatusCode, header},
+    middleware,
     response::{IntoResponse, Response},
     routing::get,
 };
@@ -25,17 +27,17 @@ use tokio::{
 };
 use tracing::info;
 
+use self::authentication::BasicAuthentication;
 use crate::{
+    config::security::HTTP_LISTENER as LISTENER_NAME,
     health::readiness::Readiness,
     metrics::Format,
     network::{
         connection_limits::{ConnectionLimits, Peer},
         listener::{self, NetworkThreads, Serve},
+        tls::Handshakes,
     },
 };
-
-/// The name of the listener in the log.
-pub(crate) const LISTENER_NAME: &str = "HTTP";
 
 /// Metrics in one of the text formats.
 pub(crate) type Page = Result<String, fmt::Error>;
@@ -89,6 +91,8 @@ const HEAD_BYTES_MAX: usize = 64 << 10;
 /// Serves the connections of the HTTP listener.
 pub(crate) struct HttpListener {
     router: Router,
+    handshakes: Option<Arc<Handshakes>>,
+    authentication: Option<Arc<BasicAuthentication>>,
     scope: TaskScope,
 }
 
@@ -106,7 +110,16 @@ impl HttpListener {
             node_pages: PageRenderer::new(metrics_thread.clone()),
             client_pages: PageRenderer::new(metrics_thread),
         });
-        Self { router, scope: scope.clone() }
+        Self { router, handshakes: None, authentication: None, scope: scope.clone() }
+    }
+
+    /// Adds TLS, logins, or both.
+    pub(crate) fn secured(
+        self,
+        handshakes: Option<Handshakes>,
+        authentication: Option<BasicAuthentication>,
+    ) -> Self {
+        Self { handshakes: handshakes.map(Arc::new), authentication: authentication.map(Arc::new), ..self }
     }
 
     /// Accepts connections on `socket`.
@@ -131,16 +144,26 @@ impl Serve for HttpListener {
     fn serve(&self, connection: Connection, peer: Arc<Peer>) -> BoxFuture<'static, ()> {
         let mut http = http1::Builder::new();
         http.timer(TokioTimer::new()).header_read_timeout(IDLE_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
-        let served =
-            http.serve_connection(TokioIo::new(connection), TowerToHyperService::new(self.router.clone()));
-        let scope = self.scope.clone();
+        let mut router = self.router.clone();
+        if let Some(authentication) = self.authentication.clone() {
+            let state = (authentication, peer.address.ip());
+            router = router.layer(middleware::from_fn_with_state(state, authentication::guard));
+        }
+        let (scope, handshakes) = (self.scope.clone(), self.handshakes.clone());
         Box::pin(async move {
-            let served = tokio::select! { biased;
+            let served = async {
+                let connection = match handshakes {
+                    Some(handshakes) => handshakes.accept(connection, &peer).await?.0,
+                    None => connection,
+                };
+                http.serve_connection(TokioIo::new(connection), TowerToHyperService::new(router)).await.err()
+            };
+            let error = tokio::select! { biased;
                 // Drops requests in flight, which must not delay a shutdown.
                 () = scope.stopping() => return,
-                served = served => served,
+                error = served => error,
             };
-            if let Some(error) = served.err().filter(|error| error.is_timeout() || error.is_parse()) {
+            if let Some(error) = error.filter(|error| error.is_timeout() || error.is_parse()) {
                 let peer = peer.address.ip().to_canonical();
                 info!(listener = LISTENER_NAME, %peer, "connection closed: {error}");
             }

@@ -13,12 +13,16 @@ use super::{
     latency::{self, Latencies, LatencyWindow},
     requests::request_name,
 };
-use crate::{health::leader_tracker::LeaderStatus, network::connection_limits::ConnectionLimits};
+use crate::{
+    health::leader_tracker::LeaderStatus,
+    network::{certificates::Certificates, connection_limits::ConnectionLimits},
+};
 
 pub(crate) struct Exporter {
     broker: Arc<Broker>,
     handlers: Arc<Handlers>,
     client_limits: Arc<ConnectionLimits>,
+    certificates: Arc<Certificates>,
     listeners: Mutex<BTreeMap<String, Arc<ConnectionCounter>>>,
     partition_counter: PartitionCounter,
     window: Mutex<LatencyWindow>,
@@ -30,12 +34,14 @@ impl Exporter {
         broker: &Arc<Broker>,
         handlers: &Arc<Handlers>,
         client_limits: &Arc<ConnectionLimits>,
+        certificates: &Arc<Certificates>,
         scope: &TaskScope,
     ) -> Arc<Self> {
         let exporter = Arc::new(Self {
             broker: broker.clone(),
             handlers: handlers.clone(),
             client_limits: client_limits.clone(),
+            certificates: certificates.clone(),
             listeners: Mutex::default(),
             partition_counter: PartitionCounter::default(),
             window: Mutex::default(),
@@ -65,6 +71,7 @@ impl Exporter {
             handlers: self.handlers.metrics(),
             telemetry: self.handlers.telemetry_status(),
             client_connections: self.client_limits.usage(),
+            certificates: self.certificates.status().collect(),
             latencies: self.window.lock().recent(self.latencies()),
             listeners: self.listeners.lock().clone(),
         };

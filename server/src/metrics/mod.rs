@@ -1,6 +1,7 @@
 //! `/metrics`: Kafka's metrics by the names that Strimzi's rules for the JMX exporter give them, and Quorate's own. A
 //! test generates `docs/metrics.md` from the page.
 
+mod certificates;
 mod clients;
 mod connections;
 mod disks;
@@ -32,7 +33,10 @@ use self::{
     encoding::{counter, gauge},
     latency::Latencies,
 };
-use crate::{health::leader_tracker::LeaderStatus, network::connection_limits::ConnectionUsage};
+use crate::{
+    health::leader_tracker::LeaderStatus,
+    network::{certificates::CertificateStatus, connection_limits::ConnectionUsage},
+};
 
 pub(crate) use self::{connections::ConnectionCounter, encoding::Format, exporter::Exporter};
 
@@ -54,6 +58,7 @@ struct Sample {
     handlers: HandlerMetrics,
     telemetry: TelemetryStatus,
     client_connections: ConnectionUsage,
+    certificates: Vec<CertificateStatus>,
     /// The latencies of the last minute.
     latencies: Latencies,
     listeners: BTreeMap<String, Arc<ConnectionCounter>>,
@@ -125,6 +130,7 @@ impl Collector for Page {
         topics::encode(&mut encoder, &self.sample.replicas)?;
         requests::encode(&mut encoder, &self.sample)?;
         connections::encode(&mut encoder, &self.sample)?;
+        certificates::encode(&mut encoder, &self.sample.certificates)?;
         clients::encode_status(&mut encoder, self.sample.telemetry)?;
         process::encode(&mut encoder)?;
         disks::encode(&mut encoder, &self.sample)?;

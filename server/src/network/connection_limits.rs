@@ -12,7 +12,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use quorate_consensus::runtime::{Clock, Moment, TaskScope};
+use quorate_consensus::runtime::{Clock, Connection, Moment, TaskScope};
 use quorate_core::{
     broker::Broker,
     handler::ConnectionContext,
@@ -24,6 +24,8 @@ use quorate_core::{
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
+
+use super::pending_logins::{HANDSHAKE_TIMEOUT, PendingLogin, PendingLogins};
 
 const LOGGER: &str = "quorate::connection_limits";
 
@@ -93,9 +95,26 @@ pub(crate) struct Peer {
     /// Cancelled to close the connection.
     pub(crate) evicted: CancellationToken,
     admitted_at: Moment,
+    pending_login: Mutex<Option<PendingLogin>>,
 }
 
 impl Peer {
+    /// Counts the connection among `logins` until [`Peer::complete_login`]; see [`PendingLogins::add`].
+    pub(super) fn require_login(&self, logins: &Arc<PendingLogins>, free: usize) {
+        *self.pending_login.lock() = Some(logins.add(self.evicted.clone(), free));
+    }
+
+    /// Waits for the first byte of a handshake, without a buffer.
+    pub(crate) async fn first_byte(&self, connection: &mut Connection) -> Option<u8> {
+        let byte = Clock::system().timeout(HANDSHAKE_TIMEOUT, connection.peek()).await.ok()?.ok()??;
+        self.pending_login.lock().iter().for_each(PendingLogin::begin);
+        Some(byte)
+    }
+
+    pub(crate) fn complete_login(&self) {
+        self.pending_login.lock().take();
+    }
+
     /// A dual-stack socket reports IPv4 addresses as IPv4-mapped IPv6 addresses.
     fn ip(&self) -> IpAddr {
         self.address.ip().to_canonical()
@@ -177,6 +196,13 @@ impl ConnectionLimits {
         ConnectionUsage { open: state.open.len(), limit: state.limits.total, refused: state.refused }
     }
 
+    /// The number of further connections within the limit.
+    pub(super) fn free(&self) -> usize {
+        let state = self.state.lock();
+        let nodes = self.evicting_listener.as_ref().map_or(0, |_| state.nodes());
+        state.limits.total.saturating_sub(state.permits.saturating_sub(nodes))
+    }
+
     /// Changes the limits. Open connections are not closed.
     fn set(&self, total: usize, per_ip: &AddressLimits) {
         let mut limits = Limits { total, per_ip: per_ip.default_max, ..Limits::default() };
@@ -229,7 +255,13 @@ impl ConnectionLimits {
     /// Admits a connection from `address`; `None` if the address has reached its limit.
     pub(crate) fn admit(&self, address: SocketAddr, permit: Permit) -> Option<AdmittedConnection> {
         let (evicted, admitted_at) = (CancellationToken::new(), Clock::system().now());
-        let peer = Arc::new(Peer { address, context: OnceLock::new(), evicted, admitted_at });
+        let peer = Arc::new(Peer {
+            address,
+            context: OnceLock::new(),
+            evicted,
+            admitted_at,
+            pending_login: Mutex::default(),
+        });
         let (ip, mut state) = (peer.ip(), self.state.lock());
         let limit = state.limits.overrides.get(&ip).copied().unwrap_or(state.limits.per_ip);
         if state.addresses.get(&ip).copied().unwrap_or(0) >= limit {
@@ -254,7 +286,11 @@ impl ConnectionLimits {
             && state.open.len() > limit + state.nodes()
         {
             let others = state.open.values().filter(|peer| !peer.is_node());
-            let oldest = others.min_by_key(|peer| peer.last_use()).unwrap_or(&peer).clone();
+            // Connections without a login go first. The new one does not count as such yet.
+            let oldest = others
+                .min_by_key(|peer| (peer.pending_login.lock().is_none(), peer.last_use()))
+                .unwrap_or(&peer)
+                .clone();
             drop(state);
             oldest.evicted.cancel();
             warn!(

@@ -19,11 +19,15 @@ use thiserror::Error;
 use tokio::{
     net::{TcpListener, TcpStream},
     runtime::Handle,
+    sync::Semaphore,
 };
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::connection_limits::{ConnectionLimits, Peer};
+use super::{
+    connection_limits::{ConnectionLimits, Peer},
+    pending_logins::PendingLogins,
+};
 use crate::config::{ListenerConfig, endpoints::Endpoint};
 
 const LOGGER: &str = "quorate::listener";
@@ -168,6 +172,16 @@ impl Drop for NetworkThreads {
 pub(crate) trait Serve: Send + Sync + 'static {
     /// Serves `connection` from `peer` until it is closed. Runs on a network thread.
     fn serve(&self, connection: Connection, peer: Arc<Peer>) -> Pin<Box<dyn Future<Output = ()> + Send>>;
+
+    /// `listener.name.NAME.max.connections`. At this limit, new connections wait.
+    fn permits(&self) -> Option<&Arc<Semaphore>> {
+        None
+    }
+
+    /// The connections before their login, if the listener has one.
+    fn pending_logins(&self) -> Option<&Arc<PendingLogins>> {
+        None
+    }
 }
 
 /// Accepts connections within `limits` until `scope` stops, and serves each on the next network thread.
@@ -196,9 +210,10 @@ pub(crate) async fn accept_here(
         Err(error) => return warn!(target: LOGGER, listener = name, %error, "cannot accept connections"),
     };
     loop {
-        let permit = tokio::select! { biased;
+        let own_permit = async { serve.permits()?.clone().acquire_owned().await.ok() };
+        let (own_permit, permit) = tokio::select! { biased;
             () = tasks.stopping() => return,
-            permit = limits.acquire() => permit,
+            permits = async { (own_permit.await, limits.acquire().await) } => permits,
         };
         let accepted = tokio::select! { biased;
             () = tasks.stopping() => return,
@@ -207,10 +222,14 @@ pub(crate) async fn accept_here(
         match accepted {
             Ok((stream, peer)) => {
                 let Some(admitted) = limits.admit(peer, permit) else { continue };
+                if let Some(logins) = serve.pending_logins() {
+                    let own = serve.permits().map_or(usize::MAX, |permits| permits.available_permits());
+                    admitted.peer.require_login(logins, limits.free().min(own));
+                }
                 let serve = serve.clone();
                 tasks.on(threads.next()).spawn(async move {
                     serve_one(stream, &admitted.peer, serve).await;
-                    drop(admitted);
+                    drop((admitted, own_permit));
                 });
             }
             Err(error) => {

@@ -21,23 +21,24 @@ const MAGIC: u8 = 0xC5;
 /// A connection without a first byte in this time is closed.
 const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Peeks at the first byte. Returns a connection of Kafka's protocol, and passes one of the backend's to `peers`.
+/// Peeks at the first byte. Returns a connection of Kafka's protocol, and passes one of the backend's to `peers`
+/// if `admit` returns true.
 pub(crate) async fn route_connection(
-    connection: Connection,
+    mut connection: Connection,
     peer: SocketAddr,
     peers: &Sender,
     tasks: &TaskScope,
+    admit: impl FnOnce() -> bool,
 ) -> Option<Connection> {
-    let Connection::Tcp(stream) = &connection else { return Some(connection) };
-    let (clock, mut first) = (Clock::system(), [0]);
+    let clock = Clock::system();
     let peeked = tokio::select! { biased;
         () = tasks.stopping() => return None,
-        peeked = clock.timeout(FIRST_BYTE_TIMEOUT, stream.peek(&mut first)) => peeked,
+        peeked = clock.timeout(FIRST_BYTE_TIMEOUT, connection.peek()) => peeked,
     };
-    match (peeked, first) {
-        (Ok(Ok(1)), [MAGIC]) => {
+    match peeked {
+        Ok(Ok(Some(MAGIC))) => {
             // On an error here, the peer has closed the connection already.
-            if connection.set_user_timeout().is_err() {
+            if connection.set_user_timeout().is_err() || !admit() {
                 return None;
             }
             // The backend has no peers in this process, or is stopping.
@@ -46,8 +47,8 @@ pub(crate) async fn route_connection(
             }
             None
         }
-        (Ok(Ok(1)), _) => Some(connection),
-        (Err(_), _) => {
+        Ok(Ok(Some(_))) => Some(connection),
+        Err(_) => {
             let (peer, seconds) = (peer.ip().to_canonical(), FIRST_BYTE_TIMEOUT.as_secs());
             info!(target: LOGGER, %peer, "connection closed: no request on the controller listener within {seconds} s");
             None
@@ -76,7 +77,7 @@ mod tests {
         let (mut near, far, peer) = pair().await;
         let (sender, mut receiver) = mpsc::channel(1);
         near.write_all(&[MAGIC, 7]).await.unwrap();
-        assert!(route_connection(far, peer, &sender, &TaskScope::threaded()).await.is_none());
+        assert!(route_connection(far, peer, &sender, &TaskScope::threaded(), || true).await.is_none());
         let (mut handed, from) = receiver.recv().await.unwrap();
         assert_eq!(from, peer);
         assert_eq!(handed.read_u8().await.unwrap(), MAGIC);
@@ -87,10 +88,10 @@ mod tests {
         let (sender, _receiver) = mpsc::channel(1);
         let (mut near, far, peer) = pair().await;
         near.write_all(&[0, 0, 0, 20]).await.unwrap();
-        let mut kept = route_connection(far, peer, &sender, &TaskScope::threaded()).await.unwrap();
+        let mut kept = route_connection(far, peer, &sender, &TaskScope::threaded(), || true).await.unwrap();
         assert_eq!(kept.read_u32().await.unwrap(), 20);
         let (near, far, peer) = pair().await;
         drop(near);
-        assert!(route_connection(far, peer, &sender, &TaskScope::threaded()).await.is_none());
+        assert!(route_connection(far, peer, &sender, &TaskScope::threaded(), || true).await.is_none());
     }
 }

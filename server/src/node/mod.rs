@@ -1,54 +1,59 @@
 //! The life cycle of a node: binds listeners, constructs the broker, starts it and shuts it down.
 
 pub(crate) mod directories;
+mod kafka_listener;
+mod listeners;
 mod network;
+mod reload;
+mod security;
+mod security_check;
 mod status;
 
-use std::{future::Future, io, net::TcpListener, pin::Pin, sync::Arc};
+use std::{io, sync::Arc};
 
 use quorate_client::terminal::signals::{ProcessSignal, Signals};
 use quorate_consensus::{
     ids::DirectoryId,
-    runtime::{Connection, Descriptors, Disk as _, RealDisk, Runtime, TaskScope},
+    runtime::{Runtime, TaskScope},
 };
 use quorate_core::{
     broker::{
-        BoundListeners, Broker, StorageState,
-        config::{BrokerConfig, ListenerConfig, ListenerPurpose},
+        Broker, StorageState,
+        config::BrokerConfig,
         start::{Bound, Constructed, StartError, Started},
         storage::{log_dirs, meta_properties::MetaProperties, start::LogDirectoryError},
     },
-    handler::{self, ConnectionContext, Handlers},
+    handler::Handlers,
     log::wal::WalError,
-    metadata::{command::SecurityProtocol, configs::keys, image::Endpoint},
 };
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
 use self::{
     directories::{io_failure, lock, open_dirs},
+    listeners::{Listeners, Sockets},
+    network::Credentials,
+    reload::{LoadConfig, Reloader},
+    security::{ListenerSecurity, NodeSecurity},
     status::NodeStatus,
 };
 use crate::{
     backend::{self, BackendContext},
     config::ServerConfig,
     health::{readiness_log, warnings},
-    http::{self, StatusSource as _},
+    http::StatusSource as _,
     logging::LogFilter,
-    metrics::{ConnectionCounter, Exporter},
-    network::{
-        connection_limits::{ConnectionLimits, InternalListener, Peer},
-        listener::{self, NetworkThreads, Serve},
-        peers, suspension,
-    },
+    metrics::Exporter,
+    network::{listener::NetworkThreads, peers},
     process::{descriptors, exit::Failure, heap},
 };
 
-/// Constructs the consensus backend without starting it, to validate its configuration.
+/// Loads the certificates and constructs the consensus backend, to validate their configuration. Returns the warnings.
 ///
 /// # Errors
-/// If the backend rejects its configuration.
-pub(crate) fn check(config: &ServerConfig) -> Result<(), Failure> {
+/// If either rejects it.
+pub(crate) fn check(config: &ServerConfig) -> Result<Vec<String>, Failure> {
+    let (_, warnings) = read_security(config)?;
     let tokio_runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
     let _entered = tokio_runtime.enter();
@@ -57,21 +62,31 @@ pub(crate) fn check(config: &ServerConfig) -> Result<(), Failure> {
     let selected = &backend::find(&config.consensus.name).map_err(Failure::Config)?;
     let (directory_id, generation) = (DirectoryId::default(), 1);
     let context = BackendContext { selected, config, runtime, directory_id, generation, peers };
-    backend::select(context).map(drop).map_err(Failure::Config)
+    backend::select(context).map(|_| warnings).map_err(Failure::Config)
+}
+
+fn read_security(config: &ServerConfig) -> Result<(NodeSecurity, Vec<String>), Failure> {
+    let security = NodeSecurity::read(config).map_err(Failure::config)?;
+    let warnings = security_check::check(config, &security).map_err(Failure::Config)?;
+    Ok((security, warnings))
 }
 
 /// Runs the node until a shutdown signal.
 ///
 /// # Errors
 /// If it cannot start, or has a fatal error.
-pub(crate) fn run(config: &ServerConfig, log_filter: LogFilter) -> Result<(), Failure> {
+pub(crate) fn run(config: &ServerConfig, log_filter: LogFilter, load: LoadConfig) -> Result<(), Failure> {
+    let (security, warnings) = read_security(config)?;
+    for warning in warnings {
+        warn!("{warning}");
+    }
     let selected = backend::find(&config.consensus.name).map_err(Failure::Config)?;
     descriptors::raise_limit(config)?;
     let sockets = Sockets::bind(config).map_err(Failure::new)?;
     let tokio_runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
     let entered = tokio_runtime.enter();
-    let runtime = runtime(config);
+    let runtime = Runtime { network: network::of(config, security.credentials), ..Runtime::real() };
     let _locks = lock(config, &runtime)?;
     let dirs = open_dirs(config, &runtime, &selected.recorded_name)?;
     let (sender, peers) = mpsc::channel(peers::PENDING_MAX);
@@ -85,8 +100,12 @@ pub(crate) fn run(config: &ServerConfig, log_filter: LogFilter) -> Result<(), Fa
         BackendContext { selected: &selected, config, runtime: &runtime, directory_id, generation, peers };
     let consensus = backend::select(context).map_err(Failure::Config)?;
     let broker_config = BrokerConfig { backend: selected.recorded_name, ..config.broker_config() };
-    let node = Constructed::new(broker_config, runtime, consensus).bound(sockets.advertised(config));
-    let node_io = NodeIo::open(config, sockets, node.broker(), sender, log_filter).map_err(Failure::new)?;
+    let node = Constructed::with_security(broker_config, security.broker, runtime, consensus)
+        .bound(sockets.advertised(config));
+    let handlers = Handlers::new(node.broker().clone());
+    handlers.expose_loggers(log_filter);
+    let node_io =
+        NodeIo::open(config, sockets, security.listeners, &handlers, sender, load).map_err(Failure::new)?;
     drop(entered);
     let outcome = tokio_runtime.block_on(run_broker(node, dirs, node_io));
     // The lookup of a host name cannot be cancelled, and takes seconds while the DNS server is down.
@@ -94,62 +113,10 @@ pub(crate) fn run(config: &ServerConfig, log_filter: LogFilter) -> Result<(), Fa
     outcome
 }
 
-/// The runtime of a node with this configuration. Must be called on a tokio runtime.
+/// The runtime of a command that connects to etcd, and to no node. Must be called on a tokio runtime.
 pub(crate) fn runtime(config: &ServerConfig) -> Runtime {
-    Runtime { network: network::of(config), ..Runtime::real() }
+    Runtime { network: network::of(config, Credentials::default()), ..Runtime::real() }
 }
-
-/// Bound listeners, which do not accept connections yet.
-struct Sockets {
-    listeners: Vec<listener::Bound>,
-    http: Option<TcpListener>,
-}
-
-impl Sockets {
-    fn bind(config: &ServerConfig) -> Result<Self, listener::BindError> {
-        let backlog = keys::SOCKET_LISTEN_BACKLOG_SIZE.set_in(&config.file);
-        let bind = |listener| listener::bind(listener, backlog);
-        let listeners = config.listeners.iter().map(bind).collect::<Result<_, _>>()?;
-        Ok(Self { listeners, http: Self::bind_http(config)? })
-    }
-
-    /// The default address is optional: Kafka's files for several nodes on one host do not set the key.
-    fn bind_http(config: &ServerConfig) -> Result<Option<TcpListener>, listener::BindError> {
-        const KEY: &str = keys::QUORATE_HTTP_LISTENER.key.name;
-        match config.http.as_ref().map(|endpoint| listener::bind_endpoint(KEY, endpoint)).transpose() {
-            Err(error) if !config.file.contains_key(KEY) => {
-                warn!("this node serves no /livez, /readyz and /metrics: {error}");
-                Ok(None)
-            }
-            bound => bound,
-        }
-    }
-
-    /// The addresses that this node advertises to clients and other nodes.
-    fn advertised(&self, config: &ServerConfig) -> BoundListeners {
-        let mut advertised = BoundListeners::default();
-        for bound in &self.listeners {
-            let (host, port) = (bound.advertised.host.clone(), bound.advertised.port);
-            if bound.purpose == ListenerPurpose::Controller {
-                // Brokers use the address of the voters: the host name of a wildcard listener may not resolve.
-                // A sole voter is often listed as localhost, which brokers on other hosts cannot use.
-                let voter = config.voters.get(&config.node).filter(|voter| {
-                    let is_local = matches!(voter.host.as_str(), "localhost" | "127.0.0.1" | "::1");
-                    bound.address.ip().is_unspecified() && (config.voters.len() > 1 || !is_local)
-                });
-                advertised.controller =
-                    Some(voter.map_or((host, port), |voter| (voter.host.clone(), voter.port)));
-            } else {
-                let (listener, protocol) = (bound.name.clone(), SecurityProtocol::Plaintext);
-                advertised.endpoints.push(Endpoint { listener, host, port, protocol });
-            }
-        }
-        advertised
-    }
-}
-
-/// The threads for the controller listener of a node that is also a broker.
-const CONTROLLER_THREADS_MAX: usize = 2;
 
 /// The node's threads, listeners, HTTP server and signals around the broker.
 struct NodeIo {
@@ -157,6 +124,7 @@ struct NodeIo {
     connections: TaskScope,
     status: Arc<NodeStatus>,
     signals: Signals,
+    reloader: Reloader,
     _threads: Vec<Arc<NetworkThreads>>,
 }
 
@@ -165,112 +133,27 @@ impl NodeIo {
     fn open(
         config: &ServerConfig,
         sockets: Sockets,
-        broker: &Arc<Broker>,
+        security: ListenerSecurity,
+        handlers: &Arc<Handlers>,
         peers: peers::Sender,
-        log_filter: LogFilter,
+        load: LoadConfig,
     ) -> io::Result<Self> {
-        let threads = Arc::new(NetworkThreads::start("network", config.network_thread_count())?);
-        let http_threads = Arc::new(NetworkThreads::start("http", 1)?);
-        let mut all_threads = vec![threads.clone(), http_threads.clone()];
-        let connections = TaskScope::threaded();
-        let handlers = Handlers::new(broker.clone());
-        handlers.expose_loggers(log_filter);
-        let descriptors = RealDisk.descriptors_max();
-        let descriptor_limit = Descriptors::share(descriptors).connections;
-        let clients = ConnectionLimits::new(connections_max(config, descriptor_limit), &config.max_per_ip);
-        clients.follow_configs(broker, descriptor_limit, &connections);
-        let exporter = Exporter::start(broker, &handlers, &clients, &connections);
-        let internal = |name: &str, kind: InternalListener| {
-            ConnectionLimits::evicting(name, kind.connections_max(descriptors))
-        };
+        let (broker, connections) = (handlers.broker(), TaskScope::threaded());
+        let certificates = security.certificates.clone();
+        handlers.expose_key_stores(certificates.clone());
+        let mut listeners = Listeners::new(config, security, handlers, &connections)?;
+        let exporter =
+            Exporter::start(broker, handlers, &listeners.client_limits, &certificates, &connections);
         for bound in sockets.listeners {
-            log_listening(&bound);
-            let serve = KafkaListener {
-                handlers: handlers.clone(),
-                tasks: connections.clone(),
-                counter: exporter.connection_counter(&bound.name),
-                config: ListenerConfig {
-                    name: bound.name.clone(),
-                    protocol: SecurityProtocol::Plaintext,
-                    purpose: bound.purpose,
-                },
-                peers: (bound.purpose == ListenerPurpose::Controller).then(|| peers.clone()),
-            };
-            let limits = match bound.purpose {
-                purpose if broker.config.is_for_clients(purpose) => clients.clone(),
-                ListenerPurpose::Controller => internal(&bound.name, InternalListener::Controller),
-                _ => internal(&bound.name, InternalListener::InterBroker),
-            };
-            let serve: Arc<dyn Serve> = Arc::new(serve);
-            if bound.purpose == ListenerPurpose::Controller {
-                let mut threads = threads.clone();
-                // The disk of a broker can block its network threads: heartbeats and consensus must not wait for it.
-                if broker.config.roles.broker {
-                    let count = config.network_thread_count().min(CONTROLLER_THREADS_MAX);
-                    threads = Arc::new(NetworkThreads::start("controller", count)?);
-                    all_threads.push(threads.clone());
-                }
-                listener::accept(bound.name, bound.socket, serve, &threads, limits, &connections);
-                continue;
-            }
-            suspension::accept(bound, serve, threads.clone(), limits, &connections, broker);
+            let counter = exporter.connection_counter(&bound.name);
+            listeners.accept_kafka(bound, counter, &peers)?;
         }
-        let status = Arc::new(NodeStatus::new(broker.clone(), exporter));
+        let status = Arc::new(NodeStatus::new(broker.clone(), exporter, certificates.clone()));
         if let Some(socket) = sockets.http {
-            info!(address = %socket.local_addr()?, "HTTP listener for /livez, /readyz and /metrics");
-            let tokio_runtime = tokio::runtime::Handle::current();
-            let metrics_threads = Arc::new(NetworkThreads::start("metrics", 1)?);
-            let event_loops = http::EventLoops::new(&all_threads, tokio_runtime);
-            let server =
-                http::HttpListener::new(status.clone(), event_loops, metrics_threads.next(), &connections);
-            server.accept(socket, &http_threads, internal(http::LISTENER_NAME, InternalListener::Http))?;
-            all_threads.push(metrics_threads);
+            listeners.accept_http(socket, status.clone())?;
         }
-        Ok(Self { connections, status, signals: Signals::new()?, _threads: all_threads })
-    }
-}
-
-fn log_listening(bound: &listener::Bound) {
-    info!(listener = bound.name, address = %bound.address, advertised = %bound.advertised, "listening");
-    if !bound.address.ip().is_loopback() {
-        warn!(
-            listener = bound.name,
-            "no authentication: any client that can connect to {} can read and write all data", bound.address
-        );
-    }
-}
-
-/// `max.connections`, capped by the number of connections that the limit of open files permits.
-fn connections_max(config: &ServerConfig, descriptor_limit: usize) -> usize {
-    keys::MAX_CONNECTIONS.set_in(&config.file).unwrap_or(usize::MAX).clamp(1, descriptor_limit)
-}
-
-/// Serves Kafka's protocol. On the controller listener, connections of the consensus backend's peers go to `peers`.
-struct KafkaListener {
-    handlers: Arc<Handlers>,
-    tasks: TaskScope,
-    counter: Arc<ConnectionCounter>,
-    config: ListenerConfig,
-    peers: Option<peers::Sender>,
-}
-
-impl Serve for KafkaListener {
-    fn serve(&self, connection: Connection, peer: Arc<Peer>) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-        let (handlers, tasks) = (self.handlers.clone(), self.tasks.clone());
-        let (config, peers) = (self.config.clone(), self.peers.clone());
-        let counter = self.counter.clone();
-        Box::pin(async move {
-            let connection = match peers {
-                Some(peers) => peers::route_connection(connection, peer.address, &peers, &tasks).await,
-                None => Some(connection),
-            };
-            if let Some(connection) = connection {
-                let _open = counter.open();
-                let context =
-                    peer.context.get_or_init(|| Arc::new(ConnectionContext::new(&config, peer.address)));
-                handler::serve_with_context(handlers, tasks, connection, context.clone(), &config).await;
-            }
-        })
+        let reloader = Reloader::start(certificates, config.file.clone(), load, &connections);
+        Ok(Self { _threads: listeners.all_threads, connections, status, signals: Signals::new()?, reloader })
     }
 }
 
@@ -299,7 +182,7 @@ async fn run_broker(node: Bound, dirs: Vec<MetaProperties>, mut node_io: NodeIo)
     heap::spawn_trimming(tasks);
     let status = node_io.status.clone();
     readiness_log::spawn(move || status.readiness(), tasks);
-    let outcome = wait_for_shutdown(&mut node_io.signals, &broker).await;
+    let outcome = wait_for_shutdown(&mut node_io, &broker).await;
     node_io.status.is_stopping.cancel();
     match outcome {
         Ok(()) => stop(started, node_io).await,
@@ -349,7 +232,7 @@ async fn stop(started: Started, mut node_io: NodeIo) -> Result<(), Failure> {
 }
 
 /// Waits for a shutdown signal, or returns the reason of a fatal error.
-async fn wait_for_shutdown(signals: &mut Signals, broker: &Broker) -> Result<(), String> {
+async fn wait_for_shutdown(node_io: &mut NodeIo, broker: &Broker) -> Result<(), String> {
     let mut fatal = broker.fatal();
     loop {
         tokio::select! { biased;
@@ -357,9 +240,9 @@ async fn wait_for_shutdown(signals: &mut Signals, broker: &Broker) -> Result<(),
                 let reason = failed.map_or(None, |reason| reason.clone());
                 return Err(reason.unwrap_or_else(|| "the broker has stopped unexpectedly".to_owned()));
             }
-            signal = signals.next() => match signal {
+            signal = node_io.signals.next() => match signal {
                 ProcessSignal::Shutdown => return Ok(()),
-                ProcessSignal::Hangup => info!("SIGHUP ignored: the configuration file is only read at startup"),
+                ProcessSignal::Hangup => node_io.reloader.handle_hangup(),
             },
         }
     }

@@ -3,26 +3,44 @@
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use quorate_core::runtime::{Clock, Connection, Elapsed, Listener, Network, RealNetwork};
+use quorate_client::dial::Dialer;
+use quorate_core::{
+    ids::NodeId,
+    runtime::{Clock, Connection, Elapsed, Listener, Network, NodeListener, RealNetwork},
+};
+use tracing::warn;
 
-use crate::config::ServerConfig;
+use crate::{config::ServerConfig, network::peer_ids::PeerIds};
+
+/// The TLS handshake and the login take this many round trips, where TCP takes one.
+const LOGIN_ROUND_TRIPS: u32 = 6;
+
+/// The authentication between this node and others; by default none.
+#[derive(Default)]
+pub(super) struct Credentials {
+    pub(super) inter_broker: Dialer,
+    pub(super) controller: Dialer,
+    pub(super) peer_ids: Arc<PeerIds>,
+}
 
 /// Returns the node's network, and starts the lookups of the controllers' host names: after an election a broker has
 /// only its session timeout to reach the next controller.
-pub(super) fn of(config: &ServerConfig) -> Arc<dyn Network> {
+pub(super) fn of(config: &ServerConfig, credentials: Credentials) -> Arc<dyn Network> {
     let broker = config.broker_config();
     broker.voters.values().for_each(|endpoint| RealNetwork::prefetch(endpoint));
-    Arc::new(WithSetupTimeout { network: RealNetwork, setup_timeout: broker.timings.connect })
+    Arc::new(NodeNetwork { network: RealNetwork, setup_timeout: broker.timings.connect, credentials })
 }
 
 /// Gives every connection attempt at least `socket.connection.setup.timeout.ms`, also those of the consensus backends.
-struct WithSetupTimeout<N> {
+/// Connections are plain TCP until they are authenticated, as probes and etcd need them.
+struct NodeNetwork<N> {
     network: N,
     setup_timeout: Duration,
+    credentials: Credentials,
 }
 
 #[async_trait]
-impl<N: Network> Network for WithSetupTimeout<N> {
+impl<N: Network> Network for NodeNetwork<N> {
     async fn connect(&self, endpoint: &str) -> io::Result<Connection> {
         self.network.connect(endpoint).await
     }
@@ -34,6 +52,34 @@ impl<N: Network> Network for WithSetupTimeout<N> {
         timeout: Duration,
     ) -> Result<io::Result<Connection>, Elapsed> {
         self.network.connect_within(endpoint, clock, timeout.max(self.setup_timeout)).await
+    }
+
+    async fn authenticate(
+        &self,
+        connection: Connection,
+        listener: NodeListener,
+        endpoint: &str,
+    ) -> io::Result<Connection> {
+        let dialer = match listener {
+            NodeListener::InterBroker => &self.credentials.inter_broker,
+            NodeListener::Controller => &self.credentials.controller,
+        };
+        let timeout = self.setup_timeout.saturating_mul(LOGIN_ROUND_TRIPS);
+        let problem = match Clock::system().timeout(timeout, dialer.establish(connection, endpoint)).await {
+            Ok(Ok(session)) => return Ok(session.connection),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!(
+                "no login within {} ms: if the node runs, raise socket.connection.setup.timeout.ms",
+                timeout.as_millis()
+            ),
+        };
+        warn!(endpoint, "the authentication with another node has failed: {problem}");
+        // The kind is dropped: a token endpoint that refuses connections does not prove that the node has exited.
+        Err(io::Error::other(problem))
+    }
+
+    fn verify_peer(&self, peer: SocketAddr, claimed: NodeId) -> bool {
+        self.credentials.peer_ids.verify(peer, claimed)
     }
 
     fn listen(&self, address: SocketAddr) -> io::Result<Listener> {
@@ -64,7 +110,8 @@ mod tests {
     async fn the_setup_timeout_extends_a_shorter_one() {
         let (clock, long) = (Clock::system(), Duration::from_secs(60));
         for (setup_timeout, own) in [(long, Duration::ZERO), (Duration::ZERO, long)] {
-            let network = WithSetupTimeout { network: Distant, setup_timeout };
+            let network =
+                NodeNetwork { network: Distant, setup_timeout, credentials: Credentials::default() };
             assert!(network.connect_within("far:1", &clock, own).await.is_ok());
         }
     }

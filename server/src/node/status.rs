@@ -19,6 +19,7 @@ use crate::{
     },
     http::{Page, StatusSource},
     metrics::{Exporter, Format},
+    network::certificates::Certificates,
 };
 
 /// Collects the state of the node for `/readyz` and `/metrics`.
@@ -26,17 +27,19 @@ pub(super) struct NodeStatus {
     broker: Arc<Broker>,
     pub(super) leader: LeaderTracker,
     exporter: Arc<Exporter>,
+    certificates: Arc<Certificates>,
     pub(super) is_stopping: CancellationToken,
     /// The warnings about partitions, for the image of this index.
     partition_warnings: Mutex<(LogIndex, Vec<String>)>,
 }
 
 impl NodeStatus {
-    pub(super) fn new(broker: Arc<Broker>, exporter: Arc<Exporter>) -> Self {
+    pub(super) fn new(broker: Arc<Broker>, exporter: Arc<Exporter>, certificates: Arc<Certificates>) -> Self {
         Self {
             leader: LeaderTracker::new(broker.node(), Clock::system()),
             broker,
             exporter,
+            certificates,
             is_stopping: CancellationToken::new(),
             partition_warnings: Mutex::default(),
         }
@@ -78,6 +81,7 @@ impl StatusSource for NodeStatus {
                 .chain(warnings::out_of_service_replicas(broker))
                 .chain(warnings::unlisted_voters(broker))
                 .chain(warnings::missing_vote(broker))
+                .chain(self.certificates.errors())
                 .collect(),
         };
         readiness(broker.node(), &progress)

@@ -114,7 +114,7 @@ async fn accept(runtime: Runtime, mut listener: Listener, sender: peers::Sender)
         let (sender, tasks) = (sender.clone(), runtime.tasks.clone());
         runtime.tasks.spawn(async move {
             // There is no broker, so connections of Kafka's protocol are closed.
-            let _ = peers::route_connection(connection, peer, &sender, &tasks).await;
+            let _ = peers::route_connection(connection, peer, &sender, &tasks, || true).await;
         });
     }
 }

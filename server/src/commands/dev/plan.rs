@@ -277,7 +277,10 @@ mod tests {
         assert!(config.listeners.iter().all(|listener| listener.bind.host == "127.0.0.1"));
         assert_eq!(config.http.unwrap().port, 9104);
         assert_eq!(config.log_dirs, [Path::new("/data/node-2/data")]);
-        assert_eq!(config.consensus.options.get("consensus.etcd.prefix").map(String::as_str), Some("/a\\b"));
+        assert_eq!(
+            config.consensus.options.get("consensus.etcd.prefix").map(|value| value.expose()),
+            Some("/a\\b")
+        );
     }
 
     #[test]

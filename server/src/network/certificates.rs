@@ -1,0 +1,96 @@
+//! Reloads the key and trust stores of a node. Open connections keep their keys, and after an error the previous stores stay
+//! in use.
+
+use parking_lot::Mutex;
+use quorate_core::{handler::KeyStores, security::Properties};
+use quorate_tls::{Acceptor, Connector, Expiry};
+use tracing::{info, warn};
+
+/// The stores of one listener.
+#[derive(Debug)]
+pub(crate) enum Stores {
+    /// The node's own listener. Its connector shares them.
+    Accepting(Acceptor),
+    /// The controller listener on a node that is only a broker.
+    Connecting(Connector),
+}
+
+#[derive(Debug)]
+pub(crate) struct Certificates {
+    listeners: Vec<Listener>,
+    /// The configs of the node. Locked during a reload.
+    properties: Mutex<Properties>,
+}
+
+#[derive(Debug)]
+struct Listener {
+    name: String,
+    stores: Stores,
+    error: Mutex<Option<String>>,
+}
+
+/// The stores of a listener, for `/readyz` and `/metrics`.
+#[derive(Debug)]
+pub(crate) struct CertificateStatus {
+    pub(crate) listener: String,
+    pub(crate) expiry: Expiry,
+    /// The error of the last reload.
+    pub(crate) error: Option<String>,
+}
+
+impl Certificates {
+    pub(crate) fn new(properties: Properties, stores: impl Iterator<Item = (String, Stores)>) -> Self {
+        let listeners = stores.map(|(name, stores)| Listener { name, stores, error: Mutex::default() });
+        Self { listeners: listeners.collect(), properties: properties.into() }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.listeners.is_empty()
+    }
+
+    /// Sets the configs for the following reloads. Blocks during a reload.
+    pub(crate) fn set_properties(&self, properties: Properties) {
+        *self.properties.lock() = properties;
+    }
+
+    /// Blocks to read the files. [`Certificates::status`] has the errors.
+    pub(crate) fn reload(&self) {
+        let properties = self.properties.lock();
+        for Listener { name, stores, error } in &self.listeners {
+            let result = match stores {
+                Stores::Accepting(acceptor) => acceptor.reload_from(&properties.of_listener(name)),
+                Stores::Connecting(connector) => connector.reload_from(&properties.of_listener(name)),
+            };
+            let result = result
+                .map_err(|error| format!("the listener {name} keeps its previous certificates: {error}"));
+            match &result {
+                Ok(true) => info!(listener = name, "certificates reloaded"),
+                Ok(false) => {}
+                Err(error) => warn!("{error}"),
+            }
+            *error.lock() = result.err();
+        }
+    }
+
+    pub(crate) fn status(&self) -> impl Iterator<Item = CertificateStatus> {
+        self.listeners.iter().map(|Listener { name, stores, error }| CertificateStatus {
+            listener: name.clone(),
+            expiry: match stores {
+                Stores::Accepting(acceptor) => acceptor.expiry(),
+                Stores::Connecting(connector) => connector.expiry(),
+            },
+            error: error.lock().clone(),
+        })
+    }
+
+    pub(crate) fn errors(&self) -> impl Iterator<Item = String> {
+        self.status().filter_map(|status| status.error)
+    }
+}
+
+impl KeyStores for Certificates {
+    fn reload_now(&self) -> Result<(), String> {
+        self.reload();
+        self.errors().next().map_or(Ok(()), Err)
+    }
+}

@@ -1,0 +1,141 @@
+//! Loads the certificates, logins and rules of a node, before it binds a listener.
+
+use std::{collections::BTreeMap, fs, sync::Arc};
+
+use quorate_client::dial::Dialer;
+use quorate_core::{
+    broker::security::Security,
+    metadata::configs::keys,
+    security::{FirstUsers, InvalidProperty, Properties, Secret, authorizer::NodePrincipal},
+};
+use quorate_sasl::Login;
+use quorate_tls::{Acceptor, Authentication, Connector};
+
+use super::network::Credentials;
+use crate::{
+    config::{ServerConfig, security::HTTP_LISTENER},
+    network::{
+        certificates::{Certificates, Stores},
+        peer_ids::PeerIds,
+        tls::{ListenerTls, TlsMode},
+    },
+};
+
+pub(super) struct NodeSecurity {
+    pub(super) broker: Security,
+    pub(super) credentials: Credentials,
+    pub(super) listeners: ListenerSecurity,
+}
+
+/// The accepting side.
+pub(super) struct ListenerSecurity {
+    /// By the names of the listeners.
+    pub(super) tls: BTreeMap<String, ListenerTls>,
+    pub(super) https: Option<ListenerTls>,
+    pub(super) certificates: Arc<Certificates>,
+    pub(super) peer_ids: Arc<PeerIds>,
+}
+
+impl NodeSecurity {
+    /// Blocks to read files.
+    ///
+    /// # Errors
+    /// The first config that cannot be honoured.
+    pub(super) fn read(config: &ServerConfig) -> Result<Self, InvalidProperty> {
+        let (security, properties) = (&config.security, &config.security.properties);
+        let mut broker = Security::read(&config.broker_config(), properties)?;
+        if config.roles.controller
+            && let Some(users) = first_users(properties)?
+        {
+            broker = broker.with_first_users(users);
+        }
+        let mut loader = Loader { config, stores: Vec::new(), connectors: BTreeMap::new() };
+        let mut tls = BTreeMap::new();
+        for listener in config.listeners.iter().filter(|one| security.protocol(&one.name).has_tls()) {
+            tls.insert(listener.name.clone(), loader.listener(&listener.name, &listener.advertised.host)?);
+        }
+        let https = (security.has_https && config.http.is_some()).then(|| loader.https()).transpose()?;
+        let peer_ids = Arc::new(PeerIds::new(NodePrincipal::read(properties)?));
+        let credentials = Credentials {
+            inter_broker: loader
+                .dialer(&config.inter_broker_listener, keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL.name)?,
+            controller: loader
+                .dialer(&security.controller_listener, keys::SASL_MECHANISM_CONTROLLER_PROTOCOL.name)?,
+            peer_ids: peer_ids.clone(),
+        };
+        let certificates = Arc::new(Certificates::new(properties.clone(), loader.stores.into_iter()));
+        Ok(Self { broker, credentials, listeners: ListenerSecurity { tls, https, certificates, peer_ids } })
+    }
+}
+
+fn first_users(properties: &Properties) -> Result<Option<FirstUsers>, InvalidProperty> {
+    let key = keys::QUORATE_FIRST_USERS_FILE.name;
+    let Some(path) = properties.get(key).filter(|path| !path.is_empty()) else { return Ok(None) };
+    let text = fs::read_to_string(path).map(Secret::new).map_err(|error| {
+        properties.invalid(key, format!("{path}: {error}; if the cluster has its users, remove the config"))
+    })?;
+    FirstUsers::parse(text.expose())
+        .map(Some)
+        .map_err(|error| properties.invalid(key, format!("{path}: {error}")))
+}
+
+/// Loads the stores of each listener once, for both directions.
+struct Loader<'a> {
+    config: &'a ServerConfig,
+    stores: Vec<(String, Stores)>,
+    connectors: BTreeMap<String, Connector>,
+}
+
+impl Loader<'_> {
+    fn listener(&mut self, name: &str, advertised_host: &str) -> Result<ListenerTls, InvalidProperty> {
+        let (config, security) = (self.config, &self.config.security);
+        let properties = security.properties.of_listener(name);
+        let authentication = if security.protocol(name).has_sasl() {
+            Authentication::Sasl
+        } else {
+            Authentication::Certificate
+        };
+        let host_for_nodes = if name == security.controller_listener {
+            config.voters.get(&config.node).map(|voter| voter.host.as_str())
+        } else {
+            (name == config.inter_broker_listener).then_some(advertised_host)
+        };
+        let acceptor = if host_for_nodes.is_some() {
+            let (acceptor, connector) =
+                Acceptor::read_with_connector(&properties, authentication, host_for_nodes)?;
+            self.connectors.insert(name.to_owned(), connector);
+            acceptor
+        } else {
+            Acceptor::read(&properties, authentication)?
+        };
+        Ok(self.accepting(name, acceptor, &properties))
+    }
+
+    fn https(&mut self) -> Result<ListenerTls, InvalidProperty> {
+        let properties = self.config.security.properties.of_listener(HTTP_LISTENER);
+        if self.config.listeners.iter().any(|listener| listener.name == HTTP_LISTENER) {
+            return Err(properties
+                .invalid(keys::QUORATE_HTTP_SSL_ENABLE.name, "rename the listener HTTP of 'listeners'"));
+        }
+        Ok(self.accepting(HTTP_LISTENER, Acceptor::read(&properties, Authentication::Sasl)?, &properties))
+    }
+
+    fn accepting(&mut self, name: &str, acceptor: Acceptor, properties: &Properties) -> ListenerTls {
+        self.stores.push((name.to_owned(), Stores::Accepting(acceptor.clone())));
+        ListenerTls { acceptor, mode: TlsMode::of(properties) }
+    }
+
+    fn dialer(&mut self, name: &str, mechanism_key: &str) -> Result<Dialer, InvalidProperty> {
+        let security = &self.config.security;
+        let (protocol, properties) = (security.protocol(name), security.properties.of_listener(name));
+        let mut tls = self.connectors.remove(name);
+        if protocol.has_tls() && tls.is_none() {
+            let connector = tls.insert(Connector::read(&properties)?);
+            self.stores.push((name.to_owned(), Stores::Connecting(connector.clone())));
+        }
+        Ok(Dialer {
+            tls: tls.filter(|_| TlsMode::of(&properties) != TlsMode::Allow),
+            sasl: protocol.has_sasl().then(|| Login::of_listener(&properties, mechanism_key)).transpose()?,
+        })
+    }
+}
