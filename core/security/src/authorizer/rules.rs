@@ -88,11 +88,22 @@ impl Authorizer {
         operation: Operation,
         resource: impl Resource,
     ) -> Decision<'a> {
+        self.decide_by_name(acls, principal, address, operation, (resource.resource_type(), resource.name()))
+    }
+
+    /// Not generic, so that it is compiled once, at the optimization level of this crate.
+    fn decide_by_name<'a>(
+        &self,
+        acls: &'a Acls,
+        principal: &Principal,
+        address: IpAddr,
+        operation: Operation,
+        (resource_type, name): (ResourceType, &str),
+    ) -> Decision<'a> {
         if self.is_super_user(principal) {
             return Decision::SuperUser;
         }
-        let (resource_type, name, address) =
-            (resource.resource_type(), resource.name(), AddressBits::from(address));
+        let address = AddressBits::from(address);
         let mut allowing = None;
         for principal in [principal.as_str(), WILDCARD_PRINCIPAL] {
             for acl in acls.matching(principal, resource_type, name, &address) {
