@@ -12,6 +12,8 @@
 //	quorate-go-client rebalance  BOOTSTRAP TOPIC PROTOCOL MEMBERS  prints the times that a group needs to rebalance
 //	quorate-go-client commits    BOOTSTRAP TOPIC GROUPS SECONDS    prints the offset commits per second
 //	quorate-go-client commit-gap BOOTSTRAP TOPIC GROUP SECONDS     prints the coordinator, and the longest time without a commit
+//	quorate-go-client latency    BOOTSTRAP TOPIC RATE SECONDS      prints the 99th percentile of the times to produce a record
+//	quorate-go-client drain      BOOTSTRAP TOPIC PARTITION RECORDS consumes without printing
 //
 // To prepare measurements:
 //
@@ -85,6 +87,10 @@ func main() {
 		commits(bootstrap, topic, number(4), time.Duration(number(5))*time.Second)
 	case "commit-gap":
 		commitGap(bootstrap, topic, args[4], time.Duration(number(5))*time.Second)
+	case "latency":
+		latency(bootstrap, topic, number(4), time.Duration(number(5))*time.Second)
+	case "drain":
+		drain(bootstrap, topic, int32(number(4)), number(5))
 	case "fill-offsets":
 		fillOffsets(bootstrap, topic, number(4), number(5))
 	case "fill-members":

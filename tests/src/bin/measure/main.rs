@@ -8,6 +8,7 @@
 mod compaction;
 mod durability;
 mod groups;
+mod security;
 mod single_node;
 mod storage;
 
@@ -30,7 +31,7 @@ use quorate_tests::{
 const REPEATS: usize = 5;
 
 /// The steps by name.
-const STEPS: [(&str, fn()); 17] = [
+const STEPS: [(&str, fn()); 18] = [
     ("start", start),
     ("dev", dev),
     ("memory", memory),
@@ -48,6 +49,7 @@ const STEPS: [(&str, fn()); 17] = [
     ("commits", groups::commits),
     ("group-memory", groups::memory),
     ("compaction", compaction::rate),
+    ("security", security::table),
 ];
 
 fn main() {
