@@ -70,6 +70,11 @@ impl Exporter {
             syncs: broker.sync_latencies(),
             handlers: self.handlers.metrics(),
             telemetry: self.handlers.telemetry_status(),
+            throttled: broker
+                .quotas
+                .throttled()
+                .map(|(key, total)| (key.name(), total.as_secs_f64()))
+                .collect(),
             client_connections: self.client_limits.usage(),
             certificates: self.certificates.status().collect(),
             latencies: self.window.lock().recent(self.latencies()),

@@ -57,6 +57,8 @@ struct Sample {
     syncs: Vec<(PathBuf, HistogramSnapshot)>,
     handlers: HandlerMetrics,
     telemetry: TelemetryStatus,
+    /// The throttle times of each quota, in seconds.
+    throttled: Vec<(&'static str, f64)>,
     client_connections: ConnectionUsage,
     certificates: Vec<CertificateStatus>,
     /// The latencies of the last minute.

@@ -18,6 +18,13 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, sample: &Sample) -> fm
     let quantiles = latency::quantiles("request", &sample.latencies.requests);
     gauges(encoder, "kafka_network_requestmetrics_totaltimems", help, quantiles)?;
     encode_queues(encoder, &sample.handlers)?;
+    let throttled = sample.throttled.iter().map(|(quota, seconds)| ([("quota", *quota)], *seconds));
+    counters(
+        encoder,
+        "quorate_quota_throttle_seconds",
+        "Throttle times that quotas have imposed on connections",
+        throttled,
+    )?;
     let budgets =
         || sample.handlers.memory.iter().copied().chain([("client_telemetry", sample.telemetry.memory)]);
     let used = budgets().map(|(name, usage)| ([("budget", name)], usage.used));

@@ -26,6 +26,7 @@ use tracing::warn;
 
 use super::{
     connection_limits::{ConnectionLimits, Peer},
+    connection_rates::ConnectionRates,
     pending_logins::PendingLogins,
 };
 use crate::config::{ListenerConfig, endpoints::Endpoint};
@@ -178,6 +179,11 @@ pub(crate) trait Serve: Send + Sync + 'static {
         None
     }
 
+    /// Limits the rate of new connections.
+    fn rates(&self) -> Option<&ConnectionRates> {
+        None
+    }
+
     /// The connections before their login, if the listener has one.
     fn pending_logins(&self) -> Option<&Arc<PendingLogins>> {
         None
@@ -221,6 +227,11 @@ pub(crate) async fn accept_here(
         };
         match accepted {
             Ok((stream, peer)) => {
+                let stream = match serve.rates() {
+                    Some(rates) => rates.admit(stream, peer.ip(), &tasks).await,
+                    None => Some(stream),
+                };
+                let Some(stream) = stream else { continue };
                 let Some(admitted) = limits.admit(peer, permit) else { continue };
                 if let Some(logins) = serve.pending_logins() {
                     let own = serve.permits().map_or(usize::MAX, |permits| permits.available_permits());

@@ -2,6 +2,7 @@
 
 pub(crate) mod certificates;
 pub(crate) mod connection_limits;
+pub(crate) mod connection_rates;
 pub(crate) mod listener;
 pub(crate) mod peer_ids;
 pub(crate) mod peers;

@@ -14,8 +14,8 @@ use tokio::sync::Semaphore;
 use crate::{
     metrics::ConnectionCounter,
     network::{
-        connection_limits::Peer, listener::Serve, peer_ids::PeerIds, peers, pending_logins::PendingLogins,
-        tls::Handshakes,
+        connection_limits::Peer, connection_rates::ConnectionRates, listener::Serve, peer_ids::PeerIds,
+        peers, pending_logins::PendingLogins, tls::Handshakes,
     },
 };
 
@@ -24,6 +24,7 @@ pub(super) struct KafkaListener {
     pub(super) handlers: Arc<Handlers>,
     pub(super) tasks: TaskScope,
     pub(super) counter: Arc<ConnectionCounter>,
+    pub(super) rates: ConnectionRates,
     pub(super) permits: Option<Arc<Semaphore>>,
     /// `None` for PLAINTEXT.
     pub(super) pending_logins: Option<Arc<PendingLogins>>,
@@ -58,6 +59,10 @@ impl Serve for Arc<KafkaListener> {
 
     fn permits(&self) -> Option<&Arc<Semaphore>> {
         self.permits.as_ref()
+    }
+
+    fn rates(&self) -> Option<&ConnectionRates> {
+        Some(&self.rates)
     }
 
     fn pending_logins(&self) -> Option<&Arc<PendingLogins>> {

@@ -21,6 +21,7 @@ use crate::{
     metrics::ConnectionCounter,
     network::{
         connection_limits::{ConnectionLimits, InternalListener},
+        connection_rates::{ClientRates, ConnectionRates},
         listener::{self, NetworkThreads, Serve},
         peers,
         pending_logins::PendingLogins,
@@ -96,6 +97,7 @@ pub(super) struct Listeners<'a> {
     /// The threads end when they are dropped.
     pub(super) all_threads: Vec<Arc<NetworkThreads>>,
     pub(super) client_limits: Arc<ConnectionLimits>,
+    client_rates: Arc<ClientRates>,
 }
 
 impl<'a> Listeners<'a> {
@@ -111,8 +113,18 @@ impl<'a> Listeners<'a> {
             keys::MAX_CONNECTIONS.set_in(&config.file).unwrap_or(usize::MAX).clamp(1, descriptor_limit);
         let client_limits = ConnectionLimits::new(total, &config.max_per_ip);
         client_limits.follow_configs(handlers.broker(), descriptor_limit, scope);
+        let client_rates = ClientRates::new(handlers.broker());
         let all_threads = vec![network_threads.clone()];
-        Ok(Self { config, security, handlers, scope, network_threads, all_threads, client_limits })
+        Ok(Self {
+            config,
+            security,
+            handlers,
+            scope,
+            network_threads,
+            all_threads,
+            client_limits,
+            client_rates,
+        })
     }
 
     pub(super) fn accept_kafka(
@@ -136,12 +148,17 @@ impl<'a> Listeners<'a> {
             (config.security.protocol(name), config.security.properties.of_listener(name));
         let own_limit =
             properties.get_prefixed(keys::MAX_CONNECTIONS.name).and_then(|limit| limit.parse().ok());
+        let own_rate = properties
+            .get_prefixed(keys::MAX_CONNECTION_CREATION_RATE.name)
+            .and_then(|rate| rate.parse().ok());
+        let client_rates = broker.config.is_for_clients(purpose).then(|| self.client_rates.clone());
         let tls = self.security.tls.remove(name);
         let serve: Arc<dyn Serve> = Arc::new(Arc::new(KafkaListener {
             config: ListenerConfig { name: name.clone(), protocol, purpose },
             handlers: self.handlers.clone(),
             tasks: self.scope.clone(),
             counter,
+            rates: ConnectionRates::new(broker, client_rates, own_rate),
             permits: own_limit.map(|limit| Arc::new(Semaphore::new(limit))),
             pending_logins: (protocol != SecurityProtocol::Plaintext).then(|| PendingLogins::new(name)),
             handshakes: tls.map(|tls| Handshakes::start(name, tls, handshake_threads, broker)).transpose()?,
