@@ -1,23 +1,148 @@
 //! Lists, adds and removes ACLs.
 
-use crate::terminal::shell::quoted;
+use quorate_metadata::security::{Acl, Host, Operation, PatternType, PermissionType, ResourceType, WILDCARD};
+use quorate_protocol::{
+    bodies::{
+        CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest,
+        create_acls_request::AclCreation,
+        delete_acls_request::DeleteAclsFilter,
+        describe_acls_response::{AclDescription, DescribeAclsResource},
+        text,
+    },
+    errors::ErrorCode,
+};
+
+use crate::{
+    cluster::{AttemptError, ClusterClient},
+    terminal::shell::quoted,
+};
+
+const SUBJECT: &str = "ACLs";
+/// The code of a filter for all values.
+const ANY: i8 = 1;
+/// The code of a filter for all patterns that cover a name.
+const MATCH: i8 = 2;
+
+/// Returns the ACLs that name `principal`, or all ACLs.
+pub async fn list(cluster: &mut ClusterClient, principal: Option<&str>) -> Result<Vec<Acl>, AttemptError> {
+    describe(cluster, &unfiltered().with_principal_filter(principal.map(text))).await
+}
+
+/// Returns the ACLs of all principals whose patterns cover a resource.
+pub async fn of_resource(
+    cluster: &mut ClusterClient,
+    (kind, name): (ResourceType, &str),
+) -> Result<Vec<Acl>, AttemptError> {
+    let request = unfiltered().with_resource_type_filter(kind.code()).with_pattern_type_filter(MATCH);
+    describe(cluster, &request.with_resource_name_filter(Some(text(name)))).await
+}
+
+/// Adds ACLs. One that exists is no error.
+pub async fn add(cluster: &mut ClusterClient, acls: &[Acl]) -> Result<(), String> {
+    let creations = acls.iter().map(|acl| {
+        AclCreation::default()
+            .with_resource_type(acl.resource_type.code())
+            .with_resource_name(text(&acl.name))
+            .with_resource_pattern_type(acl.pattern_type.code())
+            .with_principal(text(&acl.principal))
+            .with_host(text(acl.host.as_str()))
+            .with_operation(acl.operation.code())
+            .with_permission_type(acl.permission.code())
+    });
+    let request = CreateAclsRequest::default().with_creations(creations.collect());
+    let added = cluster.retry(async |cluster| {
+        cluster.send_to_controller(&request).await?.results.iter().try_for_each(|result| {
+            AttemptError::check(ErrorCode(result.error_code), SUBJECT, result.error_message.as_deref())
+        })
+    });
+    added.await
+}
+
+/// Removes ACLs. One that does not exist is no error.
+pub async fn remove(cluster: &mut ClusterClient, acls: &[Acl]) -> Result<(), String> {
+    let filters = acls.iter().map(|acl| {
+        DeleteAclsFilter::default()
+            .with_resource_type_filter(acl.resource_type.code())
+            .with_resource_name_filter(Some(text(&acl.name)))
+            .with_pattern_type_filter(acl.pattern_type.code())
+            .with_principal_filter(Some(text(&acl.principal)))
+            .with_host_filter(Some(text(acl.host.as_str())))
+            .with_operation(acl.operation.code())
+            .with_permission_type(acl.permission.code())
+    });
+    let request = DeleteAclsRequest::default().with_filters(filters.collect());
+    let removed = cluster.retry(async |cluster| {
+        cluster.send_to_controller(&request).await?.filter_results.iter().try_for_each(|result| {
+            AttemptError::check(ErrorCode(result.error_code), SUBJECT, result.error_message.as_deref())
+        })
+    });
+    removed.await
+}
 
 /// Returns the command line that allows an operation on one resource. `principal` is `User:NAME`. `operation` and
 /// `resource_type` are in the words of `kafka-acls`.
 pub fn add_command(principal: &str, operation: &str, resource_type: &str, name: &str) -> String {
+    // The literal name `*` would stand for all resources.
+    let pattern = if name == WILDCARD { " --prefixed" } else { "" };
+    add_pattern_command(principal, operation, resource_type, name) + pattern
+}
+
+/// As [`add_command`], but the name `*` stands for all resources.
+pub(crate) fn add_pattern_command(
+    principal: &str,
+    operation: &str,
+    resource_type: &str,
+    name: &str,
+) -> String {
     let command = format!("quorate acl add {} --operation {}", quoted(principal), quoted(operation));
-    let flag = match resource_type.to_lowercase().replace('_', "").as_str() {
-        "cluster" => return format!("{command} --cluster"),
-        "group" => "group",
-        "transactionalid" => "transactional-id",
-        "delegationtoken" => "delegation-token",
-        "user" => "user-principal",
-        _ => "topic",
+    let flag = match ResourceType::from_name(resource_type) {
+        Some(ResourceType::Cluster) => return format!("{command} --cluster"),
+        Some(ResourceType::Topic) | None => "topic",
+        Some(ResourceType::Group) => "group",
+        Some(ResourceType::TransactionalId) => "transactional-id",
+        Some(ResourceType::DelegationToken) => "delegation-token",
+        Some(ResourceType::User) => "user-principal",
     };
     let separator = if name.starts_with('-') { '=' } else { ' ' };
-    // The literal name `*` would stand for all resources.
-    let pattern = if name == "*" { " --prefixed" } else { "" };
-    format!("{command} --{flag}{separator}{}{pattern}", quoted(name))
+    format!("{command} --{flag}{separator}{}", quoted(name))
+}
+
+fn unfiltered() -> DescribeAclsRequest {
+    DescribeAclsRequest::default()
+        .with_resource_type_filter(ANY)
+        .with_resource_name_filter(None)
+        .with_pattern_type_filter(ANY)
+        .with_principal_filter(None)
+        .with_host_filter(None)
+        .with_operation(ANY)
+        .with_permission_type(ANY)
+}
+
+async fn describe(
+    cluster: &mut ClusterClient,
+    request: &DescribeAclsRequest,
+) -> Result<Vec<Acl>, AttemptError> {
+    let response = cluster.send(request).await?;
+    AttemptError::check(ErrorCode(response.error_code), SUBJECT, response.error_message.as_deref())?;
+    let resources = response.resources.iter();
+    let acls = resources.flat_map(|resource| resource.acls.iter().map(|entry| decode(resource, entry)));
+    acls.collect::<Option<_>>().ok_or_else(|| {
+        AttemptError::Fatal(
+            "the cluster has an ACL of an unknown kind: use the command of its release".to_owned(),
+        )
+    })
+}
+
+fn decode(resource: &DescribeAclsResource, entry: &AclDescription) -> Option<Acl> {
+    Some(Acl {
+        resource_type: ResourceType::from_code(resource.resource_type)?,
+        name: resource.resource_name.to_string(),
+        pattern_type: PatternType::from_code(resource.pattern_type)?,
+        principal: entry.principal.to_string(),
+        host: Host::parse(&entry.host).ok()?,
+        operation: Operation::from_code(entry.operation)?,
+        permission: PermissionType::from_code(entry.permission_type)?,
+    })
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use quorate_protocol::{
         BrokerId, DescribeConfigsRequest, UnregisterBrokerRequest,
         describe_configs_request::DescribeConfigsResource, text,
     },
-    client::Client,
+    client::{Client, ClientError},
     errors::ErrorCode,
 };
 
@@ -20,20 +20,34 @@ pub async fn broker_configs(
     node: i32,
     keys: impl IntoIterator<Item = &'static str>,
 ) -> Result<BTreeMap<String, String>, Box<dyn Error>> {
+    describe_configs(client, node, keys).await?.map_err(|error| match error {
+        ErrorCode::INVALID_REQUEST => "another broker responds there".into(),
+        error => format!("DescribeConfigs: {error}").into(),
+    })
+}
+
+/// As [`broker_configs`], with the error code of the response.
+pub(crate) async fn describe_configs(
+    client: &Client,
+    node: i32,
+    keys: impl IntoIterator<Item = &'static str>,
+) -> Result<Result<BTreeMap<String, String>, ErrorCode>, ClientError> {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(BROKER)
         .with_resource_name(text(node.to_string()))
         .with_configuration_keys(Some(keys.into_iter().map(text).collect()));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
     let result = client.call(&request, REQUEST_TIMEOUT).await?.results.pop();
-    let result = result.ok_or("the response to DescribeConfigs is empty")?;
-    match ErrorCode(result.error_code) {
-        ErrorCode::NONE => {}
-        ErrorCode::INVALID_REQUEST => return Err("another broker responds there".into()),
-        error => return Err(format!("DescribeConfigs: {error}").into()),
-    }
-    let configs = result.configs.into_iter();
-    Ok(configs.filter_map(|config| Some((config.name.to_string(), config.value?.to_string()))).collect())
+    Ok(result.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR).and_then(|result| {
+        let values = result
+            .configs
+            .into_iter()
+            .filter_map(|config| Some((config.name.to_string(), config.value?.to_string())));
+        match ErrorCode(result.error_code) {
+            ErrorCode::NONE => Ok(values.collect()),
+            error => Err(error),
+        }
+    }))
 }
 
 /// Removes the registration of a stopped broker.

@@ -14,7 +14,7 @@ use quorate_protocol::{
 
 use crate::cluster::{
     AttemptError, CONTROLLER_TIMEOUT_MS, Change, ClusterClient,
-    describe_quorum::{describe_request, is_missing, metadata_partition, tagged_text},
+    describe_quorum::{describe_request, is_denied, is_missing, metadata_partition, tagged_text},
 };
 
 /// The controller quorum as the active controller describes it.
@@ -58,6 +58,9 @@ pub enum Role {
 /// Requests the status of the quorum.
 pub async fn status(cluster: &mut ClusterClient) -> Result<QuorumStatus, AttemptError> {
     let quorum = cluster.send(&describe_request()).await?;
+    if is_denied(&quorum) {
+        return Err(AttemptError::new(ErrorCode(quorum.error_code), "the controller quorum", None));
+    }
     // Without an active controller, the reason for that is the status.
     let error = if cluster.has_controller() { AttemptError::Retriable } else { AttemptError::Fatal };
     metadata_partition(&quorum).map_err(error)?;

@@ -8,7 +8,6 @@ mod former_keys;
 mod ignored_keys;
 mod keys;
 mod origin;
-mod providers;
 mod secrets;
 pub(crate) mod security;
 mod security_keys;
@@ -17,15 +16,9 @@ pub(crate) mod settings;
 mod values;
 pub(crate) mod variables;
 
+pub(crate) use quorate_client::config::environment;
 pub(crate) use quorate_core::security::properties_file as properties;
 pub(crate) use server_config::{ListenerConfig, ServerConfig};
-
-/// The environment of the process, without variables that are not UTF-8. Nothing else reads the environment.
-pub(crate) fn environment() -> Vec<(String, String)> {
-    std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-        .collect()
-}
 
 #[cfg(test)]
 mod config_test;

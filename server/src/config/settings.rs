@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, path::Path};
 
+use quorate_client::config::Providers;
 use quorate_core::metadata::{
     configs::{
         self, Key,
@@ -19,7 +20,6 @@ use super::{
     former_keys, ignored_keys, keys,
     origin::{Assignment, ConfigError, ConfigErrors, Origin},
     properties::{self, Property},
-    providers::Providers,
     secrets, security_keys,
     values::{self, Accepted},
     variables,
@@ -82,7 +82,10 @@ impl Settings {
         let mut assignments = gathered.read_file(sources, &mut errors);
         assignments.extend(variables::read(&sources.environment, &mut gathered.notes));
         assignments.extend(read_overrides(sources, &mut errors));
-        let providers = Providers::declared(&assignments, &sources.environment);
+        let providers = Providers::declared(
+            assignments.iter().map(|one| (one.key.as_str(), one.value.as_str())),
+            &sources.environment,
+        );
         let last: BTreeMap<&str, &Assignment> =
             assignments.iter().map(|one| (one.key.as_str(), one)).collect();
         let roles =

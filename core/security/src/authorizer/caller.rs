@@ -219,7 +219,7 @@ impl Caller {
 
     /// The allowed operations on a resource, as bits (KIP-430).
     pub fn operations(&self, resource: impl Resource) -> i32 {
-        let operations = resource::operations(resource.resource_type()).iter();
+        let operations = resource::supported_operations(resource.resource_type()).iter();
         let allowed = operations.filter(|operation| self.may(**operation, &resource));
         allowed.fold(0, |bits, operation| bits | 1 << operation.code())
     }

@@ -15,5 +15,5 @@ pub use caller::{Allowed, Caller, Subject};
 pub use decision::Decision;
 pub use node_principal::NodePrincipal;
 pub use quorate_metadata::security::{Operation, ResourceType};
-pub use resource::{Cluster, Resource, config_resource, denial_message};
+pub use resource::{Cluster, Resource, config_resource, denial_message, supported_operations};
 pub use rules::Authorizer;

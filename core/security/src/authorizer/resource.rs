@@ -100,7 +100,8 @@ pub(super) fn denial_code(resource_type: ResourceType) -> ErrorCode {
 }
 
 /// The operations that responses report for a type of resource (KIP-430).
-pub(super) fn operations(resource_type: ResourceType) -> &'static [Operation] {
+#[must_use]
+pub fn supported_operations(resource_type: ResourceType) -> &'static [Operation] {
     use Operation::*;
     match resource_type {
         ResourceType::Topic => &[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs],

@@ -5,9 +5,9 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{StreamExt as _, future::join_all, stream::FuturesOrdered};
+use futures_util::future::join_all;
 use quorate_consensus::runtime::Runtime;
-use quorate_metadata::configs::items;
+use quorate_metadata::{configs::items, security::Operation};
 use quorate_protocol::{
     bodies::{MetadataRequest, MetadataResponse, RequestBody},
     client::{Client, ClientError},
@@ -15,35 +15,25 @@ use quorate_protocol::{
 };
 
 use super::{
-    describe_quorum,
     error::{ADD_LISTENER, AttemptError, LACKS_LISTENER, error_text},
     metadata::{TopicDescription, describe, topics_request},
+    pool::{Pool, SelectedBroker},
 };
+use crate::config::ClientConfig;
 
-pub(crate) const CLIENT_ID: &str = "quorate-cli";
-/// Shorter than [`REQUEST_TIMEOUT`], as there may be more brokers to try.
-pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Includes the time that a broker waits for records.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for the active controller, below that of the request, so that its response arrives in time.
 pub(crate) const CONTROLLER_TIMEOUT_MS: i32 = 8000;
-/// For asking a broker why it has not responded.
-const REASON_TIMEOUT: Duration = Duration::from_millis(500);
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
-
-#[derive(Debug, thiserror::Error)]
-enum OpenError {
-    #[error(transparent)]
-    Connect(#[from] ClientError),
-    /// The broker has accepted the connection, but has not confirmed the cluster id.
-    #[error("{0}")]
-    Unverified(String),
-}
 
 /// The connections to the brokers of one cluster.
 pub struct ClusterClient {
     pub(crate) runtime: Runtime,
-    bootstrap_servers: Vec<String>,
+    pub(crate) pool: Pool,
+    /// The end of the message of a denial.
+    pub(crate) denial_remedy: Option<String>,
+    pub(crate) bootstrap_servers: Vec<String>,
     /// The number of failed attempts. Each attempt starts with the next broker.
     failed_attempts: usize,
     pub(crate) timeout: Duration,
@@ -51,24 +41,12 @@ pub struct ClusterClient {
     pub(crate) unknown_outcomes: usize,
     /// The total time spent waiting for other members of a group, which does not count against `timeout`.
     pub(crate) rebalance_wait: Duration,
-    connections: BTreeMap<String, Client>,
     /// The brokers in the last response to Metadata.
     endpoints: BTreeMap<i32, String>,
-    /// The cluster id in that response.
-    cluster_id: Option<String>,
     /// The topics that this command has requested by name and found.
     described_topics: BTreeSet<String>,
     /// The broker for all requests that any broker can answer, until an attempt fails.
     selected: Option<SelectedBroker>,
-}
-
-#[derive(Clone)]
-struct SelectedBroker {
-    client: Client,
-    /// The reason why this broker does not know the active controller. Set only if no other broker knows it either.
-    problem: Option<String>,
-    /// False if it has accepted the connection and sent no response.
-    responds: bool,
 }
 
 impl ClusterClient {
@@ -76,18 +54,24 @@ impl ClusterClient {
     /// Connections are opened by the first request.
     pub fn new(bootstrap_servers: &str, timeout: Duration, runtime: Runtime) -> Self {
         Self {
+            pool: Pool::new(runtime.clone(), ClientConfig::default(), timeout),
             runtime,
+            denial_remedy: None,
             bootstrap_servers: items(bootstrap_servers).into_iter().map(str::to_owned).collect(),
             failed_attempts: 0,
             unknown_outcomes: 0,
             rebalance_wait: Duration::ZERO,
             timeout,
-            connections: BTreeMap::new(),
             endpoints: BTreeMap::new(),
-            cluster_id: None,
             described_topics: BTreeSet::new(),
             selected: None,
         }
+    }
+
+    /// Connects with the TLS and SASL settings of `config`.
+    #[must_use]
+    pub fn with_config(self, config: ClientConfig) -> Self {
+        Self { pool: Pool::new(self.runtime.clone(), config, self.timeout), selected: None, ..self }
     }
 
     /// Repeats `attempt` until it succeeds, fails with a fatal error, or the timeout has passed. Each attempt starts with
@@ -106,6 +90,10 @@ impl ClusterClient {
             match result {
                 Ok(value) => return Ok(value),
                 Err(AttemptError::Fatal(problem)) => return Err(problem),
+                Err(AttemptError::Denied(problem)) => {
+                    let remedy = self.denial_remedy.as_deref().unwrap_or("'quorate acl why' names the rule");
+                    return Err(format!("{problem}; {remedy}"));
+                }
                 Err(AttemptError::Retriable(problem)) if self.runtime.clock.now() >= deadline => {
                     return Err(problem);
                 }
@@ -124,7 +112,7 @@ impl ClusterClient {
     /// # Errors
     /// [`AttemptError`].
     pub async fn send<R: RequestBody>(&mut self, request: &R) -> Result<R::Response, AttemptError> {
-        let client = self.select_broker().await?.client;
+        let client = self.select_broker().await?.connection.client;
         let result = client.call(request, REQUEST_TIMEOUT).await;
         self.check_result(&client, result)
     }
@@ -157,7 +145,7 @@ impl ClusterClient {
         let Some(endpoint) = self.endpoints.get(&node).cloned() else {
             return Err(AttemptError::Retriable(format!("broker {node} is fenced or not registered")));
         };
-        self.connect(&endpoint).await
+        self.pool.connect(&endpoint).await
     }
 
     /// Classifies the error of a request, and discards the connection.
@@ -171,7 +159,7 @@ impl ClusterClient {
     ) -> Result<T, AttemptError> {
         result.map_err(|error| {
             self.unknown_outcomes += 1;
-            self.connections.remove(client.endpoint());
+            self.pool.connections.remove(client.endpoint());
             self.selected = None;
             match error {
                 ClientError::Encode(_) | ClientError::Malformed(_) | ClientError::Refused { .. } => {
@@ -198,102 +186,39 @@ impl ClusterClient {
     /// # Errors
     /// [`AttemptError`].
     pub(crate) async fn identify_cluster(&mut self) -> Result<(), AttemptError> {
-        if self.cluster_id.is_none() {
+        if self.pool.cluster_id.is_none() {
             self.brokers().await?;
         }
         Ok(())
     }
 
-    /// Connects to a broker of this cluster at `host:port`, or returns the open connection.
-    ///
-    /// # Errors
-    /// [`AttemptError::Retriable`].
-    pub(crate) async fn connect(&mut self, endpoint: &str) -> Result<Client, AttemptError> {
-        let client = self.open(endpoint).await.map_err(|error| AttemptError::Retriable(error.to_string()))?;
-        self.connections.insert(endpoint.to_owned(), client.clone());
-        Ok(client)
-    }
-
-    /// Checks the cluster id of a new connection, as an advertised address such as `localhost` may lead to another cluster.
-    async fn open(&self, endpoint: &str) -> Result<Client, OpenError> {
-        if let Some(client) = self.connections.get(endpoint).filter(|client| !client.is_closed()) {
-            return Ok(client.clone());
-        }
-        let connect = || Client::connect(&self.runtime, endpoint, CLIENT_ID, CONNECT_TIMEOUT);
-        // Limits the lookup of the host name.
-        let connected = self.runtime.clock.timeout(self.timeout.max(CONNECT_TIMEOUT), connect()).await;
-        let client = connected.map_err(|_| ClientError::Timeout(endpoint.to_owned()))??;
-        if self.cluster_id.is_none() {
-            return Ok(client);
-        }
-        let problem = match client.call(&topics_request(Some(Vec::new())), CONNECT_TIMEOUT).await {
-            Ok(response) if response.cluster_id.as_deref() == self.cluster_id.as_deref() => {
-                return Ok(client);
-            }
-            Ok(_) => format!(
-                "a broker of another cluster responds at {endpoint}: the cluster was created again, or advertised.listeners \
-                 or --bootstrap-server is wrong"
-            ),
-            // A new broker holds back Metadata, and with it all later responses on that connection.
-            Err(error) => {
-                let reason =
-                    async { describe_quorum::missing_controller(&connect().await.ok()?).await.ok()? };
-                match self.runtime.clock.timeout(REASON_TIMEOUT, reason).await {
-                    Ok(Some(reason)) => format!("{error}; {reason}"),
-                    _ => error.to_string(),
-                }
-            }
-        };
-        Err(OpenError::Unverified(problem))
-    }
-
     /// Returns the selected broker, or selects one.
     async fn select_broker(&mut self) -> Result<SelectedBroker, AttemptError> {
-        if let Some(selected) = self.selected.as_ref().filter(|selected| !selected.client.is_closed()) {
+        if let Some(selected) =
+            self.selected.as_ref().filter(|selected| selected.connection.is_usable(&self.runtime))
+        {
             return Ok(selected.clone());
         }
         let selected = self.find_broker().await?;
-        self.connections.insert(selected.client.endpoint().to_owned(), selected.client.clone());
+        self.pool
+            .connections
+            .insert(selected.connection.client.endpoint().to_owned(), selected.connection.clone());
         Ok(self.selected.insert(selected).clone())
     }
 
-    /// Returns the first broker that knows the active controller, or else the first that responds or accepts a connection.
     async fn find_broker(&self) -> Result<SelectedBroker, AttemptError> {
         let advertised =
             self.endpoints.values().filter(|endpoint| !self.bootstrap_servers.contains(endpoint));
         let mut brokers: Vec<&String> = self.bootstrap_servers.iter().chain(advertised).collect();
         let first = self.failed_attempts % brokers.len().max(1);
         brokers.rotate_left(first);
-        // The first one usually suffices. The others are probed concurrently, as each one that hangs takes seconds.
-        let mut probes = brokers.into_iter().map(|endpoint| self.probe(endpoint));
-        let first: FuturesOrdered<_> = probes.next().into_iter().collect();
-        let mut results = first.chain(probes.collect::<FuturesOrdered<_>>());
-        let (mut problems, mut without_controller) = (Vec::new(), Vec::new());
-        while let Some(result) = results.next().await {
-            match result {
-                Ok(broker) if broker.problem.is_none() => return Ok(broker),
-                Ok(broker) => without_controller.push(broker),
-                Err(problem) => problems.push(problem),
-            }
-        }
-        without_controller.into_iter().min_by_key(|broker| !broker.responds).ok_or_else(|| {
-            let text = problems.iter().map(OpenError::to_string).collect::<Vec<_>>().join("; ");
-            if problems.iter().any(|problem| matches!(problem, OpenError::Unverified(_))) {
-                return AttemptError::Retriable(text);
-            }
-            AttemptError::Retriable(format!(
-                "cannot connect to any broker: {text}; start the cluster, or set its addresses with --bootstrap-server"
-            ))
-        })
+        self.pool.best_of(brokers).await
     }
 
-    async fn probe(&self, endpoint: &str) -> Result<SelectedBroker, OpenError> {
-        let client = self.open(endpoint).await?;
-        let (problem, responds) = match describe_quorum::missing_controller(&client).await {
-            Ok(problem) => (problem, true),
-            Err(error) => (Some(error.to_string()), false),
-        };
-        Ok(SelectedBroker { client, problem, responds })
+    /// As [`Pool::may_try`], at the selected broker.
+    pub(crate) async fn may_describe_cluster(&mut self) -> bool {
+        let Ok(selected) = self.select_broker().await else { return false };
+        self.pool.may_try(&selected.connection.client, Operation::Describe).await.unwrap_or(false)
     }
 
     /// Describes the named topics, or all topics. With `auto_create`, the broker creates a missing one if
@@ -347,11 +272,12 @@ impl ClusterClient {
         const TIMEOUT: Duration = Duration::from_secs(1);
         let request = topics_request(Some(vec![name.to_owned()]));
         let responses = self.endpoints.values().map(async |endpoint| {
-            let client = Client::connect(&self.runtime, endpoint, CLIENT_ID, TIMEOUT).await?;
+            let client = self.pool.dial(endpoint, TIMEOUT).await?.client;
             client.call(&request, TIMEOUT).await
         });
         let responses = join_all(responses).await.into_iter().flatten();
-        let own = responses.filter(|response| response.cluster_id.as_deref() == self.cluster_id.as_deref());
+        let own =
+            responses.filter(|response| response.cluster_id.as_deref() == self.pool.cluster_id.as_deref());
         own.flat_map(|response| response.topics).any(|topic| topic.error_code == ErrorCode::NONE.0)
     }
 
@@ -445,7 +371,7 @@ impl ClusterClient {
     }
 
     fn update_endpoints(&mut self, response: &MetadataResponse) {
-        self.cluster_id = response.cluster_id.as_deref().map(str::to_owned);
+        self.pool.cluster_id = response.cluster_id.as_deref().map(str::to_owned);
         self.endpoints = response
             .brokers
             .iter()

@@ -29,13 +29,17 @@ pub(crate) fn is_missing(voter: &ReplicaState, now_ms: i64) -> bool {
     }
 }
 
-/// Returns the reason why a broker does not know the active controller; `None` if it does.
+/// Returns the reason why a broker does not know the active controller; `None` if it does, or denies the request.
 ///
 /// # Errors
 /// The broker does not respond.
 pub(crate) async fn missing_controller(client: &Client) -> Result<Option<String>, ClientError> {
     let quorum = client.call(&describe_request(), DESCRIBE_TIMEOUT).await?;
-    Ok(metadata_partition(&quorum).err())
+    Ok(metadata_partition(&quorum).err().filter(|_| !is_denied(&quorum)))
+}
+
+pub(crate) fn is_denied(quorum: &DescribeQuorumResponse) -> bool {
+    ErrorCode(quorum.error_code) == ErrorCode::CLUSTER_AUTHORIZATION_FAILED
 }
 
 /// Returns one of Quorate's own tagged fields.

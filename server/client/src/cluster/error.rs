@@ -12,6 +12,8 @@ pub enum AttemptError {
     /// Another attempt may succeed.
     Retriable(String),
     Fatal(String),
+    /// The client lacks a permission.
+    Denied(String),
 }
 
 impl AttemptError {
@@ -23,8 +25,23 @@ impl AttemptError {
     /// Classifies an error code about `subject` as Kafka's clients do.
     pub fn new(error: ErrorCode, subject: &str, message: Option<&str>) -> Self {
         let text = error_text(error, subject, message);
-        if error.is_retriable() { Self::Retriable(text) } else { Self::Fatal(text) }
+        if is_denial(error) {
+            Self::Denied(text)
+        } else if error.is_retriable() {
+            Self::Retriable(text)
+        } else {
+            Self::Fatal(text)
+        }
     }
+}
+
+pub(crate) fn is_denial(error: ErrorCode) -> bool {
+    matches!(
+        error,
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED
+            | ErrorCode::GROUP_AUTHORIZATION_FAILED
+            | ErrorCode::CLUSTER_AUTHORIZATION_FAILED
+    )
 }
 
 /// Describes an error about `subject`, such as a topic or a group, with the remedy if there is one. `message` is the one in the
@@ -32,6 +49,12 @@ impl AttemptError {
 pub(crate) fn error_text(error: ErrorCode, subject: &str, message: Option<&str>) -> String {
     let message = message.filter(|message| !message.is_empty());
     let known = match error {
+        _ if is_denial(error) => return format!("{subject}: permission denied ({error})"),
+        ErrorCode::SECURITY_DISABLED => {
+            return format!(
+                "{subject}: the cluster has no authorizer: set authorizer.class.name on all nodes"
+            );
+        }
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC_ID => {
             format!("unknown {subject}; 'quorate topic list' lists all topics")
         }

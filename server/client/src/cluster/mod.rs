@@ -2,15 +2,20 @@
 
 mod change;
 mod client;
+mod connection;
 pub(crate) mod describe_quorum;
 mod error;
 mod metadata;
+mod pool;
+mod rejection;
 
 pub(crate) use self::{
     change::Change,
-    client::{CLIENT_ID, CONNECT_TIMEOUT, CONTROLLER_TIMEOUT_MS, REQUEST_TIMEOUT, endpoint},
-    error::{ADD_LISTENER, LACKS_LISTENER, error_text},
+    client::{CONTROLLER_TIMEOUT_MS, REQUEST_TIMEOUT, endpoint},
+    connection::{BrokerConnection, is_allowed},
+    error::{ADD_LISTENER, LACKS_LISTENER, error_text, is_denial},
     metadata::topics_request,
+    pool::CONNECT_TIMEOUT,
 };
 pub use self::{
     client::ClusterClient,

@@ -1,17 +1,15 @@
 //! `quorate broker`: drains and unregisters brokers.
 
-use quorate_consensus::runtime::Runtime;
-
 use super::{
     args::BrokerCommand,
     reassign::{self, Goal},
 };
 use crate::{brokers, cluster::ClusterClient, quorum, terminal::plural::plural};
 
-pub(super) async fn run(command: &BrokerCommand, runtime: Runtime) -> Result<(), String> {
+pub(super) async fn run(command: &BrokerCommand, cluster: ClusterClient) -> Result<(), String> {
     match command {
-        BrokerCommand::Drain { nodes, args } => reassign::run(Goal::Drain(nodes), args, runtime).await,
-        BrokerCommand::Unregister { node, cluster } => unregister(*node, cluster.client(runtime)).await,
+        BrokerCommand::Drain { nodes, args } => reassign::run(Goal::Drain(nodes), args, cluster).await,
+        BrokerCommand::Unregister { node, .. } => unregister(*node, cluster).await,
     }
 }
 

@@ -1,14 +1,13 @@
 //! `quorate consensus status`, `add-voter` and `remove-voter`.
 
-use quorate_consensus::runtime::Runtime;
-
 use super::args::QuorumCommand;
 use crate::{
+    cluster::ClusterClient,
     quorum::{self, Member, QuorumStatus, Role},
     terminal::{escape::escaped, table::table},
 };
 
-pub(super) async fn run(command: &QuorumCommand, runtime: Runtime) -> Result<(), String> {
+pub(super) async fn run(command: &QuorumCommand, mut cluster: ClusterClient) -> Result<(), String> {
     match command {
         QuorumCommand::AddVoter(args) => {
             let endpoint =
@@ -16,15 +15,15 @@ pub(super) async fn run(command: &QuorumCommand, runtime: Runtime) -> Result<(),
             let Some((host, port)) = endpoint.filter(|(host, _)| !host.is_empty()) else {
                 return Err(format!("'{}' is not HOST:PORT", args.endpoint));
             };
-            quorum::add_voter(&mut args.cluster.client(runtime), args.node, host, port).await?;
+            quorum::add_voter(&mut cluster, args.node, host, port).await?;
             outputln!("node {} is a voter", args.node);
         }
         QuorumCommand::RemoveVoter(args) => {
-            quorum::remove_voter(&mut args.cluster.client(runtime), args.node).await?;
+            quorum::remove_voter(&mut cluster, args.node).await?;
             outputln!("node {} is no longer a voter", args.node);
         }
-        QuorumCommand::Status(cluster) => {
-            output!("{}", description(&cluster.client(runtime).retry(quorum::status).await?));
+        QuorumCommand::Status(_) => {
+            output!("{}", description(&cluster.retry(quorum::status).await?));
         }
     }
     Ok(())

@@ -1,5 +1,7 @@
 //! The commands of `quorate` for a running cluster, so that it can be used without installing another client.
 
+mod access;
+mod acl;
 pub mod args;
 mod broker;
 mod consensus;
@@ -7,45 +9,54 @@ mod consume;
 mod doctor;
 mod group;
 mod produce;
+mod quota;
 mod reassign;
 mod topic;
+mod user;
 
 use quorate_consensus::runtime::Runtime;
 
 use self::{
+    access::Access,
     args::{ClientCommand, QuorumCommand},
     reassign::Goal,
 };
-use crate::terminal::escape::escaped;
+use crate::{cluster::ClusterClient, terminal::escape::escaped};
 
 /// Runs a command on this thread, and prints its result.
 ///
 /// # Errors
 /// The error of the last attempt, as a sentence for the user.
 pub fn run(command: &ClientCommand) -> Result<(), String> {
-    block_on(async |runtime| match command {
-        ClientCommand::Topic(command) => topic::run(command, runtime).await,
-        ClientCommand::Produce(args) => produce::run(args, runtime).await,
-        ClientCommand::Consume(args) => consume::run(args, runtime).await,
-        ClientCommand::Group(command) => group::run(command, runtime).await,
-        ClientCommand::Broker(command) => broker::run(command, runtime).await,
-        ClientCommand::Rebalance(args) if args.cancel => reassign::cancel::run(&args.reassign, runtime).await,
-        ClientCommand::Rebalance(args) => reassign::run(Goal::Rebalance, &args.reassign, runtime).await,
-        ClientCommand::Doctor(args) => doctor::run(args, runtime).await,
+    block_on(&Access::of(command), async |cluster| match command {
+        ClientCommand::Topic(command) => topic::run(command, cluster).await,
+        ClientCommand::Produce(args) => produce::run(args, cluster).await,
+        ClientCommand::Consume(args) => consume::run(args, cluster).await,
+        ClientCommand::Group(command) => group::run(command, cluster).await,
+        ClientCommand::Broker(command) => broker::run(command, cluster).await,
+        ClientCommand::Rebalance(args) if args.cancel => reassign::cancel::run(&args.reassign, cluster).await,
+        ClientCommand::Rebalance(args) => reassign::run(Goal::Rebalance, &args.reassign, cluster).await,
+        ClientCommand::User(command) => user::run(command, cluster).await,
+        ClientCommand::Acl(command) => acl::run(command, cluster).await,
+        ClientCommand::Quota(command) => quota::run(command, cluster).await,
+        ClientCommand::Doctor(_) => doctor::run(cluster).await,
     })
 }
 
 /// As [`run`], for the commands below `quorate consensus`.
 pub fn run_quorum(command: &QuorumCommand) -> Result<(), String> {
-    block_on(async |runtime| consensus::run(command, runtime).await)
+    block_on(&Access::of_quorum(command), async |cluster| consensus::run(command, cluster).await)
 }
 
-fn block_on(command: impl AsyncFnOnce(Runtime) -> Result<(), String>) -> Result<(), String> {
+fn block_on(
+    access: &Access<'_>,
+    command: impl AsyncFnOnce(ClusterClient) -> Result<(), String>,
+) -> Result<(), String> {
     let tokio_runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|error| error.to_string())?;
-    let outcome = tokio_runtime.block_on(async { command(Runtime::real()).await });
+    let outcome = tokio_runtime.block_on(async { command(access.client(Runtime::real())?).await });
     // Does not wait for the thread that reads standard input.
     tokio_runtime.shutdown_background();
     // The message may contain text of other clients.

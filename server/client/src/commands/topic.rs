@@ -1,6 +1,5 @@
 //! `quorate topic`: creates, lists, describes and deletes topics.
 
-use quorate_consensus::runtime::Runtime;
 use quorate_protocol::{
     bodies::{create_topics_request, text, topic_name},
     errors::ErrorCode,
@@ -18,11 +17,10 @@ use crate::{
 ///
 /// # Errors
 /// The message for the user.
-pub(crate) async fn run(command: &TopicCommand, runtime: Runtime) -> Result<(), String> {
+pub(crate) async fn run(command: &TopicCommand, mut cluster: ClusterClient) -> Result<(), String> {
     match command {
-        TopicCommand::Create(args) => create(args, args.cluster.client(runtime)).await,
-        TopicCommand::List(cluster) => {
-            let mut cluster = cluster.client(runtime);
+        TopicCommand::Create(args) => create(args, cluster).await,
+        TopicCommand::List(_) => {
             let topics = cluster.retry(async |cluster| cluster.topics(None, false).await).await?;
             let mut names: Vec<String> = topics.into_iter().map(|topic| topic.name).collect();
             names.sort();
@@ -30,11 +28,11 @@ pub(crate) async fn run(command: &TopicCommand, runtime: Runtime) -> Result<(), 
             Ok(())
         }
         TopicCommand::Delete(args) => {
-            topics::delete(&mut args.cluster.client(runtime), &args.topic).await?;
+            topics::delete(&mut cluster, &args.topic).await?;
             outputln!("deleted topic '{}'", args.topic);
             Ok(())
         }
-        TopicCommand::Describe(args) => describe(args, args.cluster.client(runtime)).await,
+        TopicCommand::Describe(args) => describe(args, cluster).await,
     }
 }
 
@@ -69,8 +67,10 @@ async fn describe(args: &TopicDescribeArgs, mut cluster: ClusterClient) -> Resul
     topics.sort_by(|a, b| a.name.cmp(&b.name));
     // The reassignments need a controller, and the rest is useful without one.
     let clock = cluster.runtime.clock.clone();
-    let adding = clock.timeout(REASSIGNMENTS_TIMEOUT, adding_replicas(&mut cluster)).await;
-    let adding = adding.ok().and_then(Result::ok).unwrap_or_default();
+    let adding = clock.timeout(REASSIGNMENTS_TIMEOUT, async {
+        if cluster.may_describe_cluster().await { adding_replicas(&mut cluster).await.ok() } else { None }
+    });
+    let adding = adding.await.ok().flatten().unwrap_or_default();
     for topic in &topics {
         let adding = |index| adding.get(&(topic.name.clone(), index)).cloned().unwrap_or_default();
         output!("{}", description(topic, adding));

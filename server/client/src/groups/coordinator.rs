@@ -8,7 +8,7 @@ use quorate_protocol::{
     errors::ErrorCode,
 };
 
-use crate::cluster::{AttemptError, CLIENT_ID, CONNECT_TIMEOUT, ClusterClient, REQUEST_TIMEOUT, endpoint};
+use crate::cluster::{AttemptError, CONNECT_TIMEOUT, ClusterClient, REQUEST_TIMEOUT, endpoint};
 
 /// The interval at which a waiting request checks that the coordinator is still the same.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
@@ -35,7 +35,7 @@ pub(crate) async fn coordinator(
     let found = found.ok_or_else(|| AttemptError::Fatal(format!("{subject}: missing in the response")))?;
     match ErrorCode(found.error_code) {
         ErrorCode::NONE => {
-            let client = cluster.connect(&endpoint(&found.host, found.port)).await?;
+            let client = cluster.pool.connect(&endpoint(&found.host, found.port)).await?;
             Ok(Coordinator { node: found.node_id.0, client })
         }
         error => Err(AttemptError::new(error, &subject, found.error_message.as_deref())),
@@ -69,8 +69,8 @@ pub(crate) async fn call_coordinator_within<R: RequestBody>(
 ) -> Result<R::Response, AttemptError> {
     let Coordinator { node, client } = coordinator(cluster, group).await?;
     // Responses are in order, so the lookups need another connection.
-    let connected = Client::connect(&cluster.runtime, client.endpoint(), CLIENT_ID, CONNECT_TIMEOUT).await;
-    let client = cluster.check_result(&client, connected)?;
+    let connected = cluster.pool.dial(client.endpoint(), CONNECT_TIMEOUT).await;
+    let client = cluster.check_result(&client, connected)?.client;
     let begun = cluster.runtime.clock.now();
     let moved = async {
         loop {

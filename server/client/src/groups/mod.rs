@@ -33,7 +33,11 @@ pub struct GroupList {
 
 /// Lists the groups of all brokers by name, as each broker lists those that it coordinates.
 pub async fn list(cluster: &mut ClusterClient) -> Result<GroupList, AttemptError> {
-    let offsets = cluster.existing_topics([&CONSUMER_OFFSETS.to_owned()]).await?;
+    let offsets = match cluster.existing_topics([&CONSUMER_OFFSETS.to_owned()]).await {
+        // The topic only shows whether the list is complete.
+        Err(AttemptError::Denied(_)) => Vec::new(),
+        described => described?,
+    };
     cluster.check_listeners(&offsets)?;
     let mut groups = BTreeMap::new();
     for node in cluster.brokers().await? {

@@ -12,7 +12,7 @@ use quorate_protocol::{
 
 use super::coordinator::coordinator;
 use crate::{
-    cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, TopicDescription},
+    cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, TopicDescription, is_denial},
     offsets::TopicPartition,
 };
 
@@ -58,7 +58,7 @@ pub async fn committed_offsets(
     Ok(committed)
 }
 
-/// Commits offsets of partitions of `topics`. Returns the first error in the response that is not retriable, or
+/// Commits offsets of partitions of `topics`. Returns the first error in the response that is neither retriable nor a denial, or
 /// [`ErrorCode::NONE`].
 ///
 /// # Errors
@@ -92,7 +92,7 @@ pub async fn commit_offsets(
     let response = cluster.check_result(&client, response)?;
     let mut results = response.topics.iter().flat_map(|(_, partitions)| partitions).map(|(_, error)| *error);
     match results.find(|error| !error.is_none()) {
-        Some(error) if error.is_retriable() => {
+        Some(error) if error.is_retriable() || is_denial(error) => {
             Err(AttemptError::new(error, &format!("group '{group}'"), None))
         }
         error => Ok(error.unwrap_or(ErrorCode::NONE)),

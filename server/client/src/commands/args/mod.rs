@@ -1,19 +1,27 @@
 //! The arguments of the commands. Their doc comments are the help texts.
 
+mod acl;
 mod cluster;
 mod group;
+mod names;
+mod quota;
 mod reassign;
+mod user;
 
 use clap::{Args, Subcommand};
 use quorate_protocol::endpoint::Endpoint;
 
+use self::cluster::ConfigArgs;
 pub use self::{
+    acl::{AclArgs, AclCommand, AclResources, WhyArgs},
     cluster::ClusterArgs,
     group::{
         GroupCommand, GroupDeleteArgs, GroupDescribeArgs, GroupListArgs, ResetOffsetsArgs, ResetScope,
         ResetTarget, TopicPartitions,
     },
+    quota::{EntityArgs, QuotaCommand},
     reassign::{BrokerCommand, ReassignArgs, RebalanceArgs},
+    user::{PasswordArgs, UserCommand},
 };
 
 #[derive(Debug, Subcommand)]
@@ -33,6 +41,15 @@ pub enum ClientCommand {
     Broker(BrokerCommand),
     /// Spread replicas and preferred leaders evenly over racks and running brokers, and wait until they have moved.
     Rebalance(RebalanceArgs),
+    /// Create, list and delete users with passwords (SCRAM).
+    #[command(subcommand)]
+    User(UserCommand),
+    /// Add, remove and list ACLs, and explain a decision.
+    #[command(subcommand)]
+    Acl(AclCommand),
+    /// Set, delete and list the quotas of clients.
+    #[command(subcommand)]
+    Quota(QuotaCommand),
     /// Test a cluster as a client uses it, and print the first problem with its remedy.
     Doctor(DoctorArgs),
 }
@@ -71,12 +88,21 @@ pub struct RemoveVoterArgs {
 
 #[derive(Args, Debug)]
 pub struct DoctorArgs {
-    /// The address of a broker
-    #[arg(value_name = "HOST:PORT", default_value = "127.0.0.1:9092", value_parser = Endpoint::parse)]
-    pub(crate) broker: Endpoint,
+    /// The address of a broker [default: the first of bootstrap.servers in --command-config, or 127.0.0.1:9092]
+    #[arg(value_name = "HOST:PORT", value_parser = Endpoint::parse)]
+    broker: Option<Endpoint>,
     /// The time for which a request is retried
     #[arg(long, value_name = "SECONDS", default_value_t = 15)]
-    pub(crate) timeout: u64,
+    timeout: u64,
+    #[command(flatten)]
+    config: ConfigArgs,
+}
+
+impl DoctorArgs {
+    pub(crate) fn cluster(&self) -> ClusterArgs {
+        let bootstrap_server = self.broker.as_ref().map(Endpoint::to_string);
+        ClusterArgs { bootstrap_server, timeout: self.timeout, config: self.config.clone() }
+    }
 }
 
 #[derive(Debug, Subcommand)]

@@ -6,8 +6,6 @@ mod reader;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_consensus::runtime::Runtime;
-
 use self::reader::Reader;
 use super::args::ConsumeArgs;
 use crate::{
@@ -19,7 +17,7 @@ use crate::{
 ///
 /// # Errors
 /// The message for the user.
-pub(crate) async fn run(args: &ConsumeArgs, runtime: Runtime) -> Result<(), String> {
+pub(crate) async fn run(args: &ConsumeArgs, mut cluster: ClusterClient) -> Result<(), String> {
     let start = match args.offset.as_str() {
         "beginning" => EARLIEST,
         "end" => LATEST,
@@ -29,7 +27,6 @@ pub(crate) async fn run(args: &ConsumeArgs, runtime: Runtime) -> Result<(), Stri
             .filter(|offset| *offset >= 0)
             .ok_or_else(|| format!("--offset {number}: use a number from 0, 'beginning' or 'end'"))?,
     };
-    let mut cluster = args.cluster.client(runtime);
     let topic = cluster.retry(async |cluster| cluster.topic(&args.topic, false).await).await?;
     let outcome = match &args.group {
         Some(group) => group::consume(cluster, Reader::new(topic, args), group, start).await,

@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, io::ErrorKind, str::FromStr};
 
-use quorate_consensus::runtime::Runtime;
 use quorate_metadata::configs::{CONTROLLER_KEYS, keys};
 use quorate_protocol::{
     apis::ApiKey,
@@ -12,11 +11,15 @@ use quorate_protocol::{
     primitives::Malformed,
     schemas,
 };
+use quorate_tls::Certificate;
 
 use super::report::{Checked, Passed, Problem};
 use crate::{
     brokers::broker_configs,
-    cluster::{CLIENT_ID, REQUEST_TIMEOUT, describe_quorum::describe_request, endpoint, topics_request},
+    cluster::{
+        BrokerConnection, ClusterClient, REQUEST_TIMEOUT, describe_quorum::describe_request, endpoint,
+        topics_request,
+    },
     terminal::plural::plural,
 };
 
@@ -46,6 +49,7 @@ const USED_APIS: [ApiKey; 15] = [
 pub(super) struct Broker {
     pub(super) id: i32,
     pub(super) client: Client,
+    pub(super) certificate: Option<Certificate>,
     configs: BTreeMap<String, String>,
 }
 
@@ -55,29 +59,43 @@ impl Broker {
     }
 }
 
-pub(super) async fn connect(runtime: &Runtime, address: &str) -> Checked<Client> {
-    let client = Client::connect(runtime, address, CLIENT_ID, REQUEST_TIMEOUT).await.map_err(|error| {
-        let remedy = match &error {
-            ClientError::Connect { reason, .. } if reason.kind() == ErrorKind::ConnectionRefused => {
-                "start the broker, or use an address of its config 'listeners'; in a container, publish the port"
-            }
-            _ => "check the host name, and that routes and firewalls permit connections from this host",
-        };
-        Problem::new(error, remedy)
-    })?;
-    Ok(Passed::ok(address).with(client))
+pub(super) async fn connect(cluster: &ClusterClient, address: &str) -> Checked<Client> {
+    let error = match cluster.pool.dial(address, REQUEST_TIMEOUT).await {
+        Ok(connection) => return Ok(Passed::ok(address).with(connection.client)),
+        Err(error) => error,
+    };
+    check_security(cluster, &error).await?;
+    let remedy = match &error {
+        ClientError::Connect { reason, .. } if reason.kind() == ErrorKind::ConnectionRefused => {
+            "start the broker, or use an address of its config 'listeners'; in a container, publish the port"
+        }
+        _ if cluster.pool.config.is_secured() => {
+            "check the host name, routes and firewalls, sasl settings, and that the broker has joined its cluster"
+        }
+        _ => "check the host name, and that routes and firewalls permit connections from this host",
+    };
+    Err(Problem::new(error, remedy))
 }
 
-pub(super) async fn api_versions(client: &Client) -> Checked {
-    const OTHER_PORT: &str = "use the port of a PLAINTEXT listener for clients, by default 9092";
+/// Fails if security settings are the cause of the error of a new connection.
+async fn check_security(cluster: &ClusterClient, error: &ClientError) -> Result<(), Problem> {
+    let rejection = cluster.pool.rejection(error).await;
+    rejection.map_or(Ok(()), |found| Err(Problem::new(found.finding, found.remedy).of_check(found.step)))
+}
+
+pub(super) async fn api_versions(cluster: &ClusterClient, client: &Client) -> Checked {
+    const OTHER_PORT: &str = "use the port of a listener for clients, by default 9092";
     let address = client.endpoint();
-    let response = request_api_versions(client).await.map_err(|error| {
-        let finding = format!("{address} does not respond in Kafka's protocol: {error}");
-        Problem::new(
-            finding,
-            format!("{OTHER_PORT}; if this is one, check max.connections and the broker's log"),
-        )
-    })?;
+    let response = match request_api_versions(client).await {
+        Ok(response) => response,
+        Err(error) => {
+            check_security(cluster, &error).await?;
+            return Err(Problem::new(
+                format!("{address} does not respond in Kafka's protocol: {error}"),
+                format!("{OTHER_PORT}; if this is one, check max.connections and the broker's log"),
+            ));
+        }
+    };
     let served = |key: ApiKey| response.api_keys.iter().find(|api| api.api_key == key.0);
     if served(ApiKey::PRODUCE).is_none() {
         return Err(Problem::new(format!("{address} is a controller listener"), OTHER_PORT));
@@ -114,17 +132,15 @@ async fn request_api_versions(client: &Client) -> Result<ApiVersionsResponse, Cl
     Ok(bodies::decode_response::<ApiVersionsRequest>(body, 0)?)
 }
 
-pub(super) async fn metadata(runtime: &Runtime, client: &Client) -> Checked<MetadataResponse> {
+pub(super) async fn metadata(cluster: &ClusterClient, client: &Client) -> Checked<MetadataResponse> {
     let response = match request_metadata(client).await {
         Ok(response) => response,
-        Err(ClientError::Timeout(_)) if responds_to_others(runtime, client.endpoint()).await => {
+        Err(ClientError::Timeout(_)) if responds_to_others(cluster, client.endpoint()).await => {
             return Err(not_joined("the broker"));
         }
         Err(error) => {
-            return Err(Problem::new(
-                error,
-                "use a listener without SASL; if this is one, read the broker's log",
-            ));
+            check_security(cluster, &error).await?;
+            return Err(Problem::unexpected(error));
         }
     };
     match response.cluster_id.as_deref() {
@@ -137,8 +153,8 @@ pub(super) async fn metadata(runtime: &Runtime, client: &Client) -> Checked<Meta
 }
 
 /// Tells a broker that holds back Metadata, because it has none, from one that hangs.
-async fn responds_to_others(runtime: &Runtime, address: &str) -> bool {
-    let Ok(client) = Client::connect(runtime, address, CLIENT_ID, REQUEST_TIMEOUT).await else {
+async fn responds_to_others(cluster: &ClusterClient, address: &str) -> bool {
+    let Ok(BrokerConnection { client, .. }) = cluster.pool.dial(address, REQUEST_TIMEOUT).await else {
         return false;
     };
     client.call(&describe_request(), REQUEST_TIMEOUT).await.is_ok()
@@ -155,19 +171,27 @@ async fn request_metadata(client: &Client) -> Result<MetadataResponse, ClientErr
     client.call(&topics_request(Some(Vec::new())), REQUEST_TIMEOUT).await
 }
 
-pub(super) async fn addresses(runtime: &Runtime, metadata: &MetadataResponse) -> Checked<Vec<Broker>> {
+pub(super) async fn addresses(
+    cluster: &ClusterClient,
+    metadata: &MetadataResponse,
+    may_read_configs: bool,
+) -> Checked<Vec<Broker>> {
     let mut brokers = Vec::new();
     for advertised in &metadata.brokers {
         let (id, address) = (advertised.node_id.0, endpoint(&advertised.host, advertised.port));
-        let error = match identify(runtime, metadata.cluster_id.as_deref(), id, &address).await {
-            Ok(broker) => {
-                brokers.push(broker);
-                continue;
-            }
-            Err(error) => error,
-        };
+        let error =
+            match identify(cluster, metadata.cluster_id.as_deref(), (id, &address), may_read_configs).await {
+                Ok(broker) => {
+                    brokers.push(broker);
+                    continue;
+                }
+                Err(error) => error,
+            };
+        if let Some(error) = error.downcast_ref() {
+            check_security(cluster, error).await?;
+        }
         if matches!(error.downcast_ref(), Some(ClientError::Timeout(_)))
-            && responds_to_others(runtime, &address).await
+            && responds_to_others(cluster, &address).await
         {
             return Err(not_joined(&format!("broker {id} at {address}")));
         }
@@ -185,17 +209,18 @@ pub(super) async fn addresses(runtime: &Runtime, metadata: &MetadataResponse) ->
     Ok(Passed::ok(list.join(", ")).with(brokers))
 }
 
-/// Checks that the process at `address` is the broker `id` of `cluster`. A broker describes only its own configs.
+/// Checks that the process at `address` is the broker `id` of `cluster_id`. A broker describes only its own configs.
 async fn identify(
-    runtime: &Runtime,
-    cluster: Option<&str>,
-    id: i32,
-    address: &str,
+    cluster: &ClusterClient,
+    cluster_id: Option<&str>,
+    (id, address): (i32, &str),
+    may_read_configs: bool,
 ) -> Result<Broker, Box<dyn std::error::Error>> {
-    let client = Client::connect(runtime, address, CLIENT_ID, REQUEST_TIMEOUT).await?;
-    if request_metadata(&client).await?.cluster_id.as_deref() != cluster {
+    let BrokerConnection { client, certificate, .. } = cluster.pool.dial(address, REQUEST_TIMEOUT).await?;
+    if request_metadata(&client).await?.cluster_id.as_deref() != cluster_id {
         return Err("a broker of another cluster responds there".into());
     }
     let keys = CONTROLLER_KEYS.into_iter().map(|(key, _)| key).chain([MIN_ISR]);
-    Ok(Broker { id, configs: broker_configs(&client, id, keys).await?, client })
+    let configs = if may_read_configs { broker_configs(&client, id, keys).await? } else { BTreeMap::new() };
+    Ok(Broker { id, client, certificate, configs })
 }

@@ -5,33 +5,38 @@ mod brokers;
 mod health;
 mod probe;
 mod report;
-
-use quorate_consensus::runtime::Runtime;
+mod security;
 
 use self::{
     brokers::Broker,
     probe::Probe,
     report::{Passed, report},
 };
-use super::args::{ClusterArgs, DoctorArgs};
-use crate::terminal::signals::Signals;
+use crate::{cluster::ClusterClient, terminal::signals::Signals};
 
 /// Runs the command.
 ///
 /// # Errors
 /// Names the check that has failed.
-pub(super) async fn run(args: &DoctorArgs, runtime: Runtime) -> Result<(), String> {
-    let bootstrap_server = args.broker.to_string();
-    let client = report("connection", brokers::connect(&runtime, &bootstrap_server).await)?;
-    report("protocol", brokers::api_versions(&client).await)?;
-    let metadata = report("metadata", brokers::metadata(&runtime, &client).await)?;
-    let brokers = report("addresses", brokers::addresses(&runtime, &metadata).await)?;
+pub(super) async fn run(mut cluster: ClusterClient) -> Result<(), String> {
+    let address = cluster.bootstrap_servers.first().ok_or("bootstrap.servers has no address")?;
+    let client = report("connection", brokers::connect(&cluster, address).await)?;
+    if let Some(login) = security::login(&cluster) {
+        report("login", Ok(login))?;
+    }
+    report("protocol", brokers::api_versions(&cluster, &client).await)?;
+    let metadata = report("metadata", brokers::metadata(&cluster, &client).await)?;
+    let permissions = security::permissions(&cluster, &client).await;
+    let brokers = report("addresses", brokers::addresses(&cluster, &metadata, permissions.is_ok()).await)?;
+    if let Some(certificates) = security::certificates(&cluster, &brokers) {
+        report("tls", Ok(certificates))?;
+    }
+    if cluster.pool.config.is_secured() || permissions.is_err() {
+        report("permissions", permissions)?;
+    }
 
     // The first broker may stop meanwhile.
-    let endpoints = brokers.iter().map(|broker| broker.client.endpoint());
-    let bootstrap_server =
-        [bootstrap_server.as_str()].into_iter().chain(endpoints).collect::<Vec<_>>().join(",");
-    let mut cluster = ClusterArgs { bootstrap_server, timeout: args.timeout }.client(runtime);
+    cluster.bootstrap_servers.extend(brokers.iter().map(|broker| broker.client.endpoint().to_owned()));
     report("controller", health::controller(&mut cluster, &brokers).await)?;
     report("disks", health::disks(&brokers).await)?;
     report("partitions", health::partitions(&mut cluster).await)?;

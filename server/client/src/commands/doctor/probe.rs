@@ -30,6 +30,7 @@ use super::{
 };
 use crate::{
     cluster::{AttemptError, CONTROLLER_TIMEOUT_MS, ClusterClient, REQUEST_TIMEOUT, TopicDescription},
+    commands::access::DOCTOR_PREFIX,
     groups::{call_coordinator, commit_offsets, committed_offsets, coordinator, member::Member},
     terminal::plural::plural,
 };
@@ -52,7 +53,7 @@ pub(super) struct Probe {
 impl Probe {
     pub(super) fn new(cluster: ClusterClient) -> Self {
         Self {
-            name: format!("quorate-doctor-{:016x}", cluster.runtime.rng.next_u64()),
+            name: format!("{DOCTOR_PREFIX}{:016x}", cluster.runtime.rng.next_u64()),
             cluster,
             member: None,
             is_creation_pending: false,

@@ -2,6 +2,8 @@
 
 use std::fmt::Display;
 
+use crate::commands::access::DENIAL_REMEDY;
+
 pub(super) type Checked<T = ()> = Result<Passed<T>, Problem>;
 
 /// The result of a check that permits the next one.
@@ -29,11 +31,24 @@ impl Passed {
 pub(super) struct Problem {
     finding: String,
     remedy: String,
+    /// The check that the problem belongs to, if another one has found it.
+    check: Option<&'static str>,
 }
 
 impl Problem {
+    /// A finding that is a denial keeps its own remedy.
     pub(super) fn new(finding: impl Display, remedy: impl Display) -> Self {
-        Self { finding: finding.to_string(), remedy: remedy.to_string() }
+        let finding = finding.to_string();
+        match finding.split_once(&format!("; {DENIAL_REMEDY}")) {
+            Some((denial, commands)) => {
+                Self::new(denial, format!("{DENIAL_REMEDY}{commands}")).of_check("permissions")
+            }
+            None => Self { finding, remedy: remedy.to_string(), check: None },
+        }
+    }
+
+    pub(super) fn of_check(self, check: &'static str) -> Self {
+        Self { check: Some(check), ..self }
     }
 
     /// An error without a known cause.
@@ -44,13 +59,14 @@ impl Problem {
 
 /// Prints the result of a check, and returns its value.
 pub(super) fn report<T>(check: &str, checked: Checked<T>) -> Result<T, String> {
+    let check = checked.as_ref().err().and_then(|problem| problem.check).unwrap_or(check);
     let print = |status, text: &str| outputln!("{status:<8} {check:<11} {text}");
     match checked {
         Ok(Passed { status, summary, value }) => {
             print(status, &summary);
             Ok(value)
         }
-        Err(Problem { finding, remedy }) => {
+        Err(Problem { finding, remedy, .. }) => {
             print("FAILED", &finding);
             print("remedy", &remedy);
             Err(format!("the check '{check}' has failed"))

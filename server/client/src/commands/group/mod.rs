@@ -5,7 +5,6 @@ mod reset_offsets;
 
 use std::collections::BTreeMap;
 
-use quorate_consensus::runtime::Runtime;
 use quorate_metadata::internal_topics::CONSUMER_OFFSETS;
 use quorate_protocol::bodies::list_groups_response::ListedGroup;
 
@@ -20,12 +19,12 @@ use crate::{
 ///
 /// # Errors
 /// The message for the user.
-pub(crate) async fn run(command: &GroupCommand, runtime: Runtime) -> Result<(), String> {
+pub(crate) async fn run(command: &GroupCommand, cluster: ClusterClient) -> Result<(), String> {
     match command {
-        GroupCommand::List(args) => list(args, args.cluster.client(runtime)).await,
-        GroupCommand::Describe(args) => describe(args, args.cluster.client(runtime)).await,
-        GroupCommand::Delete(args) => delete(args, args.cluster.client(runtime)).await,
-        GroupCommand::ResetOffsets(args) => reset_offsets::run(args, args.cluster.client(runtime)).await,
+        GroupCommand::List(args) => list(args, cluster).await,
+        GroupCommand::Describe(args) => describe(args, cluster).await,
+        GroupCommand::Delete(args) => delete(args, cluster).await,
+        GroupCommand::ResetOffsets(args) => reset_offsets::run(args, cluster).await,
     }
 }
 

@@ -6,8 +6,8 @@ mod partitioner;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_consensus::{ids::ProducerId, runtime::Runtime};
-use quorate_metadata::configs::keys;
+use quorate_consensus::ids::ProducerId;
+use quorate_metadata::{configs::keys, security::Operation};
 use quorate_protocol::{
     batch::sequence_plus,
     bodies::InitProducerIdRequest,
@@ -54,11 +54,11 @@ enum Appended {
 ///
 /// # Errors
 /// The message for the user. Earlier records may have been written.
-pub(crate) async fn run(args: &ProduceArgs, runtime: Runtime) -> Result<(), String> {
+pub(crate) async fn run(args: &ProduceArgs, cluster: ClusterClient) -> Result<(), String> {
     let headers: Result<Vec<_>, String> = args.headers.iter().map(|header| parse_header(header)).collect();
     let codec = Codec::from_name(&args.compression).unwrap_or(Codec::None);
     let mut producer = Producer {
-        cluster: args.cluster.client(runtime),
+        cluster,
         topic: args.topic.clone(),
         partition: args.partition,
         acks: if args.acks == "all" { -1 } else { 1 },
@@ -94,7 +94,7 @@ async fn write_input(producer: &mut Producer, args: &ProduceArgs, headers: &[Hea
         let now = producer.cluster.runtime.clock.wall_ms();
         producer.write(vec![record(value.clone().into_bytes(), now)]).await?;
     } else {
-        let limit = producer.line_limit().await;
+        let limit = producer.line_limit().await?;
         let mut lines =
             Lines::start(limit).map_err(|error| format!("cannot read standard input: {error}"))?;
         while let Some(first) = lines.next().await {
@@ -142,20 +142,24 @@ struct Producer {
 }
 
 impl Producer {
-    /// The size of the longest line that a request can contain. Errors of the cluster are left to the first write.
-    async fn line_limit(&mut self) -> SizeLimit {
+    /// The size of the longest line that a request can contain. Retriable errors are left to the first write.
+    async fn line_limit(&mut self) -> Result<SizeLimit, String> {
         let mut bytes = default_request_limit();
-        if let Some(node) = self.cluster.brokers().await.ok().and_then(|nodes| nodes.first().copied())
+        let nodes = match self.cluster.brokers().await {
+            Err(AttemptError::Fatal(problem)) => return Err(problem),
+            nodes => nodes.unwrap_or_default(),
+        };
+        if let Some(node) = nodes.first().copied()
             && let Ok(client) = self.cluster.broker(node).await
         {
-            bytes = request_limit(&mut self.request_limits, &client, node).await;
+            bytes = request_limit(&self.cluster, &mut self.request_limits, &client, node).await;
         }
-        match self.is_compressed {
+        Ok(match self.is_compressed {
             true => {
                 SizeLimit { bytes: bytes.max(default_request_limit()), key: "the limit before compression" }
             }
             false => SizeLimit { bytes, key: REQUEST_LIMIT },
-        }
+        })
     }
 
     /// Writes records, which all have the same key, to one partition.
@@ -262,11 +266,19 @@ impl Producer {
 }
 
 /// Returns [`REQUEST_LIMIT`] of a broker, which is requested once.
-async fn request_limit(known: &mut BTreeMap<i32, u64>, client: &Client, node: i32) -> u64 {
+async fn request_limit(
+    cluster: &ClusterClient,
+    known: &mut BTreeMap<i32, u64>,
+    client: &Client,
+    node: i32,
+) -> u64 {
     if let Some(limit) = known.get(&node) {
         return *limit;
     }
-    let configs = broker_configs(client, node, [REQUEST_LIMIT]).await.unwrap_or_default();
+    let configs = match cluster.pool.may_try(client, Operation::DescribeConfigs).await {
+        Ok(true) => broker_configs(client, node, [REQUEST_LIMIT]).await.unwrap_or_default(),
+        _ => BTreeMap::new(),
+    };
     let limit = keys::SOCKET_REQUEST_MAX_BYTES.set_in(&configs).and_then(|bytes| bytes.try_into().ok());
     *known.entry(node).or_insert(limit.unwrap_or_else(default_request_limit))
 }
@@ -291,7 +303,7 @@ async fn append(
     let found = found.ok_or_else(|| AttemptError::Fatal(format!("{subject} was deleted")))?;
     let node = found.reachable_leader().map_err(|error| AttemptError::new(error, &subject, None))?;
     let leader = cluster.broker(node).await?;
-    let limit = request_limit(request_limits, &leader, node).await;
+    let limit = request_limit(cluster, request_limits, &leader, node).await;
     if batch.len() as u64 + REQUEST_OVERHEAD_BYTES > limit {
         return Ok(Appended::TooLarge(format!(
             "{subject}: a record exceeds {REQUEST_LIMIT}, which is {limit}"

@@ -1,16 +1,14 @@
 //! `quorate rebalance --cancel`.
 
-use quorate_consensus::runtime::Runtime;
-
 use super::report;
 use crate::{
+    cluster::ClusterClient,
     commands::args::ReassignArgs,
     reassign::{requests, throttle},
     terminal::plural::plural,
 };
 
-pub(crate) async fn run(args: &ReassignArgs, runtime: Runtime) -> Result<(), String> {
-    let mut cluster = args.cluster.client(runtime);
+pub(crate) async fn run(args: &ReassignArgs, mut cluster: ClusterClient) -> Result<(), String> {
     let moves = cluster.retry(requests::ongoing).await?;
     report::print_moves(&moves);
     outputln!("{} to cancel", plural(moves.len(), "reassignment"));

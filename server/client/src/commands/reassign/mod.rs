@@ -8,8 +8,6 @@ mod report;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_consensus::runtime::Runtime;
-
 use super::args::ReassignArgs;
 use crate::{
     cluster::{AttemptError, ClusterClient},
@@ -27,8 +25,11 @@ pub(super) enum Goal<'a> {
     Rebalance,
 }
 
-pub(super) async fn run(goal: Goal<'_>, args: &ReassignArgs, runtime: Runtime) -> Result<(), String> {
-    let mut cluster = args.cluster.client(runtime);
+pub(super) async fn run(
+    goal: Goal<'_>,
+    args: &ReassignArgs,
+    mut cluster: ClusterClient,
+) -> Result<(), String> {
     let (original, targets) = cluster.retry(requests::assignments).await?;
     let mut brokers = cluster.retry(requests::brokers).await?;
     mark_full_brokers(&mut cluster, &mut brokers).await;

@@ -1,5 +1,5 @@
 //! Config providers (KIP-297, KIP-421, KIP-891): replace `${name:path:key}` in a value by an environment variable, a key
-//! of a properties file or the content of a file. Only the node's own configuration is resolved: values set through the
+//! of a properties file or the content of a file. Only local configuration is resolved: values set through the
 //! protocol are not, because clients could read the node's files that way.
 
 use std::{
@@ -8,17 +8,23 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use quorate_core::metadata::configs::{items, keys};
+use quorate_metadata::configs::{items, keys};
+use quorate_security::properties_file;
 use regex::Regex;
-
-use super::{origin::Assignment, properties};
 
 const PROVIDERS: &str = keys::CONFIG_PROVIDERS.key.name;
 const CLASSES: &str = "org.apache.kafka.common.config.provider.";
 
+/// The environment of the process, without variables that are not UTF-8. Nothing else reads the environment.
+pub fn environment() -> Vec<(String, String)> {
+    std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .collect()
+}
+
 /// The declared providers.
 #[derive(Default)]
-pub(super) struct Providers<'a> {
+pub struct Providers<'a> {
     /// An invalid provider is an error only if a value needs it.
     named: BTreeMap<String, Result<Provider, String>>,
     environment: BTreeMap<&'a str, &'a str>,
@@ -36,19 +42,18 @@ enum Provider {
 
 impl<'a> Providers<'a> {
     /// Reads `config.providers` and the keys of each provider. The last of equal keys wins.
-    pub(super) fn declared(assignments: &[Assignment], environment: &'a [(String, String)]) -> Self {
-        let find = |key: &str| assignments.iter().rev().find(|assignment| assignment.key == key);
+    pub fn declared<'c>(
+        configs: impl Iterator<Item = (&'c str, &'c str)>,
+        environment: &'a [(String, String)],
+    ) -> Self {
+        let configs: Vec<_> = configs.collect();
+        let find = |key: &str| configs.iter().rev().find(|(name, _)| *name == key).map(|(_, value)| *value);
         let mut named = BTreeMap::new();
         let Some(declared) = find(PROVIDERS) else { return Self::default() };
-        for name in items(&declared.value) {
-            let parameter = |key: &str| {
-                find(&format!("{PROVIDERS}.{name}.param.{key}")).map(|found| found.value.as_str())
-            };
+        for name in items(declared) {
+            let parameter = |key: &str| find(&format!("{PROVIDERS}.{name}.param.{key}"));
             let class = find(&format!("{PROVIDERS}.{name}.class"));
-            named.insert(
-                name.to_owned(),
-                Provider::new(class.map_or("", |class| class.value.trim()), parameter),
-            );
+            named.insert(name.to_owned(), Provider::new(class.map_or("", str::trim), parameter));
         }
         let environment = environment.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
         Self { named, environment }
@@ -58,7 +63,7 @@ impl<'a> Providers<'a> {
     ///
     /// # Errors
     /// Names the first placeholder that cannot be resolved. In a secret it must have a declared provider to be named.
-    pub(super) fn resolve(&self, value: &str, is_secret: bool) -> Result<String, String> {
+    pub fn resolve(&self, value: &str, is_secret: bool) -> Result<String, String> {
         let mut resolved = String::with_capacity(value.len());
         let mut rest = value;
         while let Some((before, after)) = rest.split_once("${") {
@@ -121,7 +126,7 @@ impl Provider {
             }
             Self::File(allowed) => {
                 let text = read(Path::new(path), allowed)?;
-                let properties = properties::read(&text).map_err(|error| format!("{path}: {error}"))?;
+                let properties = properties_file::read(&text).map_err(|error| format!("{path}: {error}"))?;
                 let found = properties.into_iter().rev().find(|property| property.key == key);
                 found.map(|property| property.value).ok_or_else(|| format!("{path} has no key '{key}'"))
             }
@@ -144,5 +149,5 @@ fn read(path: &Path, allowed: &[PathBuf]) -> Result<String, String> {
     if !allowed.is_empty() && !allowed.iter().any(is_below) {
         return Err(format!("allowed.paths does not allow {}", real.display()));
     }
-    fs::read(&real).map(|bytes| properties::decode(&bytes)).map_err(system)
+    fs::read(&real).map(|bytes| properties_file::decode(&bytes)).map_err(system)
 }

@@ -1,0 +1,179 @@
+//! The open connections of a command, and the checks of a new one.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures_util::{StreamExt as _, stream::FuturesOrdered};
+use quorate_consensus::runtime::Runtime;
+use quorate_metadata::security::Operation;
+use quorate_protocol::client::{Client, ClientError};
+
+use super::{
+    connection::{BrokerConnection, is_allowed},
+    describe_quorum,
+    error::AttemptError,
+    metadata::topics_request,
+    rejection::Rejection,
+};
+use crate::config::ClientConfig;
+
+/// Shorter than the timeout of a request, as there may be more brokers to try.
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// For asking a broker why it has not responded.
+const REASON_TIMEOUT: Duration = Duration::from_millis(500);
+
+#[derive(Debug, thiserror::Error)]
+enum OpenError {
+    #[error(transparent)]
+    Connect(#[from] ClientError),
+    /// The broker has accepted the connection, but has not confirmed the cluster id.
+    #[error("{0}")]
+    Unverified(String),
+    #[error("{0}")]
+    Rejected(Rejection),
+}
+
+pub(crate) struct Pool {
+    runtime: Runtime,
+    pub(crate) config: ClientConfig,
+    /// The timeout of the command.
+    timeout: Duration,
+    /// The command needs permissions on the cluster, so it sends optional requests without checking them first.
+    pub(crate) is_administrator: bool,
+    pub(super) connections: BTreeMap<String, BrokerConnection>,
+    /// The cluster id in the last response to Metadata.
+    pub(super) cluster_id: Option<String>,
+}
+
+#[derive(Clone)]
+pub(super) struct SelectedBroker {
+    pub(super) connection: BrokerConnection,
+    /// The reason why this broker does not know the active controller. Set only if no other broker knows it either.
+    pub(super) problem: Option<String>,
+    /// False if it has accepted the connection and sent no response.
+    responds: bool,
+}
+
+impl Pool {
+    pub(super) fn new(runtime: Runtime, config: ClientConfig, timeout: Duration) -> Self {
+        Self {
+            runtime,
+            config,
+            timeout,
+            is_administrator: false,
+            connections: BTreeMap::new(),
+            cluster_id: None,
+        }
+    }
+
+    /// Connects to a broker of this cluster at `host:port`, or returns the open connection.
+    ///
+    /// # Errors
+    /// [`AttemptError`].
+    pub(crate) async fn connect(&mut self, endpoint: &str) -> Result<Client, AttemptError> {
+        let connection = self.open(endpoint).await.map_err(|error| match error {
+            OpenError::Rejected(_) => AttemptError::Fatal(error.to_string()),
+            _ => AttemptError::Retriable(error.to_string()),
+        })?;
+        self.connections.insert(endpoint.to_owned(), connection.clone());
+        Ok(connection.client)
+    }
+
+    /// Opens a connection that no other request uses.
+    pub(crate) async fn dial(
+        &self,
+        endpoint: &str,
+        timeout: Duration,
+    ) -> Result<BrokerConnection, ClientError> {
+        BrokerConnection::open(&self.runtime, &self.config.dialer, endpoint, timeout).await
+    }
+
+    /// See [`Rejection::of`].
+    pub(crate) async fn rejection(&self, error: &ClientError) -> Option<Rejection> {
+        Rejection::of(&self.runtime, &self.config.dialer, error).await
+    }
+
+    /// Returns whether to send an optional request that needs `operation` on the cluster.
+    pub(crate) async fn may_try(&self, client: &Client, operation: Operation) -> Result<bool, ClientError> {
+        Ok(self.is_administrator
+            || !self.config.is_secured()
+            || is_allowed(client, operation, CONNECT_TIMEOUT).await?)
+    }
+
+    /// Checks the cluster id of a new connection, as an advertised address such as `localhost` may lead to another cluster.
+    async fn open(&self, endpoint: &str) -> Result<BrokerConnection, OpenError> {
+        if let Some(open) = self.connections.get(endpoint).filter(|open| open.is_usable(&self.runtime)) {
+            return Ok(open.clone());
+        }
+        let connect = || self.dial(endpoint, CONNECT_TIMEOUT);
+        // Limits the lookup of the host name.
+        let connected = self.runtime.clock.timeout(self.timeout.max(CONNECT_TIMEOUT), connect()).await;
+        let connection = match connected.map_err(|_| ClientError::Timeout(endpoint.to_owned()))? {
+            Ok(connection) if self.cluster_id.is_none() => return Ok(connection),
+            Ok(connection) => connection,
+            Err(error) => return Err(self.rejection(&error).await.map_or(error.into(), OpenError::Rejected)),
+        };
+        let problem = match connection.client.call(&topics_request(Some(Vec::new())), CONNECT_TIMEOUT).await {
+            Ok(response) if response.cluster_id.as_deref() == self.cluster_id.as_deref() => {
+                return Ok(connection);
+            }
+            Ok(_) => format!(
+                "a broker of another cluster responds at {endpoint}: the cluster was created again, or advertised.listeners \
+                 or --bootstrap-server is wrong"
+            ),
+            // A new broker holds back Metadata, and with it all later responses on that connection.
+            Err(error) => {
+                let reason =
+                    async { describe_quorum::missing_controller(&connect().await.ok()?.client).await.ok()? };
+                match self.runtime.clock.timeout(REASON_TIMEOUT, reason).await {
+                    Ok(Some(reason)) => format!("{error}; {reason}"),
+                    _ => error.to_string(),
+                }
+            }
+        };
+        Err(OpenError::Unverified(problem))
+    }
+
+    /// Returns the first broker that knows the active controller, or else the first that responds or accepts a connection.
+    pub(super) async fn best_of(&self, brokers: Vec<&String>) -> Result<SelectedBroker, AttemptError> {
+        // The first one usually suffices. The others are probed concurrently, as each one that hangs takes seconds.
+        let mut probes = brokers.into_iter().map(|endpoint| self.probe(endpoint));
+        let first: FuturesOrdered<_> = probes.next().into_iter().collect();
+        let mut results = first.chain(probes.collect::<FuturesOrdered<_>>());
+        let (mut problems, mut without_controller) = (Vec::new(), Vec::new());
+        while let Some(result) = results.next().await {
+            match result {
+                Ok(broker) if broker.problem.is_none() => return Ok(broker),
+                Ok(broker) => without_controller.push(broker),
+                Err(problem) => problems.push(problem),
+            }
+        }
+        without_controller.into_iter().min_by_key(|broker| !broker.responds).ok_or_else(|| {
+            if let Some(rejected) = problems.iter().find(|problem| matches!(problem, OpenError::Rejected(_))) {
+                return AttemptError::Fatal(rejected.to_string());
+            }
+            let text = problems.iter().map(OpenError::to_string).collect::<Vec<_>>().join("; ");
+            if problems.iter().any(|problem| matches!(problem, OpenError::Unverified(_))) {
+                return AttemptError::Retriable(text);
+            }
+            AttemptError::Retriable(format!(
+                "cannot connect to any broker: {text}; start the cluster, or set its addresses with --bootstrap-server"
+            ))
+        })
+    }
+
+    async fn probe(&self, endpoint: &str) -> Result<SelectedBroker, OpenError> {
+        let connection = self.open(endpoint).await?;
+        let described = match self.may_try(&connection.client, Operation::Describe).await {
+            Ok(true) => describe_quorum::missing_controller(&connection.client).await,
+            skipped => skipped.map(|_| None),
+        };
+        let (problem, responds) = match described {
+            Ok(problem) => (problem, true),
+            Err(error) => match self.rejection(&error).await {
+                Some(rejection) => return Err(OpenError::Rejected(rejection)),
+                None => (Some(error.to_string()), false),
+            },
+        };
+        Ok(SelectedBroker { connection, problem, responds })
+    }
+}

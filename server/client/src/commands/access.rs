@@ -1,0 +1,150 @@
+//! The cluster of each command, and the permissions that the command needs there. A denial suggests all of them at once.
+
+use quorate_consensus::runtime::Runtime;
+use quorate_metadata::security::{
+    ResourceType::{self, Cluster, Group, Topic},
+    WILDCARD,
+};
+
+use super::args::{
+    AclCommand, BrokerCommand, ClientCommand, ClusterArgs, GroupCommand, QuorumCommand, QuotaCommand,
+    TopicCommand, UserCommand,
+};
+use crate::{
+    acls::{add_command, add_pattern_command},
+    cluster::ClusterClient,
+};
+
+/// The beginning of the names of the topic and the group of `quorate doctor`.
+pub(super) const DOCTOR_PREFIX: &str = "quorate-doctor-";
+
+/// The beginning of the remedy in the message of a denial.
+pub(super) const DENIAL_REMEDY: &str = "unless an ACL denies it, an administrator can allow it";
+
+pub(super) struct Access<'a> {
+    cluster: ClusterArgs,
+    /// Operations as `--operation` takes them, on resources.
+    permissions: Vec<(&'static str, ResourceType, Names<'a>)>,
+}
+
+enum Names<'a> {
+    All,
+    One(&'a str),
+    Prefix(&'a str),
+}
+
+impl<'a> Access<'a> {
+    pub(super) fn of(command: &'a ClientCommand) -> Self {
+        use ClientCommand as C;
+        match command {
+            C::Topic(TopicCommand::Create(args)) => {
+                Self::to(&args.cluster).on("Create", Topic, [&args.topic])
+            }
+            C::Topic(TopicCommand::List(cluster)) => Self::to(cluster),
+            C::Topic(TopicCommand::Describe(args)) => {
+                Self::to(&args.cluster).on("Describe", Topic, &args.topics)
+            }
+            C::Topic(TopicCommand::Delete(args)) => {
+                Self::to(&args.cluster).on("Delete", Topic, [&args.topic])
+            }
+            C::Produce(args) => Self::to(&args.cluster).on("Write,Create", Topic, [&args.topic]),
+            C::Consume(args) => {
+                Self::to(&args.cluster).on("Read", Topic, [&args.topic]).on("Read", Group, &args.group)
+            }
+            C::Group(command) => Self::of_group(command),
+            C::Broker(BrokerCommand::Drain { args, .. }) => Self::of_reassignment(&args.cluster),
+            C::Rebalance(args) => Self::of_reassignment(&args.reassign.cluster),
+            C::Broker(BrokerCommand::Unregister { cluster, .. })
+            | C::User(UserCommand::Delete { cluster, .. }) => Self::to(cluster).on_all("Alter", Cluster),
+            C::User(UserCommand::Create { args, .. } | UserCommand::Password(args)) => {
+                Self::to(&args.cluster).on_all("Alter", Cluster)
+            }
+            C::Acl(AclCommand::Add(args) | AclCommand::Remove { args, .. }) => {
+                Self::to(&args.cluster).on_all("Alter", Cluster)
+            }
+            C::User(UserCommand::List(cluster)) | C::Acl(AclCommand::List { cluster, .. }) => {
+                Self::to(cluster).on_all("Describe", Cluster)
+            }
+            C::Acl(AclCommand::Why(args)) => {
+                Self::to(&args.cluster).on_all("Describe,DescribeConfigs", Cluster)
+            }
+            C::Quota(QuotaCommand::List(cluster)) => Self::to(cluster).on_all("DescribeConfigs", Cluster),
+            C::Quota(QuotaCommand::Set { cluster, .. } | QuotaCommand::Delete { cluster, .. }) => {
+                Self::to(cluster).on_all("AlterConfigs", Cluster)
+            }
+            C::Doctor(args) => Self::to(&args.cluster())
+                .on_all("Describe,DescribeConfigs", Cluster)
+                .on_all("Describe,DescribeConfigs", Topic)
+                .with("All", Topic, Names::Prefix(DOCTOR_PREFIX))
+                .with("All", Group, Names::Prefix(DOCTOR_PREFIX)),
+        }
+    }
+
+    pub(super) fn of_quorum(command: &QuorumCommand) -> Self {
+        match command {
+            QuorumCommand::AddVoter(args) => Self::to(&args.cluster).on_all("Alter", Cluster),
+            QuorumCommand::RemoveVoter(args) => Self::to(&args.cluster).on_all("Alter", Cluster),
+            QuorumCommand::Status(cluster) => Self::to(cluster).on_all("Describe", Cluster),
+        }
+    }
+
+    /// Reads the client file, and returns a client that is not connected yet.
+    pub(super) fn client(&self, runtime: Runtime) -> Result<ClusterClient, String> {
+        let mut cluster = self.cluster.client(runtime)?;
+        let (principal, note) = match cluster.pool.config.principal() {
+            Some(principal) => (principal.to_string(), ""),
+            None => ("User:NAME".to_owned(), ", with the NAME in the broker's log"),
+        };
+        let commands = self.permissions.iter().map(|(operations, kind, names)| match names {
+            Names::All => add_pattern_command(&principal, operations, kind.name(), WILDCARD),
+            Names::One(name) => add_command(&principal, operations, kind.name(), name),
+            Names::Prefix(prefix) => add_command(&principal, operations, kind.name(), prefix) + " --prefixed",
+        });
+        let commands = commands.reduce(|first, next| format!("{first} && {next}"));
+        cluster.denial_remedy = commands.map(|commands| format!("{DENIAL_REMEDY}{note}: {commands}"));
+        cluster.pool.is_administrator = self.permissions.iter().any(|(_, kind, _)| *kind == Cluster);
+        Ok(cluster)
+    }
+
+    fn of_group(command: &'a GroupCommand) -> Self {
+        match command {
+            GroupCommand::List(args) => Self::to(&args.cluster),
+            GroupCommand::Describe(args) => {
+                Self::to(&args.cluster).on("Describe", Group, &args.groups).on_all("Describe", Topic)
+            }
+            GroupCommand::Delete(args) => Self::to(&args.cluster).on("Delete", Group, &args.groups),
+            GroupCommand::ResetOffsets(args) => {
+                let topics = args.scope.topics.iter().map(|selected| &selected.topic);
+                let access =
+                    Self::to(&args.cluster).on("Read", Group, [&args.group]).on("Read", Topic, topics);
+                if args.scope.all_topics { access.with("Read", Topic, Names::One("TOPIC")) } else { access }
+            }
+        }
+    }
+
+    fn of_reassignment(cluster: &ClusterArgs) -> Self {
+        Self::to(cluster).on_all("Alter,AlterConfigs", Cluster).on_all("Describe,AlterConfigs", Topic)
+    }
+
+    fn to(cluster: &ClusterArgs) -> Self {
+        Self { cluster: cluster.clone(), permissions: Vec::new() }
+    }
+
+    fn on(
+        self,
+        operations: &'static str,
+        kind: ResourceType,
+        names: impl IntoIterator<Item = &'a String>,
+    ) -> Self {
+        names.into_iter().fold(self, |access, name| access.with(operations, kind, Names::One(name)))
+    }
+
+    fn on_all(self, operations: &'static str, kind: ResourceType) -> Self {
+        self.with(operations, kind, Names::All)
+    }
+
+    fn with(mut self, operations: &'static str, kind: ResourceType, names: Names<'a>) -> Self {
+        self.permissions.push((operations, kind, names));
+        self
+    }
+}

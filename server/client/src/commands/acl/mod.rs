@@ -1,0 +1,63 @@
+//! `quorate acl`: adds, removes, lists and explains ACLs.
+
+mod bindings;
+mod why;
+
+use quorate_metadata::security::WILDCARD_PRINCIPAL;
+use quorate_security::Principal;
+
+use super::args::{AclArgs, AclCommand};
+use crate::{acls, cluster::ClusterClient, terminal::table::table};
+
+pub(super) async fn run(command: &AclCommand, mut cluster: ClusterClient) -> Result<(), String> {
+    match command {
+        AclCommand::Add(args) => {
+            let added = bindings::of(args)?;
+            added.iter().try_for_each(bindings::check_effective)?;
+            acls::add(&mut cluster, &added).await?;
+            added.iter().for_each(|acl| outputln!("added: {acl}"));
+            Ok(())
+        }
+        AclCommand::Remove { all, args } => remove(&mut cluster, args, *all).await,
+        AclCommand::List { user, .. } => list(&mut cluster, user.as_deref().map(Principal::user)).await,
+        AclCommand::Why(args) => why::run(&mut cluster, args).await,
+    }
+}
+
+async fn remove(cluster: &mut ClusterClient, args: &AclArgs, all: bool) -> Result<(), String> {
+    let principal = Principal::user(&args.user);
+    let existing = cluster.retry(async |cluster| acls::list(cluster, Some(principal.as_str())).await).await?;
+    let named = if all { existing.clone() } else { bindings::of(args)? };
+    if !named.iter().any(|acl| existing.contains(acl)) {
+        return Err(format!("{principal} has no such ACL; 'quorate acl list' lists all ACLs"));
+    }
+    acls::remove(cluster, &named).await?;
+    for acl in &named {
+        outputln!("{}: {acl}", if existing.contains(acl) { "removed" } else { "not found" });
+    }
+    Ok(())
+}
+
+async fn list(cluster: &mut ClusterClient, only: Option<Principal>) -> Result<(), String> {
+    let mut acls = cluster.retry(async |cluster| acls::list(cluster, None).await).await?;
+    if let Some(only) = only {
+        acls.retain(|acl| acl.principal == only.as_str() || acl.principal == WILDCARD_PRINCIPAL);
+    }
+    acls.sort_by(|one, other| (&one.principal, one).cmp(&(&other.principal, other)));
+    let rows = acls.iter().map(|acl| {
+        let (kind, pattern) = (acl.resource_type.name(), acl.pattern_type.name());
+        [
+            &acl.principal,
+            acl.permission.name(),
+            acl.operation.name(),
+            kind,
+            &acl.name,
+            pattern,
+            acl.host.as_str(),
+        ]
+        .map(str::to_owned)
+    });
+    let header = ["PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "NAME", "PATTERN", "HOST"];
+    output!("{}", table(header, &rows.collect::<Vec<_>>()));
+    Ok(())
+}

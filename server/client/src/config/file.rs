@@ -1,0 +1,144 @@
+//! The two formats of client files.
+
+use std::{fmt::Write as _, fs::File, io::Write as _, os::unix::fs::OpenOptionsExt as _, path::Path};
+
+use quorate_metadata::security::ScramMechanism;
+use quorate_security::{Secret, properties_file};
+
+/// Keys that Java's client does not have.
+const LIBRDKAFKA_KEYS: [&str; 5] =
+    ["sasl.username", "sasl.mechanisms", "ssl.ca.location", "ssl.key.location", "metadata.broker.list"];
+const JAAS: &str = "sasl.jaas.config";
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Format {
+    /// Java's properties, for Kafka's client and tools.
+    #[default]
+    Java,
+    /// Lines of `key=value` in UTF-8 without escapes, as `kcat -F` reads them.
+    Librdkafka,
+}
+
+/// The configs in a client's file. The last of equal keys applies.
+#[derive(Clone, Debug, Default)]
+pub struct ClientFile {
+    pub(super) format: Format,
+    pub(super) configs: Vec<(String, Secret)>,
+}
+
+impl ClientFile {
+    pub fn new(format: Format, bootstrap_servers: &str, security_protocol: &str) -> Self {
+        let mut file = Self { format, configs: Vec::new() };
+        file.add("bootstrap.servers", bootstrap_servers);
+        file.add("security.protocol", security_protocol);
+        file
+    }
+
+    /// Parses a file of either format. The error contains no value.
+    pub(super) fn parse(bytes: &[u8]) -> Result<Self, String> {
+        let mut text = Secret::new(properties_file::decode(bytes));
+        let has = |key| text.expose().split(['\r', '\n']).any(|line| line.trim_start().starts_with(key));
+        let is_java = has(JAAS) || !LIBRDKAFKA_KEYS.into_iter().any(has);
+        if !is_java {
+            text = Secret::new(
+                text.expose().split_inclusive(['\r', '\n']).map(keep_backslashes).collect::<String>(),
+            );
+        }
+        let properties = properties_file::read(text.expose())
+            .map_err(|error| format!("line {}: invalid escape: write a backslash as two", error.line))?;
+        let configs = properties.into_iter().map(|property| (property.key, Secret::new(property.value)));
+        Ok(Self {
+            format: if is_java { Format::Java } else { Format::Librdkafka },
+            configs: configs.collect(),
+        })
+    }
+
+    pub fn add(&mut self, key: &str, value: &str) {
+        self.configs.push((key.to_owned(), Secret::new(value)));
+    }
+
+    pub fn add_scram_login(&mut self, mechanism: ScramMechanism, user: &str, password: &Secret) {
+        self.add("sasl.mechanism", mechanism.name());
+        match self.format {
+            Format::Java => {
+                const MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
+                let [user, password] =
+                    [user, password.expose()].map(|text| text.replace('\\', r"\\").replace('"', "\\\""));
+                self.add(JAAS, &format!(r#"{MODULE} required username="{user}" password="{password}";"#));
+            }
+            Format::Librdkafka => {
+                self.add("sasl.username", user);
+                self.add("sasl.password", password.expose());
+            }
+        }
+    }
+
+    pub fn text(&self) -> String {
+        let lines = self.configs.iter().map(|(key, value)| match self.format {
+            Format::Java => format!("{key}={}\n", ascii(&properties_file::escape_value(value.expose()))),
+            Format::Librdkafka => {
+                format!("{key}={}\n", value.expose().replace('\n', r"\n").replace('\r', r"\r"))
+            }
+        });
+        lines.collect()
+    }
+}
+
+/// Creates a file that only its owner can read. Fails if it exists.
+pub fn create_private(path: &Path, content: impl AsRef<[u8]>) -> Result<(), String> {
+    let file = File::options().write(true).create_new(true).mode(0o600).open(path);
+    let written = file.and_then(|mut file| file.write_all(content.as_ref()).and_then(|()| file.sync_all()));
+    written.map_err(|error| format!("cannot create {}: {error}", path.display()))
+}
+
+/// Inline PEM needs escapes to fit on a line, but a backslash in a credential or a path is a character of it.
+fn keep_backslashes(line: &str) -> String {
+    let key = line.split('=').next().unwrap_or_default().trim();
+    let is_literal = [".username", ".password", ".secret", ".location"].iter().any(|end| key.ends_with(end));
+    if is_literal { line.replace('\\', r"\\") } else { line.to_owned() }
+}
+
+/// Java reads properties as ISO-8859-1.
+fn ascii(text: &str) -> String {
+    let mut ascii = String::new();
+    for unit in text.encode_utf16() {
+        // Writing to a String does not fail.
+        let _ = match u8::try_from(unit) {
+            Ok(byte) if byte.is_ascii() => ascii.write_char(byte.into()),
+            _ => write!(ascii, "\\u{unit:04x}"),
+        };
+    }
+    ascii
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_consensus::runtime::Rng;
+
+    use super::*;
+
+    #[test]
+    fn any_login_is_read_as_it_was_written() {
+        let characters: Vec<char> = "\\\"'un0=:#!;$ä€😀".chars().collect();
+        for seed in 0..300 {
+            let rng = Rng::seeded(seed);
+            let word = || {
+                (0..6).map(|_| characters[rng.below(characters.len() as u64) as usize]).collect::<String>()
+            };
+            for format in [Format::Java, Format::Librdkafka] {
+                let mut file = ClientFile::new(format, "a:1", "SASL_SSL");
+                file.add_scram_login(ScramMechanism::Sha512, &word(), &Secret::new(word()));
+                file.add("ssl.ca.pem", "two\nlines");
+                let read = ClientFile::parse(file.text().replace('\n', "\r\n").as_bytes()).unwrap();
+                assert_eq!((read.format, &read.configs), (format, &file.configs), "seed {seed}");
+                assert!(format == Format::Librdkafka || file.text().is_ascii());
+            }
+        }
+    }
+
+    #[test]
+    fn a_syntax_error_has_the_line_and_no_part_of_the_value() {
+        let error = ClientFile::parse(b"\nssl.key.password=\\umark").unwrap_err();
+        assert!(error.starts_with("line 2") && !error.contains("mark"), "{error}");
+    }
+}

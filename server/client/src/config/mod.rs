@@ -1,0 +1,172 @@
+//! The security settings of a client, from the file of `--command-config`.
+
+mod file;
+mod providers;
+
+use std::{fs::File, io::Read as _, path::Path};
+
+use quorate_metadata::security::ScramMechanism;
+use quorate_security::{Principal, Properties, Secret};
+
+pub use self::{
+    file::{ClientFile, Format, create_private},
+    providers::{Providers, environment},
+};
+use crate::dial::Dialer;
+
+/// The environment variable with the default of `--command-config`.
+pub const VARIABLE: &str = "QUORATE_COMMAND_CONFIG";
+
+const PROTOCOL: &str = "security.protocol";
+/// Enough for all public certificate authorities inline.
+const FILE_BYTES_MAX: usize = 4 << 20;
+/// The beginnings of the keys with which a client verifies brokers.
+const TRUST_KEYS: [&str; 4] = ["ssl.truststore.", "ssl.ca.", "ssl.endpoint.", "enable.ssl."];
+
+/// The default is `PLAINTEXT`. Keys for other purposes than connecting are ignored, so that the file of an application serves.
+#[derive(Debug, Default)]
+pub struct ClientConfig {
+    pub(crate) dialer: Dialer,
+    file: ClientFile,
+    properties: Properties,
+}
+
+impl ClientConfig {
+    /// Reads a file for Java's client or for librdkafka, and the key stores that it names.
+    pub fn read(path: &Path) -> Result<Self, String> {
+        let mut bytes = Vec::new();
+        let config = match File::open(path)
+            .and_then(|file| file.take(FILE_BYTES_MAX as u64).read_to_end(&mut bytes))
+        {
+            Ok(FILE_BYTES_MAX) => Err("too large for a client file".to_owned()),
+            Ok(_) => ClientFile::parse(&bytes).and_then(Self::new),
+            Err(error) => Err(error.to_string()),
+        };
+        config.map_err(|problem| format!("{}: {problem}", path.display()))
+    }
+
+    /// As [`ClientConfig::read`], for configs in memory.
+    pub fn new(mut file: ClientFile) -> Result<Self, String> {
+        resolve_placeholders(&mut file)?;
+        let properties: Properties = file.configs.iter().map(|(key, value)| (key, value.expose())).collect();
+        // A misspelt key must not send records in plain text.
+        if properties.get(PROTOCOL).is_none() && file.configs.iter().any(|(key, _)| is_security_key(key)) {
+            return Err(format!("it has security settings, but no line such as {PROTOCOL}=SASL_SSL"));
+        }
+        Ok(Self {
+            dialer: Dialer::of_client(&properties).map_err(|error| error.to_string())?,
+            file,
+            properties,
+        })
+    }
+
+    pub fn bootstrap_servers(&self) -> Option<String> {
+        let list =
+            self.properties.get("bootstrap.servers").or_else(|| self.properties.get("metadata.broker.list"));
+        // Both clients accept a protocol before an address.
+        let servers = list
+            .filter(|list| !list.is_empty())?
+            .split(',')
+            .filter_map(|server| server.trim().rsplit("://").next());
+        Some(servers.collect::<Vec<_>>().join(","))
+    }
+
+    pub(crate) fn is_secured(&self) -> bool {
+        self.dialer.tls.is_some() || self.dialer.sasl.is_some()
+    }
+
+    /// `None` if the broker derives it from a certificate or a token.
+    pub(crate) fn principal(&self) -> Option<Principal> {
+        let is_token = self.properties.get("sasl.jaas.config").is_some_and(|jaas| jaas.contains("tokenauth"));
+        match (&self.dialer.sasl, &self.dialer.tls) {
+            (Some(login), _) => login.user().filter(|_| !is_token).map(Principal::user),
+            (None, Some(tls)) if tls.expiry().key_store_ms.is_some() => None,
+            (None, _) => Some(Principal::anonymous()),
+        }
+    }
+
+    /// Returns a file for another user of the same listener, without this client's login and key.
+    pub(crate) fn without_identity(&self, bootstrap_servers: &str) -> Result<ClientFile, String> {
+        let protocol = self.properties.get(PROTOCOL).filter(|_| self.dialer.sasl.is_some());
+        let protocol = protocol.ok_or("--output needs the --command-config of a listener with SASL")?;
+        let mut file = ClientFile::new(self.file.format, bootstrap_servers, protocol);
+        let trust =
+            self.file.configs.iter().filter(|(key, _)| TRUST_KEYS.iter().any(|start| key.starts_with(start)));
+        file.configs.extend(trust.cloned());
+        Ok(file)
+    }
+
+    /// Selects this client's own mechanism if possible, because the listener enables that one.
+    pub(crate) fn preferred(&self, mechanisms: &[ScramMechanism]) -> ScramMechanism {
+        let own = self.dialer.sasl.as_ref().map(|login| login.mechanism().name());
+        let best = mechanisms
+            .iter()
+            .copied()
+            .max_by_key(|mechanism| (Some(mechanism.name()) == own, mechanism.code()));
+        best.unwrap_or(ScramMechanism::Sha512)
+    }
+}
+
+/// Without `config.providers`, `${` is text, for example of a password.
+fn resolve_placeholders(file: &mut ClientFile) -> Result<(), String> {
+    if file.configs.iter().all(|(key, _)| key != "config.providers") {
+        return Ok(());
+    }
+    let environment = environment();
+    let providers = Providers::declared(
+        file.configs.iter().map(|(key, value)| (key.as_str(), value.expose())),
+        &environment,
+    );
+    for (key, value) in
+        file.configs.iter_mut().filter(|(key, _)| is_security_key(key) || key == "bootstrap.servers")
+    {
+        *value = Secret::new(
+            providers.resolve(value.expose(), true).map_err(|problem| format!("{key}: {problem}"))?,
+        );
+    }
+    Ok(())
+}
+
+fn is_security_key(key: &str) -> bool {
+    ["ssl", "sasl", "security"].iter().any(|word| key.to_lowercase().contains(word))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config(text: &str) -> Result<ClientConfig, String> {
+        ClientFile::parse(text.as_bytes()).and_then(ClientConfig::new)
+    }
+
+    #[test]
+    fn a_declared_provider_resolves_the_settings_that_are_used() {
+        let text = "config.providers=env\nconfig.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider\n\
+            group.id=${env:UNSET}\nbootstrap.servers=${env:CARGO_PKG_NAME}:1";
+        assert_eq!(config(text).unwrap().bootstrap_servers().unwrap(), "quorate-client:1");
+    }
+
+    #[test]
+    fn security_settings_without_a_protocol_are_rejected() {
+        for text in
+            ["security.protocl=SSL", "SECURITY_PROTOCOL=SSL", "ssl.ca.location=x", "security.protocol=TLS"]
+        {
+            assert!(config(text).unwrap_err().contains(PROTOCOL), "{text}");
+        }
+        assert!(!config("acks=all").unwrap().is_secured());
+    }
+
+    #[test]
+    fn the_file_of_another_user_has_the_trust_and_not_the_identity() {
+        let text = "[default]\nbootstrap.servers = SASL_PLAINTEXT://a:1, b:2\nsecurity.protocol=sasl_plaintext\n\
+            sasl.mechanisms=SCRAM-SHA-256\nsasl.username=admin\nsasl.password=p\nssl.ca.location=ca\nssl.key.password=k";
+        let config = config(text).unwrap();
+        assert_eq!(config.principal(), Some(Principal::user("admin")));
+        assert_eq!(config.preferred(&ScramMechanism::VALUES), ScramMechanism::Sha256);
+        let file = config.without_identity(&config.bootstrap_servers().unwrap()).unwrap();
+        assert_eq!(
+            file.text(),
+            "bootstrap.servers=a:1,b:2\nsecurity.protocol=sasl_plaintext\nssl.ca.location=ca\n"
+        );
+    }
+}

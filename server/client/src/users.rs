@@ -1,0 +1,97 @@
+//! Lists, sets and deletes the SCRAM credentials of users.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quorate_consensus::runtime::Rng;
+use quorate_metadata::security::ScramMechanism;
+use quorate_protocol::{
+    bodies::{
+        AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
+        alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion},
+        text,
+    },
+    errors::ErrorCode,
+};
+use quorate_security::{Secret, sasl::scram::salted_password};
+
+use crate::cluster::{AttemptError, Change, ClusterClient};
+
+/// Twice the minimum of RFC 7677. A client computes them for every connection.
+const ITERATIONS: u16 = 8192;
+
+/// Returns 128 random bits as text that no shell or file format needs to quote.
+pub fn generate_password(rng: &Rng) -> Secret {
+    Secret::new(format!("{:032x}", u128::from_be_bytes(rng.bytes())))
+}
+
+/// Hashes a password with a new salt.
+pub fn hash_password(
+    rng: &Rng,
+    user: &str,
+    mechanism: ScramMechanism,
+    password: &Secret,
+) -> ScramCredentialUpsertion {
+    let salt: [u8; 32] = rng.bytes();
+    let salted = salted_password(mechanism, password.expose(), &salt, ITERATIONS.into());
+    ScramCredentialUpsertion::default()
+        .with_name(text(user))
+        .with_mechanism(mechanism.code())
+        .with_iterations(ITERATIONS.into())
+        .with_salt(Bytes::copy_from_slice(&salt))
+        .with_salted_password(Bytes::copy_from_slice(&salted))
+}
+
+/// Returns the mechanisms of all users.
+pub async fn list(
+    cluster: &mut ClusterClient,
+) -> Result<BTreeMap<String, Vec<ScramMechanism>>, AttemptError> {
+    let response = cluster.send(&DescribeUserScramCredentialsRequest::default().with_users(None)).await?;
+    AttemptError::check(ErrorCode(response.error_code), "users", response.error_message.as_deref())?;
+    let users = response.results.into_iter().map(|result| {
+        let mechanisms =
+            result.credential_infos.iter().filter_map(|info| ScramMechanism::from_code(info.mechanism));
+        (result.user.to_string(), mechanisms.collect())
+    });
+    Ok(users.collect())
+}
+
+/// Creates or replaces the credentials of a user in one change. The password itself is not sent.
+pub async fn set_password(
+    cluster: &mut ClusterClient,
+    user: &str,
+    mechanisms: &[ScramMechanism],
+    password: &Secret,
+) -> Result<(), String> {
+    let hashes =
+        mechanisms.iter().map(|mechanism| hash_password(&cluster.runtime.rng, user, *mechanism, password));
+    let request = AlterUserScramCredentialsRequest::default().with_upsertions(hashes.collect());
+    alter(cluster, user, &request).await
+}
+
+/// Deletes the credentials of a user in one change.
+pub async fn delete(
+    cluster: &mut ClusterClient,
+    user: &str,
+    mechanisms: &[ScramMechanism],
+) -> Result<(), String> {
+    let deletion = ScramCredentialDeletion::default().with_name(text(user));
+    let deletions = mechanisms.iter().map(|mechanism| deletion.clone().with_mechanism(mechanism.code()));
+    alter(cluster, user, &AlterUserScramCredentialsRequest::default().with_deletions(deletions.collect()))
+        .await
+}
+
+async fn alter(
+    cluster: &mut ClusterClient,
+    user: &str,
+    request: &AlterUserScramCredentialsRequest,
+) -> Result<(), String> {
+    let change = Change::new(cluster, format!("user '{user}'"), ErrorCode::RESOURCE_NOT_FOUND);
+    let altered = change.send(cluster, request, |mut response| {
+        let result = response.results.pop();
+        result.map_or((ErrorCode::UNKNOWN_SERVER_ERROR.0, None), |result| {
+            (result.error_code, result.error_message)
+        })
+    });
+    altered.await
+}
