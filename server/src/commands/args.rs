@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 use quorate_client::commands::args::{ClientCommand, QuorumCommand};
 
+use super::secure::args::{CertificateCommand, SecureArgs};
+
 #[derive(Debug, Parser)]
 #[command(name = "quorate", version, about = "A Kafka-compatible broker cluster", after_help = crate::process::exit::CODES)]
 pub(crate) struct Cli {
@@ -18,6 +20,11 @@ pub(crate) enum Command {
     Dev(DevArgs),
     /// Run a node from a configuration file, the environment, or both.
     Server(ServerArgs),
+    /// Write the files of a cluster with TLS, passwords and ACLs: a directory for each node, and client files.
+    Secure(SecureArgs),
+    /// Issue certificates for further nodes and users of a cluster of `quorate secure`, and renew them.
+    #[command(subcommand)]
+    Certificate(CertificateCommand),
     #[command(flatten)]
     Client(ClientCommand),
     /// Manage the controller quorum and the metadata log.
@@ -59,6 +66,10 @@ pub(crate) struct DevArgs {
     /// [default: 9092, or that of the data directory]
     #[arg(long, value_name = "P", value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) port: Option<u16>,
+    /// Require TLS, a login and ACLs, and print the client settings of a super user. Clients with certificates use port +6
+    /// [default: as the data directory]
+    #[arg(long)]
+    pub(crate) secure: bool,
     /// The etcd binary to start [default: etcd from PATH]
     #[arg(long, value_name = "PATH")]
     pub(crate) etcd_binary: Option<PathBuf>,

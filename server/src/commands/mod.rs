@@ -7,6 +7,7 @@ mod consensus;
 mod dev;
 mod exec_child;
 mod log_dirs;
+mod secure;
 mod server;
 mod version;
 
@@ -20,6 +21,8 @@ pub(crate) fn run() -> Result<(), Failure> {
     match Cli::parse().command {
         Command::Dev(args) => dev::run(&args),
         Command::Server(args) => server::run(&args),
+        Command::Secure(args) => secure::run(&args).map_err(Failure::Failed),
+        Command::Certificate(command) => secure::run_certificate(&command).map_err(Failure::Failed),
         Command::Client(command) => quorate_client::commands::run(&command).map_err(Failure::Failed),
         Command::Consensus(command) => consensus::run(&command),
         Command::LogDirs(command) => log_dirs::run(&command),

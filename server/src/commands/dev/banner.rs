@@ -2,7 +2,10 @@
 
 use std::{fmt::Write as _, path::Path, time::Duration};
 
-use quorate_client::terminal::{plural::plural, shell::quoted};
+use quorate_client::{
+    config::VARIABLE,
+    terminal::{plural::plural, shell::quoted},
+};
 use quorate_core::metadata::configs::keys;
 
 use super::{
@@ -43,13 +46,17 @@ pub(crate) fn started(plan: &Plan, program: &Path, pid: impl Fn(ProcessRole) -> 
 }
 
 /// The message after all nodes have become ready.
-pub(crate) fn ready(plan: &Plan, program: &Path, took: Duration) -> String {
+pub(crate) fn ready(plan: &Plan, program: &Path, command_config: Option<&Path>, took: Duration) -> String {
     let program = quoted(program.display());
     let first = plan.nodes.first().map(NodePlan::address).unwrap_or_default();
-    let bootstrap = if plan.port == 9092 { String::new() } else { format!(" -b {first}") };
+    let bootstrap =
+        if plan.port == 9092 || command_config.is_some() { String::new() } else { format!(" -b {first}") };
+    let export = command_config
+        .map(|file| format!("export {VARIABLE}={}\n    ", quoted(file.display())))
+        .unwrap_or_default();
     format!(
         "ready in {} ms\n  write and read a record, in another terminal:\n    \
-         echo hello | {program} produce demo{bootstrap} && {program} consume demo{bootstrap}\n  \
+         {export}echo hello | {program} produce demo{bootstrap} && {program} consume demo{bootstrap}\n  \
          Ctrl-C stops the cluster\n",
         took.as_millis()
     )
@@ -110,7 +117,7 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part} is missing in\n{text}");
         }
-        let text = ready(&plan, Path::new("/bin/quorate"), Duration::from_millis(812));
+        let text = ready(&plan, Path::new("/bin/quorate"), None, Duration::from_millis(812));
         assert!(text.starts_with("ready in 812 ms\n"), "{text}");
     }
 }

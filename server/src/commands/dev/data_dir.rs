@@ -23,6 +23,7 @@ pub(crate) struct ClusterSpec {
     pub(crate) consensus: String,
     /// The first port.
     pub(crate) port: u16,
+    pub(crate) secure: bool,
 }
 
 /// The cluster that the command line requests; `None` for what it does not specify.
@@ -31,6 +32,8 @@ pub(crate) struct RequestedSpec {
     pub(crate) nodes: Option<u16>,
     pub(crate) consensus: Option<String>,
     pub(crate) port: Option<u16>,
+    /// Without `--secure`, a secured cluster remains secured.
+    pub(crate) secure: bool,
 }
 
 #[derive(Debug, Error)]
@@ -89,6 +92,7 @@ impl DataDir {
                     nodes: requested.nodes.unwrap_or(1),
                     consensus: requested.consensus.clone().unwrap_or_else(|| "raftrs".to_owned()),
                     port: requested.port.unwrap_or(9092),
+                    secure: requested.secure,
                 }
             }
             Err(error) => return Err(system(error)),
@@ -105,10 +109,10 @@ impl DataDir {
     /// # Errors
     /// If it cannot be written.
     pub(crate) fn save(&self) -> io::Result<()> {
-        let ClusterSpec { nodes, consensus, port } = &self.spec;
+        let ClusterSpec { nodes, consensus, port, secure } = &self.spec;
         let text = format!(
             "# The cluster of 'quorate dev' in this directory. Another number of nodes or another backend needs another directory.\n\
-             nodes={nodes}\nconsensus={consensus}\nport={port}\n"
+             nodes={nodes}\nconsensus={consensus}\nport={port}\nsecure={secure}\n"
         );
         let new = self.path.join("dev.properties.new");
         fs::write(&new, text)?;
@@ -129,6 +133,9 @@ fn merge(path: &str, existing: ClusterSpec, requested: &RequestedSpec) -> Result
     if consensus != existing.consensus && !(is_plugin(&consensus) && is_plugin(&existing.consensus)) {
         return Err(mismatch(format!("a cluster on {}", existing.consensus), format!("on {consensus}")));
     }
+    if requested.secure && !existing.secure {
+        return Err(mismatch("an open cluster".to_owned(), "a secured one".to_owned()));
+    }
     Ok(ClusterSpec { port: requested.port.unwrap_or(existing.port), consensus, ..existing })
 }
 
@@ -139,6 +146,7 @@ fn parse(text: &str) -> Option<ClusterSpec> {
         nodes: value("nodes")?.parse().ok().filter(|nodes| (1..=15).contains(nodes))?,
         consensus: value("consensus")?,
         port: value("port")?.parse().ok()?,
+        secure: value("secure").map_or(Ok(false), |secure| secure.parse()).ok()?,
     })
 }
 
@@ -157,7 +165,7 @@ mod tests {
     use super::*;
 
     fn requested(nodes: Option<u16>, consensus: Option<&str>) -> RequestedSpec {
-        RequestedSpec { nodes, consensus: consensus.map(str::to_owned), port: None }
+        RequestedSpec { nodes, consensus: consensus.map(str::to_owned), port: None, secure: false }
     }
 
     fn created(nodes: u16, consensus: &str) -> tempfile::TempDir {
@@ -171,7 +179,10 @@ mod tests {
     fn a_new_directory_contains_one_node_on_raftrs_by_default() {
         let parent = tempfile::tempdir().unwrap();
         let dir = DataDir::open(&parent.path().join("d"), &RequestedSpec::default()).unwrap();
-        assert_eq!(dir.spec, ClusterSpec { nodes: 1, consensus: "raftrs".to_owned(), port: 9092 });
+        assert_eq!(
+            dir.spec,
+            ClusterSpec { nodes: 1, consensus: "raftrs".to_owned(), port: 9092, secure: false }
+        );
         assert!(dir.path.is_absolute());
     }
 
@@ -180,6 +191,7 @@ mod tests {
         let parent = created(3, "raftrs");
         let path = parent.path().join("d");
         for (requested, reason) in [
+            (RequestedSpec { secure: true, ..RequestedSpec::default() }, "contains an open cluster"),
             (requested(Some(5), None), "contains 3 nodes, not 5"),
             (requested(Some(3), Some("etcd")), "contains a cluster on raftrs, not on etcd"),
             (requested(None, Some("plugin:/x.so")), "contains a cluster on raftrs, not on plugin:/x.so"),

@@ -7,6 +7,7 @@ use std::{
 };
 
 use super::plan::Plan;
+use crate::commands::secure::node_config::{KEY_STORE, NODES_CA};
 
 /// The name of its single member.
 const MEMBER: &str = "quorate-dev";
@@ -41,7 +42,7 @@ fn is_program(path: &Path) -> bool {
 /// The command line arguments of etcd.
 pub(crate) fn arguments(plan: &Plan) -> Vec<OsString> {
     let (clients, peers) = plan.etcd_ports();
-    let (clients, peers) = (format!("http://127.0.0.1:{clients}"), format!("http://127.0.0.1:{peers}"));
+    let (clients, peers) = (plan.etcd_url(clients), plan.etcd_url(peers));
     let mut arguments = vec![OsString::from("--data-dir"), plan.etcd_dir().into()];
     let pairs = [
         ("--name", MEMBER.to_owned()),
@@ -55,6 +56,17 @@ pub(crate) fn arguments(plan: &Plan) -> Vec<OsString> {
         ("--auto-compaction-retention", "1h".to_owned()),
     ];
     arguments.extend(pairs.into_iter().flat_map(|(flag, value)| [flag.into(), value.into()]));
+    // etcd holds the users and the ACLs, so only nodes may connect. It shares the certificate of the first one.
+    if let Some(node) = plan.nodes.first().filter(|_| plan.is_secured()) {
+        for prefix in ["--", "--peer-"] {
+            arguments.push(format!("{prefix}client-cert-auth").into());
+            for (flag, name) in
+                [("cert-file", KEY_STORE), ("key-file", KEY_STORE), ("trusted-ca-file", NODES_CA)]
+            {
+                arguments.extend([format!("{prefix}{flag}").into(), node.dir.join(name).into()]);
+            }
+        }
+    }
     arguments
 }
 

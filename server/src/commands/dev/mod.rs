@@ -6,6 +6,7 @@ mod cluster_events;
 mod data_dir;
 mod etcd;
 mod plan;
+mod secured;
 
 use std::{
     collections::BTreeMap,
@@ -22,7 +23,7 @@ use plan::Plan;
 use quorate_client::terminal::signals::Signals;
 use quorate_consensus::runtime::{Clock, Moment};
 
-use super::args::DevArgs;
+use super::{args::DevArgs, secure::directory::Directory};
 use crate::{
     backend,
     config::{
@@ -50,18 +51,28 @@ const NOT_READY_REPORT_DELAY: Duration = Duration::from_secs(5);
 /// If it cannot be started, or a node exits before all are ready.
 pub(crate) fn run(args: &DevArgs) -> Result<(), Failure> {
     let started = Clock::system().now();
-    let (data_dir, plan) = prepare(args)?;
+    let (data_dir, mut plan) = prepare(args)?;
+    let secrets =
+        data_dir.spec.secure.then(|| secured::directory(&plan)).transpose().map_err(Failure::Failed)?;
+    if let Some(secrets) = &secrets {
+        plan.secure(secrets.token_secret.clone()).map_err(Failure::Config)?;
+    }
+    validate_configs(&plan)?;
     check_ports(&plan)?;
-    write_files(&data_dir, &plan)
-        .map_err(|error| Failure::new(format!("{}: {error}", data_dir.path.display())))?;
+    let system = |error| Failure::new(format!("{}: {error}", data_dir.path.display()));
+    data_dir.save().map_err(system)?;
+    match &secrets {
+        Some(secrets) => secured::write_files(secrets, &plan).map_err(Failure::Failed)?,
+        None => write_files(&plan).map_err(system)?,
+    }
     // Single-threaded: the kernel sends the parent-death signal when the thread that has started a child ends.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
-    let outcome = runtime.block_on(Cluster::new(plan, started)?.run());
+    let outcome = runtime.block_on(Cluster::new(plan, started)?.run(secrets.as_ref()));
     drop(data_dir);
     outcome
 }
 
-/// Locks the data directory, and validates the arguments and the configuration of all nodes.
+/// Locks the data directory, and validates the arguments.
 fn prepare(args: &DevArgs) -> Result<(DataDir, Plan), Failure> {
     let mut environment = config::environment();
     // In a developer's shell these variables configure clients.
@@ -76,7 +87,7 @@ fn prepare(args: &DevArgs) -> Result<(DataDir, Plan), Failure> {
         .explicit(quorate_core::metadata::configs::keys::CONSENSUS.name)
         .map(|setting| setting.value.clone());
     let consensus = args.consensus.clone().or(configured);
-    let requested = RequestedSpec { nodes: args.nodes, consensus, port: args.port };
+    let requested = RequestedSpec { nodes: args.nodes, consensus, port: args.port, secure: args.secure };
     if let Some(name) = &requested.consensus {
         backend::find(name).map(drop).map_err(Failure::Config)?;
     }
@@ -91,7 +102,6 @@ fn prepare(args: &DevArgs) -> Result<(DataDir, Plan), Failure> {
         let problem = "--etcd-binary requires --consensus etcd without consensus.etcd.endpoints";
         return Err(Failure::config(problem));
     }
-    validate_configs(&plan)?;
     Ok((data_dir, plan))
 }
 
@@ -124,12 +134,12 @@ fn check_ports(plan: &Plan) -> Result<(), Failure> {
     )))
 }
 
-fn write_files(data_dir: &DataDir, plan: &Plan) -> std::io::Result<()> {
+fn write_files(plan: &Plan) -> std::io::Result<()> {
     for node in &plan.nodes {
         fs::create_dir_all(&node.dir)?;
         fs::write(node.properties(), plan.properties_of(node))?;
     }
-    data_dir.save()
+    Ok(())
 }
 
 struct Cluster {
@@ -155,20 +165,24 @@ impl Cluster {
         Ok(Self { plan, program, started, clock: Clock::system(), children: Children::default(), monitor })
     }
 
-    async fn run(mut self) -> Result<(), Failure> {
+    async fn run(mut self, secrets: Option<&Directory>) -> Result<(), Failure> {
         let mut signals = Signals::new().map_err(Failure::new)?;
         if let Err(error) = self.start_all() {
             self.children.kill_all().await;
             return Err(Failure::new(error));
         }
         output!("{}", banner::started(&self.plan, &self.program, |role| self.children.pid(role)));
+        output!("{}", secrets.map(secured::client_settings).unwrap_or_default());
         let ready = self.wait_ready(&mut signals).await;
         if !matches!(ready, Ok(true)) {
             self.stop_all(&mut signals).await;
             return ready.map(drop);
         }
         let took = self.clock.now().since(self.started);
-        output!("{}", banner::ready(&self.plan, &self.program, took));
+        output!(
+            "{}",
+            banner::ready(&self.plan, &self.program, secrets.map(secured::command_config).as_deref(), took)
+        );
         self.watch(&mut signals).await;
         self.stop_all(&mut signals).await;
         Ok(())

@@ -1,13 +1,16 @@
 //! Plans the nodes of `quorate dev`: ports, directories and configuration. Pure.
 
-use std::{
-    fmt::Write as _,
-    path::{Path, PathBuf},
+use std::path::{Path, PathBuf};
+
+use quorate_core::{metadata::configs::keys, security::Secret};
+
+use crate::{
+    commands::secure::{
+        node_config::{self, Configs, KEY_STORE, NODES_CA},
+        topology::MUTUAL_PORT,
+    },
+    config::{consensus_keys, endpoints::Endpoint, settings::Settings},
 };
-
-use quorate_core::metadata::configs::keys;
-
-use crate::config::{consensus_keys, properties::escape_value, settings::Settings};
 
 /// The ports reserved for each node.
 const PORTS_PER_NODE: u16 = 10;
@@ -43,6 +46,8 @@ pub(crate) struct Plan {
     pub(crate) etcd: Option<PathBuf>,
     /// Configs for all nodes from the command line and the environment.
     pub(crate) extra: Vec<(String, String)>,
+    /// `delegation.token.secret.key`; `None` for an open cluster.
+    token_secret: Option<Secret>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,7 +61,11 @@ pub(crate) struct NodePlan {
 impl NodePlan {
     /// The client listener.
     pub(crate) fn address(&self) -> String {
-        format!("127.0.0.1:{}", self.port)
+        self.endpoint().to_string()
+    }
+
+    pub(crate) fn endpoint(&self) -> Endpoint {
+        Endpoint { host: "127.0.0.1".to_owned(), port: self.port }
     }
 
     /// The HTTP listener.
@@ -115,7 +124,28 @@ impl Plan {
             extra.push((key.to_owned(), setting.value.clone()));
         }
         let consensus = consensus.to_owned();
-        Ok(Self { dir: dir.to_owned(), consensus, port, nodes: nodes.collect(), etcd: None, extra })
+        Ok(Self {
+            dir: dir.to_owned(),
+            consensus,
+            port,
+            nodes: nodes.collect(),
+            etcd: None,
+            extra,
+            token_secret: None,
+        })
+    }
+
+    /// Plans the listeners and the rules of `quorate secure`.
+    pub(crate) fn secure(&mut self, token_secret: Secret) -> Result<(), String> {
+        if self.nodes.iter().any(|node| node.port.checked_add(MUTUAL_PORT).is_none()) {
+            return Err("--secure would need a port above 65535: choose a lower --port".to_owned());
+        }
+        self.token_secret = Some(token_secret);
+        Ok(())
+    }
+
+    pub(crate) fn is_secured(&self) -> bool {
+        self.token_secret.is_some()
     }
 
     /// The replication factor of new topics.
@@ -136,6 +166,10 @@ impl Plan {
     /// The private etcd's ports for clients and peers.
     pub(crate) fn etcd_ports(&self) -> (u16, u16) {
         (self.port + 4, self.port + 5)
+    }
+
+    pub(crate) fn etcd_url(&self, port: u16) -> String {
+        format!("{}://127.0.0.1:{port}", if self.is_secured() { "https" } else { "http" })
     }
 
     pub(crate) fn etcd_dir(&self) -> PathBuf {
@@ -159,6 +193,12 @@ impl Plan {
             let count = purposes.len() - usize::from(!self.is_plugin());
             for (offset, purpose) in (0..).zip(purposes).take(count) {
                 ports.push((node.port + offset, format!("node {}, {purpose}", node.node)));
+            }
+            if self.is_secured() {
+                ports.push((
+                    node.port + MUTUAL_PORT,
+                    format!("node {}, clients with certificates", node.node),
+                ));
             }
         }
         if self.etcd.is_some() {
@@ -198,7 +238,7 @@ impl Plan {
             lines.push((consensus_keys::PEERS, peers.join(",")));
         }
         if self.etcd.is_some() {
-            lines.push((consensus_keys::ETCD_ENDPOINTS, format!("http://127.0.0.1:{}", self.etcd_ports().0)));
+            lines.push((consensus_keys::ETCD_ENDPOINTS, self.etcd_url(self.etcd_ports().0)));
         }
         let (replication, min_isr) = (self.replication().to_string(), self.min_isr().to_string());
         lines.push((keys::OFFSETS_TOPIC_REPLICATION_FACTOR.name, replication.clone()));
@@ -206,15 +246,27 @@ impl Plan {
         lines.push((keys::GROUP_INITIAL_REBALANCE_DELAY_MS.name, "0".to_owned()));
         lines.push((keys::DEFAULT_REPLICATION_FACTOR.name, replication));
         lines.push((keys::MIN_INSYNC_REPLICAS.name, min_isr));
-        let given = |key: &str| self.extra.iter().any(|(set, _)| set == key);
-        lines.retain(|(key, _)| !given(key));
-        lines.extend(self.extra.iter().map(|(key, value)| (key.as_str(), value.clone())));
-        let mut text = format!("# Node {} of 'quorate dev'. Overwritten at each start.\n", node.node);
-        for (key, value) in lines {
-            // Writing to a String does not fail.
-            let _ = writeln!(text, "{key}={}", escape_value(&value));
+        if let Some(token_secret) = &self.token_secret {
+            let secured = self.secured_configs(node, token_secret);
+            lines.retain(|(key, _)| secured.iter().all(|(replaced, _)| replaced != key));
+            lines.extend(secured);
         }
-        text
+        let lines = node_config::lines(&lines, &self.extra);
+        format!("# Node {} of 'quorate dev'. Overwritten at each start.\n{lines}", node.node)
+    }
+
+    fn secured_configs(&self, node: &NodePlan, token_secret: &Secret) -> Configs {
+        let mut configs = node_config::listeners(&node.endpoint(), true);
+        configs.extend(node_config::security(true, token_secret.expose()));
+        if self.etcd.is_some() {
+            let files = [
+                ("consensus.etcd.tls.ca.file", NODES_CA),
+                ("consensus.etcd.tls.cert.file", KEY_STORE),
+                ("consensus.etcd.tls.key.file", KEY_STORE),
+            ];
+            configs.extend(files.map(|(key, name)| (key, node.dir.join(name).display().to_string())));
+        }
+        configs
     }
 }
 

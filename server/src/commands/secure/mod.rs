@@ -1,0 +1,156 @@
+//! `quorate secure` and `quorate certificate`: write the files of a secured cluster. They contact no node.
+
+pub(super) mod args;
+pub(super) mod directory;
+pub(super) mod node_config;
+pub(super) mod topology;
+
+use std::{fs, io::ErrorKind, path::Path};
+
+use quorate_client::terminal::shell::quoted;
+
+use self::{
+    args::{CertificateCommand, SecureArgs},
+    directory::{Directory, JAVA_FILE, LIBRDKAFKA_FILE, USER_KEY_STORE, at},
+    node_config::{ADMIN, KEY_STORE},
+    topology::{Address, Topology},
+};
+use crate::config::{
+    ServerConfig,
+    settings::{Settings, Sources},
+};
+
+/// Configs that differ between nodes, or that certificates and client files depend on.
+const RESERVED_KEYS: [&str; 5] =
+    ["node.id", "broker.id", "process.roles", "listeners", "advertised.listeners"];
+
+pub(crate) fn run(args: &SecureArgs) -> Result<(), String> {
+    let overrides: Result<_, _> = args.overrides.iter().map(|text| parse_override(text)).collect();
+    let directory = Directory::generate(&args.issue.dir, Topology::new(&args.nodes, overrides?)?)?;
+    let ids = 1..=directory.topology.nodes.len();
+    let configs = ids.clone().map(|id| valid_config(&directory, id, id <= directory.topology.voters));
+    let configs: Vec<String> = configs.collect::<Result<_, _>>()?;
+    fs::create_dir_all(&args.issue.dir).map_err(at(&args.issue.dir))?;
+    let _lock = lock(&args.issue.dir)?;
+    check_unused(&args.issue.dir, "choose a new directory; 'quorate certificate' adds nodes and users")?;
+    directory.save()?;
+    outputln!("copy the directory of each node to its host, and start it there:");
+    for (id, config) in ids.zip(&configs) {
+        write_node(&directory, id, config, args.issue.days)?;
+    }
+    outputln!("the super user '{ADMIN}' has the password {}", directory.admin_password.expose());
+    print_client(&directory.admin_dir());
+    outputln!(
+        "keep {} off the nodes and in a safe place: it has the keys that sign certificates",
+        args.issue.dir.join("secrets").display()
+    );
+    Ok(())
+}
+
+pub(crate) fn run_certificate(command: &CertificateCommand) -> Result<(), String> {
+    use CertificateCommand::{Node, Renew, User};
+    let (Node { issue, .. } | User { issue, .. } | Renew { issue, .. }) = command;
+    let _lock = lock(&issue.dir)?;
+    let directory = Directory::load(&issue.dir)?;
+    let directory =
+        directory.ok_or_else(|| format!("{} was not written by 'quorate secure'", issue.dir.display()))?;
+    match command {
+        Node { address, controller, .. } => add_node(directory, address, *controller, issue.days),
+        User { user, .. } => {
+            check_unused(
+                &directory.user_dir(user),
+                "choose another name, or use 'quorate certificate renew --user'",
+            )?;
+            directory.write_user(user, issue.days)?;
+            outputln!("issued a certificate for User:{user}");
+            print_client(&directory.user_dir(user));
+            Ok(())
+        }
+        Renew { nodes, users, .. } if nodes.is_empty() && users.is_empty() => {
+            renew(&directory, &Vec::from_iter(1..=directory.topology.nodes.len()), &[], issue.days)
+        }
+        Renew { nodes, users, .. } => renew(&directory, nodes, users, issue.days),
+    }
+}
+
+fn add_node(
+    mut directory: Directory,
+    address: &Address,
+    is_controller: bool,
+    days: u32,
+) -> Result<(), String> {
+    let id = directory.topology.add(address)?;
+    let config = valid_config(&directory, id, is_controller)?;
+    check_unused(&directory.node_dir(id), "move it away")?;
+    outputln!("copy the directory of the node to its host, and start it there:");
+    write_node(&directory, id, &config, days)?;
+    directory.save_topology()
+}
+
+fn renew(directory: &Directory, nodes: &[usize], users: &[String], days: u32) -> Result<(), String> {
+    for id in nodes {
+        directory.write_key_store(*id, days)?;
+        let (file, host) = (directory.node_dir(*id).join(KEY_STORE), &directory.topology.node(*id)?.host);
+        outputln!("renewed {}: copy it to {host}; the node loads it without a restart", file.display());
+    }
+    for user in users {
+        let dir = directory.user_dir(user);
+        if !dir.join(USER_KEY_STORE).exists() {
+            return Err(format!(
+                "{} has no certificate: 'quorate certificate user' issues one",
+                dir.display()
+            ));
+        }
+        directory.write_user(user, days)?;
+        outputln!("renewed {}", dir.display());
+    }
+    Ok(())
+}
+
+fn parse_override(text: &str) -> Result<(String, String), String> {
+    let (key, value) = text.split_once('=').ok_or("--override takes KEY=VALUE")?;
+    match key.trim() {
+        key if RESERVED_KEYS.contains(&key) => {
+            Err(format!("{key} follows from --nodes; change it in the file of a node"))
+        }
+        key => Ok((key.to_owned(), value.to_owned())),
+    }
+}
+
+/// Returns the configuration of a node, or the error that an override would cause on its host.
+fn valid_config(directory: &Directory, id: usize, is_controller: bool) -> Result<String, String> {
+    let text = node_config::text(&directory.topology, id, is_controller, directory.token_secret.expose())?;
+    let path = directory.node_dir(id).join("server.properties");
+    let sources = Sources { file: Some((&path, &text)), ..Sources::default() };
+    let settings = Settings::gather(&sources).map_err(|error| error.to_string())?;
+    ServerConfig::from_settings(&settings).map_err(|error| error.to_string())?;
+    if id == 1 {
+        settings.notes.iter().for_each(|note| errorln!("quorate: {note}"));
+    }
+    Ok(text)
+}
+
+fn write_node(directory: &Directory, id: usize, config: &str, days: u32) -> Result<(), String> {
+    directory.write_node(id, config, days)?;
+    let file = directory.node_dir(id).join("server.properties");
+    outputln!("  {}  quorate server {}", directory.topology.node(id)?, quoted(file.display()));
+    Ok(())
+}
+
+fn print_client(dir: &Path) {
+    outputln!("  quorate and Java  --command-config {}", quoted(dir.join(JAVA_FILE).display()));
+    outputln!("  librdkafka        kcat -F {}", quoted(dir.join(LIBRDKAFKA_FILE).display()));
+}
+
+/// Waits for other commands in the directory, which could give one id to two nodes.
+fn lock(dir: &Path) -> Result<fs::File, String> {
+    fs::File::open(dir).and_then(|file| file.lock().map(|()| file)).map_err(at(dir))
+}
+
+fn check_unused(dir: &Path, remedy: &str) -> Result<(), String> {
+    match fs::read_dir(dir).map(|mut entries| entries.next()) {
+        Ok(Some(_)) => Err(format!("{} is not empty, and nothing is overwritten: {remedy}", dir.display())),
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(at(dir)(error)),
+        _ => Ok(()),
+    }
+}
