@@ -4,7 +4,7 @@
 //! resource type ─► principal ─► name or prefix ─► address or range ─► ACLs
 //!              └─► name or prefix ─► number of ACLs
 //! ```
-//! Each step is a radix tree, so a look-up reads each of its keys once and visits only the ACLs that match them.
+//! Each step is a radix tree, so a look-up reads each of its keys once, however many ACLs there are.
 
 use std::{fmt, ops::Bound, sync::Arc};
 
@@ -38,7 +38,7 @@ struct Patterns<V> {
     literal: V,
 }
 
-/// The ACLs of one principal, pattern and host, sorted.
+/// The ACLs of one principal, pattern and key of a host, sorted.
 type Rules = SmallVec<[Arc<Acl>; 2]>;
 
 impl Acls {
@@ -52,7 +52,11 @@ impl Acls {
     ) -> impl Iterator<Item = &'a Acl> {
         let patterns = self.of_type(resource_type).principals.get(principal.as_bytes());
         let hosts = patterns.into_iter().flat_map(|patterns| patterns.matching(name));
-        hosts.flat_map(|hosts| hosts.prefixes(address.key())).flat_map(|(rules, _)| rules).map(Arc::as_ref)
+        let acls = hosts
+            .flat_map(|hosts| hosts.prefixes(address.key()))
+            .flat_map(|(rules, _)| rules)
+            .map(Arc::as_ref);
+        acls.filter(|acl| acl.host.matches_after_key(address))
     }
 
     /// Returns whether the pattern of any ACL matches the resource.
@@ -134,7 +138,7 @@ impl Acls {
         let index = Arc::make_mut(&mut self.types[position(acl.resource_type)]);
         index.counts.update_pattern(acl, |count| *count = count.saturating_add_signed(added));
         index.principals.update(acl.principal.as_bytes(), |patterns| {
-            patterns.update_pattern(acl, |hosts| hosts.update(&acl.host.key(), change));
+            patterns.update_pattern(acl, |hosts| hosts.update(acl.host.key(), change));
         });
     }
 }

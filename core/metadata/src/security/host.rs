@@ -6,77 +6,99 @@ use thiserror::Error;
 
 use super::WILDCARD;
 
-/// The first byte of the key of a host name, which differs from both address families.
+/// The key of a host name, which differs from both address families.
 const NO_FAMILY: u8 = 0;
 
 /// A host as it was written. As in Kafka, a host name is accepted and matches no address.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Host(String);
+pub struct Host {
+    text: Box<str>,
+    /// `None` for the wildcard and for a host name.
+    range: Option<Box<AddressBits>>,
+}
 
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 #[error("The host must be *, an IP address, or a CIDR range such as 10.0.0.0/8 or 2001:db8::/32.")]
 pub struct InvalidHost;
 
-/// An address as its family and a byte for each bit, so that a range is a prefix of its addresses.
-#[derive(Clone, Copy, Debug)]
+/// An address or a range, prepared for look-ups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AddressBits {
-    bytes: [u8; 129],
+    /// The family, then a byte for each hexadecimal digit.
+    digits: [u8; 33],
+    /// The number of significant bits.
     length: u8,
 }
 
 impl Host {
     #[must_use]
     pub fn any() -> Self {
-        Self(WILDCARD.to_owned())
+        Self { text: WILDCARD.into(), range: None }
     }
 
     /// # Errors
     /// The text is empty, or has a slash and is no range.
     pub fn parse(text: &str) -> Result<Self, InvalidHost> {
-        let is_valid = if text.contains('/') { range(text).is_some() } else { !text.is_empty() };
-        if is_valid { Ok(Self(text.to_owned())) } else { Err(InvalidHost) }
+        match range(text) {
+            None if text.is_empty() || text.contains('/') => Err(InvalidHost),
+            range => Ok(Self { text: text.into(), range: range.map(Box::new) }),
+        }
     }
 
     #[must_use]
     pub fn as_str(&self) -> &str {
-        &self.0
+        &self.text
     }
 
     #[must_use]
     pub fn matches(&self, address: IpAddr) -> bool {
-        self.0 == WILDCARD
-            || range(&self.0).is_some_and(|range| AddressBits::from(address).key().starts_with(range.key()))
+        let address = AddressBits::from(address);
+        address.key().starts_with(self.key()) && self.matches_after_key(&address)
     }
 
     /// Returns the common prefix of the keys of the matching addresses.
-    pub(super) fn key(&self) -> Vec<u8> {
-        match range(&self.0) {
-            Some(range) => range.key().to_vec(),
-            None if self.0 == WILDCARD => Vec::new(),
-            None => [&[NO_FAMILY], self.0.as_bytes()].concat(),
+    pub(super) fn key(&self) -> &[u8] {
+        match &self.range {
+            Some(range) => range.key(),
+            None if self.as_str() == WILDCARD => &[],
+            None => &[NO_FAMILY],
         }
+    }
+
+    /// Compares the bits of a range that ends within a digit, which its key lacks.
+    pub(super) fn matches_after_key(&self, address: &AddressBits) -> bool {
+        self.range.as_deref().is_none_or(|range| {
+            let bits = |of: &AddressBits| {
+                of.digits.get(range.key().len()).map(|digit| digit >> (4 - range.length % 4))
+            };
+            bits(range) == bits(address)
+        })
     }
 }
 
 impl AddressBits {
+    /// Returns the family and the whole significant digits.
     pub(super) fn key(&self) -> &[u8] {
-        self.bytes.get(..=usize::from(self.length)).unwrap_or(&self.bytes)
+        self.digits.get(..=usize::from(self.length / 4)).unwrap_or(&self.digits)
+    }
+
+    fn new(family: u8, octets: &[u8], length: u8) -> Self {
+        let mut digits = [family; 33];
+        let [_, pairs @ ..] = &mut digits;
+        for (pair, octet) in pairs.as_chunks_mut().0.iter_mut().zip(octets) {
+            *pair = [octet >> 4, octet & 0xf];
+        }
+        Self { digits, length }
     }
 }
 
 /// An IPv4-mapped address counts as IPv4.
 impl From<IpAddr> for AddressBits {
     fn from(address: IpAddr) -> Self {
-        let (family, mut bits, length) = match address.to_canonical() {
-            IpAddr::V4(address) => (4, u128::from(address.to_bits()) << 96, 32),
-            IpAddr::V6(address) => (6, address.to_bits(), 128),
-        };
-        let mut bytes = [family; 129];
-        for byte in bytes.iter_mut().skip(1).take(usize::from(length)) {
-            *byte = u8::from(bits >> 127 == 1);
-            bits <<= 1;
+        match address.to_canonical() {
+            IpAddr::V4(address) => Self::new(4, &address.octets(), 32),
+            IpAddr::V6(address) => Self::new(6, &address.octets(), 128),
         }
-        Self { bytes, length }
     }
 }
 

@@ -11,37 +11,44 @@ pub(super) trait Value: Clone + Default {
 
 /// A node with its subtree. Every node but an empty root has a value or several children. A clone shares the children.
 #[derive(Clone, Default)]
+#[repr(C)]
 pub(super) struct Trie<V> {
     /// The bytes of the key between the edge from the parent and this node.
     label: SmallVec<[u8; 16]>,
     /// The next byte of the keys of each child, sorted.
     edges: SmallVec<[u8; 16]>,
-    children: Vec<Arc<Self>>,
+    /// One allocation, so that a step of a descent follows one pointer.
+    children: Arc<[Self]>,
+    /// Spares a descent the cache lines of an empty value.
+    has_value: bool,
     value: V,
 }
 
 impl<V: Value> Value for Trie<V> {
     fn is_empty(&self) -> bool {
-        self.children.is_empty() && self.value.is_empty()
+        self.children.is_empty() && !self.has_value
     }
 }
 
 impl<V: Value> Trie<V> {
-    /// Returns the value of `key`, which may be empty.
     pub(super) fn get(&self, key: &[u8]) -> Option<&V> {
         self.prefixes(key).find_map(|(value, is_whole)| is_whole.then_some(value))
     }
 
-    /// Returns the values of the prefixes of `key`, and for each whether it is the whole key. Values may be empty.
+    /// Returns the values of the prefixes of `key`, and for each whether it is the whole key.
     pub(super) fn prefixes<'a>(&'a self, key: &[u8]) -> impl Iterator<Item = (&'a V, bool)> {
         let mut next = Some((self, key));
         iter::from_fn(move || {
-            let (node, key) = next.take()?;
-            let rest = if node.label.is_empty() { key } else { key.strip_prefix(node.label.as_slice())? };
-            next = rest.split_first().and_then(|(edge, rest)| {
-                Some((&**node.children.get(node.edges.binary_search(edge).ok()?)?, rest))
-            });
-            Some((&node.value, rest.is_empty()))
+            loop {
+                let (node, key) = next.take()?;
+                let rest = if node.label.is_empty() { key } else { key.strip_prefix(node.label.as_slice())? };
+                next = rest.split_first().and_then(|(edge, rest)| {
+                    Some((node.children.get(node.edges.binary_search(edge).ok()?)?, rest))
+                });
+                if node.has_value {
+                    return Some((&node.value, rest.is_empty()));
+                }
+            }
         })
     }
 
@@ -50,7 +57,7 @@ impl<V: Value> Trie<V> {
         let mut pending: SmallVec<[&Self; 16]> = iter::once(self).collect();
         iter::from_fn(move || {
             let node = pending.pop()?;
-            pending.extend(node.children.iter().rev().map(Arc::as_ref));
+            pending.extend(node.children.iter().rev());
             Some(&node.value)
         })
     }
@@ -63,27 +70,35 @@ impl<V: Value> Trie<V> {
         let common = self.label.iter().zip(key).take_while(|(one, other)| one == other).count();
         self.split(common);
         match key.get(common..).and_then(<[u8]>::split_first) {
-            None => change(&mut self.value),
+            None => {
+                change(&mut self.value);
+                self.has_value = !self.value.is_empty();
+            }
             Some((edge, rest)) => {
-                let (at, mut child) = self.take_child(*edge);
-                Arc::make_mut(&mut child).update(rest, change);
-                if !child.is_empty() {
-                    self.edges.insert(at, *edge);
-                    self.children.insert(at, child);
+                let at = self.find_or_add_child(*edge);
+                if let Some(child) = Arc::make_mut(&mut self.children).get_mut(at) {
+                    child.update(rest, change);
                 }
+                self.remove_if_empty(at);
             }
         }
         self.merge();
     }
 
-    /// Removes the child of an edge, or creates one. Returns it with its position.
-    fn take_child(&mut self, edge: u8) -> (usize, Arc<Self>) {
-        match self.edges.binary_search(&edge) {
-            Ok(at) => {
-                self.edges.remove(at);
-                (at, self.children.remove(at))
-            }
-            Err(at) => (at, Arc::default()),
+    /// Returns the position of the child of an edge.
+    fn find_or_add_child(&mut self, edge: u8) -> usize {
+        self.edges.binary_search(&edge).unwrap_or_else(|at| {
+            let (before, after) = self.children.split_at(at);
+            self.children = before.iter().chain([&Self::default()]).chain(after).cloned().collect();
+            self.edges.insert(at, edge);
+            at
+        })
+    }
+
+    fn remove_if_empty(&mut self, at: usize) {
+        if self.children.get(at).is_some_and(Self::is_empty) {
+            self.children = self.children.iter().filter(|child| !child.is_empty()).cloned().collect();
+            self.edges.remove(at);
         }
     }
 
@@ -93,18 +108,16 @@ impl<V: Value> Trie<V> {
             let mut child = mem::take(self);
             self.label = child.label.drain(..length).collect();
             self.edges.push(child.label.remove(0));
-            self.children.push(Arc::new(child));
+            child.label.shrink_to_fit();
+            self.children = Arc::new([child]);
         }
     }
 
     /// Replaces a node without a value by its only child.
     fn merge(&mut self) {
-        if self.value.is_empty()
-            && self.children.len() == 1
-            && let Some(child) = self.children.pop()
-        {
+        if let ([child], false) = (&*self.children, self.has_value) {
             let label = self.label.iter().chain(&self.edges).chain(&child.label).copied().collect();
-            *self = Self { label, ..Arc::unwrap_or_clone(child) };
+            *self = Self { label, ..child.clone() };
         }
     }
 }
