@@ -81,7 +81,7 @@ pub enum Command {
     /// Sets and deletes SCRAM credentials (KIP-554).
     #[prost(message, tag = "36")]
     AlterUsers(AlterUsers),
-    /// Creates the users that do not exist yet. Applied once; rejected after that.
+    /// Creates users, and replaces those with their names. Applied once; rejected after that.
     #[prost(message, tag = "37")]
     CreateFirstUsers(AlterUsers),
     /// Creates a delegation token (KIP-48).

@@ -38,6 +38,8 @@ mod longest_log_test;
 mod random_test;
 #[cfg(test)]
 mod reassignment_test;
+#[cfg(test)]
+mod security_test;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]

@@ -201,7 +201,7 @@ mod tests {
     use proptest::{prelude::*, test_runner::RngSeed};
     use quorate_metadata::{Command, security::AlterUsers};
 
-    use super::*;
+    use super::{Rng, *};
 
     #[test]
     fn a_password_and_its_salted_form_give_the_same_credential() {

@@ -7,7 +7,7 @@ use crate::{
     image::Image,
     security::{
         Acl, AclList, AlterQuotas, AlterToken, AlterUsers, DelegationToken, EntityName, NAME_BYTES_MAX,
-        QuotaEntity, Quotas, RemoveExpiredTokens, SecurityMetadata,
+        QuotaEntity, Quotas, RemoveExpiredTokens, ScramMechanism, SecurityMetadata,
     },
     version::{self, MetadataVersion},
 };
@@ -66,11 +66,16 @@ pub(super) fn alter_users(draft: &mut SecurityMetadata, command: AlterUsers) -> 
     limit(draft.users.names().len(), USERS_MAX, "users in a cluster")
 }
 
-pub(super) fn create_first_users(draft: &mut SecurityMetadata, mut command: AlterUsers) -> Outcome {
+pub(super) fn create_first_users(draft: &mut SecurityMetadata, command: AlterUsers) -> Outcome {
     if std::mem::replace(&mut draft.has_first_users, true) {
         return Err(Rejection::AlreadyBootstrapped);
     }
-    command.changes.retain(|change| draft.users.credentials(&change.user).is_empty());
+    // Any client of an open cluster may have created a user with the name of the later super user.
+    for change in &command.changes {
+        ScramMechanism::VALUES
+            .into_iter()
+            .for_each(|mechanism| draft.users.set(&change.user, mechanism, None));
+    }
     alter_users(draft, command)
 }
 

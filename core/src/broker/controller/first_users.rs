@@ -51,5 +51,5 @@ pub(super) async fn create(server: &ControllerServer, epoch: Epoch) {
         }
     }
     let users = node.security.first_users();
-    tracing::info!(?users, "created the users of quorate.first.users.file that did not exist");
+    tracing::info!(?users, "created the users of quorate.first.users.file");
 }
