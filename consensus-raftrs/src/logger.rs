@@ -14,6 +14,10 @@ struct Line(String);
 
 impl Serializer for Line {
     fn emit_arguments(&mut self, key: Key, value: &fmt::Arguments<'_>) -> slog::Result {
+        // These values have the data of entries, and so the hashes of passwords.
+        if matches!(key, "msg" | "ents") {
+            return Ok(());
+        }
         Ok(write!(self.0, " {key}={value}")?)
     }
 }
@@ -49,4 +53,13 @@ fn enabled(level: Level) -> bool {
         Level::Info => tracing::enabled!(target: "raft", tracing::Level::DEBUG),
         Level::Debug | Level::Trace => tracing::enabled!(target: "raft", tracing::Level::TRACE),
     }
+}
+
+#[test]
+fn a_line_omits_the_data_of_entries() {
+    let mut line = Line(String::new());
+    for key in ["msg", "to", "ents"] {
+        line.emit_u8(key, 1).unwrap();
+    }
+    assert_eq!(line.0, " to=1");
 }
