@@ -2,6 +2,7 @@
 //! do not wait and read no clock; `broker` performs them.
 #![forbid(unsafe_code)]
 
+mod acls;
 mod client_metrics;
 mod configs;
 mod decide;
@@ -21,6 +22,7 @@ mod decide_test;
 #[cfg(test)]
 mod topics_test;
 
+pub use acls::{acl_filter, acls_to_delete, no_authorizer, requested_acls};
 pub use configs::{ConfigPlan, ConfigPlanner, plan_configs};
 pub use decide::{Decision, PRODUCER_ID_BLOCK, controller_up, decide};
 pub use duplicates::{distinct, duplicates};

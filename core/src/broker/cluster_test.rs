@@ -17,6 +17,7 @@ use crate::{
         controller::service::{self, ControllerRequest, Peer},
         controller_client::registration,
         metadata_log::{image_file, observer_client::Observer, quorum_node::QuorumNode},
+        security::Security,
         start::{Constructed, Started},
         storage::previous_run::RunFile,
     },
@@ -57,6 +58,8 @@ pub(crate) struct SimulatedCluster {
     pub(crate) disks: BTreeMap<i32, SimulatedDisk>,
     /// Changes the configuration of each node that starts.
     pub(crate) configure: fn(&mut BrokerConfig),
+    /// Returns the security settings of each node that starts.
+    pub(crate) security: fn(&BrokerConfig) -> Security,
     starts: u64,
 }
 
@@ -87,6 +90,7 @@ impl SimulatedCluster {
             nodes: BTreeMap::new(),
             disks: BTreeMap::new(),
             configure: |_| {},
+            security: |_| Security::default(),
             starts: 0,
         }
     }
@@ -139,7 +143,8 @@ impl SimulatedCluster {
         };
         let mut config = config(node);
         (self.configure)(&mut config);
-        let constructed = Constructed::new(config, runtime, consensus);
+        let security = (self.security)(&config);
+        let constructed = Constructed::with_security(config, security, runtime, consensus);
         let connections = TaskScope::single_threaded();
         let bound = bind(constructed.broker(), &machine, &connections);
         let started = constructed.bound(bound).start(storage_state).await.unwrap();

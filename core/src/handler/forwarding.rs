@@ -14,7 +14,7 @@ use crate::{
             requester::{BrokerAccess, Requester},
         },
     },
-    controller::RequestError,
+    controller::{RequestError, no_authorizer},
     protocol::apis::{ListenerPurposes, StartupWait},
     security::Principal,
 };
@@ -28,6 +28,9 @@ pub(super) fn begin(
     wait: StartupWait,
 ) -> Result<PendingResponse, CloseReason> {
     let body = (handler.read)(request.body.clone(), request.version)?;
+    if handler.needs_authorizer && handlers.broker.security.authorizer().is_none() {
+        return Ok(PendingResponse::Ready(request.respond(&*body.failed(&no_authorizer(), request.version))));
+    }
     let broker = handlers.broker.clone();
     let (client_id, version) = (request.client_id().into_owned(), Some(request.version));
     let requester = Requester { client_id, version, ..requester(handlers, context) };

@@ -3,7 +3,6 @@
 //!
 //! Responses of a connection are sent in the order of its requests. See `connection`.
 
-mod acls;
 mod alter_replica_log_dirs;
 mod api_versions;
 mod authorized_operations;
@@ -13,15 +12,18 @@ mod connection;
 mod connection_quotas;
 mod controller;
 mod delete_records;
+mod describe_acls;
 mod describe_client_quotas;
 mod describe_cluster;
 mod describe_configs;
+mod describe_delegation_token;
 mod describe_log_dirs;
 mod describe_producers;
 mod describe_quorum;
 #[cfg(test)]
 mod describe_test;
 mod describe_topic_partitions;
+mod describe_user_scram_credentials;
 mod dispatch;
 mod fetch;
 mod fetch_session;
@@ -74,19 +76,19 @@ pub use request::ConnectionContext;
 
 /// The APIs that the receiving node serves, at least in part. `broker::controller` lists those of the active controller.
 const LOCAL_APIS: &[Declaration<Handler>] = &[
-    acls::CREATE_API,
-    acls::DELETE_API,
-    acls::DESCRIBE_API,
     alter_replica_log_dirs::API,
     api_versions::API,
     delete_records::API,
+    describe_acls::API,
     describe_client_quotas::API,
     describe_cluster::API,
     describe_configs::API,
+    describe_delegation_token::API,
     describe_log_dirs::API,
     describe_producers::API,
     describe_quorum::API,
     describe_topic_partitions::API,
+    describe_user_scram_credentials::API,
     fetch::API,
     group::consumer_group_describe::API,
     group::consumer_group_heartbeat::API,
@@ -117,8 +119,8 @@ const LOCAL_APIS: &[Declaration<Handler>] = &[
     unregister_controller::API,
 ];
 
-const ROUTES: &[Route] = &routes::merge::<{ routes::count(LOCAL_APIS) }>(LOCAL_APIS);
-pub(crate) const APIS: &[Api] = &routes::apis::<{ ROUTES.len() }>(ROUTES);
+const ROUTES: &[Route] = &routes::merge(LOCAL_APIS);
+pub(crate) const APIS: &[Api] = &routes::apis(ROUTES);
 
 /// Returns the permission that the requests of an API need; `None` if the API is not served.
 #[must_use]

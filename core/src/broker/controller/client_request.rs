@@ -14,7 +14,7 @@ use crate::{
     broker::metadata_log::request_ids::RequestTag,
     controller::{RequestError, TopicPlanner},
     ids::LogIndex,
-    metadata::{ApplyResult, Command, CommandOutput, Image},
+    metadata::{ApplyResult, Command, CommandOutput, Image, apply::validate},
     protocol::{apis::ApiKey, errors::ErrorCode},
     runtime::Moment,
     security::{audit::Event, authorizer::Caller},
@@ -26,9 +26,14 @@ const PLANS_MAX: usize = 10;
 /// Limits the parts of a request that are planned and proposed at once: the fencing of a broker waits behind them.
 pub(super) const PARTS_PER_STEP: usize = 256;
 
-/// Errors that a deposed controller would return for a topic that its successor has created or deleted.
-const EXISTENCE_ERRORS: [ErrorCode; 3] =
-    [ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, ErrorCode::UNKNOWN_TOPIC_ID, ErrorCode::TOPIC_ALREADY_EXISTS];
+/// Errors that a deposed controller would return for a resource that its successor has created or deleted.
+const EXISTENCE_ERRORS: [ErrorCode; 5] = [
+    ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+    ErrorCode::UNKNOWN_TOPIC_ID,
+    ErrorCode::TOPIC_ALREADY_EXISTS,
+    ErrorCode::RESOURCE_NOT_FOUND,
+    ErrorCode::DELEGATION_TOKEN_NOT_FOUND,
+];
 
 /// A client's request that a broker forwarded.
 pub(crate) struct ClientRequest<'a> {
@@ -133,6 +138,32 @@ impl ClientRequest<'_> {
             plans += 1;
             plan = replan(&self.context.server.node.image_arc());
         }
+    }
+
+    /// As [`ClientRequest::apply_for_output`], for a command that is not planned again. An error in its place is returned
+    /// unless an earlier attempt has applied this part.
+    pub(super) async fn apply_command(
+        &self,
+        part: usize,
+        command: Result<Command, RequestError>,
+    ) -> Result<(LogIndex, CommandOutput), RequestError> {
+        let plan = |image: &Image| -> Plan<()> {
+            let command = command.clone()?;
+            validate(image, &command)?;
+            Ok(((), command))
+        };
+        let (index, output, _) = self.apply_for_output(part, plan(&self.context.image), plan).await?;
+        Ok((index, output))
+    }
+
+    /// Runs a long search on a pooled thread, so that heartbeats do not wait for it. Searches run one at a time.
+    pub(super) async fn on_other_thread<T: Send + 'static>(
+        &self,
+        search: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, RequestError> {
+        let server = self.context.server;
+        let _turn = server.search_lock.lock().await;
+        server.node.runtime.tasks.run_blocking(search).await.ok_or_else(not_controller)
     }
 
     /// Confirms with a quorum that no other controller has committed entries (ReadIndex, Raft thesis 6.4).

@@ -12,7 +12,8 @@ use quorate_consensus::{
 use tokio::sync::Notify;
 
 use super::{
-    ControllerServer, active_controller::ActiveController, first_users, offline_partitions, upgrade,
+    ControllerServer, active_controller::ActiveController, expired_tokens, first_users, offline_partitions,
+    upgrade,
 };
 use crate::{
     broker::node::{ControllerLocation, NodeContext},
@@ -78,6 +79,7 @@ pub(crate) async fn lead(server: &Arc<ControllerServer>, leading: Leading) {
     tokio::select! { biased;
         () = decide_until_lost(server, &controller) => {}
         () = upgrade::run(server, epoch) => {}
+        () = expired_tokens::remove(server, epoch) => {}
         () = offline_partitions::log_changes(server) => {}
     }
 }

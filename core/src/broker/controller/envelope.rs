@@ -35,12 +35,18 @@ pub(super) const API: Declaration<BrokerRequestHandler> = Declaration {
 
 /// The APIs of clients that the active controller serves.
 pub(crate) const FORWARDED_APIS: &[Declaration<ForwardedHandler>] = &[
+    super::acls::CREATE_API,
+    super::acls::DELETE_API,
     super::alter_client_quotas::API,
     super::alter_configs::API,
     super::alter_configs::INCREMENTAL_API,
     super::alter_partition_reassignments::API,
+    super::alter_user_scram_credentials::API,
     super::create_partitions::API,
     super::create_topics::API,
+    super::delegation_tokens::CREATE_API,
+    super::delegation_tokens::EXPIRE_API,
+    super::delegation_tokens::RENEW_API,
     super::delete_topics::API,
     super::describe_quorum::API,
     super::elect_leaders::API,

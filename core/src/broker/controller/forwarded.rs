@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     controller::RequestError,
+    ids::LogIndex,
     metadata::version::MetadataVersion,
     protocol::{
         bodies::{self, EncodeError, RequestBody, ResponseBody},
@@ -20,6 +21,9 @@ pub(crate) trait Forwarded: RequestBody<Response: ResponseBody> + Send + Sync + 
     /// The metadata version from which every controller serves the API. An older one would close the connection.
     const SINCE: Option<MetadataVersion> = None;
 
+    /// A broker without an authorizer rejects the request: its clients must not write the rules of other brokers.
+    const NEEDS_AUTHORIZER: bool = false;
+
     /// Serves the request. If the response contains NOT_CONTROLLER, the broker repeats the request at the next controller.
     fn serve(
         client: &ClientRequest<'_>,
@@ -28,6 +32,17 @@ pub(crate) trait Forwarded: RequestBody<Response: ResponseBody> + Send + Sync + 
 
     /// The response to a request that was not forwarded, or has no response from the controller.
     fn error_response(&self, error: &RequestError) -> Self::Response;
+
+    /// The response to a request that is applied by one entry, or fails as a whole.
+    fn respond(
+        &self,
+        result: Result<(LogIndex, Self::Response), RequestError>,
+    ) -> ControllerResponse<Self::Response> {
+        match result {
+            Ok((index, body)) => ControllerResponse { body, index: Some(index) },
+            Err(error) => ControllerResponse { body: self.error_response(&error), index: None },
+        }
+    }
 
     /// The request's own timeout in ms; `None` if it has no such field.
     fn timeout_ms(&self) -> Option<i32> {
@@ -49,6 +64,7 @@ pub(crate) trait Forwarded: RequestBody<Response: ResponseBody> + Send + Sync + 
 #[derive(Clone, Copy)]
 pub(crate) struct ForwardedHandler {
     pub(super) serve: for<'a> fn(&'a ClientRequest<'a>, &'a ControllerRequest) -> Serving<'a>,
+    pub(crate) needs_authorizer: bool,
     pub(crate) read: fn(Bytes, i16) -> ReadResult,
     pub(crate) since: Option<MetadataVersion>,
 }
@@ -61,6 +77,7 @@ impl ForwardedHandler {
             serve: |client, request| {
                 Box::pin(async move { Ok(R::serve(client, &request.decode()?).await.boxed()) })
             },
+            needs_authorizer: R::NEEDS_AUTHORIZER,
             read: |body, version| Ok(Box::new(R::read(body, version)?)),
             since: R::SINCE,
         }

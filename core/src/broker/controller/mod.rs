@@ -3,23 +3,27 @@
 //!
 //! A file declares its API, and is listed in `envelope` if clients send it, or in `service` if brokers do.
 
+mod acls;
 mod active_controller;
 mod allocate_producer_ids;
 mod alter_client_quotas;
 pub(crate) mod alter_configs;
 pub(crate) mod alter_partition;
 mod alter_partition_reassignments;
+mod alter_user_scram_credentials;
 pub(super) mod broker_heartbeat;
 pub(crate) mod broker_registration;
 pub(crate) mod broker_request;
 mod client_request;
 mod create_partitions;
 mod create_topics;
+mod delegation_tokens;
 mod delete_topics;
 pub mod describe_quorum;
 mod driver;
 mod elect_leaders;
 pub(crate) mod envelope;
+mod expired_tokens;
 mod first_users;
 pub(crate) mod forwarded;
 mod list_partition_reassignments;
@@ -36,6 +40,8 @@ mod voters;
 
 #[cfg(test)]
 mod client_requests_test;
+#[cfg(test)]
+mod security_test;
 
 use std::sync::Arc;
 
@@ -52,10 +58,18 @@ pub struct ControllerServer {
     listener: (String, u16),
     /// Set while this node is the active controller.
     active: ArcSwapOption<ActiveController>,
+    /// Limits the searches of clients' requests to one pooled thread.
+    search_lock: tokio::sync::Mutex<()>,
 }
 
 impl ControllerServer {
     pub(super) fn new(log: &Arc<MetadataLog>, listener: (String, u16)) -> Arc<Self> {
-        Arc::new(Self { node: log.node.clone(), log: log.clone(), listener, active: ArcSwapOption::empty() })
+        Arc::new(Self {
+            node: log.node.clone(),
+            log: log.clone(),
+            listener,
+            active: ArcSwapOption::empty(),
+            search_lock: tokio::sync::Mutex::default(),
+        })
     }
 }

@@ -10,6 +10,7 @@ use crate::{
         command::{ConfigTarget, Election, Id, SetConfigs, uuid},
         configs::broker_keys,
         reassignment::TargetAssignment,
+        security::QuotaEntity,
     },
 };
 
@@ -64,6 +65,23 @@ fn describe(before: &Image, after: &Image, command: &Command, output: &CommandOu
             return lines.collect();
         }
         (Command::UnregisterBroker(broker), _) => format!("unregistered broker {}", broker.node),
+        (Command::CreateAcls(_), CommandOutput::Acls(acls)) => {
+            return acls.iter().map(|acl| format!("created ACL: {acl}")).collect();
+        }
+        (Command::DeleteAcls(_), CommandOutput::Acls(acls)) => {
+            return acls.iter().map(|acl| format!("deleted ACL: {acl}")).collect();
+        }
+        (Command::AlterUsers(altered), _) => {
+            return altered.changes.iter().map(ToString::to_string).collect();
+        }
+        (Command::CreateToken(token), _) => format!("created {token}"),
+        (Command::AlterToken(altered), CommandOutput::Token(token)) if altered.removes => {
+            format!("removed {token}")
+        }
+        (_, CommandOutput::Token(token)) => {
+            format!("set the expiry timestamp of {token} to {}", token.expiry_ms)
+        }
+        (Command::AlterQuotas(altered), _) => quotas(after, &altered.entity()),
         (other, _) => format!("applied {other:?}"),
     };
     vec![line]
@@ -103,6 +121,14 @@ fn configs(after: &Image, set: &SetConfigs) -> Option<String> {
     };
     let changes: Vec<String> = keys.into_iter().map(change).collect();
     Some(format!("changed the configs of {resource}: {}", changes.join(", ")))
+}
+
+fn quotas(after: &Image, entity: &QuotaEntity) -> String {
+    let Some(quotas) = after.security.quotas.get(entity) else {
+        return format!("deleted the quotas of {entity}");
+    };
+    let values: Vec<String> = quotas.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    format!("changed the quotas of {entity} to {}", values.join(", "))
 }
 
 fn assignment(key: &str, value: &str) -> String {
