@@ -13,3 +13,4 @@ pub mod namespace;
 pub mod scenarios;
 pub mod security;
 pub mod test_clusters;
+pub mod token_server;
