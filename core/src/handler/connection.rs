@@ -14,7 +14,6 @@ use std::{
     collections::VecDeque,
     future::poll_fn,
     net::SocketAddr,
-    pin::pin,
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
@@ -23,6 +22,7 @@ use std::{
 use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 
 use super::{
+    connection_timeouts::{self, Waiting},
     controller,
     handlers::Handlers,
     login::{ActiveSession, audit_tls_client, login},
@@ -36,9 +36,9 @@ use crate::{
         frame::{Frame, FrameError, FrameReader},
         header,
         memory_pool::MemoryPool,
-        outgoing::{OutgoingFrame, write_frames},
+        outgoing::OutgoingFrame,
     },
-    runtime::{Clock, Connection, Moment, ReadHalf, TaskScope, WriteHalf},
+    runtime::{Clock, Connection, ReadHalf, TaskScope, WriteHalf},
 };
 
 /// Limits the Produce requests of a connection that wait for replicas, and so those that share a sync. Java has five in
@@ -48,16 +48,6 @@ const WAITING_PRODUCE_MAX: usize = 256;
 const WAITING_BYTES_MAX: usize = 8 << 20;
 /// Responses are collected up to this size before they are written.
 const WRITE_BATCH_BYTES: usize = 256 << 10;
-/// The maximal interval between two checks of a connection's timeouts.
-const CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// The minimal interval, which is the precision of `connections.max.idle.ms`.
-const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// A connection is closed if a request is not complete after this time.
-const FRAME_TIMEOUT: Duration = Duration::from_secs(60);
-/// A connection is closed if the peer receives no responses for this time.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(600);
-/// The timeout of writes if the connection's next request holds memory that other connections wait for.
-const CONTENDED_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Serves a connection until the peer closes it or violates the protocol, a disk hangs, or `tasks` stop.
 ///
@@ -213,18 +203,10 @@ enum Event {
     Tick,
 }
 
-/// The times from which the timeouts of a connection count.
-struct Waiting {
-    /// The last time at which a request was received, in progress, or had its response sent.
-    active: Moment,
-    /// The first check that found an incomplete request, if nothing has been received since.
-    partial: Option<Moment>,
-}
-
 impl ConnectionLoop {
     async fn run(&mut self, idle: Option<Duration>) -> Result<(), CloseReason> {
-        let mut waiting = Waiting { active: self.clock.now(), partial: None };
-        let mut tick = Box::pin(pause(self.clock.clone(), self.until_check(&waiting, idle)));
+        let mut waiting = Waiting::since(self.clock.now());
+        let mut tick = Box::pin(pause(self.clock.clone(), waiting.until_check(self.clock.now(), idle)));
         loop {
             self.work().await?;
             if self.next_request() == NextRequest::EndOfInput && self.pending.is_empty() {
@@ -232,14 +214,14 @@ impl ConnectionLoop {
             }
             match self.next_event(tick.as_mut()).await {
                 Event::ResponseReady | Event::Unmuted => waiting.active = self.clock.now(),
-                Event::Arrived => waiting = Waiting { active: self.clock.now(), partial: None },
+                Event::Arrived => waiting = Waiting::since(self.clock.now()),
                 Event::Received(frame) => {
                     self.take(frame)?;
-                    waiting = Waiting { active: self.clock.now(), partial: None };
+                    waiting = Waiting::since(self.clock.now());
                 }
                 Event::Tick => {
                     self.check(&mut waiting, idle)?;
-                    tick.set(pause(self.clock.clone(), self.until_check(&waiting, idle)));
+                    tick.set(pause(self.clock.clone(), waiting.until_check(self.clock.now(), idle)));
                 }
             }
         }
@@ -254,20 +236,7 @@ impl ConnectionLoop {
             session.check_credential()?;
         }
         let is_partial = self.next_request() != NextRequest::Blocked && self.input.has_partial_frame();
-        waiting.partial = is_partial.then(|| waiting.partial.unwrap_or(now));
-        if waiting.partial.is_some_and(|since| now.since(since) >= FRAME_TIMEOUT) {
-            return Err(CloseReason(format!("a request was incomplete for {} s", FRAME_TIMEOUT.as_secs())));
-        }
-        if idle.is_some_and(|idle| now.since(waiting.active) >= idle) {
-            return Err(CloseReason("no request within connections.max.idle.ms".to_owned()));
-        }
-        Ok(())
-    }
-
-    fn until_check(&self, waiting: &Waiting, idle: Option<Duration>) -> Duration {
-        let waited = self.clock.now().since(waiting.active);
-        let left = idle.map_or(CHECK_INTERVAL, |idle| idle.saturating_sub(waited));
-        left.clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL)
+        waiting.check(now, is_partial, idle)
     }
 
     fn next_request(&self) -> NextRequest {
@@ -410,26 +379,11 @@ impl ConnectionLoop {
             }
         }
         if !frames.is_empty() {
-            self.write(frames).await?;
+            let held = self.input.holds_memory().then_some(&self.memory);
+            connection_timeouts::write(frames, &mut self.output, &self.clock, held).await?;
         }
         closed?;
         Ok(any)
-    }
-
-    /// Writes responses as fast as the peer receives them.
-    async fn write(&mut self, frames: Vec<OutgoingFrame>) -> Result<(), CloseReason> {
-        let holds_memory = self.input.holds_memory();
-        let mut written = pin!(write_frames(frames, &mut self.output));
-        let mut waited = Duration::ZERO;
-        loop {
-            if let Ok(written) = self.clock.timeout(CONTENDED_WRITE_TIMEOUT, &mut written).await {
-                return written.map_err(|error| CloseReason(format!("a response was not sent: {error}")));
-            }
-            waited += CONTENDED_WRITE_TIMEOUT;
-            if waited >= WRITE_TIMEOUT || (holds_memory && self.memory.is_exhausted()) {
-                return Err(CloseReason(format!("the peer has read no response for {} s", waited.as_secs())));
-            }
-        }
     }
 }
 

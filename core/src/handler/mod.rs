@@ -10,6 +10,7 @@ mod auto_creation;
 mod broker_loggers;
 mod connection;
 mod connection_quotas;
+mod connection_timeouts;
 mod controller;
 mod delete_records;
 mod describe_acls;
