@@ -175,3 +175,7 @@ impl<'a> Parser<'a> {
         SyntaxError { line: self.line, expected }
     }
 }
+
+#[cfg(test)]
+#[path = "jaas_test.rs"]
+mod tests;

@@ -238,7 +238,7 @@ pub(super) fn apply_state(replica: &Arc<Replica>, state: &Partition) {
 }
 
 /// Two brokers, both alive, and the topic with `count` partitions of one state and one that node 2 leads.
-fn image(incarnation: Uuid, topic: TopicId, state: &Partition, count: i32) -> Image {
+pub(super) fn image(incarnation: Uuid, topic: TopicId, state: &Partition, count: i32) -> Image {
     let mut image = Image {
         index: LogIndex(9),
         bootstrap: Some(BootstrapMetadata {

@@ -6,6 +6,8 @@ mod endpoint;
 mod error;
 mod key_fetcher;
 mod login;
+#[cfg(test)]
+mod provider_test;
 mod requests;
 mod token_source;
 

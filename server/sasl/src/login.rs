@@ -163,3 +163,7 @@ async fn exchange_oauth(
     requests::authenticate(connection, "\x01").await?;
     Err(LoginError::Rejected(printable(&last.text)))
 }
+
+#[cfg(test)]
+#[path = "login_test.rs"]
+mod tests;

@@ -84,3 +84,7 @@ impl EnabledMechanism {
         Ok(Self { mechanism, exchange, lifetime_max: Some(lifetime_max).filter(|max| !max.is_zero()) })
     }
 }
+
+#[cfg(test)]
+#[path = "settings_test.rs"]
+mod tests;

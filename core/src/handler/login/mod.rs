@@ -10,8 +10,14 @@
 
 mod attempt;
 mod channel;
+#[cfg(test)]
+mod login_test;
 mod responses;
 mod session;
+#[cfg(test)]
+mod session_test;
+#[cfg(test)]
+mod testing;
 
 use std::sync::Arc;
 

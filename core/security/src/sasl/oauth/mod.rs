@@ -11,3 +11,7 @@ pub use key_cache::{KeyCache, RefreshRequest};
 pub use key_set::KeySet;
 pub use message::{ERROR_CHALLENGE, client_message};
 pub use validator::{JWKS_URL_KEY, Validator};
+
+#[cfg(test)]
+#[path = "oauth_test.rs"]
+mod tests;

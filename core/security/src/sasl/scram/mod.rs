@@ -11,3 +11,7 @@ pub use keys::{credential, salted_password};
 pub use messages::{NONCE_BYTES, encode_nonce};
 pub(super) use server::Challenge;
 pub use server::verify_password;
+
+#[cfg(test)]
+#[path = "scram_test.rs"]
+mod tests;
