@@ -297,10 +297,15 @@ impl ConnectionLoop {
                 self.context.record_request(self.clock.now());
                 self.pending_max =
                     (WAITING_BYTES_MAX / frame.bytes.len().max(1)).clamp(2, WAITING_PRODUCE_MAX);
-                match &mut self.session {
-                    None => self.pending.push_back(throttling::begin(&self.handlers, &self.context, frame)),
-                    Some(session) => self.pending.extend(session.begin(frame)),
-                }
+                let admitted = match &mut self.session {
+                    Some(session) => session.admit(frame),
+                    None => Ok(Some(frame)),
+                };
+                self.pending.push_back(match admitted {
+                    Ok(Some(frame)) => throttling::begin(&self.handlers, &self.context, frame),
+                    Ok(None) => return Ok(()),
+                    Err(end) => PendingResponse::Ready(Response::Close(end.into())),
+                });
                 Ok(())
             }
             Err(error @ FrameError::Length { .. }) => {

@@ -5,9 +5,8 @@ use std::{sync::Arc, time::Duration};
 use super::{attempt::Attempt, channel::Channel};
 use crate::{
     handler::{
-        dispatch,
         handlers::Handlers,
-        request::{CloseReason, ConnectionContext, PendingResponse, Response},
+        request::{CloseReason, ConnectionContext},
     },
     protocol::{
         apis::ApiKey,
@@ -47,26 +46,19 @@ impl ActiveSession {
         }))
     }
 
-    /// Begins a request if the session is valid. A handshake is kept for [`Self::reauthenticate`].
-    pub(in crate::handler) fn begin(&mut self, frame: Frame) -> Option<PendingResponse> {
+    /// Returns the request if the session is valid. A handshake is kept for [`Self::reauthenticate`].
+    pub(in crate::handler) fn admit(&mut self, frame: Frame) -> Result<Option<Frame>, SessionEnd> {
         if self.session.lifetime.is_some()
             && header::read_prefix(&frame.bytes).is_ok_and(|prefix| prefix.key == ApiKey::SASL_HANDSHAKE)
         {
             self.handshake = Some(frame);
-            return None;
+            return Ok(None);
         }
-        Some(match self.check() {
-            Ok(()) => dispatch::begin(&self.handlers, &self.context, frame),
-            Err(end) => PendingResponse::Ready(Response::Close(end.into())),
-        })
-    }
-
-    fn check(&self) -> Result<(), SessionEnd> {
         // Nodes do not re-authenticate, and the end of their connections would interrupt replication and heartbeats.
         if self.context.hello.get().is_none() {
             self.session.check_lifetime(self.context.last_request())?;
         }
-        self.check_credential()
+        self.check_credential().map(|()| Some(frame))
     }
 
     pub(in crate::handler) fn check_credential(&self) -> Result<(), SessionEnd> {
