@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use quorate_consensus::runtime::{Backoff, Clock};
+use quorate_consensus::runtime::{Backoff, Clock, TaskScope};
 use quorate_security::{
     InvalidProperty,
     sasl::{
@@ -45,8 +45,18 @@ impl KeyFetcher {
         })
     }
 
-    /// Fetches the keys at the refresh interval, and when a login needs a key that is unknown. Never returns.
-    pub async fn run(self, clock: Clock) {
+    /// Fetches the keys at the refresh interval, and when a login needs a key that is unknown, until `tasks` stop.
+    pub fn start(self, tasks: &TaskScope, clock: Clock) {
+        let scope = tasks.clone();
+        tasks.spawn(async move {
+            tokio::select! { biased;
+                () = scope.stopping() => {}
+                () = self.run(clock) => {}
+            }
+        });
+    }
+
+    async fn run(self, clock: Clock) {
         let (cache, mut failures) = (&self.validator.keys, 0u32);
         let pause = FETCH_INTERVAL_MIN.min(self.refresh_interval);
         loop {

@@ -119,7 +119,7 @@ async fn keys_are_refreshed_at_a_limited_rate_and_outlast_a_failing_endpoint() {
         (JWKS_URL_KEY, &format!("file://{}", file.path().display())),
     ]);
     let validator = ListenerSettings::read(&properties).unwrap().validator().unwrap().clone();
-    TaskScope::threaded().spawn(KeyFetcher::new("CLIENT", &validator).unwrap().run(clock.clone()));
+    KeyFetcher::new("CLIENT", &validator).unwrap().start(&TaskScope::threaded(), clock.clone());
     let refreshes_in =
         async |seconds| clock.timeout(Duration::from_secs(seconds), validator.keys.refresh()).await.is_ok();
     let has_key = || !validator.lacks_key_of(b"n,,\x01auth=Bearer eyJhbGciOiJSUzI1NiJ9.e30.\x01\x01");

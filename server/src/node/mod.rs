@@ -133,12 +133,15 @@ impl NodeIo {
     fn open(
         config: &ServerConfig,
         sockets: Sockets,
-        security: ListenerSecurity,
+        mut security: ListenerSecurity,
         handlers: &Arc<Handlers>,
         peers: peers::Sender,
         load: LoadConfig,
     ) -> io::Result<Self> {
         let (broker, connections) = (handlers.broker(), TaskScope::threaded());
+        for fetcher in security.key_fetchers.drain(..) {
+            fetcher.start(&connections, broker.runtime.clock.clone());
+        }
         let certificates = security.certificates.clone();
         handlers.expose_key_stores(certificates.clone());
         let mut listeners = Listeners::new(config, security, handlers, &connections)?;

@@ -8,7 +8,7 @@ use quorate_core::{
     metadata::configs::keys,
     security::{FirstUsers, InvalidProperty, Properties, Secret, authorizer::NodePrincipal},
 };
-use quorate_sasl::Login;
+use quorate_sasl::{KeyFetcher, Login};
 use quorate_tls::{Acceptor, Authentication, Connector};
 
 use super::network::Credentials;
@@ -34,6 +34,8 @@ pub(super) struct ListenerSecurity {
     pub(super) https: Option<ListenerTls>,
     pub(super) certificates: Arc<Certificates>,
     pub(super) peer_ids: Arc<PeerIds>,
+    /// One for each listener with OAUTHBEARER.
+    pub(super) key_fetchers: Vec<KeyFetcher>,
 }
 
 impl NodeSecurity {
@@ -63,9 +65,19 @@ impl NodeSecurity {
                 .dialer(&security.controller_listener, keys::SASL_MECHANISM_CONTROLLER_PROTOCOL.name)?,
             peer_ids: peer_ids.clone(),
         };
+        let key_fetchers = key_fetchers(config, &broker)?;
         let certificates = Arc::new(Certificates::new(properties.clone(), loader.stores.into_iter()));
-        Ok(Self { broker, credentials, listeners: ListenerSecurity { tls, https, certificates, peer_ids } })
+        Ok(Self {
+            broker,
+            credentials,
+            listeners: ListenerSecurity { tls, https, certificates, peer_ids, key_fetchers },
+        })
     }
+}
+
+fn key_fetchers(config: &ServerConfig, security: &Security) -> Result<Vec<KeyFetcher>, InvalidProperty> {
+    let names = config.listeners.iter().map(|listener| &listener.name);
+    names.filter_map(|name| Some(KeyFetcher::new(name, security.sasl(name)?.validator()?))).collect()
 }
 
 fn first_users(properties: &Properties) -> Result<Option<FirstUsers>, InvalidProperty> {
