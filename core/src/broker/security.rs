@@ -5,7 +5,7 @@ use std::{net::IpAddr, sync::Arc};
 use super::config::BrokerConfig;
 use crate::{
     ids::NodeId,
-    metadata::{Image, command::SecurityProtocol},
+    metadata::Image,
     protocol::apis::ApiKey,
     security::{
         FirstUsers, InvalidProperty, Principal, Properties,
@@ -138,8 +138,10 @@ fn read_sasl(
     config: &BrokerConfig,
     properties: &Properties,
 ) -> Result<Vec<(String, ListenerSettings)>, InvalidProperty> {
-    let has_sasl = |protocol| matches!(protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl);
-    let names =
-        config.listeners.iter().filter(|listener| has_sasl(listener.protocol)).map(|listener| &listener.name);
+    let names = config
+        .listeners
+        .iter()
+        .filter(|listener| listener.protocol.has_sasl())
+        .map(|listener| &listener.name);
     names.map(|name| Ok((name.clone(), ListenerSettings::read(&properties.of_listener(name))?))).collect()
 }

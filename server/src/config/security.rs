@@ -111,10 +111,7 @@ impl SecurityConfig {
         };
         match self.protocols.iter().find(|(listener, _)| is_named(listener)) {
             Some((listener, protocol)) => {
-                // OAUTHBEARER connects to its issuer with the listener's trust store.
-                let is_for_issuer = protocol.has_sasl() && key.name.starts_with("ssl.truststore.");
-                let is_unused =
-                    (is_sasl && !protocol.has_sasl()) || (is_tls && !protocol.has_tls() && !is_for_issuer);
+                let is_unused = (is_sasl && !protocol.has_sasl()) || (is_tls && !protocol.has_tls());
                 is_unused.then(|| {
                     format!(
                         "has no effect with {listener}:{}: change {PROTOCOL_MAP}, or remove it",

@@ -2,6 +2,8 @@
 
 use std::{str::FromStr, time::Duration};
 
+use quorate_metadata::configs;
+
 use super::mechanism::{KERBEROS, Mechanism};
 use crate::{InvalidProperty, Properties};
 
@@ -11,30 +13,6 @@ const LISTENER_KEYS: &[&str] = &[
     "sasl.mechanism.controller.protocol",
     "sasl.mechanism.inter.broker.protocol",
     "sasl.server.max.receive.size",
-];
-
-const MECHANISM_KEYS: &[&str] = &[
-    "sasl.jaas.config",
-    "sasl.login.connect.timeout.ms",
-    "sasl.login.read.timeout.ms",
-    "sasl.login.refresh.window.factor",
-    "sasl.oauthbearer.allow.unverified.audience",
-    "sasl.oauthbearer.allow.unverified.issuer",
-    "sasl.oauthbearer.client.credentials.client.id",
-    "sasl.oauthbearer.client.credentials.client.secret",
-    "sasl.oauthbearer.clock.skew.seconds",
-    "sasl.oauthbearer.expected.audience",
-    "sasl.oauthbearer.expected.issuer",
-    "sasl.oauthbearer.header.urlencode",
-    "sasl.oauthbearer.jwks.endpoint.refresh.ms",
-    "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms",
-    "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms",
-    "sasl.oauthbearer.jwks.endpoint.url",
-    "sasl.oauthbearer.scope",
-    // Scopes grant nothing, as with Kafka's own authorizer.
-    "sasl.oauthbearer.scope.claim.name",
-    "sasl.oauthbearer.sub.claim.name",
-    "sasl.oauthbearer.token.endpoint.url",
 ];
 
 pub(super) const PACKAGE: &str = "org.apache.kafka.common.security.";
@@ -73,7 +51,7 @@ const CLASS_KEYS: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Checks every `sasl.*` key of a node's file, with any prefix.
+/// Checks Kafka's `sasl.*` keys in a node's file, with any prefix. The reader of the file refuses misspelt ones.
 pub fn check_node_keys(properties: &Properties) -> Result<(), InvalidProperty> {
     for (key, value) in properties.entries().filter(|(_, value)| !value.is_empty()) {
         check_node_key(key, value).map_err(|reason| InvalidProperty { key: key.to_owned(), reason })?;
@@ -124,38 +102,26 @@ pub fn missing_mechanism(key: &str, example: Mechanism) -> InvalidProperty {
     InvalidProperty { key: key.to_owned(), reason }
 }
 
-fn check_node_key(key: &str, value: &str) -> Result<(), String> {
-    let Some((mechanism, key)) = split_prefix(key) else { return Ok(()) };
-    let has_mechanism = mechanism.map(Mechanism::from_str).transpose()?.is_some();
-    if let Some((_, built_in)) = CLASS_KEYS.iter().find(|(name, _)| *name == key) {
+fn check_node_key(name: &str, value: &str) -> Result<(), String> {
+    let found = configs::listener_key(name).or_else(|| Some(("", configs::broker_key(name).ok()?)));
+    let Some((prefix, key)) = found.filter(|(_, key)| key.name.starts_with("sasl.")) else { return Ok(()) };
+    if let Some((_, built_in)) = CLASS_KEYS.iter().find(|(name, _)| *name == key.name) {
         return check_class(value, built_in);
     }
-    if key.starts_with("sasl.kerberos.") {
+    let has_mechanism = prefix.rsplit_once('.').is_some_and(|(_, last)| last.parse::<Mechanism>().is_ok());
+    let is_unsupported = configs::ignored_reason(key.name).is_some() && key.default != Some(value);
+    if prefix.ends_with(".gssapi") || (is_unsupported && key.name.starts_with("sasl.kerberos.")) {
         Err(format!("{KERBEROS}: remove this line"))
-    } else if key == "sasl.jaas.config" && !has_mechanism {
+    } else if is_unsupported {
+        Err("this key is not supported and would have no effect: remove this line".to_owned())
+    } else if key.name == "sasl.jaas.config" && !has_mechanism {
         Err("a node reads this key only with the prefix listener.name.LISTENER.MECHANISM., in lower case"
             .to_owned())
-    } else if LISTENER_KEYS.contains(&key) && has_mechanism {
+    } else if LISTENER_KEYS.contains(&key.name) && has_mechanism {
         Err("this key holds for the whole listener: remove the mechanism from its prefix".to_owned())
-    } else if LISTENER_KEYS.contains(&key) || MECHANISM_KEYS.contains(&key) {
-        Ok(())
     } else {
-        Err("this key is not supported and would have no effect: remove this line".to_owned())
+        Ok(())
     }
-}
-
-/// Splits a `sasl.*` key into the mechanism of its prefix and the bare key. A listener may be named `sasl`.
-fn split_prefix(key: &str) -> Option<(Option<&str>, &str)> {
-    let is_bare = |key: &str| key.starts_with("sasl.");
-    let Some(prefixed) = key.strip_prefix("listener.name.") else {
-        return is_bare(key).then_some((None, key));
-    };
-    let (_, key) = prefixed.split_once('.')?;
-    if is_bare(key) {
-        return Some((None, key));
-    }
-    let (mechanism, key) = key.split_once('.')?;
-    is_bare(key).then_some((Some(mechanism), key))
 }
 
 fn check_class(class: &str, built_in: &[&str]) -> Result<(), String> {

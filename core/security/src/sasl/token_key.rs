@@ -14,7 +14,6 @@ impl TokenKey {
     #[must_use]
     pub fn read(properties: &Properties) -> Option<Self> {
         let key = properties.get("delegation.token.secret.key");
-        let key = key.or_else(|| properties.get("delegation.token.master.key"));
         key.filter(|key| !key.is_empty()).map(|key| Self(Secret::new(key)))
     }
 

@@ -6,6 +6,7 @@ use super::{
 };
 use crate::{
     handler::testing::{Peer, broker, framed},
+    metadata::command::SecurityProtocol,
     protocol::{apis::ApiKey, bodies::ApiVersionsRequest},
     security::sasl::oauth::{ERROR_CHALLENGE, KeySet},
 };

@@ -28,7 +28,6 @@ use self::{attempt::Attempt, channel::Channel};
 use super::{handlers::Handlers, request::ConnectionContext};
 use crate::{
     broker::config::ListenerConfig,
-    metadata::command::SecurityProtocol,
     protocol::frame::FrameError,
     runtime::Connection,
     security::{Principal, audit::Event},
@@ -44,7 +43,7 @@ pub fn login<'a>(
     context: &'a Arc<ConnectionContext>,
     listener: &ListenerConfig,
 ) -> BoxFuture<'a, bool> {
-    if matches!(listener.protocol, SecurityProtocol::Plaintext | SecurityProtocol::Ssl) {
+    if !listener.protocol.has_sasl() {
         context.set_principal(Principal::anonymous());
         return Box::pin(async { true });
     }

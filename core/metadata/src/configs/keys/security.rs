@@ -8,6 +8,7 @@ use super::{
     MAX, key,
 };
 
+const ANY_DOUBLE: Kind = Kind::Double(f64::MIN, f64::MAX);
 const ANY_INT: Kind = Int(i32::MIN as i64, MAX);
 const ANY_LONG: Kind = Long(i64::MIN, i64::MAX);
 
@@ -72,6 +73,17 @@ keys! {
     SASL_LOGIN_CALLBACK_HANDLER_CLASS: Option<String> =
         key("sasl.login.callback.handler.class", Class, None, ReadOnly);
 
+    /// Timeout of a connection to the issuer of tokens, in milliseconds; 5000 if it is not set.
+    SASL_LOGIN_CONNECT_TIMEOUT_MS: Option<String> =
+        key("sasl.login.connect.timeout.ms", ANY_INT, None, ReadOnly);
+
+    /// Timeout of a response of the issuer of tokens, in milliseconds; 5000 if it is not set.
+    SASL_LOGIN_READ_TIMEOUT_MS: Option<String> = key("sasl.login.read.timeout.ms", ANY_INT, None, ReadOnly);
+
+    /// Part of its lifetime for which this node reuses its own token, from 0.5 to 1.
+    SASL_LOGIN_REFRESH_WINDOW_FACTOR: String =
+        key("sasl.login.refresh.window.factor", ANY_DOUBLE, Some("0.8"), ReadOnly);
+
     /// SASL mechanism with which this node logs in to controllers. It cannot be SCRAM.
     SASL_MECHANISM_CONTROLLER_PROTOCOL: String =
         key("sasl.mechanism.controller.protocol", Text, Some("GSSAPI"), ReadOnly);
@@ -123,6 +135,22 @@ keys! {
     /// URL of the keys that tokens are verified with.
     SASL_OAUTHBEARER_JWKS_ENDPOINT_URL: Option<String> =
         key("sasl.oauthbearer.jwks.endpoint.url", Text, None, ReadOnly);
+
+    /// Only Kafka's classes for client credentials and files are accepted.
+    SASL_OAUTHBEARER_JWT_RETRIEVER_CLASS: String = key(
+        "sasl.oauthbearer.jwt.retriever.class",
+        Class,
+        Some("org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever"),
+        ReadOnly,
+    );
+
+    /// Only Kafka's classes for signed tokens are accepted.
+    SASL_OAUTHBEARER_JWT_VALIDATOR_CLASS: String = key(
+        "sasl.oauthbearer.jwt.validator.class",
+        Class,
+        Some("org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator"),
+        ReadOnly,
+    );
 
     /// Scope that this node requests for its own token.
     SASL_OAUTHBEARER_SCOPE: Option<String> = key("sasl.oauthbearer.scope", Text, None, ReadOnly);
