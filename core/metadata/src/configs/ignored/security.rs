@@ -6,7 +6,7 @@ use super::{
         Key,
         Kind::{Boolean, Class, Int, List, Password, Text},
     },
-    ANY_DOUBLE, ANY_INT, ANY_LONG, ANY_SHORT, JAVA, key,
+    ANY_DOUBLE, ANY_LONG, ANY_SHORT, JAVA, key,
 };
 
 const ASSERTIONS: &str = "a node requests its token with a client secret";
