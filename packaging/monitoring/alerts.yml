@@ -212,3 +212,29 @@ groups:
         annotations:
           summary: "The group {{ $labels.consumergroup }} falls behind on {{ $labels.topic }}"
           runbook: docs/runbooks.md#quorateconsumerlaggrowing
+
+      - alert: QuorateFailedLogins
+        expr: rate(kafka_server_socket_server_metrics_failed_authentication_total{job=~"quorate.*"}[5m]) > 0.1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Logins keep failing on the listener {{ $labels.listener }} of {{ $labels.instance }}"
+          runbook: docs/runbooks.md#quoratefailedlogins
+
+      - alert: QuorateCertificateExpiring
+        expr: quorate_certificate_expiry_timestamp_seconds{job=~"quorate.*"} - time() < 14 * 86400
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The {{ $labels.store }} store of {{ $labels.listener }} on {{ $labels.instance }} expires within 14 days"
+          runbook: docs/runbooks.md#quoratecertificateexpiring
+
+      - alert: QuorateAuditEventsOmitted
+        expr: increase(quorate_audit_omitted_events_total{job=~"quorate.*"}[10m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "The audit log of {{ $labels.instance }} is incomplete"
+          runbook: docs/runbooks.md#quorateauditeventsomitted

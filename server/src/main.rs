@@ -5,6 +5,7 @@
 #[macro_use]
 extern crate quorate_client;
 
+mod audit;
 mod backend;
 mod commands;
 mod config;

@@ -14,6 +14,7 @@ use super::{
     requests::request_name,
 };
 use crate::{
+    audit::AuditLog,
     health::leader_tracker::LeaderStatus,
     network::{certificates::Certificates, connection_limits::ConnectionLimits},
 };
@@ -23,6 +24,7 @@ pub(crate) struct Exporter {
     handlers: Arc<Handlers>,
     client_limits: Arc<ConnectionLimits>,
     certificates: Arc<Certificates>,
+    audit: Arc<AuditLog>,
     listeners: Mutex<BTreeMap<String, Arc<ConnectionCounter>>>,
     partition_counter: PartitionCounter,
     window: Mutex<LatencyWindow>,
@@ -35,6 +37,7 @@ impl Exporter {
         handlers: &Arc<Handlers>,
         client_limits: &Arc<ConnectionLimits>,
         certificates: &Arc<Certificates>,
+        audit: Arc<AuditLog>,
         scope: &TaskScope,
     ) -> Arc<Self> {
         let exporter = Arc::new(Self {
@@ -42,6 +45,7 @@ impl Exporter {
             handlers: handlers.clone(),
             client_limits: client_limits.clone(),
             certificates: certificates.clone(),
+            audit,
             listeners: Mutex::default(),
             partition_counter: PartitionCounter::default(),
             window: Mutex::default(),
@@ -76,6 +80,7 @@ impl Exporter {
                 .map(|(key, total)| (key.name(), total.as_secs_f64()))
                 .collect(),
             client_connections: self.client_limits.usage(),
+            audit: self.audit.counts(),
             certificates: self.certificates.status().collect(),
             latencies: self.window.lock().recent(self.latencies()),
             listeners: self.listeners.lock().clone(),

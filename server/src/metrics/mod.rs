@@ -9,6 +9,7 @@ mod encoding;
 mod exporter;
 mod groups;
 mod latency;
+mod logins;
 mod process;
 mod requests;
 mod topics;
@@ -34,6 +35,7 @@ use self::{
     latency::Latencies,
 };
 use crate::{
+    audit::AuditCounts,
     health::leader_tracker::LeaderStatus,
     network::{certificates::CertificateStatus, connection_limits::ConnectionUsage},
 };
@@ -60,6 +62,7 @@ struct Sample {
     /// The throttle times of each quota, in seconds.
     throttled: Vec<(&'static str, f64)>,
     client_connections: ConnectionUsage,
+    audit: AuditCounts,
     certificates: Vec<CertificateStatus>,
     /// The latencies of the last minute.
     latencies: Latencies,
@@ -132,6 +135,7 @@ impl Collector for Page {
         topics::encode(&mut encoder, &self.sample.replicas)?;
         requests::encode(&mut encoder, &self.sample)?;
         connections::encode(&mut encoder, &self.sample)?;
+        logins::encode(&mut encoder, &self.sample.audit)?;
         certificates::encode(&mut encoder, &self.sample.certificates)?;
         clients::encode_status(&mut encoder, self.sample.telemetry)?;
         process::encode(&mut encoder)?;

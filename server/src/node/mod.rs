@@ -34,7 +34,7 @@ use self::{
     listeners::{Listeners, Sockets},
     network::Credentials,
     reload::{LoadConfig, Reloader},
-    security::{ListenerSecurity, NodeSecurity},
+    security::{ListenerSecurity, NodeSecurity, open_audit_file},
     status::NodeStatus,
 };
 use crate::{
@@ -89,6 +89,8 @@ pub(crate) fn run(config: &ServerConfig, log_filter: LogFilter, load: LoadConfig
     let runtime = Runtime { network: network::of(config, security.credentials), ..Runtime::real() };
     let _locks = lock(config, &runtime)?;
     let dirs = open_dirs(config, &runtime, &selected.recorded_name)?;
+    let audit = security.listeners.audit.clone();
+    open_audit_file(&audit, &config.security.properties).map_err(Failure::config)?;
     let (sender, peers) = mpsc::channel(peers::PENDING_MAX);
     let first_dir = dirs.first().map(|dir| (dir.directory, dir.generation));
     let (mut directory_id, generation) = first_dir.unwrap_or((DirectoryId::default(), 1));
@@ -108,6 +110,7 @@ pub(crate) fn run(config: &ServerConfig, log_filter: LogFilter, load: LoadConfig
         NodeIo::open(config, sockets, security.listeners, &handlers, sender, load).map_err(Failure::new)?;
     drop(entered);
     let outcome = tokio_runtime.block_on(run_broker(node, dirs, node_io));
+    audit.flush();
     // The lookup of a host name cannot be cancelled, and takes seconds while the DNS server is down.
     tokio_runtime.shutdown_background();
     outcome
@@ -142,11 +145,11 @@ impl NodeIo {
         for fetcher in security.key_fetchers.drain(..) {
             fetcher.start(&connections, broker.runtime.clock.clone());
         }
-        let certificates = security.certificates.clone();
+        let (certificates, audit) = (security.certificates.clone(), security.audit.clone());
         handlers.expose_key_stores(certificates.clone());
         let mut listeners = Listeners::new(config, security, handlers, &connections)?;
         let exporter =
-            Exporter::start(broker, handlers, &listeners.client_limits, &certificates, &connections);
+            Exporter::start(broker, handlers, &listeners.client_limits, &certificates, audit, &connections);
         for bound in sockets.listeners {
             let counter = exporter.connection_counter(&bound.name);
             listeners.accept_kafka(bound, counter, &peers)?;

@@ -13,6 +13,7 @@ use quorate_tls::{Acceptor, Authentication, Connector};
 
 use super::network::Credentials;
 use crate::{
+    audit::AuditLog,
     config::{ServerConfig, security::HTTP_LISTENER},
     network::{
         certificates::{Certificates, Stores},
@@ -33,6 +34,7 @@ pub(super) struct ListenerSecurity {
     pub(super) tls: BTreeMap<String, ListenerTls>,
     pub(super) https: Option<ListenerTls>,
     pub(super) certificates: Arc<Certificates>,
+    pub(super) audit: Arc<AuditLog>,
     pub(super) peer_ids: Arc<PeerIds>,
     /// One for each listener with OAUTHBEARER.
     pub(super) key_fetchers: Vec<KeyFetcher>,
@@ -45,7 +47,9 @@ impl NodeSecurity {
     /// The first config that cannot be honoured.
     pub(super) fn read(config: &ServerConfig) -> Result<Self, InvalidProperty> {
         let (security, properties) = (&config.security, &config.security.properties);
-        let mut broker = Security::read(&config.broker_config(), properties)?;
+        let names = config.listeners.iter().map(|listener| listener.name.clone());
+        let audit = Arc::new(AuditLog::new(config.node, names.collect()));
+        let mut broker = Security::read(&config.broker_config(), properties)?.with_audit(audit.clone());
         if config.roles.controller
             && let Some(users) = first_users(properties)?
         {
@@ -70,7 +74,7 @@ impl NodeSecurity {
         Ok(Self {
             broker,
             credentials,
-            listeners: ListenerSecurity { tls, https, certificates, peer_ids, key_fetchers },
+            listeners: ListenerSecurity { tls, https, certificates, audit, peer_ids, key_fetchers },
         })
     }
 }
@@ -78,6 +82,13 @@ impl NodeSecurity {
 fn key_fetchers(config: &ServerConfig, security: &Security) -> Result<Vec<KeyFetcher>, InvalidProperty> {
     let names = config.listeners.iter().map(|listener| &listener.name);
     names.filter_map(|name| Some(KeyFetcher::new(name, security.sasl(name)?.validator()?))).collect()
+}
+
+/// Opens `quorate.audit.log.file`, if it is set.
+pub(super) fn open_audit_file(audit: &AuditLog, properties: &Properties) -> Result<(), InvalidProperty> {
+    let key = keys::QUORATE_AUDIT_LOG_FILE.key.name;
+    let Some(path) = properties.get(key).filter(|path| !path.is_empty()) else { return Ok(()) };
+    audit.open(path.as_ref()).map_err(|error| properties.invalid(key, format!("{path}: {error}")))
 }
 
 fn first_users(properties: &Properties) -> Result<Option<FirstUsers>, InvalidProperty> {

@@ -6,7 +6,7 @@ mod telemetry;
 use std::{collections::BTreeMap, fs, path::Path, time::Duration};
 
 use quorate_tests::{
-    cluster::{Backend, Cluster, http_get, quorate, wait_within},
+    cluster::{Backend, Cluster, http_get, wait_within},
     etcd::EtcdServer,
     generated::assert_current,
 };
@@ -98,13 +98,13 @@ fn a_cluster_exports_the_series_of_the_dashboard_the_alerts_and_the_reference() 
         "process_cpu_seconds_total",
         "quorate_log_directory_syncs_total",
     ];
-    // A cluster with etcd has the metrics of all other backends, and those of the external store.
+    // A secured cluster with etcd has the metrics of all others, and those of certificates and the external store.
     let etcd = EtcdServer::start();
     let mut cluster =
-        Cluster::start_with(3, &Backend::etcd(&etcd.address()), "offsets.topic.num.partitions=1\n");
+        Cluster::start_secured(3, &Backend::etcd(&etcd.address()), "offsets.topic.num.partitions=1\n");
     cluster.wait_ready();
     cluster.create_topic("orders", 1, 3);
-    let (ports, bootstrap) = ([1, 2, 3].map(|id| cluster.node(id).http_port()), cluster.bootstrap());
+    let ports = [1, 2, 3].map(|id| cluster.node(id).http_port());
     let runbooks = read("docs/runbooks.md");
     let queries: Vec<_> =
         dashboard_queries().into_iter().chain(alerts().into_values()).chain([runbooks]).collect();
@@ -112,7 +112,7 @@ fn a_cluster_exports_the_series_of_the_dashboard_the_alerts_and_the_reference() 
     let complete = wait_within(TIMEOUT, || {
         // Repeated, because quantiles expire. A command that fails leaves series missing.
         for command in ["produce orders", "consume orders --group billing", "topic describe none"] {
-            let _ = quorate(&Vec::from_iter(command.split(' ').chain(["-b", &bootstrap])), "record\n");
+            let _ = cluster.quorate(&Vec::from_iter(command.split(' ')), "record\n");
         }
         let scrape = Scrape::of(&ports, "/metrics");
         missing = queries.iter().map(String::as_str).filter(|query| !has_data(&scrape, query)).collect();

@@ -1,1 +1,3 @@
 //! Secured clusters: TLS, logins, ACLs and quotas.
+
+mod audit;
