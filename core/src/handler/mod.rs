@@ -5,6 +5,8 @@
 
 mod alter_replica_log_dirs;
 mod api_versions;
+#[cfg(test)]
+mod authorization;
 mod authorized_operations;
 mod auto_creation;
 mod broker_loggers;

@@ -142,6 +142,33 @@ fn is_test(path: &str) -> bool {
     path.ends_with("_test.rs") || path.ends_with("testing.rs")
 }
 
+/// The image and the broker have public functions that take plain names. Handlers use those that take `Allowed` instead.
+#[test]
+fn handlers_reach_topics_and_groups_only_through_a_check() {
+    const UNCHECKED: [&str; 8] = [
+        "image.topic(",
+        "image.topics.get(",
+        "image.topics.iter(",
+        "image.names",
+        "broker.replica(",
+        "broker.partitions.get(",
+        "broker.call_group(",
+        "broker.reserve_group_call(",
+    ];
+    const CHECKING: [&str; 2] = ["partitions.rs", "group/coordinator.rs"];
+    for (path, text) in tracked(&[".rs"]) {
+        let Some(file) = path.strip_prefix("core/src/handler/") else { continue };
+        let code: String = production(&text).split_whitespace().collect();
+        let code = code.replace("image_arc()", "image").replace("image()", "image");
+        let code = code.replace("image.topic(CONSUMER_OFFSETS)", "");
+        let unchecked = UNCHECKED.iter().find(|call| code.contains(**call));
+        assert!(
+            unchecked.is_none() || is_test(file) || CHECKING.contains(&file),
+            "{path} uses {unchecked:?}"
+        );
+    }
+}
+
 #[test]
 fn only_the_server_depends_on_backends() {
     let backends = ["raftrs", "etcd", "openraft"];

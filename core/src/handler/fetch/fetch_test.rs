@@ -41,12 +41,12 @@ impl Peer {
         FetchResponse::decode(&body, version).unwrap()
     }
 
-    pub(super) async fn fetch(&mut self, request: &FetchRequest, version: i16) -> FetchResponse {
+    pub(crate) async fn fetch(&mut self, request: &FetchRequest, version: i16) -> FetchResponse {
         self.send_fetch(request, version).await;
         self.fetched(version).await
     }
 
-    pub(super) async fn hello(&mut self, node: i32, purpose: ConnectionPurpose) -> ErrorCode {
+    pub(crate) async fn hello(&mut self, node: i32, purpose: ConnectionPurpose) -> ErrorCode {
         let hello = HelloRequest {
             cluster: Uuid::from_bytes([1; 16]),
             node: NodeId(node),

@@ -1,3 +1,4 @@
 //! Secured clusters: TLS, logins, ACLs and quotas.
 
+mod acls;
 mod audit;

@@ -1,8 +1,13 @@
 //! Clients of the consumer protocol (KIP-848) in the scenarios. A client has the partitions of its last response, and reports
 //! them with the next heartbeat.
 
+use quorate_metadata::security::{Acl, Host, Operation, PatternType, PermissionType, ResourceType};
+
 use super::*;
-use crate::group::consumer_protocol::{decode_assignment, encode_assignment};
+use crate::group::{
+    TopicFilter,
+    consumer_protocol::{decode_assignment, encode_assignment},
+};
 
 impl Coordinator {
     pub(super) fn run_consumer(&mut self, name: &str, words: &[&str]) {
@@ -21,6 +26,7 @@ impl Coordinator {
                 let topics = topics.iter().map(|topic| (*topic).into()).collect();
                 self.poll(name, |heartbeat| heartbeat.topics = Some(topics));
             }
+            ["may", "describe", topics @ ..] => self.permit(name, topics),
             ["polls"] => self.poll(name, |_| {}),
             ["polls", "without", "a", "list", "of", "partitions"] => {
                 self.poll(name, |heartbeat| heartbeat.owned = None);
@@ -50,6 +56,22 @@ impl Coordinator {
         }
     }
 
+    /// Lets a client read the group, and describe only these topics.
+    fn permit(&mut self, name: &str, topics: &[&str]) {
+        Arc::make_mut(&mut self.image.security).acls.insert(Acl {
+            resource_type: ResourceType::Group,
+            name: GROUP.to_owned(),
+            pattern_type: PatternType::Literal,
+            principal: format!("User:{name}"),
+            host: Host::any(),
+            operation: Operation::Read,
+            permission: PermissionType::Allow,
+        });
+        let topics = topics.join(" ");
+        self.clients.get_mut(name).unwrap().topic_filter =
+            TopicFilter::new(topics.clone(), move |topic| topics.split(' ').any(|one| one == topic));
+    }
+
     /// Joins with a complete request.
     fn subscribe(&mut self, name: &str, change: impl FnOnce(&mut ConsumerGroupHeartbeat)) {
         let id: MemberId = self.rng.uuid().to_string().into();
@@ -74,7 +96,7 @@ impl Coordinator {
             rebalance_timeout: None,
             topics: None,
             regex: None,
-            topic_filter: Default::default(),
+            topic_filter: client.topic_filter.clone(),
             assignor: client.protocols.first().map(|name| name.as_str().into()),
             owned: Some(client.owned.clone()),
         };

@@ -61,6 +61,7 @@ struct Client {
     /// The generation, or the member epoch of the consumer protocol.
     generation: i32,
     is_old: bool,
+    topic_filter: crate::group::TopicFilter,
     /// Bytes that follow the subscription of a classic client.
     padding: usize,
     /// The partitions of a client of the consumer protocol.

@@ -1,0 +1,7 @@
+//! Tests of the permissions of requests, on simulated clusters with an authorizer.
+
+mod disclosure_test;
+mod every_api_test;
+mod nodes_test;
+mod revocation_test;
+mod testing;
