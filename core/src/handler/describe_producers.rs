@@ -20,7 +20,7 @@ use crate::{
         },
         errors::ErrorCode,
     },
-    security::authorizer::{Caller, Operation},
+    security::authorizer::{Caller, Operation, denial_message},
 };
 
 pub(super) const API: Declaration<Handler> = Declaration {
@@ -48,7 +48,7 @@ fn handle(handlers: &Handlers, _: &ConnectionContext, request: &Request) -> Resu
             match producers(handlers, &request.caller, &image, &topic.name, *index) {
                 Ok(producers) => response.with_active_producers(producers),
                 Err(error) => {
-                    response.with_error_code(error.0).with_error_message(Some(text(error.to_string())))
+                    response.with_error_code(error.0).with_error_message(Some(text(denial_message(error))))
                 }
             }
         });

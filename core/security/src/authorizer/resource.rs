@@ -75,7 +75,7 @@ pub fn config_resource(config_type: i8, name: &str) -> Option<(ResourceType, &st
     }
 }
 
-/// The message for the error of a denied operation. Only the node's log names the rule.
+/// The message for the error of a denied operation; the name of any other error. Only the node's log names the rule.
 #[must_use]
 pub fn denial_message(error: ErrorCode) -> &'static str {
     match error {
@@ -83,7 +83,8 @@ pub fn denial_message(error: ErrorCode) -> &'static str {
         ErrorCode::GROUP_AUTHORIZATION_FAILED => "Group authorization failed.",
         ErrorCode::CLUSTER_AUTHORIZATION_FAILED => "Cluster authorization failed.",
         ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED => "Transactional Id authorization failed.",
-        _ => "Authorization failed.",
+        ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED => "Delegation Token authorization failed.",
+        _ => error.name().unwrap_or_default(),
     }
 }
 

@@ -17,7 +17,7 @@ use crate::{
         },
         errors::ErrorCode,
     },
-    security::authorizer::{Allowed, Cluster, Operation, Resource as _, ResourceType},
+    security::authorizer::{Allowed, Cluster, Operation, Resource as _, ResourceType, denial_message},
 };
 
 pub(in crate::handler) const API: Declaration<Handler> = Declaration {
@@ -97,7 +97,7 @@ fn find(image: &Image, group: &Allowed<Group>, listener: &str) -> Result<Coordin
 
 fn unavailable(error: ErrorCode) -> Coordinator {
     let coordinator = Coordinator::default().with_node_id((-1).into()).with_port(-1).with_error_code(error.0);
-    coordinator.with_error_message(Some(text(error.to_string())))
+    coordinator.with_error_message(Some(text(denial_message(error))))
 }
 
 fn response(mut coordinators: Vec<Coordinator>, version: i16) -> FindCoordinatorResponse {
@@ -108,7 +108,7 @@ fn response(mut coordinators: Vec<Coordinator>, version: i16) -> FindCoordinator
     let Some(only) = coordinators.pop() else { return response };
     response
         .with_error_code(only.error_code)
-        .with_error_message(Some(text(ErrorCode(only.error_code).to_string())))
+        .with_error_message(Some(text(denial_message(ErrorCode(only.error_code)))))
         .with_node_id(only.node_id)
         .with_host(only.host)
         .with_port(only.port)
