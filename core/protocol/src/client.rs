@@ -1,7 +1,12 @@
 //! A Kafka client over one connection, for brokers and the command line. Requests are pipelined; responses arrive in
 //! order.
 
-use std::{collections::VecDeque, io, sync::Arc, time::Duration};
+use std::{
+    collections::VecDeque,
+    io,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use parking_lot::Mutex;
@@ -20,7 +25,7 @@ use super::{
     errors::ErrorCode,
     fetch::FetchRequest,
     fetch_response::FetchResponse,
-    frame::FrameReader,
+    frame::{FrameError, FrameReader},
     header::{self, InternalFields, RequestHeader},
     internal::{HelloRequest, HelloResponse},
     offset_commit::{OffsetCommitRequest, OffsetCommitResponse},
@@ -67,6 +72,8 @@ struct Inner {
     clock: Clock,
     requests: mpsc::Sender<QueuedRequest>,
     in_flight: InFlightRequests,
+    /// The fault of a TLS handshake that shows at the first read, as a refused client certificate does in TLS 1.3.
+    refusal: Arc<OnceLock<String>>,
     /// Dropped with the last clone. This ends both tasks.
     _alive: watch::Sender<()>,
 }
@@ -124,6 +131,7 @@ impl Client {
     pub fn over(connection: Connection, tasks: &TaskScope, clock: Clock, names: (&str, &str)) -> Self {
         let (read, write) = connection.into_split();
         let (requests, queue) = mpsc::channel(QUEUE_MAX);
+        let refusal = Arc::<OnceLock<String>>::default();
         let (alive, dropped) = watch::channel(());
         let in_flight: InFlightRequests = Arc::new(Mutex::new(Some(VecDeque::new())));
         tasks.spawn(until_stopping(
@@ -133,11 +141,11 @@ impl Client {
         ));
         tasks.spawn(until_stopping(
             tasks.clone(),
-            receive_all(read, dropped, in_flight.clone()),
+            receive_all(read, dropped, in_flight.clone(), refusal.clone()),
             in_flight.clone(),
         ));
         let (endpoint, client_id) = (names.0.to_owned(), names.1.to_owned());
-        Self(Arc::new(Inner { endpoint, client_id, clock, requests, in_flight, _alive: alive }))
+        Self(Arc::new(Inner { endpoint, client_id, clock, requests, in_flight, refusal, _alive: alive }))
     }
 
     /// The broker's `host:port`.
@@ -297,7 +305,10 @@ impl Client {
             received.await.map_err(|_| ())
         });
         let exchanged = exchanged.await.map_err(|_| ClientError::Timeout(self.0.endpoint.clone()))?;
-        exchanged.map_err(|()| ClientError::Closed(self.0.endpoint.clone()))
+        exchanged.map_err(|()| match (self.0.endpoint.clone(), self.0.refusal.get().cloned()) {
+            (endpoint, Some(fault)) => ClientError::Connect { endpoint, reason: io::Error::other(fault) },
+            (endpoint, None) => ClientError::Closed(endpoint),
+        })
     }
 }
 
@@ -348,13 +359,24 @@ async fn send_all(
 }
 
 /// Reads responses until the client is dropped or the connection fails. All waiting requests fail then.
-async fn receive_all(input: ReadHalf, mut dropped: watch::Receiver<()>, in_flight: InFlightRequests) {
+async fn receive_all(
+    input: ReadHalf,
+    mut dropped: watch::Receiver<()>,
+    in_flight: InFlightRequests,
+    refusal: Arc<OnceLock<String>>,
+) {
+    let mut first_read = Some(refusal);
     let mut frames = FrameReader::new(input, RESPONSE_BYTES_MAX, None);
     loop {
         let frame = tokio::select! { biased;
             _ = dropped.changed() => break,
             frame = frames.next() => frame,
         };
+        if let (Some(refusal), Err(FrameError::Io(error))) = (first_read.take(), &frame)
+            && error.kind() == io::ErrorKind::InvalidData
+        {
+            refusal.get_or_init(|| error.to_string());
+        }
         let Ok(Some(frame)) = frame else { break };
         let next = in_flight.lock().as_mut().and_then(VecDeque::pop_front);
         let Some((correlation_id, flexible, response)) = next else { break };
