@@ -64,6 +64,12 @@ impl Sockets {
         for bound in &self.listeners {
             let (host, port) = (bound.advertised.host.clone(), bound.advertised.port);
             if bound.purpose == ListenerPurpose::Controller {
+                // Other nodes connect with the security of the first of `controller.listener.names`.
+                let is_other =
+                    config.security.is_secured() && bound.name != config.security.controller_listener;
+                if is_other && advertised.controller.is_some() {
+                    continue;
+                }
                 // Brokers use the address of the voters: the host name of a wildcard listener may not resolve.
                 // A sole voter is often listed as localhost, which brokers on other hosts cannot use.
                 let voter = config.voters.get(&config.node).filter(|voter| {
