@@ -128,7 +128,7 @@ fn missing_and_contradictory_values_are_errors_that_name_the_key() {
             "node.id=1\ncontroller.quorum.voters=2@h:1",
             "f:2: controller.quorum.voters: does not contain node 1",
         ),
-        ("node.id=1\nlisteners=SSL://h:1,CONTROLLER://h:2", "uses SSL, which is not supported yet"),
+        ("node.id=1\nlisteners=SSL://h:1,CONTROLLER://h:2", "lacks the listener CONTROLLER"),
         (
             "node.id=1\ncontroller.quorum.bootstrap.servers=a:9093,b:9093",
             "f:2: controller.quorum.bootstrap.servers: is not supported without the ids",
@@ -138,7 +138,7 @@ fn missing_and_contradictory_values_are_errors_that_name_the_key() {
              controller.listener.names=CONTROLLER\ncontroller.quorum.bootstrap.servers=10.0.0.1:9093",
             "controller.quorum.bootstrap.servers: is not supported without the ids",
         ),
-        ("process.roles=broker\nlistener.security.protocol.map=CONTROLLER:SSL", "CONTROLLER uses SSL"),
+        ("process.roles=broker\nlistener.security.protocol.map=CONTROLLER:TLS", "unknown security protocol"),
         ("node.id=1\nlog.dirs=", "f:2: log.dirs: is empty"),
         ("node.id=1\nquorate.foo=1", "unknown key 'quorate.foo'"),
         ("node.id=1\nconsensus.prefix=/a", "unknown key 'consensus.prefix'"),

@@ -135,16 +135,15 @@ const LINES: &str = r"
     min.insync.replica=2";
 
 /// The protections whose loss is an error: the role, and a part of the error.
-const PROTECTIONS: [(&str, &str); 9] = [
+const PROTECTIONS: [(&str, &str); 8] = [
     ("", "broker.rack: ${vault:a:b}"),
     ("controller", "without the ids of the controllers"),
-    ("", "authorizer.class.name="),
     ("", "did you mean 'min.insync.replicas'"),
     ("controller", "policy.class.name="),
     ("broker", "cordoned.log.dirs="),
     ("broker", "max.decompressed.message.bytes="),
     ("broker", "remote.log.storage.system.enable="),
-    ("broker", "security.inter.broker.protocol="),
+    ("broker", "security.inter.broker.protocol: "),
 ];
 
 /// Values at and beyond the bounds of a key, and other spellings.

@@ -128,9 +128,12 @@ impl Settings {
             errors.push(ConfigError { origin: origin(error.line), problem: INVALID_ESCAPE.to_owned() });
             Vec::new()
         });
-        for line in secrets::remove_fragments(&mut properties, |key| {
-            keys::find(key).is_some() || ignored_keys::reason(key).is_some()
-        }) {
+        let is_known = |key: &str| {
+            keys::find(key).is_some()
+                || ignored_keys::reason(key).is_some()
+                || keys::is_unsafe_to_ignore(key, |_| false)
+        };
+        for line in secrets::remove_fragments(&mut properties, is_known) {
             let problem =
                 "this line seems to continue a secret: end the line before it with a backslash, and no blank";
             self.note_unhonoured(origin(line), problem.to_owned());

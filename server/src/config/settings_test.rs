@@ -85,9 +85,8 @@ fn a_value_that_is_not_supported_is_replaced_with_a_warning() {
 #[test]
 fn a_protection_is_an_error_only_for_the_role_that_applies_it() {
     for (line, on_broker, on_controller) in [
-        ("authorizer.class.name=A", true, true),
         ("create.topic.policy.class.name=A", false, true),
-        ("security.inter.broker.protocol=ssl", true, false),
+        ("remote.log.storage.system.enable=true", true, false),
     ] {
         let is_error = |role| gather(&format!("{line}\nprocess.roles={role}"), &[], &[]).is_err();
         assert_eq!(["broker", "controller"].map(is_error), [on_broker, on_controller], "{line}");
@@ -96,8 +95,8 @@ fn a_protection_is_an_error_only_for_the_role_that_applies_it() {
 
 #[test]
 fn a_missing_protection_is_an_error_also_in_the_environment() {
-    let error = gather("", &[("KAFKA_AUTHORIZER_CLASS_NAME", "A")], &[]).unwrap_err().to_string();
-    assert!(error.contains("authorizer.class.name=A is not supported"), "{error}");
+    let error = gather("", &[("KAFKA_CREATE_TOPIC_POLICY_CLASS_NAME", "A")], &[]).unwrap_err().to_string();
+    assert!(error.contains("create.topic.policy.class.name=A is not supported"), "{error}");
 }
 
 #[test]

@@ -11,7 +11,6 @@ const SAMPLES: [&str; 10] =
 
 /// Intended differences: key, attribute and reason.
 const DIFFERENCES: &[(&str, &str, &str)] = &[
-    ("broker authorizer.class.name", "values", UNPROTECTED),
     ("broker broker.heartbeat.interval.ms", "default", SOONER),
     ("broker broker.heartbeat.interval.ms", "values", TOO_SHORT),
     ("broker broker.id", "default", "node.id has no default either"),
@@ -35,6 +34,7 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("broker remote.log.storage.system.enable", "values", UNPROTECTED),
     ("broker replica.fetch.backoff.ms", "default", SOONER),
     ("broker replica.selector.class", "values", "a Java class cannot be a selector"),
+    ("broker sasl.server.max.receive.size", "default", "it bounds the memory before a login"),
     ("broker socket.connection.setup.timeout.ms", "default", SOONER),
     ("broker socket.listen.backlog.size", "default", "many clients connect at once after a failure"),
     ("group streams.assignor.name", "values", "Kafka compares it with group.streams.assignors later"),
@@ -110,6 +110,10 @@ fn all_broker_topic_and_group_configs_of_kafka_have_the_same_type_default_scope_
             let is_rejected = |(ours, theirs)| (ours, theirs) == ('0', '1');
             let differs = match *attribute {
                 "values" => ours[attribute].chars().zip(text.chars()).any(is_rejected),
+                // Only a node's own file sets its security.
+                "scope" if configs::security_keys().any(|key| name == format!("broker {}", key.name)) => {
+                    ours[attribute] != "read-only"
+                }
                 _ => ours[attribute] != *text,
             };
             if differs {

@@ -221,7 +221,7 @@ keys! {
     /// Rules that map the subject of a client's certificate to a user name.
     SSL_PRINCIPAL_MAPPING_RULES: String = key("ssl.principal.mapping.rules", Text, Some("DEFAULT"), ReadOnly);
 
-    /// Newest version of TLS.
+    /// Must be a version of TLS; ssl.enabled.protocols selects those in use.
     SSL_PROTOCOL: String = key("ssl.protocol", Text, Some("TLSv1.3"), ReadOnly);
 
     /// Certificates of the trusted authorities, as PEM.
