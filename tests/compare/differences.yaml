@@ -70,7 +70,7 @@
   quorate: COORDINATOR_NOT_AVAILABLE
 
 - section: DescribeConfigs
-  quote: because there is no TLS
+  quote: because only the file of a node sets them
   request: "IncrementalAlterConfigs: ssl.keystore.location=*"
   field: "*/readOnly"
   kafka: "false"

@@ -2,3 +2,7 @@
 
 mod acls;
 mod audit;
+mod listeners;
+mod load;
+mod migration;
+mod nodes;
