@@ -102,3 +102,7 @@ impl Meter {
         response
     }
 }
+
+#[cfg(test)]
+#[path = "throttling_test.rs"]
+mod tests;

@@ -39,9 +39,15 @@ mod upgrade;
 mod voters;
 
 #[cfg(test)]
+mod authorization_test;
+#[cfg(test)]
 mod client_requests_test;
 #[cfg(test)]
+mod quotas_test;
+#[cfg(test)]
 mod security_test;
+#[cfg(test)]
+mod testing;
 
 use std::sync::Arc;
 

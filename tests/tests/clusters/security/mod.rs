@@ -6,3 +6,4 @@ mod listeners;
 mod load;
 mod migration;
 mod nodes;
+mod quotas;
