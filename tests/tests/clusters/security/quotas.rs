@@ -40,6 +40,7 @@ fn a_throttled_user_produces_and_consumes_all_records() {
     ] {
         assert!(!has_throttled(&mut cluster, quota));
         let mut kcat = cluster.client_as(&Login::plain(ADMIN), Client::Kcat);
+        kcat.args(["-b", &cluster.bootstrap()]);
         let output = run(kcat.args(arguments.split(' ')), input, TIMEOUT);
         assert!(output.ok && output.stdout == expected, "{}", output.stderr);
         assert!(has_throttled(&mut cluster, quota), "{quota}");
