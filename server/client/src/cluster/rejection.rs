@@ -35,15 +35,20 @@ impl fmt::Display for Rejection {
 impl Rejection {
     /// Explains the error of a new connection or of its first request; `None` if it has another cause.
     pub(crate) async fn of(runtime: &Runtime, dialer: &Dialer, error: &ClientError) -> Option<Self> {
-        let endpoint = match error {
-            ClientError::Closed(endpoint) => endpoint,
-            ClientError::Connect { endpoint, reason } if is_closed(reason) => endpoint,
-            ClientError::Connect { endpoint, reason } => {
-                return Self::of_handshake(endpoint, reason).or_else(|| Self::of_login(endpoint, reason));
-            }
-            _ => return None,
-        };
-        Box::pin(Listener { runtime, endpoint }.compare(dialer)).await
+        let compare = |endpoint| Box::pin(Listener { runtime, endpoint }.compare(dialer));
+        match error {
+            ClientError::Closed(endpoint) => compare(endpoint).await,
+            ClientError::Connect { endpoint, reason } if is_closed(reason) => compare(endpoint).await,
+            ClientError::Connect { endpoint, reason } => match reason.get_ref()?.downcast_ref() {
+                // The response may be the alert of a TLS listener.
+                Some(error @ LoginError::InvalidResponse(_)) => {
+                    compare(endpoint).await.or_else(|| Self::of_login(endpoint, error))
+                }
+                Some(error) => Self::of_login(endpoint, error),
+                None => Self::of_handshake(endpoint, reason),
+            },
+            _ => None,
+        }
     }
 
     fn of_handshake(endpoint: &str, error: &io::Error) -> Option<Self> {
@@ -53,8 +58,8 @@ impl Rejection {
         Some(Self { step: "tls", finding: format!("{endpoint}: {fault}"), remedy: remedy.to_owned() })
     }
 
-    fn of_login(endpoint: &str, error: &io::Error) -> Option<Self> {
-        let remedy = match error.get_ref()?.downcast_ref()? {
+    fn of_login(endpoint: &str, error: &LoginError) -> Option<Self> {
+        let remedy = match error {
             LoginError::Rejected(_) => {
                 "check the user name and the password or token in --command-config; the broker's log has the cause"
             }
@@ -85,7 +90,7 @@ struct Listener<'a> {
 }
 
 impl Listener<'_> {
-    async fn compare(&self, dialer: &Dialer) -> Option<Rejection> {
+    async fn compare(self, dialer: &Dialer) -> Option<Rejection> {
         let without_login = Dialer { tls: dialer.tls.clone(), sasl: None };
         let (step, finding, setting) = if let Some(connection) = self.responds_to(&without_login).await {
             let mechanisms =
