@@ -25,8 +25,11 @@ const RESERVED_KEYS: [&str; 5] =
     ["node.id", "broker.id", "process.roles", "listeners", "advertised.listeners"];
 
 pub(crate) fn run(args: &SecureArgs) -> Result<(), String> {
-    let overrides: Result<_, _> = args.overrides.iter().map(|text| parse_override(text)).collect();
-    let directory = Directory::generate(&args.issue.dir, Topology::new(&args.nodes, overrides?)?)?;
+    let overrides = args.overrides.iter().map(|text| parse_override(text)).collect::<Result<_, _>>()?;
+    // An unknown key is an error on a command line, and only a warning in a file.
+    Settings::gather(&Sources { overrides: &args.overrides, ..Sources::default() })
+        .map_err(|error| error.to_string())?;
+    let directory = Directory::generate(&args.issue.dir, Topology::new(&args.nodes, overrides)?)?;
     let ids = 1..=directory.topology.nodes.len();
     let configs = ids.clone().map(|id| valid_config(&directory, id, id <= directory.topology.voters));
     let configs: Vec<String> = configs.collect::<Result<_, _>>()?;
