@@ -167,7 +167,8 @@ impl Check<'_> {
 
     /// Configs that suggest a protection which the node does not use at all.
     fn unused_keys(&self) -> impl Iterator<Item = String> {
-        const PROTOCOLS: &str = "no listener has such a protocol in listener.security.protocol.map";
+        const PROTOCOLS: &str =
+            "listener.security.protocol.map gives no listener of this node such a protocol";
         const AUTHORIZER: &str = "authorizer.class.name is not set";
         let (security, has_authorizer) = (&self.config.security, self.security.broker.authorizer().is_some());
         let families = [

@@ -15,7 +15,7 @@ use tokio::sync::{Semaphore, mpsc};
 
 use super::{
     Event, Inner, Members,
-    dial::{cluster_conflict, directory_conflict},
+    dial::{cluster_conflict, directory_conflict, principal_conflict},
     exchange::{SendQueue, exchange, send_queue},
     frame::{read_frame, read_preamble, write_frame},
     handshake::{ConnectionType, HANDSHAKE_BYTES_MAX, HandshakeRequest, HandshakeResponse},
@@ -64,8 +64,11 @@ async fn handshake(
     inner.with_timeout("handshake", read_preamble(&mut connection)).await?;
     let request = inner.with_timeout("handshake", read_frame(&mut connection, HANDSHAKE_BYTES_MAX)).await?;
     let request = HandshakeRequest::decode(&request).ok_or("its handshake is malformed")?;
-    let mut rejection =
-        principal_conflict(inner, from, request.info.node).or_else(|| address_conflict(inner, &request));
+    let mut rejection = if inner.runtime.network.verify_peer(from, request.info.node) {
+        address_conflict(inner, &request)
+    } else {
+        Some(principal_conflict(request.info.node))
+    };
     if rejection.is_none() {
         update_bootstrap(inner, &request).await?;
         rejection = member_conflict(inner, &request);
@@ -74,12 +77,6 @@ async fn handshake(
     let response = HandshakeResponse { info: inner.bootstrap.info(), rejection };
     inner.with_timeout("handshake", write_frame(&mut connection, &response.encode())).await?;
     Ok(is_accepted.then_some((connection, request)))
-}
-
-/// Returns why the peer is not the node that it claims to be.
-fn principal_conflict(inner: &Inner, from: SocketAddr, claimed: NodeId) -> Option<String> {
-    (!inner.runtime.network.verify_peer(from, claimed))
-        .then(|| format!("the principal of the connection is not quorate.node.principal of node {claimed}"))
 }
 
 /// Returns why this node is not the one that the peer wants to connect to.

@@ -73,7 +73,10 @@ async fn dial(inner: &Inner, target: Target<'_>) -> Result<(Connection, NodeInfo
     {
         return Err(problem.into());
     }
-    inner.bootstrap.handle_peer(info.clone()).await.map_err(|error| error.to_string())?;
+    // A voter that rejects this node's principal ignores its state, so it must count as missing here too.
+    if rejection != Some(principal_conflict(inner.config.node)) {
+        inner.bootstrap.handle_peer(info.clone()).await.map_err(|error| error.to_string())?;
+    }
     if let Some(rejection) = rejection {
         return Err(format!("it has rejected the connection: {rejection}").into());
     }
@@ -116,6 +119,11 @@ pub(super) async fn connect(
         }
     };
     Err(ConnectError { problem, is_refused })
+}
+
+/// Describes a connection that was not authenticated as the node that it claims to be from.
+pub(super) fn principal_conflict(claimed: NodeId) -> String {
+    format!("the principal of the connection is not quorate.node.principal of node {claimed}")
 }
 
 /// Describes a node whose directory is not the one with which it became a member.
