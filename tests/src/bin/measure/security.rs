@@ -63,7 +63,8 @@ pub(super) fn table() {
 
 impl Broker {
     fn new(bootstrap: String, pid: u32, credentials: &Credentials) -> Self {
-        Self { bootstrap, pid, files: credentials.client_files(&Login::scram(ADMIN)) }
+        // Kafka 4 refuses the SCRAM nonce of the librdkafka in older kcat packages.
+        Self { bootstrap, pid, files: credentials.client_files(&Login::plain(ADMIN)) }
     }
 
     fn measure(&self) -> [(&'static str, f64); 7] {
@@ -130,7 +131,7 @@ impl Broker {
 
     /// The first record creates the topic.
     fn create_topic(&self, topic: &str) {
-        let (mut kcat, timeout) = (Command::new("kcat"), Duration::from_secs(60));
+        let (mut kcat, timeout) = (Command::new("kcat"), Duration::from_secs(180));
         self.files.apply(kcat.args(["-P", "-b", &self.bootstrap, "-t", topic]));
         wait_for("an acknowledged record", timeout, || run(&mut kcat, "first\n", timeout).ok.then_some(()));
     }
