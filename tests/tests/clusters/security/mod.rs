@@ -7,3 +7,4 @@ mod load;
 mod migration;
 mod nodes;
 mod quotas;
+mod tls;

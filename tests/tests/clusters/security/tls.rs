@@ -1,0 +1,80 @@
+//! Records over TLS, and the key store of a running node.
+
+use std::{fs, process::Command, time::Duration};
+
+use quorate_tests::{
+    clients::Client,
+    cluster::{Backend, Cluster, http_get, run, wait_for},
+};
+use quorate_tls::{Authority, Certificate, Validity};
+use rustix::process::Signal;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+#[test]
+fn large_records_are_replicated_and_consumed_over_both_versions() {
+    let mut cluster = Cluster::prepare_with(2, &Backend::Raftrs, "min.insync.replicas=2\n").secured();
+    cluster.node(1).set("listener.name.client.ssl.enabled.protocols", "TLSv1.2");
+    for id in cluster.ids() {
+        cluster.node(id).start();
+    }
+    cluster.wait_ready();
+    cluster.create_topic("large", 2, 2);
+    let lines: String = (1..=12).map(|number| format!("{number:07}").repeat(number * 9000) + "\n").collect();
+    for partition in ["0", "1"] {
+        let kcat = |options: &[&str], input: &str| {
+            let mut kcat = cluster.client(Client::Kcat);
+            kcat.args(["-b", &cluster.bootstrap(), "-t", "large", "-p", partition]);
+            let output = run(kcat.args(options), input, TIMEOUT);
+            assert!(output.ok, "{}\n{}", output.stderr, cluster.logs());
+            output.stdout
+        };
+        kcat(&["-P", "-X", "enable.idempotence=true"], &lines);
+        assert!(kcat(&["-C", "-c", "12"], "") == lines);
+    }
+}
+
+#[test]
+fn an_expired_certificate_stops_a_start_but_not_a_running_node() {
+    let mut cluster = Cluster::prepare(1, &Backend::Raftrs).secured();
+    let (authority, store) =
+        (Authority::generate("ca", Validity::days(1)).unwrap(), cluster.directory().join("client.pem"));
+    let issue = |not_after_ms| {
+        let issued =
+            authority.issue_node("broker", &["127.0.0.1"], Validity { not_before_ms: 0, not_after_ms });
+        fs::write(&store, issued.unwrap().key_store().expose()).unwrap();
+    };
+    let [expired, first, renewed] = [1000, 6_000_000_000_000, 7_000_000_000_000];
+    let node = cluster.node(1);
+    node.set("listener.name.client.ssl.keystore.location", store.to_str().unwrap());
+    issue(expired);
+    node.start();
+    assert!(node.wait_exit(TIMEOUT).is_some_and(|code| code != 0));
+    assert!(
+        node.log_tail().contains(r#"client.pem": the certificate "CN=broker" expired"#),
+        "{}",
+        node.log_tail()
+    );
+
+    issue(first);
+    node.start();
+    node.wait_ready();
+    for (written, served, failed) in [(expired, first, true), (renewed, renewed, false)] {
+        issue(written);
+        node.signal(Signal::HUP);
+        wait_for("the reload", TIMEOUT, || {
+            let (_, metrics) = http_get(node.http_port(), "/metrics").ok()?;
+            let is_failure =
+                |line: &str| line.starts_with("quorate_certificate_reload_failed") && line.ends_with(" 1");
+            (metrics.lines().any(is_failure) == failed).then_some(())
+        });
+        for version in ["-tls1_2", "-tls1_3"] {
+            let output = run(
+                Command::new("openssl").args(["s_client", version, "-connect", &node.address()]),
+                "",
+                TIMEOUT,
+            );
+            assert_eq!(Certificate::from_pem(&output.stdout).unwrap().validity.not_after_ms, served);
+        }
+    }
+}
