@@ -45,6 +45,11 @@ impl Rejection {
                     compare(endpoint).await.or_else(|| Self::of_login(endpoint, error))
                 }
                 Some(error) => Self::of_login(endpoint, error),
+                // A request reports the fault of its first read only as text.
+                None if reason.kind() == io::ErrorKind::Other => {
+                    let without_login = Dialer { tls: Some(dialer.tls.clone()?), sasl: None };
+                    Box::pin(Listener { runtime, endpoint }.rejected_certificate(&without_login)).await
+                }
                 None => Self::of_handshake(endpoint, reason),
             },
             _ => None,
@@ -118,7 +123,7 @@ impl Listener<'_> {
     }
 
     /// In TLS 1.3, a listener rejects the certificate of a client after the client has completed its handshake.
-    async fn rejected_certificate(&self, dialer: &Dialer) -> Option<Rejection> {
+    async fn rejected_certificate(self, dialer: &Dialer) -> Option<Rejection> {
         Rejection::of_handshake(self.endpoint, &self.first_byte(dialer, &[]).await?.err()?)
     }
 
