@@ -25,13 +25,13 @@ quorate() {
 "#;
 
 /// Returns whether `output` equals `expected`, in which `…` stands for any text.
-fn matches(expected: &str, output: &str) -> bool {
+pub(crate) fn matches(expected: &str, output: &str) -> bool {
     let Some((first, rest)) = expected.split_once('…') else { return expected.trim() == output.trim() };
     let Some(output) = output.trim_start().strip_prefix(first.trim()) else { return false };
     (0..=output.len()).filter_map(|at| output.get(at..)).any(|output| matches(rest, output))
 }
 
-fn start_cluster(shell: &mut Command, directory: &Path) -> (Background, String) {
+pub(crate) fn start_cluster(shell: &mut Command, directory: &Path) -> (Background, String) {
     let file = directory.join("output");
     let process = Background(shell.stdout(File::create(&file).unwrap()).spawn().unwrap());
     let ready = || fs::read_to_string(&file).ok().filter(|output| output.contains("Ctrl-C"));

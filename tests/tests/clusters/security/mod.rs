@@ -2,9 +2,12 @@
 
 mod acls;
 mod audit;
+mod commands;
+mod generated;
 mod listeners;
 mod load;
 mod migration;
 mod nodes;
 mod quotas;
+mod secrets;
 mod tls;
