@@ -18,6 +18,7 @@ const WIDER_IN_KAFKA: &[&str] = &[
     keys::GROUP_INITIAL_REBALANCE_DELAY_MS.key.name,
     keys::GROUP_MAX_SESSION_TIMEOUT_MS.key.name,
     keys::GROUP_MIN_SESSION_TIMEOUT_MS.key.name,
+    keys::MAX_CONNECTION_CREATION_RATE.key.name,
     keys::MAX_CONNECTIONS.key.name,
     keys::OFFSET_METADATA_MAX_BYTES.key.name,
     keys::OFFSETS_TOPIC_SEGMENT_BYTES.key.name,

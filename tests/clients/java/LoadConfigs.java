@@ -6,6 +6,7 @@ import java.util.TreeMap;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import kafka.server.KafkaConfig;
 import org.apache.kafka.common.config.ConfigDef;
+import org.apache.kafka.common.config.types.Password;
 import org.apache.kafka.common.utils.Utils;
 
 /**
@@ -43,7 +44,9 @@ public class LoadConfigs {
         Map<String, ?> typed = KafkaConfig.fromProps(properties, false).values();
         Map<String, String> values = new TreeMap<>();
         for (String key : properties.stringPropertyNames()) {
-            if (typed.get(key) != null) {
+            if (typed.get(key) instanceof Password password) {
+                values.put(key, password.value());
+            } else if (typed.get(key) != null) {
                 values.put(key, ConfigDef.convertToString(typed.get(key), KafkaConfig.configDef().configKeys().get(key).type));
             }
         }
