@@ -13,8 +13,10 @@ pub trait Audit: Send + Sync {
 
 #[derive(Clone, Copy, Debug)]
 pub enum Event<'a> {
-    /// A login or re-authentication. `mechanism` is SASL's, or `SSL` for a client certificate.
+    /// The first login of a connection. `mechanism` is SASL's, or `SSL` for a client certificate.
     Login { listener: &'a str, mechanism: &'static str, principal: &'a Principal },
+    /// The renewal of a SASL session (KIP-368).
+    Reauthentication { listener: &'a str, mechanism: &'static str, principal: &'a Principal },
     /// A failed TLS handshake or login. `user` is the claimed name. The peer does not receive `reason`.
     FailedLogin { listener: &'a str, mechanism: &'static str, user: Option<&'a str>, reason: &'a str },
     /// A denied operation that the request names. Omissions from a list are not events.

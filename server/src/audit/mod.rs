@@ -47,6 +47,7 @@ pub(crate) struct AuditCounts {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LoginCounts {
     pub(crate) successful: u64,
+    pub(crate) reauthenticated: u64,
     pub(crate) failed: u64,
 }
 
@@ -83,6 +84,10 @@ impl AuditLog {
         let rank = match event {
             Event::Login { listener, mechanism, principal } => {
                 counts.logins.entry(listener.to_owned()).or_default().successful += 1;
+                logins.rank(now, (peer, listener, mechanism, principal.as_str()), FILE_EVENTS_MAX)
+            }
+            Event::Reauthentication { listener, mechanism, principal } => {
+                counts.logins.entry(listener.to_owned()).or_default().reauthenticated += 1;
                 logins.rank(now, (peer, listener, mechanism, principal.as_str()), FILE_EVENTS_MAX)
             }
             Event::FailedLogin { listener, user, reason, .. } => {
@@ -127,7 +132,7 @@ fn log(peer: IpAddr, event: Event<'_>) {
         Event::Change { principal, description, .. } => {
             info!(%peer, principal = principal.as_str(), "{description}")
         }
-        Event::Login { .. } | Event::Grant(_) => {}
+        Event::Login { .. } | Event::Reauthentication { .. } | Event::Grant(_) => {}
     }
 }
 

@@ -26,7 +26,8 @@ const TEXT_BYTES_MAX: usize = 1024;
 
 pub(super) fn line(node: NodeId, time_ms: i64, peer: IpAddr, event: Event<'_>) -> String {
     let (class, activity, fields) = match event {
-        Event::Login { listener, mechanism, principal } => (
+        Event::Login { listener, mechanism, principal }
+        | Event::Reauthentication { listener, mechanism, principal } => (
             AUTHENTICATION,
             LOGON,
             json!({ "service": { "name": listener }, "auth_protocol": mechanism, "user": user(principal) }),

@@ -12,8 +12,14 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, audit: &AuditCounts) -
     counters(
         encoder,
         "kafka_server_socket_server_metrics_successful_authentication",
-        "Logins and re-authentications with SASL or a certificate",
+        "Logins with SASL or a certificate",
         listeners().map(|(label, counts)| (label, counts.successful)),
+    )?;
+    counters(
+        encoder,
+        "kafka_server_socket_server_metrics_successful_reauthentication",
+        "Renewals of SASL sessions",
+        listeners().map(|(label, counts)| (label, counts.reauthenticated)),
     )?;
     counters(
         encoder,

@@ -227,10 +227,10 @@ impl<'a> Attempt<'a> {
                 "quorate.node.principal reserves this name for the listeners of nodes",
             ));
         }
-        self.audit(Event::Login {
-            listener: &context.listener,
-            mechanism: enabled.mechanism.name(),
-            principal,
+        let (listener, mechanism) = (context.listener.as_str(), enabled.mechanism.name());
+        self.audit(match context.first_session.get() {
+            None => Event::Login { listener, mechanism, principal },
+            Some(_) => Event::Reauthentication { listener, mechanism, principal },
         });
         let clock = &broker.runtime.clock;
         Ok(Session::begin(enabled, identity, clock.now(), clock.wall_ms()))

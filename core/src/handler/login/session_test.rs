@@ -46,7 +46,7 @@ async fn a_reauthentication_between_pipelined_requests_keeps_the_order_of_respon
         assert_eq!(peer.receive().await.unwrap().get_i32(), id);
     }
     assert_eq!(clock.now().since(loaded).as_secs(), 2, "one re-authentication a second");
-    node.assert_events(&["User:alice"; 4]);
+    node.assert_events(&["User:alice", "Reauthentication", "Reauthentication", "Reauthentication"]);
 }
 
 #[tokio::test(start_paused = true)]
