@@ -6,6 +6,7 @@ mod commands;
 mod generated;
 mod listeners;
 mod load;
+mod logins;
 mod migration;
 mod nodes;
 mod quotas;
