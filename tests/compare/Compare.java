@@ -1,35 +1,34 @@
 import com.fasterxml.jackson.databind.JsonNode;
+import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import org.apache.kafka.common.protocol.ApiKeys;
 
-/** Compare KAFKA_PORT QUORATE_PORT [API...]: the differential test. It runs in the root of the repository. */
+/**
+ * Compare KAFKA QUORATE SECURED_KAFKA SECURED_QUORATE CLIENT_FILES [API...]: the differential test. The nodes are
+ * given by their ports. CLIENT_FILES has a directory for each secured port. It runs in the root of the repository.
+ */
 final class Compare {
-    private final Node kafka;
-    private final Node quorate;
+    private record Nodes(Node kafka, Node quorate) {}
+
+    private final List<ApiKeys> selected;
     private final Documented documented = new Documented();
     private int versions = 0;
     private int responses = 0;
     private int equalResponses = 0;
     private int failures = 0;
 
-    private Compare(int kafkaPort, int quoratePort) throws Exception {
-        kafka = new Node(kafkaPort);
-        quorate = new Node(quoratePort);
+    private Compare(List<ApiKeys> selected) throws Exception {
+        this.selected = selected;
     }
 
     public static void main(String[] arguments) throws Exception {
-        Compare test = new Compare(Integer.parseInt(arguments[0]), Integer.parseInt(arguments[1]));
-        List<ApiKeys> selected = List.of(arguments).stream().skip(2).map(Scenario::api).toList();
-        List<Scenario> scenarios = Scenario.readAll();
-        test.checkCoverage(scenarios);
-        for (Scenario scenario : scenarios) {
-            if (selected.isEmpty() || selected.contains(scenario.api())) {
-                test.compare(scenario);
-            }
-        }
+        List<ApiKeys> selected = List.of(arguments).stream().skip(5).map(Scenario::api).toList();
+        Compare test = new Compare(selected);
+        test.compareAll(new Nodes(open(arguments[0]), open(arguments[1])), false);
+        test.compareAll(new Nodes(secured(arguments[2], arguments[4]), secured(arguments[3], arguments[4])), true);
         if (selected.isEmpty()) {
             test.documented.unused().forEach(place -> test.fail("no longer occurs, remove it: " + place));
         }
@@ -38,11 +37,29 @@ final class Compare {
         System.exit(test.failures == 0 ? 0 : 1);
     }
 
-    private void checkCoverage(List<Scenario> scenarios) throws Exception {
+    private static Node open(String port) throws Exception {
+        return new Node(Integer.parseInt(port), null);
+    }
+
+    private static Node secured(String port, String clientFiles) throws Exception {
+        return new Node(Integer.parseInt(port), Path.of(clientFiles, port));
+    }
+
+    private void compareAll(Nodes nodes, boolean isSecured) throws Exception {
+        List<Scenario> scenarios = Scenario.readAll(isSecured);
+        checkCoverage(nodes.quorate, scenarios);
+        for (Scenario scenario : scenarios) {
+            if (selected.isEmpty() || selected.contains(scenario.api())) {
+                compare(nodes, scenario);
+            }
+        }
+    }
+
+    private void checkCoverage(Node quorate, List<Scenario> scenarios) throws Exception {
         List<String> titles = scenarios.stream().map(Scenario::title).toList();
-        for (boolean isForController : List.of(false, true)) {
-            for (ApiKeys api : quorate.listener(isForController).versions().keySet()) {
-                String title = Scenario.title(api, isForController);
+        for (Scenario.Target target : List.of(Scenario.Target.BROKER, Scenario.Target.CONTROLLER)) {
+            for (ApiKeys api : quorate.versions(target).keySet()) {
+                String title = Scenario.title(api, target);
                 if (!titles.contains(title)) {
                     fail("advertised, but without a scenario: " + title);
                 }
@@ -50,11 +67,11 @@ final class Compare {
         }
     }
 
-    private void compare(Scenario scenario) throws Exception {
-        Map<ApiKeys, List<Short>> advertised = quorate.listener(scenario.isForController()).versions();
+    private void compare(Nodes nodes, Scenario scenario) throws Exception {
+        Map<ApiKeys, List<Short>> advertised = nodes.quorate.versions(scenario.target());
         Map<Difference, List<Short>> unlisted = new LinkedHashMap<>();
         for (short version : advertised.getOrDefault(scenario.api(), List.of())) {
-            for (Difference difference : differences(scenario, version)) {
+            for (Difference difference : differences(nodes, scenario, version)) {
                 if (!documented.accept(difference)) {
                     unlisted.computeIfAbsent(difference, key -> new ArrayList<>()).add(version);
                 }
@@ -64,11 +81,14 @@ final class Compare {
             fail("not listed in " + Documented.FILE + ": " + difference + ", versions " + in));
     }
 
-    private List<Difference> differences(Scenario scenario, short version) throws Exception {
-        Map<String, JsonNode> expected = new Run(kafka, scenario, version).play();
-        Map<String, JsonNode> actual = new Run(quorate, scenario, version).play();
+    private List<Difference> differences(Nodes nodes, Scenario scenario, short version) throws Exception {
+        Map<String, JsonNode> expected = new Run(nodes.kafka, scenario, version).play();
+        Map<String, JsonNode> actual = new Run(nodes.quorate, scenario, version).play();
         List<Difference> differences = new ArrayList<>();
         versions++;
+        if (!scenario.needs().isEmpty() && !Principals.dependsOnAcls(expected)) {
+            fail("has no case in which its needs matter to Kafka: " + scenario.title() + " v" + version);
+        }
         expected.forEach((name, response) -> {
             responses++;
             equalResponses += response.equals(actual.get(name)) ? 1 : 0;

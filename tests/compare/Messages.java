@@ -5,6 +5,7 @@ import java.lang.reflect.Type;
 import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
+import java.util.Base64;
 import java.util.Collection;
 import java.util.HexFormat;
 import java.util.List;
@@ -20,6 +21,8 @@ import org.apache.kafka.common.record.internal.SimpleRecord;
 
 /** Converts between JSON and Kafka's generated messages, without the validation of a client. */
 final class Messages {
+    /** Marks a text that stands for arbitrary bytes. */
+    static final String BASE64 = "base64:";
     private static final int CRC_POSITION = 17;
     private static final int ATTRIBUTES_POSITION = 21;
 
@@ -67,6 +70,7 @@ final class Messages {
             case "short" -> (short) json.asInt();
             case "int", "Integer" -> json.asInt();
             case "long" -> json.asLong();
+            case "double" -> json.asDouble();
             case "String" -> json.asText();
             case "Uuid" -> Uuid.fromString(json.asText());
             case "byte[]" -> bytes(json.asText());
@@ -122,6 +126,9 @@ final class Messages {
     }
 
     private static byte[] bytes(String text) {
+        if (text.startsWith(BASE64)) {
+            return Base64.getDecoder().decode(text.substring(BASE64.length()));
+        }
         return text.getBytes(StandardCharsets.UTF_8);
     }
 }

@@ -1,7 +1,12 @@
 import com.fasterxml.jackson.databind.JsonNode;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
 import java.util.concurrent.Callable;
+import javax.net.SocketFactory;
 import org.apache.kafka.common.protocol.ApiKeys;
 
 /** A cluster of one node, which is broker and controller. */
@@ -9,22 +14,46 @@ final class Node {
     private static final Duration TIMEOUT = Duration.ofMinutes(2);
     private static final long POLL_INTERVAL_MS = 2;
 
+    private final int port;
+    private final Path clientFiles;
+    private final Map<String, Listener> listeners = new HashMap<>();
     private final Listener broker;
-    private final Listener controller;
     private int barriers = 0;
 
-    /** Waits until the node coordinates groups and has producer ids. The controller listener has the next port. */
-    Node(int port) throws Exception {
-        broker = new Listener(port);
-        controller = new Listener(port + 1);
+    /**
+     * Waits until the node coordinates groups and has producer ids. `clientFiles` has the settings of each principal,
+     * and is null for an open node.
+     */
+    Node(int port, Path clientFiles) throws Exception {
+        this.port = port;
+        this.clientFiles = clientFiles;
+        broker = connect(Scenario.Target.BROKER, Principals.ADMIN);
         create("barrier");
         awaitSuccess(ApiKeys.FIND_COORDINATOR, "{coordinatorKeys: [group]}");
         awaitSuccess(ApiKeys.OFFSET_FETCH, "{groups: [{groupId: group}]}");
         awaitSuccess(ApiKeys.INIT_PRODUCER_ID, "{transactionalId: null}");
     }
 
-    Listener listener(boolean isForController) {
-        return isForController ? controller : broker;
+    /** The connection of a principal, which only scenarios use. */
+    Listener listener(Scenario.Target target, String principal) throws Exception {
+        String key = target + " " + principal;
+        if (!listeners.containsKey(key)) {
+            listeners.put(key, connect(target, principal));
+        }
+        return listeners.get(key);
+    }
+
+    Map<ApiKeys, List<Short>> versions(Scenario.Target target) throws Exception {
+        Listener listener = listener(target, Principals.ADMIN);
+        listener.disconnect();
+        return listener.versions();
+    }
+
+    /** Replaces all ACLs. They apply after {@link #awaitMetadata}. */
+    void resetAcls(String creations) throws Exception {
+        awaitSuccess(ApiKeys.DELETE_ACLS, "{filters: [{resourceTypeFilter: 1, resourceNameFilter: null, "
+            + "patternTypeFilter: 1, principalFilter: null, hostFilter: null, operation: 1, permissionType: 1}]}");
+        awaitSuccess(ApiKeys.CREATE_ACLS, "{creations: " + creations + "}");
     }
 
     /** Replaces the topics of the last run by an empty one, and returns its id. */
@@ -55,6 +84,18 @@ final class Node {
         }
     }
 
+    /** The ports are those of tests/src/security.rs. */
+    private Listener connect(Scenario.Target target, String principal) throws Exception {
+        boolean isOpen = clientFiles == null;
+        int offset = switch (target) {
+            case BROKER -> isOpen ? 0 : 5;
+            case CONTROLLER -> 1;
+            case SASL -> 0;
+        };
+        var sockets = isOpen ? SocketFactory.getDefault() : Principals.sockets(clientFiles.resolve(principal));
+        return new Listener(port + offset, sockets);
+    }
+
     private JsonNode create(String topic) throws Exception {
         String request = "{topics: [{name: " + topic + ", numPartitions: 2, replicationFactor: 1}]}";
         return broker.call(ApiKeys.CREATE_TOPICS, request).findValue("topicId");
@@ -68,7 +109,7 @@ final class Node {
         Instant deadline = Instant.now().plus(TIMEOUT);
         while (!condition.call()) {
             if (Instant.now().isAfter(deadline)) {
-                throw new IllegalStateException(broker + " timed out: " + request);
+                throw new IllegalStateException("port " + port + " timed out: " + request);
             }
             Thread.sleep(POLL_INTERVAL_MS);
         }

@@ -16,12 +16,14 @@ final class Responses {
     private static final Set<String> ARBITRARY = Set.of(
         "errorMessage", "batchIndexErrorMessage", "documentation", "port", "clusterId", "topicId", "memberId",
         "producerId", "logDir", "totalBytes", "usableBytes", "logAppendTimeMs", "finalizedFeaturesEpoch",
-        "replicaDirectoryId", "lastFetchTimestamp", "lastCaughtUpTimestamp", "clientInstanceId", "subscriptionId");
+        "replicaDirectoryId", "lastFetchTimestamp", "lastCaughtUpTimestamp", "clientInstanceId", "subscriptionId",
+        "tokenId", "hmac", "issueTimestamp", "issueTimestampMs", "expiryTimestamp", "expiryTimestampMs", "maxTimestamp",
+        "maxTimestampMs", "authBytes");
     private static final Set<String> NO_VALUE = Set.of("null", "", "-1", Uuid.ZERO_UUID.toString());
     /** Fields that identify an element of an array. The protocol does not define the order of such elements. */
     private static final List<String> KEYS = List.of(
         "name", "topic", "topicName", "resourceName", "groupId", "key", "feature", "apiKey", "index", "partition",
-        "partitionIndex", "partitionId", "topicId");
+        "partitionIndex", "partitionId", "topicId", "principal", "user", "mechanism", "entity", "entityType", "tokenId");
 
     static JsonNode normalize(String field, JsonNode json, Map<String, JsonNode> variables) {
         if (json.isObject()) {
@@ -37,6 +39,9 @@ final class Responses {
             List<JsonNode> elements = new ArrayList<>();
             json.forEach(element -> elements.add(normalize(field, element, variables)));
             return field.equals("synonyms") ? inOrder(elements) : byKey(elements);
+        }
+        if (field.equals("mechanisms")) {
+            return inOrder(json.valueStream().sorted(Comparator.comparing(JsonNode::asText)).toList());
         }
         return TextNode.valueOf(value(field, json, variables));
     }

@@ -26,10 +26,10 @@ final class Run {
 
     /** Plays every scenario in all of Kafka's versions against the node at PORT, so that a proxy can record them. */
     public static void main(String[] arguments) throws Exception {
-        Node node = new Node(Integer.parseInt(arguments[0]));
-        for (Scenario scenario : Scenario.readAll()) {
+        Node node = new Node(Integer.parseInt(arguments[0]), null);
+        for (Scenario scenario : Scenario.readAll(false)) {
             ApiKeys api = scenario.api();
-            if (!scenario.isForController()) {
+            if (scenario.target() == Scenario.Target.BROKER) {
                 for (short version = api.oldestVersion(); version <= api.latestVersion(false); version++) {
                     new Run(node, scenario, version).play();
                 }
@@ -45,6 +45,9 @@ final class Run {
 
     /** Returns the normalized responses by the names of their cases. */
     Map<String, JsonNode> play() throws Exception {
+        if (scenario.isSecured()) {
+            node.resetAcls(Principals.acls(scenario));
+        }
         variables.put("topicId", node.resetTopics());
         variables.put("unknownId", TextNode.valueOf(new Uuid(7, 7).toString()));
         variables.put("group", TextNode.valueOf(scenario.api().name + version));
@@ -68,13 +71,24 @@ final class Run {
                 for (JsonNode value : row.isArray() ? row : List.of(row)) {
                     variables.put(String.valueOf(column++), substitute(value));
                 }
-                send(entry.getKey(), fields);
+                sendAsEach(entry.getKey(), fields);
                 playCases(following);
             }
         }
     }
 
-    private void send(String template, ObjectNode fields) throws Exception {
+    private void sendAsEach(String template, ObjectNode fields) throws Exception {
+        if (fields.has("_api") || fields.has("_as") || !scenario.needs().isArray()) {
+            send(template, fields, fields.path("_as").asText(Principals.ADMIN));
+            return;
+        }
+        for (String principal : Principals.of(scenario)) {
+            variables.put("new", TextNode.valueOf("unknown-" + principal + version));
+            send(template + " as " + principal, fields, principal);
+        }
+    }
+
+    private void send(String template, ObjectNode fields, String principal) throws Exception {
         String name = COLUMN.matcher(template).replaceAll(column -> Responses.text(variable(column.group(1))));
         boolean isTested = !fields.has("_api");
         ApiKeys api = isTested ? scenario.api() : Scenario.api(fields.get("_api").asText());
@@ -86,7 +100,11 @@ final class Run {
             node.awaitMetadata();
         }
         mayHaveChangedMetadata = api.forwardable;
-        Listener listener = node.listener(isTested && scenario.isForController());
+        boolean isForTarget = isTested || scenario.target() == Scenario.Target.SASL;
+        Listener listener = node.listener(isForTarget ? scenario.target() : Scenario.Target.BROKER, principal);
+        if (!scenario.isSecured() || fields.has("_reconnect")) {
+            listener.disconnect();
+        }
         JsonNode response;
         try {
             response = listener.call(api, isTested ? version : api.latestVersion(false), substitute(fields));
@@ -95,6 +113,9 @@ final class Run {
         }
         for (var saved : fields.path("_save").properties()) {
             JsonNode value = response.at(saved.getValue().asText());
+            if (value.isBinary()) {
+                value = TextNode.valueOf(Messages.BASE64 + value.asText());
+            }
             // The comparison reports the missing field; the following cases are still sent.
             variables.put(saved.getKey(), value.isMissingNode() ? variable("unknownId") : value);
         }

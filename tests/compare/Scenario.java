@@ -7,29 +7,37 @@ import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
+import java.util.Locale;
 import org.apache.kafka.common.protocol.ApiKeys;
 import org.yaml.snakeyaml.Yaml;
 
 /** The cases of one API; see README.md. */
-record Scenario(ApiKeys api, boolean isForController, JsonNode defaults, JsonNode cases) {
+record Scenario(ApiKeys api, Target target, boolean isSecured, JsonNode needs, JsonNode defaults, JsonNode cases) {
     static final ObjectMapper YAML = new YAMLMapper();
 
-    static List<Scenario> readAll() throws IOException {
+    /** The listener that gets the requests of the API under test. */
+    enum Target { BROKER, CONTROLLER, SASL }
+
+    static List<Scenario> readAll(boolean isSecured) throws IOException {
         List<Scenario> scenarios = new ArrayList<>();
-        try (var files = Files.list(Path.of("tests/compare/scenarios"))) {
+        try (var files = Files.list(Path.of("tests/compare", isSecured ? "secured" : "scenarios"))) {
             for (Path file : files.sorted().toList()) {
                 // Jackson does not resolve aliases.
                 Object documents = new Yaml().load(Files.readString(file));
-                YAML.valueToTree(documents).forEach(document -> scenarios.add(of(document)));
+                YAML.valueToTree(documents).forEach(document -> scenarios.addAll(of(document, isSecured)));
             }
         }
         return scenarios;
     }
 
-    private static Scenario of(JsonNode document) {
-        boolean isForController = document.path("listener").asText().equals("controller");
+    private static List<Scenario> of(JsonNode document, boolean isSecured) {
         ApiKeys api = api(document.get("api").asText());
-        return new Scenario(api, isForController, document.path("defaults"), document.get("cases"));
+        JsonNode needs = document.path("needs");
+        Target named = Target.valueOf(document.path("listener").asText("broker").toUpperCase(Locale.ROOT));
+        List<Target> targets = needs.isArray() ? List.of(Target.BROKER, Target.CONTROLLER) : List.of(named);
+        JsonNode defaults = document.path("defaults");
+        return targets.stream().map(on -> new Scenario(api, on, isSecured, needs, defaults, document.get("cases")))
+            .toList();
     }
 
     static ApiKeys api(String name) {
@@ -37,11 +45,11 @@ record Scenario(ApiKeys api, boolean isForController, JsonNode defaults, JsonNod
             .orElseThrow(() -> new IllegalArgumentException("Kafka has no API " + name));
     }
 
-    static String title(ApiKeys api, boolean isForController) {
-        return isForController ? api.name + " on a controller" : api.name;
+    static String title(ApiKeys api, Target target) {
+        return target == Target.CONTROLLER ? api.name + " on a controller" : api.name;
     }
 
     String title() {
-        return title(api, isForController);
+        return title(api, target);
     }
 }

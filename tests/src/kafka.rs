@@ -10,9 +10,9 @@ use std::{
 use tempfile::TempDir;
 
 use crate::{
-    clients::{java, jvm},
-    cluster::{free_ports, run},
-    security::{Credentials, MUTUAL_TLS_PORT_OFFSET, scram_users},
+    clients::{Client, java, jvm},
+    cluster::{free_ports, run, wait_for},
+    security::{ADMIN, Credentials, Login, MUTUAL_TLS_PORT_OFFSET, scram_users},
 };
 
 /// A cluster of Apache Kafka. Each node is broker and controller.
@@ -26,6 +26,8 @@ pub struct Kafka {
 
 /// All nodes must be formatted with the same id.
 const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qg";
+
+const START_TIMEOUT: Duration = Duration::from_secs(300);
 
 impl Kafka {
     /// Formats and starts `count` nodes without waiting for them. `extra` is added to every `server.properties`.
@@ -118,6 +120,22 @@ impl Kafka {
         broker.arg(self.properties(id));
         broker.stdin(Stdio::null()).stdout(log.try_clone().expect("a second handle")).stderr(log);
         self.nodes.push(broker.spawn().expect("java"));
+    }
+
+    /// Waits until the metadata has all brokers.
+    ///
+    /// # Panics
+    /// After five minutes.
+    pub fn wait_ready(&self) {
+        let mut kcat = Client::Kcat.command();
+        kcat.args(["-L", "-b", &self.bootstrap()]);
+        if let Some(credentials) = &self.credentials {
+            credentials.client_files(&Login::plain(ADMIN)).apply(&mut kcat);
+        }
+        let all = format!(" {} brokers", self.ports.len());
+        wait_for("Kafka's brokers", START_TIMEOUT, || {
+            run(&mut kcat, "", START_TIMEOUT).stdout.contains(&all).then_some(())
+        });
     }
 
     /// The log directory of a node.

@@ -27,3 +27,30 @@ pub fn run(class: &str, arguments: impl IntoIterator<Item = String>) -> bool {
     java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", &class_path, class]);
     java.args(arguments).current_dir(root).status().expect("java").success()
 }
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::protocol::apis::APIS;
+
+    use super::*;
+
+    /// The advertised APIs without a scenario in `directory` whose second line begins with `next_line`.
+    fn missing_apis(directory: &str, next_line: &str) -> Vec<String> {
+        let files = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(directory)).unwrap();
+        let text: String =
+            files.map(|file| fs::read_to_string(file.unwrap().path()).unwrap().to_lowercase()).collect();
+        let names = APIS.iter().filter(|api| api.advertised).map(|api| api.key.to_string());
+        let start = |name: &str| format!("- api: {}\n{next_line}", name.replace('_', "").to_lowercase());
+        names.filter(|name| !text.contains(&start(name))).collect()
+    }
+
+    #[test]
+    fn every_api_is_compared_on_an_open_cluster() {
+        assert_eq!(missing_apis("compare/scenarios", ""), [""; 0]);
+    }
+
+    #[test]
+    fn every_api_is_compared_with_and_without_its_permissions() {
+        assert_eq!(missing_apis("compare/secured", "  needs: ["), [""; 0]);
+    }
+}

@@ -1,22 +1,41 @@
-//! `make compare`: starts Quorate and Apache Kafka for the differential test in `tests/compare`.
+//! `make compare`: starts Quorate and Apache Kafka, open and secured, for the differential test in `tests/compare`.
 
-use std::{env, net::SocketAddr, process::ExitCode, time::Duration};
+use std::{env, fs, net::SocketAddr, path::Path, process::ExitCode};
 
 use quorate_tests::{
-    cluster::{Backend, Cluster, api_versions, wait_for},
+    cluster::{Backend, Cluster},
     kafka::Kafka,
     scenarios,
+    security::{ADMIN, Credentials, Login},
 };
 
-const START_TIMEOUT: Duration = Duration::from_secs(300);
+/// `tests/compare/README.md` has their ACLs.
+const PRINCIPALS: [&str; 7] = [ADMIN, "allowed", "denied", "unlisted", "describer", "first", "second"];
 
 fn main() -> ExitCode {
     let kafka = Kafka::start(1, scenarios::PROPERTIES);
+    let secured_kafka = Kafka::start_secured(1, scenarios::PROPERTIES);
     let mut quorate = Cluster::start_with(1, &Backend::Raftrs, scenarios::PROPERTIES);
+    let mut secured_quorate = Cluster::start_secured(1, &Backend::Raftrs, scenarios::PROPERTIES);
     quorate.wait_ready();
-    let kafka_port = kafka.bootstrap().parse::<SocketAddr>().expect("one address").port();
-    wait_for("Kafka", START_TIMEOUT, || api_versions(kafka_port).ok());
-    let ports = [kafka_port, quorate.node(1).port()].map(|port| port.to_string());
-    let has_passed = scenarios::run("Compare", ports.into_iter().chain(env::args().skip(1)));
-    if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    secured_quorate.wait_ready();
+    kafka.wait_ready();
+    secured_kafka.wait_ready();
+
+    let ports =
+        [kafka.bootstrap(), quorate.bootstrap(), secured_kafka.bootstrap(), secured_quorate.bootstrap()]
+            .map(|address| address.parse::<SocketAddr>().expect("one address").port().to_string());
+    let client_files = secured_quorate.directory();
+    write_client_files(secured_kafka.credentials(), &client_files.join(&ports[2]));
+    write_client_files(secured_quorate.credentials(), &client_files.join(&ports[3]));
+    let arguments = ports.into_iter().chain([client_files.display().to_string()]).chain(env::args().skip(1));
+    if scenarios::run("Compare", arguments) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn write_client_files(credentials: &Credentials, directory: &Path) {
+    fs::create_dir(directory).expect("a directory");
+    for principal in PRINCIPALS {
+        let files = credentials.client_files(&Login::certificate(principal));
+        fs::copy(files.java, directory.join(principal)).expect("the settings of a client");
+    }
 }
