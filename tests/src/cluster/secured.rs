@@ -28,6 +28,12 @@ impl Cluster {
         self
     }
 
+    /// Returns true after [`Cluster::secured`].
+    #[must_use]
+    pub fn is_secured(&self) -> bool {
+        self.credentials.is_some()
+    }
+
     /// The certificates and client files.
     ///
     /// # Panics

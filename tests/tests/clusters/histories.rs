@@ -116,3 +116,28 @@ fn no_acknowledged_record_is_lost_on_the_example_plugins() {
     }
     test_history(cluster, "the example plugins", SECONDS / 3);
 }
+
+/// Shorter, as only the connections differ from an open cluster.
+mod secured {
+    use super::*;
+
+    #[test]
+    fn no_acknowledged_record_is_lost_on_raftrs() {
+        test_history(Cluster::start_secured(3, &Backend::Raftrs, ""), "secured raftrs", SECONDS / 3);
+    }
+
+    #[test]
+    fn no_acknowledged_record_is_lost_on_openraft() {
+        test_history(Cluster::start_secured(3, &Backend::Openraft, ""), "secured openraft", SECONDS / 3);
+    }
+
+    #[test]
+    fn no_acknowledged_record_is_lost_on_etcd() {
+        let etcd = EtcdServer::start();
+        test_history(
+            Cluster::start_secured(3, &Backend::etcd(&etcd.address()), ""),
+            "secured etcd",
+            SECONDS / 3,
+        );
+    }
+}

@@ -2,17 +2,14 @@
 //! metadata fail with a retriable error. The cluster recovers without an operator.
 #![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
-use std::{fs::File, path::Path, process::Command, time::Duration};
+use std::{fs::File, path::Path, time::Duration};
 
 use quorate_checker::{ProduceResult, longest_gap};
 use quorate_conformance::proxy::{Proxy, Traffic};
 use quorate_tests::{
     backend::example_plugin_cluster,
-    clients::Client,
-    cluster::{
-        Backend, Cluster, Output, api_versions, binary, http_get, installed, quorate, run, wait_for,
-        wait_within,
-    },
+    clients::{Client, Record},
+    cluster::{Backend, Cluster, Output, api_versions, http_get, quorate, run, wait_for, wait_within},
     etcd::EtcdServer,
 };
 use rustix::fs::{FlockOperation, flock};
@@ -23,17 +20,19 @@ const SHORT_LAG: &str = "replica.lag.time.max.ms=1000\n";
 
 /// Produces with new idempotent clients and acks=all. Returns the result of each record.
 fn produce(cluster: &Cluster, seconds: u32) -> Vec<ProduceResult> {
-    let mut command = Command::new(installed("bin/quorate-go-client"));
+    let mut command = cluster.client(Client::Go);
     command.args(["workload", &cluster.bootstrap(), "steady", "1", &seconds.to_string()]);
     let out = run(&mut command, "", Duration::from_secs(u64::from(seconds)) + TIMEOUT * 2);
     assert!(out.ok, "{}\n{}", out.stderr, cluster.logs());
     out.stdout.lines().map(|line| serde_json::from_str(line).expect(line)).collect()
 }
 
+fn consume(cluster: &Cluster, bootstrap: &str, count: usize) -> Vec<Record> {
+    Client::Go.consume_with(cluster.client(Client::Go), bootstrap, "steady", 0, count)
+}
+
 fn try_to_create(cluster: &Cluster, topic: &str) -> Output {
-    let mut command = Command::new(binary());
-    command.args(["topic", "create", topic, "--timeout", "3", "-b", &cluster.bootstrap()]);
-    run(&mut command, "", TIMEOUT)
+    cluster.quorate(&["topic", "create", topic, "--timeout", "3"], "")
 }
 
 /// Waits until topics cannot be created, and checks that the error is retriable.
@@ -57,7 +56,7 @@ fn check_records_during_outage(cluster: &Cluster) {
     let gap = longest_gap(&results) / 1_000_000;
     println!("{} records acknowledged during the outage, longest gap {gap} ms", results.len());
     let count = results.iter().map(|result| result.offset + 1).max().unwrap();
-    let read = Client::Go.consume(&cluster.bootstrap(), "steady", 0, usize::try_from(count).unwrap());
+    let read = consume(cluster, &cluster.bootstrap(), usize::try_from(count).unwrap());
     for result in &results {
         let record = read.get(usize::try_from(result.offset).unwrap()).unwrap();
         assert_eq!(record.value.as_ref(), Some(&result.value));
@@ -70,10 +69,12 @@ fn check_restart_during_outage(cluster: &mut Cluster, id: u32) {
     node.kill();
     node.start();
     let (port, http) = (node.port(), node.http_port());
-    wait_for("ApiVersions", TIMEOUT, || api_versions(port).ok());
     let address = node.address();
+    if !cluster.is_secured() {
+        wait_for("ApiVersions", TIMEOUT, || api_versions(port).ok());
+    }
     let listed = wait_within(TIMEOUT, || {
-        let mut kcat = Command::new("kcat");
+        let mut kcat = cluster.client(Client::Kcat);
         kcat.args(["-L", "-b", &address, "-t", "steady", "-m", "5"]);
         let out = run(&mut kcat, "", TIMEOUT);
         (out.ok && out.stdout.contains("\"steady\" with 1 partitions")).then_some(())
@@ -91,9 +92,7 @@ fn check_recovery(cluster: &mut Cluster) {
     let results = produce(cluster, 1);
     assert!(results.iter().all(|result| result.error.is_none()));
     wait_for("all replicas in the ISR", TIMEOUT, || {
-        let mut describe = Command::new(binary());
-        describe.args(["topic", "describe", "steady", "-b", &cluster.bootstrap()]);
-        let description = run(&mut describe, "", TIMEOUT).stdout;
+        let description = cluster.quorate(&["topic", "describe", "steady"], "").stdout;
         let (_, isr) = description.split_once("isr ")?;
         (isr.trim().split(',').count() == 3).then_some(())
     });
@@ -110,8 +109,8 @@ fn start_with_topic(mut cluster: Cluster) -> Cluster {
     cluster
 }
 
-fn all_dedicated_controllers_may_fail(backend: &Backend) {
-    let mut cluster = start_with_topic(Cluster::prepare_apart(3, 3, backend, SHORT_LAG));
+fn all_dedicated_controllers_may_fail(cluster: Cluster) {
+    let mut cluster = start_with_topic(cluster);
     for id in 1..=3 {
         cluster.node(id).kill();
     }
@@ -136,7 +135,7 @@ fn without_enough_replicas_only_reads_succeed(backend: &Backend) {
     }
     let address = cluster.node(leader).address();
     let error = wait_for("NOT_ENOUGH_REPLICAS", TIMEOUT, || {
-        let mut kcat = Command::new("kcat");
+        let mut kcat = cluster.client(Client::Kcat);
         kcat.args(["-P", "-b", &address, "-t", "steady", "-p", "0", "-X", "acks=all", "-X", "retries=0"]);
         kcat.args(["-X", "message.timeout.ms=3000", "-X", "enable.idempotence=false"]);
         let out = run(&mut kcat, "more\n", TIMEOUT);
@@ -144,7 +143,7 @@ fn without_enough_replicas_only_reads_succeed(backend: &Backend) {
         out.stderr.contains("Not enough in-sync replicas").then_some(out.stderr)
     });
     println!("{error}");
-    let read = Client::Go.consume(&address, "steady", 0, count);
+    let read = consume(&cluster, &address, count);
     assert_eq!(read.len(), count, "acknowledged records can be consumed");
     for id in &others {
         cluster.node(*id).start();
@@ -191,7 +190,8 @@ macro_rules! voting {
             #[test]
             fn all_dedicated_controllers_may_fail() {
                 let directory = tempfile::tempdir().unwrap();
-                super::all_dedicated_controllers_may_fail(&$backend(directory.path()));
+                let cluster = Cluster::prepare_apart(3, 3, &$backend(directory.path()), SHORT_LAG);
+                super::all_dedicated_controllers_may_fail(cluster);
             }
 
             #[test]
@@ -212,6 +212,16 @@ macro_rules! voting {
 voting!(raftrs, |_: &Path| Backend::Raftrs);
 voting!(openraft, |_: &Path| Backend::Openraft);
 voting!(library, |directory: &Path| Backend::library(directory, "libraftrs_library.so"));
+
+#[test]
+fn all_controllers_of_a_secured_cluster_may_fail_on_raftrs() {
+    all_dedicated_controllers_may_fail(Cluster::prepare_apart(3, 3, &Backend::Raftrs, SHORT_LAG).secured());
+}
+
+#[test]
+fn all_controllers_of_a_secured_cluster_may_fail_on_openraft() {
+    all_dedicated_controllers_may_fail(Cluster::prepare_apart(3, 3, &Backend::Openraft, SHORT_LAG).secured());
+}
 
 /// A process that is paused in a transaction holds the lock of the shared directory.
 #[test]
@@ -244,9 +254,18 @@ mod etcd {
 
     #[test]
     fn etcd_may_fail() {
+        fail_etcd(|open| open);
+    }
+
+    #[test]
+    fn etcd_of_a_secured_cluster_may_fail() {
+        fail_etcd(Cluster::secured);
+    }
+
+    fn fail_etcd(configure: fn(Cluster) -> Cluster) {
         let mut etcd = EtcdServer::start();
-        let mut cluster =
-            start_with_topic(Cluster::prepare_with(3, &Backend::etcd(&etcd.address()), SHORT_LAG));
+        let cluster = Cluster::prepare_with(3, &Backend::etcd(&etcd.address()), SHORT_LAG);
+        let mut cluster = start_with_topic(configure(cluster));
         etcd.kill();
         wait_for_creation_error(&cluster, "during");
         check_records_during_outage(&cluster);
