@@ -162,16 +162,16 @@ librdkafka_sources() {
 
 # One unoptimized librdkafka for its test suite, node-rdkafka and the crate rdkafka.
 shared_librdkafka() {
-    step shared-librdkafka "$rust_clients" || return 0
+    step shared-librdkafka-ssl "$rust_clients" || return 0
     missing=
-    for package in g++ pkg-config zlib1g-dev libzstd-dev rapidjson-dev; do
+    for package in g++ pkg-config libssl-dev libcurl4-openssl-dev zlib1g-dev libzstd-dev rapidjson-dev; do
         dpkg -s "$package" >/dev/null 2>&1 || missing="$missing $package"
     done
     install_missing
     librdkafka_sources "$shared"
     (cd "$shared" &&
         ./configure --prefix="$shared/usr" --disable-optimization --disable-debug-symbols \
-            --disable-ssl --disable-gssapi --disable-curl --enable-zstd --enable-zlib &&
+            --enable-ssl --disable-gssapi --enable-curl --enable-zstd --enable-zlib &&
         make -j"$(nproc)" install-subdirs &&
         make -j"$(nproc)" -C tests build) >"$shared.log" 2>&1 || fail "building librdkafka failed, see $shared.log"
     touch "$mark"

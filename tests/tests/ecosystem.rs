@@ -2,18 +2,21 @@
 #![expect(clippy::disallowed_methods, reason = "environment variables select the broker and the cases")]
 #![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
-use std::{env, fs, path::Path, process::Command, time::Duration};
+use std::{env, fs, path::Path, process::Command};
 
 use quorate_tests::{
     clients::{java, python, script},
-    cluster::{Backend, Cluster, installed, run, wait_for},
+    cluster::{Backend, Cluster, installed},
     kafka::Kafka,
+    security::{ADMIN, Credentials, Login},
+    token_server::{CLIENT_SECRET, TokenServer},
 };
 
 /// The configuration of the brokers that librdkafka's suite expects, besides their racks.
 const LIBRDKAFKA_CONFIGS: &str = "num.partitions=4\n\
                                   group.min.session.timeout.ms=1000\n\
                                   replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector\n";
+const GROUP_PROTOCOLS: [&str; 2] = ["classic", "consumer"];
 const TOOL_CONFIGS: &str = "group.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=1\n";
 
 /// Starts three nodes, each with its own rack and two log directories.
@@ -35,30 +38,70 @@ fn start_kafka(count: u16, configs: &str) -> Kafka {
         kafka.set(id, "broker.rack", &format!("RACK{id}"));
         kafka.run(id);
     }
-    let timeout = Duration::from_secs(180);
-    wait_for("Kafka's brokers", timeout, || {
-        let metadata = run(Command::new("kcat").args(["-L", "-b", &kafka.bootstrap()]), "", timeout);
-        metadata.stdout.contains(&format!(" {count} brokers")).then_some(())
-    });
+    kafka.wait_ready();
     kafka
+}
+
+fn is_broker_kafka() -> bool {
+    match env::var("BROKER").as_deref() {
+        Ok("kafka") => true,
+        Ok("quorate") | Err(_) => false,
+        Ok(other) => panic!("BROKER is {other}: set it to kafka or quorate"),
+    }
+}
+
+fn librdkafka_suite(bootstrap: &str, scenario: &str, protocol: &str) -> Command {
+    let mut suite = python("../librdkafka/suite.py");
+    suite
+        .args([bootstrap, scenario, protocol])
+        .arg(Path::new(env!("CARGO_TARGET_TMPDIR")).join("librdkafka"));
+    suite.args(env::var("CASES").unwrap_or_default().split_whitespace());
+    suite
 }
 
 fn run_librdkafka(scenario: &str, configs: &str) {
     let configs = format!("{LIBRDKAFKA_CONFIGS}{configs}");
-    let suite = |bootstrap: &str, protocol| {
-        let mut suite = python("../librdkafka/suite.py");
-        suite
-            .args([bootstrap, scenario, protocol])
-            .arg(Path::new(env!("CARGO_TARGET_TMPDIR")).join("librdkafka"));
-        suite.args(env::var("CASES").unwrap_or_default().split_whitespace());
-        suite.status().unwrap().success()
-    };
-    let has_passed = ["classic", "consumer"].map(|protocol| match env::var("BROKER").as_deref() {
-        Ok("kafka") => suite(&start_kafka(3, &configs).bootstrap(), protocol),
-        Ok("quorate") | Err(_) => suite(&start_quorate(&configs).bootstrap(), protocol),
-        Ok(other) => panic!("BROKER is {other}: set it to kafka or quorate"),
+    let has_passed = GROUP_PROTOCOLS.map(|protocol| {
+        let suite =
+            |bootstrap: &str| librdkafka_suite(bootstrap, scenario, protocol).status().unwrap().success();
+        if is_broker_kafka() {
+            suite(&start_kafka(3, &configs).bootstrap())
+        } else {
+            suite(&start_quorate(&configs).bootstrap())
+        }
     });
     assert_eq!(has_passed, [true; 2]);
+}
+
+/// Runs a scenario on a secured cluster. The clients have the settings of `login`, overridden by `client_configs`.
+fn run_secured_librdkafka(
+    scenario: &str,
+    configs: &str,
+    login: &Login,
+    client_configs: &str,
+    variables: &[(&str, &str)],
+) {
+    let configs = format!("{LIBRDKAFKA_CONFIGS}connections.max.reauth.ms=10000\n{configs}");
+    let suites = |bootstrap: &str, credentials: &Credentials| {
+        let file = credentials.client_files(login).librdkafka;
+        fs::write(&file, fs::read_to_string(&file).unwrap() + client_configs).unwrap();
+        let has_passed = GROUP_PROTOCOLS.map(|protocol| {
+            let mut suite = librdkafka_suite(bootstrap, scenario, protocol);
+            suite.env("CLIENT_CONFIG", &file).envs(variables.iter().copied()).status().unwrap().success()
+        });
+        assert_eq!(has_passed, [true; 2]);
+    };
+    if is_broker_kafka() {
+        let kafka = Kafka::start_secured(3, &configs);
+        kafka.wait_ready();
+        let has_certificate = matches!(login, Login::Certificate(_));
+        let bootstrap = if has_certificate { kafka.mutual_tls_bootstrap() } else { kafka.bootstrap() };
+        suites(&bootstrap, kafka.credentials());
+    } else {
+        let mut cluster = Cluster::start_secured(3, &Backend::Raftrs, &configs);
+        cluster.wait_ready();
+        suites(&cluster.bootstrap_for(login), cluster.credentials());
+    }
 }
 
 #[test]
@@ -69,6 +112,46 @@ fn the_suite_of_librdkafka_passes() {
 #[test]
 fn the_suite_of_librdkafka_passes_without_automatic_topic_creation() {
     run_librdkafka("noautocreate", "auto.create.topics.enable=false\n");
+}
+
+/// These cases skip themselves if their clients log in.
+#[test]
+fn the_suite_of_librdkafka_passes_with_acls() {
+    let configs = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+                   allow.everyone.if.no.acl.found=true\n";
+    run_librdkafka("acls", configs);
+}
+
+#[test]
+fn the_suite_of_librdkafka_passes_with_tls() {
+    let configs = "listener.name.mutual.ssl.client.auth=requested\n";
+    let variables = [("SSL_client_auth", "requested")];
+    run_secured_librdkafka(
+        "tls",
+        configs,
+        &Login::certificate(ADMIN),
+        "ssl.key.password=secret\n",
+        &variables,
+    );
+}
+
+#[test]
+fn the_suite_of_librdkafka_passes_with_scram() {
+    run_secured_librdkafka("scram", "", &Login::scram(ADMIN), "", &[]);
+}
+
+#[test]
+fn the_suite_of_librdkafka_passes_with_oidc() {
+    let server = TokenServer::start();
+    let mut configs = vec!["sasl.enabled.mechanisms=PLAIN,OAUTHBEARER".to_owned()];
+    configs.extend(server.broker_settings("client").iter().map(|(key, value)| format!("{key}={value}")));
+    let url = server.token_url();
+    let client_configs = format!(
+        "sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.method=oidc\nsasl.oauthbearer.token.endpoint.url={url}\n\
+         sasl.oauthbearer.client.id={ADMIN}\nsasl.oauthbearer.client.secret={CLIENT_SECRET}\n"
+    );
+    let variables = [("VALID_OIDC_URL", url.as_str())];
+    run_secured_librdkafka("oidc", &configs.join("\n"), &Login::plain(ADMIN), &client_configs, &variables);
 }
 
 /// The runner of the transcripts in a directory of `clients`, with their variables.

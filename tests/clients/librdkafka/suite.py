@@ -3,8 +3,9 @@
   suite.py BOOTSTRAP SCENARIO PROTOCOL LOG_DIRECTORY [PREFIX...]
 
 The cluster must be new, because some cases subscribe to patterns. PROTOCOL is the group protocol: classic or consumer.
-SCENARIO is librdkafka's name for the configuration of the brokers: default or noautocreate. A PREFIX selects cases,
-such as 0081 or 0081/do_test_ListOffsets. Each case has its own process, because a timeout ends the test runner.
+SCENARIO is the configuration of the brokers: librdkafka's default or noautocreate, or one of SECURED. A PREFIX selects
+cases, such as 0081 or 0081/do_test_ListOffsets. Each case has its own process, because a timeout ends the test runner.
+The variable CLIENT_CONFIG names a file with the security settings of the clients.
 """
 
 import configparser
@@ -14,6 +15,7 @@ import subprocess
 import sys
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from itertools import chain
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
@@ -23,6 +25,29 @@ TESTS = LIBRDKAFKA / "tests"
 # The cases mostly wait.
 PARALLEL_CASES = 8
 TIMEOUT_MULTIPLIER = 3
+
+# The cases that need a secured cluster, which run only in these scenarios.
+SECURED = {
+    "acls": [
+        "0081/do_test_CreateAcls",
+        "0081/do_test_DeleteAcls",
+        "0081/do_test_DescribeAcls",
+        "0109",
+        "0115",
+        "0119",
+    ],
+    "tls": ["0097"],
+    "scram": [
+        "0081/do_test_UserScramCredentials",
+        "0135",
+        "0142/do_test_consumer",
+        "0142/do_test_producer",
+        "0142/do_test_reauth_failure",
+    ],
+    "oidc": ["0126", "0142/do_test_oauthbearer"],
+}
+# The other parts of 0126 test the client with further token services, such as Azure's.
+SUBTEST_FILTERS = {"0126": "oidc configuration: client_credentials"}
 
 SKIPPED = configparser.ConfigParser(interpolation=None)
 SKIPPED.read_string((HERE / "skipped.ini").read_text())
@@ -41,22 +66,47 @@ def numbers(scenario):
 
 
 def cases(number):
-    """Splits a test into its subtests if one of them is skipped: the runner can select them, but not exclude them."""
-    if not any(section.startswith(f"{number}/") for section in SKIPPED):
+    """Splits a test into its subtests if one of them is listed: the runner can select them, but not exclude them."""
+    if not any(section.startswith(f"{number}/") for section in chain(SKIPPED, *SECURED.values())):
         return [number]
     (source,) = TESTS.glob(f"{number}-*.c*")
     functions = re.findall(r"^(?:\w+ )*(\w+)\([^;{]*\{$(.*?)^\}", source.read_text(), re.MULTILINE | re.DOTALL)
     return [f"{number}/{name}" for name, body in functions if "SUB_TEST" in body]
 
 
+def cases_of_scenario(scenario):
+    if scenario in SECURED:
+        return SECURED[scenario]
+    return [case for number in numbers(scenario) for case in cases(number) if case not in chain(*SECURED.values())]
+
+
+def certificate_variables(security, directory):
+    """Converts the client's key and certificates to the formats of case 0097, and returns the variables for them."""
+    config = dict(line.split("=", 1) for line in security.splitlines())
+    own, authority, password = config["ssl.key.location"], config["ssl.ca.location"], config["ssl.key.password"]
+    conversions = {
+        "SSL_pkcs": ["pkcs12", "-export", "-in", own, "-certfile", authority, "-passout", f"pass:{password}"],
+        "SSL_pub_pem": ["x509", "-in", own],
+        "SSL_pub_der": ["x509", "-in", own, "-outform", "DER"],
+        "SSL_priv_pem": ["pkey", "-in", own],
+        "SSL_priv_der": ["pkey", "-in", own, "-outform", "DER"],
+        "SSL_all_cas_pem": ["x509", "-in", authority],
+        "SSL_ca_der": ["x509", "-in", authority, "-outform", "DER"],
+    }
+    for name, arguments in conversions.items():
+        subprocess.check_call(["openssl", *arguments, "-out", directory / name])
+    return {name: directory / name for name in conversions} | {"SSL_password": password}
+
+
 class Suite:
     def __init__(self, bootstrap, scenario, protocol, logs):
-        self.scenario = scenario
+        self.scenario = "default" if scenario in SECURED else scenario
         self.variant = {scenario, protocol}
         self.logs = Path(logs, f"{scenario}-{protocol}").absolute()
         self.logs.mkdir(parents=True, exist_ok=True)
         config = f"bootstrap.servers={bootstrap}\ntest.timeout.multiplier={TIMEOUT_MULTIPLIER}\n"
-        (self.logs / "test.conf").write_text(config)
+        security = Path(os.environ.get("CLIENT_CONFIG", os.devnull)).read_text()
+        (self.logs / "test.conf").write_text(config + security)
         self.environment = os.environ | {
             "LD_LIBRARY_PATH": LIBRDKAFKA / "usr/lib",
             "RDKAFKA_TEST_CONF": self.logs / "test.conf",
@@ -65,6 +115,8 @@ class Suite:
             "KAFKA_PATH": HERE,
             "CLASSPATH": DEPS / "java/jars/*",
         }
+        if scenario == "tls":
+            self.environment |= certificate_variables(security, self.logs)
 
     def execute(self, case, log):
         number, _, subtest = case.partition("/")
@@ -75,6 +127,8 @@ class Suite:
         }
         if subtest:
             environment["SUBTESTS"] = f"{subtest}:"
+        elif case in SUBTEST_FILTERS:
+            environment["SUBTESTS"] = SUBTEST_FILTERS[case]
         command = [TESTS / "test-runner", "-p1", "-L", "-V", "4.4.0", "-s", self.scenario]
         with log.open("w") as output:
             return subprocess.call(command, cwd=TESTS, env=environment, stdout=output, stderr=output) == 0
@@ -108,7 +162,7 @@ class Suite:
 
 def main(bootstrap, scenario, protocol, logs, *prefixes):
     suite = Suite(bootstrap, scenario, protocol, logs)
-    selected = [case for number in numbers(scenario) for case in cases(number) if case.startswith(prefixes or "")]
+    selected = [case for case in cases_of_scenario(scenario) if case.startswith(prefixes or "")]
     with ThreadPoolExecutor(PARALLEL_CASES) as pool:
         results = Counter(pool.map(suite.run, selected))
     print(f"{scenario}, {protocol}: {dict(results)}")
