@@ -1,4 +1,6 @@
 // The driver of kafkajs.
+const { readFileSync } = require("node:fs");
+const { setTimeout: sleep } = require("node:timers/promises");
 const { CompressionTypes, Kafka, logLevel } = require("kafkajs");
 const driver = require("./driver");
 
@@ -18,7 +20,43 @@ async function join(bootstrap, topic, groupId, eachMessage) {
   return consumer;
 }
 
+const lines = (file) => readFileSync(file, "utf8").trim().split("\n");
+
+function security(file) {
+  const config = Object.fromEntries(lines(file).map((line) => line.split(/=(.*)/)));
+  const pem = (name) => config[`ssl.${name}.location`] && readFileSync(config[`ssl.${name}.location`]);
+  const sasl = config["sasl.mechanism"] && {
+    mechanism: config["sasl.mechanism"],
+    username: config["sasl.username"],
+    password: config["sasl.password"],
+    oauthBearerProvider: async () => ({ value: config["sasl.oauthbearer.config"] }),
+  };
+  // The default threshold of 10 s is longer than the sessions of the test.
+  return { ssl: { ca: pem("ca"), key: pem("key"), cert: pem("certificate") }, sasl, reauthenticationThreshold: 1000 };
+}
+
+async function produceAs(bootstrap, file, topic, count) {
+  const config = { brokers: [bootstrap], logLevel: logLevel.NOTHING, connectionTimeout: 30000, retry: { retries: 0 } };
+  const producer = new Kafka({ ...config, ...security(file) }).producer();
+  try {
+    await producer.connect();
+    for (let sent = 0; sent < Number(count); sent++) {
+      await producer.send({ topic, messages: [{ value: "value" }] });
+      await sleep(100);
+    }
+    return "ok";
+  } catch (error) {
+    return JSON.stringify(String(error));
+  } finally {
+    await producer.disconnect();
+  }
+}
+
 driver.main({
+  async logins() {
+    for (const line of lines(0)) console.log(await produceAs(...line.split(" ")));
+  },
+
   async produce(bootstrap, topic, partition, codec) {
     const producer = await connect(bootstrap, "producer", { idempotent: true });
     for await (const records of driver.batches()) {

@@ -6,7 +6,11 @@ import sys
 from contextlib import asynccontextmanager
 
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
+from aiokafka.abc import AbstractTokenProvider
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic
+from aiokafka.conn import create_conn
+from aiokafka.errors import KafkaError
+from aiokafka.helpers import create_ssl_context
 
 import driver
 
@@ -63,6 +67,48 @@ async def delete(bootstrap, topic):
         await admin.delete_topics([topic])
 
 
+class FixedToken(AbstractTokenProvider):
+    def __init__(self, value):
+        self.value = value
+
+    async def token(self):
+        return self.value
+
+
+def security(config):
+    return {
+        "security_protocol": config["security.protocol"],
+        "ssl_context": create_ssl_context(cafile=config["ssl.ca.location"], certfile=config.get("ssl.key.location")),
+        "sasl_mechanism": config.get("sasl.mechanism", "PLAIN"),
+        "sasl_plain_username": config.get("sasl.username"),
+        "sasl_plain_password": config.get("sasl.password"),
+        "sasl_oauth_token_provider": FixedToken(config.get("sasl.oauthbearer.config")),
+    }
+
+
+async def logins():
+    for bootstrap, config, topic, count in driver.logins():
+        try:
+            # A producer only logs the cause of a failed connection.
+            host, port = bootstrap.split(":")
+            (await create_conn(host, int(port), **security(config))).close()
+            async with AIOKafkaProducer(bootstrap_servers=bootstrap, **security(config)) as producer:
+                for _ in range(count):
+                    await producer.send_and_wait(topic, b"value")
+                    await asyncio.sleep(0.1)
+            print("ok")
+        except (KafkaError, OSError) as error:
+            print(repr(error), repr(error.__cause__))
+
+
 asyncio.run(
-    driver.main(produce=produce, consume=consume, subscribe=subscribe, create=create, list=list_topics, delete=delete)
+    driver.main(
+        produce=produce,
+        consume=consume,
+        subscribe=subscribe,
+        create=create,
+        list=list_topics,
+        delete=delete,
+        logins=logins,
+    )
 )

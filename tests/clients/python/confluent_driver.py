@@ -5,8 +5,9 @@
 
 import hashlib
 import sys
+import time
 
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 import driver
@@ -78,6 +79,31 @@ def delete(bootstrap, topic):
     admin.delete_topics([topic])[topic].result()
 
 
+def produce_as(bootstrap, config, topic, count):
+    results = []
+
+    def failed(error):
+        if error.code() not in (KafkaError._TRANSPORT, KafkaError._ALL_BROKERS_DOWN) or "alert" in error.str():
+            results.append(error)
+
+    if "sasl.oauthbearer.config" in config:
+        config["oauth_cb"] = lambda token: (token, time.time() + 600)
+    producer = Producer(config | {"bootstrap.servers": bootstrap, "error_cb": failed})
+    for _ in range(count):
+        producer.produce(topic, b"value", on_delivery=lambda error, _: results.append(error))
+        while not results:
+            producer.poll(0.1)
+        if error := results.pop(0):
+            return repr(error)
+        time.sleep(0.1)
+    return "ok"
+
+
+def logins():
+    for login in driver.logins():
+        print(produce_as(*login))
+
+
 def files(bootstrap, topic, partition, count):
     name, digest, length = None, None, 0
     for message in messages(bootstrap, topic, partition, 0, count):
@@ -92,5 +118,12 @@ def files(bootstrap, topic, partition, count):
 
 
 driver.main(
-    produce=produce, consume=consume, subscribe=subscribe, create=create, list=list_topics, delete=delete, files=files
+    produce=produce,
+    consume=consume,
+    subscribe=subscribe,
+    create=create,
+    list=list_topics,
+    delete=delete,
+    logins=logins,
+    files=files,
 )

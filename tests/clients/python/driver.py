@@ -3,6 +3,7 @@
 import json
 import sys
 import threading
+from pathlib import Path
 
 
 def encode(text):
@@ -44,6 +45,14 @@ def watch_input():
     reader = threading.Thread(target=sys.stdin.read, daemon=True)
     reader.start()
     return reader.is_alive
+
+
+def logins():
+    """Yields bootstrap servers, settings, topic and record count of each line of standard input."""
+    for line in sys.stdin:
+        bootstrap, file, topic, count = line.split()
+        config = dict(setting.split("=", 1) for setting in Path(file).read_text().splitlines())
+        yield bootstrap, config, topic, int(count)
 
 
 def main(**commands):

@@ -7,6 +7,8 @@ mod drivers;
 mod expiration;
 mod failover;
 mod groups;
+mod logins;
+mod page;
 mod process;
 mod records;
 
@@ -14,11 +16,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use drivers::{DRIVERS, Driver};
 use process::{Process, TIMEOUT};
-use quorate_tests::{
-    clients::script,
-    cluster::{Backend, Cluster, Node, wait_for},
-    generated::assert_current,
-};
+use quorate_tests::cluster::{Backend, Cluster, Node, wait_for};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Feature {
@@ -135,9 +133,7 @@ fn row(driver: &Driver, features: &[Feature]) -> String {
             FAILED
         });
     }
-    let row = format!("| {} {} | {} |\n", driver.name, driver.version(), cells.join(" | "));
-    print!("{row}");
-    row
+    page::row(driver, &cells)
 }
 
 #[expect(clippy::disallowed_methods, reason = "an environment variable selects the clients")]
@@ -169,10 +165,9 @@ fn each_client_works_with_each_of_its_features() {
     });
     assert!(!rows.is_empty(), "CLIENTS has no known name: see docs/clients.md");
     let names: Vec<String> = features.iter().map(|feature| feature.name()).collect();
-    let table = format!("| client | {} |\n|---|{}\n{rows}", names.join(" | "), ":-:|".repeat(names.len()));
+    let table = page::table(&names, &rows);
     if selection.as_deref() == Some("all") {
-        let page = std::fs::read_to_string(script("page.md")).unwrap();
-        assert_current("docs/clients.md", &page.replace("{table}\n", &table));
+        page::assert_table_is_current(&table);
     }
     assert!(!table.contains(FAILED), "\n{table}");
 }
