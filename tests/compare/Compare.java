@@ -86,7 +86,8 @@ final class Compare {
         Map<String, JsonNode> actual = new Run(nodes.quorate, scenario, version).play();
         List<Difference> differences = new ArrayList<>();
         versions++;
-        if (!scenario.needs().isEmpty() && !Principals.dependsOnAcls(expected)) {
+        boolean hasNeeds = !scenario.needs().isEmpty() && scenario.target() == Scenario.Target.BROKER;
+        if (hasNeeds && !Principals.dependsOnAcls(expected)) {
             fail("has no case in which its needs matter to Kafka: " + scenario.title() + " v" + version);
         }
         expected.forEach((name, response) -> {

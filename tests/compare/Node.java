@@ -101,7 +101,7 @@ final class Node {
         return broker.call(ApiKeys.CREATE_TOPICS, request).findValue("topicId");
     }
 
-    private void awaitSuccess(ApiKeys api, String request) throws Exception {
+    void awaitSuccess(ApiKeys api, String request) throws Exception {
         await(request, () -> broker.call(api, request).findValuesAsText("errorCode").stream().allMatch("0"::equals));
     }
 

@@ -100,6 +100,9 @@ final class Run {
             node.awaitMetadata();
         }
         mayHaveChangedMetadata = api.forwardable;
+        if (fields.has("_await")) {
+            node.awaitSuccess(api, substitute(fields).toString());
+        }
         boolean isForTarget = isTested || scenario.target() == Scenario.Target.SASL;
         Listener listener = node.listener(isForTarget ? scenario.target() : Scenario.Target.BROKER, principal);
         if (!scenario.isSecured() || fields.has("_reconnect")) {

@@ -78,3 +78,38 @@
   listener: controller
   cases:
     any: {filters: [{resourceTypeFilter: 1, patternTypeFilter: 1, operation: 1, permissionType: 1}]}
+
+- api: CreateDelegationToken
+  listener: controller
+  cases:
+    without a login: {}
+
+- api: RenewDelegationToken
+  listener: controller
+  cases:
+    without a login: {hmac: token}
+
+- api: ExpireDelegationToken
+  listener: controller
+  cases:
+    without a login: {hmac: token}
+
+- api: DescribeDelegationToken
+  listener: controller
+  cases:
+    without a login: {owners: []}
+
+- api: DescribeUserScramCredentials
+  listener: controller
+  cases:
+    unknown user: {users: [{name: unknown}]}
+
+- api: AlterUserScramCredentials
+  listener: controller
+  cases:
+    unknown user: {deletions: [{name: unknown, mechanism: 1}]}
+
+- api: AlterClientQuotas
+  listener: controller
+  cases:
+    no entries: {}

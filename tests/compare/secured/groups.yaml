@@ -2,11 +2,16 @@
 - api: ListGroups
   needs: [Describe Group, Describe Cluster]
   cases:
-    commit: &commit
-      _api: OffsetCommit
+    join: &join
+      _api: JoinGroup
+      _save: {member: /memberId}
       groupId: $group
-      topics: [{topicId: $topicId, partitions: [{committedOffset: 5}]}]
-    commit in another group: {<<: *commit, groupId: other}
+      groupInstanceId: instance
+      sessionTimeoutMs: 600000
+      rebalanceTimeoutMs: 600000
+      protocolType: test
+      protocols: [{name: range, metadata: subscription}]
+    commit in another group: {_api: OffsetCommit, groupId: simple, topics: [{topicId: $topicId, partitions: [{}]}]}
     all: {}
 
 - api: FindCoordinator
@@ -27,15 +32,7 @@
   needs: [Read Group]
   defaults: {generationId: 1, memberId: $member, protocolType: test, protocolName: range}
   cases: &member
-    join: &join
-      _api: JoinGroup
-      _save: {member: /memberId}
-      groupId: $group
-      groupInstanceId: instance
-      sessionTimeoutMs: 600000
-      rebalanceTimeoutMs: 600000
-      protocolType: test
-      protocols: [{name: range, metadata: subscription}]
+    join: *join
     existing: {groupId: $group}
     group '$1': {_each: [unknown, ""], groupId: $1}
 
@@ -58,7 +55,10 @@
 - api: DeleteGroups
   needs: [Delete Group]
   cases:
-    commit: *commit
+    commit: &commit
+      _api: OffsetCommit
+      groupId: $group
+      topics: [{topicId: $topicId, partitions: [{committedOffset: 5}]}]
     groups: {groupsNames: [$group, unknown, missing]}
 
 - api: OffsetCommit

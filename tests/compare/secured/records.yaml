@@ -26,7 +26,7 @@
   needs: [Read Topic]
   defaults:
     topics:
-      - {topic: topic, topicId: $topicId, partitions: [{partitionMaxBytes: 10000}, {partition: 2}]}
+      - {topic: topic, topicId: $topicId, partitions: [{partitionMaxBytes: 10000}]}
       - {topic: unknown, topicId: $unknownId, partitions: [{}]}
   cases:
     produce: &produce
@@ -35,6 +35,7 @@
       timeoutMs: 30000
       topicData: [{topicId: $topicId, partitionData: [{records: {producer: 900, epoch: 1, sequence: 0}}]}]
     topics: {}
+    unknown partition: {topics: [{topic: topic, topicId: $topicId, partitions: [{partition: 2}]}]}
     a consumer with a replica id: {_as: allowed, _until: 14, replicaId: 2}
     new session:
       _since: 7

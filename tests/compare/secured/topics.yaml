@@ -8,8 +8,7 @@
     no topics: {}
     by id: {_since: 12, topics: [{name: null, topicId: $topicId}, {name: null, topicId: $unknownId}]}
     with creation: {topics: [{name: $new}]}
-    # This request follows the creations to the controller.
-    created: {_api: DeleteTopics, timeoutMs: 30000, topics: [{name: $new}]}
+    created: {_api: Metadata, _await: true, topics: [{name: $new}], allowAutoTopicCreation: false}
     the topics: &topics {_api: Metadata, topics: null}
 
 - api: DescribeTopicPartitions

@@ -25,6 +25,9 @@ const CLIENTS: [(&str, &[&str]); 5] = [
     ("franz-go", &[]),
 ];
 
+/// These take the error challenge of OAUTHBEARER for a success, and lose the connection with their next request.
+const IGNORE_TOKEN_ERRORS: [&str; 2] = ["aiokafka", "kafkajs"];
+
 const USER: &str = "alice";
 const CONFIGS: &str = "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER\n\
                        listener.name.client.plain.connections.max.reauth.ms=3000\n";
@@ -45,6 +48,7 @@ enum Outcome {
     Acknowledged,
     FailedLogin,
     DeniedTopic,
+    ClosedConnection,
     OtherError,
 }
 
@@ -58,6 +62,8 @@ impl Outcome {
             Self::DeniedTopic
         } else if ["authenticat", "alert", "tls:"].iter().any(|word| line.contains(word)) {
             Self::FailedLogin
+        } else if line.contains("connection") {
+            Self::ClosedConnection
         } else {
             Self::OtherError
         }
@@ -89,7 +95,7 @@ impl Setup {
         Self { cluster, token_server, other_authority: Credentials::generate() }
     }
 
-    fn attempts(&self, column: &'static str) -> Vec<Attempt> {
+    fn attempts(&self, driver: &Driver, column: &'static str) -> Vec<Attempt> {
         let attempt = |login, topic, records, expected| Attempt { column, login, topic, records, expected };
         if column == REAUTHENTICATION {
             return vec![attempt(
@@ -99,10 +105,12 @@ impl Setup {
                 Outcome::Acknowledged,
             )];
         }
+        let ignores_error = column == "OAUTHBEARER" && IGNORE_TOKEN_ERRORS.contains(&driver.name);
+        let refusal = if ignores_error { Outcome::ClosedConnection } else { Outcome::FailedLogin };
         let [valid, wrong] = self.logins(column);
         vec![
             attempt(valid.clone(), "allowed", 1, Outcome::Acknowledged),
-            attempt(wrong, "allowed", 1, Outcome::FailedLogin),
+            attempt(wrong, "allowed", 1, refusal),
             attempt(valid, "denied", 1, Outcome::DeniedTopic),
         ]
     }
@@ -182,7 +190,7 @@ impl Setup {
 fn row(driver: &Driver, lacks: &[&str]) -> String {
     let mut setup = Setup::start();
     let columns = COLUMNS.into_iter().filter(|column| !lacks.contains(column));
-    let attempts: Vec<Attempt> = columns.flat_map(|column| setup.attempts(column)).collect();
+    let attempts: Vec<Attempt> = columns.flat_map(|column| setup.attempts(driver, column)).collect();
     let mut failed = setup.play(driver, &attempts);
     if failed.is_empty() {
         let acknowledged = attempts.iter().filter(|attempt| attempt.expected == Outcome::Acknowledged);
