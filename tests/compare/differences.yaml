@@ -1,13 +1,6 @@
 # The differences from Kafka that the test tolerates; see README.md.
 
 - section: Missing features
-  quote: [SASL, delegation tokens, client quotas]
-  request: "ApiVersions: *"
-  field: ["*/17", "*/36", "*/38", "*/39", "*/40", "*/41", "*/48", "*/49", "*/50", "*/51"]
-  kafka: present
-  quorate: absent
-
-- section: Missing features
   quote: transactions
   request: "ApiVersions*"
   field: ["*/24", "*/25", "*/26", "*/27", "*/28", "*/65", "*/66", "*/transaction.version"]
@@ -237,7 +230,12 @@
     - "Produce: *"
     - "CreatePartitions: unknown"
     - "AlterPartitionReassignments: replicas null"
-    - "DescribeConfigs: *'unknown'"
+    - "DescribeConfigs*: *'unknown'*"
+    - "*AlterConfigs: * as *"
+    - "CreatePartitions: * as *"
+    - "DescribeClientQuotas: * as *"
+    - "FindCoordinator: * as *"
+    - "FindCoordinator: key of type *"
     - "DescribeProducers: *"
     - "FindCoordinator: key 'id'*"
     - "FindCoordinator: key 'share'*"
@@ -339,3 +337,108 @@
   field: /errorMessage
   kafka: empty
   quorate: "null"
+
+- section: Requests that a correct client does not send
+  quote: DescribeAcls finds nothing
+  request: "DescribeAcls: * 0*"
+  field: /
+  kafka: closed
+  quorate: NONE
+
+- section: Requests that a correct client does not send
+  quote: With one `INVALID_REQUEST`
+  request: ["CreateAcls: * 0*", "DeleteAcls: * 0"]
+  field: /
+  kafka: closed
+  quorate: INVALID_REQUEST
+
+- section: Requests that a correct client does not send
+  quote: the types ANY or MATCH
+  request: "CreateAcls: *"
+  field: "*/errorCode"
+  kafka: UNKNOWN_SERVER_ERROR
+  quorate: INVALID_REQUEST
+
+- section: Requests that a correct client does not send
+  quote: an empty salt
+  request: "AlterUserScramCredentials: *salt*"
+  field: "*/errorCode"
+  kafka: [NONE, UNKNOWN_SERVER_ERROR]
+  quorate: UNACCEPTABLE_CREDENTIAL
+
+- section: Requests that a correct client does not send
+  quote: an owner that is not a user
+  request: "CreateDelegationToken*: owner Group *"
+  field: /errorCode
+  kafka: NONE
+  quorate: INVALID_PRINCIPAL_TYPE
+
+- section: Requests that a correct client does not send
+  quote: an entity type twice
+  request: "AlterClientQuotas: entity, a type twice"
+  field: "*+"
+  kafka: absent
+  quorate: present
+
+- section: SaslHandshake, SaslAuthenticate
+  quote: fails at the last step
+  request: "SaslAuthenticate: an unknown SCRAM *"
+  field: /errorCode
+  kafka: SASL_AUTHENTICATION_FAILED
+  quorate: NONE
+
+- section: SaslHandshake, SaslAuthenticate
+  quote: Another API between the handshake and the end of the login
+  request: "SaslAuthenticate: a request after a SCRAM user"
+  field: /
+  kafka: ILLEGAL_SASL_STATE
+  quorate: closed
+
+- section: Authorization
+  quote: has opened a fetch session
+  request: "Fetch: the session of another principal"
+  field: /errorCode
+  kafka: NONE
+  quorate: FETCH_SESSION_ID_NOT_FOUND
+
+- section: Authorization
+  quote: log levels of a controller
+  request: ["*Configs on a controller: loggers as second", "*Configs on a controller: loggers as allowed"]
+  field: "*/errorCode"
+  kafka: CLUSTER_AUTHORIZATION_FAILED
+  quorate: NONE
+
+- section: Authorization
+  quote: log levels of a controller
+  request: "*Configs on a controller: loggers as denied"
+  field: "*/errorCode"
+  kafka: NONE
+  quorate: CLUSTER_AUTHORIZATION_FAILED
+
+- section: ACLs, SCRAM users, delegation tokens
+  quote: both SCRAM mechanisms
+  request: "AlterUserScramCredentials: both mechanisms"
+  field: "*/errorCode"
+  kafka: DUPLICATE_RESOURCE
+  quorate: NONE
+
+- section: ACLs, SCRAM users, delegation tokens
+  quote: A controller describes users and tokens
+  request: ["DescribeUserScramCredentials on a controller: *", "DescribeDelegationToken on a controller: *"]
+  field: /errorCode
+  kafka: UNKNOWN_SERVER_ERROR
+  quorate: "*"
+
+- section: Errors
+  quote: the times of a new token are -1
+  request: "CreateDelegationToken on a controller: renewer *"
+  field: "*TimestampMs"
+  kafka: set
+  quorate: "-1"
+
+- section: DescribeConfigs
+  quote: also if they are not set
+  request: "DescribeConfigs: all keys of a broker"
+  field: ["*/super.users", "*/allow.everyone.if.no.acl.found"]
+  kafka: absent
+  quorate: present

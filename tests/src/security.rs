@@ -171,11 +171,9 @@ impl Credentials {
         let clients = format!("CLIENT://127.0.0.1:{port},MUTUAL://127.0.0.1:{mutual}");
         let text =
             self.node_settings(id, count) + &open.replace(&format!("PLAINTEXT://127.0.0.1:{port}"), &clients);
-        let mut keys: BTreeMap<_, _> = text.lines().filter_map(|line| line.split_once('=')).collect();
-        keys.insert(
-            "listener.security.protocol.map",
-            "CLIENT:SASL_SSL,MUTUAL:SSL,INTERNAL:SSL,CONTROLLER:SSL",
-        );
+        let lines =
+            text.lines().filter(|line| !line.starts_with("listener.security.protocol.map=PLAINTEXT:"));
+        let keys: BTreeMap<_, _> = lines.filter_map(|line| line.split_once('=')).collect();
         keys.iter().flat_map(|(key, value)| [key, "=", value, "\n"]).collect()
     }
 
@@ -183,7 +181,8 @@ impl Credentials {
         let nodes: Vec<String> = (1..=count).map(|id| format!("User:node-{id}")).collect();
         let users = USERS.map(|user| format!("user_{user}={:?}", password(user))).join(" ");
         format!(
-            "ssl.keystore.type=PEM\nssl.keystore.location={}\n\
+            "listener.security.protocol.map=CLIENT:SASL_SSL,MUTUAL:SSL,INTERNAL:SSL,CONTROLLER:SSL\n\
+             ssl.keystore.type=PEM\nssl.keystore.location={}\n\
              ssl.truststore.type=PEM\nssl.truststore.location={}\n\
              ssl.client.auth=required\n\
              ssl.principal.mapping.rules=RULE:^CN=([^,]+)$/$1/,DEFAULT\n\

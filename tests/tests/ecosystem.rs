@@ -114,12 +114,12 @@ fn the_suite_of_librdkafka_passes_without_automatic_topic_creation() {
     run_librdkafka("noautocreate", "auto.create.topics.enable=false\n");
 }
 
-/// These cases skip themselves if their clients log in.
+/// These cases skip themselves if their clients log in, so the listener for certificates becomes a plaintext one.
 #[test]
 fn the_suite_of_librdkafka_passes_with_acls() {
-    let configs = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+    let configs = "listener.security.protocol.map=CLIENT:SASL_SSL,MUTUAL:PLAINTEXT,INTERNAL:SSL,CONTROLLER:SSL\n\
                    allow.everyone.if.no.acl.found=true\n";
-    run_librdkafka("acls", configs);
+    run_secured_librdkafka("acls", configs, &Login::certificate(ADMIN), "security.protocol=plaintext\n", &[]);
 }
 
 #[test]
