@@ -171,6 +171,7 @@ fn a_consumer_group_of_100_000_members_gets_a_target_assignment() {
             rebalance_timeout: Some(Duration::from_secs(300)),
             topics: Some(["orders".into()].into()),
             regex: None,
+            topic_filter: Default::default(),
             assignor: None,
             owned: Some(BTreeSet::new()),
         }));

@@ -17,14 +17,14 @@ fn logins_denials_and_changes_are_in_the_file_after_a_shutdown() {
     cluster.wait_ready();
     let (alice, create) = (Login::scram("alice"), ["topic", "create", "orders"]);
     let wrong = Login::Password { mechanism: "PLAIN", user: "bob".to_owned(), password: "guess".to_owned() };
-    assert!(!cluster.quorate_as(&wrong, &create, "").status.success());
-    assert!(!cluster.quorate_as(&alice, &create, "").status.success());
+    assert!(!cluster.quorate_as(&wrong, &create, "").ok);
+    assert!(!cluster.quorate_as(&alice, &create, "").ok);
 
     let log = cluster.node(1).log_tail();
     let denial = log.lines().find(|line| line.contains("User:alice may not Create Topic")).expect(&log);
     let advice = denial.split('`').nth(1).expect(denial);
-    assert!(cluster.quorate(&Vec::from_iter(advice.split(' ').skip(1)), "").status.success(), "{advice}");
-    assert!(cluster.quorate_as(&alice, &create, "").status.success());
+    assert!(cluster.quorate(&Vec::from_iter(advice.split(' ').skip(1)), "").ok, "{advice}");
+    assert!(cluster.quorate_as(&alice, &create, "").ok);
     let (_, metrics) = http_get(cluster.node(1).http_port(), "/metrics").unwrap();
     assert!(metrics.contains("failed_authentication_total{listener=\"CLIENT\"} 1\n"), "{metrics}");
     assert_eq!(cluster.node(1).terminate(), Some(0));
