@@ -154,16 +154,21 @@ fn the_suite_of_librdkafka_passes_with_oidc() {
     run_secured_librdkafka("oidc", &configs.join("\n"), &Login::plain(ADMIN), &client_configs, &variables);
 }
 
-/// The runner of the transcripts in a directory of `clients`, with their variables.
-fn transcripts(directory: &str, cluster: &mut Cluster) -> Command {
+/// The runner of the transcripts in a directory of `clients`.
+fn runner(directory: &str, bootstrap: &str) -> Command {
     let mut files: Vec<_> =
         fs::read_dir(script(directory)).unwrap().map(|file| file.unwrap().path()).collect();
     files.retain(|file| file.extension().is_some_and(|extension| extension == "txt"));
     files.sort();
     let mut runner = java("Transcript");
-    runner.args(files).current_dir(cluster.directory());
-    runner.env("HERE", script(directory));
-    runner.env("BROKERS", cluster.bootstrap());
+    runner.args(files).env("HERE", script(directory)).env("BROKERS", bootstrap);
+    runner
+}
+
+/// As [`runner`], with the variables of an open cluster.
+fn transcripts(directory: &str, cluster: &mut Cluster) -> Command {
+    let mut runner = runner(directory, &cluster.bootstrap());
+    runner.current_dir(cluster.directory());
     runner.env("CONTROLLER", format!("127.0.0.1:{}", cluster.node(1).port() + 1));
     runner.env("DATA_1", cluster.node(1).data()).env("PID_3", cluster.node(3).pid().to_string());
     runner
@@ -173,6 +178,32 @@ fn transcripts(directory: &str, cluster: &mut Cluster) -> Command {
 fn kafkas_tools_follow_their_transcripts() {
     let mut cluster = start_quorate(TOOL_CONFIGS);
     assert!(transcripts("tools", &mut cluster).status().unwrap().success());
+}
+
+fn run_secured_transcripts(bootstrap: &str, credentials: &Credentials) {
+    let mut runner = runner("tools/secured", bootstrap);
+    for user in ["admin", "alice", "bob", "carol", "erin"] {
+        let config = credentials.client_files(&Login::scram(user)).java;
+        let options = format!("--bootstrap-server {bootstrap} --command-config {}", config.display());
+        runner.env(user.to_uppercase(), options);
+    }
+    let token = Login::DelegationToken { id: "TOKEN_ID".to_owned(), hmac: "TOKEN_HMAC".to_owned() };
+    runner.env("TOKEN_CONFIG", credentials.client_files(&token).java);
+    let directory = tempfile::tempdir().unwrap();
+    assert!(runner.current_dir(&directory).status().unwrap().success());
+}
+
+#[test]
+fn kafkas_security_tools_follow_their_transcripts() {
+    let mut cluster = Cluster::start_secured(3, &Backend::Raftrs, TOOL_CONFIGS);
+    cluster.wait_ready();
+    run_secured_transcripts(&cluster.bootstrap(), cluster.credentials());
+}
+
+#[test]
+fn kafkas_security_tools_follow_their_transcripts_on_kafka() {
+    let kafka = Kafka::start_secured(1, TOOL_CONFIGS);
+    run_secured_transcripts(&kafka.bootstrap(), kafka.credentials());
 }
 
 #[test]

@@ -3,7 +3,9 @@ import java.nio.file.Path;
 import java.time.Instant;
 import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.Objects;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
@@ -19,6 +21,7 @@ import java.util.stream.Collectors;
  *   | TEXT      a line of the command's standard input
  *   ? CODE      its exit code, if that is not 0
  *   ! TEXT      no line of its output contains the text
+ *   = NAME RE   sets $NAME to the first group of the regular expression in its output
  *   TEXT        a line of its output contains the text
  * </pre>
  *
@@ -31,6 +34,7 @@ public final class Transcript {
     private static final Pattern VARIABLE = Pattern.compile("\\$([A-Z][A-Z_0-9]*)");
 
     private final List<Process> background = new ArrayList<>();
+    private final Map<String, String> variables = new HashMap<>(System.getenv());
     private int commands;
     private int failures;
 
@@ -39,7 +43,7 @@ public final class Transcript {
         for (String file : files) {
             try {
                 for (String step : read(Path.of(file)).split("\n(?=[$~+] )")) {
-                    transcript.run(step.lines().toList());
+                    transcript.run(transcript.expand(step).lines().toList());
                 }
             } finally {
                 transcript.stopBackground();
@@ -50,9 +54,12 @@ public final class Transcript {
     }
 
     private static String read(Path file) throws Exception {
-        String text = Files.readString(file).replaceAll("\\\\\n *", "").replaceAll("(?m)^(#.*)?\n", "");
+        return Files.readString(file).replaceAll("\\\\\n *", "").replaceAll("(?m)^(#.*)?\n", "");
+    }
+
+    private String expand(String text) {
         return VARIABLE.matcher(text).replaceAll(variable -> {
-            String value = Objects.requireNonNull(System.getenv(variable.group(1)), variable.group() + " is not set");
+            String value = Objects.requireNonNull(variables.get(variable.group(1)), variable.group() + " is not set");
             return Matcher.quoteReplacement(value);
         });
     }
@@ -94,7 +101,7 @@ public final class Transcript {
         }
     }
 
-    private static List<String> unmet(List<String> lines, Tools.Result result) {
+    private List<String> unmet(List<String> lines, Tools.Result result) {
         List<String> unmet = new ArrayList<>();
         int exitCode = marked(lines, "? ").stream().map(Integer::parseInt).findAny().orElse(0);
         if (result.exitCode() != exitCode) {
@@ -103,6 +110,7 @@ public final class Transcript {
         for (String line : lines) {
             boolean isMet = switch (line.split(" ")[0]) {
                 case "|", "?" -> true;
+                case "=" -> capture(result.output(), line.substring(2));
                 case "!" -> !contains(result.output(), line.substring(2));
                 default -> contains(result.output(), line);
             };
@@ -111,6 +119,14 @@ public final class Transcript {
             }
         }
         return unmet;
+    }
+
+    private boolean capture(String output, String definition) {
+        String[] parts = definition.split(" ", 2);
+        Matcher matcher = Pattern.compile(parts[1]).matcher(output);
+        boolean isFound = matcher.find();
+        variables.put(parts[0], isFound ? matcher.group(1) : "");
+        return isFound;
     }
 
     private static List<String> marked(List<String> lines, String mark) {
