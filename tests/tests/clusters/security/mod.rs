@@ -12,3 +12,4 @@ mod nodes;
 mod quotas;
 mod secrets;
 mod tls;
+mod users;
