@@ -43,6 +43,8 @@ pub struct Certificate {
     pub for_servers: bool,
     /// The extended key usage is absent, or has `clientAuth`.
     pub for_clients: bool,
+    /// It may sign certificates. Version 1 has no extensions, so there a root counts.
+    pub(crate) may_sign: bool,
     /// The DER of the `SubjectPublicKeyInfo`.
     pub(crate) public_key: Vec<u8>,
 }
@@ -73,6 +75,9 @@ impl Certificate {
         let names = parsed.subject_alternative_name().ok()?;
         let usage = parsed.extended_key_usage().ok()?.map(|extension| extension.value);
         let common_name = parsed.subject().iter_common_name().last().and_then(|name| name.as_str().ok());
+        let is_old_root = parsed.version().0 == 0 && parsed.subject().as_raw() == parsed.issuer().as_raw();
+        let key_may_sign =
+            parsed.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()));
         Some(Self {
             subject: distinguished_name::format(parsed.subject())?,
             issuer: distinguished_name::format(parsed.issuer())?,
@@ -86,6 +91,7 @@ impl Certificate {
             is_authority: parsed.is_ca(),
             for_servers: usage.is_none_or(|usage| usage.server_auth),
             for_clients: usage.is_none_or(|usage| usage.client_auth),
+            may_sign: is_old_root || (parsed.is_ca() && key_may_sign),
             public_key: parsed.public_key().raw.to_vec(),
         })
     }

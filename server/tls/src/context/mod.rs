@@ -3,6 +3,7 @@
 mod client;
 mod server;
 mod settings;
+mod verifier;
 
 use std::{fmt, io, sync::Arc};
 

@@ -8,7 +8,10 @@ use rustls::{
     server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier},
 };
 
-use super::settings::{CIPHER_SUITES, Settings, choice};
+use super::{
+    settings::{CIPHER_SUITES, Settings, choice},
+    verifier::ClientVerifier,
+};
 use crate::{
     error::HandshakeError,
     handshake,
@@ -106,10 +109,7 @@ impl ClientAuth {
                 format!("client certificates need a trust store; set {TRUST_STORE_LOCATION} to their CA");
             properties.invalid(CLIENT_AUTH, reason)
         })?;
-        let builder =
-            WebPkiClientVerifier::builder_with_provider(trust_store.roots.clone(), settings.provider.clone());
-        let builder = if self == Self::Requested { builder.allow_unauthenticated() } else { builder };
-        builder.build().map_err(|error| properties.invalid(TRUST_STORE_LOCATION, error))
+        Ok(Arc::new(ClientVerifier::new(trust_store.clone(), settings, self == Self::Required)))
     }
 }
 

@@ -1,9 +1,9 @@
-//! The CAs that may sign the certificates of peers.
+//! The CAs that may sign the certificates of peers, and the certificates of single peers.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use quorate_security::{InvalidProperty, Properties};
-use rustls::RootCertStore;
+use rustls::{DistinguishedName, RootCertStore};
 
 use super::{
     pkcs12,
@@ -13,9 +13,15 @@ use crate::certificate::Certificate;
 
 const PASSWORD: &str = "ssl.truststore.password";
 
+#[derive(Clone, Debug)]
 pub(crate) struct TrustStore {
+    /// Only CAs: rustls lets every root sign, whatever its extensions say.
     pub(crate) roots: Arc<RootCertStore>,
-    /// The earliest expiry of a CA.
+    /// Clients choose their certificate by these names.
+    pub(crate) subjects: Vec<DistinguishedName>,
+    /// All certificates, by their DER.
+    listed: BTreeMap<Vec<u8>, Certificate>,
+    /// The earliest expiry of a certificate.
     pub(crate) expiry_ms: i64,
 }
 
@@ -34,25 +40,32 @@ impl TrustStore {
         if all.is_empty() {
             return Err(source.invalid("no certificate; add that of the CA"));
         }
-        let (mut roots, mut expiry_ms) = (RootCertStore::empty(), i64::MAX);
+        let (mut roots, mut peers, mut listed) =
+            (RootCertStore::empty(), RootCertStore::empty(), BTreeMap::new());
         for der in all {
-            let Certificate { subject, validity, .. } =
-                Certificate::from_der(&der).map_err(|error| source.invalid(error))?;
-            if validity.not_after_ms >= now_ms {
-                roots.add(der).map_err(|error| {
-                    source.invalid(format!("{subject:?} cannot be a CA ({error}); remove it"))
+            let certificate = Certificate::from_der(&der).map_err(|error| source.invalid(error))?;
+            if certificate.validity.not_after_ms >= now_ms {
+                let store = if certificate.may_sign { &mut roots } else { &mut peers };
+                store.add(der.clone()).map_err(|error| {
+                    source.invalid(format!("{:?} cannot be used ({error}); remove it", certificate.subject))
                 })?;
-                expiry_ms = expiry_ms.min(validity.not_after_ms);
+                listed.insert(der.to_vec(), certificate);
             }
         }
-        if roots.is_empty() {
+        let Some(expiry_ms) = listed.values().map(|one| one.validity.not_after_ms).min() else {
             return Err(source.invalid("every certificate has expired; add the renewed CA"));
-        }
-        Ok(Self { roots: Arc::new(roots), expiry_ms })
+        };
+        let subjects = [roots.subjects(), peers.subjects()].concat();
+        Ok(Self { roots: Arc::new(roots), subjects, listed, expiry_ms })
+    }
+
+    /// Returns a certificate that is in the store itself.
+    pub(crate) fn find(&self, der: &[u8]) -> Option<&Certificate> {
+        self.listed.get(der)
     }
 
     /// The CAs of the operating system.
-    pub(crate) fn system_roots(properties: &Properties) -> Result<Arc<RootCertStore>, InvalidProperty> {
+    pub(crate) fn of_system(properties: &Properties) -> Result<Self, InvalidProperty> {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         if roots.is_empty() {
@@ -60,6 +73,11 @@ impl TrustStore {
                 "the system has no CA certificates; set this key, or install the package ca-certificates";
             return Err(properties.invalid(TRUST_STORE_LOCATION, reason));
         }
-        Ok(Arc::new(roots))
+        Ok(Self {
+            roots: Arc::new(roots),
+            subjects: Vec::new(),
+            listed: BTreeMap::new(),
+            expiry_ms: i64::MAX,
+        })
     }
 }

@@ -162,3 +162,37 @@ async fn a_client_certificate_outside_its_validity_is_refused() {
         assert_fails(s_client(&fixture, "").await.0, expected);
     }
 }
+
+#[tokio::test]
+async fn a_trusted_certificate_that_is_no_ca_cannot_sign_others() {
+    let fixture = Fixture::new();
+    let issue = "openssl req -x509 -config /dev/null -addext subjectAltName=DNS:localhost";
+    for options in ["", "-CA ca.pem", "-addext basicConstraints=CA:TRUE -addext keyUsage=digitalSignature"] {
+        fixture.run(&format!(
+            "{issue} -key alice.key -subj /CN=bob {options} > bob.crt; cat ca.crt bob.crt > both.crt
+             {issue} -key node.key -subj /CN=admin -CA bob.crt -CAkey alice.key | cat - node.key > admin.pem"
+        ));
+        let admin = "keystore.location=admin.pem";
+        for store in ["truststore.location=bob.crt", "truststore.location=both.crt"] {
+            let mutual = fixture.acceptor(&format!("client.auth=required {store}"));
+            assert_fails(connect(&fixture.connector(admin), &mutual).await.server, "unknown CA");
+            assert_fails(
+                connect(&fixture.connector(store), &fixture.acceptor(admin)).await.client,
+                "unknown CA",
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_certificate_in_the_trust_store_needs_no_ca_but_its_host_and_validity() {
+    let fixture = Fixture::new();
+    let acceptor = fixture.acceptor("client.auth=required truststore.location=alice.crt");
+    let connector = fixture.connector(&format!("{ALICE} truststore.location=node.crt"));
+    assert_eq!(connect(&connector, &acceptor).await.server.unwrap().0, Some(Principal::user("CN=alice")));
+    assert_fails(connect_to("other:1", &connector, &acceptor).await.client, r#"host "other""#);
+    let future = Validity { not_before_ms: Validity::days(1).not_after_ms, not_after_ms: i64::MAX };
+    fixture.save("alice", &fixture.authority.issue_user("alice", future).unwrap());
+    fixture.run("cat alice.crt >> ca.crt");
+    assert_fails(s_client(&fixture, "").await.0, "not valid yet");
+}

@@ -75,8 +75,11 @@ fn stores_of_openssl_are_read() {
     export("-nokeys -certpbe NONE -in ca.crt -out trust");
     fixture.peer(stores).unwrap();
     assert_fails(fixture.peer(&format!("{stores} truststore.password=other")), "missing or wrong");
-    // The chain of a key is not trusted.
-    assert_fails(fixture.peer("truststore.location=keys truststore.password=swordfish"), "unknown CA");
+    // The certificate of a key is trusted, but not its chain.
+    let with_own_keys = || fixture.peer("truststore.location=keys truststore.password=swordfish");
+    with_own_keys().unwrap();
+    fixture.renew("node", &HOSTS, Validity::days(1));
+    assert_fails(with_own_keys(), "unknown CA");
     fixture.run(
         "openssl pkcs12 -in keys -passin pass:swordfish -nodes -out node.pem; grep 'Bag Attributes' node.pem",
     );
