@@ -1,5 +1,5 @@
 //! Limits the connections of a secured listener that have not logged in. A new connection is never refused for them: it
-//! evicts the oldest one, and a login takes a few round trips.
+//! evicts an earlier one, and a login takes a few round trips.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -48,17 +48,24 @@ impl PendingLogins {
         let mut queues = self.queues.lock();
         let Queues { silent, begun, arrivals } = &mut *queues;
         let is_full = silent.len() + begun.len() >= free.clamp(PENDING_MIN, PENDING_MAX);
-        let longer = if silent.len() >= begun.len() { &mut *silent } else { begun };
-        let oldest = is_full.then(|| longer.pop_first()).flatten();
+        let closed = if !is_full {
+            None
+        } else if silent.len() >= begun.len() {
+            silent.pop_first()
+        } else {
+            // The older half can finish. Otherwise a crowd of clients that retry would evict each login before its end.
+            let middle = begun.keys().nth(begun.len() / 2).copied();
+            middle.and_then(|number| begun.remove_entry(&number))
+        };
         *arrivals += 1;
         let number = *arrivals;
         silent.insert(number, evicted);
         drop(queues);
-        if let Some((_, oldest)) = oldest {
-            oldest.cancel();
+        if let Some((_, closed)) = closed {
+            closed.cancel();
             warn!(
                 listener = self.listener,
-                "too many connections have not logged in: the oldest ones are closed"
+                "too many connections have not logged in: some of them are closed"
             );
         }
         PendingLogin { logins: self.clone(), number }
@@ -100,6 +107,23 @@ mod tests {
         let flood: Vec<_> = (0..10_000).map(|_| connect(&logins, usize::MAX)).collect();
         assert!(!logged_in.is_cancelled() && !slow.is_cancelled());
         assert_eq!(flood.iter().skip_while(|(evicted, _)| evicted.is_cancelled()).count(), PENDING_MAX - 1);
+    }
+
+    #[test]
+    fn a_crowd_that_retries_faster_than_it_logs_in_gets_through() {
+        let (logins, mut waiting) = (PendingLogins::new("CLIENT"), 4 * PENDING_MAX);
+        let begin = || {
+            let (evicted, login) = connect(&logins, usize::MAX);
+            login.begin();
+            (evicted, login)
+        };
+        for _ in 0..8 {
+            let attempts: Vec<_> = (0..waiting).map(|_| begin()).collect();
+            let failed = || attempts.iter().filter(|(evicted, _)| evicted.is_cancelled());
+            let _retries: Vec<_> = failed().map(|_| begin()).collect();
+            waiting = failed().count();
+        }
+        assert_eq!(waiting, 0);
     }
 
     #[test]
