@@ -25,7 +25,9 @@ impl PeerIds {
     /// Records the principal of a new connection. Returns false if it is that of no node.
     pub(crate) fn insert(&self, peer: SocketAddr, principal: &Principal) -> bool {
         let Some(pattern) = &self.pattern else { return true };
-        let Some(node) = pattern.node_of(principal) else { return false };
+        let Some(node) = pattern.node_of(principal).filter(|node| pattern.matches(principal, *node)) else {
+            return false;
+        };
         let mut ids = self.ids.lock();
         ids.retain(|(address, _)| *address != peer);
         ids.push_front((peer, node));
@@ -52,6 +54,9 @@ mod tests {
             (PeerIds::new(NodePrincipal::read(&properties).unwrap()), ([127, 0, 0, 1], 7).into());
         let insert = |name| ids.insert(peer, &Principal::user(name));
         assert!(!insert("admin") && !ids.verify(peer, NodeId(1)));
+        let mut of_token = Principal::user("n1");
+        of_token.by_token = true;
+        assert!(!ids.insert(peer, &of_token));
         assert!(insert("n1") && insert("n2") && !ids.verify(peer, NodeId(1)));
         assert!(insert("n1") && ids.verify(peer, NodeId(1)) && !ids.verify(peer, NodeId(1)));
     }
