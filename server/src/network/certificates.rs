@@ -49,8 +49,9 @@ impl Certificates {
     }
 
     /// Sets the configs for the following reloads. Blocks during a reload.
-    pub(crate) fn set_properties(&self, properties: Properties) {
-        *self.properties.lock() = properties;
+    pub(crate) fn update_properties(&self, update: impl FnOnce(&Properties) -> Properties) {
+        let mut properties = self.properties.lock();
+        *properties = update(&properties);
     }
 
     /// Blocks to read the files. [`Certificates::status`] has the errors.

@@ -158,7 +158,7 @@ impl NodeIo {
         if let Some(socket) = sockets.http {
             listeners.accept_http(socket, status.clone())?;
         }
-        let reloader = Reloader::start(certificates, config.file.clone(), load, &connections);
+        let reloader = Reloader::start(certificates, load, &connections);
         Ok(Self { _threads: listeners.all_threads, connections, status, signals: Signals::new()?, reloader })
     }
 }

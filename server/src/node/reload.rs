@@ -4,10 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use quorate_consensus::runtime::{Clock, TaskScope};
-use quorate_core::{
-    metadata::configs::{self, Configs},
-    security::Properties,
-};
+use quorate_core::{metadata::configs, security::Properties};
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
@@ -22,13 +19,7 @@ pub(crate) type LoadConfig = Box<dyn Fn() -> Result<ServerConfig, Failure> + Sen
 pub(super) struct Reloader(Option<mpsc::Sender<()>>);
 
 impl Reloader {
-    /// `file` has the configs of the start.
-    pub(super) fn start(
-        certificates: Arc<Certificates>,
-        file: Configs,
-        load: LoadConfig,
-        scope: &TaskScope,
-    ) -> Self {
+    pub(super) fn start(certificates: Arc<Certificates>, load: LoadConfig, scope: &TaskScope) -> Self {
         if certificates.is_empty() {
             return Self(None);
         }
@@ -39,7 +30,7 @@ impl Reloader {
                 tokio::select! { biased;
                     () = tasks.stopping() => return,
                     Some(()) = requests.recv() => match load() {
-                        Ok(new) => certificates.set_properties(with_secrets(&file, &new.security.properties)),
+                        Ok(new) => certificates.update_properties(|old| with_secrets(old, &new.security.properties)),
                         Err(Failure::Config(error) | Failure::Usage(error) | Failure::Failed(error)) => {
                             warn!("the previous secrets of the configuration stay in use: {error}");
                         }
@@ -62,12 +53,25 @@ impl Reloader {
     }
 }
 
-/// Other configs keep their values, so that DescribeConfigs shows those in force.
-fn with_secrets(file: &Configs, new: &Properties) -> Properties {
+/// Other configs keep their values, so that DescribeConfigs shows those in force. So does a secret that has left the file:
+/// without its inline trust store, a listener would trust the CAs of the others.
+fn with_secrets(old: &Properties, new: &Properties) -> Properties {
     let is_secret =
         |name: &str| configs::security_keys().any(|key| key.is_sensitive() && name.ends_with(key.name));
-    let values = file
-        .iter()
-        .filter_map(|(name, old)| Some((name, if is_secret(name) { new.get(name)? } else { old })));
+    let values =
+        old.entries().map(|(name, old)| (name, new.get(name).filter(|_| is_secret(name)).unwrap_or(old)));
     values.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reload_changes_only_secrets_and_removes_none() {
+        let keys = ["ssl.client.auth", "ssl.keystore.key", "listener.name.in.ssl.truststore.certificates"];
+        let old = keys.into_iter().map(|key| (key, "old")).collect();
+        let merged = with_secrets(&old, &keys[..2].iter().map(|key| (*key, "new")).collect());
+        assert_eq!(keys.map(|key| merged.get(key)), ["old", "new", "old"].map(Some));
+    }
 }
