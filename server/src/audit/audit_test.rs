@@ -82,3 +82,19 @@ fn events_that_cannot_be_written_are_counted() {
     assert_eq!(audit.counts().omitted, 1);
     assert!(audit.open(&path).is_err());
 }
+
+#[test]
+fn a_large_file_takes_no_refusals_until_it_is_rotated() {
+    let (audit, path, _dir) = open();
+    fs::File::create(&path).unwrap().set_len(file::REFUSALS_FILE_BYTES_MAX).unwrap();
+    let principal = &Principal::user("alice");
+    audit.record(PEER, failed_login("a"));
+    audit.record(PEER, Event::Denial(deletion(principal, "orders")));
+    audit.record(PEER, Event::Grant(deletion(principal, "own")));
+    audit.record(PEER, Event::Login { listener: "OUT", mechanism: "PLAIN", principal });
+    audit.flush();
+    assert_eq!(audit.counts().omitted, 2);
+    fs::remove_file(&path).unwrap();
+    audit.record(PEER, failed_login("b"));
+    assert_eq!(events(&audit, &path).len(), 1);
+}

@@ -19,6 +19,8 @@ use tracing::{error, warn};
 
 /// Limits the lines that wait for the disk. The second half is reserved for changes.
 const QUEUED_BYTES_MAX: usize = 16 << 20;
+/// A larger file takes no refusals. Anyone can cause them, and must not fill the disk of the partitions.
+pub(super) const REFUSALS_FILE_BYTES_MAX: u64 = 1 << 30;
 /// The pause after a write: the file may share a disk with the partitions, and must not take its fsyncs.
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -42,7 +44,15 @@ struct Queue {
 
 struct Line {
     text: String,
-    is_change: bool,
+    kind: Kind,
+}
+
+/// Decides which lines are omitted at a limit.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Change,
+    Login,
+    Refusal,
 }
 
 impl AuditFile {
@@ -55,11 +65,11 @@ impl AuditFile {
         Ok(file)
     }
 
-    pub(super) fn append(&self, mut text: String, is_change: bool) {
+    pub(super) fn append(&self, mut text: String, kind: Kind) {
         text.push('\n');
-        let line = Line { text, is_change };
+        let line = Line { text, kind };
         let mut queue = self.0.queue.lock();
-        if queue.bytes >= if is_change { QUEUED_BYTES_MAX } else { QUEUED_BYTES_MAX / 2 } {
+        if queue.bytes >= if kind == Kind::Change { QUEUED_BYTES_MAX } else { QUEUED_BYTES_MAX / 2 } {
             drop(queue);
             return self.0.omit(&line);
         }
@@ -80,13 +90,15 @@ impl AuditFile {
 impl Writer {
     fn run(&self) {
         loop {
-            let lines = self.next_lines();
+            let mut lines = self.next_lines();
+            let bytes: usize = lines.iter().map(|line| line.text.len()).sum();
+            self.omit_refusals_if_full(&mut lines);
             let text: String = lines.iter().map(|line| line.text.as_str()).collect();
             if let Err(error) = append_synced(&self.path, &text) {
                 error!("quorate.audit.log.file: {} cannot be written: {error}", self.path.display());
                 lines.iter().for_each(|line| self.omit(line));
             }
-            self.queue.lock().bytes -= text.len();
+            self.queue.lock().bytes -= bytes;
             self.changed.notify_all();
             thread::sleep(WRITE_INTERVAL);
         }
@@ -98,9 +110,19 @@ impl Writer {
         mem::take(&mut queue.lines)
     }
 
+    fn omit_refusals_if_full(&self, lines: &mut Vec<Line>) {
+        if self.path.metadata().is_ok_and(|file| file.len() >= REFUSALS_FILE_BYTES_MAX) {
+            warn!(
+                "quorate.audit.log.file: {} is too large for more failed logins and denials: rename it",
+                self.path.display()
+            );
+            lines.extract_if(.., |line| line.kind == Kind::Refusal).for_each(|line| self.omit(&line));
+        }
+    }
+
     fn omit(&self, line: &Line) {
         self.omitted.fetch_add(1, Relaxed);
-        if line.is_change {
+        if line.kind == Kind::Change {
             warn!("missing in the audit log: {}", line.text.trim_end());
         }
     }
@@ -134,8 +156,8 @@ mod tests {
     #[test]
     fn a_hanging_disk_leaves_room_for_changes() {
         let file = AuditFile(Arc::default());
-        let omitted = [false, false, true, true].map(|is_change| {
-            file.append("x".repeat(QUEUED_BYTES_MAX / 2), is_change);
+        let omitted = [Kind::Login, Kind::Login, Kind::Change, Kind::Change].map(|kind| {
+            file.append("x".repeat(QUEUED_BYTES_MAX / 2), kind);
             file.omitted()
         });
         assert_eq!(omitted, [0, 1, 1, 2]);

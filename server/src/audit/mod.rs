@@ -12,7 +12,10 @@ use quorate_consensus::{ids::NodeId, runtime::Clock};
 use quorate_core::security::audit::{Access, Audit, Event};
 use tracing::{info, warn};
 
-use self::{file::AuditFile, sampler::Sampler};
+use self::{
+    file::{AuditFile, Kind},
+    sampler::Sampler,
+};
 
 /// Limits the distinct events of one kind in a window of the sampler, so that a flood of one kind hides no other.
 const FILE_EVENTS_MAX: usize = 10_000;
@@ -116,8 +119,12 @@ impl Audit for AuditLog {
             log(peer, event);
         }
         if let Some(file) = self.file.get() {
-            let is_change = matches!(event, Event::Grant(_) | Event::Change { .. });
-            file.append(ocsf::line(self.node, self.clock.wall_ms(), peer, event), is_change);
+            let kind = match event {
+                Event::Grant(_) | Event::Change { .. } => Kind::Change,
+                Event::Login { .. } | Event::Reauthentication { .. } => Kind::Login,
+                Event::FailedLogin { .. } | Event::Denial(_) => Kind::Refusal,
+            };
+            file.append(ocsf::line(self.node, self.clock.wall_ms(), peer, event), kind);
         }
     }
 }
