@@ -13,7 +13,7 @@ use self::{
     args::{CertificateCommand, SecureArgs},
     directory::{Directory, JAVA_FILE, LIBRDKAFKA_FILE, USER_KEY_STORE, at},
     node_config::{ADMIN, KEY_STORE},
-    topology::{Address, Topology},
+    topology::{Address, CONTROLLER_PORT, Topology, listener},
 };
 use crate::config::{
     ServerConfig,
@@ -55,8 +55,12 @@ pub(crate) fn run_certificate(command: &CertificateCommand) -> Result<(), String
     let (Node { issue, .. } | User { issue, .. } | Renew { issue, .. }) = command;
     let _lock = lock(&issue.dir)?;
     let directory = Directory::load(&issue.dir)?;
-    let directory =
-        directory.ok_or_else(|| format!("{} was not written by 'quorate secure'", issue.dir.display()))?;
+    let directory = directory.ok_or_else(|| {
+        format!(
+            "{} was not written by 'quorate secure'; if it was, move 'secrets' back into it",
+            issue.dir.display()
+        )
+    })?;
     match command {
         Node { address, controller, .. } => add_node(directory, address, *controller, issue.days),
         User { user, .. } => {
@@ -87,6 +91,11 @@ fn add_node(
     check_unused(&directory.node_dir(id), "move it away")?;
     outputln!("copy the directory of the node to its host, and start it there:");
     write_node(&directory, id, &config, days)?;
+    if is_controller {
+        let endpoint = listener(directory.topology.node(id)?, CONTROLLER_PORT);
+        outputln!("then make it a voter, and add {id}@{endpoint} to controller.quorum.voters of all nodes:");
+        outputln!("  quorate consensus add-voter {id} {}", quoted(endpoint));
+    }
     directory.save_topology()
 }
 

@@ -34,7 +34,9 @@ pub(super) fn text(
     token_secret: &str,
 ) -> Result<String, String> {
     let node = topology.node(id)?;
-    let voters = (1..=topology.voters).zip(&topology.nodes);
+    // A controller must be in its own list, also before it is added to the quorum.
+    let later_voter = (is_controller && id > topology.voters).then_some((id, node));
+    let voters = (1..=topology.voters).zip(&topology.nodes).chain(later_voter);
     let voters: Vec<_> =
         voters.map(|(id, voter)| format!("{id}@{}", listener(voter, CONTROLLER_PORT))).collect();
     // Later nodes must get the same values as the first ones.
