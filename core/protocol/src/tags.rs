@@ -9,3 +9,6 @@ pub const TAG_PROBLEM: i32 = 10_000;
 /// In a broker of DescribeCluster, without content: it is in its controlled shutdown, and not fenced yet. Sent only to
 /// clients that request fenced brokers.
 pub const TAG_SHUTTING_DOWN: i32 = 10_000;
+/// In the response to DescribeCluster, without content: Metadata omits topics that the client may not describe. Sent only
+/// to clients that request fenced brokers and may describe the cluster, for which DescribeLogDirs lists all topics.
+pub const TAG_HIDDEN_TOPICS: i32 = 10_000;

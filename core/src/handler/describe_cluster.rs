@@ -17,8 +17,9 @@ use crate::{
         apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{DescribeClusterRequest, DescribeClusterResponse, describe_cluster_response::*, text},
         errors::ErrorCode,
+        tags::TAG_HIDDEN_TOPICS,
     },
-    security::authorizer::{Cluster, Operation, denial_message},
+    security::authorizer::{Caller, Cluster, Operation, denial_message},
 };
 
 pub use crate::protocol::tags::TAG_SHUTTING_DOWN;
@@ -71,6 +72,7 @@ fn begin(
         let mut response = with_nodes(response, target, brokers);
         if requested.include_fenced_brokers {
             tag_shutting_down(&mut response, &image);
+            tag_hidden_topics(&mut response, &image, &request.caller);
         }
         return Ok(PendingResponse::Ready(request.respond(&response)));
     }
@@ -87,6 +89,15 @@ fn tag_shutting_down(response: &mut DescribeClusterResponse, image: &Image) {
         if broker.is_some_and(|broker| broker.shutting_down && !broker.fenced) {
             described.unknown_tagged_fields.insert(TAG_SHUTTING_DOWN, Bytes::new());
         }
+    }
+}
+
+fn tag_hidden_topics(response: &mut DescribeClusterResponse, image: &Image, caller: &Caller) {
+    if !caller.is_unrestricted()
+        && caller.may(Operation::Describe, Cluster)
+        && image.topics.values().any(|topic| !caller.may(Operation::Describe, topic.as_ref()))
+    {
+        response.unknown_tagged_fields.insert(TAG_HIDDEN_TOPICS, Bytes::new());
     }
 }
 

@@ -13,7 +13,7 @@ use quorate_protocol::{
         text, topic_name,
     },
     errors::ErrorCode,
-    tags::TAG_SHUTTING_DOWN,
+    tags::{TAG_HIDDEN_TOPICS, TAG_SHUTTING_DOWN},
 };
 
 use super::planner::{Assignments, Broker, Brokers, MinIsrs};
@@ -68,6 +68,21 @@ pub(crate) async fn brokers(cluster: &mut ClusterClient) -> Result<Brokers, Atte
         (broker.broker_id.0, Broker { rack, is_running, is_disk_full: false })
     });
     Ok(brokers.collect())
+}
+
+/// Returns whether the list of topics lacks some. Only a user with Describe on the cluster is told so.
+pub(crate) async fn has_hidden_topics(cluster: &mut ClusterClient) -> Result<bool, AttemptError> {
+    let response = cluster.send(&DescribeClusterRequest::default().with_include_fenced_brokers(true)).await?;
+    check(response.error_code, "the cluster", response.error_message.as_deref())?;
+    Ok(response.unknown_tagged_fields.contains_key(&TAG_HIDDEN_TOPICS))
+}
+
+pub(crate) async fn require_all_topics(cluster: &mut ClusterClient) -> Result<(), AttemptError> {
+    if has_hidden_topics(cluster).await? {
+        let problem = "this user may not describe some topics, whose replicas and throttles would stay";
+        return Err(AttemptError::Denied(problem.to_owned()));
+    }
+    Ok(())
 }
 
 /// Returns the brokers that are neither fenced nor shutting down.

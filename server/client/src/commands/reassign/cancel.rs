@@ -24,5 +24,5 @@ pub(crate) async fn run(args: &ReassignArgs, mut cluster: ClusterClient) -> Resu
         throttle::remove(&mut cluster, &brokers).await?;
         outputln!("removed the throttle");
     }
-    Ok(())
+    cluster.retry(requests::require_all_topics).await
 }

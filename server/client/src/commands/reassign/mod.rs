@@ -31,6 +31,7 @@ pub(super) async fn run(
     mut cluster: ClusterClient,
 ) -> Result<(), String> {
     let (original, targets) = cluster.retry(requests::assignments).await?;
+    cluster.retry(requests::require_all_topics).await?;
     let mut brokers = cluster.retry(requests::brokers).await?;
     mark_full_brokers(&mut cluster, &mut brokers).await;
     let has_full = brokers.values().any(|broker| broker.is_disk_full);
@@ -80,6 +81,7 @@ pub(super) async fn run(
             !planned.get(partition).and_then(|to| to.first()).is_some_and(|node| full.contains_key(node))
         });
         requests::elect_preferred_leaders(&mut cluster, &displaced).await?;
+        cluster.retry(requests::require_all_topics).await?;
         verify(goal, &moves, &cluster.retry(requests::assignments).await?.0).map(|()| full)
     };
     let mut full = executed.await.map_err(|problem| format!("{problem}; repeat the command to continue"))?;
