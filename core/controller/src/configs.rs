@@ -7,7 +7,7 @@ use quorate_metadata::{
     configs::{
         AddressLimits, ConfigError, ConfigScope, Configs, Key, Kind, affects_flushes, broker_key,
         broker_keys, broker_setting, client_metrics_keys, conflict, flush_conflict, group_conflict,
-        group_key, items, listener_key,
+        group_key, items, listener_key, request_scope,
         resource_type::{BROKER, CLIENT_METRICS, GROUP, TOPIC},
         topic_key, topic_setting,
     },
@@ -83,7 +83,7 @@ impl ConfigPlanner<'_> {
                     changes.push(change(name, operation, client_metrics::read(name, value)?));
                 }
                 (_, Some(value)) => {
-                    let key = key(&target, name)?;
+                    let key = key(self, &target, name)?;
                     changes.extend(self.changes(&target, key, operation, value)?);
                 }
             }
@@ -315,17 +315,19 @@ impl ConfigPlanner<'_> {
 }
 
 /// Returns the key if it can be changed dynamically for this resource.
-fn key(target: &ConfigTarget, name: &str) -> Result<&'static Key, ConfigError> {
+fn key(state: ConfigPlanner<'_>, target: &ConfigTarget, name: &str) -> Result<&'static Key, ConfigError> {
     let key = match target {
         ConfigTarget::Topic(_) => return topic_key(name),
         ConfigTarget::Group(_) => return group_key(name),
         ConfigTarget::ClientMetrics(_) => return client_metrics_keys::key(name),
         ConfigTarget::Broker(_) | ConfigTarget::Cluster(_) => match listener_key(name) {
-            Some((_, key)) if key.scope == ConfigScope::ReadOnly => key,
+            Some((_, key)) if key.scope == ConfigScope::ReadOnly => {
+                return Err(ConfigError::ReadOnly(key.name));
+            }
             _ => broker_key(name)?,
         },
     };
-    match (key.scope, target) {
+    match (request_scope(state.image, state.file, key), target) {
         (ConfigScope::ReadOnly, _) => Err(ConfigError::ReadOnly(key.name)),
         (ConfigScope::ClusterOnly, ConfigTarget::Broker(_)) => Err(ConfigError::ClusterOnly(key.name)),
         (ConfigScope::PerBroker, ConfigTarget::Cluster(_)) => Err(ConfigError::PerBroker(key.name)),

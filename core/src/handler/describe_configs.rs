@@ -15,7 +15,7 @@ use crate::{
         Image,
         configs::{
             ConfigScope, Key, Setting, Source, broker_key, broker_keys, broker_setting, broker_synonyms,
-            client_metrics_keys, group_keys, ignored_reason, is_internal_key, listener_key,
+            client_metrics_keys, group_keys, ignored_reason, is_internal_key, listener_key, request_scope,
             resource_type::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC},
             topic_keys, topic_setting,
         },
@@ -192,7 +192,8 @@ impl Describer<'_> {
             .map(|key| (key, broker_setting(self.image, self.node, self.file, key)))
             .filter(|(key, setting)| setting.source != Source::Default || !is_internal_key(key))
             .map(|(key, setting)| {
-                self.describe(key, &setting, self.broker_synonyms(key), key.scope == ConfigScope::ReadOnly)
+                let read_only = request_scope(self.image, self.file, key) == ConfigScope::ReadOnly;
+                self.describe(key, &setting, self.broker_synonyms(key), read_only)
             })
             .chain(of_listeners)
             .collect())

@@ -35,7 +35,7 @@ fn the_log_names_each_change_of_a_topic_and_a_group() {
             r#"topic t: set retention.ms="9000000""#,
         ),
         ("TopicCommand --topic t --alter --partitions 2", "partitions of topic t from 1 to 2"),
-        ("ConfigCommand --broker 1 --alter --add-config num.io.threads=9", "num.io.threads was set"),
+        ("ConfigCommand --broker 1 --alter --add-config sasl.jaas.config=SECRET", "sasl.jaas.config was set"),
         (&delete_records, "t-0: DeleteRecords raised the log start offset from 0 to 1"),
         (
             "group reset-offsets g --topic t --to-earliest --execute",
@@ -51,11 +51,8 @@ fn the_log_names_each_change_of_a_topic_and_a_group() {
         };
         assert!(out.ok, "{command}: {out:?}");
         wait_for(line, TIMEOUT, || cluster.logs().contains(line).then_some(()));
+        assert!(!cluster.logs().contains("SECRET"));
     }
-    let secret =
-        ["--broker", "1", "--alter", "--add-config", "sasl.jaas.config=SECRET", "--bootstrap-server", &at];
-    assert!(!kafka_tool("org.apache.kafka.tools.ConfigCommand", &secret, "").ok);
-    assert!(!cluster.logs().contains("SECRET"));
     let create = ["--create", "--topic", "odd", "--config", "preallocate=true", "--bootstrap-server", &at];
     assert!(!kafka_tool("org.apache.kafka.tools.TopicCommand", &create, "").ok);
     wait_for("the rejection", TIMEOUT, || {

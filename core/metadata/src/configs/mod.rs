@@ -13,6 +13,7 @@ mod kind;
 mod listener_keys;
 mod precedence;
 pub mod resource_type;
+mod security_scope;
 mod synonyms;
 mod typed_key;
 mod values;
@@ -30,6 +31,7 @@ use keys::{
 pub use kind::{Kind, items};
 pub use listener_keys::{LISTENER_PREFIX, listener_key};
 pub use precedence::{Setting, Source, broker_setting, file_value, topic_setting};
+pub use security_scope::{is_dynamic_if_open, request_scope};
 pub use synonyms::broker_synonyms;
 use thiserror::Error;
 pub use typed_key::{TypedKey, Value};

@@ -3,12 +3,12 @@
 use quorate_consensus::ids::NodeId;
 
 use super::{
-    ConfigScope, Configs, Key, broker_key,
+    ConfigScope, Configs, Key, broker_key, is_dynamic_if_open,
     keys::{
         QUORATE_DURABILITY,
         topic::{FLUSH_MESSAGES, FLUSH_MS},
     },
-    security_keys, synonyms,
+    request_scope, synonyms,
 };
 use crate::{
     Image,
@@ -96,9 +96,11 @@ pub(super) fn broker_value<'a>(
     key: &Key,
 ) -> (Option<&'a str>, Source) {
     let own = image.broker_configs.get(&node).and_then(|configs| configs.get(key.name));
-    // Earlier releases have stored security configs, which have no effect.
+    // A security config that was stored while the cluster was open must not seem to be in force.
     let own = own.filter(|_| {
-        key.scope != ConfigScope::ReadOnly || security_keys().all(|other| other.name != key.name)
+        key.scope != ConfigScope::ReadOnly
+            || !is_dynamic_if_open(key.name)
+            || request_scope(image, file, key) == ConfigScope::PerBroker
     });
     let places = [
         (own, Source::DynamicBroker),

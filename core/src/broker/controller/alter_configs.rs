@@ -8,7 +8,11 @@ use super::{
 use crate::{
     controller::{ConfigPlan, ConfigPlanner, RequestError, duplicates, plan_configs},
     ids::LogIndex,
-    metadata::{Image, command::ConfigOperation, configs::ignored_reason},
+    metadata::{
+        Image,
+        command::ConfigOperation,
+        configs::{ignored_reason, is_dynamic_if_open},
+    },
     protocol::{
         apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
@@ -173,8 +177,9 @@ fn warn_without_effect(plan: &ConfigPlan) {
         .iter()
         .filter(|(_, operation, _)| i32::from(*operation) != i32::from(ConfigOperation::Delete))
     {
+        let of_security = is_dynamic_if_open(name).then_some("only the file of a node sets its security");
         // The value may be a password.
-        if let Some(reason) = ignored_reason(name) {
+        if let Some(reason) = ignored_reason(name).or(of_security) {
             tracing::warn!("{name} was set and has no effect: {reason}");
         }
     }
