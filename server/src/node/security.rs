@@ -1,6 +1,6 @@
 //! Loads the certificates, logins and rules of a node, before it binds a listener.
 
-use std::{collections::BTreeMap, fs, sync::Arc};
+use std::{collections::BTreeMap, fs, path::Path, sync::Arc};
 
 use quorate_client::dial::Dialer;
 use quorate_core::{
@@ -51,7 +51,7 @@ impl NodeSecurity {
         let audit = Arc::new(AuditLog::new(config.node, names.collect()));
         let mut broker = Security::read(&config.broker_config(), properties)?.with_audit(audit.clone());
         if config.roles.controller
-            && let Some(users) = first_users(properties)?
+            && let Some(users) = first_users(config)?
         {
             broker = broker.with_first_users(users);
         }
@@ -91,8 +91,20 @@ pub(super) fn open_audit_file(audit: &AuditLog, properties: &Properties) -> Resu
     audit.open(path.as_ref()).map_err(|error| properties.invalid(key, format!("{path}: {error}")))
 }
 
-fn first_users(properties: &Properties) -> Result<Option<FirstUsers>, InvalidProperty> {
-    let key = keys::QUORATE_FIRST_USERS_FILE.name;
+/// Returns the path of the first users if the file is gone after a node's first start, which must not prevent a restart.
+pub(super) fn removed_first_users(config: &ServerConfig) -> Option<&str> {
+    let path = config.file.get(keys::QUORATE_FIRST_USERS_FILE.name).filter(|path| !path.is_empty())?;
+    let mut directories = config.log_dirs.iter().chain([&config.metadata_dir]);
+    let has_started = directories.any(|directory| directory.join("meta.properties").exists());
+    (config.roles.controller && has_started && matches!(Path::new(path).try_exists(), Ok(false)))
+        .then_some(path)
+}
+
+fn first_users(config: &ServerConfig) -> Result<Option<FirstUsers>, InvalidProperty> {
+    if removed_first_users(config).is_some() {
+        return Ok(None);
+    }
+    let (properties, key) = (&config.security.properties, keys::QUORATE_FIRST_USERS_FILE.name);
     let Some(path) = properties.get(key).filter(|path| !path.is_empty()) else { return Ok(None) };
     let text = fs::read_to_string(path).map(Secret::new).map_err(|error| {
         properties.invalid(key, format!("{path}: {error}; if the cluster has its users, remove the config"))

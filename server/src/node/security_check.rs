@@ -12,7 +12,7 @@ use quorate_core::{
     security::{Principal, Secret},
 };
 
-use super::security::NodeSecurity;
+use super::security::{NodeSecurity, removed_first_users};
 use crate::{
     config::{ListenerConfig, ServerConfig, consensus_keys, endpoints::Endpoint, security::HTTP_LISTENER},
     network::tls::TlsMode,
@@ -39,6 +39,9 @@ pub(super) fn check(config: &ServerConfig, security: &NodeSecurity) -> Result<Ve
     warnings.extend(check.open_listeners());
     warnings.extend(check.unencrypted());
     warnings.extend(check.unused_keys());
+    warnings.extend(removed_first_users(config).map(|path| {
+        format!("{path} is missing: if the cluster has its users, remove quorate.first.users.file")
+    }));
     if security.broker.authorizer().is_some() && !config.file.contains_key(keys::QUORATE_NODE_PRINCIPAL.name)
     {
         warnings.push(
