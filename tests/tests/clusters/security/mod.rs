@@ -9,6 +9,7 @@ mod load;
 mod logins;
 mod migration;
 mod nodes;
+mod procedures;
 mod quotas;
 mod secrets;
 mod tls;
