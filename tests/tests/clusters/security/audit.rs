@@ -46,9 +46,9 @@ fn logins_denials_and_changes_are_in_the_file_after_a_shutdown() {
     for expected in [
         "Failure bob PLAIN",
         "Success alice SCRAM-SHA-512",
-        "Failure alice CreateTopics orders",
-        "Success admin CreateAcls",
-        "Success alice CreateTopics orders",
+        "Failure alice CREATE_TOPICS orders",
+        "Success admin CREATE_ACLS",
+        "Success alice CREATE_TOPICS orders",
     ] {
         assert!(events.any(|event| event == expected), "{expected} is missing in\n{text}");
     }
