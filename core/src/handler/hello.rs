@@ -5,6 +5,7 @@ use uuid::Uuid;
 
 use super::{
     handlers::{Handler, Handlers},
+    observe,
     request::{CloseReason, ConnectionContext, Request, Response},
 };
 use crate::{
@@ -45,6 +46,11 @@ fn handle(
         let message = format!("quorate.node.principal names another principal for node {}", hello.node);
         return Ok(refused(request, message));
     }
+    // Observe checks this too, but cannot tell the peer why it fails.
+    if hello.purpose == ConnectionPurpose::Observe && !observe::may_read_log(handlers, context) {
+        audit_denial(handlers, context, None);
+        return denied(request);
+    }
     let mut response = service::hello(&handlers.broker, &hello);
     if let (true, Some((error, message))) = (response.error.is_none(), problem(handlers, context, &hello)) {
         response.error = error;
@@ -57,22 +63,28 @@ fn handle(
 }
 
 fn may_claim(handlers: &Handlers, context: &ConnectionContext, node: NodeId) -> bool {
-    let (security, principal) =
-        (&handlers.broker.security, context.principal().cloned().unwrap_or_else(Principal::anonymous));
-    let may_claim = security.may_claim_node(&principal, node);
+    let may_claim = handlers.broker.security.may_claim_node(&principal(context), node);
     if !may_claim {
-        let access = Access {
-            principal: &principal,
-            api: ApiKey::HELLO,
-            operation: Operation::ClusterAction.name(),
-            resource_type: Cluster.resource_type().name(),
-            resource: Cluster.name(),
-            rule: Some(&format!("quorate.node.principal of node {node}")),
-            image_index: handlers.broker.image().index.0,
-        };
-        security.audit(context.peer.ip(), Event::Denial(access));
+        audit_denial(handlers, context, Some(&format!("quorate.node.principal of node {node}")));
     }
     may_claim
+}
+
+fn principal(context: &ConnectionContext) -> Principal {
+    context.principal().cloned().unwrap_or_else(Principal::anonymous)
+}
+
+fn audit_denial(handlers: &Handlers, context: &ConnectionContext, rule: Option<&str>) {
+    let access = Access {
+        principal: &principal(context),
+        api: ApiKey::HELLO,
+        operation: Operation::ClusterAction.name(),
+        resource_type: Cluster.resource_type().name(),
+        resource: Cluster.name(),
+        rule,
+        image_index: handlers.broker.image().index.0,
+    };
+    handlers.broker.security.audit(context.peer.ip(), Event::Denial(access));
 }
 
 fn problem(

@@ -15,6 +15,7 @@ use crate::{
         internal::ConnectionPurpose,
         observe::ObserveRequest,
     },
+    security::authorizer::{Cluster, Decision, Operation},
 };
 
 pub(super) const API: Declaration<Handler> = Declaration {
@@ -36,6 +37,9 @@ fn begin(
     if !is_identified {
         return Err(CloseReason(format!("{} without a preceding Hello", request.api.key)));
     }
+    if !may_read_log(handlers, context) {
+        return denied(&request).map(PendingResponse::Ready);
+    }
     let requested = ObserveRequest::decode(&request.body)?;
     let broker = handlers.broker.clone();
     Ok(PendingResponse::later(async move {
@@ -44,6 +48,19 @@ fn begin(
             None => Response::Close(CloseReason("the metadata log is not started".to_owned())),
         }
     }))
+}
+
+/// The log has the password hashes, so `allow.everyone.if.no.acl.found` does not open it to users.
+pub(super) fn may_read_log(handlers: &Handlers, context: &ConnectionContext) -> bool {
+    let security = &handlers.broker.security;
+    let Some(authorizer) = security.authorizer() else { return true };
+    let Some(principal) = context.principal() else { return false };
+    let (image, address) = (handlers.broker.image(), context.peer.ip().to_canonical());
+    match authorizer.decide(&image.security.acls, principal, address, Operation::ClusterAction, Cluster) {
+        // On a listener without authentication, the brokers are anonymous too.
+        Decision::AllowEveryone => principal.is_anonymous() || security.is_node_principal(principal),
+        decision => decision.is_allowed(),
+    }
 }
 
 fn denied(_: &Request) -> Result<Response, CloseReason> {

@@ -4,7 +4,6 @@ use std::net::IpAddr;
 
 use quorate_client::dial::Dialer;
 use quorate_core::{
-    broker::config::ListenerPurpose,
     metadata::{
         command::SecurityProtocol,
         configs::{self, keys},
@@ -104,10 +103,8 @@ impl Check<'_> {
             let tls = self.security.listeners.tls.get(&listener.name);
             let authenticates = self.config.security.protocol(&listener.name).has_sasl()
                 || tls.is_some_and(|tls| tls.mode == TlsMode::Require && tls.acceptor.requires_certificate());
-            let allows_anonymous = authorizer.is_none_or(|rules| {
-                rules.is_super_user(&Principal::anonymous())
-                    || (rules.allows_everyone() && listener.purpose != ListenerPurpose::Controller)
-            });
+            let allows_anonymous = authorizer
+                .is_none_or(|rules| rules.is_super_user(&Principal::anonymous()) || rules.allows_everyone());
             !authenticates && allows_anonymous
         };
         let open: Vec<String> = self

@@ -68,6 +68,29 @@ fn a_broker_without_its_principal_neither_reads_the_metadata_nor_registers() {
 }
 
 #[test]
+fn allowing_everyone_opens_the_metadata_log_to_nodes_but_not_to_users() {
+    for admission in
+        ["quorate.node.principal=User:node-{id}", "listener.name.controller.ssl.client.auth=none"]
+    {
+        let mut cluster = Cluster::prepare_apart(1, 1, &Backend::Raftrs, "").secured();
+        let lines = "allow.everyone.if.no.acl.found=true\nsuper.users=User:admin\nquorate.node.principal=\n";
+        cluster.node(1).configure(|text| format!("{text}{lines}"));
+        cluster.node(1).start();
+        cluster.node(2).start();
+        let port = cluster.node(2).http_port();
+        wait_for("the refusal", TIMEOUT, || {
+            let (status, state) = http_get(port, "/readyz").ok()?;
+            assert!(status == 503 && !state.contains("\"cluster\""), "{state}");
+            (state + &cluster.node(1).log_tail()).find("ClusterAction")
+        });
+        cluster.node(1).kill();
+        cluster.node(1).configure(|text| format!("{text}{admission}\n"));
+        cluster.node(1).start();
+        cluster.wait_ready();
+    }
+}
+
+#[test]
 fn a_broker_reports_the_fault_of_its_handshake() {
     let mut cluster = Cluster::prepare_apart(1, 1, &Backend::Raftrs, "").secured();
     cluster.node(1).start();
