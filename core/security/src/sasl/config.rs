@@ -15,6 +15,10 @@ const LISTENER_KEYS: &[&str] = &[
     "sasl.server.max.receive.size",
 ];
 
+/// The beginnings of keys that request no protection, so that a warning suffices where they have no effect.
+const TUNING_KEYS: &[&str] =
+    &["sasl.login.refresh.", "sasl.login.retry.", "sasl.oauthbearer.scope.claim.name"];
+
 pub(super) const PACKAGE: &str = "org.apache.kafka.common.security.";
 
 /// Keys that name Java classes, with the classes in [`PACKAGE`] whose behaviour is built in.
@@ -112,7 +116,7 @@ fn check_node_key(name: &str, value: &str) -> Result<(), String> {
     let is_unsupported = configs::ignored_reason(key.name).is_some() && key.default != Some(value);
     if prefix.ends_with(".gssapi") || (is_unsupported && key.name.starts_with("sasl.kerberos.")) {
         Err(format!("{KERBEROS}: remove this line"))
-    } else if is_unsupported {
+    } else if is_unsupported && !TUNING_KEYS.iter().any(|start| key.name.starts_with(start)) {
         Err("this key is not supported and would have no effect: remove this line".to_owned())
     } else if key.name == "sasl.jaas.config" && !has_mechanism {
         Err("a node reads this key only with the prefix listener.name.LISTENER.MECHANISM., in lower case"

@@ -62,6 +62,14 @@ fn from_file(file: &str, own_section: &str, mechanism: Mechanism) -> Result<Opti
             merged.get_or_insert_with(|| module.clone()).options.extend(module.options.clone());
         }
     }
+    // In Java all modules of a section log in one subject, so PLAIN and SCRAM can use each other's account.
+    if mechanism != Mechanism::OAuthBearer
+        && let Some(own) = merged.as_mut().filter(|own| own.option("username").is_none())
+        && let Some(other) = modules.iter().find(|module| module.option("username").is_some())
+    {
+        let account = other.options.clone().into_iter();
+        own.options.extend(account.filter(|(key, _)| key == "username" || key == "password"));
+    }
     Ok(merged)
 }
 

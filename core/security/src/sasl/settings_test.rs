@@ -41,6 +41,23 @@ fn a_line_overrides_the_section_of_the_listener_which_overrides_the_common_one()
 }
 
 #[test]
+fn the_modules_of_a_section_share_the_account_of_the_node_but_no_users() {
+    let scram = PLAIN.replace("plain.Plain", "scram.Scram");
+    let file = format!("KafkaServer {{ {PLAIN} user_a=1; {scram} username=n password=p user_b=2; }};");
+    let listener = Properties::from_iter([(FILE_KEY, file)]).of_listener("SASL");
+    let module = login_module::of_listener(&listener, Mechanism::Plain).unwrap().unwrap();
+    assert_eq!(
+        ["username", "password", "user_b"].map(|key| module.option(key)),
+        [Some("n"), Some("p"), None]
+    );
+}
+
+#[test]
+fn keys_that_request_no_protection_are_accepted() {
+    read("sasl.oauthbearer.scope.claim.name=scp\nP.sasl.login.refresh.buffer.seconds=60").unwrap();
+}
+
+#[test]
 fn configs_that_cannot_be_honoured_are_refused_without_their_values() {
     let oauth = "sasl.enabled.mechanisms=OAUTHBEARER\nsasl.oauthbearer.jwks.endpoint.url=file:x";
     for (lines, expected) in [
