@@ -85,7 +85,10 @@ impl Rule {
         };
         // Java's classes such as `\w` are ASCII too.
         let compile = |regex: &str| {
-            let built = RegexBuilder::new(regex).unicode(false).size_limit(COMPILED_BYTES_MAX).build();
+            let built = RegexBuilder::new(&escape_hyphens(regex))
+                .unicode(false)
+                .size_limit(COMPILED_BYTES_MAX)
+                .build();
             built.map_err(|_| InvalidRule::Pattern(source.to_owned()))
         };
         let (pattern, whole) = (compile(source)?, compile(&format!(r"\A(?:{source})\z"))?);
@@ -93,6 +96,20 @@ impl Rule {
             .ok_or_else(|| InvalidRule::Replacement(replacement.to_owned()))?;
         Ok((Self::Replace { whole, pattern, replacement, convert_case }, rest))
     }
+}
+
+/// In Java, the hyphen of `[\w-.]` is literal. For `regex` it is an invalid range.
+fn escape_hyphens(pattern: &str) -> String {
+    let (mut result, mut escaped, mut follows_class) = (String::new(), false, false);
+    for character in pattern.chars() {
+        if follows_class && character == '-' {
+            result.push('\\');
+        }
+        result.push(character);
+        follows_class = escaped && "dDsSwW".contains(character);
+        escaped = character == '\\' && !escaped;
+    }
+    result
 }
 
 fn split_at_comma(text: &str) -> (&str, &str) {
@@ -178,6 +195,7 @@ mod tests {
             ("RULE:^CN=(.*?),.*$/$1/", Some("Zoë")),
             (r"RULE:CN=([^,]+),OU=a\/b,O=(\w+)/$1_at_$2/U", Some("ZOË_AT_SHOP")),
             ("RULE:CN=x/x/ , RULE:CN=(Zoë),.{1,20}/$1/L,DEFAULT,", Some("zoë")),
+            (r"RULE:.*O=([\w-.]+)/$1/", Some("Shop")),
             ("RULE:CN=Zoë/part/", None),
             (r"RULE:.*O=(?<shop>.+)/${shop}\/\$/", Some("Shop/$")),
             ("RULE:.*O=(.+)/$12$7/", Some("Shop2$7")),

@@ -15,6 +15,9 @@ pub(super) const CIPHER_SUITES: &str = "ssl.cipher.suites";
 const ENABLED_PROTOCOLS: &str = "ssl.enabled.protocols";
 const ENDPOINT_IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
 
+/// Parts of the names of Java's suites that rustls omits.
+const OLD_SUITES: [&str; 5] = ["_CBC_", "TLS_DHE_", "TLS_ECDH_", "TLS_RSA_", "_SCSV"];
+
 /// Keys that select nothing here, with the values that ask for no more than what is done anyway.
 const FIXED: [(&str, &[&str]); 10] = [
     ("ssl.keystore.type", &["PEM", "PKCS12", "JKS"]),
@@ -112,7 +115,10 @@ fn suites(properties: &Properties) -> Result<Vec<SupportedCipherSuite>, InvalidP
             properties.invalid(CIPHER_SUITES, format!("{name:?} is not supported; choose from {supported}"))
         })
     };
-    list(names).map(find).collect()
+    // The list permits suites, so it is honoured without the older ones as long as another one remains.
+    let is_current = |name: &str| !OLD_SUITES.iter().any(|part| name.contains(part));
+    let has_current = list(names).any(is_current);
+    list(names).filter(|name| !has_current || is_current(name)).map(find).collect()
 }
 
 fn iana_name(suite: SupportedCipherSuite) -> String {

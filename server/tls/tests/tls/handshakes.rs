@@ -75,6 +75,10 @@ async fn protocols_and_suites_restrict_the_peers() {
     for (server, client) in [
         ("enabled.protocols=TLSv1.3", "enabled.protocols=TLSv1.2,TLSv1.1"),
         ("cipher.suites=TLS_AES_256_GCM_SHA384", "cipher.suites=TLS_AES_128_GCM_SHA256"),
+        (
+            "cipher.suites=TLS_DHE_RSA_WITH_AES_256_GCM_SHA384,TLS_AES_256_GCM_SHA384",
+            "enabled.protocols=TLSv1.2",
+        ),
         ("cipher.suites=TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", "enabled.protocols=TLSv1.3"),
     ] {
         let acceptor = fixture.acceptor(server);
