@@ -8,6 +8,7 @@ mod former_keys;
 mod ignored_keys;
 mod keys;
 mod origin;
+mod secret_files;
 mod secrets;
 pub(crate) mod security;
 mod security_keys;

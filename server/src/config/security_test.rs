@@ -108,6 +108,16 @@ fn values_come_from_variables_providers_and_the_jaas_file() {
 }
 
 #[test]
+fn variables_of_the_image_name_files_in_its_directory() {
+    let (config, _) = read(SECURED, &[("KAFKA_SSL_KEYSTORE_FILENAME", "a.jks")]).unwrap();
+    assert_eq!(config.security.properties.get("ssl.keystore.location"), Some("/etc/kafka/secrets/a.jks"));
+    let missing = [("KAFKA_SSL_KEY_CREDENTIALS", "MARK")];
+    let error = read(SECURED, &missing).map(drop).unwrap_err();
+    assert!(error.contains("a file in /etc/kafka/secrets") && !error.contains("MARK"), "{error}");
+    assert!(read(OPEN, &missing).is_ok());
+}
+
+#[test]
 fn the_inter_broker_protocol_selects_the_listener_of_its_name() {
     let text = "node.id=1\nlisteners=PLAINTEXT://h:1,SSL://h:2,CONTROLLER://h:3\n\
         listener.security.protocol.map=CONTROLLER:SSL\nsecurity.inter.broker.protocol=";

@@ -20,7 +20,7 @@ use super::{
     former_keys, ignored_keys, keys,
     origin::{Assignment, ConfigError, ConfigErrors, Origin},
     properties::{self, Property},
-    secrets, security_keys,
+    secret_files, secrets, security_keys,
     values::{self, Accepted},
     variables,
 };
@@ -80,6 +80,12 @@ impl Settings {
         let mut gathered = Self { jaas_file: variables::jaas_file(&sources.environment), ..Self::default() };
         let mut errors = Vec::new();
         let mut assignments = gathered.read_file(sources, &mut errors);
+        for (variable, file) in &sources.environment {
+            match secret_files::read(secret_files::DIRECTORY, variable, file).transpose() {
+                Ok(assignment) => assignments.extend(assignment),
+                Err(ConfigError { origin, problem }) => gathered.note_unhonoured(origin, problem),
+            }
+        }
         assignments.extend(variables::read(&sources.environment, &mut gathered.notes));
         assignments.extend(read_overrides(sources, &mut errors));
         let providers = Providers::declared(
