@@ -1,6 +1,6 @@
 //! Records over TLS, and the key store of a running node.
 
-use std::{fs, process::Command, time::Duration};
+use std::{fs, io::Write as _, net::TcpStream, process::Command, time::Duration};
 
 use quorate_tests::{
     clients::Client,
@@ -77,4 +77,15 @@ fn an_expired_certificate_stops_a_start_but_not_a_running_node() {
             assert_eq!(Certificate::from_pem(&output.stdout).unwrap().validity.not_after_ms, served);
         }
     }
+}
+
+#[test]
+fn a_handshake_that_trickles_is_closed() {
+    let mut cluster = Cluster::start_secured(1, &Backend::Raftrs, "");
+    cluster.wait_ready();
+    let mut slow = TcpStream::connect(cluster.bootstrap()).unwrap();
+    // The header of a record of 16 KiB.
+    slow.write_all(b"\x16\x03\x01\x40\0").unwrap();
+    wait_for("the end of the connection", TIMEOUT, || slow.write_all(&[1]).err());
+    wait_for("its reason", TIMEOUT, || cluster.logs().find("the TLS handshake was not complete"));
 }
