@@ -18,7 +18,7 @@ pub(super) fn under_load(mut client: Command, bootstrap: &str, procedure: impl F
             let workload = run(&mut client, "", Duration::from_secs(90));
             assert!(workload.ok, "{}", workload.stderr);
             for line in workload.stdout.lines() {
-                assert_eq!(serde_json::from_str::<ProduceResult>(line).unwrap().error, None);
+                assert_eq!(serde_json::from_str::<ProduceResult>(line).expect("JSON").error, None);
                 acknowledged += 1;
             }
             if procedure.is_finished() {

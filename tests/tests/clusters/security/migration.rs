@@ -16,7 +16,7 @@ const PAGE: &str = include_str!("../../../../docs/securing-a-cluster.md");
 /// Replaces the page's addresses and paths by those of a node.
 fn for_node(cluster: &mut Cluster, id: u32, text: &str) -> String {
     let files = cluster.directory().join(format!("certificates/node-{id}"));
-    let mut text = text.replace("/etc/quorate", files.to_str().unwrap());
+    let mut text = text.replace("/etc/quorate", files.to_str().expect("UTF-8"));
     for offset in 0..=5 {
         let address = format!("127.0.0.1:{}", cluster.node(id).port() + offset);
         text = text.replace(&format!("10.0.0.1:{}", 9092 + offset), &address);
@@ -27,7 +27,7 @@ fn for_node(cluster: &mut Cluster, id: u32, text: &str) -> String {
 }
 
 fn command(cluster: &mut Cluster, line: &str) -> Output {
-    let line = for_node(cluster, 1, line.strip_prefix("quorate ").unwrap());
+    let line = for_node(cluster, 1, line.strip_prefix("quorate ").expect("a command"));
     run(
         Command::new(binary()).args(line.split(' ')).current_dir(cluster.directory()),
         "",
@@ -38,7 +38,7 @@ fn command(cluster: &mut Cluster, line: &str) -> Output {
 fn rolling_restart(cluster: &mut Cluster, properties: &str) {
     for id in cluster.ids() {
         for line in for_node(cluster, id, properties).lines() {
-            let (key, value) = line.split_once('=').unwrap();
+            let (key, value) = line.split_once('=').expect("KEY=VALUE");
             cluster.node(id).set(key, value);
         }
         let checked = command(cluster, &format!("quorate server --check node-{id}/server.properties"));
@@ -52,7 +52,7 @@ fn rolling_restart(cluster: &mut Cluster, properties: &str) {
 
 fn follow(cluster: &mut Cluster, steps: &str) {
     for block in steps.split("```").skip(1).step_by(2) {
-        match block.split_once('\n').unwrap() {
+        match block.split_once('\n').expect("a language") {
             ("properties", lines) => rolling_restart(cluster, lines),
             (_, lines) => lines
                 .lines()

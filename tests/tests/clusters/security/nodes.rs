@@ -13,7 +13,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Runs node `id` without its own checks: without TLS, as a user, and as node 1. Each time, the refusal appears in its
 /// state or in that of node 1. Then the node starts with its real file.
 fn start_after_wrong_identities(cluster: &mut Cluster, id: u32, common: &str, refusals: [&str; 3]) {
-    let real = fs::read_to_string(cluster.node(id).properties()).unwrap();
+    let real = fs::read_to_string(cluster.node(id).properties()).expect("the file");
     let key_store =
         |name| format!("ssl.keystore.location={}", cluster.credentials().key_store(name).display());
     let identities = ["quorate.tls.mode=allow".to_owned(), key_store("alice"), key_store("node-1")];
@@ -31,7 +31,7 @@ fn start_after_wrong_identities(cluster: &mut Cluster, id: u32, common: &str, re
         });
         cluster.node(id).kill();
         // If the cluster had recorded this directory, it would reject the real node.
-        fs::remove_dir_all(cluster.node(id).data()).unwrap();
+        fs::remove_dir_all(cluster.node(id).data()).expect("the directory");
     }
     cluster.node(id).configure(|_| real);
     cluster.node(id).start();

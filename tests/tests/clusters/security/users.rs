@@ -13,13 +13,13 @@ use quorate_tests::{
 
 /// Returns the directory of the backend and the image files.
 fn metadata_files(directory: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(directory).unwrap().map(Result::unwrap);
+    let entries = fs::read_dir(directory).expect("the directory").map(Result::unwrap);
     let images = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("image-"));
     images.map(|entry| entry.path()).chain([directory.join("consensus")]).collect()
 }
 
 fn mode(path: &Path) -> u32 {
-    fs::metadata(path).unwrap().permissions().mode() & 0o777
+    fs::metadata(path).expect("the file").permissions().mode() & 0o777
 }
 
 #[test]
