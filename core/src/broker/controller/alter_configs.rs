@@ -22,7 +22,7 @@ use crate::{
         },
         errors::ErrorCode,
     },
-    security::authorizer::{Operation, config_resource},
+    security::authorizer::{Allowed, Operation, Resource, ResourceType, config_resource},
 };
 
 pub(super) const API: Declaration<ForwardedHandler> = Declaration {
@@ -49,6 +49,22 @@ pub(crate) const INCREMENTAL_API: Declaration<ForwardedHandler> = Declaration {
 struct Altered {
     errors: Vec<Option<RequestError>>,
     index: Option<LogIndex>,
+}
+
+/// The changes of one resource, and the resource whose ACLs protect it.
+struct Alteration<'a> {
+    wanted: &'a ConfigPlan,
+    protected_by: (ResourceType, &'a str),
+}
+
+impl Resource for Alteration<'_> {
+    fn resource_type(&self) -> ResourceType {
+        self.protected_by.0
+    }
+
+    fn name(&self) -> &str {
+        self.protected_by.1
+    }
 }
 
 impl Forwarded for IncrementalAlterConfigsRequest {
@@ -135,30 +151,27 @@ fn code_and_message(error: Option<&RequestError>) -> (i16, Option<StrBytes>) {
 
 async fn alter(client: &ClientRequest<'_>, wanted: &[ConfigPlan], validate_only: bool) -> Altered {
     let context = client.context;
-    let plans = plan_configs(config_state(context, &context.image), wanted);
     let repeated = &duplicates(wanted.iter().map(|wanted| (wanted.resource_type, &wanted.resource_name)));
-    let proposals = wanted.iter().zip(plans).enumerate().map(|(part, (wanted, plan))| async move {
-        let is_repeated = repeated.contains(&(wanted.resource_type, &wanted.resource_name));
-        let Some(resource) =
-            config_resource(wanted.resource_type, &wanted.resource_name).filter(|_| !is_repeated)
-        else {
-            // These errors disclose no metadata.
-            return Err(plan.err().unwrap_or_else(unexpected_result));
-        };
-        client.caller.check(Operation::AlterConfigs, resource).map_err(denied)?;
+    let proposals = wanted.iter().enumerate().map(|(part, wanted)| async move {
+        let invalid = |message: &str| RequestError::new(ErrorCode::INVALID_REQUEST, message);
+        if repeated.contains(&(wanted.resource_type, &wanted.resource_name)) {
+            return Err(invalid("Each resource must appear at most once."));
+        }
+        let protected_by = config_resource(wanted.resource_type, &wanted.resource_name).ok_or_else(|| {
+            invalid(&format!("Resources of type {} have no configs.", wanted.resource_type))
+        })?;
+        let alteration = Alteration { wanted, protected_by };
+        let allowed = client.caller.check(Operation::AlterConfigs, alteration).map_err(denied)?;
+        let plan_on = |image: &Image| plan(context, image, &allowed);
         if validate_only || (wanted.changes.is_empty() && !wanted.deletes_others) {
-            return plan.map(|_| None);
+            return plan_on(&context.image).map(|_| None);
         }
         // The client may have sent a correction by now, which this request must not overwrite.
         if context.server.node.runtime.clock.now() > client.deadline {
             let message = "The request was not completed in time: repeat it with fewer resources.";
             return Err(RequestError::new(ErrorCode::REQUEST_TIMED_OUT, message));
         }
-        let replan = |image: &Image| -> Plan<()> {
-            let mut plans = plan_configs(config_state(context, image), std::slice::from_ref(wanted));
-            Ok(((), plans.next().unwrap_or_else(|| Err(unexpected_result()))?))
-        };
-        let (index, _) = client.apply(part, plan.map(|command| ((), command)), replan).await?;
+        let (index, _) = client.apply(part, plan_on(&context.image), plan_on).await?;
         warn_without_effect(wanted);
         Ok(Some(index))
     });
@@ -167,8 +180,11 @@ async fn alter(client: &ClientRequest<'_>, wanted: &[ConfigPlan], validate_only:
     Altered { errors: results.into_iter().map(Result::err).collect(), index }
 }
 
-fn config_state<'a>(context: &'a RequestContext<'_>, image: &'a Image) -> ConfigPlanner<'a> {
-    ConfigPlanner { image, node: context.server.node.id(), file: &context.server.node.config.file }
+fn plan(context: &RequestContext<'_>, image: &Image, alteration: &Allowed<Alteration<'_>>) -> Plan<()> {
+    let node = &context.server.node;
+    let planner = ConfigPlanner { image, node: node.id(), file: &node.config.file };
+    let mut plans = plan_configs(planner, std::slice::from_ref(alteration.wanted));
+    Ok(((), plans.next().unwrap_or_else(|| Err(unexpected_result()))?))
 }
 
 fn warn_without_effect(plan: &ConfigPlan) {

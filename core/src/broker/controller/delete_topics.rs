@@ -17,14 +17,14 @@ use crate::{
     protocol::{
         apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
-            self, DeleteTopicsRequest, DeleteTopicsResponse, WithNulls as _,
+            self, DeleteTopicsRequest, DeleteTopicsResponse, TopicName, WithNulls as _,
             delete_topics_request::DeleteTopicState, delete_topics_response::DeletableTopicResult, text,
             topic_name,
         },
         errors::ErrorCode,
         primitives::Malformed,
     },
-    security::authorizer::{Cluster, Operation, ResourceType},
+    security::authorizer::{Allowed, Cluster, Operation, ResourceType},
 };
 
 pub(super) const API: Declaration<ForwardedHandler> = Declaration {
@@ -40,6 +40,9 @@ pub(super) const API: Declaration<ForwardedHandler> = Declaration {
 /// A topic by name or id.
 type Named = (Option<String>, TopicId);
 
+/// An existing topic that the client may delete.
+type Deletable = (Allowed<TopicName>, TopicId);
+
 /// The first version with THROTTLING_QUOTA_EXCEEDED.
 const STRICT_QUOTA_VERSION: i16 = 5;
 
@@ -53,7 +56,8 @@ impl Forwarded for DeleteTopicsRequest {
         let (image, quota) = (&client.context.image, &MutationQuota::of(client, STRICT_QUOTA_VERSION));
         let plans = plan_all(client, &requested);
         let proposals = requested.iter().zip(plans).enumerate().map(|(part, (topic, planned))| async move {
-            let partitions = |(_, id): &Named| image.topics.get(id).map_or(0, |topic| topic.partitions.len());
+            let partitions =
+                |(_, id): &Deletable| image.topics.get(id).map_or(0, |topic| topic.partitions.len());
             let planned = planned.and_then(|planned| quota.admit(partitions(&planned.0)).map(|()| planned));
             let replan = |newer: &Image| match plan(client, newer, topic)? {
                 ((_, id), _) if !image.topics.contains_key(&id) => Err(RequestError::new(
@@ -63,7 +67,7 @@ impl Forwarded for DeleteTopicsRequest {
                 planned => Ok(planned),
             };
             let (index, deleted) = client.apply(part, planned, replan).await?;
-            Ok((deleted.unwrap_or_else(|| topic.clone()), index))
+            Ok((deleted.map_or_else(|| topic.clone(), |(name, id)| (Some(name.to_string()), id)), index))
         });
         let results: Vec<Result<_, RequestError>> = run_parts(proposals).await;
         let index = results.iter().filter_map(|result| result.as_ref().ok().map(|(_, index)| *index)).max();
@@ -129,7 +133,7 @@ impl Forwarded for DeleteTopicsRequest {
 }
 
 /// Plans the deletions in the order of the request. The results keep that order, which discloses nothing.
-fn plan_all(client: &ClientRequest<'_>, requested: &[Named]) -> Vec<Plan<Named>> {
+fn plan_all(client: &ClientRequest<'_>, requested: &[Named]) -> Vec<Plan<Deletable>> {
     let duplicate = || Err(RequestError::new(ErrorCode::INVALID_REQUEST, "Duplicate topic name or id."));
     let plans: Vec<_> = requested.iter().map(|topic| plan(client, &client.context.image, topic)).collect();
     // Only permitted deletions count, or the error would disclose the id of a name.
@@ -144,7 +148,7 @@ fn plan_all(client: &ClientRequest<'_>, requested: &[Named]) -> Vec<Plan<Named>>
 }
 
 /// Plans a deletion if it is permitted. Without Describe, a name has the same result whether or not its topic exists.
-fn plan(client: &ClientRequest<'_>, image: &Image, (name, id): &Named) -> Plan<Named> {
+fn plan(client: &ClientRequest<'_>, image: &Image, (name, id): &Named) -> Plan<Deletable> {
     let (caller, planned) = (&client.caller, plan_deletion(&client.topics(image), name.as_deref(), *id));
     let shows_existence =
         planned.as_ref().err().is_none_or(|error| error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
@@ -159,8 +163,8 @@ fn plan(client: &ClientRequest<'_>, image: &Image, (name, id): &Named) -> Plan<N
         caller.check(missing, topic).map_err(denied)?;
     }
     let (id, name, command) = planned?;
-    caller.check_or_cluster(Operation::Delete, (ResourceType::Topic, name.as_str())).map_err(denied)?;
-    Ok(((Some(name), id), command))
+    let name = caller.check_or_cluster(Operation::Delete, topic_name(name)).map_err(denied)?;
+    Ok(((name, id), command))
 }
 
 /// The name and id in the result of a failed deletion.
