@@ -16,13 +16,15 @@ use uuid::Uuid;
 
 use crate::{
     ids::LogIndex,
-    metadata::ApplyResult,
+    metadata::{ApplyResult, CommandOutput},
     protocol::primitives::{Malformed, Reader},
     runtime::watch,
 };
 
 /// Ids that are kept: at 1000 changes per second those of the last ten seconds, which is longer than an election.
 const IDS_MAX: usize = 10_000;
+/// ACLs in the kept results: those of twenty of the largest requests. A result keeps its ACLs in memory after their deletion.
+const ACLS_MAX: usize = 200_000;
 
 /// The tagged field of the Envelope with which a broker identifies a forwarded request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,8 +69,10 @@ pub(crate) struct RequestIds {
 #[derive(Debug, Default)]
 struct AppliedIds {
     results: BTreeMap<Uuid, (LogIndex, ApplyResult)>,
-    /// The same ids, the oldest first.
-    order: VecDeque<(LogIndex, Uuid)>,
+    /// The same ids, the oldest first, each with the number of ACLs in its result.
+    order: VecDeque<(LogIndex, Uuid, usize)>,
+    /// The sum of those numbers.
+    acls: usize,
     /// The last entry whose id may have been dropped. The ids of all later entries are kept.
     dropped: LogIndex,
 }
@@ -88,12 +92,18 @@ impl Drop for Serving<'_> {
 impl RequestIds {
     /// Stores the apply result of an entry with a request id.
     pub(super) fn store(&self, id: Uuid, index: LogIndex, result: &ApplyResult) {
+        let acls = match result {
+            ApplyResult::Applied(CommandOutput::Acls(acls)) => acls.len(),
+            _ => 0,
+        };
         let mut applied = self.applied.lock();
         applied.results.insert(id, (index, result.clone()));
-        applied.order.push_back((index, id));
-        if applied.order.len() > IDS_MAX
-            && let Some((oldest, id)) = applied.order.pop_front()
+        applied.order.push_back((index, id, acls));
+        applied.acls += acls;
+        while (applied.order.len() > IDS_MAX || applied.acls > ACLS_MAX)
+            && let Some((oldest, id, acls)) = applied.order.pop_front()
         {
+            applied.acls -= acls;
             applied.dropped = applied.dropped.max(oldest);
             if applied.results.get(&id).is_some_and(|(index, _)| *index == oldest) {
                 applied.results.remove(&id);
@@ -130,7 +140,10 @@ impl RequestIds {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
+    use crate::metadata::security::{Acl, Host, Operation, PatternType, PermissionType, ResourceType};
 
     fn id(number: usize) -> Uuid {
         Uuid::from_u128(number as u128)
@@ -156,6 +169,26 @@ mod tests {
         assert_eq!(ids.result(id(0)), None);
         assert_eq!(ids.result(id(1)), Some((LogIndex(6), ApplyResult::Empty)));
         assert!(ids.has_all_after(LogIndex(5)) && !ids.has_all_after(LogIndex(4)));
+    }
+
+    #[test]
+    fn results_keep_a_limited_number_of_acls_in_memory() {
+        let acl = Arc::new(Acl {
+            resource_type: ResourceType::Topic,
+            name: "orders".to_owned(),
+            pattern_type: PatternType::Literal,
+            principal: "User:alice".to_owned(),
+            host: Host::any(),
+            operation: Operation::Read,
+            permission: PermissionType::Allow,
+        });
+        let ids = RequestIds::default();
+        for (number, count) in [1, 1, ACLS_MAX / 2, ACLS_MAX / 2].into_iter().enumerate() {
+            let output = CommandOutput::Acls(vec![acl.clone(); count].into());
+            ids.store(id(number), LogIndex(1 + number as u64), &ApplyResult::Applied(output));
+        }
+        assert_eq!(Arc::strong_count(&acl), 1 + ACLS_MAX);
+        assert!(ids.has_all_after(LogIndex(2)) && !ids.has_all_after(LogIndex(1)));
     }
 
     #[tokio::test]
