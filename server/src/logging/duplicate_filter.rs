@@ -23,6 +23,8 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 const DUPLICATES_MAX: u32 = 10;
 /// The most distinct lines that are remembered. A node writes some dozens in a minute.
 const LINES_MAX: usize = 4096;
+/// The minimal time between two scans for old lines, so that a burst of distinct lines does not scan once for each.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Drops log lines that equal one of the last minute. Lines of the levels debug and trace are not filtered.
 pub(crate) struct DuplicateFilter {
@@ -52,6 +54,7 @@ impl<S: Subscriber> Layer<S> for DuplicateFilter {
 struct Seen {
     modules: HashMap<&'static str, Module>,
     lines: HashMap<(Identifier, u64), Line>,
+    next_expiry: Moment,
 }
 
 /// Counts changes of conditions: a line from another call site of the same module, such as `ready` between two `not ready`.
@@ -77,7 +80,8 @@ impl Seen {
         }
         let changes = module.changes;
         let is_recent = |line: &Line| now.since(line.since) < REPEAT_INTERVAL;
-        if self.lines.len() >= LINES_MAX {
+        if self.lines.len() >= LINES_MAX && now >= self.next_expiry {
+            self.next_expiry = now.plus(EXPIRY_INTERVAL);
             self.lines.retain(|_, line| is_recent(line));
         }
         let known = self.lines.get_mut(&(callsite.clone(), hash)).filter(|line| is_recent(line));

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::{
-    client_request::ClientRequest,
+    client_request::{ClientRequest, PARTS_PER_STEP},
     forwarded::{Forwarded, ForwardedHandler},
     request::{ControllerResponse, unexpected_result},
 };
@@ -107,7 +107,11 @@ async fn apply(
     let (index, CommandOutput::Acls(changed)) = client.apply_command(0, Ok(command)).await? else {
         return Err(unexpected_result());
     };
-    changed.iter().for_each(|acl| client.audit_change(&format!("{action} ACL: {acl}")));
+    // Consensus shares this thread: thousands of log lines at once would cause an election.
+    for step in changed.chunks(PARTS_PER_STEP) {
+        step.iter().for_each(|acl| client.audit_change(&format!("{action} ACL: {acl}")));
+        tokio::task::yield_now().await;
+    }
     Ok((index, changed))
 }
 

@@ -1,10 +1,21 @@
 //! ACLs, users and delegation tokens through the brokers of a simulated cluster.
 
-use std::{cell::Cell, net::Ipv4Addr, time::Duration};
+use std::{
+    cell::Cell,
+    net::{IpAddr, Ipv4Addr},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 
-use super::requester::{BrokerAccess, Requester};
+use super::{
+    client_request::PARTS_PER_STEP,
+    requester::{BrokerAccess, Requester},
+};
 use crate::{
     broker::{
         BrokerConfig,
@@ -24,7 +35,10 @@ use crate::{
         errors::ErrorCode,
     },
     runtime::Rng,
-    security::{FirstUsers, Principal, Properties},
+    security::{
+        FirstUsers, Principal, Properties,
+        audit::{Audit, Event},
+    },
 };
 
 fn security(config: &BrokerConfig) -> Security {
@@ -223,4 +237,28 @@ async fn a_token_needs_a_login_and_is_removed_after_its_expiry() {
     assert_eq!(bob.expire_token(&hmac, 5000).await, ErrorCode::NONE);
     let waited = cluster.until("the token is removed", |image| image.security.tokens.is_empty()).await;
     assert!(waited > Duration::from_secs(4));
+}
+
+#[tokio::test(start_paused = true)]
+#[expect(clippy::disallowed_methods, reason = "an audit sink has no task scope")]
+async fn other_tasks_run_while_many_acls_are_audited() {
+    static AUDITED: AtomicUsize = AtomicUsize::new(0);
+    static SEEN_BY_TASK: AtomicUsize = AtomicUsize::new(0);
+    struct Counter;
+    impl Audit for Counter {
+        fn record(&self, _: IpAddr, event: Event<'_>) {
+            if matches!(event, Event::Change { .. }) && AUDITED.fetch_add(1, Relaxed) == 0 {
+                tokio::spawn(async { SEEN_BY_TASK.store(AUDITED.load(Relaxed), Relaxed) });
+            }
+        }
+    }
+    let mut cluster = SimulatedCluster::new(1);
+    cluster.security =
+        |config| Security::read(config, &config.file.iter().collect()).unwrap().with_audit(Arc::new(Counter));
+    cluster.start(1).await;
+    cluster.until("the broker runs", |image| live(image) == 1).await;
+    let count = 3 * PARTS_PER_STEP;
+    let creations = (0..count).map(|number| acl(&number.to_string()));
+    Client::new(&cluster, 1, "admin").create_acls(creations.collect()).await;
+    assert_eq!((SEEN_BY_TASK.load(Relaxed), AUDITED.load(Relaxed)), (PARTS_PER_STEP, count));
 }
