@@ -58,9 +58,9 @@ struct Target {
     topic: TopicId,
 }
 
-pub(crate) async fn every_api() {
+pub(crate) async fn every_api(start: impl AsyncFn() -> Node) {
     for api in APIS {
-        let target = Target::start(api).await;
+        let target = Target::prepare(start().await, api).await;
         let mut malformed = Vec::new();
         for version in api.min..=api.max {
             malformed.extend(target.fuzz(version).await.into_iter().map(|body| (version, body)));
@@ -68,7 +68,7 @@ pub(crate) async fn every_api() {
         target.node.serves().await;
         target.node.tasks.kill();
 
-        let target = Target::start(api).await;
+        let target = Target::prepare(start().await, api).await;
         let before = target.settled_state().await;
         for (version, body) in malformed {
             assert_eq!(
@@ -84,8 +84,7 @@ pub(crate) async fn every_api() {
 }
 
 impl Target {
-    async fn start(api: &'static Api) -> Self {
-        let node = Node::start().await;
+    async fn prepare(node: Node, api: &'static Api) -> Self {
         let topic = records::create_topic(&node, "topic", 4).await;
         records::produce(&node, topic, &[0], 10).await;
         groups::connect(&node, "group").await;

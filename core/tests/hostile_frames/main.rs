@@ -29,7 +29,8 @@ static ALLOCATIONS: PeakAlloc = PeakAlloc;
 #[tokio::test(start_paused = true)]
 async fn a_hostile_client_does_not_affect_others() {
     faults::watch();
-    fuzz::every_api().await;
+    fuzz::every_api(Node::start).await;
+    fuzz::every_api(Node::start_secured).await;
     let node = Node::start().await;
     frames_with_invalid_lengths(&node).await;
     invalid_headers(&node).await;

@@ -15,9 +15,10 @@ use quorate_core::{
     broker::{
         BoundListeners, BrokerConfig, BrokerState, ControllerLocation, StorageState,
         config::{ClusterDefaults, ListenerConfig, ListenerPurpose, Timings},
+        security::Security,
         start::{Constructed, Started},
     },
-    handler::{self, Handlers, Limits},
+    handler::{self, ConnectionContext, Handlers, Limits},
     metadata::{
         command::SecurityProtocol,
         image::{Configs, DurabilityLevel, Endpoint, ProcessRoles},
@@ -27,6 +28,7 @@ use quorate_core::{
         header::{self, InternalFields, RequestHeader},
         internal::{ConnectionPurpose, HelloRequest},
     },
+    security::{Principal, Properties},
 };
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use uuid::Uuid;
@@ -55,6 +57,20 @@ pub(crate) struct Node {
 
 impl Node {
     pub(crate) async fn start() -> Self {
+        Self::start_with(Security::default()).await
+    }
+
+    /// Starts a node with an authorizer and delegation tokens. Its clients have logged in as a super user.
+    pub(crate) async fn start_secured() -> Self {
+        let properties = Properties::from_iter([
+            ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+            ("super.users", "User:admin"),
+            ("delegation.token.secret.key", "key"),
+        ]);
+        Self::start_with(Security::read(&config(), &properties).unwrap()).await
+    }
+
+    async fn start_with(security: Security) -> Self {
         let (clock, _) = Clock::simulated(1_700_000_000_000);
         let tasks = TaskScope::single_threaded();
         let disk = SimulatedDisk::new(clock.clone(), Rng::seeded(1));
@@ -70,7 +86,12 @@ impl Node {
         };
         let election = Duration::from_millis(500);
         let cluster = MemoryCluster::new(MemoryConfig::timed(1, election), clock, Rng::seeded(4));
-        let constructed = Constructed::new(config(), runtime, Box::new(Memory::new(&cluster, NodeId(1))));
+        let constructed = Constructed::with_security(
+            config(),
+            security,
+            runtime,
+            Box::new(Memory::new(&cluster, NodeId(1))),
+        );
         let handlers = Handlers::with_limits(constructed.broker().clone(), LIMITS);
         let endpoint = |name: &str, port| Endpoint {
             listener: name.to_owned(),
@@ -102,8 +123,12 @@ impl Node {
         let listener = self.started.broker().config.listener(listener).unwrap().clone();
         let (handlers, tasks) = (self.handlers.clone(), self.tasks.clone());
         let address: SocketAddr = "127.0.0.1:9".parse().unwrap();
+        let context = Arc::new(ConnectionContext::new(&listener, address));
+        if self.started.broker().security.authorizer().is_some() {
+            context.set_principal(Principal::user("admin"));
+        }
         self.tasks.spawn(async move {
-            handler::serve(handlers, tasks, Connection::Memory(near), address, &listener).await;
+            handler::serve_with_context(handlers, tasks, Connection::Memory(near), context, &listener).await;
         });
         Peer(far)
     }
