@@ -22,6 +22,16 @@
 //	quorate-go-client fill-keys    BOOTSTRAP TOPIC RECORDS BYTES      produces two records for each key
 //	quorate-go-client set-config   BOOTSTRAP TOPIC NAME VALUE         sets a topic config
 //
+// With transactions, in VERSION 1 or 2 of their protocol:
+//
+//	quorate-go-client copy              BOOTSTRAP TOPIC ID VERSION            copies a topic, and prints its transactions
+//	quorate-go-client read-committed    BOOTSTRAP TOPIC                       prints the committed records until it is killed
+//	quorate-go-client transaction-rate  BOOTSTRAP TOPIC VERSION PARTITIONS PRODUCERS SECONDS  prints the commits per second
+//	quorate-go-client transaction-gap   BOOTSTRAP TOPIC PARTITIONS SECONDS    as commit-gap
+//	quorate-go-client read-time         BOOTSTRAP TOPIC ISOLATION RECORDS     prints the seconds that consuming takes
+//	quorate-go-client fill-transactions BOOTSTRAP TOPIC TRANSACTIONS RECORDS  commits nine of ten transactions
+//	quorate-go-client fill-ids          BOOTSTRAP PREFIX IDS CONNECTIONS      initializes transactional ids
+//
 // With GROUP_PROTOCOLS=consumer, members use the consumer protocol (KIP-848). CLIENT_CONFIG names a file with the
 // settings for TLS and SASL.
 package main
@@ -52,6 +62,9 @@ func main() {
 	if len(args) == 2 && args[1] == "logins" {
 		logins()
 		return
+	}
+	if len(args) == 4 && args[1] == "read-committed" {
+		readCommitted(args[2], args[3])
 	}
 	if len(args) < 6 {
 		fail("usage: see main.go")
@@ -97,6 +110,18 @@ func main() {
 		fillMembers(bootstrap, topic, number(4), number(5))
 	case "fill-keys":
 		fillKeys(bootstrap, topic, number(4), number(5))
+	case "copy":
+		copyJob(bootstrap, topic, args[4], number(5))
+	case "transaction-rate":
+		transactionRate(bootstrap, topic, number(4), number(5), number(6), time.Duration(number(7))*time.Second)
+	case "transaction-gap":
+		transactionGap(bootstrap, topic, number(4), time.Duration(number(5))*time.Second)
+	case "read-time":
+		readTime(bootstrap, topic, args[4], number(5))
+	case "fill-transactions":
+		fillTransactions(bootstrap, topic, number(4), number(5))
+	case "fill-ids":
+		fillTransactionalIDs(bootstrap, topic, number(4), number(5))
 	case "set-config":
 		setConfig(bootstrap, topic, args[4], args[5])
 	case "dump":

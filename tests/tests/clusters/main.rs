@@ -35,4 +35,5 @@ mod silence;
 mod slow_lookups;
 mod startup;
 mod topic_commands;
+mod transactions;
 mod upgrade;

@@ -1,0 +1,98 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kversion"
+)
+
+// The copy job aborts one in so many transactions on purpose.
+const abortInterval = 7
+
+// copyEvent describes a transaction. It is printed before the first write, and again once the outcome is known.
+type copyEvent struct {
+	Name string `json:"name"`
+	// unknown, committed or aborted
+	Outcome string   `json:"outcome"`
+	Writes  []string `json:"writes"`
+}
+
+// quickRetries replaces the default backoff of several seconds, which would hide the duration of an interruption.
+func quickRetries() []kgo.Opt {
+	return []kgo.Opt{kgo.RequestRetries(1_000_000), kgo.MetadataMinAge(20 * time.Millisecond),
+		kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond })}
+}
+
+// transactional returns the options of a producer that speaks version 1 or 2 of the transaction protocol.
+func transactional(id string, version int) []kgo.Opt {
+	options := append(quickRetries(), kgo.TransactionalID(id))
+	if version < 2 {
+		options = append(options, kgo.MaxVersions(kversion.V3_7_0()))
+	}
+	return options
+}
+
+// copyJob copies the topic to TOPIC-copy as a member of the group "copy", and appends the name of the transaction to each
+// value. After an error it continues with a new client, as a restarted application would.
+func copyJob(bootstrap, topic, id string, version int) {
+	options := append(transactional(id, version), kgo.SeedBrokers(strings.Split(bootstrap, ",")...),
+		kgo.DefaultProduceTopic(topic+"-copy"), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()),
+		kgo.ConsumerGroup("copy"), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.TransactionTimeout(4*time.Second), kgo.SessionTimeout(2*time.Second), kgo.RebalanceTimeout(5*time.Second),
+		kgo.HeartbeatInterval(200*time.Millisecond), kgo.FetchMaxWait(200*time.Millisecond))
+	for number := 0; ; {
+		session, err := kgo.NewGroupTransactSession(options...)
+		check(err)
+		for ; err == nil; number++ {
+			err = copyRecords(session, fmt.Sprintf("%s/%d/%d", id, os.Getpid(), number), number%abortInterval != 1)
+		}
+		fmt.Fprintln(os.Stderr, time.Now().Format(time.StampMilli), err)
+		session.Close()
+	}
+}
+
+// copyRecords copies the next records in one transaction.
+func copyRecords(session *kgo.GroupTransactSession, name string, commits bool) error {
+	ctx := context.Background()
+	event := copyEvent{Name: name, Outcome: "unknown"}
+	var copies []*kgo.Record
+	session.PollRecords(ctx, 200).EachRecord(func(r *kgo.Record) {
+		value := string(r.Value) + " " + name
+		event.Writes = append(event.Writes, value)
+		copies = append(copies, kgo.StringRecord(value))
+	})
+	if len(copies) == 0 {
+		return nil
+	}
+	out := json.NewEncoder(os.Stdout)
+	check(out.Encode(event))
+	if err := session.Begin(); err != nil {
+		return err
+	}
+	written := session.ProduceSync(ctx, copies...).FirstErr() == nil
+	committed, err := session.End(ctx, kgo.TransactionEndTry(commits && written))
+	if err != nil {
+		return err
+	}
+	event.Outcome = "aborted"
+	if committed {
+		event.Outcome = "committed"
+	}
+	return out.Encode(event)
+}
+
+// readCommitted prints partition, offset and value of each committed record until the process is killed.
+func readCommitted(bootstrap, topic string) {
+	c := client(bootstrap, append(quickRetries(), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))...)
+	for {
+		c.PollFetches(context.Background()).EachRecord(func(r *kgo.Record) {
+			fmt.Printf("[%d, %d, %q]\n", r.Partition, r.Offset, r.Value)
+		})
+	}
+}
