@@ -3,12 +3,14 @@
 //! The anomalies are those of Jepsen's Kafka workload that producers and a final read can reveal.
 
 mod groups;
+mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 
 pub use groups::{EventKind, GroupAnomaly, GroupEvent, group_anomalies};
+pub use transactions::{Observation, Outcome, Transaction, TransactionAnomaly, transaction_anomalies};
 
 /// The result of producing one value.
 #[derive(Clone, Debug, Deserialize)]
