@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 )
 
+const copyGroup = "copy"
+
 // The copy job aborts one in so many transactions on purpose.
 const abortInterval = 7
 
@@ -20,6 +22,8 @@ type copyEvent struct {
 	Name string `json:"name"`
 	// unknown, committed or aborted
 	Outcome string   `json:"outcome"`
+	Group   string   `json:"group"`
+	Reads   []string `json:"reads"`
 	Writes  []string `json:"writes"`
 }
 
@@ -38,12 +42,12 @@ func transactional(id string, version int) []kgo.Opt {
 	return options
 }
 
-// copyJob copies the topic to TOPIC-copy as a member of the group "copy", and appends the name of the transaction to each
+// copyJob copies the topic to TOPIC-copy as a member of a group, and appends the name of the transaction to each
 // value. After an error it continues with a new client, as a restarted application would.
 func copyJob(bootstrap, topic, id string, version int) {
 	options := append(transactional(id, version), kgo.SeedBrokers(strings.Split(bootstrap, ",")...),
 		kgo.DefaultProduceTopic(topic+"-copy"), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()),
-		kgo.ConsumerGroup("copy"), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.ConsumerGroup(copyGroup), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.TransactionTimeout(4*time.Second), kgo.SessionTimeout(2*time.Second), kgo.RebalanceTimeout(5*time.Second),
 		kgo.HeartbeatInterval(200*time.Millisecond), kgo.FetchMaxWait(200*time.Millisecond))
 	for number := 0; ; {
@@ -60,10 +64,11 @@ func copyJob(bootstrap, topic, id string, version int) {
 // copyRecords copies the next records in one transaction.
 func copyRecords(session *kgo.GroupTransactSession, name string, commits bool) error {
 	ctx := context.Background()
-	event := copyEvent{Name: name, Outcome: "unknown"}
+	event := copyEvent{Name: name, Outcome: "unknown", Group: copyGroup}
 	var copies []*kgo.Record
 	session.PollRecords(ctx, 200).EachRecord(func(r *kgo.Record) {
 		value := string(r.Value) + " " + name
+		event.Reads = append(event.Reads, string(r.Value))
 		event.Writes = append(event.Writes, value)
 		copies = append(copies, kgo.StringRecord(value))
 	})
@@ -87,12 +92,12 @@ func copyRecords(session *kgo.GroupTransactSession, name string, commits bool) e
 	return out.Encode(event)
 }
 
-// readCommitted prints partition, offset and value of each committed record until the process is killed.
+// readCommitted prints each committed record until the process is killed.
 func readCommitted(bootstrap, topic string) {
 	c := client(bootstrap, append(quickRetries(), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))...)
 	for {
 		c.PollFetches(context.Background()).EachRecord(func(r *kgo.Record) {
-			fmt.Printf("[%d, %d, %q]\n", r.Partition, r.Offset, r.Value)
+			fmt.Printf(`{"topic": %q, "partition": %d, "offset": %d, "value": %q}`+"\n", r.Topic, r.Partition, r.Offset, r.Value)
 		})
 	}
 }
