@@ -66,10 +66,13 @@ pub fn check_request(key: ApiKey, body: &[u8], version: i16) -> Result<(), Malfo
 
 /// Decodes a response body after a check against its schema.
 pub fn decode_response<R: Request>(body: Bytes, version: i16) -> Result<R::Response, Malformed> {
-    let key = ApiKey(R::KEY);
-    let layout = schemas::response(key).ok_or(Malformed::Version)?;
-    schema::check_response(layout, &body, version, is_flexible(key, version)?)?;
+    check_response(ApiKey(R::KEY), &body, version)?;
     decode(body, version)
+}
+
+pub(crate) fn check_response(key: ApiKey, body: &[u8], version: i16) -> Result<(), Malformed> {
+    let layout = schemas::response(key).ok_or(Malformed::Version)?;
+    schema::check_response(layout, body, version, is_flexible(key, version)?)
 }
 
 /// Appends a body to `buffer`, which has invalid content after an error.

@@ -85,17 +85,31 @@ fn prove<M: Decodable + Encodable + kafka_protocol::protocol::Message>(key: i16,
 /// Damaged messages that pass the check may fail in the codec, but must not panic.
 fn mangled<M: Decodable>(schema: Layout, bytes: &Bytes, version: i16, flexible: bool, rng: &Rng) {
     for _ in 0..10 {
-        let mut bytes = bytes.to_vec();
-        let at = usize::try_from(rng.below(bytes.len() as u64)).unwrap();
-        if let Some(byte) = bytes.get_mut(at) {
-            *byte = u8::try_from(rng.below(256)).unwrap();
-        }
-        if rng.below(4) == 0 {
-            bytes.truncate(at);
-        }
+        let bytes = damaged(bytes, rng);
         if schema::check(schema, &bytes, version, flexible).is_ok() {
-            let _ = decode::<M>(Bytes::from(bytes), version);
+            let _ = decode::<M>(bytes, version);
         }
+    }
+}
+
+fn damaged(bytes: &Bytes, rng: &Rng) -> Bytes {
+    let mut bytes = bytes.to_vec();
+    let at = usize::try_from(rng.below(bytes.len() as u64)).unwrap();
+    if let Some(byte) = bytes.get_mut(at) {
+        *byte = u8::try_from(rng.below(256)).unwrap();
+    }
+    if rng.below(4) == 0 {
+        bytes.truncate(at);
+    }
+    bytes.into()
+}
+
+/// Calls `test` with random messages in every version of an API, each intact and damaged.
+pub(crate) fn for_each_sample(key: ApiKey, layout: Layout, test: impl Fn(&Bytes, &Bytes, i16)) {
+    let (api, rng) = (schemas::find(key).unwrap(), Rng::seeded(1));
+    for version in (api.min..=api.max).flat_map(|version| [version; 300]) {
+        let bytes = made(layout, version, api.is_flexible(version), &rng);
+        test(&bytes, &damaged(&bytes, &rng), version);
     }
 }
 

@@ -7,7 +7,7 @@ use super::{
         Attributes, BatchHeader, HEADER_BYTES, NO_PRODUCER, NO_PRODUCER_EPOCH, NO_SEQUENCE, NO_TIMESTAMP,
         rewrite,
     },
-    compression::{Compression, CompressionError, compress},
+    compression::{Codec, Compression, CompressionError, compress},
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -57,6 +57,12 @@ impl BatchBuilder {
         self
     }
 
+    /// Makes the batch a part of its producer's transaction.
+    #[must_use]
+    pub fn transactional(self) -> Self {
+        self.attributes(|attributes| attributes.with_transactional(true))
+    }
+
     /// Sets base offset and leader epoch, as in a log.
     #[must_use]
     pub fn position(mut self, base_offset: Offset, epoch: LeaderEpoch) -> Self {
@@ -98,6 +104,15 @@ impl BatchBuilder {
         compress(self.compression, &self.records, &mut bytes)?;
         rewrite(&mut bytes, &self.header);
         Ok(bytes)
+    }
+
+    /// Encodes the batch without compression, which cannot fail.
+    #[must_use]
+    pub fn build_uncompressed(&self) -> Vec<u8> {
+        let mut bytes = [&[0; HEADER_BYTES][..], &self.records].concat();
+        let attributes = self.header.attributes.with_codec(Codec::None);
+        rewrite(&mut bytes, &BatchHeader { attributes, ..self.header });
+        bytes
     }
 }
 

@@ -180,6 +180,7 @@ impl ErrorCode {
                 | Self::NOT_ENOUGH_REPLICAS
                 | Self::NOT_ENOUGH_REPLICAS_AFTER_APPEND
                 | Self::NOT_CONTROLLER
+                | Self::CONCURRENT_TRANSACTIONS
                 | Self::KAFKA_STORAGE_ERROR
                 | Self::FETCH_SESSION_ID_NOT_FOUND
                 | Self::INVALID_FETCH_SESSION_EPOCH
@@ -189,6 +190,7 @@ impl ErrorCode {
                 | Self::OFFSET_NOT_AVAILABLE
                 | Self::PREFERRED_LEADER_NOT_AVAILABLE
                 | Self::ELIGIBLE_LEADERS_NOT_AVAILABLE
+                | Self::UNSTABLE_OFFSET_COMMIT
                 | Self::THROTTLING_QUOTA_EXCEEDED
                 | Self::UNKNOWN_TOPIC_ID
                 | Self::INCONSISTENT_TOPIC_ID

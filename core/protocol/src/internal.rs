@@ -32,6 +32,8 @@ pub enum ConnectionPurpose {
     Controller,
     /// Observers that read the metadata log.
     Observe,
+    /// Requests between transaction coordinators and the leaders of partitions. Responses come in any order.
+    Transactions,
 }
 
 /// The response to a [`HelloRequest`]: identifies the receiver.
@@ -60,6 +62,7 @@ impl HelloRequest {
             ConnectionPurpose::Replication => 0,
             ConnectionPurpose::Controller => 1,
             ConnectionPurpose::Observe => 2,
+            ConnectionPurpose::Transactions => 3,
         });
         buffer.put_u8(0);
     }
@@ -76,6 +79,7 @@ impl HelloRequest {
                 0 => ConnectionPurpose::Replication,
                 1 => ConnectionPurpose::Controller,
                 2 => ConnectionPurpose::Observe,
+                3 => ConnectionPurpose::Transactions,
                 _ => return Err(Malformed::Value),
             },
         };

@@ -40,5 +40,8 @@ pub mod schemas;
 pub mod tags;
 pub mod throttle_time;
 pub mod topics;
+pub mod transaction;
+pub mod txn_offset_commit;
 pub mod unbuffered;
 pub mod validate;
+pub mod write_txn_markers;

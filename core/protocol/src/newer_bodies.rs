@@ -86,7 +86,8 @@ pub fn encode_unregister_controller(buffer: &mut BytesMut, error: ErrorCode, mes
     buffer.put_u8(NO_TAGS);
 }
 
-fn structs<T>(buffer: &mut BytesMut, elements: &[T], encode: impl Fn(&mut BytesMut, &T)) {
+/// Writes an array of structs without tagged fields.
+pub(super) fn structs<T>(buffer: &mut BytesMut, elements: &[T], encode: impl Fn(&mut BytesMut, &T)) {
     buffer.count(true, Some(elements.len()));
     for element in elements {
         encode(buffer, element);

@@ -7,7 +7,7 @@ use super::{
     errors::ErrorCode,
     primitives::{Malformed, Reader, Writer as _, no_tags},
     response_errors::error_paths,
-    topics::{TopicArrays, TopicFormat, TopicRef, read_string},
+    topics::{Grouped, TopicArrays, TopicFormat, TopicRef, read_string},
 };
 
 /// The first flexible version: compact lengths and tagged fields.
@@ -60,13 +60,22 @@ impl OffsetCommitRequest {
         if version <= 4 {
             request.retention_ms = reader.i64()?;
         }
+        request.topics = Self::decode_offsets(reader, body, version)?;
+        Ok(request)
+    }
+
+    /// Decodes the rest of a request, from its topics on.
+    pub(super) fn decode_offsets(
+        mut reader: Reader<'_>,
+        body: &Bytes,
+        version: i16,
+    ) -> Result<Grouped<OffsetCommitPartition>, Malformed> {
         let topics =
             TopicArrays::new(body, topic_format(version)).read_grouped(&mut reader, 13, |reader| {
                 OffsetCommitPartition::decode(reader, body, version)
             })?;
-        request.topics = topics.ok_or(Malformed::NegativeLength)?;
-        reader.skip_tags(flexible)?;
-        Ok(request)
+        reader.skip_tags(version >= FLEXIBLE)?;
+        topics.ok_or(Malformed::NegativeLength)
     }
 
     /// Encodes the body. Topics need the name or id that `version` uses.
@@ -81,6 +90,12 @@ impl OffsetCommitRequest {
         if version <= 4 {
             buffer.put_i64(self.retention_ms);
         }
+        self.encode_offsets(buffer, version);
+    }
+
+    /// Encodes the rest of a request, from its topics on.
+    pub(super) fn encode_offsets(&self, buffer: &mut BytesMut, version: i16) {
+        let flexible = version >= FLEXIBLE;
         topic_format(version).write_grouped(buffer, Some(&self.topics), |buffer, partition| {
             buffer.put_i32(partition.index);
             buffer.put_i64(partition.offset);
@@ -115,16 +130,7 @@ error_paths! { OffsetCommitResponse, [topics/1/1] }
 
 impl OffsetCommitResponse {
     pub fn encode(&self, buffer: &mut BytesMut, version: i16) {
-        let flexible = version >= FLEXIBLE;
-        if version >= 3 {
-            buffer.put_i32(0);
-        }
-        topic_format(version).write_grouped(buffer, Some(&self.topics), |buffer, (index, error)| {
-            buffer.put_i32(*index);
-            buffer.put_i16(error.0);
-            no_tags(buffer, flexible);
-        });
-        no_tags(buffer, flexible);
+        encode_response(buffer, &self.topics, version);
     }
 
     pub fn decode(body: &Bytes, version: i16) -> Result<Self, Malformed> {
@@ -143,6 +149,19 @@ impl OffsetCommitResponse {
         reader.finish()?;
         Ok(Self { topics: topics.ok_or(Malformed::NegativeLength)? })
     }
+}
+
+pub(super) fn encode_response(buffer: &mut BytesMut, topics: &Grouped<(i32, ErrorCode)>, version: i16) {
+    let flexible = version >= FLEXIBLE;
+    if version >= 3 {
+        buffer.put_i32(0);
+    }
+    topic_format(version).write_grouped(buffer, Some(topics), |buffer, (index, error)| {
+        buffer.put_i32(*index);
+        buffer.put_i16(error.0);
+        no_tags(buffer, flexible);
+    });
+    no_tags(buffer, flexible);
 }
 
 #[cfg(test)]

@@ -75,7 +75,7 @@ pub enum InvalidBatch {
     /// The header is inconsistent or has fields that only the broker may set.
     #[error("{0}")]
     Header(&'static str),
-    #[error("transactions are not supported")]
+    #[error("a transactional batch needs an open transaction")]
     Transactional,
     /// The records do not match the header.
     #[error(transparent)]
@@ -170,11 +170,23 @@ impl InvalidBatch {
     }
 }
 
-/// Validates the produced records of a partition.
+/// Validates the produced records of a partition, which must not be transactional.
 ///
 /// # Errors
 /// The first error of the batch, or all records that violate the topic configs.
 pub fn validate_batch<'a>(records: &'a [u8], rules: &BatchRules) -> Result<ValidatedBatch<'a>, InvalidBatch> {
+    let batch = validate_batch_in_transaction(records, rules)?;
+    if batch.header.attributes.is_transactional() { Err(InvalidBatch::Transactional) } else { Ok(batch) }
+}
+
+/// As [`validate_batch`], but admits a transactional batch. The caller verifies that its transaction has the partition.
+///
+/// # Errors
+/// As [`validate_batch`]. A control batch is never valid.
+pub fn validate_batch_in_transaction<'a>(
+    records: &'a [u8],
+    rules: &BatchRules,
+) -> Result<ValidatedBatch<'a>, InvalidBatch> {
     let batch = single_batch(records)?;
     if records.len() > rules.batch_bytes_max {
         return Err(InvalidBatch::TooLarge(rules.batch_bytes_max as u64));
@@ -256,9 +268,6 @@ fn check_header(header: &BatchHeader) -> Result<Codec, InvalidBatch> {
         return refuse("the producer id is negative");
     } else if attributes.is_transactional() {
         return refuse("a transactional batch needs a producer id");
-    }
-    if attributes.is_transactional() {
-        return Err(InvalidBatch::Transactional);
     }
     attributes.codec().ok_or(InvalidBatch::Header("unknown compression codec"))
 }

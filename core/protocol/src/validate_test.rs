@@ -144,7 +144,7 @@ fn a_producer_id_needs_an_epoch_and_a_sequence_number() {
 }
 
 #[test]
-fn transactional_batches_are_rejected() {
+fn transactional_batches_are_valid_only_in_a_transaction_and_markers_never() {
     let transactional = |header: &mut BatchHeader| {
         header.attributes = header.attributes.with_transactional(true);
     };
@@ -152,6 +152,11 @@ fn transactional_batches_are_rejected() {
     let mut bytes = altered(Codec::None, transactional);
     patch_producer(&mut bytes, ProducerId(7), 0, 0).unwrap();
     assert_eq!(code(&bytes, &rules()), ErrorCode::INVALID_TXN_STATE);
+    assert_eq!(validate_batch_in_transaction(&bytes, &rules()).unwrap().bytes, bytes);
+    let header = BatchHeader::parse(&bytes).unwrap();
+    rewrite(&mut bytes, &BatchHeader { attributes: header.attributes.with_control(true), ..header });
+    let error = validate_batch_in_transaction(&bytes, &rules()).unwrap_err();
+    assert_eq!(error.error_code(), ErrorCode::INVALID_RECORD);
 }
 
 #[test]

@@ -58,6 +58,7 @@ mod telemetry_receiver;
 #[cfg(test)]
 mod testing;
 mod throttling;
+mod transaction;
 mod unregister_controller;
 
 use std::sync::Arc;
@@ -122,8 +123,8 @@ const LOCAL_APIS: &[Declaration<Handler>] = &[
     unregister_controller::API,
 ];
 
-const ROUTES: &[Route] = &routes::merge(LOCAL_APIS);
-pub(crate) const APIS: &[Api] = &routes::apis(ROUTES);
+const ROUTES: &[Route] = &routes::merge::<{ routes::count(LOCAL_APIS) }>(LOCAL_APIS);
+pub(crate) const APIS: &[Api] = &routes::apis::<{ ROUTES.len() }>(ROUTES);
 
 /// Returns the permission that the requests of an API need; `None` if the API is not served.
 #[must_use]

@@ -8,6 +8,7 @@ pub(crate) mod notation;
 mod partitions;
 mod security;
 mod topics;
+mod transactions;
 
 use std::fmt;
 
@@ -20,7 +21,7 @@ use super::{
 pub(crate) mod generated {
     pub use super::{
         cluster::generated::*, configs::generated::*, groups::generated::*, nodes::generated::*,
-        partitions::generated::*, security::generated::*, topics::generated::*,
+        partitions::generated::*, security::generated::*, topics::generated::*, transactions::generated::*,
     };
 }
 
@@ -32,6 +33,7 @@ const SUBJECTS: &[&[Schema]] = &[
     partitions::SCHEMAS,
     security::SCHEMAS,
     topics::SCHEMAS,
+    transactions::SCHEMAS,
 ];
 
 /// Every schema, sorted by key.

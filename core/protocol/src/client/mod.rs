@@ -1,5 +1,7 @@
-//! A Kafka client over one connection, for brokers and the command line. Requests are pipelined; responses arrive in
-//! order.
+//! A Kafka client over one connection, for brokers and the command line. Requests are pipelined; responses are
+//! matched by their correlation ids.
+
+mod own_codecs;
 
 use std::{
     collections::VecDeque,
@@ -23,15 +25,9 @@ use super::{
     apis::{Api, ApiKey},
     bodies::{self, EncodeError, RequestBody},
     errors::ErrorCode,
-    fetch::FetchRequest,
-    fetch_response::FetchResponse,
     frame::{FrameError, FrameReader},
     header::{self, InternalFields, RequestHeader},
-    internal::{HelloRequest, HelloResponse},
-    offset_commit::{OffsetCommitRequest, OffsetCommitResponse},
-    offset_fetch::{self, OffsetFetchRequest, OffsetFetchResponse},
     primitives::Malformed,
-    produce::{ProduceRequest, ProduceResponse},
     schema::Schema,
     schemas,
 };
@@ -56,7 +52,7 @@ pub enum ClientError {
     Encode(#[from] EncodeError),
     #[error("invalid response: {0}")]
     Malformed(#[from] Malformed),
-    /// The receiver rejected the [`HelloRequest`].
+    /// The receiver rejected the [`HelloRequest`](super::internal::HelloRequest).
     #[error("{endpoint} rejected the connection: {error}{}", .message.as_ref().map(|m| format!(": {m}")).unwrap_or_default())]
     Refused { endpoint: String, error: ErrorCode, message: Option<String> },
 }
@@ -187,86 +183,6 @@ impl Client {
         Ok((bodies::decode_response::<R>(body, version)?, internal_fields))
     }
 
-    /// Sends a Fetch request.
-    pub async fn fetch(
-        &self,
-        request: &FetchRequest,
-        timeout: Duration,
-    ) -> Result<FetchResponse, ClientError> {
-        let (schema, version) = newest(ApiKey::FETCH)?;
-        let write = |buffer: &mut BytesMut| {
-            request.encode(buffer, version);
-            Ok(())
-        };
-        let (_, body) = self.send(schema, version, InternalFields::default(), write, timeout).await?;
-        Ok(FetchResponse::decode(&body, version)?)
-    }
-
-    /// Sends a Produce request. `acks` must not be 0, which has no response.
-    pub async fn produce(
-        &self,
-        request: &ProduceRequest,
-        timeout: Duration,
-    ) -> Result<ProduceResponse, ClientError> {
-        let (schema, version) = newest(ApiKey::PRODUCE)?;
-        let write = |buffer: &mut BytesMut| {
-            request.encode(buffer, version);
-            Ok(())
-        };
-        let (_, body) = self.send(schema, version, InternalFields::default(), write, timeout).await?;
-        Ok(ProduceResponse::decode(&body, version)?)
-    }
-
-    /// Sends an OffsetCommit request. Its topics need their ids.
-    pub async fn commit_offsets(
-        &self,
-        request: &OffsetCommitRequest,
-        timeout: Duration,
-    ) -> Result<OffsetCommitResponse, ClientError> {
-        let (schema, version) = newest(ApiKey::OFFSET_COMMIT)?;
-        let write = |buffer: &mut BytesMut| {
-            request.encode(buffer, version);
-            Ok(())
-        };
-        let (_, body) = self.send(schema, version, InternalFields::default(), write, timeout).await?;
-        Ok(OffsetCommitResponse::decode(&body, version)?)
-    }
-
-    /// Sends an OffsetFetch request in the newest version with topic names, which also exist for deleted topics.
-    pub async fn fetch_offsets(
-        &self,
-        request: &OffsetFetchRequest,
-        timeout: Duration,
-    ) -> Result<OffsetFetchResponse, ClientError> {
-        let (schema, newest) = newest(ApiKey::OFFSET_FETCH)?;
-        let version = newest.min(offset_fetch::TOPIC_NAMES_MAX);
-        let write = |buffer: &mut BytesMut| {
-            request.encode(buffer, version);
-            Ok(())
-        };
-        let (_, body) = self.send(schema, version, InternalFields::default(), write, timeout).await?;
-        Ok(OffsetFetchResponse::decode(&body, version)?)
-    }
-
-    /// Sends the first request of a connection between brokers.
-    ///
-    /// # Errors
-    /// [`ClientError::Refused`] if the receiver rejects it.
-    pub async fn hello(&self, hello: &HelloRequest, timeout: Duration) -> Result<HelloResponse, ClientError> {
-        let (schema, version) = newest(ApiKey::HELLO)?;
-        let write = |buffer: &mut BytesMut| {
-            hello.encode(buffer);
-            Ok(())
-        };
-        let (_, body) = self.send(schema, version, InternalFields::default(), write, timeout).await?;
-        let response = HelloResponse::decode(&body)?;
-        if response.error.is_none() {
-            return Ok(response);
-        }
-        let (endpoint, error, message) = (self.0.endpoint.clone(), response.error, response.message);
-        Err(ClientError::Refused { endpoint, error, message })
-    }
-
     /// Like [`Client::send`], for an API that need not have a schema.
     pub async fn exchange(
         &self,
@@ -378,15 +294,16 @@ async fn receive_all(
             refusal.get_or_init(|| error.to_string());
         }
         let Ok(Some(frame)) = frame else { break };
-        let next = in_flight.lock().as_mut().and_then(VecDeque::pop_front);
-        let Some((correlation_id, flexible, response)) = next else { break };
-        match header::read_response(frame.bytes.freeze(), flexible) {
-            Ok((read, internal_fields, body)) if read == correlation_id => {
-                // The caller may have timed out.
-                let _ = response.send((internal_fields, body));
-            }
-            _ => break,
-        }
+        let correlation_id = frame.bytes.first_chunk().copied().map(i32::from_be_bytes);
+        let request = in_flight.lock().as_mut().and_then(|requests| {
+            requests.remove(requests.iter().position(|(sent, ..)| Some(*sent) == correlation_id)?)
+        });
+        let Some((_, flexible, response)) = request else { break };
+        let Ok((_, internal_fields, body)) = header::read_response(frame.bytes.freeze(), flexible) else {
+            break;
+        };
+        // The caller may have timed out.
+        let _ = response.send((internal_fields, body));
     }
     in_flight.lock().take();
 }

@@ -35,17 +35,23 @@ async fn respond(far: &mut DuplexStream, correlation_id: i32, controller: i32) {
 }
 
 #[tokio::test]
-async fn pipelined_requests_receive_their_own_responses() {
+async fn pipelined_requests_receive_their_own_responses_in_any_order() {
     let (client, mut far) = pair();
     let request = MetadataRequest::default();
-    let server = async {
-        let (first, second) = (read_request(&mut far).await, read_request(&mut far).await);
-        respond(&mut far, first, 1).await;
-        respond(&mut far, second, 2).await;
-    };
-    let (one, two, ()) =
-        tokio::join!(client.call(&request, REQUEST_TIMEOUT), client.call(&request, REQUEST_TIMEOUT), server);
-    assert_eq!((one.unwrap().controller_id.0, two.unwrap().controller_id.0), (1, 2));
+    for order in [[0, 1], [1, 0]] {
+        let server = async {
+            let responses = [(read_request(&mut far).await, 1), (read_request(&mut far).await, 2)];
+            for (correlation_id, controller) in order.map(|at| responses[at]) {
+                respond(&mut far, correlation_id, controller).await;
+            }
+        };
+        let (one, two, ()) = tokio::join!(
+            client.call(&request, REQUEST_TIMEOUT),
+            client.call(&request, REQUEST_TIMEOUT),
+            server
+        );
+        assert_eq!((one.unwrap().controller_id.0, two.unwrap().controller_id.0), (1, 2));
+    }
 }
 
 #[tokio::test]
