@@ -11,7 +11,7 @@ use quorate_metadata::{
     command::{Assignment, ConfigEntry, CreatePartitions, CreateTopic, DeleteTopic},
     configs::{self, Configs, Values, keys, topic_key},
     image::{Nodes, Topic},
-    internal_topics::is_internal,
+    internal_topics::{TRANSACTION_STATE, is_internal},
     settings::cluster_durability,
     version::{self, MetadataVersion},
 };
@@ -131,9 +131,11 @@ pub fn plan_partitions(
         ));
     }
     if is_internal(name) {
-        return invalid(format!(
-            "The number of partitions of {name} cannot change: groups would lose their offsets."
-        ));
+        let loss = match name.as_str() {
+            TRANSACTION_STATE => "producers would lose their transactions",
+            _ => "groups would lose their offsets",
+        };
+        return invalid(format!("The number of partitions of {name} cannot change: {loss}."));
     }
     version::require(topics.image, MetadataVersion::CreatePartitions)?;
     let additional = usize::try_from(wanted - first).unwrap_or_default();

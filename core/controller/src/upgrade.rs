@@ -25,7 +25,9 @@ pub enum UpgradeStep {
 pub fn next_upgrade_step(image: &Image, controllers: &BTreeMap<NodeId, u32>) -> UpgradeStep {
     let (finalized, latest) = (version::of(image).level(), MetadataVersion::LATEST.level());
     if finalized >= latest {
-        return UpgradeStep::Complete;
+        // UpdateFeatures can raise the metadata version alone.
+        let is_complete = version::has_transactions(image);
+        return if is_complete { UpgradeStep::Complete } else { finalize(&[version::TRANSACTION_VERSION]) };
     }
     let brokers = image.brokers.values().map(|broker| (broker, version::supported_level(&broker.features)));
     let brokers = brokers
@@ -39,11 +41,19 @@ pub fn next_upgrade_step(image: &Image, controllers: &BTreeMap<NodeId, u32>) -> 
         return UpgradeStep::WaitFor(old);
     }
     let level = supported.iter().map(|(_, level)| *level).fold(latest, u32::min);
-    let feature = |(name, level): (&str, u32)| FeatureLevel { name: name.to_owned(), level };
-    let mut features = vec![feature((version::FEATURE, level))];
+    let mut features = vec![(version::FEATURE, level)];
     if supports_groups(image) {
-        features.push(feature(version::GROUP_VERSION));
+        features.push(version::GROUP_VERSION);
     }
+    if level >= MetadataVersion::Transactions.level() {
+        features.push(version::TRANSACTION_VERSION);
+    }
+    finalize(&features)
+}
+
+fn finalize(features: &[(&str, u32)]) -> UpgradeStep {
+    let features =
+        features.iter().map(|&(name, level)| FeatureLevel { name: name.to_owned(), level }).collect();
     UpgradeStep::Finalize(Box::new(Command::UpdateFeatures(UpdateFeatures { features })))
 }
 
@@ -78,5 +88,25 @@ mod tests {
         metadata.accept(*command);
         assert_eq!(metadata.image.features.get("group.version"), Some(&1), "an upgraded cluster has groups");
         assert_eq!(next_upgrade_step(&metadata.image, &controller(0)), UpgradeStep::Complete);
+    }
+
+    #[test]
+    fn transactions_need_the_support_of_all_nodes_and_both_features() {
+        let has_transactions_after = |metadata: &mut TestMetadata, step| {
+            let UpgradeStep::Finalize(command) = step else { panic!("{step:?}") };
+            metadata.accept(*command);
+            version::has_transactions(&metadata.image)
+        };
+        for manual in [(version::FEATURE, MetadataVersion::LATEST.level()), version::TRANSACTION_VERSION] {
+            let mut metadata = TestMetadata::of_initial_version(1, &[]);
+            metadata.supported = MetadataVersion::LATEST;
+            metadata.register(1, 2);
+            let old_controller = [(NodeId(9), MetadataVersion::Security.level())].into();
+            let step = next_upgrade_step(&metadata.image, &old_controller);
+            assert!(!has_transactions_after(&mut metadata, step));
+            assert!(!has_transactions_after(&mut metadata, finalize(&[manual])));
+            let step = next_upgrade_step(&metadata.image, &BTreeMap::new());
+            assert!(has_transactions_after(&mut metadata, step));
+        }
     }
 }

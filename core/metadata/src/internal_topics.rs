@@ -4,7 +4,7 @@
 pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 
 /// The topic with the states of transactions.
-const TRANSACTION_STATE: &str = "__transaction_state";
+pub const TRANSACTION_STATE: &str = "__transaction_state";
 
 /// Returns whether a topic belongs to a coordinator.
 #[must_use]

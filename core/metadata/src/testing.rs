@@ -40,8 +40,8 @@ pub struct TestMetadata {
 impl TestMetadata {
     /// Returns a bootstrapped cluster in its first epoch, with these dynamic configs.
     pub fn bootstrapped(configs: &[(&str, &str)]) -> Self {
-        let level = MetadataVersion::LATEST.level();
-        let features = vec![FeatureLevel { name: version::FEATURE.to_owned(), level }];
+        let features = [(version::FEATURE, MetadataVersion::LATEST.level()), version::TRANSACTION_VERSION];
+        let features = features.map(|(name, level)| FeatureLevel { name: name.to_owned(), level }).into();
         let command = BootstrapCluster { features, ..bootstrap(configs) };
         Self::bootstrapped_by(command, MetadataVersion::LATEST)
     }
@@ -238,11 +238,13 @@ pub fn registration(node: i32, process: i32) -> RegisterBroker {
 
 /// Returns the features of a release that supports this metadata version.
 pub fn metadata_versions(highest: MetadataVersion) -> Vec<FeatureRange> {
-    let range = |(name, max): (&str, u32)| FeatureRange { name: name.to_owned(), min: 0, max };
-    match highest {
-        MetadataVersion::Initial => Vec::new(),
-        _ => vec![range((version::FEATURE, highest.level())), range(version::GROUP_VERSION)],
-    }
+    let since = [
+        (MetadataVersion::LastKnownLeader, (version::FEATURE, highest.level())),
+        (MetadataVersion::LastKnownLeader, version::GROUP_VERSION),
+        (MetadataVersion::Transactions, version::TRANSACTION_VERSION),
+    ];
+    let supported = since.into_iter().filter(|(since, _)| highest >= *since);
+    supported.map(|(_, (name, max))| FeatureRange { name: name.to_owned(), min: 0, max }).collect()
 }
 
 pub fn creation(name: &str, assignments: &[&[i32]], configs: &[(&str, &str)]) -> CreateTopic {

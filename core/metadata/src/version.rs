@@ -14,13 +14,21 @@ pub const FEATURE: &str = "quorate.metadata.version";
 /// Kafka's feature that enables the consumer protocol (KIP-848) at level 1.
 pub const GROUP_VERSION: (&str, u32) = ("group.version", 1);
 
+/// Kafka's feature that selects the transaction protocol of KIP-890 at level 2. Below it, a cluster has no transactions.
+pub const TRANSACTION_VERSION: (&str, u32) = ("transaction.version", 2);
+
 /// The features that this build supports: name, lowest and highest level. `metadata.version` 29 is that of Kafka 4.2.
-pub const SUPPORTED_FEATURES: [(&str, i16, i16); 4] = [
+pub const FEATURES: &[(&str, i16, i16)] = &[
     (GROUP_VERSION.0, 0, 1),
     ("kraft.version", 0, 1),
     ("metadata.version", 7, 29),
     (FEATURE, MetadataVersion::Initial as i16, MetadataVersion::LATEST as i16),
+    (TRANSACTION_VERSION.0, 0, 2),
 ];
+
+/// The first four of [`FEATURES`].
+#[deprecated(note = "use FEATURES, which also has transaction.version")]
+pub const SUPPORTED_FEATURES: [(&str, i16, i16); 4] = *FEATURES.first_chunk().expect("no feature is removed");
 
 /// Levels of the feature. Their numbers are persisted: they are explicit and never reused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,11 +64,13 @@ pub enum MetadataVersion {
     LongestLog = 11,
     /// The metadata has ACLs, users, delegation tokens and quotas.
     Security = 12,
+    /// Logs have transactions. An older release would return aborted records, and could not coordinate transactions.
+    Transactions = 13,
 }
 
 impl MetadataVersion {
     /// The highest level that this build supports. A new cluster starts with it.
-    pub const LATEST: Self = Self::Security;
+    pub const LATEST: Self = Self::Transactions;
 
     #[must_use]
     pub fn level(self) -> u32 {
@@ -85,8 +95,17 @@ pub fn of(image: &Image) -> MetadataVersion {
         9 => MetadataVersion::ClientMetrics,
         10 => MetadataVersion::DurabilityChanges,
         11 => MetadataVersion::LongestLog,
-        _ => MetadataVersion::Security,
+        12 => MetadataVersion::Security,
+        _ => MetadataVersion::Transactions,
     }
+}
+
+/// Returns whether transactions may be written. The metadata version keeps brokers without them from registering.
+#[must_use]
+pub fn has_transactions(image: &Image) -> bool {
+    let (name, level) = TRANSACTION_VERSION;
+    of(image) >= MetadataVersion::Transactions
+        && image.features.get(name).is_some_and(|finalized| *finalized >= level)
 }
 
 /// Checks that the cluster has at least this version: nodes of earlier releases would compute other images.

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     ids::{NodeId, base64_id},
-    metadata::version::SUPPORTED_FEATURES,
+    metadata::version::FEATURES,
     protocol::{
         apis::{Api, ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{self, ApiVersionsResponse, api_versions_response::*, text},
@@ -132,7 +132,7 @@ fn response(handlers: &Handlers, context: &ConnectionContext, version: i16) -> A
         return response;
     }
     // Clients with version 3 or lower reject a minimal level of 0 (KAFKA-17011).
-    let features = SUPPORTED_FEATURES.iter().filter(|(_, min, _)| version >= 4 || *min > 0);
+    let features = FEATURES.iter().filter(|(_, min, _)| version >= 4 || *min > 0);
     response.supported_features = features
         .map(|(name, min, max)| {
             SupportedFeatureKey::default()

@@ -26,7 +26,8 @@ pub use flush::{affects_flushes, flush_conflict};
 pub use group_limits::group_conflict;
 pub use internal_keys::is_internal_key;
 use keys::{
-    BROKER_KEYS, COORDINATOR_KEYS, SECURITY_KEYS, TOPIC_DEFAULT_KEYS, group::GROUP_KEYS, topic::TOPIC_KEYS,
+    BROKER_KEYS, COORDINATOR_KEYS, SECURITY_KEYS, TOPIC_DEFAULT_KEYS, TRANSACTION_KEYS, group::GROUP_KEYS,
+    topic::TOPIC_KEYS,
 };
 pub use kind::{Kind, items};
 pub use listener_keys::{LISTENER_PREFIX, listener_key};
@@ -109,7 +110,7 @@ pub enum ConfigError {
 /// Iterates over the keys of brokers. Those with an effect come first, because they are looked up for every partition.
 pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
     let keys = BROKER_KEYS.iter().chain(TOPIC_DEFAULT_KEYS).chain(COORDINATOR_KEYS).chain(SECURITY_KEYS);
-    keys.chain(ignored::BROKER_KEYS.into_iter().flatten())
+    keys.chain(TRANSACTION_KEYS).chain(ignored::BROKER_KEYS.into_iter().flatten())
 }
 
 /// Iterates over the broker keys of encryption, authentication and authorization.
@@ -231,7 +232,7 @@ mod tests {
     fn keys_are_sorted_and_unique() {
         let tables =
             [TOPIC_KEYS, GROUP_KEYS, BROKER_KEYS, COORDINATOR_KEYS, SECURITY_KEYS, TOPIC_DEFAULT_KEYS];
-        let tables = tables.into_iter().chain([ignored::TOPIC_KEYS, ignored::GROUP_KEYS]);
+        let tables = tables.into_iter().chain([TRANSACTION_KEYS, ignored::TOPIC_KEYS, ignored::GROUP_KEYS]);
         for keys in tables.chain(ignored::BROKER_KEYS) {
             let names: Vec<&str> = keys.iter().map(|key| key.name).collect();
             let mut sorted = names.clone();

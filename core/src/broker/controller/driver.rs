@@ -130,6 +130,7 @@ fn bootstrap(node: &NodeContext) -> Command {
         ("metadata.version", METADATA_VERSION),
         ("kraft.version", KRAFT_VERSION),
         version::GROUP_VERSION,
+        version::TRANSACTION_VERSION,
         (version::FEATURE, MetadataVersion::LATEST.level()),
     ];
     let feature = |(name, level): (&str, u32)| FeatureLevel { name: name.to_owned(), level };

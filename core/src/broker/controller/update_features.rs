@@ -14,7 +14,7 @@ use crate::{
         Command, Image,
         apply::{self, Rejection},
         command::{FeatureLevel, UpdateFeatures},
-        version::SUPPORTED_FEATURES,
+        version::FEATURES,
     },
     protocol::{
         apis::{
@@ -107,7 +107,7 @@ fn plan(image: &Image, request: &UpdateFeaturesRequest) -> Result<Command, Reque
                 update.upgrade_type
             )));
         }
-        let known = SUPPORTED_FEATURES.iter().find(|(known, ..)| *known == name);
+        let known = FEATURES.iter().find(|(known, ..)| *known == name);
         let Some((_, min, max)) = known else {
             return Err(refused(format!("The controller does not support the feature {name}.")));
         };

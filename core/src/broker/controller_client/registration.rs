@@ -13,7 +13,7 @@ use crate::{
         storage::identity::broker_epoch_file,
     },
     ids::{BrokerEpoch, base64_id},
-    metadata::{image::Endpoint, version::SUPPORTED_FEATURES},
+    metadata::{image::Endpoint, version::FEATURES},
     protocol::{
         bodies::{
             BrokerId, BrokerRegistrationRequest, BrokerRegistrationResponse,
@@ -158,5 +158,5 @@ pub(crate) fn features() -> Vec<Feature> {
             .with_min_supported_version(*min)
             .with_max_supported_version(*max)
     };
-    SUPPORTED_FEATURES.iter().map(feature).collect()
+    FEATURES.iter().map(feature).collect()
 }

@@ -13,11 +13,11 @@ const ASSIGNOR_THREAD: &str = "the coordinator's thread computes the assignments
 const COORDINATOR: &str = "the coordinators of a node share one thread, and append records at once";
 const STREAMS: &str = "streams groups are not supported yet";
 const PURGATORY: &str = "pending requests are not kept in a purgatory";
-const TRANSACTIONS: &str = "transactions are not supported yet";
+const NO_BACKOFF: &str = "the coordinator holds a request until the previous transaction has ended";
 
 pub(super) const KEYS: &[Key] = &[
-    key("add.partitions.to.txn.retry.backoff.max.ms", Int(0, MAX), Some("100"), ReadOnly, TRANSACTIONS),
-    key("add.partitions.to.txn.retry.backoff.ms", Int(1, MAX), Some("20"), ReadOnly, TRANSACTIONS),
+    key("add.partitions.to.txn.retry.backoff.max.ms", Int(0, MAX), Some("100"), ReadOnly, NO_BACKOFF),
+    key("add.partitions.to.txn.retry.backoff.ms", Int(1, MAX), Some("20"), ReadOnly, NO_BACKOFF),
     key("errors.deadletterqueue.auto.create.topics.enable", Boolean, Some("false"), ClusterWide, SHARE),
     key("errors.deadletterqueue.topic.name.prefix", Text, Some("dlq."), ClusterWide, SHARE),
     key("group.consumer.assignor.offload.enable", Boolean, Some("true"), ClusterWide, ASSIGNOR_THREAD),
@@ -143,24 +143,29 @@ pub(super) const KEYS: &[Key] = &[
         Int(1, MAX),
         Some("10000"),
         ReadOnly,
-        TRANSACTIONS,
+        "each transaction has its own timer",
     ),
-    key("transaction.max.timeout.ms", Int(1, MAX), Some("900000"), ReadOnly, TRANSACTIONS),
-    key("transaction.partition.verification.enable", Boolean, Some("true"), ClusterWide, TRANSACTIONS),
     key(
-        "transaction.remove.expired.transaction.cleanup.interval.ms",
-        Int(1, MAX),
-        Some("3600000"),
-        ReadOnly,
-        TRANSACTIONS,
+        "transaction.partition.verification.enable",
+        Boolean,
+        Some("true"),
+        ClusterWide,
+        "transactional writes are always verified",
     ),
-    key("transaction.state.log.load.buffer.size", Int(1, MAX), Some("5242880"), ReadOnly, TRANSACTIONS),
-    key("transaction.state.log.min.isr", Int(1, MAX), Some("2"), ReadOnly, TRANSACTIONS),
-    key("transaction.state.log.num.partitions", Int(1, MAX), Some("50"), ReadOnly, TRANSACTIONS),
-    key("transaction.state.log.replication.factor", Short(1, SHORT_MAX), Some("3"), ReadOnly, TRANSACTIONS),
-    key("transaction.state.log.segment.bytes", Int(1, MAX), Some("104857600"), ReadOnly, TRANSACTIONS),
-    key("transaction.two.phase.commit.enable", Boolean, Some("false"), ReadOnly, TRANSACTIONS),
-    key("transactional.id.expiration.ms", Int(1, MAX), Some("604800000"), ReadOnly, TRANSACTIONS),
+    key(
+        "transaction.state.log.load.buffer.size",
+        Int(1, MAX),
+        Some("5242880"),
+        ReadOnly,
+        "a coordinator reads its log in pieces of a fixed size",
+    ),
+    key(
+        "transaction.two.phase.commit.enable",
+        Boolean,
+        Some("false"),
+        ReadOnly,
+        "two-phase commit needs InitProducerId 6, which is unstable in Kafka 4.4",
+    ),
 ];
 
 /// Configs of groups, sorted by name.

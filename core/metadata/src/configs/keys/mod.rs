@@ -30,11 +30,13 @@ pub mod group;
 mod security;
 pub mod topic;
 mod topic_defaults;
+mod transaction;
 
 pub use broker::*;
 pub use coordinator::*;
 pub use security::*;
 pub use topic_defaults::*;
+pub use transaction::*;
 
 use super::{ConfigScope, Key, Kind, TypedKey};
 
