@@ -11,7 +11,8 @@ use thiserror::Error;
 
 use super::{
     batch::{
-        Batch, BatchError, BatchHeader, HEADER_BYTES, NO_PRODUCER, NO_TIMESTAMP, patch_timestamps, rewrite,
+        Batch, BatchError, BatchHeader, HEADER_BYTES, NO_PRODUCER, NO_SEQUENCE, NO_TIMESTAMP,
+        patch_timestamps, rewrite,
     },
     compression::{Codec, Compression, CompressionError, Decompressor, decompressed_bytes_max, recompress},
     errors::ErrorCode,
@@ -179,7 +180,8 @@ pub fn validate_batch<'a>(records: &'a [u8], rules: &BatchRules) -> Result<Valid
     if batch.header.attributes.is_transactional() { Err(InvalidBatch::Transactional) } else { Ok(batch) }
 }
 
-/// As [`validate_batch`], but admits a transactional batch. The caller verifies that its transaction has the partition.
+/// As [`validate_batch`], but admits a transactional batch. The caller verifies that its transaction has the partition,
+/// and that it has a sequence number unless a coordinator has written it.
 ///
 /// # Errors
 /// As [`validate_batch`]. A control batch is never valid.
@@ -261,7 +263,8 @@ fn check_header(header: &BatchHeader) -> Result<Codec, InvalidBatch> {
         if header.producer_epoch < 0 {
             return refuse("a producer id needs an epoch");
         }
-        if header.base_sequence < 0 {
+        let is_from_coordinator = attributes.is_transactional() && header.base_sequence == NO_SEQUENCE;
+        if header.base_sequence < 0 && !is_from_coordinator {
             return refuse("a producer id needs a sequence number");
         }
     } else if header.producer_id != NO_PRODUCER {
