@@ -12,13 +12,18 @@
 pub mod group;
 mod timers;
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use quorate_consensus::{
-    ids::Offset,
+    ids::{Offset, ProducerId},
     runtime::{Moment, Rng},
 };
 use quorate_metadata::Image;
-use quorate_protocol::errors::ErrorCode;
+use quorate_protocol::{
+    errors::ErrorCode,
+    transaction::{Marker, TransactionResult},
+};
 
 /// Identifies a request until its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -88,6 +93,16 @@ impl<R> Output<R> {
     }
 }
 
+/// The markers that end a decided transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PendingMarkers {
+    pub transactional_id: Arc<str>,
+    /// The driver sets the coordinator epoch.
+    pub marker: Marker,
+    /// The partitions by topic.
+    pub partitions: Vec<(Arc<str>, Vec<i32>)>,
+}
+
 /// The state of one partition of a coordinator's topic.
 pub trait Shard: Send + 'static {
     type Request: Send + 'static;
@@ -142,4 +157,41 @@ pub trait Shard: Send + 'static {
 
     /// Handles one timeout that has passed. The driver calls it until [`Shard::next_deadline`] lies ahead.
     fn expire(&mut self, context: &Context<'_>) -> Output<Self::Response>;
+
+    /// Handles a request whose records are appended in a producer's transaction, as one batch. It gets its response in this
+    /// output.
+    fn handle_transactional(
+        &mut self,
+        id: RequestId,
+        _request: Self::Request,
+        _context: &Context<'_>,
+    ) -> Output<Self::Response> {
+        Output { reads: vec![(id, Err(ErrorCode::INVALID_REQUEST))], ..Output::default() }
+    }
+
+    /// Applies a record of a producer's open transaction.
+    ///
+    /// # Errors
+    /// As [`Shard::apply`].
+    fn apply_transactional(&mut self, _producer: ProducerId, _record: &Record) -> Result<(), InvalidRecord> {
+        Err(InvalidRecord("the record must not be part of a transaction".to_owned()))
+    }
+
+    /// Applies a marker of the log. The producer may have no open transaction.
+    fn apply_marker(&mut self, _offset: Offset, _producer: ProducerId, _result: TransactionResult) {}
+
+    /// Returns the markers that have become due since the last call. The driver sends them once all applied records are
+    /// committed, however long that takes, and only until [`Shard::resign`].
+    fn take_markers(&mut self) -> Vec<PendingMarkers> {
+        Vec::new()
+    }
+
+    /// Called once for each result of [`Shard::take_markers`], when all of its partitions have committed the marker.
+    fn markers_written(
+        &mut self,
+        _markers: &PendingMarkers,
+        _context: &Context<'_>,
+    ) -> Output<Self::Response> {
+        Output::default()
+    }
 }
