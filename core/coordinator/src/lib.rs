@@ -10,7 +10,10 @@
 #![forbid(unsafe_code)]
 
 pub mod group;
+mod partitioning;
+mod requests;
 mod timers;
+pub mod transaction;
 
 use std::sync::Arc;
 

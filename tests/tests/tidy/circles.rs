@@ -7,9 +7,10 @@ use super::{
     is_test, tracked,
 };
 
-const FOLDERS: [&str; 10] = [
+const FOLDERS: [&str; 11] = [
     "consensus-openraft/src/",
     "core/coordinator/src/group/",
+    "core/coordinator/src/transaction/",
     "core/metadata/src/apply/",
     "core/src/broker/",
     "core/src/handler/",

@@ -24,7 +24,7 @@ const MODULES: [(&str, &[&str]); 14] = [
     ("security", &["quorate_consensus", "protocol", "metadata"]),
     ("controller", &["quorate_consensus", "protocol", "metadata", "security", "telemetry"]),
     ("partition", &["runtime", "protocol", "log", "metadata"]),
-    ("coordinator", &["quorate_consensus", "protocol", "metadata"]),
+    ("coordinator", &["quorate_consensus", "protocol", "metadata", "metrics"]),
     (
         "broker",
         &[

@@ -8,14 +8,13 @@ use super::{
     classic::{CONSUMER, ClassicGroup},
     consumer::ConsumerGroup,
     metrics::{GroupOffset, ShardMetrics},
-    partitioning::partition_of_group,
     record::{GroupRecord, OffsetCommitKey},
     request::{DescribedGroup, GroupId, JoinGroup, JoinedGroup, ListedGroup, Request, Response},
     scope::GroupScope,
     shard::GroupShard,
     topic_offsets::TopicOffsets,
 };
-use crate::{Context, Output, RequestId};
+use crate::{Context, Output, RequestId, partitioning::partition_of_group};
 
 const LOGGER: &str = "quorate_core::coordinator::group::dispatch";
 

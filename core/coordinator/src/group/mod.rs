@@ -13,7 +13,6 @@ pub mod metrics;
 mod offset_and_metadata;
 mod offset_requests;
 pub mod offsets;
-mod partitioning;
 mod preference;
 mod record;
 mod regex;
@@ -28,6 +27,7 @@ mod topic_offsets;
 pub use assignor::{Assignor, Subscriber, Topics};
 pub use config::{ConsumerGroupConfig, GroupConfig, GroupTime, MigrationPolicy};
 pub use consumer::{LEAVE_EPOCH, LEAVE_TEMPORARILY_EPOCH};
-pub use partitioning::partition_of_group;
 pub use shard::GroupShard;
 pub use topic_filter::TopicFilter;
+
+pub use crate::partitioning::partition_of_group;

@@ -11,35 +11,7 @@ use quorate_protocol::{errors::ErrorCode, primitives::STRING_BYTES_MAX};
 
 pub use super::ids::{GroupId, InstanceId, MemberId};
 use super::{metrics::ShardMetrics, offset_and_metadata::OffsetAndMetadata, topic_filter::TopicFilter};
-
-/// Declares the requests with their responses, so that the caller of a request gets the response of its type.
-macro_rules! requests {
-    ($($(#[$doc:meta])* $name:ident -> $response:ty,)*) => {
-        #[derive(Clone, Debug)]
-        pub enum Request {
-            $($(#[$doc])* $name($name),)*
-        }
-
-        #[derive(Clone, Debug, PartialEq)]
-        pub enum Response {
-            $($name($response),)*
-        }
-
-        $(
-            impl Call for $name {
-                type Response = $response;
-
-                fn into_request(self) -> Request {
-                    Request::$name(self)
-                }
-
-                fn response(response: Response) -> Option<$response> {
-                    if let Response::$name(response) = response { Some(response) } else { None }
-                }
-            }
-        )*
-    };
-}
+use crate::requests::requests;
 
 impl Request {
     /// The group that the request is about; `None` if it is about all.
@@ -60,16 +32,6 @@ impl Request {
             Self::ListGroups(_) | Self::ReadMetrics(_) => None,
         }
     }
-}
-
-/// A request with the type of its response.
-pub trait Call {
-    type Response;
-
-    fn into_request(self) -> Request;
-
-    /// Returns `None` for the response to another type of request.
-    fn response(response: Response) -> Option<Self::Response>;
 }
 
 requests! {

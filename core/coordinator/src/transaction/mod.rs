@@ -1,0 +1,31 @@
+//! The transaction coordinator's state machine: the transactional ids of one partition of `__transaction_state`.
+//!
+//! ```text
+//!           AddPartitions            EndTransaction, timeout, fencing              all markers written
+//! Empty ─────────────────► Ongoing ─────────────────────────────────► Prepare… ──────────────────────► Complete…
+//!   ▲                         ▲                                                                           │
+//!   └──── InitProducerId ─────┴──────────────────────────── AddPartitions ────────────────────────────────┘
+//! ```
+//!
+//! `metadata` has these transitions, and `rules` selects one for a request. `leader` holds the requests that arrive before the
+//! markers are written, where Kafka responds with CONCURRENT_TRANSACTIONS and the client backs off.
+
+mod config;
+mod connections;
+mod deadlines;
+mod expiration;
+mod held;
+mod leader;
+mod metadata;
+pub mod metrics;
+mod open;
+mod record;
+pub mod request;
+mod rules;
+mod shard;
+mod table;
+
+pub use config::TransactionConfig;
+pub use shard::TransactionShard;
+
+pub use crate::partitioning::partition_of_transaction;
