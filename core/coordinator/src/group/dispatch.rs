@@ -8,7 +8,8 @@ use super::{
     classic::{CONSUMER, ClassicGroup},
     consumer::ConsumerGroup,
     metrics::{GroupOffset, ShardMetrics},
-    record::{GroupRecord, OffsetCommitKey},
+    offset_requests::tombstone,
+    record::GroupRecord,
     request::{DescribedGroup, GroupId, JoinGroup, JoinedGroup, ListedGroup, Request, Response},
     scope::GroupScope,
     shard::GroupShard,
@@ -49,7 +50,7 @@ impl GroupShard {
                 group.leave(id, &request.members, scope);
             }),
             Request::CommitOffsets(request) => self.commit_offsets(id, request, context),
-            Request::FetchOffsets(request) => self.fetch_offsets(id, &request, context),
+            Request::FetchOffsets(request) => self.fetch_offsets(id, request, context),
             Request::DeleteOffsets(request) => self.delete_offsets(id, &request),
             Request::DescribeGroup(request) => {
                 let mut output = Output::default();
@@ -141,7 +142,7 @@ impl GroupShard {
             protocol: Arc::from(""),
             members: Vec::new(),
         };
-        self.offsets.group(id).map(|_| simple).ok_or(ErrorCode::GROUP_ID_NOT_FOUND)
+        self.offsets.has_group(id).then_some(simple).ok_or(ErrorCode::GROUP_ID_NOT_FOUND)
     }
 
     /// Returns whether a group has members or a state in the log. Others are forgotten by the clients.
@@ -165,8 +166,8 @@ impl GroupShard {
         });
         let is_classic = |id| self.active_classic_groups.get(id).is_some_and(|group| self.exists(id, group));
         let is_simple = |id| !is_classic(id) && !self.consumer_groups.contains_key(id);
-        let simple = self.offsets.groups().filter(|(id, _)| is_simple(*id));
-        let simple = simple.map(|(id, _)| ListedGroup {
+        let simple = self.offsets.group_ids().filter(|id| is_simple(*id));
+        let simple = simple.map(|id| ListedGroup {
             group: id.clone(),
             protocol_type: Arc::from(""),
             state: EMPTY,
@@ -185,7 +186,7 @@ impl GroupShard {
             || consumer.is_some_and(|group| !group.is_empty());
         if is_in_use {
             output.fail(request, ErrorCode::NON_EMPTY_GROUP);
-        } else if !is_known && self.offsets.group(id).is_none() {
+        } else if !is_known && !self.offsets.has_group(id) {
             output.fail(request, ErrorCode::GROUP_ID_NOT_FOUND);
         } else {
             tracing::info!(target: LOGGER, group = &**id, "deleting the group and its offsets on request");
@@ -198,14 +199,7 @@ impl GroupShard {
 
     /// The records that delete a group with its offsets.
     fn tombstones(&self, id: &GroupId) -> Vec<crate::Record> {
-        let offsets = self.offsets.group(id).into_iter().flatten().flat_map(|(topic, offsets)| {
-            offsets.partitions().map(|partition| OffsetCommitKey {
-                group: id.clone(),
-                topic: topic.clone(),
-                partition,
-            })
-        });
-        let offsets = offsets.map(|key| GroupRecord::OffsetCommit(key, None).encode());
+        let offsets = self.offsets.partitions(id).map(|(topic, index)| tombstone(id, topic, index).encode());
         offsets.chain(self.group_tombstones(id)).collect()
     }
 

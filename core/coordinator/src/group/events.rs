@@ -2,9 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_consensus::{ids::Offset, runtime::Moment};
+use quorate_consensus::{
+    ids::{Offset, ProducerId},
+    runtime::Moment,
+};
 use quorate_metadata::Image;
-use quorate_protocol::errors::ErrorCode;
+use quorate_protocol::{errors::ErrorCode, transaction::TransactionResult};
 
 use super::{
     classic::ClassicGroup,
@@ -42,6 +45,20 @@ impl Shard for GroupShard {
         Ok(())
     }
 
+    fn apply_transactional(&mut self, producer: ProducerId, record: &Record) -> Result<(), InvalidRecord> {
+        let record = GroupRecord::decode(record).map_err(|error| InvalidRecord(error.to_string()))?;
+        let GroupRecord::OffsetCommit(key, Some(value)) = record else {
+            return Err(InvalidRecord("only offsets may be part of a transaction".to_owned()));
+        };
+        self.offsets.pending.insert(producer, key, value);
+        Ok(())
+    }
+
+    fn apply_marker(&mut self, offset: Offset, producer: ProducerId, result: TransactionResult) {
+        self.offsets.apply_marker(offset, producer, result);
+        self.wake_held_fetches();
+    }
+
     fn count_skipped(&mut self, records: u64) {
         self.skipped_records += records;
     }
@@ -71,6 +88,7 @@ impl Shard for GroupShard {
     fn resign(&mut self) {
         self.active_classic_groups = BTreeMap::new();
         self.sessions = BTreeMap::new();
+        self.held_fetches = BTreeMap::new();
         self.timers = Timers::default();
         self.is_topics_update_due = false;
         self.outdated_groups = BTreeSet::new();
@@ -82,9 +100,17 @@ impl Shard for GroupShard {
         if output.records.is_empty()
             && let Some(group) = group
         {
-            output.depends_on = Some(self.uncommitted.get(&group).copied().unwrap_or_default());
+            let group_end = self.uncommitted.get(&group).copied().unwrap_or_default();
+            output.depends_on = output.depends_on.max(Some(group_end));
         }
         output
+    }
+
+    fn handle_transactional(&mut self, id: RequestId, request: Request, _: &Context<'_>) -> Output<Response> {
+        match request {
+            Request::CommitOffsets(request) => self.commit_transactional_offsets(id, request),
+            _ => Output { reads: vec![(id, Err(ErrorCode::INVALID_REQUEST))], ..Output::default() },
+        }
     }
 
     fn is_independent(request: &Request) -> bool {
@@ -92,6 +118,7 @@ impl Shard for GroupShard {
     }
 
     fn cancel(&mut self, id: RequestId, context: &Context<'_>) -> Output<Response> {
+        self.held_fetches.remove(&id);
         self.decide(context, |groups, scope| {
             // Few groups are in a rebalance.
             let mut rebalancing = groups.values_mut().filter(|group| group.is_rebalancing());
@@ -158,6 +185,7 @@ impl Shard for GroupShard {
                 self.timers.schedule(next, Timeout::OffsetsRetention);
                 self.expire_offsets(context)
             }
+            Some((_, Timeout::HeldFetch(id))) => self.repeat_held_fetch(id, context),
             Some((_, Timeout::Rebalance(id))) => self.decide(context, |groups, scope| {
                 if let Some(group) = groups.get_mut(&id) {
                     group.check_deadline(scope);

@@ -1,7 +1,8 @@
-//! Commits, reads, deletes and expires offsets.
+//! Deletes and expires offsets.
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use quorate_consensus::ids::TopicId;
 use quorate_metadata::Image;
 use quorate_protocol::errors::ErrorCode;
 
@@ -10,7 +11,7 @@ use super::{
     consumer::ConsumerGroup,
     offsets::{GroupOffsets, OffsetAndMetadata},
     record::{GroupRecord, OffsetCommitKey, OffsetCommitValue},
-    request::{CommitOffsets, DeleteOffsets, FetchOffsets, FetchedTopic, GroupId, Response},
+    request::{DeleteOffsets, GroupId, Response},
     shard::GroupShard,
     topic_offsets::TopicOffsets,
 };
@@ -19,107 +20,11 @@ use crate::{Context, Output, RequestId};
 const LOGGER: &str = "quorate_core::coordinator::group::offset_requests";
 
 impl GroupShard {
-    pub(super) fn commit_offsets(
-        &mut self,
-        id: RequestId,
-        request: CommitOffsets,
-        context: &Context<'_>,
-    ) -> Output<Response> {
-        let metadata_max = self.config.offset_metadata_bytes_max;
-        let consumer = self.consumer_groups.get(&request.group).map(|group| group.validate_commit(&request));
-        self.decide(context, |groups, scope| {
-            let mut errors = Vec::new();
-            if let Some(checked) = consumer {
-                match checked {
-                    Ok(checked) => errors = checked,
-                    Err(error) => return scope.output.fail(id, error),
-                }
-            } else if let Some(group) = groups.get_mut(&request.group) {
-                if let Err(error) = group.validate_commit(&request.identity, request.generation) {
-                    return scope.output.fail(id, error);
-                }
-                group.renew_session_after_commit(&request.identity, scope);
-            } else if request.generation >= 0 {
-                let error = if request.supports_group_id_not_found {
-                    ErrorCode::GROUP_ID_NOT_FOUND
-                } else {
-                    ErrorCode::ILLEGAL_GENERATION
-                };
-                return scope.output.fail(id, error);
-            }
-            let mut results = Vec::with_capacity(request.offsets.len());
-            let errors = errors.into_iter().chain(std::iter::repeat(ErrorCode::NONE));
-            for (commit, error) in request.offsets.into_iter().zip(errors) {
-                if !error.is_none() {
-                    results.push(error);
-                    continue;
-                }
-                // Despite the name of the config, Kafka counts the characters of a Java string.
-                if commit.value.metadata.encode_utf16().count() > metadata_max {
-                    results.push(ErrorCode::OFFSET_METADATA_TOO_LARGE);
-                    continue;
-                }
-                results.push(ErrorCode::NONE);
-                let group = request.group.clone();
-                let key = OffsetCommitKey { group, topic: commit.topic, partition: commit.partition };
-                let value = OffsetCommitValue { offset: commit.value, topic_id: commit.topic_id };
-                scope.output.records.push(GroupRecord::OffsetCommit(key, Some(value)).encode());
-            }
-            scope.output.respond(id, Response::CommitOffsets(results));
-        })
-    }
-
-    pub(super) fn fetch_offsets(
-        &self,
-        id: RequestId,
-        request: &FetchOffsets,
-        context: &Context<'_>,
-    ) -> Output<Response> {
-        if let Some(group) = self.consumer_groups.get(&request.group)
-            && let Err(error) = group.validate_fetch(request, context.image)
-        {
-            let mut output = Output::default();
-            output.fail(id, error);
-            return output;
-        }
-        let mut committed = self.offsets.committed(&request.group);
-        let waits = request.require_stable && committed.include_in_flight();
-        let find = |topic: &str, partition: i32| -> Option<OffsetAndMetadata> {
-            // The offsets of a deleted topic are removed later.
-            let topic_id = *context.image.names.get(topic)?;
-            committed.get(topic, Some(topic_id), partition)
-        };
-        let topics = match &request.topics {
-            Some(topics) => {
-                let topics = topics.iter().map(|(topic, partitions)| FetchedTopic {
-                    topic: topic.clone(),
-                    partitions: partitions.iter().map(|index| (*index, find(topic, *index))).collect(),
-                });
-                topics.collect()
-            }
-            None => {
-                let topics = committed.partitions().into_iter().map(|(topic, partitions)| FetchedTopic {
-                    topic: topic.into(),
-                    partitions: partitions
-                        .into_iter()
-                        .filter_map(|index| Some((index, Some(find(topic, index)?))))
-                        .collect(),
-                });
-                topics.filter(|topic| !topic.partitions.is_empty()).collect()
-            }
-        };
-        let mut output = Output::default();
-        let responses = if waits { &mut output.responses } else { &mut output.reads };
-        responses.push((id, Ok(Response::FetchOffsets(topics))));
-        output
-    }
-
     pub(super) fn delete_offsets(&self, id: RequestId, request: &DeleteOffsets) -> Output<Response> {
         let mut output = Output::default();
         let group = self.active_classic_groups.get(&request.group);
         let consumer = self.consumer_groups.get(&request.group);
-        let offsets = self.offsets.group(&request.group);
-        if group.is_none() && consumer.is_none() && offsets.is_none() {
+        if group.is_none() && consumer.is_none() && !self.offsets.has_group(&request.group) {
             output.fail(id, ErrorCode::GROUP_ID_NOT_FOUND);
             return output;
         }
@@ -138,8 +43,7 @@ impl GroupShard {
                 continue;
             }
             results.push(ErrorCode::NONE);
-            let known = offsets.and_then(|offsets| offsets.get(topic));
-            if known.is_some_and(|partitions| partitions.get(*partition).is_some()) {
+            if self.offsets.values(&request.group, topic, *partition).next().is_some() {
                 output.records.push(tombstone(&request.group, topic, *partition).encode());
             }
         }
@@ -172,7 +76,7 @@ impl GroupShard {
                 .extend(expired.iter().map(|(topic, partition)| tombstone(&id, topic, *partition).encode()));
             let is_unused = self.active_classic_groups.get(&id).is_none_or(ClassicGroup::is_unused)
                 && self.consumer_groups.get(&id).is_none_or(ConsumerGroup::is_empty);
-            if expired.len() == count && is_unused {
+            if expired.len() == count && is_unused && !self.offsets.pending.has_group(&id) {
                 output.records.extend(self.group_tombstones(&id));
                 self.active_classic_groups.remove(&id);
             }
@@ -209,7 +113,9 @@ impl GroupShard {
             {
                 continue;
             }
-            let partitions = offsets.iter().filter(|(_, value)| has_expired(&value.offset));
+            let partitions = offsets.iter().filter(|(index, value)| {
+                has_expired(&value.offset) && !self.offsets.pending.contains(id, topic, *index)
+            });
             expired.extend(partitions.map(|(partition, _)| (topic.clone(), partition)));
         }
         expired
@@ -218,12 +124,24 @@ impl GroupShard {
     /// Deletes the offsets of topics that do not exist any more. A topic with the same name and another id is another topic.
     pub(super) fn remove_offsets_of_deleted_topics(&self, image: &Image) -> Output<Response> {
         let mut output = Output { may_split: true, ..Output::default() };
+        let is_stale = |value: &OffsetCommitValue, id: Option<TopicId>| id.is_none() || !value.belongs_to(id);
+        let pending = &self.offsets.pending;
         for (group, offsets) in self.offsets.groups() {
             for (topic, offsets) in offsets {
                 let id = image.names.get(topic).copied();
-                let is_stale = |value: &OffsetCommitValue| id.is_none() || !value.belongs_to(id);
-                let stale = offsets.iter().filter(|(_, value)| is_stale(value));
+                let stale = offsets
+                    .iter()
+                    .filter(|(index, value)| is_stale(value, id) && !pending.contains(group, topic, *index));
                 output.records.extend(stale.map(|(index, _)| tombstone(group, topic, index).encode()));
+            }
+        }
+        for group in pending.groups() {
+            for (topic, index) in pending.partitions(group) {
+                let id = image.names.get(topic).copied();
+                // The tombstone for the old topic must not delete an offset of a new one.
+                if self.offsets.values(group, topic, index).all(|value| is_stale(&value, id)) {
+                    output.records.push(tombstone(group, topic, index).encode());
+                }
             }
         }
         output
@@ -235,7 +153,7 @@ fn may_contain(subscribed: Option<&BTreeSet<Arc<str>>>, topic: &str) -> bool {
     subscribed.is_none_or(|topics| topics.contains(topic))
 }
 
-fn tombstone(group: &GroupId, topic: &Arc<str>, partition: i32) -> GroupRecord {
+pub(super) fn tombstone(group: &GroupId, topic: &Arc<str>, partition: i32) -> GroupRecord {
     let key = OffsetCommitKey { group: group.clone(), topic: topic.clone(), partition };
     GroupRecord::OffsetCommit(key, None)
 }

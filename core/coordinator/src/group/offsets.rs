@@ -5,10 +5,12 @@ use std::{
     sync::Arc,
 };
 
-use quorate_consensus::ids::{Offset, TopicId};
+use quorate_consensus::ids::{Offset, ProducerId, TopicId};
+use quorate_protocol::transaction::TransactionResult;
 
 pub use super::offset_and_metadata::OffsetAndMetadata;
 use super::{
+    pending_offsets::PendingOffsets,
     record::{OffsetCommitKey, OffsetCommitValue},
     request::GroupId,
     topic_offsets::TopicOffsets,
@@ -26,6 +28,7 @@ pub type GroupOffsets = BTreeMap<Arc<str>, TopicOffsets>;
 pub struct Offsets {
     groups: BTreeMap<GroupId, GroupOffsets>,
     replaced: VecDeque<Replaced>,
+    pub(super) pending: PendingOffsets,
 }
 
 /// The value that an uncommitted record has replaced.
@@ -43,11 +46,25 @@ pub struct CommittedOffsets<'a> {
     newest: Option<&'a GroupOffsets>,
     /// The committed values of partitions with uncommitted records.
     replaced: BTreeMap<(&'a str, i32), Option<&'a OffsetCommitValue>>,
+    /// The end of these records.
+    in_flight_end: Option<Offset>,
 }
 
 impl Offsets {
     /// Applies the record at `offset`.
     pub(super) fn apply(&mut self, offset: Offset, key: OffsetCommitKey, value: Option<OffsetCommitValue>) {
+        self.pending.discard(&key);
+        self.replace(offset, key, value);
+    }
+
+    /// Applies the marker at `offset`.
+    pub(super) fn apply_marker(&mut self, offset: Offset, producer: ProducerId, result: TransactionResult) {
+        for (key, value) in self.pending.end(producer, result) {
+            self.replace(offset, key, Some(value));
+        }
+    }
+
+    fn replace(&mut self, offset: Offset, key: OffsetCommitKey, value: Option<OffsetCommitValue>) {
         let before = match value {
             Some(value) => self.insert(&key, value),
             None => self.remove(&key),
@@ -95,21 +112,54 @@ impl Offsets {
         self.groups.iter()
     }
 
+    /// Returns whether a group has offsets, pending ones included.
+    pub(super) fn has_group(&self, group: &str) -> bool {
+        self.groups.contains_key(group) || self.pending.has_group(group)
+    }
+
+    /// The groups with offsets, pending ones included.
+    pub(super) fn group_ids(&self) -> impl Iterator<Item = &GroupId> {
+        self.groups.keys().chain(self.pending.groups().filter(|id| !self.groups.contains_key(*id)))
+    }
+
+    /// The partitions for which a group has offsets, pending ones included.
+    pub(super) fn partitions(&self, group: &str) -> impl Iterator<Item = (&Arc<str>, i32)> {
+        let topics = self.group(group).into_iter().flatten();
+        let stored =
+            topics.flat_map(|(topic, offsets)| offsets.partitions().map(move |index| (topic, index)));
+        let stable = stored.filter(move |(topic, index)| !self.pending.contains(group, topic, *index));
+        stable.chain(self.pending.partitions(group))
+    }
+
+    /// The values that a tombstone deletes: the offset of a partition, and its pending ones.
+    pub(super) fn values(
+        &self,
+        group: &str,
+        topic: &Arc<str>,
+        partition: i32,
+    ) -> impl Iterator<Item = OffsetCommitValue> {
+        let stored = self.group(group).and_then(|topics| topics.get(topic)?.get(partition));
+        stored.into_iter().chain(self.pending.get(group, topic, partition).cloned())
+    }
+
     /// The committed offsets of a group.
     #[must_use]
     pub fn committed<'a>(&'a self, group: &str) -> CommittedOffsets<'a> {
         // Of several uncommitted records for a partition, the oldest has replaced the committed value.
         let replaced = self.replaced.iter().rev().filter(|replaced| *replaced.key.group == *group);
+        let mut replaced = replaced.peekable();
+        let in_flight_end = replaced.peek().map(|newest| newest.by.plus(1));
         let replaced = replaced
             .map(|replaced| ((&*replaced.key.topic, replaced.key.partition), replaced.value.as_ref()));
-        CommittedOffsets { newest: self.groups.get(group), replaced: replaced.collect() }
+        CommittedOffsets { newest: self.groups.get(group), replaced: replaced.collect(), in_flight_end }
     }
 }
 
 impl CommittedOffsets<'_> {
-    /// Includes the records above the high watermark. Returns whether there are any: then the reader must wait for them.
-    pub(super) fn include_in_flight(&mut self) -> bool {
-        !std::mem::take(&mut self.replaced).is_empty()
+    /// Includes the records above the high watermark. Returns their end, if there are any: the reader must wait for it.
+    pub(super) fn include_in_flight(&mut self) -> Option<Offset> {
+        self.replaced.clear();
+        self.in_flight_end
     }
 
     /// The committed offset of a partition; `None` if there is none, or if it belongs to a deleted topic with the same name.

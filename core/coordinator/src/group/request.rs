@@ -215,6 +215,8 @@ pub struct FetchedTopic {
     pub topic: Arc<str>,
     /// `None` for a partition without a committed offset.
     pub partitions: Vec<(i32, Option<OffsetAndMetadata>)>,
+    /// With `require_stable`, those of `partitions` that have an offset in an open transaction.
+    pub unstable: BTreeSet<i32>,
 }
 
 /// Deletes committed offsets. The response has an error code for each.

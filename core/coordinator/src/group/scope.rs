@@ -4,7 +4,7 @@ use super::{
     config::GroupConfig,
     request::{GroupId, MemberId, Response},
 };
-use crate::{Context, Output, timers::Timers};
+use crate::{Context, Output, RequestId, timers::Timers};
 
 /// A timeout, which may have been replaced by a later one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,6 +23,8 @@ pub(super) enum Timeout {
     GroupTopicsUpdate(GroupId),
     /// The next removal of expired offsets.
     OffsetsRetention,
+    /// The next attempt of a fetch that waits for a transaction.
+    HeldFetch(RequestId),
 }
 
 /// The environment of a decision about one group.

@@ -16,10 +16,10 @@ use super::{
     consumer::{ConsumerGroup, MemberSessions},
     offsets::Offsets,
     record::GroupMetadata,
-    request::{GroupId, Response},
+    request::{FetchOffsets, GroupId, Response},
     scope::{GroupScope, Timeout},
 };
-use crate::{Context, Output, timers::Timers};
+use crate::{Context, Output, RequestId, timers::Timers};
 
 /// The groups and committed offsets of one partition.
 #[derive(Debug)]
@@ -38,6 +38,8 @@ pub struct GroupShard {
     pub(super) is_topics_update_due: bool,
     /// The consumer groups that wait for this update.
     pub(super) outdated_groups: BTreeSet<GroupId>,
+    /// The fetches that wait for the end of a transaction, with their deadlines. Empty on a follower.
+    pub(super) held_fetches: BTreeMap<RequestId, (Moment, FetchOffsets)>,
     pub(super) timers: Timers<Timeout>,
     /// The time at which this node last became the coordinator.
     pub(super) leader_since: Moment,
@@ -61,6 +63,7 @@ impl GroupShard {
             sessions: BTreeMap::new(),
             is_topics_update_due: false,
             outdated_groups: BTreeSet::new(),
+            held_fetches: BTreeMap::new(),
             timers: Timers::default(),
             leader_since: Moment::default(),
             uncommitted: BTreeMap::new(),

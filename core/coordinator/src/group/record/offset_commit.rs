@@ -16,7 +16,7 @@ const WITH_EXPIRY: i16 = 1;
 const VERSION_MAX: i16 = 4;
 const TAG_TOPIC_ID: u32 = 0;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct OffsetCommitKey {
     pub group: Arc<str>,
     pub topic: Arc<str>,

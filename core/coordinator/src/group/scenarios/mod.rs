@@ -3,8 +3,10 @@
 //! After each line, a replay of the log must give the state of the running shard.
 
 mod consumer;
+mod log;
 mod random;
 mod script;
+mod transactions;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,7 +16,7 @@ use std::{
 
 use bytes::Bytes;
 use quorate_consensus::{
-    ids::{LeaderEpoch, Offset, PartitionId, TopicId},
+    ids::{LeaderEpoch, Offset, PartitionId, ProducerId, TopicId},
     runtime::{Moment, Rng},
 };
 use quorate_metadata::{
@@ -25,6 +27,7 @@ use quorate_metadata::{
 use quorate_protocol::errors::ErrorCode;
 use uuid::Uuid;
 
+use self::log::Entry;
 use super::{GroupConfig, GroupShard, offsets::OffsetAndMetadata, request::*};
 use crate::{Context, Output, Record, RequestId, Shard as _};
 
@@ -34,7 +37,7 @@ const GROUP: &str = "g";
 struct Coordinator {
     shard: GroupShard,
     config: GroupConfig,
-    log: Vec<Record>,
+    log: Vec<Entry>,
     /// The end of the committed records.
     high_watermark: usize,
     is_replicating: bool,
@@ -111,6 +114,15 @@ impl Coordinator {
     }
 
     fn decide(&mut self, decision: impl FnOnce(&mut GroupShard, &Context<'_>) -> Output<Response>) {
+        self.decide_in(None, decision);
+    }
+
+    /// Runs a decision whose records may belong to a producer's transaction.
+    fn decide_in(
+        &mut self,
+        transaction: Option<ProducerId>,
+        decision: impl FnOnce(&mut GroupShard, &Context<'_>) -> Output<Response>,
+    ) {
         let context = Context { now: self.now, wall_ms: self.wall_ms, image: &self.image, rng: &self.rng };
         let output = decision(&mut self.shard, &context);
         if !output.records.is_empty() && !self.accepts_appends {
@@ -121,13 +133,17 @@ impl Coordinator {
             return self.replicate();
         }
         for record in output.records {
-            self.shard.apply(Offset(i64::try_from(self.log.len()).unwrap()), &record).unwrap();
-            self.log.push(record);
+            self.append(Entry::Record(transaction, record));
         }
-        let end = self.log.len();
+        let end = output.depends_on.map_or(self.log.len(), |end| usize::try_from(end.0).unwrap());
         self.held.extend(output.responses.into_iter().map(|(request, response)| (end, request, response)));
         self.held.extend(output.reads.into_iter().map(|(request, response)| (0, request, response)));
         self.replicate();
+    }
+
+    fn append(&mut self, entry: Entry) {
+        entry.apply(self.log.len(), &mut self.shard);
+        self.log.push(entry);
     }
 
     /// Advances the high watermark, unless replication has stopped, and shows the responses that may be sent.
@@ -157,6 +173,11 @@ impl Coordinator {
     }
 
     fn send(&mut self, client: &str, request: Request) {
+        let id = self.new_request(client);
+        self.decide(|shard, context| shard.handle(id, request, context));
+    }
+
+    fn new_request(&mut self, client: &str) -> RequestId {
         let id = RequestId(
             u64::try_from(self.requests.len()).unwrap()
                 + self.now.0
@@ -164,7 +185,7 @@ impl Coordinator {
         );
         let id = (id.0..).map(RequestId).find(|id| !self.requests.contains_key(id)).unwrap();
         self.requests.insert(id, client.to_owned());
-        self.decide(|shard, context| shard.handle(id, request, context));
+        id
     }
 
     fn pass(&mut self, duration: Duration) {
@@ -208,8 +229,8 @@ impl Coordinator {
 
     fn replayed(&self) -> GroupShard {
         let mut shard = GroupShard::new(self.config.clone());
-        for (offset, record) in (0_i64..).zip(&self.log) {
-            shard.apply(Offset(offset), record).unwrap();
+        for (offset, entry) in self.log.iter().enumerate() {
+            entry.apply(offset, &mut shard);
         }
         shard.commit(Offset(i64::try_from(self.high_watermark).unwrap()));
         shard
@@ -218,10 +239,8 @@ impl Coordinator {
     /// The replicated state must be the same function of the log on every node, also after log compaction.
     fn check_replay(&self) {
         let mut compacted = GroupShard::new(self.config.clone());
-        let records = || (0_i64..).zip(&self.log);
-        let newest: BTreeMap<_, _> = records().map(|(offset, record)| (&record.key, offset)).collect();
-        for (offset, record) in records().filter(|(offset, record)| newest[&record.key] == *offset) {
-            compacted.apply(Offset(offset), record).unwrap();
+        for (offset, entry) in log::compacted(&self.log) {
+            entry.apply(offset, &mut compacted);
         }
         // Unknown and damaged records change nothing.
         for key in ["\x7f\x7f", "\0\x01\x7f"] {
@@ -230,6 +249,7 @@ impl Coordinator {
         assert_eq!(compacted.logged_classic_groups, self.shard.logged_classic_groups);
         assert_eq!(compacted.consumer_groups, self.shard.consumer_groups);
         assert!(compacted.offsets.groups().eq(self.shard.offsets.groups()));
+        assert!(compacted.offsets.pending.partitions(GROUP).eq(self.shard.offsets.pending.partitions(GROUP)));
         let replayed = self.replayed();
         assert_eq!(replayed.logged_classic_groups, self.shard.logged_classic_groups);
         assert_eq!(replayed.consumer_groups, self.shard.consumer_groups);

@@ -68,6 +68,9 @@ impl Coordinator {
                 self.decide(|shard, context| shard.image_changed(&before, context));
                 self.decide(GroupShard::remove_deleted_topics);
             }
+            ["topic", topic, "gets", "another", "id"] => {
+                self.image.names.insert((*topic).into(), TopicId(self.rng.uuid()));
+            }
             words => self.run_request(words),
         }
     }
@@ -91,6 +94,13 @@ impl Coordinator {
                 let request = DeleteOffsets { group: GROUP.into(), partitions };
                 self.send("admin", Request::DeleteOffsets(request));
             }
+            ["stable", "offsets", "of", topic, "are", "fetched"] => {
+                let topics = Some(vec![((*topic).into(), vec![0, 1])]);
+                let request =
+                    FetchOffsets { group: GROUP.into(), member: None, topics, require_stable: true };
+                self.send("admin", Request::FetchOffsets(request));
+            }
+            ["transaction", number, rest @ ..] => self.run_transaction(number, rest),
             [client, rest @ ..] => self.run_client(client, rest),
             [] => {}
         }
@@ -148,18 +158,7 @@ impl Coordinator {
                 };
                 self.send(name, Request::CommitOffsets(request));
             }
-            ["commits", commits @ ..] => {
-                let client = &self.clients[name];
-                let generation = if client.member.is_some() { client.generation } else { -1 };
-                let request = CommitOffsets {
-                    group: GROUP.into(),
-                    identity: client.identity(),
-                    generation,
-                    supports_group_id_not_found: !client.is_old,
-                    offsets: commits.iter().map(|commit| self.commit(commit)).collect(),
-                };
-                self.send(name, Request::CommitOffsets(request));
-            }
+            ["commits", commits @ ..] => self.send(name, self.commit_request(name, commits).into_request()),
             other => self.run_consumer(name, other),
         }
     }
@@ -209,6 +208,17 @@ impl Coordinator {
         self.send(name, Request::SyncGroup(request));
     }
 
+    pub(super) fn commit_request(&self, name: &str, commits: &[&str]) -> CommitOffsets {
+        let client = &self.clients[name];
+        CommitOffsets {
+            group: GROUP.into(),
+            identity: client.identity(),
+            generation: if client.member.is_some() { client.generation } else { -1 },
+            supports_group_id_not_found: !client.is_old,
+            offsets: commits.iter().map(|commit| self.commit(commit)).collect(),
+        }
+    }
+
     /// Parses `topic-partition=offset`.
     fn commit(&self, text: &str) -> OffsetCommit {
         let (partition, offset) = text.split_once('=').unwrap();
@@ -250,6 +260,9 @@ impl Coordinator {
             Ok(Response::FetchOffsets(topics)) => {
                 let offsets = topics.iter().flat_map(|topic| {
                     topic.partitions.iter().map(move |(partition, offset)| {
+                        if topic.unstable.contains(partition) {
+                            return format!("{}-{partition}=unstable", topic.topic);
+                        }
                         let offset = offset.as_ref().map_or(-1, |offset| offset.offset);
                         format!("{}-{partition}={offset}", topic.topic)
                     })
