@@ -79,6 +79,8 @@ impl Log {
         self.check_usable()?;
         let extent = self.check_batches(batches, pieces)?;
         self.create_dir().map_err(|error| self.failure(error))?;
+        // Limits the entries that wait in memory after a failed write.
+        self.aborted.write(&self.files).map_err(|error| self.failure(error))?;
         let rolled = self.roll_for(&extent)?;
         let file = self.open_active();
         let file = file.map_err(|error| self.handle_scan_error(self.segments.len() - 1, error.into()))?;
@@ -146,6 +148,9 @@ impl Log {
             position = position.saturating_add(u32::try_from(header.size_bytes).unwrap_or(u32::MAX));
             self.epochs.assign(header.leader_epoch, header.base_offset);
             self.end = header.next_offset();
+            if header.attributes.is_control() {
+                self.aborted.note_marker();
+            }
         }
         let (write, now) = (self.durability.next_write(), self.clock.wall_ms());
         let (active, files, config) = self.active();

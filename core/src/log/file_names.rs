@@ -27,22 +27,28 @@ pub(super) enum FileKind {
     Index,
     /// Timestamps and the offsets of their batches.
     TimeIndex,
+    /// Aborted transactions. Only a segment with the marker of one has this file.
+    TxnIndex,
     /// The state of all producers before the offset in the name.
     Snapshot,
 }
 
 impl FileKind {
-    /// The files of a segment: its batches, then its indexes. They are created, synced, replaced and removed together.
-    pub(super) const SEGMENT: &[Self] = &[Self::Log, Self::Index, Self::TimeIndex];
+    /// The files of a segment: its batches, then its indexes. They are synced, replaced and removed together.
+    pub(super) const SEGMENT: &[Self] = &[Self::Log, Self::Index, Self::TimeIndex, Self::TxnIndex];
 
     /// The files of a segment that can be rebuilt from its batches.
-    pub(super) const INDEXES: &[Self] = Self::SEGMENT.split_at(1).1;
+    pub(super) const DERIVED: &[Self] = Self::SEGMENT.split_at(1).1;
+
+    /// The indexes that every segment has.
+    pub(super) const INDEXES: &[Self] = &[Self::Index, Self::TimeIndex];
 
     fn suffix(self) -> &'static str {
         match self {
             Self::Log => ".log",
             Self::Index => ".index",
             Self::TimeIndex => ".timeindex",
+            Self::TxnIndex => ".txnindex",
             Self::Snapshot => ".snapshot",
         }
     }
@@ -130,7 +136,9 @@ mod tests {
 
     #[test]
     fn names_of_segment_files_are_parsed() {
-        for kind in [FileKind::Log, FileKind::Index, FileKind::TimeIndex, FileKind::Snapshot] {
+        for kind in
+            [FileKind::Log, FileKind::Index, FileKind::TimeIndex, FileKind::TxnIndex, FileKind::Snapshot]
+        {
             for base in [0, 42, i64::MAX] {
                 let name = file_name(Offset(base), kind);
                 assert_eq!(parse_file_name(&name), Some((Offset(base), kind)));

@@ -22,6 +22,7 @@ use super::{
         Availability, CacheEstimate, Checkpointed, Compaction, Durability, FailedRead, NewestSnapshot,
         WalState,
     },
+    transactions::AbortedTransactions,
     wal::WalReleases,
 };
 use crate::{
@@ -65,6 +66,9 @@ pub struct Log {
     pub(super) end: Offset,
     pub(super) epochs: LeaderEpochCache,
     pub(super) recent: RecentBatches,
+    pub(super) aborted: AbortedTransactions,
+    /// The high watermark in the checkpoint when the log was opened.
+    pub(super) opened_high_watermark: Offset,
 
     pub(super) availability: Availability,
     pub(super) dir_state: DirState,

@@ -6,7 +6,7 @@
 //!    |----------------------|--------------|
 //!  00000000000000000000.log  .index  .timeindex      sealed segments
 //!  00000000000000004711.log  .index  .timeindex      the active segment: the only one that grows
-//!  leader-epoch-checkpoint, partition.metadata, *.snapshot
+//!  leader-epoch-checkpoint, partition.metadata, *.snapshot, *.txnindex
 //! ```
 //! - A [`Log`] has one owner, the replica, and is called under the replica's lock. Its methods are synchronous. A sync
 //!   takes long and runs as a [`SyncJob`] without the lock; small appends share a sync in the [`wal`].
@@ -17,6 +17,7 @@
 //! - Each segment ends where the next one begins. Inside of a segment, the log [`cleaner`] leaves gaps between offsets.
 //! - The directory is created with the first batch. Files are opened on first use, through [`FileCache`].
 
+mod aborts;
 mod append;
 pub mod cleaner;
 mod config;
@@ -51,6 +52,7 @@ mod read;
 mod recent_batches;
 mod recovery;
 mod recovery_report;
+mod replay;
 mod retention;
 mod scan;
 mod search;
@@ -59,6 +61,7 @@ mod state;
 mod sync;
 #[cfg(test)]
 mod testing;
+mod transactions;
 mod truncate;
 mod unreadable;
 #[cfg(test)]
@@ -87,4 +90,5 @@ pub use recovery_report::{OpenError, PageCache, RecoveryOptions, RecoveryReport,
 pub use retention::{DeletedSegments, DirSync};
 pub use state::{SyncPoint, SyncScope};
 pub use sync::SyncJob;
+pub use transactions::{AbortedReader, AbortedTransaction};
 pub use truncate::TruncateError;

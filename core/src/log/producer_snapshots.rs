@@ -1,4 +1,4 @@
-//! Producer state snapshots: recovery of [`ProducerStates`] from the newest `.snapshot` file and the batches after it.
+//! Producer state snapshots: `.snapshot` files, from which the recovery of [`ProducerStates`] starts.
 //!
 //! A snapshot is written when a segment is rolled and with a full sync. It is never synced. A torn one
 //! has an invalid checksum; recovery then uses an older one. So those at the start of a segment are kept as long as it, and only
@@ -11,13 +11,10 @@ use super::{
     file_names::{FileKind, file_path, parse_file_name},
     log::Log,
     producer_states::ProducerStates,
-    read::ReadError,
-    scan::{BatchScanner, SCAN_BYTES, ScanError},
     segment::Segment,
 };
 use crate::{
     ids::Offset,
-    protocol::{batch::Batch, outgoing::FileRegion},
     runtime::{Open, is_path_error, read_file},
 };
 
@@ -36,40 +33,23 @@ impl Log {
         self.segments.first().map_or(self.start, Segment::base)
     }
 
-    /// Rebuilds the state of all producers from the newest snapshot and the batches after it. Removes snapshots beyond
-    /// the log end offset, which cover truncated batches. Must be called after opening a log.
-    ///
-    /// # Errors
-    /// As [`Log::read`].
-    pub fn load_producer_states(&mut self) -> Result<ProducerStates, ReadError> {
-        if !self.has_dir() {
-            return Ok(ProducerStates::default());
-        }
-        let newest = self.newest_snapshot().and_then(|(producers, from)| {
-            self.replace_snapshot(from)?;
-            Ok((producers, from))
-        });
-        let (producers, from) = newest.map_err(|source| self.failure(source))?;
-        let replayed = match self.replay_producers(from, producers) {
-            // Damage in deleted batches loses only their producers.
-            Err((_, ScanError::Corrupt { .. })) if from < self.start => {
-                self.replay_producers(self.start, ProducerStates::default())
-            }
-            replayed => replayed,
-        };
-        replayed.map_err(|(at, error)| self.handle_scan_error(at, error).into())
+    /// Returns the newest snapshot and its offset, and removes those that are damaged or not needed.
+    pub(super) fn load_newest_snapshot(&mut self) -> io::Result<(ProducerStates, Offset)> {
+        let (producers, at) = self.newest_snapshot()?;
+        self.replace_snapshot(at)?;
+        Ok((producers, at))
     }
 
-    /// As [`Log::load_producer_states`], after a truncation. Any error takes the log out of service: with the state from
-    /// before, a leader would acknowledge the retry of a truncated batch as a duplicate, and not append it.
-    ///
-    /// # Errors
-    /// As [`Log::read`].
-    pub fn reload_producer_states(&mut self) -> Result<ProducerStates, ReadError> {
-        self.load_producer_states().map_err(|error| match error {
-            ReadError::Disk(failure) if self.is_usable() => self.fail_log(failure.source).into(),
-            error => error,
-        })
+    /// Returns the last readable snapshot at or before `offset`, or no producers and the start of the first segment.
+    pub(super) fn snapshot_before(&self, offset: Offset) -> io::Result<(ProducerStates, Offset)> {
+        let mut offsets = self.list_snapshots()?;
+        offsets.sort_unstable();
+        for at in offsets.into_iter().rev().filter(|at| *at <= offset.max(self.first_base())) {
+            if let Some(producers) = self.read_snapshot(at)? {
+                return Ok((producers, at));
+            }
+        }
+        Ok((ProducerStates::default(), self.first_base()))
     }
 
     /// Writes a snapshot of the producers before offset `at`: the base offset of a new segment, or the log end offset.
@@ -81,6 +61,10 @@ impl Log {
         producers: &ProducerStates,
         at: Offset,
     ) -> Result<(), DiskFailure> {
+        // A moved log inherits the producers of deleted markers.
+        if producers.has_markers() {
+            self.aborted.note_marker();
+        }
         let path = file_path(&self.files.dir, at, FileKind::Snapshot);
         let written = self.files.disk.open(&path, Open::Write).and_then(|file| {
             if !file.is_empty()? {
@@ -123,24 +107,10 @@ impl Log {
         offsets.sort_unstable();
         while let Some(offset) = offsets.pop() {
             let path = file_path(&self.files.dir, offset, FileKind::Snapshot);
-            if (self.first_base()..=self.end).contains(&offset) {
-                let decoded = match read_file(&*self.files.disk, &path, SNAPSHOT_BYTES_MAX) {
-                    Err(error) if !is_path_error(&error) => return Err(error),
-                    content => content.map_err(|error| error.to_string()).and_then(|content| {
-                        ProducerStates::decode(&content).map_err(|error| error.to_string())
-                    }),
-                };
-                match decoded {
-                    Ok(producers) => {
-                        let mut others = offsets.into_iter().filter(|at| !self.is_segment_start(*at));
-                        others.try_for_each(|at| self.files.remove(at, FileKind::Snapshot))?;
-                        return Ok((producers, offset));
-                    }
-                    Err(error) => tracing::warn!(
-                        "{}: {error}; falling back to an older producer snapshot",
-                        path.display()
-                    ),
-                }
+            if let Some(producers) = self.read_snapshot(offset)? {
+                let mut others = offsets.into_iter().filter(|at| !self.is_segment_start(*at));
+                others.try_for_each(|at| self.files.remove(at, FileKind::Snapshot))?;
+                return Ok((producers, offset));
             }
             match self.files.remove(offset, FileKind::Snapshot) {
                 Err(error) if is_path_error(&error) => {
@@ -152,53 +122,20 @@ impl Log {
         Ok((ProducerStates::default(), self.first_base()))
     }
 
-    /// Applies the batches from an offset on. An error has the index of its segment.
-    fn replay_producers(
-        &mut self,
-        from: Offset,
-        mut producers: ProducerStates,
-    ) -> Result<ProducerStates, (usize, ScanError)> {
-        for at in self.segment_of(from)..self.segments.len() {
-            self.replay_segment(at, from, &mut producers).map_err(|error| (at, error))?;
+    /// Returns `None` if the snapshot is damaged or lies outside of the log.
+    fn read_snapshot(&self, offset: Offset) -> io::Result<Option<ProducerStates>> {
+        if !(self.first_base()..=self.end).contains(&offset) {
+            return Ok(None);
         }
-        Ok(producers)
-    }
-
-    fn replay_segment(
-        &mut self,
-        at: usize,
-        from: Offset,
-        producers: &mut ProducerStates,
-    ) -> Result<(), ScanError> {
-        let Some(segment) = self.segments.get_mut(at).filter(|segment| segment.is_created()) else {
-            return Ok(());
+        let path = file_path(&self.files.dir, offset, FileKind::Snapshot);
+        let decoded = match read_file(&*self.files.disk, &path, SNAPSHOT_BYTES_MAX) {
+            Err(error) if !is_path_error(&error) => return Err(error),
+            content => content.and_then(|content| ProducerStates::decode(&content).map_err(io::Error::other)),
         };
-        let Some(found) = segment.locate(&self.files, &self.config, from)? else { return Ok(()) };
-        let file = segment.file(&self.files)?;
-        self.snapshot.appended(u64::from(segment.size() - found.position));
-        let mut scan = BatchScanner::new(&*file, found.position, segment.size(), SCAN_BYTES);
-        let mut end = segment.base().max(from);
-        while let Some((position, header)) = scan.next()? {
-            producers.note_gap(end, &header);
-            end = header.next_offset();
-            if header.attributes.is_control() {
-                let region = FileRegion {
-                    file: file.clone(),
-                    position: u64::from(position),
-                    length: header.size_bytes,
-                };
-                apply_marker(producers, &region.read().map_err(|error| ScanError::of_read(position, error))?);
-            } else {
-                producers.apply_data(&header);
-            }
+        if let Err(error) = &decoded {
+            tracing::warn!("{}: {error}; falling back to an older producer snapshot", path.display());
         }
-        Ok(())
-    }
-}
-
-fn apply_marker(producers: &mut ProducerStates, bytes: &[u8]) {
-    if let Ok((batch, _)) = Batch::split_first(bytes) {
-        producers.apply(&batch);
+        Ok(decoded.ok())
     }
 }
 
@@ -211,7 +148,7 @@ mod tests {
             RecoveryOptions,
             testing::{Bench, append, small},
         },
-        protocol::{builder::BatchBuilder, compression::Codec},
+        protocol::{batch::Batch, builder::BatchBuilder, compression::Codec},
         runtime::{Disk as _, simulated::Crash},
     };
 

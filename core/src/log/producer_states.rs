@@ -12,11 +12,12 @@ use std::{
 
 use thiserror::Error;
 
+use super::transactions::{AbortedTransaction, UnstableTransactions};
 use crate::{
     ids::{Offset, ProducerId},
     protocol::{
         batch::{Batch, BatchHeader, MemoryRecords, NO_PRODUCER_EPOCH, NO_SEQUENCE, NO_TIMESTAMP},
-        records::Records,
+        transaction::{Marker, MarkerRecord, TransactionVersion},
     },
     runtime::Moment,
 };
@@ -35,6 +36,9 @@ pub struct ProducerStates {
     gap_end: Option<Offset>,
     /// Id, epoch and next sequence number of the producers that have expired last, oldest first.
     expired: VecDeque<(ProducerId, i16, i32)>,
+    /// The offset after the last marker of an expired producer.
+    expired_marker_end: Offset,
+    pub(super) unstable: UnstableTransactions,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +53,22 @@ pub struct ProducerState {
     /// The time of the first [`ProducerStates::expire`] call after the last batch.
     idle_since: Option<Moment>,
     batches: VecDeque<BatchMetadata>,
+    /// The offset after the last marker, and the epoch whose transaction it has ended. Snapshots have neither: they are needed
+    /// only for the markers that a leader has appended itself.
+    marker_end: Offset,
+    ended_epoch: i16,
+}
+
+/// A transaction that has records in the partition, and no marker yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OpenTransaction {
+    pub producer: ProducerId,
+    pub producer_epoch: i16,
+    /// See [`ProducerState::coordinator_epoch`].
+    pub coordinator_epoch: i32,
+    pub first: Offset,
+    /// The time since this replica has appended or recovered the first batch. Record timestamps are the client's choice.
+    pub age: Duration,
 }
 
 /// An appended batch.
@@ -124,6 +144,8 @@ impl ProducerState {
             transaction_start: None,
             idle_since: None,
             batches: VecDeque::new(),
+            marker_end: Offset(0),
+            ended_epoch: NO_PRODUCER_EPOCH,
         }
     }
 
@@ -168,9 +190,6 @@ impl ProducerState {
         });
         self.last_timestamp = timestamp;
         self.idle_since = None;
-        if header.attributes.is_transactional() && self.transaction_start.is_none() {
-            self.transaction_start = Some(header.base_offset);
-        }
     }
 
     fn is_expired(&mut self, now: Moment, expiration: Duration) -> bool {
@@ -230,42 +249,85 @@ impl ProducerStates {
 
     /// Applies batches that were copied from another log, which the log cleaner may have left with gaps. `end` is the log end
     /// offset before them.
-    pub fn apply_copied(&mut self, mut end: Offset, records: &MemoryRecords<'_>) {
+    pub fn apply_copied(&mut self, end: Offset, records: &MemoryRecords<'_>) {
+        self.apply_all(end, records, drop);
+    }
+
+    /// As [`ProducerStates::apply_copied`], and passes the transactions that the batches abort to `index`.
+    pub(super) fn apply_all(
+        &mut self,
+        mut end: Offset,
+        records: &MemoryRecords<'_>,
+        mut index: impl FnMut(AbortedTransaction),
+    ) {
         for batch in records.batches() {
             self.note_gap(end, batch.header());
-            self.apply(&batch);
             end = batch.header().next_offset();
+            if !batch.header().attributes.is_control() {
+                self.apply_data(batch.header());
+            } else if let Some(aborted) = self.apply_marker(&batch) {
+                index(aborted);
+            }
         }
     }
 
     /// Updates the state with a batch of data, not of control records.
     pub fn apply_data(&mut self, header: &BatchHeader) {
-        if header.has_producer() {
-            let epoch = header.producer_epoch;
-            self.entries
-                .entry(header.producer_id)
-                .or_insert_with(|| ProducerState::new(epoch))
-                .append(header);
+        if !header.has_producer() {
+            return;
+        }
+        let producer = self.entry(header);
+        producer.append(header);
+        // The log cleaner empties only batches of transactions that have ended.
+        if header.attributes.is_transactional() && header.count > 0 && producer.transaction_start.is_none() {
+            producer.transaction_start = Some(header.base_offset);
+            self.unstable.begin(header.producer_id, header.base_offset);
         }
     }
 
-    /// Ends the producer's transaction. A control batch without a record, which compaction leaves, is ignored.
-    fn apply_marker(&mut self, batch: &Batch<'_>) {
-        let header = batch.header();
-        let Some(Ok(record)) = Records::of(batch.payload(), header.count).next() else { return };
-        // The key is version and type (0 abort, 1 commit); the value is version and coordinator epoch.
-        let ends = matches!(record.key, Some([_, _, 0, 0 | 1]));
-        let Some([_, _, coordinator_epoch @ ..]) = record.value else { return };
-        let Some(coordinator_epoch) = coordinator_epoch.first_chunk().filter(|_| ends) else { return };
-        let producer = self
-            .entries
-            .entry(header.producer_id)
-            .or_insert_with(|| ProducerState::new(header.producer_epoch));
-        producer.enter_epoch(header.producer_epoch);
-        producer.coordinator_epoch = i32::from_be_bytes(*coordinator_epoch);
-        producer.transaction_start = None;
-        producer.last_timestamp = header.base_timestamp.saturating_add(record.timestamp_delta);
-        producer.idle_since = None;
+    /// Ends the producer's transaction, and returns it if it is aborted and has records. A control batch without a record, which
+    /// compaction leaves after the records of its transaction, has no outcome.
+    pub(super) fn apply_marker(&mut self, batch: &Batch<'_>) -> Option<AbortedTransaction> {
+        let (header, record) = (batch.header(), MarkerRecord::read(batch));
+        let (id, marker) = (header.producer_id, header.base_offset);
+        if let Some(record) = record {
+            let producer = self.entry(header);
+            producer.enter_epoch(header.producer_epoch);
+            producer.coordinator_epoch = record.coordinator_epoch;
+            (producer.last_timestamp, producer.idle_since) = (record.timestamp, None);
+            (producer.marker_end, producer.ended_epoch) = (header.next_offset(), header.producer_epoch);
+        } else if header.count > 0 {
+            return None;
+        }
+        let first = self.entries.get_mut(&id)?.transaction_start.take()?;
+        self.unstable.end(id, first, marker);
+        let last_stable = self.unstable.first_open().unwrap_or(header.next_offset());
+        (!record?.result.is_commit()).then_some(AbortedTransaction {
+            producer: id,
+            first,
+            marker,
+            last_stable,
+        })
+    }
+
+    fn entry(&mut self, header: &BatchHeader) -> &mut ProducerState {
+        self.entries.entry(header.producer_id).or_insert_with(|| ProducerState::new(header.producer_epoch))
+    }
+
+    /// Records the version of an applied marker, which its batch lacks. One of version 2 ends the epoch before its own.
+    pub fn note_version(&mut self, marker: &Marker) {
+        if let Some(producer) = self.entries.get_mut(&marker.producer) {
+            let bump = i16::from(marker.version == TransactionVersion::V2);
+            producer.ended_epoch = marker.producer_epoch.saturating_sub(bump);
+        }
+    }
+
+    /// Returns whether a marker at `offset` or later has ended the transaction of `epoch`; `None` if the state of such a marker
+    /// may have expired.
+    #[must_use]
+    pub fn has_ended_since(&self, producer: ProducerId, epoch: i16, offset: Offset) -> Option<bool> {
+        let has_ended = |known: &ProducerState| known.marker_end > offset && known.ended_epoch >= epoch;
+        (self.expired_marker_end <= offset).then(|| self.get(producer).is_some_and(has_ended))
     }
 
     /// Removes producers that have written nothing for `expiration` (`producer.id.expiration.ms`) and have no open
@@ -274,6 +336,7 @@ impl ProducerStates {
     pub fn expire(&mut self, now: Moment, expiration: Duration) {
         for (id, producer) in self.entries.extract_if(.., |_, producer| producer.is_expired(now, expiration))
         {
+            self.expired_marker_end = self.expired_marker_end.max(producer.marker_end);
             if self.expired.len() == EXPIRED_MAX {
                 self.expired.pop_front();
             }
@@ -332,7 +395,37 @@ impl ProducerStates {
     /// The first offset of the oldest open transaction.
     #[must_use]
     pub fn first_open_transaction(&self) -> Option<Offset> {
-        self.entries.values().filter_map(|producer| producer.transaction_start).min()
+        self.unstable.first_open()
+    }
+
+    /// The open transactions, oldest first.
+    pub fn open_transactions(&self, now: Moment) -> impl Iterator<Item = OpenTransaction> {
+        self.unstable.open().filter_map(move |(first, producer, since)| {
+            let ProducerState { epoch: producer_epoch, coordinator_epoch, .. } = *self.get(producer)?;
+            let age = now.since(since.unwrap_or(now));
+            Some(OpenTransaction { producer, producer_epoch, coordinator_epoch, first, age })
+        })
+    }
+
+    #[must_use]
+    pub fn open_transaction_count(&self) -> usize {
+        self.unstable.open().len()
+    }
+
+    /// The first offset of a transaction without a marker below `high_watermark`, at most `high_watermark`.
+    #[must_use]
+    pub fn last_stable(&self, high_watermark: Offset) -> Offset {
+        self.unstable.last_stable(high_watermark)
+    }
+
+    /// Removes the transactions that have become stable, and starts the age of new ones.
+    pub fn advance(&mut self, high_watermark: Offset, now: Moment) {
+        self.unstable.remove_stable(high_watermark);
+        self.unstable.date(now);
+    }
+
+    pub(super) fn has_markers(&self) -> bool {
+        self.entries.values().any(|producer| producer.coordinator_epoch >= 0)
     }
 
     /// Encodes Kafka's `.snapshot` file, version 1. The file is named after the log end offset at that time.
@@ -388,6 +481,11 @@ impl ProducerStates {
             earlier.rev().take(RETAINED_BATCHES - 1).for_each(|batch| producer.batches.push_front(batch));
             producers.entries.insert(id, producer);
         }
+        for (id, producer) in &producers.entries {
+            if let Some(first) = producer.transaction_start {
+                producers.unstable.begin(*id, first);
+            }
+        }
         Ok(producers)
     }
 }
@@ -425,12 +523,11 @@ fn decode_entry(mut bytes: &[u8]) -> (ProducerId, ProducerState) {
     let start = i64::from_be_bytes(take(&mut bytes));
     let last = BatchMetadata { last_sequence, last_offset, offset_delta, timestamp };
     let producer = ProducerState {
-        epoch,
         last_timestamp: timestamp,
         coordinator_epoch,
         transaction_start: (start >= 0).then_some(Offset(start)),
-        idle_since: None,
         batches: (last_offset.0 >= 0).then_some(last).into_iter().collect(),
+        ..ProducerState::new(epoch)
     };
     (id, producer)
 }

@@ -33,6 +33,7 @@ use super::{
         Availability, CacheEstimate, Checkpointed, Compaction, Durability, FailedRead, NewestSnapshot,
         WalState,
     },
+    transactions::AbortedTransactions,
 };
 use crate::{
     ids::{LeaderEpoch, Offset, TopicId},
@@ -99,6 +100,8 @@ impl Log {
             end: Offset(0),
             epochs: LeaderEpochCache::default(),
             recent: RecentBatches::default(),
+            aborted: AbortedTransactions::default(),
+            opened_high_watermark: options.high_watermark.unwrap_or_default(),
             availability: Availability::default(),
             dir_state: if options.recovery_point.is_some() { DirState::Synced } else { DirState::Unsynced },
             durability: Durability::new(Offset(0), 0),
@@ -148,7 +151,11 @@ impl LogLoader {
         {
             write_topic_id(&**disk, dir, topic)?;
         }
-        let (mut found, unindexed) = self.segments()?;
+        let mut names = disk.list(dir)?;
+        if complete_replacement(&self.log.files, &names)? {
+            names = disk.list(dir)?;
+        }
+        let (mut found, unindexed) = self.segments(&names)?;
         self.remove_deleted_segments(&mut found)?;
         let first = found.first().map_or(self.options.log_start.unwrap_or_default(), |(base, _)| *base);
         let mut recovery_point = self.options.recovery_point.unwrap_or_default();
@@ -157,6 +164,7 @@ impl LogLoader {
             recovery_point = recovery_point.min(lowered);
             self.expected_end = self.expected_end.min(lowered);
             self.report.high_watermark = self.report.high_watermark.min(lowered);
+            self.log.opened_high_watermark = self.report.high_watermark;
         }
         self.report.may_lack_records = self.log.files.is_marked_incomplete()?;
         self.expected_end = self.expected_end.max(self.options.replayed_end.unwrap_or_default());
@@ -178,6 +186,9 @@ impl LogLoader {
         let whole = known && self.check_all(&found, resume, trusted)?;
         self.finish(resume, trusted, whole)?;
         self.rebuild_missing_indexes(&unindexed);
+        let Log { aborted, files, segments, durability, .. } = &mut self.log;
+        let bases: Vec<_> = segments.iter().map(Segment::base).collect();
+        aborted.open(files, &names, &bases, durability.recovery_point())?;
         // The producers of a log that is opened out of service are not loaded.
         self.log.availability.forbid_resuming();
         if self.log.is_usable() {
@@ -200,14 +211,10 @@ impl LogLoader {
 
     /// Returns all segments in order, and the base offsets of those that lack an index file. Removes leftovers of interrupted
     /// changes.
-    fn segments(&self) -> Result<(SegmentSizes, Vec<Offset>), LoadError> {
+    fn segments(&self, names: &[String]) -> Result<(SegmentSizes, Vec<Offset>), LoadError> {
         let files = &self.log.files;
-        let mut names = files.disk.list(&files.dir)?;
-        if complete_replacement(files, &names)? {
-            names = files.disk.list(&files.dir)?;
-        }
         let mut bases: Vec<Offset> = Vec::new();
-        for name in &names {
+        for name in names {
             match parse_file_name(name) {
                 Some((base, FileKind::Log)) => bases.push(base),
                 None if name.ends_with(".tmp") || name.ends_with(DELETED) => {
@@ -218,9 +225,9 @@ impl LogLoader {
         }
         let mut index_files = vec![0; bases.len()];
         for (base, kind) in names.iter().filter_map(|name| parse_file_name(name)) {
-            if FileKind::INDEXES.contains(&kind) {
+            if FileKind::DERIVED.contains(&kind) {
                 match bases.binary_search(&base).ok().and_then(|at| index_files.get_mut(at)) {
-                    Some(count) => *count += 1,
+                    Some(count) => *count += usize::from(FileKind::INDEXES.contains(&kind)),
                     None => files.remove(base, kind)?,
                 }
             }
@@ -373,7 +380,7 @@ impl LogLoader {
         {
             return Err(ScanError::Corrupt { position, reason: BatchError::FutureEpoch { found, current } });
         }
-        let Log { segments, files, config, epochs, end, .. } = &mut self.log;
+        let Log { segments, files, config, epochs, end, aborted, .. } = &mut self.log;
         let Some(segment) = segments.last_mut() else { return Ok(()) };
         let newest = epochs.latest().map_or(LeaderEpoch::NONE, |entry| entry.epoch);
         let fell = header.base_offset >= trusted && header.leader_epoch < newest;
@@ -385,6 +392,9 @@ impl LogLoader {
         if header.base_offset >= trusted {
             epochs.assign(header.leader_epoch, header.base_offset);
             segment.verified.insert(position..segment.size());
+            if header.attributes.is_control() {
+                aborted.note_marker();
+            }
         }
         *end = header.next_offset();
         Ok(())

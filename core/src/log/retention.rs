@@ -192,6 +192,7 @@ impl Log {
         let mut expired = DeletedSegments::default();
         for _ in 0..count {
             let segment = self.segments.remove(0);
+            self.aborted.segment_deleted(segment.base());
             expired.segments += 1;
             expired.bytes += u64::from(segment.size());
             self.delete_segment_files(segment.base(), segment.size())
@@ -205,7 +206,7 @@ impl Log {
 
     /// Removes the files of a segment of `size` bytes from the log. The indexes go first: they must not outlive it.
     pub(super) fn delete_segment_files(&self, base: Offset, size: u32) -> io::Result<()> {
-        self.files.remove_all(base, FileKind::INDEXES)?;
+        self.files.remove_all(base, FileKind::DERIVED)?;
         // On a full disk the rename may fail.
         if size >= BACKGROUND_DELETION_BYTES_MIN
             && let Ok(renamed) = self.files.rename_to_deleted(base)

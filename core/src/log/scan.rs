@@ -6,7 +6,7 @@ use thiserror::Error;
 
 use crate::{
     ids::Offset,
-    protocol::batch::{BatchError, BatchHeader, HEADER_BYTES},
+    protocol::batch::{Batch, BatchError, BatchHeader, HEADER_BYTES},
     runtime::{DiskFile, ErrorClass},
 };
 
@@ -130,6 +130,15 @@ impl<'a> BatchScanner<'a> {
             return Ok(());
         }
         Err(ScanError::Corrupt { position, reason: BatchError::Checksum { stored: header.crc, computed } })
+    }
+
+    /// Reads a whole batch after its checksum is verified.
+    pub(super) fn batch(&mut self, position: u32, header: &BatchHeader) -> Result<Batch<'_>, ScanError> {
+        self.check(position, header)?;
+        let bytes = self
+            .bytes(position.into(), header.size_bytes)
+            .map_err(|error| ScanError::of_read(position, error))?;
+        Ok(Batch::split_first(bytes).map_err(|reason| ScanError::Corrupt { position, reason })?.0)
     }
 
     /// Returns whether the bytes from `position` to the end are a valid batch, whatever its length field states.

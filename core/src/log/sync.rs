@@ -15,6 +15,7 @@ use super::{
     scan::SCAN_BYTES,
     segment::{Segment, Unsynced},
     state::{SyncPoint, SyncScope},
+    transactions::{CHECKPOINT_FILE, IndexSync},
     wal::WalReleases,
 };
 use crate::{
@@ -56,6 +57,7 @@ pub struct SyncJob {
     files: UnsyncedFiles,
     /// The content of the leader epoch checkpoint, if it has changed.
     epochs: Option<String>,
+    aborted: Option<IndexSync>,
     syncs_directory: bool,
     is_new_dir: bool,
 }
@@ -82,7 +84,7 @@ impl SyncJob {
     /// A file cannot be written.
     pub fn write_files(&mut self) -> Result<(), DiskFailure> {
         self.files = UnsyncedFiles::default();
-        self.write_epochs().map(drop).map_err(|source| self.failure(source))
+        self.write_checkpoints().map(drop).map_err(|source| self.failure(source))
     }
 
     /// See [`SyncJob::write_files`]. Returns whether a file was renamed.
@@ -90,7 +92,7 @@ impl SyncJob {
     /// # Errors
     /// A file cannot be renamed.
     pub fn rename_files(&self) -> Result<bool, DiskFailure> {
-        self.rename_epochs().map_err(|source| self.failure(source))
+        self.rename_checkpoints().map_err(|source| self.failure(source))
     }
 
     async fn sync(&self) -> io::Result<()> {
@@ -101,10 +103,10 @@ impl SyncJob {
                 file => self.wal.segment_syncs.sync(&*file?).await?,
             }
         }
-        for file in self.files.open.iter().chain(&self.write_epochs()?) {
+        for file in self.files.open.iter().chain(&self.write_checkpoints()?) {
             self.wal.segment_syncs.sync(&**file).await?;
         }
-        if self.rename_epochs()? || self.syncs_directory {
+        if self.rename_checkpoints()? || self.syncs_directory {
             self.disk.sync_dir(&self.dir)?;
         }
         if self.is_new_dir {
@@ -113,7 +115,13 @@ impl SyncJob {
         Ok(())
     }
 
-    fn write_epochs(&self) -> io::Result<Option<Arc<dyn DiskFile>>> {
+    /// The name and the content of each checkpoint that has changed.
+    fn checkpoints(&self) -> impl Iterator<Item = (&str, &[u8])> {
+        let epochs = self.epochs.iter().map(|epochs| (EPOCH_FILE, epochs.as_bytes()));
+        epochs.chain(self.aborted.iter().map(|aborted| (CHECKPOINT_FILE, aborted.checkpoint.as_slice())))
+    }
+
+    fn write_checkpoints(&self) -> io::Result<Vec<Arc<dyn DiskFile>>> {
         // Open files can be written and synced after their directory was removed.
         if self.scope == SyncScope::Full && !self.disk.exists(&self.dir)? {
             return Err(io::Error::new(
@@ -121,25 +129,27 @@ impl SyncJob {
                 "the directory was removed while the node was running",
             ));
         }
-        let Some(epochs) = &self.epochs else { return Ok(None) };
-        let file = self.disk.open(&self.temporary_epochs(), Open::Write)?;
-        // ext4 flushes a file that was truncated when it is closed.
-        if !file.is_empty()? {
-            file.set_len(0)?;
-        }
-        file.write_at(&mut [IoSlice::new(epochs.as_bytes())], 0)?;
-        Ok(Some(file))
+        let write = |(name, content)| {
+            let file = self.disk.open(&self.temporary(name), Open::Write)?;
+            // ext4 flushes a file that was truncated when it is closed.
+            if !file.is_empty()? {
+                file.set_len(0)?;
+            }
+            file.write_at(&mut [IoSlice::new(content)], 0)?;
+            Ok(file)
+        };
+        self.checkpoints().map(write).collect()
     }
 
-    fn rename_epochs(&self) -> io::Result<bool> {
-        if self.epochs.is_some() {
-            self.disk.rename(&self.temporary_epochs(), &self.dir.join(EPOCH_FILE))?;
+    fn rename_checkpoints(&self) -> io::Result<bool> {
+        for (name, _) in self.checkpoints() {
+            self.disk.rename(&self.temporary(name), &self.dir.join(name))?;
         }
-        Ok(self.epochs.is_some())
+        Ok(self.checkpoints().next().is_some())
     }
 
-    fn temporary_epochs(&self) -> PathBuf {
-        self.dir.join(format!("{EPOCH_FILE}.tmp"))
+    fn temporary(&self, name: &str) -> PathBuf {
+        self.dir.join(format!("{name}.tmp"))
     }
 
     fn failure(&self, source: io::Error) -> DiskFailure {
@@ -167,6 +177,7 @@ impl Log {
             SyncScope::Full => {
                 self.recovery_point() < self.end
                     || self.dir_state == DirState::Unsynced
+                    || self.aborted.needs_sync()
                     || self.needs_sync(SyncScope::Batches)
             }
         }
@@ -187,6 +198,8 @@ impl Log {
         }
         let epochs = (scope == SyncScope::Full).then(|| self.epochs.encode());
         let epochs = epochs.and_then(|epochs| self.durability.begin_epochs_write(epochs));
+        let mut aborted = if scope == SyncScope::Full { self.aborted.begin_sync(&self.files) } else { None };
+        files.closed.extend(aborted.iter_mut().flat_map(|aborted| aborted.files.drain(..)));
         Ok(Some(SyncJob {
             point: self.durability.sync_point(self.end),
             is_new_dir: self.dir_state == DirState::Unsynced,
@@ -196,6 +209,7 @@ impl Log {
             wal: self.shared.wal.clone(),
             files,
             epochs,
+            aborted,
             syncs_directory: self.durability.unsynced_dir_write().is_some(),
         }))
     }
@@ -243,6 +257,9 @@ impl Log {
             if is_full && job.point.covers(segment.unsynced_index_write) {
                 segment.unsynced_index_write = 0;
             }
+        }
+        if let Some(aborted) = &job.aborted {
+            self.aborted.finish_sync(aborted);
         }
         if job.is_new_dir {
             self.dir_state = DirState::Synced;

@@ -155,6 +155,7 @@ impl Log {
     fn remove_segments_from(&mut self, at: usize) -> io::Result<()> {
         while self.segments.len() > at {
             let Some(segment) = self.segments.pop() else { break };
+            self.aborted.segment_deleted(segment.base());
             self.delete_segment_files(segment.base(), segment.size())?;
         }
         Ok(())
@@ -166,6 +167,7 @@ impl Log {
         self.start = self.start.min(end);
         self.durability.truncated(end);
         self.compaction.truncated(end);
+        self.aborted.truncated(end);
         self.epochs.truncate_to(end);
         self.recent.clear();
     }

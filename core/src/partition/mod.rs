@@ -7,7 +7,7 @@
 //!   deleted ……… ..|----------------|-------------------|------------|
 //!                 |   consumers    |      replicas read to the end  |
 //! ```
-//! `log start ≤ high watermark ≤ log end` and `synced end ≤ log end` always hold. Where Kafka uses the log end offset (for
+//! `log start ≤ last stable ≤ high watermark ≤ log end` and `synced end ≤ log end` always hold. Where Kafka uses the log end offset (for
 //! the high watermark, for joining the ISR, and for the lag), replicas use the *ack end offset*: the synced end in a
 //! `synced` topic, the log end in a `replicated` one.
 
@@ -22,5 +22,6 @@ pub mod removed_tombstones;
 pub mod replica;
 pub mod settings;
 pub mod traffic;
+mod transactions;
 pub mod unknown_producers;
 pub mod work_queue;

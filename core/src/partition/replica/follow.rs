@@ -9,7 +9,7 @@ use crate::{
     log::{AppendError, ReadError, TruncateError},
     partition::follower::{ReplicationError, check_replicated, high_watermark},
     protocol::{
-        batch::{BatchHeader, MemoryRecords},
+        batch::BatchHeader,
         fetch_response::{EpochEndOffset, FetchedPartition},
     },
 };
@@ -102,7 +102,8 @@ impl Replica {
             last_epoch: state.log.latest_epoch().unwrap_or(LeaderEpoch::NONE),
             log_start: state.log.start_offset(),
             synced_end: state.log.synced_end(),
-            cleaned_end: state.cleaned_end,
+            // Another leader may have removed the marker of a transaction that is open here.
+            cleaned_end: state.cleaned_end.filter(|_| state.producers.open_transaction_count() == 0),
             high_watermark: state.high_watermark,
             committed_end: state.committed_end(),
         })
@@ -146,8 +147,8 @@ impl Replica {
             state.log.raise_removed_tombstones_end(end).map_err(AppendError::Disk)?;
         }
         if !records.headers().is_empty() {
-            if let Err(error) = state.append_replicated(&records) {
-                return Err(self.append_failed(guard, error));
+            if let Err(error) = state.append_records(&records) {
+                return Err(self.append_failed(guard, error.into()));
             }
             self.expire_producers_before_gap(&mut state.producers);
             state.cleaned_end = response.cleaned_end;
@@ -183,16 +184,6 @@ impl State {
         }
         let gap = ReplicationError::Gap { sent: first.base_offset, log_end: self.log.end_offset() };
         Err(gap.into())
-    }
-
-    fn append_replicated(&mut self, records: &MemoryRecords<'_>) -> Result<(), FollowError> {
-        let end = self.log.end_offset();
-        let appended = self.log.append(records.headers(), &[records.bytes()])?;
-        if let Some(base) = appended.rolled {
-            self.snapshot_producers(base);
-        }
-        self.producers.apply_copied(end, records);
-        Ok(())
     }
 
     fn follow_offsets(&mut self, response: &FetchedData<'_>) {

@@ -141,7 +141,7 @@ impl FutureLog {
         if let Some(base) = self.log.append(records.headers(), &[records.bytes()])?.rolled {
             self.log.write_producer_snapshot(&self.producers, base)?;
         }
-        self.producers.apply_copied(end, records);
+        self.log.apply_appended(&mut self.producers, end, records);
         self.source.expire_producers_before_gap(&mut self.producers);
         Ok(())
     }

@@ -17,6 +17,7 @@ mod producers;
 mod read;
 mod retention;
 mod sync;
+mod transactions;
 mod truncate;
 
 use std::sync::{
@@ -46,6 +47,10 @@ pub use produce::{AckError, Acks, AppendedBatch, ProduceError};
 pub use read::{FetchError, FetchQuery, LogReadResult, NotServed, Reader};
 pub use sync::FullSync;
 use sync::SyncBacklog;
+pub use transactions::AppendedMarkers;
+
+pub use super::transactions::{TransactionError, VerificationGuard};
+pub use crate::log::producer_states::OpenTransaction;
 
 use super::{
     first_records::FirstRecords,
@@ -105,6 +110,10 @@ pub struct Progress {
     /// The smallest log start offset of the live replicas, on a leader.
     pub low_watermark: Offset,
     pub high_watermark: Offset,
+    /// The last stable offset: every transaction with a record below has its marker below the high watermark.
+    pub last_stable: Offset,
+    /// The number of transactions without a marker.
+    pub open_transactions: u32,
     pub log_end: Offset,
     /// Offset up to which the log survives a power cut.
     pub synced_end: Offset,
@@ -497,6 +506,8 @@ impl State {
             log_start,
             low_watermark: leader.map_or(log_start, |leader| leader.low_watermark(log_start)),
             high_watermark: self.high_watermark,
+            last_stable: self.last_stable(),
+            open_transactions: u32::try_from(self.producers.open_transaction_count()).unwrap_or(u32::MAX),
             log_end: self.log.end_offset(),
             synced_end: self.log.synced_end(),
             cached_start: self.log.cached_start(),
@@ -510,7 +521,7 @@ impl State {
         if settings.is_synced() { self.log.synced_end() } else { self.log.end_offset() }
     }
 
-    /// Advances a leader's high watermark.
+    /// Advances a leader's high watermark, and the last stable offset.
     fn advance(&mut self, settings: &Settings, now: Moment) {
         let ack_end = self.ack_end(settings);
         if let Role::Leader(leader) = &self.role
@@ -519,6 +530,7 @@ impl State {
         {
             self.high_watermark = leader.high_watermark(self.high_watermark, ack_end, now);
         }
+        self.producers.advance(self.high_watermark, now);
     }
 
     /// Checks the order of offsets, see [`super`](crate::partition).

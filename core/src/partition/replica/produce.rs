@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use parking_lot::MutexGuard;
 use thiserror::Error;
 
 use crate::{
@@ -10,12 +11,17 @@ use crate::{
         AppendError, AppendInfo,
         producer_states::{SequenceCheck, SequenceError},
     },
-    partition::unknown_producers::ProducingSince,
-    protocol::{
-        batch::{BatchHeader, HEADER_BYTES, patch_position},
-        errors::ErrorCode,
-        validate::{InvalidBatch, ValidatedBatch, validate_batch},
+    partition::{
+        transactions::{LeaderPosition, TransactionError, VerificationGuard, check_batch},
+        unknown_producers::ProducingSince,
     },
+    protocol::{
+        batch::{BatchHeader, HEADER_BYTES, NO_SEQUENCE, patch_position},
+        errors::ErrorCode,
+        transaction::TransactionVersion,
+        validate::{InvalidBatch, ValidatedBatch, validate_batch, validate_batch_in_transaction},
+    },
+    runtime::Moment,
 };
 
 use super::{Progress, Replica, Role, State};
@@ -62,6 +68,8 @@ pub enum ProduceError {
     /// The batch is out of sequence.
     #[error(transparent)]
     Sequence(#[from] SequenceError),
+    #[error(transparent)]
+    Transaction(#[from] TransactionError),
     /// See [`crate::partition::unknown_producers`].
     #[error(
         "the partition has no state of this producer, and earlier batches may be missing: retry in order"
@@ -92,6 +100,7 @@ impl ProduceError {
             Self::Sequence(SequenceError::OutOfOrder { .. }) => ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
             Self::Sequence(SequenceError::OldEpoch { .. }) => ErrorCode::INVALID_PRODUCER_EPOCH,
             Self::Sequence(SequenceError::OutsideTransaction(_)) => ErrorCode::INVALID_TXN_STATE,
+            Self::Transaction(error) => error.error_code(),
             Self::LargerThanSegment(_) => ErrorCode::RECORD_LIST_TOO_LARGE,
             Self::OffsetsUsedUp => ErrorCode::INVALID_RECORD,
             Self::DiskFull | Self::Storage(_) => ErrorCode::KAFKA_STORAGE_ERROR,
@@ -119,6 +128,21 @@ impl AckError {
     }
 }
 
+/// The writer of a batch.
+#[derive(Clone, Copy)]
+enum Origin {
+    Client(ProducingSince),
+    /// A coordinator in this leader epoch. Its batches have no sequence numbers.
+    Coordinator(LeaderEpoch),
+}
+
+#[derive(Clone, Copy)]
+enum Mode {
+    Plain(Acks),
+    /// Implies [`Acks::All`]: a failover could otherwise lose a record of a transaction that is then committed.
+    Transactional(Option<VerificationGuard>),
+}
+
 impl Replica {
     /// Appends one batch of a client. [`Replica::acknowledged`] waits for its replication.
     ///
@@ -130,7 +154,7 @@ impl Replica {
         records: &[u8],
         acks: Acks,
     ) -> Result<AppendedBatch, ProduceError> {
-        self.append_batch(connection, records, acks, None)
+        self.append_batch(Origin::Client(connection), records, Mode::Plain(acks))
     }
 
     /// As [`Replica::append_from`], for a client within the process.
@@ -155,45 +179,51 @@ impl Replica {
         records: &[u8],
         epoch: LeaderEpoch,
     ) -> Result<AppendedBatch, ProduceError> {
-        self.append_batch(ProducingSince::default(), records, Acks::All, Some(epoch))
+        self.append_batch(Origin::Coordinator(epoch), records, Mode::Plain(Acks::All))
+    }
+
+    /// As [`Replica::append_from`] with [`Acks::All`], for a transactional batch and its [`Replica::verification_guard`].
+    ///
+    /// # Errors
+    /// [`ProduceError`]: nothing was appended.
+    pub fn append_in_transaction(
+        self: &Arc<Self>,
+        connection: ProducingSince,
+        records: &[u8],
+        guard: Option<VerificationGuard>,
+    ) -> Result<AppendedBatch, ProduceError> {
+        self.append_batch(Origin::Client(connection), records, Mode::Transactional(guard))
+    }
+
+    /// As [`Replica::append_as_coordinator`], for a transactional batch and its [`Replica::verification_guard`].
+    ///
+    /// # Errors
+    /// [`ProduceError`]: nothing was appended.
+    pub fn append_in_transaction_as_coordinator(
+        self: &Arc<Self>,
+        records: &[u8],
+        epoch: LeaderEpoch,
+        guard: Option<VerificationGuard>,
+    ) -> Result<AppendedBatch, ProduceError> {
+        self.append_batch(Origin::Coordinator(epoch), records, Mode::Transactional(guard))
     }
 
     fn append_batch(
         self: &Arc<Self>,
-        connection: ProducingSince,
+        origin: Origin,
         records: &[u8],
-        acks: Acks,
-        epoch: Option<LeaderEpoch>,
+        mode: Mode,
     ) -> Result<AppendedBatch, ProduceError> {
         // An early check, to save the validation. It is repeated under the lock.
         if !self.progress.borrow().leads {
             return Err(ProduceError::NotLeader);
         }
-        let settings = self.settings.load();
-        let mut rules = settings.rules(self.clock.wall_ms());
-        if epoch.is_some() {
-            // The record of a large group exceeds `max.message.bytes`, which is a limit for clients.
-            rules.batch_bytes_max = settings.log.segment_bytes as usize;
-        }
-        let produced = validate_batch(records, &rules)?;
-        if produced.bytes.len() > settings.log.segment_bytes as usize {
-            return Err(ProduceError::LargerThanSegment(settings.log.segment_bytes));
-        }
+        let produced = self.validate(origin, records, mode)?;
         let now = self.clock.now();
-        let mut guard = self.lock_unless_truncating().map_err(|_| ProduceError::NotLeader)?;
-        if epoch.is_some_and(|epoch| epoch != guard.leader_epoch()) {
-            return Err(ProduceError::NotLeader);
-        }
-        let end_before = guard.log.end_offset();
-        // Before all other checks, so that a batch that they reject holds back the later ones.
-        let is_unknown = guard.producers.is_unknown(&produced.header);
-        let is_next = match &mut guard.role {
-            Role::Leader(leader) if is_unknown => {
-                leader.unknown_producers_mut().is_next(&produced.header, connection, now)
-            }
-            _ => true,
-        };
-        let mut written = match guard.append(&produced, acks, is_next) {
+        let epoch = if let Origin::Coordinator(epoch) = origin { Some(epoch) } else { None };
+        let mut guard = self.lock_for_append(epoch)?;
+        let position = self.leader_position(&guard, now);
+        let mut written = match guard.append(&produced, origin, mode, position) {
             Ok(written) => written,
             Err(error) => return Err(self.append_failed(guard, error)),
         };
@@ -202,18 +232,68 @@ impl Replica {
         }
         if let Role::Leader(leader) = &mut guard.role {
             leader.unknown_producers_mut().remove(produced.header.producer_id);
-            if end_before == Offset(0) {
+        }
+        self.finish_append(guard, &mut written, produced.bytes.len(), now);
+        Ok(written)
+    }
+
+    fn validate<'a>(
+        &self,
+        origin: Origin,
+        records: &'a [u8],
+        mode: Mode,
+    ) -> Result<ValidatedBatch<'a>, ProduceError> {
+        let settings = self.settings.load();
+        let mut rules = settings.rules(self.clock.wall_ms());
+        let is_client = matches!(origin, Origin::Client(_));
+        if !is_client {
+            // The record of a large group exceeds `max.message.bytes`, which is a limit for clients.
+            rules.batch_bytes_max = settings.log.segment_bytes as usize;
+        }
+        let produced = match mode {
+            Mode::Plain(_) => validate_batch(records, &rules)?,
+            Mode::Transactional(_) => validate_batch_in_transaction(records, &rules)?,
+        };
+        if is_client && produced.header.has_producer() && produced.header.base_sequence < 0 {
+            return Err(InvalidBatch::Header("a transactional batch needs a sequence number").into());
+        }
+        if produced.bytes.len() > settings.log.segment_bytes as usize {
+            return Err(ProduceError::LargerThanSegment(settings.log.segment_bytes));
+        }
+        Ok(produced)
+    }
+
+    /// Takes the lock, unless the replica has another leader epoch than `epoch`.
+    pub(super) fn lock_for_append(
+        &self,
+        epoch: Option<LeaderEpoch>,
+    ) -> Result<MutexGuard<'_, State>, ProduceError> {
+        let guard = self.lock_unless_truncating().ok();
+        guard
+            .filter(|guard| epoch.is_none_or(|epoch| epoch == guard.leader_epoch()))
+            .ok_or(ProduceError::NotLeader)
+    }
+
+    /// Starts the replication and the sync of appended batches.
+    pub(super) fn finish_append(
+        self: &Arc<Self>,
+        mut guard: MutexGuard<'_, State>,
+        written: &mut AppendedBatch,
+        bytes: usize,
+        now: Moment,
+    ) {
+        if let Role::Leader(leader) = &mut guard.role {
+            if written.base_offset == Offset(0) {
                 leader.first_records_appended(|node| {
                     self.queues.first_records.contacts.last(node).unwrap_or(now)
                 });
             }
-            leader.appended(end_before, written.end, now);
+            leader.appended(written.base_offset, written.end, now);
         }
         written.is_throttled = guard.throttle(now);
         self.advance_and_notify(guard, now);
         let records = written.end.0.saturating_sub(written.base_offset.0);
-        self.traffic.produced(u64::try_from(records).unwrap_or_default(), produced.bytes.len());
-        Ok(written)
+        self.traffic.produced(u64::try_from(records).unwrap_or_default(), bytes);
     }
 
     /// Waits until a batch is acknowledged with `acks`. The caller sets the timeout. The future is cancel safe.
@@ -249,12 +329,8 @@ impl Replica {
 }
 
 impl State {
-    fn append(
-        &mut self,
-        produced: &ValidatedBatch<'_>,
-        acks: Acks,
-        is_next: bool,
-    ) -> Result<AppendedBatch, ProduceError> {
+    /// Checks that the replica accepts appends. Returns an empty one at the log end.
+    pub(super) fn begin_append(&self, acks: Acks) -> Result<AppendedBatch, ProduceError> {
         let leader_epoch = match &self.role {
             Role::Leader(leader) if leader.in_sync().is_recovering() => return Err(ProduceError::NotLeader),
             Role::Leader(leader) if acks == Acks::All && !leader.can_acknowledge() => {
@@ -267,24 +343,53 @@ impl State {
         if let Some(reason) = self.log.unusable() {
             return Err(ProduceError::Storage(reason.clone().into()));
         }
-        let is_log_append_time = produced.header.attributes.is_log_append_time();
-        let mut written = AppendedBatch {
+        Ok(AppendedBatch {
             base_offset: self.log.end_offset(),
             end: self.log.end_offset(),
-            append_time_ms: is_log_append_time.then_some(produced.header.max_timestamp),
+            append_time_ms: None,
             log_start: self.log.start_offset(),
             leader_epoch,
             truncations: self.log.truncations(),
             is_duplicate: false,
             is_throttled: false,
+        })
+    }
+
+    /// Returns false if an earlier batch of an unknown producer may be missing.
+    pub(super) fn is_next(&mut self, header: &BatchHeader, connection: ProducingSince, now: Moment) -> bool {
+        match &mut self.role {
+            Role::Leader(leader) if self.producers.is_unknown(header) => {
+                leader.unknown_producers_mut().is_next(header, connection, now)
+            }
+            _ => true,
+        }
+    }
+
+    fn append(
+        &mut self,
+        produced: &ValidatedBatch<'_>,
+        origin: Origin,
+        mode: Mode,
+        position: LeaderPosition,
+    ) -> Result<AppendedBatch, ProduceError> {
+        let (acks, guard) = match mode {
+            Mode::Plain(acks) => (acks, None),
+            Mode::Transactional(guard) => (Acks::All, guard),
         };
+        // Before all other checks, so that a batch that they reject holds back the later ones.
+        let sequence = match origin {
+            Origin::Client(connection) => {
+                self.check_sequence(&produced.header, connection, guard, position.time)
+            }
+            Origin::Coordinator(_) => Ok(SequenceCheck::Append),
+        };
+        let mut written = self.begin_append(acks)?;
+        let is_log_append_time = produced.header.attributes.is_log_append_time();
+        written.append_time_ms = is_log_append_time.then_some(produced.header.max_timestamp);
         if self.is_disk_full() {
             return Err(ProduceError::DiskFull);
         }
-        if !is_next {
-            return Err(ProduceError::UnknownProducer);
-        }
-        if let SequenceCheck::Duplicate(before) = self.producers.check(&produced.header)? {
+        if let Ok(SequenceCheck::Duplicate(before)) = sequence {
             return Ok(AppendedBatch {
                 base_offset: before.base_offset(),
                 end: before.last_offset.plus(1),
@@ -293,13 +398,36 @@ impl State {
                 ..written
             });
         }
-        let (header, appended) = self.write(produced, leader_epoch)?;
+        if produced.header.attributes.is_transactional() {
+            check_batch(&self.producers, &produced.header, guard, position)?;
+        }
+        sequence?;
+        let (header, appended) = self.write(produced, written.leader_epoch)?;
         if let Some(base) = appended.rolled {
             self.snapshot_producers(base);
         }
         self.producers.apply_data(&header);
         written.end = appended.end;
         Ok(written)
+    }
+
+    fn check_sequence(
+        &mut self,
+        header: &BatchHeader,
+        connection: ProducingSince,
+        guard: Option<VerificationGuard>,
+        now: Moment,
+    ) -> Result<SequenceCheck, ProduceError> {
+        let (producer, sent) = (header.producer_id, header.base_sequence);
+        if guard.is_some_and(|guard| guard.version == TransactionVersion::V2) {
+            // Each transaction has an epoch of its own, whose sequence numbers start at 0.
+            if sent != 0 && self.producers.get(producer).is_none() {
+                return Err(SequenceError::OutOfOrder { producer, sent, last: NO_SEQUENCE }.into());
+            }
+        } else if !self.is_next(header, connection, now) {
+            return Err(ProduceError::UnknownProducer);
+        }
+        Ok(self.producers.check(header)?)
     }
 
     /// Appends the producer's bytes with a header that has the offset and the leader epoch.

@@ -3,13 +3,14 @@
 use super::{Replica, State};
 use crate::{
     ids::Offset,
-    log::{ReadError, producer_states::ProducerStates},
+    log::{AppendError, ReadError, producer_states::ProducerStates},
+    protocol::batch::MemoryRecords,
 };
 
 impl Replica {
     /// Rebuilds the producer states after a truncation.
     pub(super) fn reload_producers(&self, state: &mut State) -> Result<(), ReadError> {
-        state.producers = state.log.reload_producer_states()?;
+        state.producers = state.log.reload_producer_states_at(state.high_watermark)?;
         self.expire_producers_before_gap(&mut state.producers);
         Ok(())
     }
@@ -21,6 +22,17 @@ impl Replica {
 }
 
 impl State {
+    /// Appends and applies batches that have their offsets: replicated ones, or markers.
+    pub(super) fn append_records(&mut self, records: &MemoryRecords<'_>) -> Result<(), AppendError> {
+        let end = self.log.end_offset();
+        let appended = self.log.append(records.headers(), &[records.bytes()])?;
+        if let Some(base) = appended.rolled {
+            self.snapshot_producers(base);
+        }
+        self.log.apply_appended(&mut self.producers, end, records);
+        Ok(())
+    }
+
     /// Writes the snapshot of a segment that starts at `base`, before its first batch is applied.
     pub(super) fn snapshot_producers(&mut self, base: Offset) {
         if let Err(error) = self.log.write_producer_snapshot(&self.producers, base) {
