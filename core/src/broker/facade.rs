@@ -345,6 +345,11 @@ impl Broker {
 
 /// Coordinators.
 impl Broker {
+    /// `None` while no transaction coordinator runs.
+    pub(crate) fn transaction_client(&self) -> Option<&Arc<super::transactions::TransactionClient>> {
+        None
+    }
+
     /// Sends a request to a group's coordinator, if it is on this node.
     ///
     /// # Errors

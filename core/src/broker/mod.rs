@@ -21,6 +21,7 @@ pub mod security;
 pub(crate) mod settings;
 pub mod start;
 pub mod storage;
+pub(crate) mod transactions;
 
 #[cfg(test)]
 pub(crate) mod cluster_test;

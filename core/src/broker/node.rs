@@ -265,6 +265,13 @@ impl NodeContext {
         own.map_or(BrokerEpoch::NONE, |broker| broker.epoch)
     }
 
+    /// The `host:port` of a broker's inter-broker listener; `None` if it is not registered with one.
+    pub(super) fn inter_broker_endpoint(&self, broker: NodeId) -> Option<String> {
+        let image = self.image();
+        let endpoint = image.brokers.get(&broker)?.endpoint(&self.config.inter_broker_listener)?;
+        Some(format!("{}:{}", endpoint.host, endpoint.port))
+    }
+
     /// The effective value of a broker config: dynamic for this broker or the cluster, from its file, or the default.
     #[must_use]
     pub fn setting(&self, name: &str) -> Option<String> {

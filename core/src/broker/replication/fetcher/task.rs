@@ -120,13 +120,7 @@ impl Fetcher {
             return Err("this broker is not registered".to_owned());
         }
         let listener = &replication.node.config.inter_broker_listener;
-        let endpoint = {
-            let image = replication.node.image();
-            let leader = image.brokers.get(&self.leader);
-            let endpoint = leader.and_then(|leader| leader.endpoint(listener));
-            endpoint.map(|endpoint| format!("{}:{}", endpoint.host, endpoint.port))
-        };
-        let Some(endpoint) = endpoint else {
+        let Some(endpoint) = replication.node.inter_broker_endpoint(self.leader) else {
             return Err(format!("the leader is not registered with a listener '{listener}'"));
         };
         let timeout = replication.node.config.timings.connect;

@@ -1,0 +1,157 @@
+//! Sends the markers of decided transactions to the leaders of their partitions.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
+
+use super::{
+    batcher::{BatchedApi, Batcher, Entries, Results, by_topic},
+    connections::Connections,
+    leaders::Leader,
+    marker_writer::{MarkerWriter, REPLICATION_TIMEOUT},
+};
+use crate::{
+    broker::{node::NodeContext, replication::Replication, storage::layout::checkpoints::PartitionName},
+    ids::{NodeId, ProducerId},
+    protocol::{
+        bodies::text, client::ClientError, errors::ErrorCode, transaction::Marker,
+        write_txn_markers::WriteTxnMarkersRequest,
+    },
+};
+
+/// The first version with the transaction version of a marker (KIP-1228).
+const REQUEST_VERSION: i16 = 2;
+
+/// Longer than the receiver waits, so that only a broken connection is replaced.
+const REQUEST_TIMEOUT: Duration = REPLICATION_TIMEOUT.saturating_add(Duration::from_secs(5));
+
+/// At least 10 s: the controller has replaced a failed leader by then.
+const FAILURES_UNTIL_WARNING: u32 = 30;
+
+/// A partition has a marker of a newer coordinator, which completes the transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct CoordinatorFenced;
+
+pub(super) struct MarkerSender {
+    node: Arc<NodeContext>,
+    requests: Arc<Batcher<WriteTxnMarkers>>,
+}
+
+/// Partitions that still need the marker.
+struct Remaining {
+    partitions: Vec<PartitionName>,
+    /// The failed attempts at their present leader.
+    failures: u32,
+}
+
+impl MarkerSender {
+    pub(super) fn new(replication: &Arc<Replication>, local: MarkerWriter) -> Self {
+        let node = replication.node.clone();
+        let api = WriteTxnMarkers { own_id: node.id(), local, connections: Connections::new(replication) };
+        Self { requests: Batcher::new(api, node.runtime.tasks.clone()), node }
+    }
+
+    /// The attempts at each leader are independent of those at the others.
+    pub(super) async fn send(
+        &self,
+        marker: Marker,
+        partitions: Vec<PartitionName>,
+    ) -> Result<(), CoordinatorFenced> {
+        let mut attempts = FuturesUnordered::new();
+        let mut next = Some(Remaining { partitions, failures: 0 });
+        while let Some(Remaining { partitions, failures }) = next {
+            for (leader, partitions) in self.by_leader(partitions) {
+                attempts.push(self.attempt(marker, leader, Remaining { partitions, failures }));
+            }
+            next = attempts.next().await.transpose()?;
+        }
+        Ok(())
+    }
+
+    /// Leaves out deleted partitions. A topic that was created again gets the marker: a transaction has its topics by name, so
+    /// it may have records there too.
+    fn by_leader(&self, partitions: Vec<PartitionName>) -> BTreeMap<Leader, Vec<PartitionName>> {
+        let image = self.node.image();
+        let mut by_leader: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for partition in partitions {
+            if let Some(leader) = Leader::of(&image, &partition) {
+                by_leader.entry(leader).or_default().push(partition);
+            }
+        }
+        by_leader
+    }
+
+    async fn attempt(
+        &self,
+        marker: Marker,
+        leader: Leader,
+        Remaining { partitions, failures }: Remaining,
+    ) -> Result<Remaining, CoordinatorFenced> {
+        let request = self.requests.send(leader.broker, marker, &partitions, failures > 0);
+        let Some(errors) = leader.attempt(&self.node, &partitions, failures, request).await else {
+            return Ok(Remaining { partitions, failures: 0 });
+        };
+        if errors.contains(&ErrorCode::TRANSACTION_COORDINATOR_FENCED) {
+            return Err(CoordinatorFenced);
+        }
+        // A partition with a newer epoch of the producer is past this transaction.
+        let is_done = |error| matches!(error, ErrorCode::NONE | ErrorCode::INVALID_PRODUCER_EPOCH);
+        let (partitions, errors): (Vec<_>, Vec<_>) =
+            partitions.into_iter().zip(errors).filter(|(_, error)| !is_done(*error)).unzip();
+        if failures == FAILURES_UNTIL_WARNING
+            && let Some(((topic, index), error)) = partitions.first().zip(errors.first())
+        {
+            tracing::warn!(
+                leader = %leader.broker,
+                %error,
+                "{topic}-{index}: a transaction marker cannot be written, and is retried: check the leader and the ISR"
+            );
+        }
+        Ok(Remaining { partitions, failures: failures.saturating_add(1) })
+    }
+}
+
+struct WriteTxnMarkers {
+    own_id: NodeId,
+    local: MarkerWriter,
+    connections: Connections,
+}
+
+impl BatchedApi for WriteTxnMarkers {
+    type Header = Marker;
+    type Key = ProducerId;
+
+    fn key(marker: &Marker) -> ProducerId {
+        marker.producer
+    }
+
+    async fn exchange(
+        &self,
+        broker: NodeId,
+        entries: Entries<Marker>,
+    ) -> Result<Results<ProducerId>, ClientError> {
+        let markers = entries.into_iter().map(|(marker, partitions)| {
+            let topics = by_topic(partitions).into_iter();
+            (marker, topics.map(|(topic, indexes)| (text(&*topic), indexes)).collect())
+        });
+        let request = WriteTxnMarkersRequest { markers: markers.collect() };
+        let response = if broker == self.own_id {
+            self.local.write(request, true).await
+        } else {
+            let sent = self.connections.request(broker, REQUEST_TIMEOUT, |client| async move {
+                client.write_txn_markers(&request, REQUEST_VERSION, REQUEST_TIMEOUT).await
+            });
+            sent.await?
+        };
+        let mut results = Results::new();
+        for (producer, topics) in response.markers {
+            for (topic, errors) in topics {
+                let topic: Arc<str> = topic.as_str().into();
+                results.extend(
+                    errors.into_iter().map(|(index, error)| ((producer, (topic.clone(), index)), error)),
+                );
+            }
+        }
+        Ok(results)
+    }
+}

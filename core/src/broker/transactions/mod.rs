@@ -1,0 +1,98 @@
+//! The requests that brokers send to each other for transactions.
+//!
+//! ```text
+//!   partition leader ── AddPartitionsToTxn, before a transaction's first batch ──► transaction coordinator
+//!   partition leader ◄──────── WriteTxnMarkers, after its decision ─────────────── transaction coordinator
+//! ```
+//! A request to this broker needs no connection. Without transactions, there is no task and no connection.
+
+mod add_partitions;
+mod batcher;
+mod connections;
+pub(crate) mod errors;
+mod leaders;
+mod local;
+mod marker_sender;
+mod marker_writer;
+
+#[cfg(test)]
+mod markers_test;
+#[cfg(test)]
+pub(crate) mod testing;
+
+use std::{sync::Arc, time::Duration};
+
+use self::{add_partitions::PartitionAdder, marker_sender::MarkerSender, marker_writer::MarkerWriter};
+pub(crate) use self::{
+    batcher::join_without_stragglers,
+    local::{AddPartitions, LocalCoordinators},
+    marker_sender::CoordinatorFenced,
+    marker_writer::response as marker_response,
+};
+pub(crate) use crate::broker::storage::layout::checkpoints::PartitionName;
+use crate::{
+    broker::replication::Replication,
+    ids::NodeId,
+    protocol::{
+        bodies::RequestBody,
+        client::ClientError,
+        errors::ErrorCode,
+        transaction::Marker,
+        write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse},
+    },
+};
+
+/// The timeout of [`TransactionClient::call`].
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Reaches the transaction coordinators and partition leaders of all brokers, including this one.
+pub(crate) struct TransactionClient {
+    replication: Arc<Replication>,
+    adder: PartitionAdder,
+    sender: MarkerSender,
+    writer: MarkerWriter,
+}
+
+impl TransactionClient {
+    pub(super) fn new(replication: &Arc<Replication>, coordinators: Arc<dyn LocalCoordinators>) -> Arc<Self> {
+        let writer = MarkerWriter::new(replication, coordinators.clone());
+        Arc::new(Self {
+            replication: replication.clone(),
+            adder: PartitionAdder::new(replication, coordinators),
+            sender: MarkerSender::new(replication, writer.clone()),
+            writer,
+        })
+    }
+
+    /// Returns the coordinator's error for each partition, within a few seconds. [`errors`] translates it for a client.
+    pub(crate) async fn add_partitions(&self, request: AddPartitions) -> Vec<ErrorCode> {
+        self.adder.add(request).await
+    }
+
+    /// Sends a marker until each partition has replicated it or is deleted. Dropping the future ends the retries.
+    pub(crate) async fn send_markers(
+        &self,
+        marker: Marker,
+        partitions: Vec<PartitionName>,
+    ) -> Result<(), CoordinatorFenced> {
+        self.sender.send(marker, partitions).await
+    }
+
+    /// Appends markers to partitions that this broker leads. Only a broker as the sender retries stragglers.
+    pub(crate) async fn write_markers(
+        &self,
+        request: WriteTxnMarkersRequest,
+        is_from_broker: bool,
+    ) -> WriteTxnMarkersResponse {
+        self.writer.write(request, is_from_broker).await
+    }
+
+    /// Sends a rare request to a broker, over a connection of its own.
+    pub(crate) async fn call<R: RequestBody>(
+        &self,
+        broker: NodeId,
+        request: &R,
+    ) -> Result<R::Response, ClientError> {
+        connections::connect(&self.replication, broker).await?.call(request, CALL_TIMEOUT).await
+    }
+}
