@@ -9,15 +9,10 @@
 //! kind wait. Every other request begins after the responses to all earlier ones, so that a client reads its own writes.
 //! Requests that may not begin yet stay in the input buffer, or in the socket if they are large: no request holds memory
 //! while it waits for another one. If the peer closes the connection, a waiting Fetch is cancelled.
+//!
+//! On a multiplexed connection of another broker, no request waits for an earlier one, and responses are sent as they complete.
 
-use std::{
-    collections::VecDeque,
-    future::poll_fn,
-    net::SocketAddr,
-    sync::Arc,
-    task::{Context, Poll},
-    time::Duration,
-};
+use std::{future::poll_fn, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 
@@ -27,6 +22,7 @@ use super::{
     handlers::Handlers,
     login::{ActiveSession, audit_tls_client, login},
     request::{CloseReason, ConnectionContext, PendingResponse, Response},
+    response_queue::ResponseQueue,
     throttling,
 };
 use crate::{
@@ -41,11 +37,6 @@ use crate::{
     runtime::{Clock, Connection, ReadHalf, TaskScope, WriteHalf},
 };
 
-/// Limits the Produce requests of a connection that wait for replicas, and so those that share a sync. Java has five in
-/// flight, librdkafka any number.
-const WAITING_PRODUCE_MAX: usize = 256;
-/// Limits their records, estimated from the latest request, so that a producer cannot run far ahead of the followers.
-const WAITING_BYTES_MAX: usize = 8 << 20;
 /// Responses are collected up to this size before they are written.
 const WRITE_BATCH_BYTES: usize = 256 << 10;
 
@@ -111,8 +102,7 @@ async fn serve_connection(
         memory,
         output,
         clock,
-        pending: VecDeque::new(),
-        pending_max: WAITING_PRODUCE_MAX,
+        pending: ResponseQueue::default(),
         open: true,
     };
     let ended = tokio::select! { biased;
@@ -132,20 +122,6 @@ async fn serve_connection(
 
 async fn pause(clock: Clock, duration: Duration) {
     clock.sleep(duration).await;
-}
-
-/// Resolves when a pending response is ready.
-fn poll_responses(pending: &mut VecDeque<PendingResponse>, context: &mut Context<'_>) -> Poll<()> {
-    let mut any = Poll::Pending;
-    for one in pending {
-        if let PendingResponse::Waiting { response, .. } = one
-            && let Poll::Ready(response) = response.as_mut().poll(context)
-        {
-            *one = PendingResponse::Ready(response);
-            any = Poll::Ready(());
-        }
-    }
-    any
 }
 
 /// Reads as much of the next request as is permitted.
@@ -174,9 +150,7 @@ struct ConnectionLoop {
     memory: MemoryPool,
     output: WriteHalf,
     clock: Clock,
-    pending: VecDeque<PendingResponse>,
-    /// The limit of `pending` for requests of the size of the latest one.
-    pending_max: usize,
+    pending: ResponseQueue,
     /// False once the peer has closed its side.
     open: bool,
 }
@@ -258,7 +232,7 @@ impl ConnectionLoop {
         let reads = self.open || next == NextRequest::Ready;
         let (pending, input) = (&mut self.pending, &mut self.input);
         tokio::select! { biased;
-            () = poll_fn(|context| poll_responses(pending, context)) => Event::ResponseReady,
+            () = poll_fn(|context| pending.poll(context)) => Event::ResponseReady,
             event = read(input, next), if reads => event,
             () = self.context.quotas.unmute(&self.clock), if self.context.quotas.is_muted() => Event::Unmuted,
             () = tick => Event::Tick,
@@ -269,7 +243,7 @@ impl ConnectionLoop {
     async fn work(&mut self) -> Result<(), CloseReason> {
         loop {
             // Received requests begin before responses are written, so that one write has several responses.
-            while self.ready_bytes() < WRITE_BATCH_BYTES
+            while self.pending.ready_bytes() < WRITE_BATCH_BYTES
                 && self.input.has_frame()
                 && !self.session.as_ref().is_some_and(|session| session.has_handshake())
                 && self.next_request() == NextRequest::Ready
@@ -295,17 +269,17 @@ impl ConnectionLoop {
             Ok(Some(frame)) => {
                 self.context.record_client_id(&frame.bytes);
                 self.context.record_request(self.clock.now());
-                self.pending_max =
-                    (WAITING_BYTES_MAX / frame.bytes.len().max(1)).clamp(2, WAITING_PRODUCE_MAX);
+                let request_bytes = frame.bytes.len();
                 let admitted = match &mut self.session {
                     Some(session) => session.admit(frame),
                     None => Ok(Some(frame)),
                 };
-                self.pending.push_back(match admitted {
+                let pending = match admitted {
                     Ok(Some(frame)) => throttling::begin(&self.handlers, &self.context, frame),
                     Ok(None) => return Ok(()),
                     Err(end) => PendingResponse::Ready(Response::Close(end.into())),
-                });
+                };
+                self.pending.push(pending, request_bytes, self.context.is_multiplexed());
                 Ok(())
             }
             Err(error @ FrameError::Length { .. }) => {
@@ -319,9 +293,7 @@ impl ConnectionLoop {
             // producer with acks=0 may send and close; a waiting Fetch or JoinGroup is cancelled.
             Ok(None) | Err(FrameError::Io(_) | FrameError::Truncated) => {
                 self.open = false;
-                self.pending.retain(|pending| {
-                    !matches!(pending, PendingResponse::Waiting { is_cancelled_on_close: true, .. })
-                });
+                self.pending.cancel_on_close();
                 Ok(())
             }
         }
@@ -331,14 +303,8 @@ impl ConnectionLoop {
     fn complete_early(&mut self) {
         let next = self.input.peek().map(header::read_prefix);
         let is_fetch = matches!(next, Some(Ok(peek)) if peek.key == ApiKey::FETCH);
-        if !is_fetch || self.context.hello.get().is_none() {
-            return;
-        }
-        if let Some(PendingResponse::Waiting { complete_early, .. }) = self.pending.back_mut()
-            && let Some(complete_early) = complete_early.take()
-        {
-            // The receiver is gone if the response is complete already.
-            let _ = complete_early.send(());
+        if is_fetch && self.context.hello.get().is_some() {
+            self.pending.complete_last_early();
         }
     }
 
@@ -352,19 +318,7 @@ impl ConnectionLoop {
         }
         let Ok(peek) = header::read_prefix(request) else { return false };
         let next = self.handlers.route(peek.key).map_or(Pipelining::None, |route| route.pipelining);
-        let permits = |pending: &PendingResponse| match pending {
-            PendingResponse::Ready(_) => true,
-            PendingResponse::Waiting { pipelining, .. } => pipelining.permits(next),
-        };
-        self.pending.len() < self.pending_max && self.pending.iter().all(permits)
-    }
-
-    fn ready_bytes(&self) -> usize {
-        let bytes = |pending: &PendingResponse| match pending {
-            PendingResponse::Ready(Response::Frame(frame)) => frame.len(),
-            _ => 0,
-        };
-        self.pending.iter().map(bytes).sum()
+        self.pending.permits(next)
     }
 
     /// Writes the responses that are ready, in order. Returns true if there were any.
@@ -372,15 +326,15 @@ impl ConnectionLoop {
         let mut frames: Vec<OutgoingFrame> = Vec::new();
         let mut closed = Ok(());
         let mut any = false;
-        while let Some(PendingResponse::Ready(_)) = self.pending.front() {
+        while let Some(response) = self.pending.pop_ready() {
             any = true;
-            match self.pending.pop_front() {
-                Some(PendingResponse::Ready(Response::Frame(frame))) => frames.push(frame),
-                Some(PendingResponse::Ready(Response::Close(reason))) => {
+            match response {
+                Response::Frame(frame) => frames.push(frame),
+                Response::Close(reason) => {
                     closed = Err(reason);
                     break;
                 }
-                _ => {}
+                Response::Nothing => {}
             }
         }
         if !frames.is_empty() {

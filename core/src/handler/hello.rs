@@ -92,8 +92,9 @@ fn problem(
     context: &ConnectionContext,
     hello: &HelloRequest,
 ) -> Option<(ErrorCode, String)> {
-    let replication = hello.purpose == ConnectionPurpose::Replication;
-    let wanted = if replication { ListenerPurposes::INTER_BROKER } else { ListenerPurposes::CONTROLLER };
+    let is_inter_broker =
+        matches!(hello.purpose, ConnectionPurpose::Replication | ConnectionPurpose::Transactions);
+    let wanted = if is_inter_broker { ListenerPurposes::INTER_BROKER } else { ListenerPurposes::CONTROLLER };
     if !context.purposes.intersects(wanted) {
         let message = format!("listener {} does not serve this purpose", context.listener);
         return Some((ErrorCode::CLUSTER_AUTHORIZATION_FAILED, message));
@@ -102,7 +103,7 @@ fn problem(
         let message = format!("both nodes have the id {}", hello.node);
         return Some((ErrorCode::DUPLICATE_BROKER_REGISTRATION, message));
     }
-    if replication { registered(handlers, hello.node, hello) } else { None }
+    if is_inter_broker { registered(handlers, hello.node, hello) } else { None }
 }
 
 /// Checks that the peer is the registered process of its node id. A registration that this node's image does not

@@ -13,6 +13,7 @@ mod broker_loggers;
 mod connection;
 mod connection_quotas;
 mod connection_timeouts;
+mod connection_transactions;
 mod controller;
 mod delete_records;
 mod describe_acls;
@@ -49,6 +50,7 @@ mod partitions;
 mod produce;
 mod redirects;
 mod request;
+mod response_queue;
 mod routes;
 mod sasl_authenticate;
 mod sasl_handshake;
@@ -120,6 +122,7 @@ const LOCAL_APIS: &[Declaration<Handler>] = &[
     sasl_handshake::API,
     telemetry::PUSH_API,
     telemetry::SUBSCRIBE_API,
+    transaction::write_txn_markers::API,
     unregister_controller::API,
 ];
 

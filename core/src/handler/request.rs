@@ -10,7 +10,7 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use futures_util::future::BoxFuture;
+use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use tokio::sync::oneshot;
 
 use super::connection_quotas::{ClientQuotas, ConnectionQuotas};
@@ -24,7 +24,7 @@ use crate::{
         apis::{Api, ListenerPurposes, Pipelining},
         bodies::{self, RequestBody, ResponseBody},
         header::{self, InternalFields},
-        internal::HelloRequest,
+        internal::{ConnectionPurpose, HelloRequest},
         memory_pool::MemoryPermit,
         outgoing::OutgoingFrame,
         primitives::Malformed,
@@ -55,6 +55,7 @@ pub struct ConnectionContext {
     /// See [`ConnectionContext::last_request`].
     last_request: AtomicU64,
     pub(super) producing_since: OnceLock<crate::partition::unknown_producers::ProducingSince>,
+    pub(super) transactions: parking_lot::Mutex<super::connection_transactions::ConnectionTransactions>,
     pub(super) quotas: ConnectionQuotas,
     pub(super) redirects: parking_lot::Mutex<super::redirects::Redirects>,
 }
@@ -79,6 +80,7 @@ impl ConnectionContext {
             client_id: OnceLock::new(),
             last_request: AtomicU64::new(0),
             producing_since: OnceLock::new(),
+            transactions: parking_lot::Mutex::default(),
             quotas: ConnectionQuotas::default(),
             redirects: parking_lot::Mutex::default(),
         }
@@ -110,6 +112,11 @@ impl ConnectionContext {
     #[must_use]
     pub fn client_id(&self) -> Option<&str> {
         self.client_id.get().map(String::as_str)
+    }
+
+    /// True if the peer is a broker that sends the requests of many transactions, and accepts responses in any order.
+    pub(super) fn is_multiplexed(&self) -> bool {
+        self.hello.get().is_some_and(|hello| hello.purpose == ConnectionPurpose::Transactions)
     }
 
     /// Returns the quotas of an encoded request; `None` if none applies. Nodes have none.
@@ -207,6 +214,12 @@ impl PendingResponse {
         let (response, complete_early, pipelining) = (Box::pin(response), None, Pipelining::None);
         Self::Waiting { response, complete_early, pipelining, is_cancelled_on_close: true }
     }
+}
+
+/// A connection polls all its requests at each event. In a set, `response` is polled only when it was woken.
+pub(super) fn polled_when_woken(response: impl Future<Output = Response>) -> impl Future<Output = Response> {
+    let mut response = FuturesUnordered::from_iter([response]);
+    async move { response.select_next_some().await }
 }
 
 impl Request {

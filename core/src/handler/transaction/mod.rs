@@ -1,1 +1,3 @@
 //! The APIs of transactions.
+
+pub(super) mod write_txn_markers;

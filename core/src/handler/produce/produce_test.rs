@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use bytes::Bytes;
 use bytes::BytesMut;
 use futures_util::FutureExt as _;
@@ -7,6 +9,7 @@ use tokio::io::AsyncWriteExt as _;
 use super::*;
 use crate::{
     handler::testing::{Bench, LIMITS, Peer, batch, framed},
+    ids::Offset,
     metadata::image::DurabilityLevel,
     protocol::{
         apis::{self, ApiKey},
