@@ -31,6 +31,8 @@ use super::{
         groups::GroupShards,
         metrics::{GroupCounters, GroupMetrics},
         shards::ReservedCall,
+        transactional_offsets::TransactionalOffsets,
+        transactions::{TransactionMetrics, TransactionShards},
     },
     metadata_log::MetadataLog,
     node::{BoundListeners, HasPart, NodeContext},
@@ -43,9 +45,13 @@ use super::{
         maintenance::log_cleaner::CleanerStatus,
         previous_run::{RunFile, StorageState},
     },
+    transactions::TransactionClient,
 };
 use crate::{
-    coordinator::group::{GroupShard, partition_of_group, request::Call},
+    coordinator::{
+        group::{GroupShard, partition_of_group, request::Call},
+        transaction::request::Call as TransactionCall,
+    },
     ids::{LogIndex, NodeId, PartitionId, ProducerId},
     metrics::HistogramSnapshot,
     partition::replica::Replica,
@@ -67,6 +73,7 @@ pub struct Broker {
     /// The replicas on this node.
     pub partitions: Arc<Partitions>,
     pub(super) groups: Arc<GroupShards>,
+    pub(super) transaction_shards: Arc<TransactionShards>,
     pub(super) producer_ids: Arc<ProducerIds>,
     pub(super) lifecycle: Arc<Lifecycle>,
     pub(crate) leader_quota: ReplicationQuota,
@@ -100,6 +107,7 @@ impl Broker {
             node: NodeContext::new(config, security, runtime),
             partitions: Arc::default(),
             groups: Arc::new(GroupShards::groups()),
+            transaction_shards: Arc::new(TransactionShards::transactions()),
             producer_ids: Arc::default(),
             lifecycle: Arc::default(),
             leader_quota: ReplicationQuota::of_leaders(),
@@ -345,9 +353,9 @@ impl Broker {
 
 /// Coordinators.
 impl Broker {
-    /// `None` while no transaction coordinator runs.
-    pub(crate) fn transaction_client(&self) -> Option<&Arc<super::transactions::TransactionClient>> {
-        None
+    /// `None` before the start of the node.
+    pub(crate) fn transaction_client(&self) -> Option<&Arc<TransactionClient>> {
+        Some(&self.parts.get()?.coordinators.transaction_client)
     }
 
     /// Sends a request to a group's coordinator, if it is on this node.
@@ -386,6 +394,47 @@ impl Broker {
     pub async fn group_metrics(&self) -> GroupMetrics {
         let Some(parts) = self.parts.get() else { return GroupMetrics::default() };
         parts.coordinators.group_metrics().await
+    }
+
+    pub(crate) async fn commit_transactional_offsets(
+        &self,
+        request: TransactionalOffsets,
+    ) -> Result<Vec<ErrorCode>, ErrorCode> {
+        self.parts
+            .get()
+            .ok_or(ErrorCode::NOT_COORDINATOR)?
+            .coordinators
+            .commit_transactional_offsets(request)
+            .await
+    }
+
+    /// Sends a request to the coordinator of a transactional id, if it is on this node.
+    ///
+    /// # Errors
+    /// As [`Broker::call_group`].
+    pub async fn call_transaction<C: TransactionCall>(
+        &self,
+        transactional_id: &str,
+        request: C,
+    ) -> Result<C::Response, ErrorCode> {
+        self.transaction_shards.call_id(self, transactional_id, request).await
+    }
+
+    /// Sends a request to the coordinator of a partition of `__transaction_state`.
+    ///
+    /// # Errors
+    /// As [`Broker::call_group`].
+    pub async fn call_transaction_partition<C: TransactionCall>(
+        &self,
+        index: i32,
+        request: C,
+    ) -> Result<C::Response, ErrorCode> {
+        self.transaction_shards.call_partition(self, index, request).await
+    }
+
+    /// Collects the metrics of this node's transaction coordinators. Values that are not available in time are missing.
+    pub async fn transaction_metrics(&self) -> TransactionMetrics {
+        self.transaction_shards.metrics(self).await
     }
 }
 

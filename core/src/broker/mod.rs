@@ -1,7 +1,7 @@
 //! A node of the cluster. [`start`] constructs its parts in this order, over a shared [`NodeContext`]:
 //!
 //! ```text
-//!   Storage ◄─ MetadataLog ◄─ ControllerServer ◄─ ControllerClient ◄─ Replication ◄─ Coordinators
+//!   Storage ◄─ MetadataLog ◄─ ControllerServer ◄─ ControllerClient ◄─ Replication ◄─ TransactionClient ◄─ Coordinators
 //! ```
 //! A part uses only earlier ones, and a task gets only its part. Request handlers use the facade [`Broker`], which exists before
 //! the parts, so that the listeners respond before anything else runs.
@@ -29,8 +29,8 @@ pub(crate) mod cluster_test;
 pub use config::BrokerConfig;
 pub use controller::describe_quorum::{TAG_CHANGE, TAG_PROBLEM, TAG_WARNING, describe_quorum, store_warning};
 pub use controller_client::{channel::ForwardError, forwarding::ClientIdentity, lifecycle::BrokerState};
-pub use coordinator::metrics::GroupMetrics;
-pub(crate) use coordinator::shards::ReservedCall;
+pub use coordinator::{metrics::GroupMetrics, transactions::TransactionMetrics};
+pub(crate) use coordinator::{shards::ReservedCall, transactional_offsets::TransactionalOffsets};
 pub use facade::Broker;
 pub use metadata_log::observer_server::observe;
 pub use node::{BoundListeners, ControllerLocation, HasPart, NodeContext};

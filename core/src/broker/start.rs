@@ -147,7 +147,7 @@ impl Bound {
         let controller_client =
             ControllerClient::new(&storage, &controller_server, listeners.endpoints, &broker.lifecycle);
         let replication = Replication::new(&storage, &controller_client, &broker.partitions);
-        let coordinators = Coordinators::new(&replication, &broker.groups);
+        let coordinators = Coordinators::new(&replication, &broker.groups, &broker.transaction_shards);
 
         let parts =
             Parts { storage, metadata_log, controller_server, controller_client, replication, coordinators };
@@ -192,7 +192,7 @@ fn spawn(broker: &Broker, parts: &Parts, opened: OpenedDirectories) {
         let stored = parts.storage.spawn(opened);
         parts.replication.spawn(stored);
         tasks.spawn(producer_id_blocks::run(parts.controller_client.clone(), broker.producer_ids.clone()));
-        parts.coordinators.spawn();
+        parts.coordinators.spawn(broker.producer_ids.clone());
     }
 }
 

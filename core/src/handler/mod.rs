@@ -109,6 +109,7 @@ const LOCAL_APIS: &[Declaration<Handler>] = &[
     group::offset_delete::API,
     group::offset_fetch::API,
     group::sync_group::API,
+    group::txn_offset_commit::API,
     hello::API,
     incremental_alter_configs::API,
     init_producer_id::API,

@@ -43,7 +43,8 @@ impl ProducerIds {
         }
     }
 
-    fn take(&self) -> Option<ProducerId> {
+    /// Returns `None` while the next block is requested.
+    pub(crate) fn take(&self) -> Option<ProducerId> {
         let mut id = None;
         self.blocks.send_if_modified(|blocks| {
             id = blocks.take();

@@ -1,6 +1,9 @@
 //! The group coordinators of a node.
 
-use super::shards::{ReservedCall, Shards};
+use super::{
+    metrics::GroupCounters,
+    shards::{ReservedCall, Shards},
+};
 use crate::{
     broker::node::NodeContext,
     coordinator::group::{GroupShard, request::Call},
@@ -9,7 +12,7 @@ use crate::{
 };
 
 /// The coordinators of consumer groups on this node.
-pub(crate) type GroupShards = Shards<GroupShard>;
+pub(crate) type GroupShards = Shards<GroupShard, GroupCounters>;
 
 impl GroupShards {
     pub(crate) fn groups() -> Self {
@@ -23,7 +26,7 @@ impl GroupShards {
         index: i32,
         request: C,
     ) -> Result<C::Response, ErrorCode> {
-        let response = self.call(node, index, request.into_request()).await?;
+        let response = self.call(node, index, request.into_request(), None).await?;
         C::response(response).ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)
     }
 }

@@ -3,14 +3,16 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    replay::{Position, Replay},
+    incoming_markers::{IncomingMarkers, WriteMarkers},
+    outgoing_markers::{OutgoingMarkers, send},
+    replay::Replay,
     shard_task::{Message, ShardTask, Uncommitted},
     steady_clock::SteadyClock,
-    writes::{PendingAppend, error_code, split},
+    writes::{PendingAppend, VerifiedTransaction, error_code, is_rejected_producer, split},
 };
 use crate::{
     broker::node::NodeContext,
-    coordinator::{Context, Output, Record, RequestId, Shard},
+    coordinator::{Context, Output, RequestId, Shard},
     ids::{LeaderEpoch, LogIndex, Offset},
     metadata::{Image, diff},
     protocol::errors::ErrorCode,
@@ -69,6 +71,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
                 self.expire(epoch);
                 self.next_deadline()
             };
+            self.send_markers(epoch);
             let timeout = async {
                 match deadline {
                     Some(left) => self.node.runtime.clock.sleep(left).await,
@@ -89,6 +92,9 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
                     if deletion.is_none() {
                         self.decide(epoch, S::remove_deleted_topics);
                     }
+                }
+                Some(markers) = self.outgoing_markers.written() => {
+                    self.decide(epoch, |shard, context| shard.markers_written(&markers, context));
                 }
                 message = self.messages.recv() => match message {
                     Some(message) => {
@@ -175,9 +181,11 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
                 {
                     let _ = respond.send(Err(ErrorCode::NOT_COORDINATOR));
                 }
-                Some(Message::Request { id, request, respond }) => {
+                Some(Message::Request { id, request, transaction, respond }) => {
                     self.waiting.insert(id, respond);
-                    if S::is_independent(&request) {
+                    if let Some(transaction) = transaction {
+                        self.handle_transactional(id, request, *transaction, epoch);
+                    } else if S::is_independent(&request) {
                         let context = context(&self.node, &self.clock, &self.image);
                         let output = self.shard.handle(id, request, &context);
                         self.collect(output, epoch);
@@ -186,6 +194,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
                         self.decide(epoch, |shard, context| shard.handle(id, request, context));
                     }
                 }
+                Some(Message::WriteMarkers(request)) => self.write_markers(request, epoch),
                 Some(Message::Cancel(id)) => {
                     if self.waiting.remove(&id).is_some() {
                         let _ = self.append(epoch);
@@ -199,6 +208,42 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
             }
         }
         let _ = self.append(epoch);
+    }
+
+    /// The records get a batch of their own, because its header names the producer.
+    fn handle_transactional(
+        &mut self,
+        id: RequestId,
+        request: S::Request,
+        transaction: VerifiedTransaction,
+        epoch: LeaderEpoch,
+    ) {
+        let _ = self.append(epoch);
+        self.pending_append.transaction = Some(transaction);
+        self.decide(epoch, |shard, context| Output {
+            may_split: false,
+            ..shard.handle_transactional(id, request, context)
+        });
+    }
+
+    fn write_markers(&mut self, request: WriteMarkers, epoch: LeaderEpoch) {
+        let _ = self.append(epoch);
+        if let Some(end) = self.incoming_markers.append(request, &mut self.shard, &self.replica, epoch) {
+            self.advance(end, epoch);
+        }
+    }
+
+    /// Sends the markers whose decision was committed in this leader epoch.
+    fn send_markers(&mut self, epoch: LeaderEpoch) {
+        for markers in self.shard.take_markers() {
+            self.outgoing_markers.push(markers, self.applied_end(), epoch);
+        }
+        if self.outgoing_markers.has_uncommitted()
+            && let Some(high_watermark) = self.committed_end(epoch)
+        {
+            self.outgoing_markers
+                .send_committed(high_watermark, |markers| send(&self.transaction_client, markers));
+        }
     }
 
     /// Adds the records and responses of an output to the next batch.
@@ -225,19 +270,18 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
 
     /// Appends the batch and applies its records. Its responses wait until they are committed.
     fn append(&mut self, epoch: LeaderEpoch) -> Result<(), ErrorCode> {
-        let PendingAppend { records, responses, .. } = std::mem::take(&mut self.pending_append);
-        if !records.is_empty()
-            && let Err(error) = self.append_records(&records, epoch)
+        let pending = std::mem::take(&mut self.pending_append);
+        if !pending.records.is_empty()
+            && let Err(error) = self.append_records(&pending, epoch)
         {
             let context = context(&self.node, &self.clock, &self.image);
-            let abandoned = self.shard.append_failed(&records, &context);
-            for (request, _) in responses.into_iter().chain(abandoned.responses) {
+            let abandoned = self.shard.append_failed(&pending.records, &context);
+            for (request, _) in pending.responses.into_iter().chain(abandoned.responses) {
                 self.respond(request, Err(error));
             }
             return Err(error);
         }
-        let end = self.position.map_or(Offset::default(), |position| position.next);
-        self.respond_after(end, responses, epoch);
+        self.respond_after(self.applied_end(), pending.responses, epoch);
         Ok(())
     }
 
@@ -258,7 +302,11 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
         self.uncommitted.push_back(Uncommitted { end, deadline, responses });
     }
 
-    fn append_records(&mut self, records: &[Record], epoch: LeaderEpoch) -> Result<(), ErrorCode> {
+    fn append_records(
+        &mut self,
+        pending: &PendingAppend<S::Response>,
+        epoch: LeaderEpoch,
+    ) -> Result<(), ErrorCode> {
         let failed = |error: &dyn std::fmt::Display| {
             tracing::warn!(
                 "{}-{}: the records of the coordinator were not appended: {error}",
@@ -267,19 +315,27 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
             );
         };
         let wall_ms = self.node.runtime.clock.wall_ms();
-        let batch = PendingAppend::<S::Response>::encode(records, wall_ms).map_err(|error| {
+        let batch = pending.encode(wall_ms).map_err(|error| {
             failed(&error);
             ErrorCode::UNKNOWN_SERVER_ERROR
         })?;
-        let written = self.replica.append_as_coordinator(&batch, epoch).map_err(|error| {
-            failed(&error);
+        let written = match pending.transaction {
+            Some(VerifiedTransaction { guard, .. }) => {
+                self.replica.append_in_transaction_as_coordinator(&batch, epoch, guard)
+            }
+            None => self.replica.append_as_coordinator(&batch, epoch),
+        };
+        let written = written.map_err(|error| {
+            if !is_rejected_producer(&error) {
+                failed(&error);
+            }
             error_code(&error)
         })?;
         let mut replay = Replay::new(&mut self.shard, &self.replica.topic, self.replica.partition.index);
-        for (offset, record) in (written.base_offset.0..).zip(records) {
-            replay.record(Offset(offset), record);
+        for (offset, record) in (written.base_offset.0..).zip(&pending.records) {
+            replay.record(Offset(offset), pending.transaction.map(|open| open.producer), record);
         }
-        self.position = self.position.map(|position| Position { next: written.end, epoch, ..position });
+        self.advance(written.end, epoch);
         Ok(())
     }
 
@@ -293,6 +349,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
     fn respond_to_committed(&mut self, epoch: LeaderEpoch) {
         let Some(high_watermark) = self.committed_end(epoch) else { return };
         self.shard.commit(high_watermark);
+        self.incoming_markers.respond_to_committed(high_watermark);
         let now = self.clock.now();
         while let Some(first) = self.uncommitted.pop_front() {
             let is_committed = first.end <= high_watermark;
@@ -317,6 +374,8 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
     /// Ends the leadership. The clients of all waiting requests look up the new coordinator.
     fn resign(&mut self) {
         self.uncommitted.clear();
+        self.incoming_markers = IncomingMarkers::default();
+        self.outgoing_markers = OutgoingMarkers::default();
         self.pending_append = PendingAppend::default();
         for (_, respond) in std::mem::take(&mut self.waiting) {
             let _ = respond.send(Err(ErrorCode::NOT_COORDINATOR));

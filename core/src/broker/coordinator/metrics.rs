@@ -32,7 +32,7 @@ use crate::{
 type GroupTopic = (Arc<str>, Arc<str>);
 
 /// The time for all coordinators together, and then for the other brokers. Metrics that take longer are missing.
-const READ_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The number of committed offsets of a shard whose lag is computed: some hundred groups, and a few ms of the coordinator's
 /// thread.

@@ -5,24 +5,34 @@
 //! coordinator share a thread, so that a slow disk does not delay other requests.
 
 pub(crate) mod groups;
+mod incoming_markers;
 mod leader;
+mod local;
 pub(crate) mod metrics;
+mod outgoing_markers;
 mod replay;
 mod shard_task;
 pub(crate) mod shards;
 mod steady_clock;
+pub(crate) mod transactional_offsets;
+pub(crate) mod transactions;
 mod writes;
 
 use std::sync::Arc;
 
-use self::groups::GroupShards;
+use self::{groups::GroupShards, local::LocalShards, transactions::TransactionShards};
 use crate::{
     broker::{
-        controller_client::lifecycle::Lifecycle,
+        controller_client::{lifecycle::Lifecycle, producer_ids::ProducerIds},
         node::NodeContext,
         replication::{Replication, partitions::Partitions},
+        transactions::TransactionClient,
     },
-    coordinator::group::{GroupConfig, GroupShard},
+    coordinator::{
+        group::{GroupConfig, GroupShard},
+        transaction::{TransactionConfig, TransactionShard},
+    },
+    metadata::internal_topics::TRANSACTION_STATE,
 };
 
 /// Runs the shards of this node on the replicas of the internal topics.
@@ -31,24 +41,58 @@ pub(crate) struct Coordinators {
     partitions: Arc<Partitions>,
     lifecycle: Arc<Lifecycle>,
     groups: Arc<GroupShards>,
+    transactions: Arc<TransactionShards>,
+    pub(super) transaction_client: Arc<TransactionClient>,
 }
 
 impl Coordinators {
-    pub(super) fn new(replication: &Replication, groups: &Arc<GroupShards>) -> Arc<Self> {
+    pub(super) fn new(
+        replication: &Arc<Replication>,
+        groups: &Arc<GroupShards>,
+        transactions: &Arc<TransactionShards>,
+    ) -> Arc<Self> {
+        let local = LocalShards {
+            node: replication.node.clone(),
+            groups: groups.clone(),
+            transactions: transactions.clone(),
+        };
         Arc::new(Self {
             node: replication.node.clone(),
             partitions: replication.partitions.clone(),
             lifecycle: replication.controller.lifecycle.clone(),
             groups: groups.clone(),
+            transactions: transactions.clone(),
+            transaction_client: TransactionClient::new(replication, Arc::new(local)),
         })
     }
 
     /// Spawns the thread of each coordinator.
-    pub(super) fn spawn(self: &Arc<Self>) {
+    pub(super) fn spawn(self: &Arc<Self>, producer_ids: Arc<ProducerIds>) {
         let coordinators = self.clone();
         self.node.runtime.tasks.spawn_thread("group-coordinator", async move {
             let new_shard = |node: &NodeContext| GroupShard::new(node.settings(GroupConfig::read));
-            coordinators.groups.run_shards(coordinators.clone(), new_shard).await;
+            let groups = coordinators.groups.run_shards(coordinators.clone(), new_shard);
+            tokio::join!(groups, coordinators.spawn_transactions(producer_ids));
+        });
+    }
+
+    /// Spawns the thread of the transaction coordinator once its topic exists. Many clusters never have it.
+    async fn spawn_transactions(self: &Arc<Self>, producer_ids: Arc<ProducerIds>) {
+        let tasks = &self.node.runtime.tasks;
+        let mut applied = self.node.applied();
+        while self.node.image().topic(TRANSACTION_STATE).is_none() {
+            tokio::select! { biased;
+                () = tasks.stopping() => return,
+                changed = applied.changed() => if changed.is_err() { return },
+            }
+        }
+        let (coordinators, counters) = (self.clone(), self.transactions.counters.clone());
+        let new_shard = move |node: &NodeContext| {
+            let (config, ids) = (node.settings(TransactionConfig::read), producer_ids.clone());
+            TransactionShard::new(config, Box::new(move || ids.take()), counters.clone())
+        };
+        tasks.spawn_thread("txn-coordinator", async move {
+            coordinators.transactions.run_shards(coordinators.clone(), new_shard).await;
         });
     }
 }

@@ -6,11 +6,12 @@ use bytes::Bytes;
 
 use crate::{
     coordinator::{Record, Shard},
-    ids::{LeaderEpoch, Offset},
+    ids::{LeaderEpoch, Offset, ProducerId},
     protocol::{
         batch::{Batch, BatchError, Batches},
         record_filter::DecompressedBatch,
         records::Records,
+        transaction::MarkerRecord,
     },
 };
 
@@ -47,14 +48,21 @@ impl<'a, S: Shard> Replay<'a, S> {
             let header = batch.header();
             if !header.attributes.is_control() {
                 self.batch(&batch, position.next);
+            } else if let Some(marker) = MarkerRecord::read(&batch) {
+                self.shard.apply_marker(header.base_offset, header.producer_id, marker.result);
             }
             position = Position { next: header.next_offset(), epoch: header.leader_epoch, ..position };
         }
         Ok(position)
     }
 
-    pub(super) fn record(&mut self, offset: Offset, record: &Record) {
-        if let Err(error) = self.shard.apply(offset, record) {
+    /// Applies a record, which may be part of a producer's transaction.
+    pub(super) fn record(&mut self, offset: Offset, transaction: Option<ProducerId>, record: &Record) {
+        let applied = match transaction {
+            Some(producer) => self.shard.apply_transactional(producer, record),
+            None => self.shard.apply(offset, record),
+        };
+        if let Err(error) = applied {
             self.skip(offset, 1, &error);
         }
     }
@@ -66,6 +74,7 @@ impl<'a, S: Shard> Replay<'a, S> {
             Ok(payload) => payload,
             Err(error) => return self.skip(header.base_offset, header.count, &error),
         };
+        let transaction = header.attributes.is_transactional().then_some(header.producer_id);
         let mut next = header.base_offset;
         for (read, record) in (0..).zip(Records::of(&payload, header.count)) {
             let record = match record {
@@ -79,7 +88,7 @@ impl<'a, S: Shard> Replay<'a, S> {
             }
             let value = record.value.map(|value| payload.slice_ref(value));
             match record.key {
-                Some(key) => self.record(offset, &Record { key: payload.slice_ref(key), value }),
+                Some(key) => self.record(offset, transaction, &Record { key: payload.slice_ref(key), value }),
                 None => self.skip(offset, 1, &"the record has no key"),
             }
         }

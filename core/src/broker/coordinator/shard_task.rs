@@ -10,13 +10,15 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{
     Coordinators,
+    incoming_markers::{IncomingMarkers, WriteMarkers},
+    outgoing_markers::OutgoingMarkers,
     replay::{Position, Replay},
     shards::ShardState,
     steady_clock::SteadyClock,
-    writes::PendingAppend,
+    writes::{PendingAppend, VerifiedTransaction},
 };
 use crate::{
-    broker::{controller_client::lifecycle::Lifecycle, node::NodeContext},
+    broker::{controller_client::lifecycle::Lifecycle, node::NodeContext, transactions::TransactionClient},
     coordinator::{RequestId, Shard},
     ids::{LeaderEpoch, Offset},
     metadata::{Image, configs::keys},
@@ -34,7 +36,7 @@ const FOLLOW_INTERVAL: Duration = Duration::from_millis(100);
 /// The pause after a failed read. The log may be repaired, or another node may become the leader.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A longer load is logged, because the groups of the partition wait for it.
+/// A longer load is logged, because the clients of the partition wait for it.
 const SLOW_LOAD_MIN: Duration = Duration::from_millis(500);
 
 /// Returns the response of a request to its handler.
@@ -44,8 +46,11 @@ pub(super) enum Message<S: Shard> {
     Request {
         id: RequestId,
         request: S::Request,
+        /// The transaction that the request's records become part of.
+        transaction: Option<Box<VerifiedTransaction>>,
         respond: Respond<S>,
     },
+    WriteMarkers(WriteMarkers),
     /// The client of a waiting request has disconnected.
     Cancel(RequestId),
 }
@@ -53,6 +58,7 @@ pub(super) enum Message<S: Shard> {
 pub(super) struct ShardTask<S: Shard, F> {
     pub(super) node: Arc<NodeContext>,
     pub(super) lifecycle: Arc<Lifecycle>,
+    pub(super) transaction_client: Arc<TransactionClient>,
     pub(super) replica: Arc<Replica>,
     pub(super) clock: Arc<SteadyClock>,
     /// The time by which the records of a request must be committed.
@@ -60,7 +66,7 @@ pub(super) struct ShardTask<S: Shard, F> {
     new_shard: F,
     pub(super) shard: S,
     /// The end of the applied records; `None` if nothing was applied.
-    pub(super) position: Option<Position>,
+    position: Option<Position>,
     /// The image of the leader's last decision. A follower has an empty one, so that it keeps no outdated image in memory.
     pub(super) image: Arc<Image>,
     pub(super) messages: mpsc::Receiver<Message<S>>,
@@ -70,6 +76,8 @@ pub(super) struct ShardTask<S: Shard, F> {
     /// The next append.
     pub(super) pending_append: PendingAppend<S::Response>,
     pub(super) uncommitted: VecDeque<Uncommitted<S::Response>>,
+    pub(super) incoming_markers: IncomingMarkers,
+    pub(super) outgoing_markers: OutgoingMarkers,
 }
 
 /// Responses that are sent when the high watermark reaches `end`.
@@ -90,6 +98,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
         Self {
             node: coordinators.node.clone(),
             lifecycle: coordinators.lifecycle.clone(),
+            transaction_client: coordinators.transaction_client.clone(),
             replica,
             clock,
             commit_timeout: coordinators.node.value(keys::OFFSETS_COMMIT_TIMEOUT_MS),
@@ -102,6 +111,8 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
             waiting: BTreeMap::new(),
             pending_append: PendingAppend::default(),
             uncommitted: VecDeque::new(),
+            incoming_markers: IncomingMarkers::default(),
+            outgoing_markers: OutgoingMarkers::default(),
         }
     }
 
@@ -185,6 +196,18 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
     fn is_committed(&self) -> bool {
         let high_watermark = self.replica.progress().high_watermark;
         self.position.is_some_and(|position| position.next <= high_watermark)
+    }
+
+    /// The end of the applied records.
+    pub(super) fn applied_end(&self) -> Offset {
+        self.position.map_or(Offset::default(), |position| position.next)
+    }
+
+    /// Moves the position past the leader's own append, which may have been empty.
+    pub(super) fn advance(&mut self, end: Offset, epoch: LeaderEpoch) {
+        if let Some(position) = self.position.as_mut().filter(|position| position.next < end) {
+            (position.next, position.epoch) = (end, epoch);
+        }
     }
 
     pub(super) fn leads(&self, epoch: LeaderEpoch) -> bool {

@@ -14,16 +14,18 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{
     Coordinators,
-    metrics::GroupCounters,
+    incoming_markers::WriteMarkers,
     shard_task::{Message, ShardTask},
     steady_clock::SteadyClock,
+    writes::VerifiedTransaction,
 };
 use crate::{
     broker::node::NodeContext,
     coordinator::{RequestId, Shard},
     ids::{NodeId, PartitionId},
+    metadata::configs::keys,
     partition::replica::Replica,
-    protocol::errors::ErrorCode,
+    protocol::{errors::ErrorCode, transaction::Marker},
     runtime::watch,
 };
 
@@ -36,12 +38,12 @@ const LOAD_WAIT_MAX: Duration = Duration::from_millis(500);
 /// The interval in which replicas are looked up that this node has according to the metadata, but has not opened yet.
 const REPLICA_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The shards of one internal topic on this node.
-pub(crate) struct Shards<S: Shard> {
+/// The shards of one internal topic on this node, with counters of the type `C`.
+pub(crate) struct Shards<S: Shard, C> {
     topic: &'static str,
     shards: RwLock<BTreeMap<PartitionId, ShardHandle<S>>>,
     next_request: AtomicU64,
-    pub(crate) counters: GroupCounters,
+    pub(crate) counters: Arc<C>,
 }
 
 struct ShardHandle<S: Shard> {
@@ -59,13 +61,13 @@ pub(super) enum ShardState {
     Leader,
 }
 
-impl<S: Shard> Shards<S> {
+impl<S: Shard, C: Default> Shards<S, C> {
     pub(super) fn new(topic: &'static str) -> Self {
         Self {
             topic,
             shards: RwLock::default(),
             next_request: AtomicU64::default(),
-            counters: GroupCounters::default(),
+            counters: Arc::default(),
         }
     }
 
@@ -78,16 +80,38 @@ impl<S: Shard> Shards<S> {
         node: &NodeContext,
         index: i32,
         request: S::Request,
+        transaction: Option<VerifiedTransaction>,
     ) -> Result<S::Response, ErrorCode> {
         let messages = self.leader(node, index).await?;
         let id = RequestId(self.next_request.fetch_add(1, Ordering::Relaxed));
         let (respond, response) = oneshot::channel();
-        let message = Message::Request { id, request, respond };
+        let message = Message::Request { id, request, transaction: transaction.map(Box::new), respond };
         messages.send(message).await.map_err(|_| ErrorCode::NOT_COORDINATOR)?;
         let mut cancel = CancelOnDrop { messages: &messages, id, is_waiting: true };
         let response = response.await.unwrap_or(Err(ErrorCode::NOT_COORDINATOR));
         cancel.is_waiting = false;
         response
+    }
+
+    /// Appends markers to the partition of a shard. Returns the code of each for WriteTxnMarkers, once they are committed.
+    pub(super) async fn write_markers(
+        &self,
+        node: &NodeContext,
+        index: i32,
+        markers: Vec<Marker>,
+    ) -> Vec<ErrorCode> {
+        let count = markers.len();
+        let written = async {
+            let (respond, response) = oneshot::channel();
+            let messages = self.leader(node, index).await.ok()?;
+            messages.send(Message::WriteMarkers(WriteMarkers { markers, respond })).await.ok()?;
+            response.await.ok()
+        };
+        match node.runtime.clock.timeout(node.value(keys::OFFSETS_COMMIT_TIMEOUT_MS), written).await {
+            Ok(Some(results)) => results,
+            Ok(None) => vec![ErrorCode::NOT_LEADER_OR_FOLLOWER; count],
+            Err(_) => vec![ErrorCode::REQUEST_TIMED_OUT; count],
+        }
     }
 
     /// Reserves a place in the queue of a shard that this node already leads; `None` if a request would have to wait. Requests
@@ -103,7 +127,11 @@ impl<S: Shard> Shards<S> {
     }
 
     /// Returns the queue of a shard that this node leads. Waits for a short time if it is about to lead it.
-    async fn leader(&self, node: &NodeContext, index: i32) -> Result<mpsc::Sender<Message<S>>, ErrorCode> {
+    pub(super) async fn leader(
+        &self,
+        node: &NodeContext,
+        index: i32,
+    ) -> Result<mpsc::Sender<Message<S>>, ErrorCode> {
         let clock = &node.runtime.clock;
         let deadline = clock.now().plus(LOAD_WAIT_MAX);
         loop {
@@ -227,7 +255,7 @@ impl<S: Shard> ReservedCall<S> {
         request: S::Request,
     ) -> impl Future<Output = Result<S::Response, ErrorCode>> + Send + 'static {
         let (respond, response) = oneshot::channel();
-        self.permit.send(Message::Request { id: self.id, request, respond });
+        self.permit.send(Message::Request { id: self.id, request, transaction: None, respond });
         async move { response.await.unwrap_or(Err(ErrorCode::NOT_COORDINATOR)) }
     }
 }

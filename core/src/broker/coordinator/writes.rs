@@ -2,7 +2,8 @@
 
 use crate::{
     coordinator::{Output, Record, RequestId},
-    partition::replica::ProduceError,
+    ids::ProducerId,
+    partition::replica::{ProduceError, VerificationGuard},
     protocol::{
         batch::HEADER_BYTES,
         builder::{BatchBuilder, NewRecord},
@@ -14,16 +15,29 @@ use crate::{
 /// The maximum size of the lengths, timestamp and offset of a record.
 const RECORD_OVERHEAD_BYTES: usize = 32;
 
+/// The batches of a coordinator have no sequence numbers.
+const NO_SEQUENCE: i32 = -1;
+
+/// A transaction that includes the shard's partition, according to its coordinator.
+#[derive(Clone, Copy)]
+pub(super) struct VerifiedTransaction {
+    pub(super) producer: ProducerId,
+    pub(super) producer_epoch: i16,
+    /// `None` if the transaction was open in the partition already.
+    pub(super) guard: Option<VerificationGuard>,
+}
+
 /// Records that are appended together, and the responses that wait for them.
 pub(super) struct PendingAppend<R> {
     pub(super) records: Vec<Record>,
     pub(super) responses: Vec<(RequestId, Result<R, ErrorCode>)>,
+    pub(super) transaction: Option<VerifiedTransaction>,
     bytes: usize,
 }
 
 impl<R> Default for PendingAppend<R> {
     fn default() -> Self {
-        Self { records: Vec::new(), responses: Vec::new(), bytes: HEADER_BYTES }
+        Self { records: Vec::new(), responses: Vec::new(), transaction: None, bytes: HEADER_BYTES }
     }
 }
 
@@ -39,9 +53,12 @@ impl<R> PendingAppend<R> {
     }
 
     /// Encodes the records with the time of the append, in ms since the Unix epoch.
-    pub(super) fn encode(records: &[Record], wall_ms: i64) -> Result<Vec<u8>, CompressionError> {
+    pub(super) fn encode(&self, wall_ms: i64) -> Result<Vec<u8>, CompressionError> {
         let mut builder = BatchBuilder::new(Codec::None.into());
-        for record in records {
+        if let Some(VerifiedTransaction { producer, producer_epoch, .. }) = self.transaction {
+            builder = builder.producer(producer, producer_epoch, NO_SEQUENCE).transactional();
+        }
+        for record in &self.records {
             builder = builder.record(&NewRecord {
                 timestamp: wall_ms,
                 key: Some(record.key.to_vec()),
@@ -80,11 +97,17 @@ fn bytes_of(records: &[Record]) -> usize {
     records.iter().map(|record| record.key.len() + value(record) + RECORD_OVERHEAD_BYTES).sum()
 }
 
+/// Returns whether the append failed because the producer is fenced or its transaction has ended.
+pub(super) fn is_rejected_producer(error: &ProduceError) -> bool {
+    matches!(error, ProduceError::Transaction(_)) || error.error_code() == ErrorCode::INVALID_PRODUCER_EPOCH
+}
+
 /// The error that the clients of a coordinator get for a failed append, as in Kafka.
 pub(super) fn error_code(error: &ProduceError) -> ErrorCode {
     match error.error_code() {
         ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::KAFKA_STORAGE_ERROR => ErrorCode::NOT_COORDINATOR,
         ErrorCode::NOT_ENOUGH_REPLICAS => ErrorCode::COORDINATOR_NOT_AVAILABLE,
+        code if is_rejected_producer(error) => code,
         _ => ErrorCode::UNKNOWN_SERVER_ERROR,
     }
 }

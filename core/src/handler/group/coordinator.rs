@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use crate::{
-    broker::ReservedCall,
+    broker::{ReservedCall, TransactionalOffsets},
     coordinator::group::{GroupShard, request::Call},
     handler::handlers::Handlers,
     protocol::errors::ErrorCode,
@@ -53,6 +53,17 @@ impl Handlers {
             return Err(ErrorCode::INVALID_GROUP_ID);
         }
         self.call_group(group, request).await
+    }
+
+    pub(super) async fn commit_transactional_offsets(
+        &self,
+        group: &Allowed<Group>,
+        offsets: TransactionalOffsets,
+    ) -> Result<Vec<ErrorCode>, ErrorCode> {
+        if group.name().is_empty() {
+            return Err(ErrorCode::INVALID_GROUP_ID);
+        }
+        self.broker.commit_transactional_offsets(offsets).await
     }
 
     pub(super) fn reserve_group_call(&self, group: &Allowed<Group>) -> Option<ReservedCall<GroupShard>> {

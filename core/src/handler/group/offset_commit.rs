@@ -21,7 +21,7 @@ use crate::{
         offset_commit::{OffsetCommitPartition, OffsetCommitRequest, OffsetCommitResponse},
     },
     runtime::Moment,
-    security::authorizer::Operation,
+    security::authorizer::{Allowed, Caller, Operation},
 };
 
 pub(in crate::handler) const API: Declaration<Handler> = Declaration {
@@ -45,8 +45,39 @@ fn begin(
     let requested = OffsetCommitRequest::decode(&request.body, request.version)?;
     let group = match request.caller.check(Operation::Read, Group::new(&requested.group)) {
         Ok(group) => group,
-        Err(error) => return Ok(PendingResponse::Ready(denied(&request, requested, error))),
+        Err(error) => return Ok(PendingResponse::Ready(encode(&request, &denied(requested, error)))),
     };
+    let has_new_errors = request.version >= GROUP_ID_NOT_FOUND;
+    let (commit, response) = select_offsets(handlers, &request.caller, &group, requested, has_new_errors);
+    if commit.offsets.is_empty() {
+        return Ok(PendingResponse::Ready(encode(&request, &response)));
+    }
+    let waiting =
+        Waiting { received: handlers.broker.runtime.clock.now(), count: commit.offsets.len(), request };
+    let handlers = handlers.clone();
+    Ok(match handlers.reserve_group_call(&group) {
+        // The commits of a connection keep their order while several wait.
+        Some(call) => {
+            let results = call.begin(commit);
+            let response = async move { waiting.respond(&handlers, response, results.await) };
+            PendingResponse::pipelined(response, Pipelining::OffsetCommit)
+        }
+        // The coordinator loads its partition, or has a full queue.
+        None => PendingResponse::later(async move {
+            let results = handlers.call_group(&group, commit).await;
+            waiting.respond(&handlers, response, results)
+        }),
+    })
+}
+
+/// Returns the commit of the partitions that exist and that the caller may read, and a response with the errors of the others.
+pub(super) fn select_offsets(
+    handlers: &Handlers,
+    caller: &Caller,
+    group: &Allowed<Group>,
+    requested: OffsetCommitRequest,
+    supports_group_id_not_found: bool,
+) -> (CommitOffsets, OffsetCommitResponse) {
     let image = handlers.broker.image_arc();
     let wall_ms = handlers.broker.runtime.clock.wall_ms();
     let expire_time_ms =
@@ -55,12 +86,12 @@ fn begin(
         group: group.id(),
         identity: member::identity(&requested.member, requested.instance.as_ref()),
         generation: requested.generation,
-        supports_group_id_not_found: request.version >= GROUP_ID_NOT_FOUND,
+        supports_group_id_not_found,
         offsets: Vec::new(),
     };
     let mut response = OffsetCommitResponse::default();
     for (topic, partitions) in requested.topics.into_iter().filter(|(_, partitions)| !partitions.is_empty()) {
-        let found = find_topic(&image, &request.caller, Operation::Read, &topic);
+        let found = find_topic(&image, caller, Operation::Read, &topic);
         // The error of partitions that exist comes from the coordinator.
         let error = |index| match found {
             Ok(topic) if topic.partition(index).is_some() => ErrorCode::NONE,
@@ -81,34 +112,19 @@ fn begin(
         set_results(&mut response, vec![ErrorCode::INVALID_COMMIT_OFFSET_SIZE; commit.offsets.len()]);
         commit.offsets.clear();
     }
-    if commit.offsets.is_empty() {
-        let response = request.respond_raw(&response, |buffer| response.encode(buffer, request.version));
-        return Ok(PendingResponse::Ready(response));
-    }
-    let waiting =
-        Waiting { received: handlers.broker.runtime.clock.now(), count: commit.offsets.len(), request };
-    let handlers = handlers.clone();
-    Ok(match handlers.reserve_group_call(&group) {
-        // The commits of a connection keep their order while several wait.
-        Some(call) => {
-            let results = call.begin(commit);
-            let response = async move { waiting.respond(&handlers, response, results.await) };
-            PendingResponse::pipelined(response, Pipelining::OffsetCommit)
-        }
-        // The coordinator loads its partition, or has a full queue.
-        None => PendingResponse::later(async move {
-            let results = handlers.call_group(&group, commit).await;
-            waiting.respond(&handlers, response, results)
-        }),
-    })
+    (commit, response)
 }
 
-fn denied(request: &Request, requested: OffsetCommitRequest, error: ErrorCode) -> Response {
+pub(super) fn denied(requested: OffsetCommitRequest, error: ErrorCode) -> OffsetCommitResponse {
     let mut response = OffsetCommitResponse::default();
     for (topic, partitions) in requested.topics {
         response.topics.push((topic, partitions.iter().map(|one| (one.index, error)).collect()));
     }
-    request.respond_raw(&response, |buffer| response.encode(buffer, request.version))
+    response
+}
+
+fn encode(request: &Request, response: &OffsetCommitResponse) -> Response {
+    request.respond_raw(response, |buffer| response.encode(buffer, request.version))
 }
 
 /// A request whose offsets were sent to the coordinator.
@@ -132,7 +148,7 @@ impl Waiting {
             handlers.broker.group_counters().offsets_committed(count, latency);
         }
         set_results(&mut response, results.unwrap_or_else(|error| vec![error; count]));
-        request.respond_raw(&response, |buffer| response.encode(buffer, request.version))
+        encode(&request, &response)
     }
 }
 
@@ -153,7 +169,7 @@ fn offset_commit(
 }
 
 /// Sets the coordinator's results for the partitions that were sent to it.
-fn set_results(response: &mut OffsetCommitResponse, results: Vec<ErrorCode>) {
+pub(super) fn set_results(response: &mut OffsetCommitResponse, results: Vec<ErrorCode>) {
     let partitions = response.topics.iter_mut().flat_map(|(_, partitions)| partitions);
     let sent = partitions.filter(|(_, error)| error.is_none());
     sent.zip(results).for_each(|((_, error), result)| *error = result);

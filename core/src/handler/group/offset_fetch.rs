@@ -5,6 +5,8 @@ use std::{
     sync::Arc,
 };
 
+use futures_util::future::join_all;
+
 use super::coordinator::Group;
 use crate::{
     controller::distinct,
@@ -43,6 +45,9 @@ pub(in crate::handler) const API: Declaration<Handler> = Declaration {
 /// The first version with topic ids.
 const TOPIC_IDS: i16 = 10;
 
+/// The groups of a request that are fetched together, because each may wait for a transaction.
+const CONCURRENT_GROUPS_MAX: usize = 30;
+
 fn begin(
     handlers: &Arc<Handlers>,
     _: &Arc<ConnectionContext>,
@@ -52,10 +57,12 @@ fn begin(
     let handlers = handlers.clone();
     Ok(PendingResponse::later(async move {
         let mut response = OffsetFetchResponse::default();
-        for group in distinct(requested.groups, |one| one.group.clone()) {
-            response.groups.push(
-                fetch(&handlers, &request.caller, group, requested.require_stable, request.version).await,
-            );
+        let mut groups = distinct(requested.groups, |one| one.group.clone()).into_iter().peekable();
+        let fetch =
+            |group| fetch(&handlers, &request.caller, group, requested.require_stable, request.version);
+        while groups.peek().is_some() {
+            let fetches = join_all(groups.by_ref().take(CONCURRENT_GROUPS_MAX).map(fetch));
+            response.groups.extend(fetches.await);
         }
         request.respond_raw(&response, |buffer| response.encode(buffer, request.version))
     }))
@@ -137,6 +144,9 @@ fn fetched_topic(
         TopicRef::Name(text(&*fetched.topic))
     };
     let partitions = fetched.partitions.into_iter().map(|(index, offset)| match offset {
+        _ if fetched.unstable.contains(&index) => {
+            FetchedOffset::none(index, ErrorCode::UNSTABLE_OFFSET_COMMIT)
+        }
         Some(OffsetAndMetadata { offset, leader_epoch, metadata, .. }) => FetchedOffset {
             index,
             offset,

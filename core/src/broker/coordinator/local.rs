@@ -1,0 +1,56 @@
+//! Serves the requests that this broker would otherwise send to its own coordinators over a connection.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+
+use super::{groups::GroupShards, transactions::TransactionShards};
+use crate::{
+    broker::{
+        node::NodeContext,
+        transactions::{AddPartitions, LocalCoordinators},
+    },
+    coordinator::transaction::request::{self, Producer, VerifyPartitions},
+    protocol::{
+        errors::ErrorCode,
+        transaction::{Marker, TransactionVersion},
+    },
+};
+
+pub(super) struct LocalShards {
+    pub(super) node: Arc<NodeContext>,
+    pub(super) groups: Arc<GroupShards>,
+    pub(super) transactions: Arc<TransactionShards>,
+}
+
+impl LocalCoordinators for LocalShards {
+    fn write_group_markers(&self, index: i32, markers: Vec<Marker>) -> BoxFuture<'_, Vec<ErrorCode>> {
+        Box::pin(self.groups.write_markers(&self.node, index, markers))
+    }
+
+    fn add_partitions(&self, request: AddPartitions) -> BoxFuture<'_, Vec<ErrorCode>> {
+        let count = request.partitions.len();
+        Box::pin(async move { self.add(request).await.unwrap_or_else(|error| vec![error; count]) })
+    }
+}
+
+impl LocalShards {
+    /// The partitions exist, because this broker leads them.
+    async fn add(&self, request: AddPartitions) -> Result<Vec<ErrorCode>, ErrorCode> {
+        let AddPartitions { transactional_id, partitions, .. } = request;
+        let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
+        let (id, count) = (transactional_id.clone(), partitions.len());
+        if request.verify_only {
+            let verify = VerifyPartitions { transactional_id, producer, partitions };
+            let included = self.transactions.call_id(&self.node, &id, verify).await?;
+            let code =
+                |is_included| if is_included { ErrorCode::NONE } else { ErrorCode::TRANSACTION_ABORTABLE };
+            return Ok(included.into_iter().map(code).collect());
+        }
+        let version = TransactionVersion::V2;
+        let add =
+            request::AddPartitions { transactional_id, producer, partitions, version, connection: None };
+        self.transactions.call_id(&self.node, &id, add).await?;
+        Ok(vec![ErrorCode::NONE; count])
+    }
+}
