@@ -7,6 +7,9 @@
 //! A copy continues with the next leader by its *cleaned end*: the lowest first dirty offset of the logs that it was fetched
 //! from, with the leader epoch of the record before it. The copy has no record that a tombstone below this offset deletes.
 //! Leaders compute it; the follower keeps it in memory and sends it with each fetch.
+//!
+//! The marker of a transaction counts as a tombstone. The cleaned end does not cover markers, so a follower with an open
+//! transaction does not send it.
 
 use std::time::Duration;
 

@@ -5,8 +5,10 @@ use std::{collections::BTreeMap, collections::VecDeque, io, sync::Arc};
 use thiserror::Error;
 
 use super::{
+    aborted_window::AbortedWindow,
     batch_filter::{BatchFilter, FilteredBatch},
     batch_reader::BatchReader,
+    last_batches::LastBatches,
     offset_map::{MapLimits, OffsetMap},
     replacement::CleanedSegment,
     segment_groups::{SourceSegment, group_len},
@@ -14,18 +16,16 @@ use super::{
     throttler::Throttler,
 };
 use crate::{
-    ids::{LeaderEpoch, Offset, ProducerId},
+    ids::{LeaderEpoch, Offset},
     log::{
-        DiskFailure, Log, LogConfig, ReadError,
-        file_names::FileKind,
-        files::Files,
-        leader_epoch_cache::LeaderEpochCache,
-        producer_states::{ProducerState, ProducerStates},
-        scan::ScanError,
-        state::Compaction,
-        wal::WalEntries,
+        AbortedTransaction, DiskFailure, Log, LogConfig, ReadError, file_names::FileKind, files::Files,
+        leader_epoch_cache::LeaderEpochCache, producer_states::ProducerStates, scan::ScanError,
+        state::Compaction, wal::WalEntries,
     },
-    protocol::{batch::BatchError, record_filter::FilterError},
+    protocol::{
+        batch::{Batch, BatchError, BatchHeader},
+        record_filter::FilterError,
+    },
     runtime::{Rng, is_out_of_space},
 };
 
@@ -37,9 +37,9 @@ const INDEX_DIVISOR: u64 = 64;
 
 /// The input of a pass that the log does not have.
 pub struct CleaningRequest<'a> {
-    /// Records from here on are not cleaned: the high watermark, or the first offset of an open transaction.
+    /// Records from here on are not cleaned: the last stable offset.
     pub limit: Offset,
-    /// Tombstones from here on are not removed, because a follower that copies the log has not fetched them.
+    /// Tombstones and markers from here on are not removed, because a follower that copies the log has not fetched them.
     pub unfetched_tombstones: Offset,
     pub map: MapLimits,
     pub rng: &'a Rng,
@@ -98,6 +98,7 @@ pub struct Cleaning {
     segments: VecDeque<SourceSegment>,
     epochs: Arc<LeaderEpochCache>,
     filter: BatchFilter,
+    aborted: AbortedWindow,
     /// The leader epoch of the last batch that was filtered.
     last_epoch: LeaderEpoch,
     bytes: CleanedBytes,
@@ -127,7 +128,8 @@ impl Log {
         let filter = BatchFilter {
             map: OffsetMap::new(first_dirty, request.map, request.rng),
             map_end,
-            last_batches: last_batches(producers, map_end, self.synced_end().min(request.limit)),
+            last_batches: LastBatches::new(producers, self.synced_end().min(request.limit)),
+            transactions: BTreeMap::new(),
             now_ms,
             delete_retention_ms: config.delete_retention_ms,
             unfetched_tombstones: request.unfetched_tombstones,
@@ -144,6 +146,7 @@ impl Log {
             segments,
             epochs: Arc::new(self.epochs.clone()),
             filter,
+            aborted: AbortedWindow::new(self.aborted_reader()),
             last_epoch: LeaderEpoch::NONE,
             bytes: CleanedBytes::default(),
             needed_bytes: None,
@@ -164,6 +167,14 @@ impl Log {
         }
     }
 
+    /// Rebuilds the transaction index that a pass could not read, if it is damaged.
+    ///
+    /// # Errors
+    /// As [`Log::read`].
+    pub fn repair_after_cleaning(&mut self, cleaning: &Cleaning) -> Result<(), ReadError> {
+        cleaning.aborted.unreadable().map_or(Ok(()), |offsets| self.aborted_transactions(offsets).map(drop))
+    }
+
     /// Ends a pass after [`Cleaning::sync`]: the log is clean up to the end of the pass.
     pub fn finish_cleaning(&mut self, cleaning: &Cleaning) {
         if cleaning.truncations == self.truncations() {
@@ -172,28 +183,16 @@ impl Log {
     }
 }
 
-/// Returns the last batch below `end` of each producer that has no later one below `stable_end`: a power cut or a truncation
-/// may remove the batches from there on.
-fn last_batches(
-    producers: &ProducerStates,
-    end: Offset,
-    stable_end: Offset,
-) -> BTreeMap<ProducerId, Option<Offset>> {
-    let last_batch = |(id, producer): (ProducerId, &ProducerState)| {
-        let stable = producer.batches().map(|batch| batch.last_offset).filter(|last| *last < stable_end);
-        match stable.last() {
-            Some(last) if last >= end => None,
-            // Without a known batch that stays, every older one may become the last.
-            last => Some((id, last)),
-        }
-    };
-    producers.iter().filter_map(last_batch).collect()
-}
-
 impl Cleaning {
     #[must_use]
     pub fn bytes(&self) -> CleanedBytes {
         self.bytes
+    }
+
+    /// True if the pass has read a batch of a transaction.
+    #[must_use]
+    pub fn has_transactions(&self) -> bool {
+        self.aborted.is_used()
     }
 
     /// Reads the keys of the dirty segments. If the map becomes full, the pass covers the records up to there.
@@ -206,7 +205,10 @@ impl Cleaning {
             self.bytes.mapped += u64::from(segment.size);
             let mut reader = self.reader(&segment, segment.size)?;
             while let Some(batch) = reader.next().map_err(|error| self.scan_error(segment.base, error))? {
-                let full_at = self.filter.add_keys(&batch, self.first_dirty);
+                self.filter.last_batches.add(batch.header());
+                let is_aborted = self.find_aborted(batch.header())?.is_some();
+                let full_at =
+                    if is_aborted { Ok(None) } else { self.filter.add_keys(&batch, self.first_dirty) };
                 if let Some(end) = full_at.map_err(|reason| records_error(batch.header(), reason))? {
                     self.filter.map_end = end;
                     break 'segments;
@@ -267,26 +269,49 @@ impl Cleaning {
         let Some(first) = group.first().copied().filter(|_| free < space_for(size_of_group(group))) else {
             return Ok(group.len());
         };
-        let (mut last_epoch, mut kept, mut is_changed) = (self.last_epoch, 0, false);
+        let before = (self.last_epoch, self.filter.transactions.clone());
+        let (mut kept, mut is_changed) = (0, false);
         let mut reader = self.reader(&first, first.size)?;
         let mut left = first.size as usize;
         while let Some(batch) = reader.next().map_err(|error| self.scan_error(first.base, error))? {
             left -= batch.bytes().len();
-            let epoch = batch.header().leader_epoch;
-            let is_boundary = std::mem::replace(&mut last_epoch, epoch) != epoch || left == 0;
-            let filtered = self.filter.filter(&batch, is_boundary);
-            let (filtered, _) = filtered.map_err(|reason| records_error(batch.header(), reason))?;
+            let (filtered, _) = self.filter_next(&batch, left == 0)?;
             is_changed |= filtered != FilteredBatch::Unchanged;
             kept += filtered.bytes(&batch).len() as u64;
             throttler.transferred(batch.bytes().len()).await?;
         }
         let needed = space_for(kept);
         if !is_changed || needed <= self.free_bytes()? {
+            (self.last_epoch, self.filter.transactions) = before;
             return Ok(1);
         }
         self.needed_bytes = Some(self.needed_bytes.map_or(needed, |least| least.min(needed)));
-        (self.last_epoch, self.filter.has_skipped_segment) = (last_epoch, true);
+        self.filter.has_skipped_segment = true;
         Ok(0)
+    }
+
+    /// See [`BatchFilter::filter`]. `is_last` marks the last batch of a cleaned segment.
+    fn filter_next(
+        &mut self,
+        batch: &Batch<'_>,
+        is_last: bool,
+    ) -> Result<(FilteredBatch, Offset), CleanError> {
+        let header = batch.header();
+        // A replica that copies the log finds the start of each leader epoch by its first batch.
+        let begins_epoch =
+            std::mem::replace(&mut self.last_epoch, header.leader_epoch) != header.leader_epoch;
+        let is_aborted = self.find_aborted(header)?.is_some();
+        self.filter
+            .filter(batch, is_last || begins_epoch, is_aborted)
+            .map_err(|reason| records_error(header, reason))
+    }
+
+    /// An index that does not match its checksum has changed, or is rebuilt before the next pass.
+    fn find_aborted(&mut self, header: &BatchHeader) -> Result<Option<AbortedTransaction>, CleanError> {
+        self.aborted.find(header).map_err(|error| match error.kind() {
+            io::ErrorKind::InvalidData => CleanError::Outdated,
+            _ => self.disk_error(error),
+        })
     }
 
     fn free_bytes(&self) -> Result<u64, CleanError> {
@@ -310,7 +335,7 @@ impl Cleaning {
     ) -> Result<Option<CleanedSegment>, CleanError> {
         let Some((first, last)) = group.first().copied().zip(group.last().copied()) else { return Ok(None) };
         let mut writer = if group.len() > 1 { Some(self.writer(&first, &last)?) } else { None };
-        let mut removed_tombstones_end = Offset(0);
+        let (mut removed_tombstones_end, mut has_removed_marker) = (Offset(0), false);
         for source in &group {
             let mut reader = self.reader(source, source.size)?;
             loop {
@@ -319,11 +344,9 @@ impl Cleaning {
                 let Some(batch) = next else { break };
                 let bytes = batch.bytes().len();
                 let is_last = source.base == last.base && position as usize + bytes == source.size as usize;
-                // A replica that copies the log finds the start of each leader epoch by its first batch.
-                let epoch = batch.header().leader_epoch;
-                let begins_epoch = std::mem::replace(&mut self.last_epoch, epoch) != epoch;
-                let filtered = self.filter.filter(&batch, is_last || begins_epoch);
-                let (filtered, end) = filtered.map_err(|reason| records_error(batch.header(), reason))?;
+                let (filtered, end) = self.filter_next(&batch, is_last)?;
+                has_removed_marker |=
+                    batch.header().attributes.is_control() && filtered == FilteredBatch::Removed;
                 removed_tombstones_end = removed_tombstones_end.max(end);
                 if writer.is_none() && filtered != FilteredBatch::Unchanged {
                     writer = Some(self.copy_start(source, position, throttler).await?);
@@ -333,7 +356,7 @@ impl Cleaning {
                     let kept = filtered.bytes(&batch);
                     transferred += kept.len();
                     if !kept.is_empty() {
-                        writer.push(kept).await.map_err(|error| self.write_error(error))?;
+                        self.write(writer, batch.header(), kept).await?;
                     }
                 }
                 throttler.transferred(transferred).await?;
@@ -344,7 +367,7 @@ impl Cleaning {
             self.bytes.written += u64::from(first.size);
             return Ok(None);
         };
-        let segment = writer.finish().await.map_err(|error| self.write_error(error))?;
+        let (segment, aborted) = writer.finish().await.map_err(|error| self.write_error(error))?;
         if removed_tombstones_end > Offset(0) {
             let prepared = Compaction::prepare_removed_tombstones(&self.files, removed_tombstones_end).await;
             prepared.map_err(|error| self.disk_error(error))?;
@@ -352,12 +375,20 @@ impl Cleaning {
         self.bytes.written += u64::from(segment.size());
         let truncations = self.truncations;
         let files = self.cleaned_files.clone();
-        Ok(Some(CleanedSegment { sources: group, segment, files, truncations, removed_tombstones_end }))
+        Ok(Some(CleanedSegment {
+            sources: group,
+            segment,
+            aborted,
+            files,
+            truncations,
+            removed_tombstones_end,
+            has_removed_marker,
+        }))
     }
 
     /// Starts a cleaned segment with the batches before the first one that changes.
     async fn copy_start(
-        &self,
+        &mut self,
         source: &SourceSegment,
         end: u32,
         throttler: &Throttler,
@@ -365,10 +396,21 @@ impl Cleaning {
         let mut writer = self.writer(source, source)?;
         let mut reader = self.reader(source, end)?;
         while let Some(batch) = reader.next().map_err(|error| self.scan_error(source.base, error))? {
-            writer.push(batch.bytes()).await.map_err(|error| self.write_error(error))?;
+            self.write(&mut writer, batch.header(), batch.bytes()).await?;
             throttler.transferred(2 * batch.bytes().len()).await?;
         }
         Ok(writer)
+    }
+
+    /// Writes what is `kept` of a batch.
+    async fn write(
+        &mut self,
+        writer: &mut SegmentWriter,
+        header: &BatchHeader,
+        kept: &[u8],
+    ) -> Result<(), CleanError> {
+        let aborted = self.find_aborted(header)?.filter(|aborted| aborted.marker == header.base_offset);
+        writer.push(kept, aborted).await.map_err(|error| self.write_error(error))
     }
 
     fn writer(&self, first: &SourceSegment, last: &SourceSegment) -> Result<SegmentWriter, CleanError> {
@@ -421,6 +463,6 @@ fn space_for(bytes: u64) -> u64 {
     bytes + bytes / INDEX_DIVISOR + SPARE_BYTES
 }
 
-fn records_error(header: &crate::protocol::batch::BatchHeader, reason: FilterError) -> CleanError {
+fn records_error(header: &BatchHeader, reason: FilterError) -> CleanError {
     CleanError::Records { offset: header.base_offset, reason }
 }

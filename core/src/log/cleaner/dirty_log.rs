@@ -46,7 +46,7 @@ impl Log {
         self.compaction.first_dirty().max(self.start).min(self.end)
     }
 
-    /// The offset after the last tombstone that is missing in this log, removed here or by the leader that it was copied
+    /// The offset after the last tombstone or marker that is missing in this log, removed here or by the leader that it was copied
     /// from; 0 if none is missing. A log that ends below may have a record that the tombstone deletes. It can be beyond the
     /// end of this log until a leader epoch begins.
     #[must_use]
@@ -79,8 +79,8 @@ impl Log {
         self.roll(self.end).map(|_| true)
     }
 
-    /// Measures the dirty part of the log. Records from `limit` on are not cleaned: the high watermark, or the first
-    /// offset of an open transaction. `None` without `cleanup.policy=compact`.
+    /// Measures the dirty part of the log. Records from `limit` on are not cleaned: the last stable offset.
+    /// `None` without `cleanup.policy=compact`.
     ///
     /// # Errors
     /// As [`Log::read`].

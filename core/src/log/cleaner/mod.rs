@@ -13,11 +13,14 @@
 //!   not taken for a gap that the cleaner has left.
 //! - A tombstone stays for `delete.retention.ms` after the first pass that keeps it (KIP-534). A follower that has not
 //!   seen it by then would bring the deleted key back: see [`Log::removed_tombstones_end`](super::Log::removed_tombstones_end).
-//! - Control batches stay as they are.
+//! - A pass ends at the last stable offset. Records of aborted transactions supersede nothing, and are removed at once.
+//! - A marker counts as a tombstone once all batches of its transaction are gone: a follower that missed it would keep the
+//!   transaction open. The entry of an abort in the transaction index stays as long as its marker.
 //! - Only records that survive a power cut supersede others.
 //!
 //! The last batch of a segment stays even without records, so that every reader reaches the high watermark.
 
+mod aborted_window;
 mod batch_filter;
 mod batch_reader;
 #[cfg(test)]
@@ -26,6 +29,7 @@ mod cleaning;
 mod dirty_log;
 #[cfg(test)]
 mod full_disk_test;
+mod last_batches;
 mod offset_map;
 mod replacement;
 mod segment_groups;

@@ -3,7 +3,7 @@
 //!
 //! The cleaned segment is complete and synced as `.log.cleaned`. The rename to `.log.swap` is the commit point: from then on
 //! recovery completes the replacement. File systems keep the order of renames, so that no sync is needed in
-//! between.
+//! between. Indexes follow the segment; recovery rebuilds those that are missing.
 
 use std::io;
 
@@ -16,6 +16,7 @@ use crate::{
         files::Files,
         scan::{BatchScanner, SCAN_BYTES},
         segment::Segment,
+        transactions::TransactionIndex,
     },
     runtime::Open,
 };
@@ -24,14 +25,16 @@ use crate::{
 pub struct CleanedSegment {
     pub(super) sources: Vec<SourceSegment>,
     pub(super) segment: Segment,
+    pub(super) aborted: TransactionIndex,
     /// The `.cleaned` files.
     pub(super) files: Files,
     pub(super) truncations: u64,
     pub(super) removed_tombstones_end: Offset,
+    pub(super) has_removed_marker: bool,
 }
 
 impl CleanedSegment {
-    /// The offset after the last removed tombstone that was the newest record of its key; 0 if there is none.
+    /// The offset after the last removed marker, or tombstone that was the newest record of its key; 0 if there is none.
     #[must_use]
     pub fn removed_tombstones_end(&self) -> Offset {
         self.removed_tombstones_end
@@ -61,8 +64,12 @@ impl Log {
         // descriptor, so it precedes the swap, which must not fail half-way.
         let base = cleaned.segment.base();
         let end = cleaned.sources.last().map_or(base, |source| source.end);
-        self.remove_snapshots(|at| base < at && at < end).map_err(|source| self.failure(source))?;
-        self.swap_files(&cleaned).map_err(|source| self.fail_log(source))?;
+        // In a snapshot from before a removed marker, its transaction would stay open.
+        let is_stale = |at| (base < at || cleaned.has_removed_marker) && at < end;
+        self.remove_snapshots(is_stale).map_err(|source| self.failure(source))?;
+        self.swap_files(&cleaned)
+            .and_then(|()| self.aborted.replace(&self.files, base..end, cleaned.aborted, &cleaned.files))
+            .map_err(|source| self.fail_log(source))?;
         let end = at + cleaned.sources.len();
         self.segments.splice(at..end, [cleaned.segment]);
         self.compaction.segments_replaced();
@@ -103,7 +110,7 @@ impl Log {
 /// Removes the files of replaced segments. The indexes go first: an index must not outlive its segment.
 fn remove_sources(files: &Files, bases: impl Iterator<Item = Offset>) -> io::Result<()> {
     for base in bases {
-        files.remove_all(base, FileKind::INDEXES)?;
+        files.remove_all(base, FileKind::DERIVED)?;
         files.remove(base, FileKind::Log)?;
     }
     Ok(())

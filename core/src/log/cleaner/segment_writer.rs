@@ -5,11 +5,12 @@ use std::{io, io::IoSlice, sync::Arc};
 use crate::{
     ids::Offset,
     log::{
-        LogConfig,
+        AbortedTransaction, LogConfig,
         file_names::FileKind,
         files::Files,
         scan::ScanError,
         segment::{SEGMENT_BYTES_MAX, Segment},
+        transactions::TransactionIndex,
     },
     protocol::batch::{BatchHeader, PREFIX_BYTES},
     runtime::DiskFile,
@@ -26,6 +27,7 @@ pub(super) struct SegmentWriter {
     config: LogConfig,
     file: Arc<dyn DiskFile>,
     segment: Segment,
+    aborted: TransactionIndex,
     headers: Vec<BatchHeader>,
     buffer: Vec<u8>,
     unsynced_bytes: usize,
@@ -36,12 +38,16 @@ impl SegmentWriter {
         let mut segment = Segment::empty(base, now_ms);
         segment.create(&files)?;
         let file = segment.file(&files)?;
-        let (headers, buffer) = (Vec::new(), Vec::new());
-        Ok(Self { files, config, file, segment, headers, buffer, unsynced_bytes: 0 })
+        let (aborted, headers, buffer) = (TransactionIndex::new(base), Vec::new(), Vec::new());
+        Ok(Self { files, config, file, segment, aborted, headers, buffer, unsynced_bytes: 0 })
     }
 
-    /// Adds a whole batch.
-    pub(super) async fn push(&mut self, batch: &[u8]) -> Result<(), ScanError> {
+    /// Adds a whole batch. `aborted` is the transaction that it ends.
+    pub(super) async fn push(
+        &mut self,
+        batch: &[u8],
+        aborted: Option<AbortedTransaction>,
+    ) -> Result<(), ScanError> {
         // Recompressed records can be larger than before.
         let size = self.segment.size() as usize + self.buffer.len() + batch.len();
         if size > SEGMENT_BYTES_MAX as usize {
@@ -50,12 +56,18 @@ impl SegmentWriter {
         let corrupt = |reason| ScanError::Corrupt { position: self.segment.size(), reason };
         self.headers.push(BatchHeader::parse(batch).map_err(corrupt)?);
         self.buffer.extend_from_slice(batch);
+        if let Some(aborted) = aborted {
+            self.aborted.push(aborted);
+        }
         if self.buffer.len() >= CHUNK_BYTES { self.write().await } else { Ok(()) }
     }
 
     async fn write(&mut self) -> Result<(), ScanError> {
         self.file.write_at(&mut [IoSlice::new(&self.buffer)], self.segment.size().into())?;
         self.segment.extend(&self.files, &self.config, &self.headers)?;
+        if !self.aborted.is_empty() {
+            self.aborted.write(&self.files)?;
+        }
         self.unsynced_bytes += self.buffer.len();
         self.headers.clear();
         self.buffer.clear();
@@ -67,7 +79,7 @@ impl SegmentWriter {
     }
 
     /// Makes the segment and its indexes durable.
-    pub(super) async fn finish(mut self) -> Result<Segment, ScanError> {
+    pub(super) async fn finish(mut self) -> Result<(Segment, TransactionIndex), ScanError> {
         debug_assert!(self.buffer.len() > PREFIX_BYTES || self.segment.size() > 0, "the last batch stays");
         self.write().await?;
         self.segment.write_indexes(&self.files, &self.config, true)?;
@@ -75,7 +87,8 @@ impl SegmentWriter {
         for &kind in FileKind::INDEXES {
             self.files.open(self.segment.base(), kind)?.sync().await?;
         }
+        self.aborted.sync(&self.files).await?;
         self.files.disk.sync_dir(&self.files.dir)?;
-        Ok(self.segment)
+        Ok((self.segment, self.aborted))
     }
 }

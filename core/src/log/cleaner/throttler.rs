@@ -61,7 +61,7 @@ impl Throttler {
     ///
     /// # Errors
     /// [`CleanError::Stopped`].
-    pub(super) async fn unless_stopped(&self, event: impl Future<Output = ()>) -> Result<(), CleanError> {
+    pub(crate) async fn unless_stopped(&self, event: impl Future<Output = ()>) -> Result<(), CleanError> {
         tokio::select! { biased;
             () = self.tasks.stopping() => Err(CleanError::Stopped),
             () = event => Ok(()),

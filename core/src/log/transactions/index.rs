@@ -112,7 +112,7 @@ impl TransactionIndex {
         Ok(index)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(in crate::log) fn is_empty(&self) -> bool {
         self.blocks.is_empty()
     }
 

@@ -14,7 +14,7 @@ use crate::{
     runtime::Rng,
 };
 
-use super::{Replica, Role, State};
+use super::{Replica, Role};
 
 impl Replica {
     /// Measures the dirty part of the log; `None` without `cleanup.policy=compact`. On a full disk it includes the active segment.
@@ -33,7 +33,7 @@ impl Replica {
                 tracing::warn!("the active segment cannot be rolled for the log cleaner: {failure}")
             }
         }
-        let limit = state.first_unstable_offset();
+        let limit = state.last_stable();
         state.log.dirty_part(limit, self.clock.wall_ms())
     }
 
@@ -52,14 +52,18 @@ impl Replica {
             result = self.run_cleaning(&mut cleaning, throttler) => result,
             () = self.stopped() => Err(CleanError::Outdated),
         };
-        if let Err(CleanError::Corrupt { base, position, reason }) = &result {
+        if let Err(error) = &result {
             let mut guard = self.state.lock();
             // The directory may belong to a new topic with the same name.
             if guard.is_stopped() {
                 return Err(CleanError::Outdated);
             }
-            guard.log.report_corrupt(&cleaning, *base, *position, *reason);
+            if let CleanError::Corrupt { base, position, reason } = error {
+                guard.log.report_corrupt(&cleaning, *base, *position, *reason);
+            }
+            let repaired = guard.log.repair_after_cleaning(&cleaning);
             self.advance_and_notify(guard, self.clock.now());
+            repaired?;
         }
         result.map(|()| Some(cleaning.bytes()))
     }
@@ -80,13 +84,21 @@ impl Replica {
             Role::Leader(leader) => leader.tombstone_followers().unfetched(self.clock.now(), lag_max),
             Role::Follower(_) | Role::None => Offset(i64::MAX),
         };
-        let limit = state.first_unstable_offset();
+        let limit = state.last_stable();
         let request = CleaningRequest { limit, unfetched_tombstones, map, rng };
         state.log.begin_cleaning(&request, &state.producers)
     }
 
-    async fn run_cleaning(&self, cleaning: &mut Cleaning, throttler: &Throttler) -> Result<(), CleanError> {
+    async fn run_cleaning(
+        self: &Arc<Self>,
+        cleaning: &mut Cleaning,
+        throttler: &Throttler,
+    ) -> Result<(), CleanError> {
         cleaning.build_offset_map(throttler).await?;
+        // A committed record supersedes others only once its marker survives a power cut, which may follow much later.
+        if cleaning.has_transactions() {
+            throttler.unless_stopped(self.sync_to_high_watermark()).await?;
+        }
         while let Some(cleaned) = cleaning.next_segment(throttler).await? {
             self.replace_segments(cleaned)?;
         }
@@ -109,13 +121,5 @@ impl Replica {
             leader.tombstone_followers_mut().removed(removed_end);
         }
         Ok(())
-    }
-}
-
-impl State {
-    /// Returns the last stable offset: records of open transactions, and those that are not visible, are not cleaned.
-    fn first_unstable_offset(&self) -> Offset {
-        let open = self.producers.first_open_transaction();
-        open.map_or(self.high_watermark, |open| open.min(self.high_watermark))
     }
 }

@@ -22,7 +22,7 @@ use crate::{
     runtime::Moment,
 };
 
-use super::{Replica, Role, State};
+use super::{Progress, Replica, Role, State};
 
 /// A log of any topic with as many unsynced bytes is synced, so that the disk works evenly and no sync finds much.
 const EARLY_SYNC_BYTES: u64 = 16 << 20;
@@ -36,7 +36,7 @@ const BACKLOG_AGE_MAX: Duration = Duration::from_secs(1);
 pub(super) struct SyncBacklog {
     /// The time at which the log had [`EARLY_SYNC_BYTES`], and its synced end then.
     since: Option<(Moment, Offset)>,
-    /// A producer waits for the sync of the batches below.
+    /// A producer or the log cleaner waits for the sync of the batches below.
     awaited_end: Offset,
 }
 
@@ -74,6 +74,22 @@ impl Replica {
         } else if lags {
             self.enqueue(&self.is_syncing, &self.queues.wal);
         }
+    }
+
+    /// Syncs the committed records of any topic. Returns early if the log is truncated or out of service.
+    pub(super) async fn sync_to_high_watermark(self: &Arc<Self>) {
+        let before = {
+            let mut state = self.state.lock();
+            state.backlog.awaited_end = state.backlog.awaited_end.max(state.high_watermark);
+            self.request_sync(&state, &self.settings.load());
+            state.progress()
+        };
+        let is_done = |now: &Progress| {
+            now.synced_end >= before.high_watermark
+                || now.truncations != before.truncations
+                || now.is_out_of_service
+        };
+        let _ = self.watch().wait_for(is_done).await;
     }
 
     /// Returns the unsynced batches for the WAL file `number`; `None` if they have to be synced in their segments.
