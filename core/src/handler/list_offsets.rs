@@ -14,7 +14,7 @@ use crate::{
     ids::LeaderEpoch,
     log::PrefetchTarget,
     metadata::image::Topic,
-    partition::replica::{FoundOffset, OffsetSpec},
+    partition::replica::{FoundOffset, Isolation, OffsetSpec},
     protocol::{
         apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
@@ -100,10 +100,10 @@ fn cold_reads(handlers: &Handlers, caller: &Caller, requested: &ListOffsetsReque
 
 fn respond(handlers: &Handlers, request: &Request, requested: &ListOffsetsRequest) -> Response {
     let image = handlers.broker.image_arc();
+    let is_consumer = requested.replica_id.0 != DEBUGGING_REPLICA.0;
     let lister = Lister {
         handlers,
-
-        is_consumer: requested.replica_id.0 != DEBUGGING_REPLICA.0,
+        isolation: is_consumer.then_some(Isolation::from_level(requested.isolation_level)),
         version: request.version,
     };
     let repeated = duplicates(requested.topics.iter().flat_map(|topic| {
@@ -134,8 +134,8 @@ fn respond(handlers: &Handlers, request: &Request, requested: &ListOffsetsReques
 
 struct Lister<'a> {
     handlers: &'a Handlers,
-
-    is_consumer: bool,
+    /// `None` for a tool that compares replicas.
+    isolation: Option<Isolation>,
     version: i16,
 }
 
@@ -160,7 +160,7 @@ impl Lister<'_> {
         let Some(wanted) = wanted else { return Ok(None) };
         // Versions before 4 have no epoch; the codec sets -1.
         let epoch = LeaderEpoch(partition.current_leader_epoch);
-        replica.list_offset(wanted, epoch, self.is_consumer).map_err(|error| {
+        replica.list_offset_with(wanted, epoch, self.isolation).map_err(|error| {
             tracing::debug!("no offset is listed: {error}");
             error.error_code()
         })

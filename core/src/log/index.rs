@@ -227,6 +227,13 @@ impl Indexes {
         }
     }
 
+    /// Returns the last indexed batch that begins before `position`.
+    pub(super) fn entry_before(&self, files: &Files, position: u32) -> io::Result<Option<OffsetEntry>> {
+        let is_before = |entry: &_| OffsetEntry::decode(*entry).position < position;
+        let count = self.offsets.count_while(files, self.base, is_before)?;
+        count.checked_sub(1).map_or(Ok(None), |at| self.offset_entry(files, at))
+    }
+
     /// Returns the offset (relative to the base offset) where a scan for the first batch with `timestamp` or a later
     /// one starts.
     pub(super) fn offset_before_time(&self, files: &Files, timestamp: i64) -> io::Result<u32> {

@@ -49,6 +49,7 @@ mod prefetch;
 mod producer_snapshots;
 pub mod producer_states;
 mod read;
+mod read_committed;
 mod recent_batches;
 mod recovery;
 mod recovery_report;

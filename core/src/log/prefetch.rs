@@ -8,6 +8,7 @@ use super::{
     files::Files,
     scan::{SCAN_BYTES, ScanError},
     segment::Segment,
+    transactions::AbortedReader,
     verified_ranges::VerifiedRanges,
 };
 use crate::{ids::Offset, runtime::Moment};
@@ -52,6 +53,8 @@ pub struct Prefetch {
     files: Files,
     config: LogConfig,
     epochs: LeaderEpochCache,
+    /// `None` in a log without transactions.
+    aborted: Option<AbortedReader>,
     version: SegmentsVersion,
     log_start: Offset,
     has_failed: bool,
@@ -98,6 +101,7 @@ impl Log {
             files: self.files.read_only(),
             config: self.config,
             epochs: self.epochs.clone(),
+            aborted: self.aborted.has_markers().then(|| self.aborted_reader()),
             log_start: self.start,
             version: self.segments_version(),
             has_failed: false,
@@ -164,7 +168,7 @@ impl Prefetch {
     }
 
     fn load_batches(&mut self, from: Offset, max_bytes: u32, pace: ReadPace) -> Result<u32, ScanError> {
-        let Self { segments, files, config, epochs, .. } = self;
+        let Self { segments, files, config, epochs, aborted, .. } = self;
         for (segment, limit) in segments {
             let Some(first) = segment.locate(files, config, from)? else { continue };
             // A consumer's read looks up the first batch of the next leader epoch.
@@ -175,6 +179,12 @@ impl Prefetch {
             let range = first.position..first.position + bytes;
             load_range(segment, files, &range, pace)?;
             segment.verify(files, range, *limit, epochs)?;
+            if let Some(aborted) = aborted
+                && let Some(end) = segment.end_offset_at(files, config, first.position + bytes)?
+            {
+                // A read with `read_committed` repeats the lookup, and handles its error.
+                let _ = aborted.overlapping(from..end);
+            }
             if first.header.count > 0 || first.position + bytes < segment.size() {
                 return Ok(bytes);
             }

@@ -1,5 +1,5 @@
-//! Fetch (KIP-74, KIP-227, KIP-320, KIP-392, KIP-951): consumers read up to the high watermark, replicas up to the log end
-//! offset.
+//! Fetch (KIP-74, KIP-227, KIP-320, KIP-392, KIP-951): consumers read up to the high watermark, or with `read_committed` up to
+//! the last stable offset, and replicas up to the log end offset.
 //!
 //! A request reads the partitions of its session that are not idle. If there are fewer than `min_bytes`, it waits for
 //! progress of its partitions until `max_wait_ms` expires. Old batches are first loaded by another thread, so that
@@ -26,6 +26,7 @@ use super::{
 };
 use crate::{
     broker::ColdRead,
+    partition::replica::Isolation,
     protocol::{
         apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         errors::ErrorCode,
@@ -85,6 +86,7 @@ fn begin(
     let now = handlers.broker.runtime.clock.now();
     let selector = ReplicaSelector::of(&handlers.broker, context, &requested, request.version);
     session.get().set_caller(reader);
+    session.get().set_isolation(Isolation::from_level(requested.isolation));
     session.get().set_selector(selector, now);
     let wait = Duration::from_millis(u64::try_from(requested.max_wait_ms).unwrap_or(0));
     let quota =
@@ -94,7 +96,6 @@ fn begin(
         bytes_max,
         bytes_min: usize::try_from(requested.min_bytes).unwrap_or(0).min(bytes_max),
         deadline: now.plus(wait.min(WAIT_MAX)),
-        read_committed: requested.isolation == 1,
         is_incremental: requested.session_epoch > 0,
         quota,
         fetcher,
@@ -182,7 +183,6 @@ struct Fetching {
     /// `min_bytes`, limited by the size of the response.
     bytes_min: usize,
     deadline: Moment,
-    read_committed: bool,
     version: i16,
 }
 
@@ -234,19 +234,15 @@ impl Fetching {
     }
 
     fn into_response(self) -> FetchResponse {
-        let Self { handlers, context, fetcher, mut session, read_committed, version, .. } = self;
+        let Self { handlers, context, fetcher, mut session, version, .. } = self;
         let image = handlers.broker.image_arc();
         let mut current_leaders = CurrentLeaders::new(&image, &context.listener);
         let mut partitions = session.get().take_response(fetcher);
-        for partition in &mut partitions {
-            // Older versions lack the endpoints, and kafka-python fails on a leader whose address it does not know.
-            if version >= 16 {
+        // Older versions lack the endpoints, and kafka-python fails on a leader whose address it does not know.
+        if version >= 16 {
+            for partition in &mut partitions {
                 partition.leader =
                     current_leaders.for_error(&partition.topic, partition.index, partition.error);
-            }
-            if partition.error.is_none() {
-                // There are no transactions, so none is aborted. Null is for clients that read uncommitted records.
-                partition.aborted = read_committed.then(Vec::new);
             }
         }
         let announced = session.get().take_announced();

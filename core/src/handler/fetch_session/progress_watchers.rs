@@ -69,6 +69,7 @@ fn wait(
             now.leads != seen.leads
                 || now.leader_epoch != seen.leader_epoch
                 || now.high_watermark != seen.high_watermark
+                || now.last_stable != seen.last_stable
                 || now.log_start != seen.log_start
                 || (is_replica && now.log_end != seen.log_end)
                 || (is_replica && now.position_checks != seen.position_checks)

@@ -31,7 +31,10 @@ use crate::{
     broker::{Broker, ColdRead},
     ids::{Offset, PartitionId},
     log::PrefetchTarget,
-    partition::{last_request::LastRequest, replica::Replica},
+    partition::{
+        last_request::LastRequest,
+        replica::{Isolation, Replica},
+    },
     protocol::{bodies::StrBytes, fetch::FetchPartition, fetch_response::FetchedPartition, topics::TopicRef},
     runtime::Moment,
     security::authorizer::Caller,
@@ -64,6 +67,7 @@ pub(crate) struct FetchSession {
     read: BTreeSet<(u64, usize)>,
     withheld: Withheld,
     caller: Caller,
+    isolation: Isolation,
     selector: ReplicaSelector,
     next_follower_check: Moment,
     turns: u64,
@@ -95,6 +99,7 @@ impl FetchSession {
             read: BTreeSet::new(),
             withheld: Withheld::default(),
             caller: Caller::default(),
+            isolation: Isolation::default(),
             selector: ReplicaSelector::LeaderOnly,
             next_follower_check: Moment::default(),
             turns: 0,
@@ -140,6 +145,13 @@ impl FetchSession {
             self.due.extend(self.slots.iter().map(|(place, slot)| (slot.turn, place)));
         }
         self.caller = caller;
+    }
+
+    /// Sets the isolation level of the current request. With another one, idle partitions may have records.
+    pub(crate) fn set_isolation(&mut self, isolation: Isolation) {
+        if std::mem::replace(&mut self.isolation, isolation) != isolation && self.request > 1 {
+            self.due.extend(self.slots.iter().map(|(place, slot)| (slot.turn, place)));
+        }
     }
 
     /// Sets the selector of the current request.
@@ -196,7 +208,11 @@ impl FetchSession {
             let find = || slot.find_replica(broker, &broker.image(), &self.caller.unaudited()).ok();
             let replica = slot.replica.clone().or_else(find)?;
             let progress = replica.progress();
-            let end = if self.is_replica { progress.log_end } else { progress.high_watermark };
+            let end = if self.is_replica {
+                progress.log_end
+            } else {
+                self.isolation.end(progress.high_watermark, progress.last_stable)
+            };
             let is_cold = (progress.leads || self.selector.permits_followers())
                 && (progress.log_start..end.min(progress.cached_start)).contains(&from);
             let max_bytes = u32::try_from(max_bytes).unwrap_or(0);
@@ -284,7 +300,7 @@ impl FetchSession {
                 if is_excluded { ByteLimit::None } else { ByteLimit::left(bytes_max, progress.bytes) };
             self.withheld.read(broker, fetcher, (place, slot), counted, |slot, is_withheld| {
                 let limit = if is_withheld { ByteLimit::None } else { limit };
-                slot.read(&replica, fetcher, &self.last_request, limit);
+                slot.read(&replica, fetcher, self.isolation, &self.last_request, limit);
             });
             progress.bytes += slot.bytes();
             progress.is_limited |= !is_in_flight && slot.has_more();

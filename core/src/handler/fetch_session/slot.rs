@@ -10,7 +10,7 @@ use crate::{
     metadata::Image,
     partition::{
         last_request::LastRequest,
-        replica::{FetchError, FetchQuery, LogReadResult, Reader, Replica},
+        replica::{FetchError, FetchQuery, Isolation, LogReadResult, Reader, Replica},
     },
     protocol::{
         errors::ErrorCode,
@@ -52,6 +52,7 @@ pub(super) struct Slot {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Offsets {
     high_watermark: Offset,
+    last_stable_offset: Offset,
     log_start: Offset,
 }
 
@@ -92,8 +93,8 @@ impl ReadResult {
 
     /// Returns the offsets for the client; `None` after an error, so that they are sent again.
     pub(super) fn offsets(&self) -> Option<Offsets> {
-        let FetchedPartition { error, high_watermark, log_start, .. } = self.fetched;
-        error.is_none().then_some(Offsets { high_watermark, log_start })
+        let FetchedPartition { error, high_watermark, last_stable_offset, log_start, .. } = self.fetched;
+        error.is_none().then_some(Offsets { high_watermark, last_stable_offset, log_start })
     }
 }
 
@@ -119,6 +120,7 @@ impl Slot {
         self.known = self.known.zip(stated).map(|(known, (high_watermark, log_start))| Offsets {
             high_watermark: known.high_watermark.min(high_watermark),
             log_start: known.log_start.min(log_start),
+            ..known
         });
         if wanted.offset > self.wanted.offset {
             self.sent_in = None;
@@ -146,6 +148,7 @@ impl Slot {
         &mut self,
         replica: &Arc<Replica>,
         fetcher: Fetcher,
+        isolation: Isolation,
         last_request: &LastRequest,
         limit: ByteLimit,
     ) {
@@ -189,7 +192,7 @@ impl Slot {
             max_bytes: u32::try_from(max_bytes).unwrap_or(u32::MAX),
             at_least_one,
         };
-        let result = replica.read(&query);
+        let result = replica.read_with(&query, isolation);
         self.is_reported = true;
         let mut outcome = outcome(wanted, result, fetcher != Fetcher::Consumer);
         if let Route::Redirect(follower) = self.route
@@ -264,8 +267,8 @@ fn outcome(
     };
     let mut fetched = FetchedPartition::failed(topic, index, ErrorCode::NONE);
     fetched.high_watermark = result.high_watermark;
-    // There are no transactions, so every committed record is stable.
-    fetched.last_stable_offset = result.high_watermark;
+    fetched.last_stable_offset = result.last_stable;
+    fetched.aborted = result.aborted;
     fetched.log_start = result.log_start;
     fetched.diverging = result.diverging;
     fetched.removed_tombstones_end = result.removed_tombstones_end;

@@ -13,7 +13,7 @@ use crate::{
     },
 };
 
-use super::{NotServed, Replica};
+use super::{Isolation, NotServed, Replica};
 
 /// Offset to search for, with the timestamps of ListOffsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,6 +77,20 @@ impl Replica {
         leader_epoch: LeaderEpoch,
         is_consumer: bool,
     ) -> Result<Option<FoundOffset>, ListError> {
+        self.list_offset_with(wanted, leader_epoch, is_consumer.then_some(Isolation::ReadUncommitted))
+    }
+
+    /// As [`Replica::list_offset`]. A consumer has an isolation level, and finds only records that it can fetch.
+    ///
+    /// # Errors
+    /// [`ListError`].
+    pub fn list_offset_with(
+        &self,
+        wanted: OffsetSpec,
+        leader_epoch: LeaderEpoch,
+        isolation: Option<Isolation>,
+    ) -> Result<Option<FoundOffset>, ListError> {
+        let is_consumer = isolation.is_some();
         let mut state = self.lock_unless_truncating()?;
         let is_known = match state.leading_or_following(leader_epoch)? {
             Some(leader) => leader.is_high_watermark_known(state.high_watermark),
@@ -85,7 +99,8 @@ impl Replica {
         };
         let current = state.leader_epoch();
         let (start, end) = (state.log.start_offset(), state.log.end_offset());
-        let visible = if is_consumer { state.high_watermark } else { end };
+        let visible =
+            isolation.map_or(end, |isolation| isolation.end(state.high_watermark, state.last_stable()));
         let found = match wanted {
             OffsetSpec::Latest if is_consumer && !is_known => return Err(ListError::NotAvailable),
             OffsetSpec::Latest => {

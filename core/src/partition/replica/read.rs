@@ -12,11 +12,15 @@ use crate::{
         leader::{FollowerError, FollowerFetch, LeaderState},
         settings::Settings,
     },
-    protocol::{errors::ErrorCode, fetch_response::EpochEndOffset, outgoing::FileRegion},
+    protocol::{
+        errors::ErrorCode,
+        fetch_response::{AbortedTransaction, EpochEndOffset},
+        outgoing::FileRegion,
+    },
     runtime::Moment,
 };
 
-use super::{Replica, Role, State};
+use super::{Isolation, Replica, Role, State};
 
 /// The replica does not serve the partition.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
@@ -98,6 +102,9 @@ pub struct LogReadResult {
     /// `region` is `None`.
     pub diverging: Option<EpochEndOffset>,
     pub high_watermark: Offset,
+    pub last_stable: Offset,
+    /// The aborted transactions that may have records in `region`; `None` with [`Isolation::ReadUncommitted`].
+    pub aborted: Option<Vec<AbortedTransaction>>,
     pub log_start: Offset,
     /// The log lacks tombstones below this offset, see [`Log::removed_tombstones_end`](crate::log::Log). `None` if a
     /// follower has fetched beyond it.
@@ -171,6 +178,19 @@ impl Replica {
     /// # Errors
     /// [`FetchError`].
     pub fn read(self: &Arc<Self>, query: &FetchQuery) -> Result<LogReadResult, FetchError> {
+        self.read_with(query, Isolation::ReadUncommitted)
+    }
+
+    /// As [`Replica::read`], with the isolation level of a consumer. Offsets, batches and aborted transactions are read under
+    /// one lock, so that neither a marker nor the log cleaner comes between them.
+    ///
+    /// # Errors
+    /// [`FetchError`].
+    pub fn read_with(
+        self: &Arc<Self>,
+        query: &FetchQuery,
+        isolation: Isolation,
+    ) -> Result<LogReadResult, FetchError> {
         let now = self.clock.now();
         let mut guard = self.lock_unless_truncating()?;
         let state = &mut *guard;
@@ -181,6 +201,8 @@ impl Replica {
             has_more: false,
             diverging: None,
             high_watermark: state.high_watermark,
+            last_stable: state.last_stable(),
+            aborted: (isolation == Isolation::ReadCommitted).then(Vec::new),
             log_start,
             removed_tombstones_end: None,
             cleaned_end: None,
@@ -199,19 +221,21 @@ impl Replica {
         if query.from < log_start || query.from > end {
             return Err(FetchError::OutOfRange { requested: query.from, start: log_start, end });
         }
-        let mut below = state.high_watermark;
+        let mut below = isolation.end(result.high_watermark, result.last_stable);
         if matches!(query.reader, Reader::Replica { .. }) {
             let settings = self.settings.load();
             state.record_fetch(query, &settings, now, &mut result)?;
             state.advance(&settings, now);
             result.high_watermark = state.high_watermark;
+            result.last_stable = state.last_stable();
             below = end;
         }
         let FetchQuery { from, max_bytes, at_least_one, .. } = *query;
         let request = ReadRequest { from, below, max_bytes, at_least_one };
-        let slice = match query.reader {
-            Reader::Replica { .. } => state.log.read(request),
-            Reader::Consumer | Reader::ConsumerOfAnyReplica => state.log.read_records(request),
+        let slice = match (&query.reader, &mut result.aborted) {
+            (Reader::Replica { .. }, _) => state.log.read(request),
+            (_, Some(aborted)) => state.log.read_committed(request, aborted),
+            (_, None) => state.log.read_records(request),
         };
         self.advance_and_notify(guard, now);
         let slice = slice?;
