@@ -279,7 +279,7 @@ impl NodeContext {
     }
 
     /// Reads the current settings of a subsystem.
-    pub(crate) fn settings<S>(&self, read: fn(Values<'_>) -> S) -> S {
+    pub(crate) fn settings<S>(&self, read: impl FnOnce(Values<'_>) -> S) -> S {
         read(Values::of_broker(&self.image(), self.id(), &self.config.file))
     }
 

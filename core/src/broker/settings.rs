@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::metadata::configs::{Values, keys};
+use crate::metadata::configs::{Configs, Values, keys};
 
 /// Settings of the log directories.
 #[derive(Clone, Copy, Debug)]
@@ -94,21 +94,40 @@ impl SelectorSettings {
     }
 }
 
-/// Settings for the creation of `__consumer_offsets`. An invalid one is -1, as in CreateTopics.
+/// Settings for the creation of an internal topic. An invalid one is -1, as in CreateTopics.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct OffsetsTopicSettings {
+pub(crate) struct InternalTopicSettings {
     pub(crate) partitions: i32,
     pub(crate) replication_factor: i16,
     pub(crate) segment_bytes: i32,
+    /// `None` for that of the cluster.
+    pub(crate) min_isr: Option<i32>,
 }
 
-impl OffsetsTopicSettings {
-    pub(crate) fn read(values: Values<'_>) -> Self {
+impl InternalTopicSettings {
+    pub(crate) fn of_offsets(values: Values<'_>) -> Self {
         let segment_bytes = values.try_get(keys::OFFSETS_TOPIC_SEGMENT_BYTES);
         Self {
             partitions: values.try_get(keys::OFFSETS_TOPIC_NUM_PARTITIONS).unwrap_or(-1),
             replication_factor: values.try_get(keys::OFFSETS_TOPIC_REPLICATION_FACTOR).unwrap_or(-1),
             segment_bytes: segment_bytes.and_then(|bytes| bytes.try_into().ok()).unwrap_or(-1),
+            min_isr: None,
+        }
+    }
+
+    pub(crate) fn of_transactions(values: Values<'_>, file: &Configs) -> Self {
+        const SEGMENT_BYTES_MIN: i64 = 1 << 20;
+        let mut replication_factor = values.get(keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR);
+        // A small cluster that is configured for consumer groups has transactions too.
+        if !file.contains_key(keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR.name) {
+            replication_factor = replication_factor.min(values.get(keys::OFFSETS_TOPIC_REPLICATION_FACTOR));
+        }
+        let segment_bytes = values.get(keys::TRANSACTION_STATE_LOG_SEGMENT_BYTES).max(SEGMENT_BYTES_MIN);
+        Self {
+            partitions: values.get(keys::TRANSACTION_STATE_LOG_NUM_PARTITIONS),
+            replication_factor,
+            segment_bytes: segment_bytes.try_into().unwrap_or(-1),
+            min_isr: Some(values.get(keys::TRANSACTION_STATE_LOG_MIN_ISR).min(replication_factor.into())),
         }
     }
 }

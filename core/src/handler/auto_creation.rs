@@ -1,22 +1,14 @@
 //! Creates missing topics on request (`auto.create.topics.enable`). The request that names a missing topic gets
 //! UNKNOWN_TOPIC_OR_PARTITION; the client retries.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use super::{forwarding, handlers::Handlers, request::ConnectionContext};
+use super::{forwarding, handlers::Handlers, internal_topic::InternalTopic, request::ConnectionContext};
 use crate::{
     broker::controller::requester::Requester,
-    broker::settings::OffsetsTopicSettings,
-    metadata::{
-        configs::keys,
-        internal_topics::{CONSUMER_OFFSETS, is_internal},
-    },
+    metadata::{Image, configs::keys, internal_topics::is_internal},
     protocol::{
-        bodies::{
-            CreateTopicsRequest, TopicName,
-            create_topics_request::{CreatableTopic, CreatableTopicConfig},
-            text, topic_name,
-        },
+        bodies::{CreateTopicsRequest, TopicName, create_topics_request::CreatableTopic, topic_name},
         errors::ErrorCode,
     },
     security::authorizer::Allowed,
@@ -24,6 +16,9 @@ use crate::{
 
 /// Limits the automatic creations in progress on this broker. Further topics are created by a later request.
 const CREATIONS_MAX: usize = 1000;
+
+/// The time that a request waits for the creation of an internal topic. Clients repeat it later than that.
+const CREATION_WAIT_MAX: Duration = Duration::from_secs(1);
 
 impl Handlers {
     /// Requests the creation of missing topics from the active controller, without waiting for it.
@@ -34,8 +29,8 @@ impl Handlers {
     ) {
         let names: BTreeSet<String> = names.iter().map(|name| name.to_string()).collect();
         // Internal topics have their own configs.
-        if names.contains(CONSUMER_OFFSETS) {
-            self.create_offsets_topic(context);
+        for topic in names.iter().filter_map(|name| InternalTopic::named(name)) {
+            self.create_internal(topic, context);
         }
         let mut in_progress = self.creations.lock();
         let wanted = names.iter().filter(|name| !is_internal(name) && !in_progress.contains(*name));
@@ -95,37 +90,45 @@ impl Handlers {
         });
     }
 
-    /// Requests the creation of the topic for the groups and their offsets, unless that is in progress.
-    pub(super) fn create_offsets_topic(self: &Arc<Self>, context: &ConnectionContext) {
-        if !self.creations.lock().insert(CONSUMER_OFFSETS.to_owned()) {
-            return;
-        }
-        let settings = self.broker.settings(OffsetsTopicSettings::read);
-        let config = |name, value: String| {
-            CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
+    /// Returns the image after the creation of an internal topic, or the present one if that takes too long.
+    pub(super) async fn image_with(
+        self: &Arc<Self>,
+        topic: InternalTopic,
+        context: &ConnectionContext,
+    ) -> Arc<Image> {
+        let is_missing = || {
+            let image = self.broker.image();
+            topic.find(&image).is_none() && topic.is_enabled(&image)
         };
-        let topic = CreatableTopic::default()
-            .with_name(topic_name(CONSUMER_OFFSETS))
-            .with_num_partitions(settings.partitions)
-            .with_replication_factor(settings.replication_factor)
-            .with_configs(vec![
-                config(keys::topic::CLEANUP_POLICY.name, "compact".to_owned()),
-                config(keys::topic::COMPRESSION_TYPE.name, "producer".to_owned()),
-                config(keys::topic::SEGMENT_BYTES.name, settings.segment_bytes.to_string()),
-            ]);
-        self.create(context, Requester::node(), vec![topic]);
+        if is_missing() && self.broker.is_image_loaded() {
+            self.create_internal(topic, context);
+            let mut applied = self.broker.applied();
+            let created = applied.wait_for(|_| !is_missing());
+            // Without the topic, the client gets a retriable error.
+            let _ = self.broker.runtime.clock.timeout(CREATION_WAIT_MAX, created).await;
+        }
+        self.broker.image_arc()
+    }
+
+    /// Requests the creation of an internal topic, unless that is in progress.
+    fn create_internal(self: &Arc<Self>, topic: InternalTopic, context: &ConnectionContext) {
+        if topic.is_enabled(&self.broker.image()) && self.creations.lock().insert(topic.name().to_owned()) {
+            self.create(context, Requester::node(), vec![topic.creation(&self.broker)]);
+        }
     }
 }
 
 fn log_failure(topic: &str, reason: &str) {
-    if topic == CONSUMER_OFFSETS {
-        tracing::warn!(
-            "consumer groups are not available, because {CONSUMER_OFFSETS} cannot be created: {reason}; start more brokers, or \
-             set offsets.topic.replication.factor"
-        );
-    } else {
-        tracing::info!(%topic, "topic is not created automatically: {reason}");
-    }
+    let (feature, key) = match InternalTopic::named(topic) {
+        Some(InternalTopic::Offsets) => ("consumer groups", keys::OFFSETS_TOPIC_REPLICATION_FACTOR.name),
+        Some(InternalTopic::Transactions) => {
+            ("transactions", keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR.name)
+        }
+        None => return tracing::info!(%topic, "topic is not created automatically: {reason}"),
+    };
+    tracing::warn!(
+        "{feature} are not available, because {topic} cannot be created: {reason}; start more brokers, or set {key}"
+    );
 }
 
 #[cfg(test)]

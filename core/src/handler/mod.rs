@@ -31,12 +31,13 @@ mod describe_user_scram_credentials;
 mod dispatch;
 mod fetch;
 mod fetch_session;
+mod find_coordinator;
 mod forwarding;
 mod group;
 mod handlers;
 mod hello;
 mod incremental_alter_configs;
-mod init_producer_id;
+mod internal_topic;
 mod key_stores;
 mod list_config_resources;
 mod list_offsets;
@@ -96,11 +97,11 @@ const LOCAL_APIS: &[Declaration<Handler>] = &[
     describe_topic_partitions::API,
     describe_user_scram_credentials::API,
     fetch::API,
+    find_coordinator::API,
     group::consumer_group_describe::API,
     group::consumer_group_heartbeat::API,
     group::delete_groups::API,
     group::describe_groups::API,
-    group::find_coordinator::API,
     group::heartbeat::API,
     group::join_group::API,
     group::leave_group::API,
@@ -112,7 +113,6 @@ const LOCAL_APIS: &[Declaration<Handler>] = &[
     group::txn_offset_commit::API,
     hello::API,
     incremental_alter_configs::API,
-    init_producer_id::API,
     list_config_resources::API,
     list_offsets::API,
     metadata::API,
@@ -123,12 +123,18 @@ const LOCAL_APIS: &[Declaration<Handler>] = &[
     sasl_handshake::API,
     telemetry::PUSH_API,
     telemetry::SUBSCRIBE_API,
+    transaction::add_offsets_to_txn::API,
+    transaction::add_partitions_to_txn::API,
+    transaction::describe_transactions::API,
+    transaction::end_txn::API,
+    transaction::init_producer_id::API,
+    transaction::list_transactions::API,
     transaction::write_txn_markers::API,
     unregister_controller::API,
 ];
 
-const ROUTES: &[Route] = &routes::merge::<{ routes::count(LOCAL_APIS) }>(LOCAL_APIS);
-pub(crate) const APIS: &[Api] = &routes::apis::<{ ROUTES.len() }>(ROUTES);
+const ROUTES: &[Route] = &routes::merge(LOCAL_APIS);
+pub(crate) const APIS: &[Api] = &routes::apis(ROUTES);
 
 /// Returns the permission that the requests of an API need; `None` if the API is not served.
 #[must_use]

@@ -47,6 +47,8 @@ pub struct ConnectionContext {
     pub hello: OnceLock<HelloRequest>,
     /// Name and version of the client's software, set by its ApiVersions request (KIP-511).
     pub software: OnceLock<(String, String)>,
+    /// Orders connections: a later one has a higher number.
+    pub(super) number: u64,
     principal: OnceLock<Principal>,
     /// Set by a SASL login. The connection loop has the sessions of re-authentications.
     pub(super) first_session: OnceLock<Session>,
@@ -64,6 +66,7 @@ impl ConnectionContext {
     /// Returns the context of a connection before its Hello request.
     #[must_use]
     pub fn new(listener: &ListenerConfig, peer: SocketAddr) -> Self {
+        static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
         let purposes = match listener.purpose {
             ListenerPurpose::Client => ListenerPurposes::CLIENTS,
             ListenerPurpose::InterBroker => ListenerPurposes::CLIENTS.union(ListenerPurposes::INTER_BROKER),
@@ -75,6 +78,7 @@ impl ConnectionContext {
             peer,
             hello: OnceLock::new(),
             software: OnceLock::new(),
+            number: NEXT_NUMBER.fetch_add(1, Ordering::Relaxed),
             principal: OnceLock::new(),
             first_session: OnceLock::new(),
             client_id: OnceLock::new(),

@@ -12,36 +12,19 @@ use crate::{
 };
 
 /// Returns the route of each API, sorted by key. One in `local` takes the place of a forwarded one with its key.
-pub(super) const fn merge<const N: usize>(local: &[Declaration<Handler>]) -> [Route; N] {
-    let mut routes = [route(local, &SCHEMAS[0]); N];
-    let (mut at, mut filled) = (0, 0);
-    while filled < N {
-        if is_declared(local, SCHEMAS[at].key) {
-            routes[filled] = route(local, &SCHEMAS[at]);
-            filled += 1;
-        }
+pub(super) const fn merge(local: &[Declaration<Handler>]) -> [Route; SCHEMAS.len()] {
+    let mut routes = [route(local, &SCHEMAS[0]); SCHEMAS.len()];
+    let mut at = 0;
+    while at < routes.len() {
+        routes[at] = route(local, &SCHEMAS[at]);
         at += 1;
     }
     routes
 }
 
-/// Counts the APIs that are served.
-pub(super) const fn count(local: &[Declaration<Handler>]) -> usize {
-    let (mut at, mut count) = (0, 0);
-    while at < SCHEMAS.len() {
-        count += is_declared(local, SCHEMAS[at].key) as usize;
-        at += 1;
-    }
-    count
-}
-
-const fn is_declared(local: &[Declaration<Handler>], key: ApiKey) -> bool {
-    find(local, key).is_some() || find(FORWARDED_APIS, key).is_some() || find(BROKER_APIS, key).is_some()
-}
-
 /// Returns the API of each route.
-pub(super) const fn apis<const N: usize>(routes: &[Route]) -> [Api; N] {
-    let mut apis = [routes[0].api; N];
+pub(super) const fn apis(routes: &[Route]) -> [Api; SCHEMAS.len()] {
+    let mut apis = [routes[0].api; SCHEMAS.len()];
     let mut at = 0;
     while at < apis.len() {
         apis[at] = routes[at].api;

@@ -145,7 +145,7 @@ fn is_test(path: &str) -> bool {
 /// The image and the broker have public functions that take plain names. Handlers use those that take `Allowed` instead.
 #[test]
 fn handlers_reach_topics_and_groups_only_through_a_check() {
-    const UNCHECKED: [&str; 8] = [
+    const UNCHECKED: [&str; 9] = [
         "image.topic(",
         "image.topics.get(",
         "image.topics.iter(",
@@ -154,13 +154,15 @@ fn handlers_reach_topics_and_groups_only_through_a_check() {
         "broker.partitions.get(",
         "broker.call_group(",
         "broker.reserve_group_call(",
+        "broker.call_transaction(",
     ];
-    const CHECKING: [&str; 2] = ["partitions.rs", "group/coordinator.rs"];
+    const CHECKING: [&str; 3] = ["partitions.rs", "group/coordinator.rs", "transaction/coordinator.rs"];
     for (path, text) in tracked(&[".rs"]) {
         let Some(file) = path.strip_prefix("core/src/handler/") else { continue };
         let code: String = production(&text).split_whitespace().collect();
         let code = code.replace("image_arc()", "image").replace("image()", "image");
-        let code = code.replace("image.topic(CONSUMER_OFFSETS)", "");
+        let code =
+            code.replace("image.topic(CONSUMER_OFFSETS)", "").replace("image.topic(TRANSACTION_STATE)", "");
         let unchecked = UNCHECKED.iter().find(|call| code.contains(**call));
         assert!(
             unchecked.is_none() || is_test(file) || CHECKING.contains(&file),

@@ -6,9 +6,9 @@ use crate::{
     coordinator::group::request::ListGroups,
     handler::{
         handlers::{Handler, Handlers},
+        internal_topic::InternalTopic,
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
-    metadata::internal_topics::CONSUMER_OFFSETS,
     protocol::{
         apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
@@ -56,32 +56,8 @@ async fn list(
     version: i16,
 ) -> Result<Vec<ListedGroup>, ErrorCode> {
     let broker = &handlers.broker;
-    if !broker.is_image_loaded() {
-        return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
-    }
-    let image = broker.image_arc();
-    let topic = image.topic(CONSUMER_OFFSETS);
-    let partitions = topic.into_iter().flat_map(|topic| (0_i32..).zip(&topic.partitions));
-    let own = partitions.filter(|(_, partition)| partition.leader == broker.node());
-    let own: Vec<i32> = own.map(|(index, _)| index).collect();
-    let leads = |index| {
-        let image = broker.image();
-        let partition = image.topic(CONSUMER_OFFSETS).and_then(|topic| topic.partition(index));
-        partition.is_some_and(|partition| partition.leader == broker.node())
-    };
-    let mut groups = Vec::new();
-    for index in own {
-        match broker.call_group_partition(index, ListGroups).await {
-            Ok(found) => groups.extend(found),
-            // The coordinator waits for a confirmation of its leadership.
-            Err(ErrorCode::NOT_COORDINATOR) if leads(index) => {
-                return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
-            }
-            // Another node has become the leader, and lists the groups.
-            Err(ErrorCode::NOT_COORDINATOR) => {}
-            Err(error) => return Err(error),
-        }
-    }
+    let list_partition = |index| broker.call_group_partition(index, ListGroups);
+    let groups = InternalTopic::Offsets.list_led_partitions(broker, list_partition).await?;
     let matches = |filter: &[StrBytes], value: &str| {
         filter.is_empty() || filter.iter().any(|wanted| wanted.trim().eq_ignore_ascii_case(value))
     };

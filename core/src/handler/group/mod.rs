@@ -5,7 +5,6 @@ pub(super) mod consumer_group_heartbeat;
 mod coordinator;
 pub(super) mod delete_groups;
 pub(super) mod describe_groups;
-pub(super) mod find_coordinator;
 pub(super) mod heartbeat;
 pub(super) mod join_group;
 pub(super) mod leave_group;

@@ -1,15 +1,15 @@
-//! FindCoordinator: the broker that coordinates a group, which is the leader of a partition of `__consumer_offsets`.
+//! FindCoordinator: the broker that coordinates a group or a transactional id, which leads a partition of an internal topic.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
-use super::coordinator::Group;
+use super::{
+    handlers::{Handler, Handlers},
+    internal_topic::InternalTopic,
+    request::{CloseReason, ConnectionContext, PendingResponse, Request},
+};
 use crate::{
-    coordinator::group::partition_of_group,
-    handler::{
-        handlers::{Handler, Handlers},
-        request::{CloseReason, ConnectionContext, PendingResponse, Request},
-    },
-    metadata::{Image, internal_topics::CONSUMER_OFFSETS},
+    coordinator::{group::partition_of_group, transaction::partition_of_transaction},
+    metadata::Image,
     protocol::{
         apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
@@ -17,10 +17,10 @@ use crate::{
         },
         errors::ErrorCode,
     },
-    security::authorizer::{Allowed, Cluster, Operation, Resource as _, ResourceType, denial_message},
+    security::authorizer::{Cluster, Operation, ResourceType, denial_message},
 };
 
-pub(in crate::handler) const API: Declaration<Handler> = Declaration {
+pub(super) const API: Declaration<Handler> = Declaration {
     key: ApiKey::FIND_COORDINATOR,
     versions: 0..=6,
     listeners: ListenerPurposes::BROKER,
@@ -33,10 +33,7 @@ pub(in crate::handler) const API: Declaration<Handler> = Declaration {
 /// The first version with several keys (KIP-699).
 const SEVERAL_KEYS: i16 = 4;
 
-/// The time that the first request waits for the creation of the topic. Clients repeat it later than that.
-const CREATION_WAIT_MAX: Duration = Duration::from_secs(1);
-
-/// The types of keys. There are no coordinators for transactions and share groups yet.
+/// The types of keys. There are no coordinators for share groups yet.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
@@ -55,26 +52,25 @@ fn begin(
         let keys =
             if request.version < SEVERAL_KEYS { vec![requested.key] } else { requested.coordinator_keys };
         let caller = &request.caller;
-        let is_any_allowed =
-            keys.iter().any(|key| caller.may(Operation::Describe, (ResourceType::Group, &**key)));
-        let image = if requested.key_type == GROUP && is_any_allowed {
-            handlers.image_with_offsets_topic(&context).await
-        } else {
-            handlers.broker.image_arc()
+        let coordinated = match requested.key_type {
+            GROUP => Some((InternalTopic::Offsets, ResourceType::Group)),
+            TRANSACTION => Some((InternalTopic::Transactions, ResourceType::TransactionalId)),
+            _ => None,
+        };
+        let is_any_allowed = |kind| keys.iter().any(|key| caller.may(Operation::Describe, (kind, &**key)));
+        let image = match coordinated.filter(|(_, kind)| is_any_allowed(*kind)) {
+            Some((topic, _)) => handlers.image_with(topic, &context).await,
+            None => handlers.broker.image_arc(),
         };
         let found = keys.into_iter().map(|key| {
-            let missing = Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
-            let found = match requested.key_type {
-                GROUP => caller
-                    .check(Operation::Describe, Group::new(&key))
-                    .and_then(|group| find(&image, &group, &context.listener)),
-                TRANSACTION => {
-                    caller.check(Operation::Describe, (ResourceType::TransactionalId, &*key)).and(missing)
-                }
-                SHARE if request.version >= SHARE_KEYS => {
-                    caller.check(Operation::ClusterAction, Cluster).and(missing)
-                }
-                _ => Err(ErrorCode::INVALID_REQUEST),
+            let found = match coordinated {
+                Some((topic, kind)) => caller
+                    .check(Operation::Describe, (kind, &*key))
+                    .and_then(|_| find(&image, topic, &key, &context.listener)),
+                None if requested.key_type == SHARE && request.version >= SHARE_KEYS => caller
+                    .check(Operation::ClusterAction, Cluster)
+                    .and(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)),
+                None => Err(ErrorCode::INVALID_REQUEST),
             };
             found.unwrap_or_else(unavailable).with_key(key)
         });
@@ -82,9 +78,14 @@ fn begin(
     }))
 }
 
-fn find(image: &Image, group: &Allowed<Group>, listener: &str) -> Result<Coordinator, ErrorCode> {
+fn find(image: &Image, topic: InternalTopic, key: &str, listener: &str) -> Result<Coordinator, ErrorCode> {
     let unavailable = ErrorCode::COORDINATOR_NOT_AVAILABLE;
-    let partition = partition_of_group(image, group.name()).and_then(|partition| image.partition(partition));
+    let partition = match topic {
+        InternalTopic::Offsets => partition_of_group(image, key),
+        InternalTopic::Transactions => partition_of_transaction(image, key),
+    };
+    let partition =
+        partition.filter(|_| topic.is_enabled(image)).and_then(|partition| image.partition(partition));
     let leader = partition.map(|partition| partition.leader);
     let broker = leader.and_then(|leader| image.brokers.get(&leader)).filter(|broker| !broker.fenced);
     let broker = broker.ok_or(unavailable)?;
@@ -112,19 +113,4 @@ fn response(mut coordinators: Vec<Coordinator>, version: i16) -> FindCoordinator
         .with_node_id(only.node_id)
         .with_host(only.host)
         .with_port(only.port)
-}
-
-impl Handlers {
-    /// Returns the image after the topic's creation, or the present one if that takes too long.
-    async fn image_with_offsets_topic(self: &Arc<Self>, context: &ConnectionContext) -> Arc<Image> {
-        let has_topic = || self.broker.image().topic(CONSUMER_OFFSETS).is_some();
-        if !has_topic() && self.broker.is_image_loaded() {
-            self.create_offsets_topic(context);
-            let mut applied = self.broker.applied();
-            let created = applied.wait_for(|_| has_topic());
-            // Without the topic, the client gets a retriable error.
-            let _ = self.broker.runtime.clock.timeout(CREATION_WAIT_MAX, created).await;
-        }
-        self.broker.image_arc()
-    }
 }

@@ -1,0 +1,117 @@
+//! The topics in which coordinators keep their state. The leader of a partition is the coordinator of its keys.
+
+use crate::{
+    broker::{Broker, settings::InternalTopicSettings},
+    metadata::{
+        Image,
+        configs::keys,
+        image::Topic,
+        internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE},
+        version,
+    },
+    protocol::{
+        bodies::{
+            create_topics_request::{CreatableTopic, CreatableTopicConfig},
+            text, topic_name,
+        },
+        errors::ErrorCode,
+    },
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum InternalTopic {
+    Offsets,
+    Transactions,
+}
+
+impl InternalTopic {
+    pub(super) fn named(name: &str) -> Option<Self> {
+        [Self::Offsets, Self::Transactions].into_iter().find(|topic| topic.name() == name)
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Offsets => CONSUMER_OFFSETS,
+            Self::Transactions => TRANSACTION_STATE,
+        }
+    }
+
+    pub(super) fn find(self, image: &Image) -> Option<&Topic> {
+        Some(match self {
+            Self::Offsets => image.topic(CONSUMER_OFFSETS)?,
+            Self::Transactions => image.topic(TRANSACTION_STATE)?,
+        })
+    }
+
+    /// False during an upgrade from a release without the topic's coordinator.
+    pub(super) fn is_enabled(self, image: &Image) -> bool {
+        self == Self::Offsets || version::has_transactions(image)
+    }
+
+    /// Returns the request for the topic, with the configs that Kafka gives it.
+    pub(super) fn creation(self, broker: &Broker) -> CreatableTopic {
+        let (settings, own_configs): (_, &[_]) = match self {
+            Self::Offsets => (
+                broker.settings(InternalTopicSettings::of_offsets),
+                &[(keys::topic::COMPRESSION_TYPE.name, "producer")],
+            ),
+            Self::Transactions => (
+                broker.settings(|values| InternalTopicSettings::of_transactions(values, &broker.config.file)),
+                &[
+                    (keys::topic::COMPRESSION_TYPE.name, "uncompressed"),
+                    (keys::topic::UNCLEAN_LEADER_ELECTION_ENABLE.name, "false"),
+                ],
+            ),
+        };
+        let config = |name, value: &str| {
+            CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
+        };
+        let mut configs = vec![
+            config(keys::topic::CLEANUP_POLICY.name, "compact"),
+            config(keys::topic::SEGMENT_BYTES.name, &settings.segment_bytes.to_string()),
+        ];
+        configs.extend(own_configs.iter().map(|&(name, value)| config(name, value)));
+        configs.extend(
+            settings.min_isr.map(|count| config(keys::topic::MIN_INSYNC_REPLICAS.name, &count.to_string())),
+        );
+        CreatableTopic::default()
+            .with_name(topic_name(self.name()))
+            .with_num_partitions(settings.partitions)
+            .with_replication_factor(settings.replication_factor)
+            .with_configs(configs)
+    }
+
+    /// Concatenates the lists of all partitions that this broker leads.
+    pub(super) async fn list_led_partitions<T, F: Future<Output = Result<Vec<T>, ErrorCode>>>(
+        self,
+        broker: &Broker,
+        list_partition: impl Fn(i32) -> F,
+    ) -> Result<Vec<T>, ErrorCode> {
+        if !broker.is_image_loaded() {
+            return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
+        }
+        let mut listed = Vec::new();
+        for index in self.led_partitions(broker) {
+            match list_partition(index).await {
+                Ok(found) => listed.extend(found),
+                // The coordinator waits for a confirmation of its leadership.
+                Err(ErrorCode::NOT_COORDINATOR) if self.led_partitions(broker).contains(&index) => {
+                    return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+                }
+                // Another node has become the leader, and lists the partition.
+                Err(ErrorCode::NOT_COORDINATOR) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(listed)
+    }
+
+    fn led_partitions(self, broker: &Broker) -> Vec<i32> {
+        let image = broker.image_arc();
+        let partitions = self.find(&image).into_iter().flat_map(|topic| (0..).zip(&topic.partitions));
+        partitions
+            .filter(|(_, partition)| partition.leader == broker.node())
+            .map(|(index, _)| index)
+            .collect()
+    }
+}

@@ -1,0 +1,48 @@
+//! Sends requests to the coordinator of a transactional id. Handlers reach one only through this module, and so only through
+//! a check of their caller.
+
+use crate::{
+    coordinator::transaction::request::{Call, Producer},
+    handler::{handlers::Handlers, request::Request},
+    ids::ProducerId,
+    metadata::version,
+    protocol::{
+        batch::{NO_PRODUCER, NO_PRODUCER_EPOCH},
+        bodies::{self, TransactionalId},
+        errors::ErrorCode,
+        transaction::error_for_version,
+    },
+    security::authorizer::Allowed,
+};
+
+impl Handlers {
+    pub(super) async fn call_transaction<C: Call>(
+        &self,
+        id: Allowed<&TransactionalId>,
+        call: C,
+    ) -> Result<C::Response, ErrorCode> {
+        if id.is_empty() {
+            return Err(ErrorCode::INVALID_REQUEST);
+        }
+        if !version::has_transactions(&self.broker.image()) {
+            return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
+        }
+        self.broker.call_transaction(id.as_str(), call).await
+    }
+}
+
+/// The producer in a response with an error.
+pub(super) const UNKNOWN_PRODUCER: Producer = Producer { id: NO_PRODUCER, epoch: NO_PRODUCER_EPOCH };
+
+pub(super) fn producer(id: bodies::ProducerId, epoch: i16) -> Producer {
+    Producer { id: ProducerId(id.0), epoch }
+}
+
+/// Returns the code of a result in the version of its request.
+pub(super) fn error_code<T>(request: &Request, result: &Result<T, ErrorCode>) -> i16 {
+    result
+        .as_ref()
+        .err()
+        .map_or(ErrorCode::NONE, |error| error_for_version(*error, request.api.key, request.version))
+        .0
+}

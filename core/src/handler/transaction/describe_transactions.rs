@@ -1,0 +1,75 @@
+//! DescribeTransactions (KIP-664): the producer, state and partitions of transactional ids.
+
+use std::sync::Arc;
+
+use crate::{
+    controller::distinct,
+    coordinator::transaction::request::DescribeTransaction,
+    handler::{
+        handlers::{Handler, Handlers},
+        request::{CloseReason, ConnectionContext, PendingResponse, Request},
+    },
+    protocol::{
+        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+        bodies::{
+            DescribeTransactionsRequest, DescribeTransactionsResponse, TransactionalId,
+            describe_transactions_response::{TopicData, TransactionState},
+            text, topic_name,
+        },
+        errors::ErrorCode,
+    },
+    security::authorizer::{Caller, Operation},
+};
+
+pub(in crate::handler) const API: Declaration<Handler> = Declaration {
+    key: ApiKey::DESCRIBE_TRANSACTIONS,
+    versions: 0..=0,
+    listeners: ListenerPurposes::BROKER,
+    permission: Permission::Resources(
+        "Describe on the transactional id; topics without Describe are omitted",
+    ),
+    pipelining: Pipelining::None,
+    startup: StartupWait::None,
+    handler: Handler::Deferred(begin),
+};
+
+fn begin(
+    handlers: &Arc<Handlers>,
+    _: &Arc<ConnectionContext>,
+    request: Request,
+) -> Result<PendingResponse, CloseReason> {
+    let requested: DescribeTransactionsRequest = request.decode()?;
+    let handlers = handlers.clone();
+    Ok(PendingResponse::later(async move {
+        let mut states = Vec::new();
+        for id in distinct(requested.transactional_ids, Clone::clone) {
+            let described = describe(&handlers, &request.caller, &id).await;
+            let state =
+                described.unwrap_or_else(|error| TransactionState::default().with_error_code(error.0));
+            states.push(state.with_transactional_id(id));
+        }
+        request.respond(&DescribeTransactionsResponse::default().with_transaction_states(states))
+    }))
+}
+
+async fn describe(
+    handlers: &Handlers,
+    caller: &Caller,
+    id: &TransactionalId,
+) -> Result<TransactionState, ErrorCode> {
+    let id = caller.check(Operation::Describe, id)?;
+    let call = DescribeTransaction { transactional_id: id.as_str().into() };
+    let described = handlers.call_transaction(id, call).await?;
+    let topics = described
+        .partitions
+        .into_iter()
+        .map(|(name, indexes)| TopicData::default().with_topic(topic_name(&*name)).with_partitions(indexes))
+        .filter(|topic| caller.may(Operation::Describe, &topic.topic));
+    Ok(TransactionState::default()
+        .with_transaction_state(text(described.state.name()))
+        .with_transaction_timeout_ms(described.timeout_ms)
+        .with_transaction_start_time_ms(described.start_time_ms)
+        .with_producer_id(described.producer.id.0.into())
+        .with_producer_epoch(described.producer.epoch)
+        .with_topics(topics.collect()))
+}
