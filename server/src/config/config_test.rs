@@ -67,6 +67,13 @@ fn the_configuration_that_kafka_ships_is_valid() {
 }
 
 #[test]
+fn invalid_transaction_configs_that_earlier_releases_ignored_do_not_stop_the_node() {
+    for value in ["0", "many", "", "${vault:a:b}"] {
+        config(&format!("node.id=0\ntransaction.state.log.min.isr={value}")).unwrap();
+    }
+}
+
+#[test]
 fn log_directories_are_absolute_and_have_no_trailing_slash() {
     let config = config("node.id=0\nlog.dirs=/a/b/,./c").unwrap();
     let expected = [Path::new("/a/b"), &std::env::current_dir().unwrap().join("c")];

@@ -285,7 +285,7 @@ impl Settings {
         }
         let value = match providers.resolve(value, known.is_sensitive()) {
             Ok(resolved) => resolved,
-            Err(_) if values::is_irrelevant(known, roles) => value.clone(),
+            Err(_) if values::may_be_unresolved(known, roles) => value.clone(),
             Err(problem) => return Err(format!("{key}: {problem}")),
         };
         let Accepted { value, warning } =

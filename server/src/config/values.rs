@@ -35,6 +35,9 @@ const DYNAMIC_IN_KAFKA: [&str; 3] = [
     keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND.key.name,
 ];
 
+/// The prefix of keys that earlier releases ignored, so that their files may have any value.
+const FORMERLY_IGNORED: &str = "transaction";
+
 /// Protections that only controllers apply.
 const CONTROLLER_PROTECTIONS: [&str; 2] =
     ["alter.config.policy.class.name", "create.topic.policy.class.name"];
@@ -56,8 +59,13 @@ pub(super) struct Accepted {
     pub(super) warning: Option<String>,
 }
 
+/// Returns true if a reference that no config provider resolves must not stop the node.
+pub(super) fn may_be_unresolved(key: &Key, roles: ProcessRoles) -> bool {
+    is_irrelevant(key, roles) || key.name.starts_with(FORMERLY_IGNORED)
+}
+
 /// Returns true if no value of the key changes what a node with these roles does, or has to do.
-pub(super) fn is_irrelevant(key: &Key, roles: ProcessRoles) -> bool {
+fn is_irrelevant(key: &Key, roles: ProcessRoles) -> bool {
     match key.unsupported_reason() {
         None => configs::ignored_reason(key.name).is_some(),
         Some(_) if CONTROLLER_PROTECTIONS.contains(&key.name) => !roles.controller,
@@ -91,7 +99,7 @@ pub(super) fn read(key: &'static Key, value: &str, roles: ProcessRoles) -> Resul
             None,
             Some("has no effect: Java classes are not loaded, so leaders serve all consumers".to_owned()),
         ),
-        name if DYNAMIC_IN_KAFKA.contains(&name) => {
+        name if DYNAMIC_IN_KAFKA.contains(&name) || name.starts_with(FORMERLY_IGNORED) => {
             (None, Some(format!("is ignored: expected {}", key.kind.expected())))
         }
         ASSIGNORS => {
