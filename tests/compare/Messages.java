@@ -25,6 +25,7 @@ final class Messages {
     static final String BASE64 = "base64:";
     private static final int CRC_POSITION = 17;
     private static final int ATTRIBUTES_POSITION = 21;
+    private static final int TRANSACTIONAL = 0x10;
 
     static ApiMessage request(ApiKeys api, short version, JsonNode fields) throws ReflectiveOperationException {
         return (ApiMessage) struct(api.messageType.newRequest().getClass(), fields, version);
@@ -69,7 +70,7 @@ final class Messages {
             case "byte", "Byte" -> (byte) json.asInt();
             case "short" -> (short) json.asInt();
             case "int", "Integer" -> json.asInt();
-            case "long" -> json.asLong();
+            case "long", "Long" -> json.asLong();
             case "double" -> json.asDouble();
             case "String" -> json.asText();
             case "Uuid" -> Uuid.fromString(json.asText());
@@ -90,8 +91,9 @@ final class Messages {
 
     /**
      * Builds a batch with a record for each of `timestamps`, which have a value of `size` bytes. `codec`, `producer`,
-     * `epoch` and `sequence` are optional. `patch` is a position and hexadecimal bytes that overwrite it; the checksum
-     * stays valid unless it is the target. `copies` repeats the batch, and `cut` removes bytes from the end.
+     * `epoch`, `sequence` and `transactional` are optional. `patch` is a position and hexadecimal bytes that overwrite
+     * it; the checksum stays valid unless it is the target. `copies` repeats the batch, and `cut` removes bytes from
+     * the end.
      */
     private static MemoryRecords records(JsonNode json) {
         List<SimpleRecord> records = new ArrayList<>();
@@ -106,6 +108,9 @@ final class Messages {
             (short) json.path("epoch").asInt(-1),
             json.path("sequence").asInt(-1),
             records.toArray(SimpleRecord[]::new)).buffer();
+        if (json.path("transactional").asBoolean()) {
+            patch(batch, ATTRIBUTES_POSITION, "%04x".formatted(batch.getShort(ATTRIBUTES_POSITION) | TRANSACTIONAL));
+        }
         if (json.has("patch")) {
             patch(batch, json.at("/patch/0").asInt(), json.at("/patch/1").asText());
         }

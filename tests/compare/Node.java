@@ -21,7 +21,7 @@ final class Node {
     private int barriers = 0;
 
     /**
-     * Waits until the node coordinates groups and has producer ids. `clientFiles` has the settings of each principal,
+     * Waits until the node coordinates groups and transactions. `clientFiles` has the settings of each principal,
      * and is null for an open node.
      */
     Node(int port, Path clientFiles) throws Exception {
@@ -32,6 +32,8 @@ final class Node {
         awaitSuccess(ApiKeys.FIND_COORDINATOR, "{coordinatorKeys: [group]}");
         awaitSuccess(ApiKeys.OFFSET_FETCH, "{groups: [{groupId: group}]}");
         awaitSuccess(ApiKeys.INIT_PRODUCER_ID, "{transactionalId: null}");
+        awaitSuccess(ApiKeys.FIND_COORDINATOR, "{keyType: 1, coordinatorKeys: [barrier]}");
+        awaitSuccess(ApiKeys.INIT_PRODUCER_ID, "{transactionalId: barrier, transactionTimeoutMs: 1000}");
     }
 
     /** The connection of a principal, which only scenarios use. */
@@ -82,6 +84,12 @@ final class Node {
             broker.call(ApiKeys.INCREMENTAL_ALTER_CONFIGS, alter);
             await(alter, () -> broker.call(ApiKeys.DESCRIBE_CONFIGS, describe).findPath("value").asInt() == value);
         }
+    }
+
+    /** Waits until all transactions that are ending have their markers, which follow the response. */
+    void awaitMarkers() throws Exception {
+        String ending = "{stateFilters: [PrepareCommit, PrepareAbort]}";
+        await(ending, () -> broker.call(ApiKeys.LIST_TRANSACTIONS, ending).get("transactionStates").isEmpty());
     }
 
     /** The ports are those of tests/src/security.rs. */

@@ -1,14 +1,19 @@
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.node.ObjectNode;
 import com.fasterxml.jackson.databind.node.TextNode;
+import java.nio.ByteBuffer;
 import java.util.ArrayList;
+import java.util.Base64;
 import java.util.Comparator;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.stream.Collectors;
 import org.apache.kafka.common.Uuid;
 import org.apache.kafka.common.protocol.Errors;
+import org.apache.kafka.common.record.internal.EndTransactionMarker;
+import org.apache.kafka.common.record.internal.MemoryRecords;
 
 /** Removes from responses what also differs between two clusters of Kafka, and the wording of texts. */
 final class Responses {
@@ -18,12 +23,15 @@ final class Responses {
         "producerId", "logDir", "totalBytes", "usableBytes", "logAppendTimeMs", "finalizedFeaturesEpoch",
         "replicaDirectoryId", "lastFetchTimestamp", "lastCaughtUpTimestamp", "clientInstanceId", "subscriptionId",
         "tokenId", "hmac", "issueTimestamp", "issueTimestampMs", "expiryTimestamp", "expiryTimestampMs", "maxTimestamp",
-        "maxTimestampMs", "authBytes");
+        "maxTimestampMs", "authBytes", "transactionStartTimeMs");
     private static final Set<String> NO_VALUE = Set.of("null", "", "-1", Uuid.ZERO_UUID.toString());
     /** Fields that identify an element of an array. The protocol does not define the order of such elements. */
     private static final List<String> KEYS = List.of(
         "name", "topic", "topicName", "resourceName", "groupId", "key", "feature", "apiKey", "index", "partition",
-        "partitionIndex", "partitionId", "topicId", "principal", "user", "mechanism", "entity", "entityType", "tokenId");
+        "partitionIndex", "partitionId", "topicId", "principal", "user", "mechanism", "entity", "entityType", "tokenId",
+        "transactionalId");
+    /** The timestamps in scenarios are lower, so a higher one is from the clock of a node. */
+    private static final long CLOCK_MS_MIN = 1_000_000_000_000L;
 
     static JsonNode normalize(String field, JsonNode json, Map<String, JsonNode> variables) {
         if (json.isObject()) {
@@ -52,11 +60,14 @@ final class Responses {
 
     private static String value(String field, JsonNode json, Map<String, JsonNode> variables) {
         String text = text(json);
-        if (field.equals("errorCode")) {
+        if (field.equals("errorCode") || field.equals("partitionErrorCode")) {
             return Errors.forCode(json.shortValue()).name();
         }
         if (NO_VALUE.contains(text)) {
             return text.isEmpty() ? "empty" : text;
+        }
+        if (field.equals("records")) {
+            return transactionalBatches(text).orElse(text);
         }
         for (var variable : variables.entrySet()) {
             boolean isNamed = Character.isLetter(variable.getKey().charAt(0));
@@ -65,7 +76,27 @@ final class Responses {
             }
         }
         boolean isSession = field.equals("sessionId") && json.asInt() != 0;
-        return isSession || ARBITRARY.contains(field) ? "set" : text;
+        boolean isMarkerTime = field.equals("lastTimestamp") && json.asLong() > CLOCK_MS_MIN;
+        return isSession || isMarkerTime || ARBITRARY.contains(field) ? "set" : text;
+    }
+
+    /** Describes batches without their producer ids and times, if all are transactional. */
+    private static Optional<String> transactionalBatches(String base64) {
+        List<String> described = new ArrayList<>();
+        for (var batch : MemoryRecords.readableRecords(ByteBuffer.wrap(Base64.getDecoder().decode(base64))).batches()) {
+            if (!batch.isTransactional()) {
+                return Optional.empty();
+            }
+            batch.ensureValid();
+            batch.forEach(record -> described.add("%d: epoch %d, sequence %d, %d bytes, %s".formatted(
+                record.offset(), batch.producerEpoch(), record.sequence(), batch.sizeInBytes(),
+                batch.isControlBatch() ? marker(EndTransactionMarker.deserialize(record)) : "data")));
+        }
+        return described.stream().reduce((earlier, later) -> earlier + "; " + later);
+    }
+
+    private static String marker(EndTransactionMarker marker) {
+        return marker.controlType() + " of coordinator epoch " + marker.coordinatorEpoch();
     }
 
     private static JsonNode inOrder(List<JsonNode> elements) {

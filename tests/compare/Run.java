@@ -51,6 +51,7 @@ final class Run {
         variables.put("topicId", node.resetTopics());
         variables.put("unknownId", TextNode.valueOf(new Uuid(7, 7).toString()));
         variables.put("group", TextNode.valueOf(scenario.api().name + version));
+        variables.put("transaction", TextNode.valueOf(scenario.api().name + version + "-id"));
         playCases(scenario.cases());
         if (!hasTestedApi) {
             throw new IllegalStateException(scenario.title() + " has no case for version " + version);
@@ -102,6 +103,7 @@ final class Run {
         mayHaveChangedMetadata = api.forwardable;
         if (fields.has("_await")) {
             node.awaitSuccess(api, substitute(fields).toString());
+            node.awaitMarkers();
         }
         boolean isForTarget = isTested || scenario.target() == Scenario.Target.SASL;
         Listener listener = node.listener(isForTarget ? scenario.target() : Scenario.Target.BROKER, principal);
@@ -113,6 +115,9 @@ final class Run {
             response = listener.call(api, isTested ? version : api.latestVersion(false), substitute(fields));
         } catch (Exception failure) {
             throw new IllegalStateException(scenario.title() + " v" + version + ": " + name, failure);
+        }
+        if (api == ApiKeys.END_TXN || api == ApiKeys.INIT_PRODUCER_ID) {
+            node.awaitMarkers();
         }
         for (var saved : fields.path("_save").properties()) {
             JsonNode value = response.at(saved.getValue().asText());

@@ -9,6 +9,7 @@ import java.util.Arrays;
 import java.util.List;
 import java.util.Locale;
 import org.apache.kafka.common.protocol.ApiKeys;
+import org.yaml.snakeyaml.LoaderOptions;
 import org.yaml.snakeyaml.Yaml;
 
 /** The cases of one API; see README.md. */
@@ -20,10 +21,12 @@ record Scenario(ApiKeys api, Target target, boolean isSecured, JsonNode needs, J
 
     static List<Scenario> readAll(boolean isSecured) throws IOException {
         List<Scenario> scenarios = new ArrayList<>();
+        LoaderOptions options = new LoaderOptions();
+        options.setMaxAliasesForCollections(Integer.MAX_VALUE);
         try (var files = Files.list(Path.of("tests/compare", isSecured ? "secured" : "scenarios"))) {
             for (Path file : files.sorted().toList()) {
                 // Jackson does not resolve aliases.
-                Object documents = new Yaml().load(Files.readString(file));
+                Object documents = new Yaml(options).load(Files.readString(file));
                 YAML.valueToTree(documents).forEach(document -> scenarios.addAll(of(document, isSecured)));
             }
         }

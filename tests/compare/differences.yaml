@@ -1,13 +1,6 @@
 # The differences from Kafka that the test tolerates; see README.md.
 
 - section: Missing features
-  quote: transactions
-  request: "ApiVersions*"
-  field: ["*/24", "*/25", "*/26", "*/27", "*/28", "*/65", "*/66", "*/transaction.version"]
-  kafka: present
-  quorate: absent
-
-- section: Missing features
   quote: share groups
   request: "ApiVersions*"
   field:
@@ -40,20 +33,6 @@
   field: "/apiKeys/*"
   kafka: present
   quorate: absent
-
-- section: FindCoordinator, InitProducerId
-  quote: A transactional id gets
-  request: "InitProducerId: transactional id 'a'"
-  field: /errorCode
-  kafka: NOT_COORDINATOR
-  quorate: COORDINATOR_NOT_AVAILABLE
-
-- section: Produce
-  quote: Every transactional batch
-  request: "Produce: invalid batch, transactional"
-  field: "*/errorCode"
-  kafka: TRANSACTIONAL_ID_AUTHORIZATION_FAILED
-  quorate: INVALID_TXN_STATE
 
 - section: FindCoordinator, InitProducerId
   quote: The key of a share group is not parsed
@@ -237,7 +216,6 @@
     - "FindCoordinator: * as *"
     - "FindCoordinator: key of type *"
     - "DescribeProducers: *"
-    - "FindCoordinator: key 'id'*"
     - "FindCoordinator: key 'share'*"
   field: "*/errorMessage"
   kafka: ["null", empty]
