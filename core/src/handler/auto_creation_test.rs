@@ -3,7 +3,10 @@ use std::time::Duration;
 use crate::{
     broker::cluster_test::SimulatedCluster,
     ids::NodeId,
-    metadata::{image::Topic, internal_topics::CONSUMER_OFFSETS},
+    metadata::{
+        image::Topic,
+        internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE},
+    },
     protocol::{
         bodies::{MetadataRequest, metadata_request::MetadataRequestTopic, topic_name},
         client::Client,
@@ -42,4 +45,23 @@ async fn the_file_of_the_broker_has_precedence_over_that_of_the_controller() {
     cluster.until("node 4 is unfenced", |image| image.is_active(NodeId(4))).await;
     let created = created_by(&cluster, 4, "automatic").await;
     assert_eq!((created.partitions.len(), created.partition(0).unwrap().replicas.len()), (7, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_transaction_topic_has_no_more_replicas_than_the_offsets_topic_unless_they_are_set() {
+    for (node, replicas, min_isr) in [(1, 3, "2"), (2, 1, "1"), (3, 2, "2")] {
+        let cluster = SimulatedCluster::configured(|config| {
+            let own = [
+                ("offsets.topic.replication.factor", "1"),
+                ("transaction.state.log.replication.factor", "2"),
+            ];
+            let own = own.into_iter().take(config.node.0 as usize - 1);
+            config.file.extend(own.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        })
+        .await;
+        let created = created_by(&cluster, node, TRANSACTION_STATE).await;
+        assert_eq!((created.partitions.len(), created.partition(0).unwrap().replicas.len()), (50, replicas));
+        let configs = ["cleanup.policy", "unclean.leader.election.enable", "min.insync.replicas"];
+        assert_eq!(configs.map(|key| &created.configs[key]), ["compact", "false", min_isr]);
+    }
 }

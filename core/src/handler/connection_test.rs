@@ -68,8 +68,9 @@ async fn api_versions_lists_the_dispatched_apis_without_internal_ones() {
         assert_eq!(
             others,
             [
-                0, 1, 2, 3, 17, 18, 19, 20, 21, 22, 23, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41,
-                43, 44, 45, 46, 48, 49, 50, 51, 55, 57, 60, 61, 64, 74, 75, 80, 81, 94
+                0, 1, 2, 3, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36,
+                37, 38, 39, 40, 41, 43, 44, 45, 46, 48, 49, 50, 51, 55, 57, 60, 61, 64, 65, 66, 74, 75, 80,
+                81, 94
             ]
         );
         assert_eq!(response.api_keys[0].min_version, PRODUCE_ADVERTISED_MIN);
@@ -80,7 +81,13 @@ async fn api_versions_lists_the_dispatched_apis_without_internal_ones() {
             3 => assert_eq!(features, ["metadata.version"]),
             _ => assert_eq!(
                 features,
-                ["group.version", "kraft.version", "metadata.version", "quorate.metadata.version"]
+                [
+                    "group.version",
+                    "kraft.version",
+                    "metadata.version",
+                    "quorate.metadata.version",
+                    "transaction.version"
+                ]
             ),
         }
         assert_eq!(

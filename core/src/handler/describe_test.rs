@@ -317,7 +317,7 @@ async fn a_broker_that_has_not_joined_rejects_init_producer_id_without_waiting()
 }
 
 #[tokio::test]
-async fn transactions_have_no_coordinator_yet() {
+async fn transactions_have_no_coordinator_before_their_feature_is_finalized() {
     let bench = bench();
     let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
     for (id, error) in [("tx", ErrorCode::COORDINATOR_NOT_AVAILABLE), ("", ErrorCode::INVALID_REQUEST)] {

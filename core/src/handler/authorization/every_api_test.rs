@@ -10,7 +10,7 @@ use crate::{
         permission,
         testing::{Peer, batch},
     },
-    ids::{LogIndex, NodeId},
+    ids::{LogIndex, NodeId, ProducerId},
     metadata::security::{
         CLUSTER_NAME,
         Operation::{self, *},
@@ -28,6 +28,9 @@ use crate::{
         offset_fetch::OffsetFetchResponse,
         produce::ProduceResponse,
         response_errors::ResponseErrors,
+        transaction::{Marker, TransactionResult, TransactionVersion},
+        txn_offset_commit::{TxnOffsetCommitRequest, TxnOffsetCommitResponse},
+        write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse},
     },
 };
 
@@ -73,6 +76,7 @@ async fn every_api_needs_its_rights_and_no_others() {
     let lists = [
         own_codecs("orders"),
         group_cases(),
+        transaction_cases(),
         cluster_cases(),
         security_cases(),
         node_cases(&secured),
@@ -190,6 +194,10 @@ fn group(operation: Operation) -> Right {
     (operation, ResourceType::Group, "g")
 }
 
+fn transaction(operation: Operation) -> Right {
+    (operation, ResourceType::TransactionalId, "x")
+}
+
 fn cluster(operation: Operation) -> Right {
     (operation, ResourceType::Cluster, CLUSTER_NAME)
 }
@@ -209,11 +217,24 @@ fn own_codecs(name: &'static str) -> Vec<Case> {
         }};
     }
     let (commit, offsets) = (offset_commit(named(name)), offset_fetch(Some(named(name))));
+    let (producer, producer_epoch) = (ProducerId(7), 0);
+    let pending = TxnOffsetCommitRequest {
+        transactional_id: text("x"),
+        producer,
+        producer_epoch,
+        commit: commit.clone(),
+    };
+    let (result, version) = (TransactionResult::Abort, TransactionVersion::V0);
+    let marker = Marker { producer, producer_epoch, coordinator_epoch: 0, result, version };
+    let markers = WriteTxnMarkersRequest { markers: vec![(marker, vec![(text(name), vec![0])])] };
     vec![
         case!(PRODUCE 3..=12, [topic(Write)], produce(named(name), batch(1)), ProduceResponse),
         case!(FETCH 4..=12, [topic(Read)], fetch(named(name)), FetchResponse),
         case!(OFFSET_COMMIT 2..=9, [group(Read), topic(Read)], commit, OffsetCommitResponse),
         case!(OFFSET_FETCH 1..=9, [group(Describe), topic(Describe)], offsets, OffsetFetchResponse),
+        case!(TXN_OFFSET_COMMIT 0..=5, [transaction(Write), group(Read), topic(Read)], pending, TxnOffsetCommitResponse),
+        case!(WRITE_TXN_MARKERS 1..=2, [cluster(ClusterAction)], markers, WriteTxnMarkersResponse),
+        case!(WRITE_TXN_MARKERS 1..=2, [cluster(Alter)], markers, WriteTxnMarkersResponse),
     ]
 }
 
@@ -227,6 +248,9 @@ fn topic_cases(name: &'static str) -> Vec<Case> {
         [topic(Describe)] ListOffsetsRequest { topics[name = name(), partitions[]] },
         [topic(Describe)] OffsetForLeaderEpochRequest { topics[topic = name(), partitions[]] },
         [topic(Read)] DescribeProducersRequest { topics[name = name(), partition_indexes[]] },
+        [transaction(Write), topic(Write)] AddPartitionsToTxnRequest {
+            v3_and_below_transactional_id = text("x").into(), v3_and_below_topics[name = name(), partitions[]]
+        },
         [topic(Delete)] DeleteRecordsRequest { topics[name = name(), partitions[]] },
         [topic(DescribeConfigs)] DescribeConfigsRequest { resources[resource_type = 2, resource_name = name().0] },
         [topic(AlterConfigs)] AlterConfigsRequest { resources[resource_type = 2, resource_name = name().0] },
@@ -260,13 +284,25 @@ fn group_cases() -> Vec<Case> {
     }
 }
 
+fn transaction_cases() -> Vec<Case> {
+    let id = || bodies::TransactionalId(text("x"));
+    cases! {
+        [transaction(Describe)] FindCoordinatorRequest { key = id().0, key_type = 1 },
+        [transaction(Write)] InitProducerIdRequest { transactional_id = Some(id()) },
+        [cluster(ClusterAction)] AddPartitionsToTxnRequest {
+            transactions[transactional_id = id(), topics[name = topic_name("orders"), partitions[]]]
+        },
+        [transaction(Write), group(Read)] AddOffsetsToTxnRequest { transactional_id = id(), group_id = text("g").into() },
+        [transaction(Write)] EndTxnRequest { transactional_id = id() },
+        [transaction(Describe)] DescribeTransactionsRequest { transactional_ids = vec![id()] },
+        [] ListTransactionsRequest {},
+    }
+}
+
 fn cluster_cases() -> Vec<Case> {
-    let transaction = |operation| (operation, ResourceType::TransactionalId, "x");
     cases! {
         [] DescribeClusterRequest {},
         [cluster(IdempotentWrite)] InitProducerIdRequest { transactional_id = None },
-        [transaction(Write)] InitProducerIdRequest { transactional_id = Some(text("x").into()) },
-        [transaction(Describe)] FindCoordinatorRequest { key = text("x"), key_type = 1 },
         [cluster(Describe)] DescribeQuorumRequest {},
         [cluster(Describe)] DescribeLogDirsRequest {},
         [cluster(Describe)] ListPartitionReassignmentsRequest {},

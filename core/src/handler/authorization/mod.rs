@@ -5,3 +5,4 @@ mod every_api_test;
 mod nodes_test;
 mod revocation_test;
 mod testing;
+mod transactions_test;
