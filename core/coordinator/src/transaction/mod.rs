@@ -20,8 +20,12 @@ mod metadata;
 pub mod metrics;
 mod open;
 mod record;
+#[cfg(test)]
+mod record_test;
 pub mod request;
 mod rules;
+#[cfg(test)]
+mod scenarios;
 mod shard;
 mod table;
 
