@@ -1,8 +1,8 @@
 //! A client of a running cluster. It uses Kafka's protocol only, and links no broker.
 //!
 //! A [`ClusterClient`] holds the connections, describes topics, and sends any typed request of `quorate-protocol`. The
-//! functions in [`topics`], [`offsets`], [`groups`], [`brokers`], [`disks`], [`reassign`], [`quorum`], [`users`], [`acls`] and
-//! [`quotas`] return data and print nothing. [`commands`] is the command line on top of them.
+//! functions in [`topics`], [`offsets`], [`groups`], [`transactions`], [`brokers`], [`disks`], [`reassign`], [`quorum`],
+//! [`users`], [`acls`] and [`quotas`] return data and print nothing. [`commands`] is the command line on top of them.
 //!
 //! A function that fails with an [`AttemptError`] makes one attempt, so that several can be combined in one
 //! [`ClusterClient::retry`]. One that fails with a `String` has retried until the client's timeout. Both errors contain a
@@ -41,6 +41,7 @@ pub mod quorum;
 pub mod quotas;
 pub mod reassign;
 pub mod topics;
+pub mod transactions;
 pub mod users;
 
 // The macros that print are in scope only for the modules below.

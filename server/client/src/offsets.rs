@@ -7,7 +7,7 @@ use quorate_protocol::{
     errors::ErrorCode,
 };
 
-use crate::cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, TopicDescription};
+use crate::cluster::{AttemptError, ClusterClient, TopicDescription};
 
 /// A partition by its topic's name.
 pub type TopicPartition = (String, i32);
@@ -15,6 +15,16 @@ pub type TopicPartition = (String, i32);
 /// The timestamps that stand for the ends of a log.
 pub const EARLIEST: i64 = -2;
 pub const LATEST: i64 = -1;
+
+/// Kafka's `isolation.level`, with its numbers in requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+#[value(rename_all = "snake_case")]
+pub(crate) enum Isolation {
+    #[value(alias = "read-uncommitted")]
+    ReadUncommitted = 0,
+    #[value(alias = "read-committed")]
+    ReadCommitted = 1,
+}
 
 /// Requests the offsets for `timestamp` from the leaders of `partitions`, which `topics` contains. The offset is -1 if no
 /// record has the timestamp or a later one.
@@ -27,6 +37,17 @@ pub async fn list_offsets(
     partitions: &BTreeSet<TopicPartition>,
     timestamp: i64,
 ) -> Result<BTreeMap<TopicPartition, i64>, AttemptError> {
+    list_visible_offsets(cluster, topics, partitions, timestamp, Isolation::ReadUncommitted).await
+}
+
+/// As [`list_offsets`]. With [`Isolation::ReadCommitted`], a log ends at its last stable offset.
+pub(crate) async fn list_visible_offsets(
+    cluster: &mut ClusterClient,
+    topics: &[TopicDescription],
+    partitions: &BTreeSet<TopicPartition>,
+    timestamp: i64,
+    isolation: Isolation,
+) -> Result<BTreeMap<TopicPartition, i64>, AttemptError> {
     let leaders = leaders(topics);
     let mut led: BTreeMap<i32, BTreeMap<&str, Vec<i32>>> = BTreeMap::new();
     for partition in partitions {
@@ -36,9 +57,8 @@ pub async fn list_offsets(
     }
     let mut offsets = BTreeMap::new();
     for (leader, topics) in led {
-        let client = cluster.broker(leader).await?;
-        let response = client.call(&request(&topics, timestamp), REQUEST_TIMEOUT).await;
-        for topic in cluster.check_result(&client, response)?.topics {
+        let request = request(&topics, timestamp).with_isolation_level(isolation as i8);
+        for topic in cluster.send_to(leader, &request).await?.topics {
             for found in topic.partitions {
                 let partition = (topic.name.to_string(), found.partition_index);
                 match ErrorCode(found.error_code) {

@@ -148,6 +148,17 @@ impl ClusterClient {
         self.pool.connect(&endpoint).await
     }
 
+    /// Sends a request to a broker of the last response to Metadata.
+    pub(crate) async fn send_to<R: RequestBody>(
+        &mut self,
+        node: i32,
+        request: &R,
+    ) -> Result<R::Response, AttemptError> {
+        let client = self.broker(node).await?;
+        let response = client.call(request, REQUEST_TIMEOUT).await;
+        self.check_result(&client, response)
+    }
+
     /// Classifies the error of a request, and discards the connection.
     ///
     /// # Errors

@@ -1,5 +1,6 @@
 //! Classifies Kafka's error codes, and describes them for the user.
 
+use quorate_metadata::internal_topics::CONSUMER_OFFSETS;
 use quorate_protocol::errors::ErrorCode;
 
 pub(crate) const LACKS_LISTENER: &str = "has no listener with the name of the one that this command uses";
@@ -40,6 +41,7 @@ pub(crate) fn is_denial(error: ErrorCode) -> bool {
         error,
         ErrorCode::TOPIC_AUTHORIZATION_FAILED
             | ErrorCode::GROUP_AUTHORIZATION_FAILED
+            | ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
             | ErrorCode::CLUSTER_AUTHORIZATION_FAILED
     )
 }
@@ -82,10 +84,15 @@ pub(crate) fn error_text(error: ErrorCode, subject: &str, message: Option<&str>)
         ErrorCode::NON_EMPTY_GROUP => {
             format!("{subject} has members: stop them first; 'quorate group describe' lists them")
         }
-        ErrorCode::COORDINATOR_NOT_AVAILABLE | ErrorCode::NOT_COORDINATOR => format!(
-            "{subject} has no coordinator: check that enough brokers are running for the partitions of \
-             __consumer_offsets, and that they have the listener in use"
-        ),
+        ErrorCode::COORDINATOR_NOT_AVAILABLE | ErrorCode::NOT_COORDINATOR => {
+            no_coordinator(subject, CONSUMER_OFFSETS)
+        }
+        ErrorCode::TRANSACTIONAL_ID_NOT_FOUND => {
+            format!("unknown {subject}; 'quorate transaction list' lists all ids")
+        }
+        ErrorCode::UNSTABLE_OFFSET_COMMIT => {
+            format!("{subject} has offsets in an open transaction; see 'quorate transaction list --open'")
+        }
         ErrorCode::COORDINATOR_LOAD_IN_PROGRESS => format!("{subject}: its coordinator is loading"),
         ErrorCode::INVALID_GROUP_ID => format!("{subject}: the group id is empty"),
         ErrorCode::MESSAGE_TOO_LARGE => format!("{subject}: a record exceeds max.message.bytes"),
@@ -101,6 +108,13 @@ pub(crate) fn error_text(error: ErrorCode, subject: &str, message: Option<&str>)
         (false, Some(message)) => format!("{known} ({message})"),
         (false, None) => known,
     }
+}
+
+pub(super) fn no_coordinator(subject: &str, topic: &str) -> String {
+    format!(
+        "{subject} has no coordinator: check that enough brokers are running for the partitions of {topic}, and that \
+         they have the listener in use"
+    )
 }
 
 #[cfg(test)]

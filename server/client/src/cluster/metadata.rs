@@ -28,6 +28,18 @@ pub struct PartitionDescription {
     pub offline: Vec<i32>,
 }
 
+impl TopicDescription {
+    /// Returns all partitions, or the one of `--partition`.
+    pub(crate) fn select(&self, only: Option<i32>) -> Result<&[PartitionDescription], String> {
+        let Some(index) = only else { return Ok(&self.partitions) };
+        let found = self.partitions.iter().find(|partition| partition.index == index);
+        let (name, count) = (&self.name, self.partitions.len());
+        found
+            .map(std::slice::from_ref)
+            .ok_or_else(|| format!("topic '{name}' has no partition {index}; it has {count}, from 0"))
+    }
+}
+
 impl PartitionDescription {
     /// Returns the leader, or the reason why none can be reached.
     pub fn reachable_leader(&self) -> Result<i32, ErrorCode> {

@@ -3,6 +3,7 @@
 mod change;
 mod client;
 mod connection;
+mod coordinator;
 pub(crate) mod describe_quorum;
 mod error;
 mod metadata;
@@ -13,6 +14,7 @@ pub(crate) use self::{
     change::Change,
     client::{CONTROLLER_TIMEOUT_MS, REQUEST_TIMEOUT, endpoint},
     connection::{BrokerConnection, is_allowed},
+    coordinator::{Coordinator, CoordinatorKey},
     error::{ADD_LISTENER, LACKS_LISTENER, error_text, is_denial},
     metadata::topics_request,
     pool::CONNECT_TIMEOUT,

@@ -1,14 +1,17 @@
 //! The cluster of each command, and the permissions that the command needs there. A denial suggests all of them at once.
 
 use quorate_consensus::runtime::Runtime;
-use quorate_metadata::security::{
-    ResourceType::{self, Cluster, Group, Topic},
-    WILDCARD,
+use quorate_metadata::{
+    internal_topics::TRANSACTION_STATE,
+    security::{
+        ResourceType::{self, Cluster, Group, Topic, TransactionalId},
+        WILDCARD,
+    },
 };
 
 use super::args::{
     AclCommand, BrokerCommand, ClientCommand, ClusterArgs, GroupCommand, QuorumCommand, QuotaCommand,
-    TopicCommand, UserCommand,
+    TopicCommand, TransactionCommand, TransactionTarget, UserCommand,
 };
 use crate::{
     acls::{add_command, add_pattern_command},
@@ -52,6 +55,7 @@ impl<'a> Access<'a> {
                 Self::to(&args.cluster).on("Read", Topic, [&args.topic]).on("Read", Group, &args.group)
             }
             C::Group(command) => Self::of_group(command),
+            C::Transaction(command) => Self::of_transaction(command),
             C::Broker(BrokerCommand::Drain { args, .. }) => Self::of_reassignment(&args.cluster),
             C::Rebalance(args) => Self::of_reassignment(&args.reassign.cluster),
             C::Broker(BrokerCommand::Unregister { cluster, .. })
@@ -118,6 +122,27 @@ impl<'a> Access<'a> {
                 let access =
                     Self::to(&args.cluster).on("Read", Group, [&args.group]).on("Read", Topic, topics);
                 if args.scope.all_topics { access.with("Read", Topic, Names::One("TOPIC")) } else { access }
+            }
+        }
+    }
+
+    fn of_transaction(command: &'a TransactionCommand) -> Self {
+        let (args, is_abort) = match command {
+            TransactionCommand::List { cluster, .. } => return Self::to(cluster),
+            TransactionCommand::Describe(args) => (args, false),
+            TransactionCommand::Abort(args) => (args, true),
+        };
+        let access = Self::to(&args.cluster);
+        match args.target() {
+            TransactionTarget::Id(id) => {
+                access.with(if is_abort { "Write" } else { "Describe" }, TransactionalId, Names::One(id))
+            }
+            TransactionTarget::Topic(topic, _) => {
+                let access = access
+                    .with("Read", Topic, Names::One(topic))
+                    .with("Describe", Topic, Names::One(TRANSACTION_STATE))
+                    .on_all("Describe", TransactionalId);
+                if is_abort { access.on_all("Alter", Cluster) } else { access }
             }
         }
     }

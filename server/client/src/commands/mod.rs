@@ -12,6 +12,7 @@ mod produce;
 mod quota;
 mod reassign;
 mod topic;
+mod transaction;
 mod user;
 
 use quorate_consensus::runtime::Runtime;
@@ -33,6 +34,7 @@ pub fn run(command: &ClientCommand) -> Result<(), String> {
         ClientCommand::Produce(args) => produce::run(args, cluster).await,
         ClientCommand::Consume(args) => consume::run(args, cluster).await,
         ClientCommand::Group(command) => group::run(command, cluster).await,
+        ClientCommand::Transaction(command) => transaction::run(command, cluster).await,
         ClientCommand::Broker(command) => broker::run(command, cluster).await,
         ClientCommand::Rebalance(args) if args.cancel => reassign::cancel::run(&args.reassign, cluster).await,
         ClientCommand::Rebalance(args) => reassign::run(Goal::Rebalance, &args.reassign, cluster).await,

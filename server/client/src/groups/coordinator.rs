@@ -2,22 +2,12 @@
 
 use std::time::Duration;
 
-use quorate_protocol::{
-    bodies::{FindCoordinatorRequest, RequestBody, text},
-    client::Client,
-    errors::ErrorCode,
-};
+use quorate_protocol::bodies::RequestBody;
 
-use crate::cluster::{AttemptError, CONNECT_TIMEOUT, ClusterClient, REQUEST_TIMEOUT, endpoint};
+use crate::cluster::{AttemptError, CONNECT_TIMEOUT, ClusterClient, Coordinator, CoordinatorKey};
 
 /// The interval at which a waiting request checks that the coordinator is still the same.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The broker that coordinates a group.
-pub(crate) struct Coordinator {
-    pub(crate) node: i32,
-    pub(crate) client: Client,
-}
 
 /// Looks up the coordinator of a group and connects to it.
 ///
@@ -27,19 +17,7 @@ pub(crate) async fn coordinator(
     cluster: &mut ClusterClient,
     group: &str,
 ) -> Result<Coordinator, AttemptError> {
-    cluster.identify_cluster().await?;
-    let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![text(group)]);
-    let response = cluster.send(&request).await?;
-    let subject = format!("group '{group}'");
-    let found = response.coordinators.into_iter().next();
-    let found = found.ok_or_else(|| AttemptError::Fatal(format!("{subject}: missing in the response")))?;
-    match ErrorCode(found.error_code) {
-        ErrorCode::NONE => {
-            let client = cluster.pool.connect(&endpoint(&found.host, found.port)).await?;
-            Ok(Coordinator { node: found.node_id.0, client })
-        }
-        error => Err(AttemptError::new(error, &subject, found.error_message.as_deref())),
-    }
+    CoordinatorKey::Group(group).find(cluster).await
 }
 
 /// Sends a request to the coordinator of a group.
@@ -51,9 +29,7 @@ pub(crate) async fn call_coordinator<R: RequestBody>(
     group: &str,
     request: &R,
 ) -> Result<R::Response, AttemptError> {
-    let client = coordinator(cluster, group).await?.client;
-    let response = client.call(request, REQUEST_TIMEOUT).await;
-    cluster.check_result(&client, response)
+    CoordinatorKey::Group(group).call(cluster, request).await
 }
 
 /// As [`call_coordinator`], for a request that waits for other members. Gives up if the group gets another coordinator,

@@ -10,8 +10,8 @@ use quorate_protocol::{
     errors::ErrorCode,
 };
 
-use super::coordinator::{Coordinator, coordinator};
-use crate::cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT};
+use super::coordinator::coordinator;
+use crate::cluster::{AttemptError, ClusterClient, Coordinator, REQUEST_TIMEOUT};
 
 /// A group as its coordinator describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]

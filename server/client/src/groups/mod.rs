@@ -16,7 +16,10 @@ use quorate_protocol::{
 
 use crate::cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT};
 
-pub(crate) use self::coordinator::{call_coordinator, coordinator};
+pub(crate) use self::{
+    coordinator::{call_coordinator, coordinator},
+    offsets::fetch_offsets,
+};
 pub use self::{
     describe::{Group, Member, describe_group},
     lag::{LogEnd, PartitionLag},

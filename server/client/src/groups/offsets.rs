@@ -13,7 +13,7 @@ use quorate_protocol::{
 use super::coordinator::coordinator;
 use crate::{
     cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, TopicDescription, is_denial},
-    offsets::TopicPartition,
+    offsets::{Isolation, TopicPartition},
 };
 
 /// The membership of a client that commits offsets.
@@ -38,9 +38,18 @@ pub async fn committed_offsets(
     cluster: &mut ClusterClient,
     group: &str,
 ) -> Result<BTreeMap<TopicPartition, i64>, AttemptError> {
+    fetch_offsets(cluster, group, Isolation::ReadUncommitted).await
+}
+
+/// As [`committed_offsets`]. With [`Isolation::ReadCommitted`], the attempt fails while an open transaction may replace one.
+pub(crate) async fn fetch_offsets(
+    cluster: &mut ClusterClient,
+    group: &str,
+    isolation: Isolation,
+) -> Result<BTreeMap<TopicPartition, i64>, AttemptError> {
     let requested = OffsetFetchGroup { group: text(group), member: None, member_epoch: -1, topics: None };
-    // Offsets of open transactions are not committed yet.
-    let request = OffsetFetchRequest { groups: vec![requested], require_stable: false };
+    let request =
+        OffsetFetchRequest { groups: vec![requested], require_stable: isolation == Isolation::ReadCommitted };
     let client = coordinator(cluster, group).await?.client;
     let response = client.fetch_offsets(&request, REQUEST_TIMEOUT).await;
     let response = cluster.check_result(&client, response)?;
@@ -51,6 +60,11 @@ pub async fn committed_offsets(
         }
         for (topic, partitions) in found.topics {
             let TopicRef::Name(topic) = topic else { continue };
+            if let Some(unstable) =
+                partitions.iter().find(|found| found.error == ErrorCode::UNSTABLE_OFFSET_COMMIT)
+            {
+                return Err(AttemptError::new(unstable.error, &format!("group '{group}'"), None));
+            }
             let partitions = partitions.into_iter().filter(|partition| partition.offset >= 0);
             committed.extend(partitions.map(|found| ((topic.to_string(), found.index), found.offset)));
         }

@@ -6,12 +6,14 @@ mod group;
 mod names;
 mod quota;
 mod reassign;
+mod transaction;
 mod user;
 
 use clap::{Args, Subcommand};
 use quorate_protocol::endpoint::Endpoint;
 
 use self::cluster::ConfigArgs;
+pub(crate) use self::transaction::TransactionTarget;
 pub use self::{
     acl::{AclArgs, AclCommand, AclResources, WhyArgs},
     cluster::ClusterArgs,
@@ -21,8 +23,10 @@ pub use self::{
     },
     quota::{EntityArgs, QuotaCommand},
     reassign::{BrokerCommand, ReassignArgs, RebalanceArgs},
+    transaction::{TransactionArgs, TransactionCommand},
     user::{PasswordArgs, UserCommand},
 };
+use crate::offsets::Isolation;
 
 #[derive(Debug, Subcommand)]
 pub enum ClientCommand {
@@ -36,6 +40,9 @@ pub enum ClientCommand {
     /// List, describe and delete consumer groups, and reset their offsets.
     #[command(subcommand)]
     Group(GroupCommand),
+    /// List, describe and abort transactions.
+    #[command(subcommand)]
+    Transaction(TransactionCommand),
     /// Empty a broker, and remove it from the cluster.
     #[command(subcommand)]
     Broker(BrokerCommand),
@@ -193,6 +200,9 @@ pub struct ConsumeArgs {
     /// Same as --offset beginning, the default
     #[arg(long, conflicts_with = "offset")]
     pub(crate) from_beginning: bool,
+    /// With read_committed, skip aborted transactions, and read only up to the first open one
+    #[arg(long, value_name = "LEVEL", default_value = "read_uncommitted")]
+    pub(crate) isolation: Isolation,
     /// Wait for new records at the end of the log
     #[arg(long)]
     pub(crate) follow: bool,

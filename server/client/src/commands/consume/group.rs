@@ -8,8 +8,8 @@ use quorate_protocol::errors::ErrorCode;
 use super::{offsets, reader::Reader};
 use crate::{
     cluster::{AttemptError, ClusterClient},
-    groups::{commit_offsets, committed_offsets, member::Member},
-    offsets::{EARLIEST, LATEST},
+    groups::{commit_offsets, fetch_offsets, member::Member},
+    offsets::{EARLIEST, Isolation, LATEST},
     terminal::signals::Signals,
 };
 
@@ -90,20 +90,24 @@ impl GroupConsumer {
         let assigned = self.member.join(&mut self.cluster).await?;
         self.next_heartbeat = self.cluster.runtime.clock.now().plus(HEARTBEAT_INTERVAL);
         let (group, topic) = (&self.member.group, &self.member.topic);
+        let isolation = self.reader.isolation;
         let found = self.cluster.retry(async |cluster| {
-            let committed = committed_offsets(cluster, group).await?;
-            let starts = offsets(cluster, topic, &assigned, EARLIEST).await?;
-            let ends = offsets(cluster, topic, &assigned, LATEST).await?;
-            Ok::<_, AttemptError>((committed, starts, ends))
+            let committed = fetch_offsets(cluster, group, isolation).await?;
+            let starts = offsets(cluster, topic, &assigned, EARLIEST, isolation).await?;
+            let ends = offsets(cluster, topic, &assigned, LATEST, isolation).await?;
+            // A committed offset above the last stable offset is still in the log.
+            let log_ends = offsets(cluster, topic, &assigned, LATEST, Isolation::ReadUncommitted).await?;
+            Ok::<_, AttemptError>((committed, starts, ends, log_ends))
         });
-        let (committed, starts, ends) = found.await?;
+        let (committed, starts, ends, log_ends) = found.await?;
         let own =
             committed.into_iter().filter(|((name, index), _)| name == topic && assigned.contains(index));
         self.committed = own.map(|((_, index), offset)| (index, offset)).collect();
         let mut positions = BTreeMap::new();
         for (index, end) in &ends {
             let log_start = starts.get(index).copied().unwrap_or_default();
-            let in_log = |offset: &i64| (log_start..=*end).contains(offset);
+            let log_end = *log_ends.get(index).unwrap_or(end);
+            let in_log = |offset: &i64| (log_start..=log_end).contains(offset);
             let committed = self.committed.get(index).copied();
             if let Some(offset) = committed.filter(|offset| !in_log(offset)) {
                 errorln!(
@@ -115,7 +119,7 @@ impl GroupConsumer {
                 _ if is_added => log_start,
                 EARLIEST => log_start,
                 LATEST => *end,
-                offset => offset.clamp(log_start, *end),
+                offset => offset.clamp(log_start, log_end),
             };
             positions.insert(*index, committed.filter(in_log).unwrap_or(start));
         }

@@ -1,5 +1,6 @@
 //! `quorate consume`: reads records and prints their values.
 
+mod aborted;
 mod group;
 mod output;
 mod reader;
@@ -10,7 +11,7 @@ use self::reader::Reader;
 use super::args::ConsumeArgs;
 use crate::{
     cluster::{AttemptError, ClusterClient, TopicDescription},
-    offsets::{EARLIEST, LATEST, TopicPartition, list_offsets},
+    offsets::{EARLIEST, Isolation, LATEST, TopicPartition, list_visible_offsets},
 };
 
 /// Reads and prints records until the end of each partition, or without end with `--follow`.
@@ -46,27 +47,28 @@ async fn read_selected(
     args: &ConsumeArgs,
     start: i64,
 ) -> Result<(), String> {
-    let all = topic.partitions.iter().map(|partition| partition.index);
     let selected: BTreeSet<i32> =
-        all.filter(|index| args.partition.is_none_or(|only| only == *index)).collect();
-    if let (Some(partition), true) = (args.partition, selected.is_empty()) {
-        let count = topic.partitions.len();
-        return Err(format!("topic '{}' has no partition {partition}; it has {count}, from 0", args.topic));
-    }
+        topic.select(args.partition)?.iter().map(|partition| partition.index).collect();
     let name = &topic.name;
+    let mut find = async |timestamp, isolation| {
+        cluster.retry(async |cluster| offsets(cluster, name, &selected, timestamp, isolation).await).await
+    };
     let positions = if start >= 0 {
         selected.iter().map(|index| (*index, start)).collect()
     } else {
-        cluster.retry(async |cluster| offsets(cluster, name, &selected, start).await).await?
+        find(start, args.isolation).await?
     };
     let mut ends = BTreeMap::new();
     if !args.follow {
-        ends = cluster.retry(async |cluster| offsets(cluster, name, &selected, LATEST).await).await?;
+        ends = find(LATEST, Isolation::ReadUncommitted).await?;
         let beyond = ends.iter().find(|(index, end)| positions.get(index).is_some_and(|at| at > end));
         if let Some((partition, end)) = beyond {
             return Err(format!(
                 "partition {partition} of topic '{name}': offset {start} is beyond the log end offset {end}"
             ));
+        }
+        if args.isolation == Isolation::ReadCommitted {
+            ends = find(LATEST, args.isolation).await?;
         }
     }
     let mut reader = Reader::new(topic, args);
@@ -85,8 +87,9 @@ async fn assign_added_partitions(cluster: &mut ClusterClient, reader: &mut Reade
     let added: BTreeSet<i32> = (0..).take(reader.partition_count).skip(reader.positions().len()).collect();
     if !added.is_empty() {
         let name = &reader.topic.name;
-        let mut positions =
-            cluster.retry(async |cluster| offsets(cluster, name, &added, EARLIEST).await).await?;
+        let mut positions = cluster
+            .retry(async |cluster| offsets(cluster, name, &added, EARLIEST, reader.isolation).await)
+            .await?;
         positions.extend(reader.positions());
         reader.assign(positions, BTreeMap::new());
     }
@@ -99,10 +102,11 @@ async fn offsets(
     name: &str,
     partitions: &BTreeSet<i32>,
     timestamp: i64,
+    isolation: Isolation,
 ) -> Result<BTreeMap<i32, i64>, AttemptError> {
     let topic = cluster.topic(name, false).await?;
     let partitions: BTreeSet<TopicPartition> =
         partitions.iter().map(|index| (name.to_owned(), *index)).collect();
-    let found = list_offsets(cluster, &[topic], &partitions, timestamp).await?;
+    let found = list_visible_offsets(cluster, &[topic], &partitions, timestamp, isolation).await?;
     Ok(found.into_iter().map(|((_, index), offset)| (index, offset)).collect())
 }

@@ -17,10 +17,14 @@ use quorate_protocol::{
     topics::TopicRef,
 };
 
-use super::output::{line, plain_line};
+use super::{
+    aborted::BatchFilter,
+    output::{line, plain_line},
+};
 use crate::{
     cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, TopicDescription},
     commands::args::ConsumeArgs,
+    offsets::Isolation,
     terminal::output::record_error,
 };
 
@@ -39,6 +43,7 @@ pub(super) struct Reader {
     positions: BTreeMap<i32, i64>,
     /// The offsets at which the partitions are complete; empty with `--follow`.
     ends: BTreeMap<i32, i64>,
+    pub(super) isolation: Isolation,
     follow: bool,
     remaining: u64,
     details: bool,
@@ -54,6 +59,7 @@ impl Reader {
             topic,
             positions: BTreeMap::new(),
             ends: BTreeMap::new(),
+            isolation: args.isolation,
             follow: args.follow,
             remaining: args.max.unwrap_or(u64::MAX),
             details: args.details,
@@ -136,6 +142,7 @@ impl Reader {
         let request = FetchRequest {
             max_wait_ms,
             min_bytes: 1,
+            isolation: self.isolation as i8,
             max_bytes: MAX_BYTES,
             partitions,
             ..FetchRequest::default()
@@ -165,13 +172,19 @@ impl Reader {
         let bytes =
             partition.records.to_bytes().map_err(|error| AttemptError::Retriable(error.to_string()))?;
         let damaged = |error: String| AttemptError::Fatal(format!("{subject}: invalid records: {error}"));
-        self.print_batches(partition.index, &bytes).map_err(|error| match error {
+        let filter = BatchFilter::new(partition.aborted.unwrap_or_default());
+        self.print_batches(partition.index, &bytes, filter).map_err(|error| match error {
             PrintError::Output => AttemptError::Fatal(String::new()),
             PrintError::Records(problem) => damaged(problem),
         })
     }
 
-    fn print_batches(&mut self, partition: i32, bytes: &Bytes) -> Result<(), PrintError> {
+    fn print_batches(
+        &mut self,
+        partition: i32,
+        bytes: &Bytes,
+        mut filter: BatchFilter,
+    ) -> Result<(), PrintError> {
         let mut rest: &[u8] = bytes;
         while !rest.is_empty() && self.remaining > 0 {
             let (batch, after) = match Batch::split_first(rest) {
@@ -182,7 +195,7 @@ impl Reader {
             };
             rest = after;
             batch.check_crc().map_err(PrintError::records)?;
-            if !batch.header().attributes.is_control() {
+            if filter.admit(&batch) {
                 self.print_batch(partition, &batch)?;
             }
             if self.remaining > 0 {

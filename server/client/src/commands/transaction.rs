@@ -1,0 +1,143 @@
+//! `quorate transaction`: lists, describes and aborts transactions.
+
+use quorate_metadata::internal_topics::TRANSACTION_STATE;
+use quorate_protocol::bodies::{ListTransactionsRequest, text};
+
+use super::args::{TransactionCommand, TransactionTarget};
+use crate::{
+    cluster::{AttemptError, ClusterClient},
+    terminal::{
+        shell::quoted,
+        table::{self, table},
+    },
+    transactions::{self, Owner},
+};
+
+const OPEN_STATES: [&str; 3] = ["Ongoing", "PrepareCommit", "PrepareAbort"];
+
+/// Runs the command.
+///
+/// # Errors
+/// The message for the user.
+pub(crate) async fn run(command: &TransactionCommand, mut cluster: ClusterClient) -> Result<(), String> {
+    let cluster = &mut cluster;
+    match command {
+        TransactionCommand::List { open, .. } => list(cluster, if *open { &OPEN_STATES } else { &[] }).await,
+        TransactionCommand::Describe(args) => match args.target() {
+            TransactionTarget::Id(id) => describe(cluster, id).await,
+            TransactionTarget::Topic(topic, partition) => describe_topic(cluster, topic, partition).await,
+        },
+        TransactionCommand::Abort(args) => match args.target() {
+            TransactionTarget::Id(id) => transactions::abort(cluster, id)
+                .await
+                .map(|()| outputln!("aborted the transaction of '{id}'")),
+            TransactionTarget::Topic(topic, partition) => {
+                cluster.retry(async |cluster| abort_hanging(cluster, topic, partition).await).await
+            }
+        },
+    }
+}
+
+async fn list(cluster: &mut ClusterClient, states: &[&str]) -> Result<(), String> {
+    let request =
+        ListTransactionsRequest::default().with_state_filters(states.iter().copied().map(text).collect());
+    let listed = cluster.retry(async |cluster| transactions::list(cluster, &request).await).await?;
+    if !listed.is_complete {
+        errorln!("quorate: transactional ids may be missing: {}", missing_coordinator());
+    }
+    let rows = listed.ids.into_iter().map(|(id, listed)| {
+        [id, listed.state, listed.producer_id.to_string(), listed.coordinator.to_string()]
+    });
+    output!("{}", table(["TRANSACTIONAL ID", "STATE", "PRODUCER ID", "COORDINATOR"], &Vec::from_iter(rows)));
+    Ok(())
+}
+
+async fn describe(cluster: &mut ClusterClient, id: &str) -> Result<(), String> {
+    let described = cluster.retry(async |cluster| transactions::describe(cluster, id).await).await?;
+    let state = described.transaction_state.as_str();
+    let summary = format!(
+        "{id}  state {state}  producer id {}  epoch {}  timeout {} ms",
+        described.producer_id.0, described.producer_epoch, described.transaction_timeout_ms
+    );
+    if OPEN_STATES.contains(&state) {
+        let age_ms =
+            cluster.runtime.clock.wall_ms().saturating_sub(described.transaction_start_time_ms).max(0);
+        outputln!("{summary}  open for {age_ms} ms");
+        let rows =
+            described.topics.iter().map(|added| [added.topic.to_string(), table::list(&added.partitions)]);
+        table(["TOPIC", "PARTITIONS"], &Vec::from_iter(rows)).lines().for_each(|line| outputln!("  {line}"));
+    } else {
+        outputln!("{summary}");
+    }
+    Ok(())
+}
+
+async fn describe_topic(
+    cluster: &mut ClusterClient,
+    topic: &str,
+    partition: Option<i32>,
+) -> Result<(), String> {
+    let found = cluster.retry(async |cluster| transactions::open_in(cluster, topic, partition).await).await?;
+    if found.iter().any(|(_, owner)| *owner == Owner::Unknown) {
+        errorln!("quorate: {}", missing_coordinator());
+    }
+    let rows = found.into_iter().map(|(open, owner)| {
+        let (state, id) = match owner {
+            Owner::Id { id, state } => (state, id),
+            Owner::Hanging => ("hanging".to_owned(), String::new()),
+            Owner::Unknown => ("unknown".to_owned(), String::new()),
+        };
+        [
+            open.partition.to_string(),
+            open.first_offset.to_string(),
+            open.producer_id.to_string(),
+            open.producer_epoch.to_string(),
+            state,
+            id,
+        ]
+    });
+    let header = ["PARTITION", "FIRST OFFSET", "PRODUCER ID", "EPOCH", "STATE", "TRANSACTIONAL ID"];
+    output!("{}", table(header, &Vec::from_iter(rows)));
+    Ok(())
+}
+
+/// Each attempt reads the open transactions again, because a repeated marker could end a later one.
+async fn abort_hanging(
+    cluster: &mut ClusterClient,
+    topic: &str,
+    partition: Option<i32>,
+) -> Result<(), AttemptError> {
+    let (mut has_aborted, mut first_id) = (false, None);
+    for (open, owner) in transactions::open_in(cluster, topic, partition).await? {
+        match owner {
+            Owner::Id { id, .. } => first_id = first_id.or(Some(id)),
+            Owner::Unknown => return Err(AttemptError::Retriable(missing_coordinator())),
+            Owner::Hanging => {
+                transactions::abort_hanging(cluster, topic, &open).await?;
+                has_aborted = true;
+                outputln!(
+                    "aborted the hanging transaction of producer {} at offset {} of partition {}",
+                    open.producer_id,
+                    open.first_offset,
+                    open.partition
+                );
+            }
+        }
+    }
+    match first_id {
+        _ if has_aborted => {}
+        None => outputln!("no transaction is open"),
+        Some(id) => {
+            return Err(AttemptError::Fatal(format!(
+                "no transaction is hanging; to abort the first open one in all its partitions: quorate transaction abort {}{}",
+                if id.starts_with('-') { "-- " } else { "" },
+                quoted(&id)
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn missing_coordinator() -> String {
+    format!("a partition of {TRANSACTION_STATE} has no leader, or a new one; run 'quorate doctor'")
+}
