@@ -16,6 +16,8 @@ pub(crate) mod shards;
 mod steady_clock;
 pub(crate) mod transactional_offsets;
 pub(crate) mod transactions;
+#[cfg(test)]
+mod transactions_test;
 mod writes;
 
 use std::sync::Arc;
