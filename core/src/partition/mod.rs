@@ -22,6 +22,6 @@ pub mod removed_tombstones;
 pub mod replica;
 pub mod settings;
 pub mod traffic;
-mod transactions;
+pub mod transactions;
 pub mod unknown_producers;
 pub mod work_queue;

@@ -87,6 +87,21 @@ impl VerificationGuard {
     }
 }
 
+/// A condition for a marker: the producer's transaction is open, and has no batch after this position of the leader's log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct IdleSince {
+    pub leader_epoch: LeaderEpoch,
+    pub log_end: Offset,
+}
+
+impl IdleSince {
+    pub(super) fn holds(self, producers: &ProducerStates, producer: ProducerId, epoch: LeaderEpoch) -> bool {
+        let open = producers.get(producer).filter(|known| known.transaction_start.is_some());
+        epoch == self.leader_epoch
+            && open.is_some_and(|open| open.batches().all(|batch| batch.last_offset < self.log_end))
+    }
+}
+
 /// Returns the epoch of the producer's open transaction, unless `sent` is fenced.
 pub(super) fn open_epoch(
     producers: &ProducerStates,

@@ -7,13 +7,14 @@ use tokio::sync::oneshot;
 use crate::{
     coordinator::Shard,
     ids::{LeaderEpoch, Offset},
-    partition::replica::Replica,
+    partition::{replica::Replica, transactions::IdleSince},
     protocol::{errors::ErrorCode, transaction::Marker},
 };
 
 /// A request to append markers.
 pub(super) struct WriteMarkers {
     pub(super) markers: Vec<Marker>,
+    pub(super) idle: Option<IdleSince>,
     /// Gets a code for each marker. It is dropped if this node is not the leader.
     pub(super) respond: oneshot::Sender<Vec<ErrorCode>>,
 }
@@ -32,12 +33,12 @@ impl IncomingMarkers {
     /// Appends markers and applies them to the shard. Returns the end of the log; `None` if the append has failed.
     pub(super) fn append(
         &mut self,
-        WriteMarkers { markers, respond }: WriteMarkers,
+        WriteMarkers { markers, idle, respond }: WriteMarkers,
         shard: &mut impl Shard,
         replica: &Arc<Replica>,
         epoch: LeaderEpoch,
     ) -> Option<Offset> {
-        let appended = match replica.append_markers(&markers, Some(epoch)) {
+        let appended = match replica.append_markers_if(&markers, Some(epoch), idle) {
             Ok(appended) => appended,
             Err(error) => {
                 let _ = respond.send(vec![error.error_code(); markers.len()]);

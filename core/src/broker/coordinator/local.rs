@@ -11,6 +11,7 @@ use crate::{
         transactions::{AddPartitions, LocalCoordinators},
     },
     coordinator::transaction::request::{self, Producer, VerifyPartitions},
+    partition::transactions::IdleSince,
     protocol::{
         errors::ErrorCode,
         transaction::{Marker, TransactionVersion},
@@ -24,8 +25,13 @@ pub(super) struct LocalShards {
 }
 
 impl LocalCoordinators for LocalShards {
-    fn write_group_markers(&self, index: i32, markers: Vec<Marker>) -> BoxFuture<'_, Vec<ErrorCode>> {
-        Box::pin(self.groups.write_markers(&self.node, index, markers))
+    fn write_group_markers(
+        &self,
+        index: i32,
+        markers: Vec<Marker>,
+        idle: Option<IdleSince>,
+    ) -> BoxFuture<'_, Vec<ErrorCode>> {
+        Box::pin(self.groups.write_markers(&self.node, index, markers, idle))
     }
 
     fn add_partitions(&self, request: AddPartitions) -> BoxFuture<'_, Vec<ErrorCode>> {

@@ -94,7 +94,8 @@ impl Coordinators {
             TransactionShard::new(config, Box::new(move || ids.take()), counters.clone())
         };
         tasks.spawn_thread("txn-coordinator", async move {
-            coordinators.transactions.run_shards(coordinators.clone(), new_shard).await;
+            let shards = coordinators.transactions.run_shards(coordinators.clone(), new_shard);
+            tokio::join!(shards, coordinators.transaction_client.abort_hanging());
         });
     }
 }

@@ -24,7 +24,7 @@ use crate::{
     coordinator::{RequestId, Shard},
     ids::{NodeId, PartitionId},
     metadata::configs::keys,
-    partition::replica::Replica,
+    partition::{replica::Replica, transactions::IdleSince},
     protocol::{errors::ErrorCode, transaction::Marker},
     runtime::watch,
 };
@@ -99,12 +99,13 @@ impl<S: Shard, C: Default> Shards<S, C> {
         node: &NodeContext,
         index: i32,
         markers: Vec<Marker>,
+        idle: Option<IdleSince>,
     ) -> Vec<ErrorCode> {
         let count = markers.len();
         let written = async {
             let (respond, response) = oneshot::channel();
             let messages = self.leader(node, index).await.ok()?;
-            messages.send(Message::WriteMarkers(WriteMarkers { markers, respond })).await.ok()?;
+            messages.send(Message::WriteMarkers(WriteMarkers { markers, idle, respond })).await.ok()?;
             response.await.ok()
         };
         match node.runtime.clock.timeout(node.value(keys::OFFSETS_COMMIT_TIMEOUT_MS), written).await {

@@ -70,7 +70,7 @@ impl Connections {
 }
 
 /// Opens a connection whose tasks run on the calling thread.
-pub(super) async fn connect(replication: &Replication, broker: NodeId) -> Result<Client, ClientError> {
+async fn connect(replication: &Replication, broker: NodeId) -> Result<Client, ClientError> {
     let node = &replication.node;
     let unreachable = |reason: String| ClientError::Connect {
         endpoint: format!("node {broker}"),

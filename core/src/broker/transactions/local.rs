@@ -7,6 +7,7 @@ use futures_util::future::BoxFuture;
 use crate::{
     broker::storage::layout::checkpoints::PartitionName,
     ids::ProducerId,
+    partition::transactions::IdleSince,
     protocol::{errors::ErrorCode, transaction::Marker},
 };
 
@@ -24,7 +25,12 @@ pub(crate) struct AddPartitions {
 /// The coordinators of this broker. A request whose future is dropped may still take effect.
 pub(crate) trait LocalCoordinators: Send + Sync {
     /// Appends markers to a partition of `__consumer_offsets`. Returns the error of each, once it is committed and applied.
-    fn write_group_markers(&self, index: i32, markers: Vec<Marker>) -> BoxFuture<'_, Vec<ErrorCode>>;
+    fn write_group_markers(
+        &self,
+        index: i32,
+        markers: Vec<Marker>,
+        idle: Option<IdleSince>,
+    ) -> BoxFuture<'_, Vec<ErrorCode>>;
 
     /// Returns the error of each partition, as AddPartitionsToTxn does.
     fn add_partitions(&self, request: AddPartitions) -> BoxFuture<'_, Vec<ErrorCode>>;

@@ -86,7 +86,7 @@ impl MarkerWriter {
     ) -> Result<Vec<ErrorCode>, ErrorCode> {
         let partition = self.led_partition(topic, index)?;
         match topic {
-            CONSUMER_OFFSETS => Ok(self.coordinators.write_group_markers(index, markers).await),
+            CONSUMER_OFFSETS => Ok(self.coordinators.write_group_markers(index, markers, None).await),
             // It has no transactional records, and its coordinator is its only writer.
             TRANSACTION_STATE => Ok(vec![ErrorCode::NONE; markers.len()]),
             _ => {

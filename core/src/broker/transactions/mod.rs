@@ -10,44 +10,46 @@ mod add_partitions;
 mod batcher;
 mod connections;
 pub(crate) mod errors;
+mod hanging;
 mod leaders;
 mod local;
 mod marker_sender;
 mod marker_writer;
+mod unfinished;
 
+#[cfg(test)]
+mod hanging_test;
 #[cfg(test)]
 mod markers_test;
 #[cfg(test)]
 pub(crate) mod testing;
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
-use self::{add_partitions::PartitionAdder, marker_sender::MarkerSender, marker_writer::MarkerWriter};
+use self::{
+    add_partitions::PartitionAdder, hanging::HangingTransactions, marker_sender::MarkerSender,
+    marker_writer::MarkerWriter,
+};
 pub(crate) use self::{
     batcher::join_without_stragglers,
     local::{AddPartitions, LocalCoordinators},
     marker_sender::CoordinatorFenced,
     marker_writer::response as marker_response,
+    unfinished::UnfinishedQuery,
 };
 pub(crate) use crate::broker::storage::layout::checkpoints::PartitionName;
 use crate::{
     broker::replication::Replication,
-    ids::NodeId,
     protocol::{
-        bodies::RequestBody,
-        client::ClientError,
         errors::ErrorCode,
         transaction::Marker,
         write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse},
     },
 };
 
-/// The timeout of [`TransactionClient::call`].
-const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-
 /// Reaches the transaction coordinators and partition leaders of all brokers, including this one.
 pub(crate) struct TransactionClient {
-    replication: Arc<Replication>,
+    hanging: HangingTransactions,
     adder: PartitionAdder,
     sender: MarkerSender,
     writer: MarkerWriter,
@@ -57,7 +59,10 @@ impl TransactionClient {
     pub(super) fn new(replication: &Arc<Replication>, coordinators: Arc<dyn LocalCoordinators>) -> Arc<Self> {
         let writer = MarkerWriter::new(replication, coordinators.clone());
         Arc::new(Self {
-            replication: replication.clone(),
+            hanging: HangingTransactions {
+                replication: replication.clone(),
+                coordinators: coordinators.clone(),
+            },
             adder: PartitionAdder::new(replication, coordinators),
             sender: MarkerSender::new(replication, writer.clone()),
             writer,
@@ -87,12 +92,8 @@ impl TransactionClient {
         self.writer.write(request, is_from_broker).await
     }
 
-    /// Sends a rare request to a broker, over a connection of its own.
-    pub(crate) async fn call<R: RequestBody>(
-        &self,
-        broker: NodeId,
-        request: &R,
-    ) -> Result<R::Response, ClientError> {
-        connections::connect(&self.replication, broker).await?.call(request, CALL_TIMEOUT).await
+    /// Aborts the hanging transactions in the partitions that this broker leads, until it stops.
+    pub(crate) async fn abort_hanging(&self) {
+        self.hanging.run().await;
     }
 }

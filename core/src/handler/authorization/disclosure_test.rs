@@ -2,6 +2,8 @@
 
 use super::testing::{AUDITED, Secured, fetch, message, named, offset_commit, offset_fetch};
 use crate::{
+    broker::transactions::UnfinishedQuery,
+    ids::ProducerId,
     metadata::security::{CLUSTER_NAME, Operation::*, PermissionType::Allow, ResourceType::*},
     protocol::{
         apis::ApiKey,
@@ -16,6 +18,14 @@ const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 
 fn metadata(topic: MetadataRequestTopic) -> MetadataRequest {
     message!(MetadataRequest { topics = Some(vec![topic]) })
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_broker_finds_transactions_by_their_producer() {
+    let secured = Secured::start().await;
+    let request = UnfinishedQuery { index: 0, producers: [ProducerId(0)].into() }.request();
+    let denied = UnfinishedQuery::response(Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED));
+    assert_eq!(secured.client("alice").call(&request, 0).await, denied);
 }
 
 #[tokio::test(start_paused = true)]

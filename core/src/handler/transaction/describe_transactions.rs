@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use crate::{
+    broker::transactions::UnfinishedQuery,
     controller::distinct,
-    coordinator::transaction::request::DescribeTransaction,
+    coordinator::transaction::request::{DescribeTransaction, DescribedTransaction, ListTransactions},
     handler::{
         handlers::{Handler, Handlers},
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
@@ -18,7 +19,7 @@ use crate::{
         },
         errors::ErrorCode,
     },
-    security::authorizer::{Caller, Operation},
+    security::authorizer::{Caller, Cluster, Operation},
 };
 
 pub(in crate::handler) const API: Declaration<Handler> = Declaration {
@@ -41,6 +42,10 @@ fn begin(
     let requested: DescribeTransactionsRequest = request.decode()?;
     let handlers = handlers.clone();
     Ok(PendingResponse::later(async move {
+        if let Some(query) = UnfinishedQuery::of(&requested) {
+            let states = unfinished(&handlers, &request.caller, query).await;
+            return request.respond(&UnfinishedQuery::response(states));
+        }
         let mut states = Vec::new();
         for id in distinct(requested.transactional_ids, Clone::clone) {
             let described = describe(&handlers, &request.caller, &id).await;
@@ -59,17 +64,37 @@ async fn describe(
 ) -> Result<TransactionState, ErrorCode> {
     let id = caller.check(Operation::Describe, id)?;
     let call = DescribeTransaction { transactional_id: id.as_str().into() };
-    let described = handlers.call_transaction(id, call).await?;
+    let mut state = state(handlers.call_transaction(id, call).await?);
+    state.topics.retain(|topic| caller.may(Operation::Describe, &topic.topic));
+    Ok(state)
+}
+
+/// Serves a broker, which aborts what the result lacks. So no ACL filters it. Finished transactions have no partitions.
+async fn unfinished(
+    handlers: &Handlers,
+    caller: &Caller,
+    UnfinishedQuery { index, producers }: UnfinishedQuery,
+) -> Result<Vec<TransactionState>, ErrorCode> {
+    caller.check(Operation::ClusterAction, Cluster)?;
+    let list = ListTransactions { producer_ids: Arc::new(producers), ..ListTransactions::default() };
+    let mut states = Vec::new();
+    for listed in handlers.broker.call_transaction_partition(index, list).await? {
+        let call = DescribeTransaction { transactional_id: listed.transactional_id };
+        states.push(state(handlers.broker.call_transaction_partition(index, call).await?));
+    }
+    Ok(states)
+}
+
+fn state(described: DescribedTransaction) -> TransactionState {
     let topics = described
         .partitions
         .into_iter()
-        .map(|(name, indexes)| TopicData::default().with_topic(topic_name(&*name)).with_partitions(indexes))
-        .filter(|topic| caller.may(Operation::Describe, &topic.topic));
-    Ok(TransactionState::default()
+        .map(|(name, indexes)| TopicData::default().with_topic(topic_name(&*name)).with_partitions(indexes));
+    TransactionState::default()
         .with_transaction_state(text(described.state.name()))
         .with_transaction_timeout_ms(described.timeout_ms)
         .with_transaction_start_time_ms(described.start_time_ms)
         .with_producer_id(described.producer.id.0.into())
         .with_producer_epoch(described.producer.epoch)
-        .with_topics(topics.collect()))
+        .with_topics(topics.collect())
 }

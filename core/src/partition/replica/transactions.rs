@@ -7,7 +7,9 @@ use crate::{
     ids::{LeaderEpoch, Offset, ProducerId},
     log::{AppendError, producer_states::OpenTransaction},
     partition::{
-        transactions::{LeaderPosition, TransactionError, VerificationGuard, check_markers, open_epoch},
+        transactions::{
+            IdleSince, LeaderPosition, TransactionError, VerificationGuard, check_markers, open_epoch,
+        },
         unknown_producers::ProducingSince,
     },
     protocol::{
@@ -63,8 +65,28 @@ impl Replica {
         markers: &[Marker],
         epoch: Option<LeaderEpoch>,
     ) -> Result<AppendedMarkers, ProduceError> {
+        self.append_markers_if(markers, epoch, None)
+    }
+
+    /// As [`Replica::append_markers`], if `idle` holds for each marker.
+    ///
+    /// # Errors
+    /// [`ProduceError`]: nothing was appended.
+    pub fn append_markers_if(
+        self: &Arc<Self>,
+        markers: &[Marker],
+        epoch: Option<LeaderEpoch>,
+        idle: Option<IdleSince>,
+    ) -> Result<AppendedMarkers, ProduceError> {
         let mut state = self.lock_for_append(epoch)?;
         let mut written = state.begin_append(Acks::All)?;
+        if let Some(idle) = idle
+            && !markers
+                .iter()
+                .all(|marker| idle.holds(&state.producers, marker.producer, state.leader_epoch()))
+        {
+            return Err(TransactionError::OutdatedGuard.into());
+        }
         let (results, new) = check_markers(&state.producers, markers);
         if new.is_empty() {
             return Ok(AppendedMarkers { results, written: AppendedBatch { is_duplicate: true, ..written } });
