@@ -160,10 +160,7 @@ impl Coordinators {
         leader: NodeId,
         partitions: &BTreeSet<PartitionId>,
     ) -> Result<BTreeMap<PartitionId, Offset>, ClientError> {
-        let endpoint = image.brokers.get(&leader);
-        let endpoint = endpoint.and_then(|broker| broker.endpoint(&self.node.config.inter_broker_listener));
-        let Some(endpoint) = endpoint else { return Ok(BTreeMap::new()) };
-        let endpoint = format!("{}:{}", endpoint.host, endpoint.port);
+        let Some(endpoint) = self.node.inter_broker_endpoint(leader) else { return Ok(BTreeMap::new()) };
         let client = Client::connect_node(
             &self.node.runtime,
             NodeListener::InterBroker,

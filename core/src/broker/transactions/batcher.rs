@@ -20,8 +20,8 @@ use crate::{
     runtime::{Clock, TaskScope},
 };
 
-/// A request takes no further entry once it has so many partitions.
-const REQUEST_PARTITIONS_MAX: usize = 10_000;
+/// Keeps a shared request far below the limit of array elements, above which the receiver closes the connection.
+pub(super) const REQUEST_PARTITIONS_MAX: usize = 10_000;
 
 /// The time for which the completed entries of a request wait for the others: several rounds of replication.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(50);
@@ -103,7 +103,8 @@ impl<A: BatchedApi> Batcher<A> {
                 requests.push(std::mem::replace(&mut shared, Batch::new().with(queued)));
             }
         }
-        requests.extend(Some(shared).filter(|shared| !shared.callers.is_empty()));
+        requests.push(shared);
+        requests.retain(|batch| !batch.callers.is_empty());
         tokio::select! { biased;
             () = self.tasks.stopping() => {}
             _ = join_all(requests.into_iter().map(|batch| batch.exchange(&self.api, broker))) => {}
@@ -124,7 +125,7 @@ impl<A: BatchedApi> Batch<A> {
     }
 
     fn accepts(&self, queued: &Queued<A>) -> bool {
-        self.partitions < REQUEST_PARTITIONS_MAX
+        self.partitions + queued.partitions.len() <= REQUEST_PARTITIONS_MAX
             && self.entries.get(&A::key(&queued.header)).is_none_or(|(header, _)| *header == queued.header)
     }
 

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 
 use super::{
-    batcher::{BatchedApi, Batcher, Entries, Results, by_topic},
+    batcher::{BatchedApi, Batcher, Entries, REQUEST_PARTITIONS_MAX, Results, by_topic},
     connections::Connections,
     leaders::Leader,
     marker_writer::{MarkerWriter, REPLICATION_TIMEOUT},
@@ -61,7 +61,9 @@ impl MarkerSender {
         let mut next = Some(Remaining { partitions, failures: 0 });
         while let Some(Remaining { partitions, failures }) = next {
             for (leader, partitions) in self.by_leader(partitions) {
-                attempts.push(self.attempt(marker, leader, Remaining { partitions, failures }));
+                for partitions in partitions.chunks(REQUEST_PARTITIONS_MAX).map(<[_]>::to_vec) {
+                    attempts.push(self.attempt(marker, leader, Remaining { partitions, failures }));
+                }
             }
             next = attempts.next().await.transpose()?;
         }

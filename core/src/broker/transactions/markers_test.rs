@@ -11,7 +11,12 @@ use crate::{
         replication::replication_test::delete,
     },
     ids::{NodeId, Offset, ProducerId},
-    protocol::transaction::{Marker, TransactionResult, TransactionVersion},
+    metadata::Image,
+    protocol::{
+        bodies::text,
+        transaction::{Marker, TransactionResult, TransactionVersion},
+        write_txn_markers::WriteTxnMarkersRequest,
+    },
 };
 
 const PROMPTLY: Duration = Duration::from_millis(200);
@@ -68,7 +73,7 @@ async fn an_older_producer_epoch_is_done_and_an_older_coordinator_is_fenced() {
 
 #[tokio::test(start_paused = true)]
 async fn a_blocked_partition_delays_no_other_transaction_at_its_broker() {
-    let cluster = cluster(&[&[2, 3], &[2]]).await;
+    let cluster = cluster(&[&[2, 3], &[2, 1]]).await;
     cluster.block_requests(3, 2);
     let mut blocked = pin!(join_all((10..400).map(|producer| send(&cluster, marker(producer), &[0]))));
     // The first marker shares their request, and the second one follows their retries.
@@ -86,7 +91,7 @@ async fn a_marker_leaves_a_silent_leader_as_soon_as_it_is_replaced() {
     let mut cluster = SimulatedCluster::of_three().await;
     cluster.start(4).await;
     cluster.until("broker 4 runs", |image| image.is_active(NodeId(4))).await;
-    cluster.create_assigned("t", &[&[4, 2, 3], &[3]]).await;
+    cluster.create_assigned("t", &[&[4, 2, 3], &[3, 1, 2]]).await;
     send(&cluster, marker(1), &[0]).await.unwrap();
     cluster.cut(4);
     let mut sent = pin!(send(&cluster, marker(2), &[0, 1]));
@@ -122,4 +127,20 @@ async fn a_deleted_topic_ends_the_retries_also_if_it_is_created_again() {
     assert_eq!(promptly(&cluster, first).await, Some(Ok(())));
     cluster.create_assigned("t", &[&[3]]).await;
     assert_eq!(promptly(&cluster, second).await, Some(Ok(())));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_marker_is_written_once_by_the_leader_and_only_with_transaction_version() {
+    let cluster = cluster(&[&[1, 2], &[2, 1], &[2, 3]]).await;
+    let broker = cluster.broker(1);
+    let write = async |indexes: Vec<i32>| {
+        let marker = Marker { version: TransactionVersion::V0, ..marker(1) };
+        let request = WriteTxnMarkersRequest { markers: vec![(marker, vec![(text("t"), indexes)])] };
+        let response = broker.transaction_client().unwrap().write_markers(request, false).await;
+        response.markers[0].1[0].1.iter().map(|(_, error)| error.0).collect::<Vec<_>>()
+    };
+    assert_eq!(write(vec![0, 0, 1, 2, -1]).await, [0, 0, 6, 3, 3]);
+    broker.publish(Image { features: Image::default().features, ..Image::clone(&broker.image()) }.into());
+    assert_eq!(write(vec![0]).await, [35]);
+    assert_eq!(cluster.progress_at(1, 0).log_end, Offset(1));
 }

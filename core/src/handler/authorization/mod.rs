@@ -4,5 +4,5 @@ mod disclosure_test;
 mod every_api_test;
 mod nodes_test;
 mod revocation_test;
-mod testing;
+pub(super) mod testing;
 mod transactions_test;

@@ -94,13 +94,13 @@ pub(super) fn acl(user: &str, permission: PermissionType, (operation, resource_t
 }
 
 /// Three nodes with the topics `orders` and `payroll`.
-pub(super) struct Secured {
-    pub(super) cluster: SimulatedCluster,
+pub(in crate::handler) struct Secured {
+    pub(in crate::handler) cluster: SimulatedCluster,
     handlers: Vec<Arc<Handlers>>,
 }
 
 impl Secured {
-    pub(super) async fn start() -> Self {
+    pub(in crate::handler) async fn start() -> Self {
         let mut cluster = SimulatedCluster::new(3);
         cluster.security = |_| security(&[]);
         for node in 1..=3 {
@@ -126,7 +126,7 @@ impl Secured {
         self.cluster.broker(self.cluster.controller())
     }
 
-    pub(super) async fn add(&self, user: &str, permission: PermissionType, rights: &[Right]) {
+    pub(in crate::handler) async fn add(&self, user: &str, permission: PermissionType, rights: &[Right]) {
         let acls: Vec<Acl> = rights.iter().map(|right| acl(user, permission, *right)).collect();
         let (controller, entry) =
             (self.controller(), Command::CreateAcls(AclList::from_iter(&acls)).to_entry());
@@ -135,7 +135,7 @@ impl Secured {
         self.cluster.until("all nodes have the ACLs", |image| image.security.acls.len() == count).await;
     }
 
-    pub(super) fn connect(&self, node: i32, listener: &str, user: &str) -> Peer {
+    pub(in crate::handler) fn connect(&self, node: i32, listener: &str, user: &str) -> Peer {
         connect(&self.handlers[node as usize - 1], listener, user)
     }
 

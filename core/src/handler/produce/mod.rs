@@ -2,6 +2,8 @@
 
 mod appended;
 mod transaction;
+#[cfg(test)]
+mod transaction_test;
 
 use std::sync::Arc;
 

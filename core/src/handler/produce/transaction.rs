@@ -74,8 +74,7 @@ impl Transaction {
         let id =
             requested.transactional_id.as_deref().ok_or(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)?;
         request.caller.check(Operation::Write, (ResourceType::TransactionalId, id))?;
-        // No coordinator has a longer id, and it would fail a request that other producers share.
-        if producers.any(|other| other != (producer, epoch)) || i16::try_from(id.len()).is_err() {
+        if producers.any(|other| other != (producer, epoch)) {
             return Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING);
         }
         Ok(Some(Box::new(Self {

@@ -33,7 +33,7 @@ fn begin(
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested = WriteTxnMarkersRequest::decode(&request.body, request.version)?;
-    let transactions = check(&request.caller, &requested).and_then(|()| {
+    let transactions = authorize(&request.caller).and_then(|()| {
         handlers.broker.transaction_client().cloned().ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)
     });
     let is_from_broker = context.is_multiplexed();
@@ -46,12 +46,9 @@ fn begin(
     }))
 }
 
-fn check(caller: &Caller, requested: &WriteTxnMarkersRequest) -> Result<(), ErrorCode> {
+fn authorize(caller: &Caller) -> Result<(), ErrorCode> {
     // Only the operation that decides is in the audit log.
     let is_operator = !caller.may(Operation::ClusterAction, Cluster) && caller.may(Operation::Alter, Cluster);
     caller.check(if is_operator { Operation::Alter } else { Operation::ClusterAction }, Cluster)?;
-    if requested.markers.iter().any(|(marker, _)| marker.producer.0 < 0 || marker.producer_epoch < 0) {
-        return Err(ErrorCode::INVALID_REQUEST);
-    }
     Ok(())
 }
