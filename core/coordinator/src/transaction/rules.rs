@@ -75,7 +75,10 @@ impl Rules<'_> {
         current.prepare(TransactionResult::Abort, TransactionVersion::V2, next_id, self.wall_ms)
     }
 
+    /// Ignores the id and epoch of the request. Some clients always send the same, so that a second producer would pass as a
+    /// retry and share the epoch of the first.
     fn create(&mut self, request: &InitProducerId) -> Decision {
+        let request = &InitProducerId { expected: None, ..request.clone() };
         self.with_new_producer(|producer, wall_ms| initialize(producer, producer.id, request, wall_ms))
     }
 
