@@ -213,6 +213,23 @@ groups:
           summary: "The group {{ $labels.consumergroup }} falls behind on {{ $labels.topic }}"
           runbook: docs/runbooks.md#quorateconsumerlaggrowing
 
+      - alert: QuoratePartitionBlockedByTransaction
+        expr: max by (job, topic) (quorate_partition_blocked_seconds{job=~"quorate.*"}) > 600
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "An open transaction has blocked the read_committed consumers of {{ $labels.topic }} for 10 minutes"
+          runbook: docs/runbooks.md#quoratepartitionblockedbytransaction
+
+      - alert: QuorateTransactionalIdsRejected
+        expr: increase(quorate_transactional_ids_rejected_total{job=~"quorate.*"}[10m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} rejects new transactional ids"
+          runbook: docs/runbooks.md#quoratetransactionalidsrejected
+
       - alert: QuorateFailedLogins
         expr: rate(kafka_server_socket_server_metrics_failed_authentication_total{job=~"quorate.*"}[5m]) > 0.1
         for: 10m

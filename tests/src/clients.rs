@@ -2,6 +2,7 @@
 
 use std::{
     fmt::Write as _,
+    fs,
     path::{Path, PathBuf},
     process::Command,
     time::Duration,
@@ -9,7 +10,10 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{Output, installed, run};
+use crate::{
+    cluster::{Cluster, Output, installed, run},
+    security::{ADMIN, Login},
+};
 
 /// A record in the JSON format of the client programs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,6 +61,20 @@ pub fn python(script: &str) -> Command {
     let mut python = Command::new(installed("python/bin/python"));
     python.arg(self::script("python").join(script));
     python
+}
+
+/// Runs transactions on partition 0 of a topic, as a super user. A step is `commit`, `abort`, or the value of a record. The
+/// records after the last end stay in an open transaction.
+///
+/// # Panics
+/// If the client fails.
+pub fn transact(cluster: &Cluster, transactional_id: &str, topic: &str, steps: &[&str]) {
+    let files = cluster.client_files(&Login::scram(ADMIN));
+    let configs = files.map(|files| fs::read_to_string(files.librdkafka).expect("a client file"));
+    let mut command = python("transact.py");
+    command.args([&cluster.bootstrap(), transactional_id, topic]).args(steps);
+    let out = run(&mut command, &configs.unwrap_or_default(), CLIENT_TIMEOUT);
+    assert!(out.ok, "the transactions of {transactional_id:?} failed: {}", out.stderr);
 }
 
 impl Client {

@@ -4,7 +4,10 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use parking_lot::Mutex;
 use quorate_consensus::runtime::TaskScope;
-use quorate_core::{broker::Broker, handler::Handlers};
+use quorate_core::{
+    broker::{Broker, TransactionMetrics},
+    handler::Handlers,
+};
 
 use super::{
     ConnectionCounter, Format, PartitionCounter, Sample,
@@ -12,6 +15,7 @@ use super::{
     encoding,
     latency::{self, Latencies, LatencyWindow},
     requests::request_name,
+    transactions::BlockedPartitions,
 };
 use crate::{
     audit::AuditLog,
@@ -61,10 +65,11 @@ impl Exporter {
     /// Renders `/metrics`.
     pub(crate) async fn node_page(&self, leader: LeaderStatus, format: Format) -> Result<String, fmt::Error> {
         let broker = &self.broker;
-        let groups = broker.group_metrics().await;
+        let (groups, transactions) = tokio::join!(broker.group_metrics(), broker.transaction_metrics());
         let sample = Sample {
             node: broker.node(),
             groups,
+            blocked: BlockedPartitions::read(broker),
             image: broker.image_arc(),
             leader,
             status: broker.consensus().map(|consensus| consensus.status()),
@@ -82,7 +87,8 @@ impl Exporter {
             client_connections: self.client_limits.usage(),
             audit: self.audit.counts(),
             certificates: self.certificates.status().collect(),
-            latencies: self.window.lock().recent(self.latencies()),
+            latencies: self.window.lock().recent(self.latencies(&transactions)),
+            transactions,
             listeners: self.listeners.lock().clone(),
         };
         super::render(&self.partition_counter, sample, format)
@@ -97,16 +103,19 @@ impl Exporter {
         loop {
             tokio::select! { biased;
                 () = scope.stopping() => return,
-                () = self.broker.runtime.clock.sleep(latency::STEP) => self.window.lock().advance(self.latencies()),
+                () = self.broker.runtime.clock.sleep(latency::STEP) => {}
             }
+            let latencies = self.latencies(&self.broker.transaction_metrics().await);
+            self.window.lock().advance(latencies);
         }
     }
 
     /// The latencies since the start of the node.
-    fn latencies(&self) -> Latencies {
+    fn latencies(&self, transactions: &TransactionMetrics) -> Latencies {
         let (apis, syncs) = (self.handlers.metrics().apis, self.broker.sync_latencies());
         Latencies {
             requests: apis.into_iter().map(|api| (request_name(&api), api.latency)).collect(),
+            transaction_ends: Some(transactions.counters.end_latency.snapshot()),
             syncs: syncs.into_iter().map(|(path, latency)| (path.display().to_string(), latency)).collect(),
         }
     }

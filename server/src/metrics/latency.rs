@@ -24,6 +24,7 @@ type Histograms = BTreeMap<String, HistogramSnapshot>;
 pub(super) struct Latencies {
     pub(super) requests: Histograms,
     pub(super) syncs: Histograms,
+    pub(super) transaction_ends: Option<HistogramSnapshot>,
 }
 
 /// Earlier snapshots, the oldest first.
@@ -43,6 +44,9 @@ impl LatencyWindow {
         if let Some(oldest) = self.0.front().filter(|_| self.0.len() == SNAPSHOTS) {
             subtract(&mut current.requests, &oldest.requests);
             subtract(&mut current.syncs, &oldest.syncs);
+            if let (Some(ends), Some(earlier)) = (&mut current.transaction_ends, &oldest.transaction_ends) {
+                ends.subtract(earlier);
+            }
         }
         current
     }
@@ -62,10 +66,15 @@ pub(super) fn quantiles<'a>(
     histograms: &'a Histograms,
 ) -> impl Iterator<Item = ([(&'a str, &'a str); 2], f64)> {
     histograms.iter().flat_map(move |(name, histogram)| {
-        QUANTILES.into_iter().filter_map(move |(quantile, per_mille)| {
-            let millis = histogram.quantile(per_mille)?.as_micros() as f64 / 1000.0;
-            Some(([(label, name.as_str()), ("quantile", quantile)], millis))
-        })
+        quantiles_of(histogram)
+            .map(move |(quantile, millis)| ([(label, name.as_str()), ("quantile", quantile)], millis))
+    })
+}
+
+/// As [`quantiles`], for one histogram.
+pub(super) fn quantiles_of(histogram: &HistogramSnapshot) -> impl Iterator<Item = (&'static str, f64)> {
+    QUANTILES.into_iter().filter_map(|(quantile, per_mille)| {
+        Some((quantile, histogram.quantile(per_mille)?.as_micros() as f64 / 1000.0))
     })
 }
 
@@ -80,11 +89,16 @@ mod tests {
         let (histogram, mut window) = (Histogram::default(), LatencyWindow::default());
         let current = || {
             let histograms = Histograms::from([("a".to_owned(), histogram.snapshot())]);
-            Latencies { requests: histograms.clone(), syncs: histograms }
+            Latencies {
+                requests: histograms.clone(),
+                syncs: histograms,
+                transaction_ends: Some(histogram.snapshot()),
+            }
         };
         let slowest = |window: &LatencyWindow| {
             let recent = window.recent(current());
             assert_eq!(recent.requests, recent.syncs);
+            assert_eq!(recent.transaction_ends.as_ref(), recent.syncs.get("a"));
             quantiles("request", &recent.requests).last().map(|(_, millis)| millis.round())
         };
         for _ in 0..2 {

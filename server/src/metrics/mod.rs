@@ -13,6 +13,7 @@ mod logins;
 mod process;
 mod requests;
 mod topics;
+mod transactions;
 
 use std::{collections::BTreeMap, fmt, path::PathBuf, sync::Arc};
 
@@ -23,7 +24,7 @@ use quorate_consensus::{
     ids::{LogIndex, NodeId},
 };
 use quorate_core::{
-    broker::{CleanerStatus, GroupMetrics, ReplicaMetrics},
+    broker::{CleanerStatus, GroupMetrics, ReplicaMetrics, TransactionMetrics},
     handler::HandlerMetrics,
     metadata::{Image, settings},
     metrics::HistogramSnapshot,
@@ -33,6 +34,7 @@ use quorate_core::{
 use self::{
     encoding::{counter, gauge},
     latency::Latencies,
+    transactions::BlockedPartitions,
 };
 use crate::{
     audit::AuditCounts,
@@ -47,6 +49,8 @@ pub(crate) use self::{connections::ConnectionCounter, encoding::Format, exporter
 struct Sample {
     node: NodeId,
     groups: GroupMetrics,
+    transactions: TransactionMetrics,
+    blocked: BlockedPartitions,
     image: Arc<Image>,
     leader: LeaderStatus,
     /// The status of the consensus backend; `None` before its start.
@@ -144,6 +148,8 @@ impl Collector for Page {
         self.encode_log_cleaner(&mut encoder)?;
         self.encode_controller(&mut encoder)?;
         groups::encode(&mut encoder, &self.sample.groups)?;
+        transactions::encode(&mut encoder, &self.sample.transactions, &self.sample.latencies)?;
+        self.sample.blocked.encode(&mut encoder)?;
         self.encode_consensus(&mut encoder)
     }
 }

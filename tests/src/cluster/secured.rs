@@ -85,7 +85,7 @@ impl Cluster {
         }
     }
 
-    fn client_files(&self, login: &Login) -> Option<ClientFiles> {
+    pub(crate) fn client_files(&self, login: &Login) -> Option<ClientFiles> {
         self.credentials.as_ref().map(|credentials| credentials.client_files(login))
     }
 }

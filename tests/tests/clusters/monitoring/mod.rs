@@ -6,6 +6,7 @@ mod telemetry;
 use std::{collections::BTreeMap, fs, path::Path, time::Duration};
 
 use quorate_tests::{
+    clients::transact,
     cluster::{Backend, Cluster, http_get, wait_within},
     etcd::EtcdServer,
     generated::assert_current,
@@ -88,7 +89,7 @@ fn each_alert_has_a_runbook_and_each_runbook_an_alert() {
 
 #[test]
 fn a_cluster_exports_the_series_of_the_dashboard_the_alerts_and_the_reference() {
-    const POSITIVE: [&str; 8] = [
+    const POSITIVE: [&str; 11] = [
         r#"kafka_network_requestmetrics_errors_total{request="Metadata",error="UNKNOWN_TOPIC_OR_PARTITION"}"#,
         r#"kafka_network_requestmetrics_requests_total{request="FetchFollower"}"#,
         r#"kafka_server_brokertopicmetrics_replicationbytesin_total{topic="orders"}"#,
@@ -97,13 +98,17 @@ fn a_cluster_exports_the_series_of_the_dashboard_the_alerts_and_the_reference() 
         "kafka_server_socket_server_metrics_connection_count",
         "process_cpu_seconds_total",
         "quorate_log_directory_syncs_total",
+        "quorate_transactions_open",
+        r#"quorate_transactions_ended_total{result="commit"}"#,
+        r#"quorate_partition_blocked_seconds{topic="orders",partition="0"}"#,
     ];
     // A secured cluster with etcd has the metrics of all others, and those of certificates and the external store.
     let etcd = EtcdServer::start();
-    let mut cluster =
-        Cluster::start_secured(3, &Backend::etcd(&etcd.address()), "offsets.topic.num.partitions=1\n");
+    let configs = "offsets.topic.num.partitions=1\ntransaction.state.log.num.partitions=1\n";
+    let mut cluster = Cluster::start_secured(3, &Backend::etcd(&etcd.address()), configs);
     cluster.wait_ready();
     cluster.create_topic("orders", 1, 3);
+    transact(&cluster, "open", "orders", &["record"]);
     let ports = [1, 2, 3].map(|id| cluster.node(id).http_port());
     let runbooks = read("docs/runbooks.md");
     let queries: Vec<_> =
@@ -114,6 +119,7 @@ fn a_cluster_exports_the_series_of_the_dashboard_the_alerts_and_the_reference() 
         for command in ["produce orders", "consume orders --group billing", "topic describe none"] {
             let _ = cluster.quorate(&Vec::from_iter(command.split(' ')), "record\n");
         }
+        transact(&cluster, "ended", "orders", &["record", "commit"]);
         let scrape = Scrape::of(&ports, "/metrics");
         missing = queries.iter().map(String::as_str).filter(|query| !has_data(&scrape, query)).collect();
         missing.extend(POSITIVE.into_iter().filter(|selector| scrape.sum(selector) <= 0.0));
