@@ -1,1 +1,3 @@
 //! Transactions on real processes.
+
+mod commands;
