@@ -1,6 +1,6 @@
 //! Transactions in a replica: verification guards, the append of markers, and the last stable offset.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use super::{Acks, AppendedBatch, ProduceError, Replica, Role, State};
 use crate::{
@@ -107,21 +107,21 @@ impl Replica {
     /// Returns the open transactions, oldest first; none during a truncation.
     #[must_use]
     pub fn open_transactions(&self) -> Vec<OpenTransaction> {
-        self.oldest_transactions(usize::MAX)
-    }
-
-    #[must_use]
-    pub fn oldest_open_transaction(&self) -> Option<OpenTransaction> {
-        self.oldest_transactions(1).pop()
-    }
-
-    fn oldest_transactions(&self, count: usize) -> Vec<OpenTransaction> {
         if self.progress().open_transactions == 0 {
             return Vec::new();
         }
         let now = self.clock.now();
-        self.inspect_log(|_, producers| producers.open_transactions(now).take(count).collect())
-            .unwrap_or_default()
+        self.inspect_log(|_, producers| producers.open_transactions(now).collect()).unwrap_or_default()
+    }
+
+    /// For metrics, which wait for no disk: `None` also while a blocked append holds the lock.
+    #[must_use]
+    pub fn oldest_open_transaction(&self) -> Option<OpenTransaction> {
+        const LOCK_TIMEOUT: Duration = Duration::from_millis(10);
+        if self.progress().open_transactions == 0 {
+            return None;
+        }
+        self.state.try_lock_for(LOCK_TIMEOUT)?.producers.open_transactions(self.clock.now()).next()
     }
 
     pub(super) fn leader_position(&self, state: &State, time: Moment) -> LeaderPosition {
