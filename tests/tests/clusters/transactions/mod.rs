@@ -1,3 +1,4 @@
 //! Transactions on real processes.
 
+mod bad_input;
 mod commands;
