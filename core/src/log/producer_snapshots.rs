@@ -116,6 +116,8 @@ impl Log {
                 Err(error) if is_path_error(&error) => {
                     tracing::warn!("{}: cannot remove the producer snapshot: {error}", path.display());
                 }
+                // Other batches take these offsets, and a sync through the WAL does not cover the directory.
+                Ok(()) if offset > self.end => self.files.disk.sync_dir(&self.files.dir)?,
                 removed => removed?,
             }
         }
