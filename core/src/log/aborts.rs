@@ -52,15 +52,6 @@ impl Log {
         self.aborted.reader(&self.files)
     }
 
-    /// Verifies all transaction indexes, and rebuilds the damaged ones.
-    ///
-    /// # Errors
-    /// As [`Log::read`].
-    pub fn repair_transaction_indexes(&mut self) -> Result<(), ReadError> {
-        self.check_usable()?;
-        self.repair_indexes_of(&(Offset(0)..self.end))
-    }
-
     fn repair_indexes_of(&mut self, range: &Range<Offset>) -> Result<(), ReadError> {
         for base in self.aborted.find_damaged(&self.files, range).map_err(|source| self.failure(source))? {
             self.aborted.discard(base, self.segments.get(self.segment_of(base) + 1).map(Segment::base));

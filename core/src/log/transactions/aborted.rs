@@ -60,8 +60,7 @@ impl AbortedReader {
     /// As [`Log::aborted_transactions`](crate::log::Log::aborted_transactions).
     ///
     /// # Errors
-    /// A file has been replaced or deleted since the copy, or it needs
-    /// [`Log::repair_transaction_indexes`](crate::log::Log::repair_transaction_indexes).
+    /// A file has been replaced or deleted since the copy, or is damaged. The same lookup in the log repairs it.
     pub fn overlapping(&self, range: Range<Offset>) -> io::Result<Vec<AbortedTransaction>> {
         self.aborted.overlapping(&self.files, &range)
     }
@@ -146,7 +145,7 @@ impl AbortedTransactions {
     }
 
     pub(in crate::log) fn may_overlap(&self, range: &Range<Offset>) -> bool {
-        self.missing().is_some() || !self.blocks(range).is_empty()
+        self.missing().is_some() || self.blocks(range).next().is_some()
     }
 
     pub(in crate::log) fn overlapping(
@@ -261,18 +260,19 @@ impl AbortedTransactions {
     }
 
     /// Segment, index and number of the blocks that may overlap `range`.
-    fn blocks(&self, range: &Range<Offset>) -> Vec<(Offset, &TransactionIndex, usize)> {
-        let mut blocks = Vec::new();
-        let Some(Indexes { segments, .. }) = self.0.as_deref().filter(|_| !range.is_empty()) else {
-            return blocks;
-        };
-        let first = segments.range(..=range.start).next_back().map_or(range.start, |(base, _)| *base);
-        for (base, Slot { index, .. }) in segments.range(first..) {
-            if index.find_blocks(range, |at| blocks.push((*base, &**index, at))).is_break() {
-                break;
-            }
-        }
+    fn blocks(&self, range: &Range<Offset>) -> impl Iterator<Item = (Offset, &TransactionIndex, usize)> {
+        let Range { start, end } = *range;
+        let segments = self.0.iter().flat_map(move |indexes| {
+            let first = indexes.segments.range(..=start).next_back().map_or(start, |(base, _)| *base);
+            indexes.segments.range(first..)
+        });
+        let blocks = segments.flat_map(move |(base, Slot { index, .. })| {
+            index.blocks_from(start).map(move |(at, block)| (block, (*base, &**index, at)))
+        });
+        let mut stable = start;
         blocks
+            .take_while(move |(block, _)| std::mem::replace(&mut stable, block.last_stable) < end)
+            .filter_map(move |(block, place)| (block.first < end).then_some(place))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{
     io::{self, IoSlice},
-    ops::{ControlFlow, Range},
+    ops::Range,
 };
 
 use bytes::{Buf as _, BufMut as _};
@@ -76,13 +76,13 @@ impl BlockChecksum {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Block {
+pub(super) struct Block {
     /// The lowest first offset.
-    first: Offset,
+    pub(super) first: Offset,
     first_marker: Offset,
     last_marker: Offset,
     /// That of the last entry.
-    last_stable: Offset,
+    pub(super) last_stable: Offset,
     checksum: BlockChecksum,
 }
 
@@ -183,17 +183,9 @@ impl TransactionIndex {
         files.open(self.base, FileKind::TxnIndex)?.sync().await
     }
 
-    /// Adds the numbers of the blocks that may overlap `range`. Breaks if no later segment has such a block.
-    pub(super) fn find_blocks(&self, range: &Range<Offset>, mut add: impl FnMut(usize)) -> ControlFlow<()> {
-        for (at, block) in self.blocks.iter().enumerate().skip(self.first_block(range.start)) {
-            if block.first < range.end {
-                add(at);
-            }
-            if block.last_stable >= range.end {
-                return ControlFlow::Break(());
-            }
-        }
-        ControlFlow::Continue(())
+    /// The blocks with a marker at `from` or later, with their numbers.
+    pub(super) fn blocks_from(&self, from: Offset) -> impl Iterator<Item = (usize, &Block)> {
+        self.blocks.iter().enumerate().skip(self.first_block(from))
     }
 
     /// Returns the entries of a block that overlap `range`.
