@@ -11,6 +11,8 @@
 mod aborted;
 mod checkpoint;
 mod index;
+#[cfg(test)]
+mod model_test;
 mod unstable;
 
 pub use aborted::AbortedReader;

@@ -25,6 +25,8 @@ mod clean;
 mod delete_records;
 #[path = "read_test.rs"]
 mod read_test;
+#[path = "transactions_test.rs"]
+mod transactions;
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
