@@ -9,6 +9,8 @@
 mod fetch_test;
 #[cfg(test)]
 mod model_test;
+#[cfg(test)]
+mod read_committed_test;
 
 use std::{sync::Arc, time::Duration};
 

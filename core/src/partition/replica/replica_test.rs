@@ -23,6 +23,8 @@ mod acknowledgement;
 mod clean;
 #[path = "delete_records_test.rs"]
 mod delete_records;
+#[path = "read_committed_test.rs"]
+mod read_committed;
 #[path = "read_test.rs"]
 mod read_test;
 #[path = "transactions_test.rs"]
@@ -70,6 +72,10 @@ impl Bench {
     }
 
     fn open(&self, node: NodeId, page_cache: PageCache) -> Arc<Replica> {
+        self.open_with(node, RecoveryOptions { page_cache, ..RecoveryOptions::unknown() })
+    }
+
+    fn open_with(&self, node: NodeId, opening: RecoveryOptions) -> Arc<Replica> {
         let disk = Arc::new(self.disks[index(node)].clone());
         let parts = LogContext {
             disk,
@@ -77,7 +83,6 @@ impl Bench {
             clock: self.clock.clone(),
             shared: Arc::default(),
         };
-        let opening = RecoveryOptions { page_cache, ..RecoveryOptions::unknown() };
         let dir = PathBuf::from("/data/orders-0");
         let (log, _) = Log::open(&dir, self.settings.log, &parts, opening).unwrap();
         let partition = PartitionId { topic: TopicId::default(), index: 0 };
