@@ -176,7 +176,7 @@ async fn another_id_a_late_request_and_a_late_marker_change_nothing() {
     };
     for (node, error) in [(2, ErrorCode::INVALID_PRODUCER_EPOCH), (3, ErrorCode::NOT_LEADER_OR_FOLLOWER)] {
         let broker = fixture.cluster.broker(node);
-        assert_eq!(broker.groups.write_markers(broker, 0, vec![late]).await, [error]);
+        assert_eq!(broker.groups.write_markers(broker, 0, vec![late], None).await, [error]);
     }
     fixture.end(Abort).await.unwrap();
     assert_eq!(fixture.stable_offset().await, Ok(1));
