@@ -2,5 +2,6 @@
 
 mod bad_input;
 mod commands;
+mod copy_job;
 mod index_files;
 mod offsets;
