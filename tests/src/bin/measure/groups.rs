@@ -1,19 +1,9 @@
 //! Measures consumer groups.
 
-use std::{
-    io::{BufRead as _, BufReader, Read as _},
-    process::Stdio,
-    time::Duration,
-};
-
-use quorate_tests::{
-    clients::java,
-    cluster::{Backend, Cluster},
-    kafka::Kafka,
-};
+use quorate_tests::clients::java;
 
 use super::{
-    REPEATS, create_topic, first_acknowledged, go_client, numbers, output, resident, row,
+    REPEATS, coordinator_failover, create_topic, go_client, numbers, output, resident, row,
     single_node::{NAMES, on_both},
 };
 
@@ -98,36 +88,7 @@ pub(super) fn commits() {
         [rate("1", "4"), rate("16", "4")].concat()
     });
     println!("  quorate {ours:.0?}   kafka {kafka:.0?}");
-    println!("from SIGKILL of the coordinator to the next acknowledged commit, three nodes, ms");
-    let ours: Vec<f64> = (0..REPEATS).map(|_| our_gap()).collect();
-    println!("  quorate {ours:?}   kafka {}", kafka_gap());
-}
-
-fn our_gap() -> f64 {
-    let mut cluster = Cluster::start(3, &Backend::Raftrs);
-    cluster.wait_ready();
-    cluster.create_topic("commits", 1, 3);
-    gap(&cluster.bootstrap(), |node| cluster.node(node).kill())
-}
-
-fn kafka_gap() -> f64 {
-    let mut cluster = Kafka::start(3, "");
-    first_acknowledged(&cluster.bootstrap());
-    create_topic(&cluster.bootstrap(), "commits", 1);
-    gap(&cluster.bootstrap(), |node| cluster.kill(u16::try_from(node).expect("an id")))
-}
-
-/// Returns the longest time between two commits, in ms, while `kill` ends the coordinator.
-fn gap(bootstrap: &str, kill: impl FnOnce(u32)) -> f64 {
-    let mut commits = go_client(bootstrap, "commit-gap", &["commits", "gap", "3"]);
-    let mut child = commits.stdout(Stdio::piped()).spawn().expect("the client");
-    let mut output = BufReader::new(child.stdout.take().expect("a pipe"));
-    let mut node = String::new();
-    output.read_line(&mut node).expect("text");
-    std::thread::sleep(Duration::from_secs(2));
-    kill(node.trim().parse().expect("a node"));
-    let mut longest = String::new();
-    output.read_to_string(&mut longest).expect("text");
-    assert!(child.wait().expect("the client").success());
-    longest.trim().parse().expect("a number")
+    coordinator_failover::print(1, |bootstrap, topic| {
+        go_client(bootstrap, "commit-gap", &[topic, "gap", "3"])
+    });
 }

@@ -6,11 +6,13 @@
 #![expect(clippy::indexing_slicing, reason = "a panic here is a failed measurement")]
 
 mod compaction;
+mod coordinator_failover;
 mod durability;
 mod groups;
 mod security;
 mod single_node;
 mod storage;
+mod transactions;
 
 use std::{
     fs,
@@ -31,7 +33,7 @@ use quorate_tests::{
 const REPEATS: usize = 5;
 
 /// The steps by name.
-const STEPS: [(&str, fn()); 18] = [
+const STEPS: [(&str, fn()); 21] = [
     ("start", start),
     ("dev", dev),
     ("memory", memory),
@@ -50,6 +52,9 @@ const STEPS: [(&str, fn()); 18] = [
     ("group-memory", groups::memory),
     ("compaction", compaction::rate),
     ("security", security::table),
+    ("transactions", transactions::rates),
+    ("transaction-failover", transactions::failover),
+    ("transaction-state", transactions::reads_and_memory),
 ];
 
 fn main() {
