@@ -3,13 +3,14 @@
 
 use std::{
     path::{Path, PathBuf},
+    process::Command,
     time::{Duration, Instant},
 };
 
 use quorate_core::metadata::version::{FEATURE, MetadataVersion};
 use quorate_tests::{
     clients::kafka_tool,
-    cluster::{Backend, Cluster, binary, http_get, quorate, wait_for},
+    cluster::{Backend, Cluster, binary, http_get, installed, quorate, run, wait_for},
     etcd::EtcdServer,
     history::{PARTITIONS, check_history},
 };
@@ -43,7 +44,9 @@ fn upgrade(backend: &Backend, name: &str) {
     cluster.wait_ready();
     cluster.create_topic("history", PARTITIONS as u32, 3);
     cluster.create_topic("steps", 1, 3);
-    let old_version = metadata_version(&cluster);
+    cluster.create_topic("old", 1, 3);
+    assert!(cluster.quorate(&["produce", "old"], "first").ok);
+    let old_version = finalized(&cluster, FEATURE);
 
     // The first node returns to the old release once, as it can until the last node is upgraded.
     let steps = [(1, binary()), (1, old.clone()), (1, binary()), (2, binary()), (3, binary())];
@@ -59,7 +62,8 @@ fn upgrade(backend: &Backend, name: &str) {
     });
     assert!(acknowledged > 1_000, "only {acknowledged} records were acknowledged");
     let latest = MetadataVersion::LATEST.level();
-    wait_for("the new metadata version", TIMEOUT, || (metadata_version(&cluster) == latest).then_some(()));
+    wait_for("the new metadata version", TIMEOUT, || (finalized(&cluster, FEATURE) == latest).then_some(()));
+    transactions_work(&cluster);
 
     if latest > old_version {
         cluster.node(1).terminate();
@@ -98,10 +102,22 @@ fn group_continues(cluster: &Cluster, value: &str) {
     assert_eq!(client("consume steps --group readers --max 1 --follow", "").trim_end(), value);
 }
 
-fn metadata_version(cluster: &Cluster) -> u32 {
+/// Appends an aborted and a committed transaction to a log of the last release.
+fn transactions_work(cluster: &Cluster) {
+    assert_eq!(finalized(cluster, "transaction.version"), 2);
+    let mut fill = Command::new(installed("bin/quorate-go-client"));
+    let filled = run(fill.args(["fill-transactions", &cluster.bootstrap(), "old", "2", "3"]), "", TIMEOUT);
+    assert!(filled.ok, "{filled:?}\n{}", cluster.logs());
+    let count =
+        |isolation| cluster.quorate(&["consume", "old", "--isolation", isolation], "").stdout.lines().count();
+    wait_for("the committed records", TIMEOUT, || (count("read_committed") == 4).then_some(()));
+    assert_eq!(count("read_uncommitted"), 7);
+}
+
+fn finalized(cluster: &Cluster, feature: &str) -> u32 {
     let arguments = ["--bootstrap-server", &cluster.bootstrap(), "describe"];
     let features = kafka_tool("org.apache.kafka.tools.FeatureCommand", &arguments, "");
-    let line = features.stdout.lines().find(|line| line.contains(FEATURE));
+    let line = features.stdout.lines().find(|line| line.contains(feature));
     let level = line.and_then(|line| line.split("FinalizedVersionLevel:").nth(1)?.split_whitespace().next());
     level.and_then(|level| level.parse().ok()).unwrap_or_else(|| panic!("{features:?}"))
 }
