@@ -19,7 +19,7 @@ use quorate_consensus::{
 use quorate_core::planted::{Bug, is_planted};
 
 use super::{
-    Counts,
+    Counts, Options,
     client::{self, SharedHistory},
     expected::ExpectedMetadata,
     invariants::{self, CheckerState},
@@ -42,7 +42,7 @@ pub(super) struct SimulatedCluster {
 }
 
 impl SimulatedCluster {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(super) fn new(Options { seed, has_transactions, .. }: Options) -> Self {
         let clock = Clock::simulated(WALL_MS).0;
         let tasks = TaskScope::single_threaded();
         let network = SimulatedNetwork::new(clock.clone(), Rng::seeded(seed ^ 0x0E70), tasks.clone());
@@ -55,10 +55,10 @@ impl SimulatedCluster {
         config.yields_uncommitted = is_planted(Bug::YieldsUncommitted);
         let voters = config.voters.clone();
         let consensus = MemoryCluster::new(config, clock.clone(), Rng::seeded(seed ^ 0x3E3));
-        let shared = Shared { clock, network, consensus, seed, voters, tasks };
+        let shared = Shared { clock, network, consensus, seed, has_transactions, voters, tasks };
         let machines = shared.voters.keys().map(|&node| (node, Machine::new(&shared, node))).collect();
         let disk: Arc<dyn Disk> = Arc::new(SimulatedDisk::new(shared.clock.clone(), Rng::seeded(0)));
-        let history = client::start(&shared, &disk, &topics::for_seed(seed));
+        let history = client::start(&shared, &disk, &topics::for_seed(seed, has_transactions));
         Self {
             shared,
             machines,
@@ -194,6 +194,7 @@ impl SimulatedCluster {
             acked,
             unknown: history.all().count() as u64 - acked,
             commits: history.commits,
+            transactions: history.transactions.committed() as u64,
             ..self.counts
         }
     }

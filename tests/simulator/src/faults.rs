@@ -43,19 +43,18 @@ pub(super) async fn run(cluster: &mut SimulatedCluster, options: Options) -> Res
         restart_nodes(cluster).await?;
         invariants::convergence::allow_unclean_elections(cluster);
         let not_converged = invariants::convergence::not_converged(cluster);
-        let Some(not_converged) = not_converged else {
+        let Some(Violation { invariant, what }) = not_converged else {
+            invariants::transactions::check_history(cluster)?;
             return invariants::convergence::check_history(cluster);
         };
-        if cluster.shared.clock.now() >= deadline && !invariants::asserts(40) {
+        if cluster.shared.clock.now() >= deadline && !invariants::asserts(invariant) {
             // Convergence is not asserted, but the history can be checked nevertheless.
             return invariants::convergence::check_history(cluster);
         }
         if cluster.shared.clock.now() >= deadline {
             return Err(Violation::new(
-                40,
-                format!(
-                    "not converged {CONVERGENCE_TIMEOUT_MS} ms after all faults were healed: {not_converged}"
-                ),
+                invariant,
+                format!("not converged {CONVERGENCE_TIMEOUT_MS} ms after all faults were healed: {what}"),
             ));
         }
     }

@@ -26,6 +26,8 @@ pub struct Options {
     pub seed: u64,
     /// Duration of the phase with faults, in milliseconds of simulated time.
     pub faulty_ms: u64,
+    /// Adds transactional producers, and consumers with `read_committed`.
+    pub has_transactions: bool,
     /// Bug to activate, which the run must find.
     pub planted: Option<Bug>,
     /// Asserts one invariant only.
@@ -35,13 +37,16 @@ pub struct Options {
 impl Options {
     #[must_use]
     pub fn of(seed: u64) -> Self {
-        Self { seed, faulty_ms: 10_000, planted: None, only: None }
+        // No other choice has this modulus, so transactions meet all of them.
+        Self { seed, faulty_ms: 10_000, has_transactions: seed % 7 < 3, planted: None, only: None }
     }
 
-    /// Options of a default run with a planted bug.
+    /// Options of a default run with a planted bug. It has transactions if the bug violates one of their invariants.
     #[must_use]
     pub fn with(seed: u64, bug: Bug) -> Self {
-        Self { planted: Some(bug), ..Self::of(seed) }
+        let has_transactions =
+            invariants::OF_TRANSACTIONS.into_iter().any(|number| BUGS.contains(&(bug, number)));
+        Self { planted: Some(bug), has_transactions, ..Self::of(seed) }
     }
 }
 
@@ -72,19 +77,30 @@ pub struct Counts {
     pub unknown: u64,
     /// Acknowledged commits of the consumer group.
     pub commits: u64,
+    /// Transactions whose commit was acknowledged.
+    pub transactions: u64,
     /// Replicas that reassignments have removed.
     pub removed_replicas: u64,
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Counts { faults, crashes, controllers, entries, acked, unknown, commits, removed_replicas } =
-            self.counts;
+        let Counts {
+            faults,
+            crashes,
+            controllers,
+            entries,
+            acked,
+            unknown,
+            commits,
+            transactions,
+            removed_replicas,
+        } = self.counts;
         write!(f, "seed {}: {faults} faults, {crashes} crashes, {controllers} controllers, ", self.seed)?;
         write!(
             f,
-            "{entries} entries, {acked} acked, {unknown} unknown, {commits} commits, {removed_replicas} replicas removed, \
-             trace {:016x}",
+            "{entries} entries, {acked} acked, {unknown} unknown, {commits} commits, {transactions} transactions, \
+             {removed_replicas} replicas removed, trace {:016x}",
             self.trace
         )?;
         if let Some(violation) = &self.violation {
@@ -108,7 +124,7 @@ pub fn run(options: Options) -> Report {
     invariants::assert_only(options.only);
     quorate_core::planted::plant(options.planted);
     let report = runtime.block_on(async {
-        let mut cluster = cluster::SimulatedCluster::new(options.seed);
+        let mut cluster = cluster::SimulatedCluster::new(options);
         let violation = faults::run(&mut cluster, options).await.err();
         let (trace, counts) = (cluster.trace(), cluster.counts());
         Report { seed: options.seed, trace, violation, counts, faults: std::mem::take(&mut cluster.faults) }

@@ -52,6 +52,9 @@ pub(super) const WALL_MS: i64 = 1_790_000_000_000;
 /// Minimum and maximum duration of a sync without faults.
 pub(super) const SYNC_DELAY: (Duration, Duration) = (Duration::from_micros(200), Duration::from_millis(4));
 
+/// `transaction.max.timeout.ms`. It is longer than any faults delay the end of a transaction.
+pub(super) const TRANSACTION_AGE_MAX: Duration = Duration::from_secs(35);
+
 /// A machine, with or without a running process.
 pub(super) struct Machine {
     pub(super) node: NodeId,
@@ -98,6 +101,7 @@ pub(super) struct Shared {
     pub(super) network: SimulatedNetwork,
     pub(super) consensus: MemoryCluster,
     pub(super) seed: u64,
+    pub(super) has_transactions: bool,
     pub(super) voters: BTreeMap<NodeId, String>,
     /// Tasks of the network and the clients.
     pub(super) tasks: TaskScope,
@@ -284,6 +288,8 @@ fn config(node: NodeId, shared: &Shared) -> BrokerConfig {
             },
         ),
         ("offsets.topic.num.partitions", "1"),
+        ("transaction.state.log.num.partitions", "1"),
+        ("transaction.max.timeout.ms", &TRANSACTION_AGE_MAX.as_millis().to_string()),
         ("group.initial.rebalance.delay.ms", "100"),
         ("group.consumer.assignment.interval.ms", "100"),
         ("group.consumer.session.timeout.ms", "1000"),

@@ -39,6 +39,12 @@ pub(super) const SPARSE_INTERVAL: Duration = Duration::from_millis(1500);
 pub(super) const OFFSETS: Topic =
     Topic { name: "__consumer_offsets", partitions: 1, configs: &[("cleanup.policy", "compact")] };
 
+/// The topic of the transaction coordinators, which create it.
+pub(super) const TRANSACTIONS: Topic = Topic { name: "__transaction_state", ..OFFSETS };
+
+/// Exists in runs with transactions, which span its short segments.
+pub(super) const LEDGER: Topic = Topic { name: "ledger", partitions: 2, configs: &[("segment.ms", "700")] };
+
 /// A compacted topic with few keys and short segments.
 pub(super) const LATEST: Topic = Topic {
     name: "latest",
@@ -73,12 +79,17 @@ pub(super) fn record<'a>(topic: &Topic, value: &'a str) -> (Option<String>, Opti
 }
 
 /// Returns the topics of a seed.
-pub(super) fn for_seed(seed: u64) -> Vec<Topic> {
+pub(super) fn for_seed(seed: u64, has_transactions: bool) -> Vec<Topic> {
     let rng = Rng::seeded(seed ^ 0x70_91C5);
     let others = [FAST, LOOSE, BRIEF, AGAIN, LATEST, SPARSE];
     let mut topics = vec![ORDERS];
     topics.extend(others.into_iter().filter(|_| rng.below(5) < 2));
+    topics.extend(has_transactions.then_some(LEDGER));
     topics
+}
+
+pub(super) fn is_internal(name: &str) -> bool {
+    [OFFSETS.name, TRANSACTIONS.name].contains(&name)
 }
 
 /// Returns the suffix of all values in a topic, which identifies records of another topic.

@@ -29,7 +29,8 @@ fn wanted(bug: Bug) -> bool {
 fn is_found(bug: Bug, invariant: u32) -> bool {
     let (all, own) = (first(bug, None), first(bug, Some(invariant)));
     // A violation that the same seed has without the bug proves nothing.
-    let own = own.filter(|(seed, _)| run(Options::of(*seed)).violation.is_none());
+    let own = own
+        .filter(|(seed, _)| run(Options { planted: None, ..Options::with(*seed, bug) }).violation.is_none());
     match (all, own) {
         (Some((seed, by)), Some((own_seed, _))) => {
             println!("{bug:?} -> seed {seed} -> invariant {by}; {invariant} alone: seed {own_seed}");

@@ -34,8 +34,16 @@ fn no_invariant_is_violated_in_a_hundred_seeds() {
 
 #[test]
 fn a_run_is_repeatable_by_its_seed() {
-    for seed in 1000..1003 {
+    for seed in 1000..1004 {
         let (first, again) = (run(Options::of(seed)), run(Options::of(seed)));
         assert_eq!(first, again, "REPRODUCE: SIMULATION_SEEDS={seed}+1");
     }
+}
+
+/// Each producer must commit once after the faults in any run. The invariants mean little unless many more commit before.
+#[test]
+fn transactions_commit_during_faults() {
+    let committed = |seed| run(Options { has_transactions: true, ..Options::of(seed) }).counts.transactions;
+    let counts: Vec<u64> = (2000..2010).map(committed).collect();
+    assert!(counts.iter().sum::<u64>() >= 200, "{counts:?}");
 }

@@ -10,7 +10,7 @@ use quorate_core::protocol::bodies::{
 };
 
 use super::{ClusterClient, SharedHistory};
-use crate::topics::{AGAIN, BRIEF, LOOSE, ORDERS, Topic};
+use crate::topics::{AGAIN, BRIEF, LOOSE, ORDERS, Topic, is_internal};
 
 /// Kafka's resource type of a topic.
 const TOPIC: i8 = 2;
@@ -61,6 +61,9 @@ impl Admin {
             self.configure(BRIEF.name, "retention.bytes", one_of(&["-1", "1000", "5000"])).await;
         } else if topic == AGAIN {
             self.delete(AGAIN.name).await;
+        } else if is_internal(topic.name) {
+            // The log cleaner skips the active segment.
+            self.configure(topic.name, "segment.ms", "300").await;
         }
     }
 

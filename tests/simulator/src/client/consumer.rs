@@ -1,5 +1,4 @@
-//! A consumer of one partition without a group, from the log start. With `rereads` it starts again whenever it reaches
-//! the end: every offset must return the same record each time.
+//! A consumer of one partition without a group, from the log start. Every offset must return the same record each time.
 
 use quorate_consensus::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
 use quorate_core::protocol::{
@@ -17,11 +16,21 @@ use quorate_core::protocol::{
     topics::TopicRef,
 };
 
-use super::{ClusterClient, SharedHistory, TopicMetadata};
+use super::{ClusterClient, SharedHistory, TopicMetadata, read_committed};
 use crate::topics::{SPARSE, Topic};
 
 /// Timestamp of ListOffsets for the log start.
 const EARLIEST: i64 = -2;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    Once,
+    /// Starts again whenever it reaches the end.
+    Rereading,
+    /// Reads with `read_committed`, also from followers. It seeks back at random and limits the size of responses, so that they
+    /// begin and end inside of transactions.
+    Committed,
+}
 
 pub(super) struct Consumer {
     topic: Topic,
@@ -31,18 +40,18 @@ pub(super) struct Consumer {
     /// Id of the topic. The consumer restarts if the name belongs to another one.
     topic_id: Option<TopicId>,
     next: Offset,
-    rereads: bool,
+    mode: Mode,
 }
 
 impl Consumer {
     pub(super) fn new(
         topic: Topic,
         index: i32,
-        rereads: bool,
+        mode: Mode,
         client: ClusterClient,
         history: SharedHistory,
     ) -> Self {
-        Self { topic, index, client, history, topic_id: None, next: Offset(0), rereads }
+        Self { topic, index, client, history, topic_id: None, next: Offset(0), mode }
     }
 
     pub(super) async fn run(mut self) {
@@ -73,12 +82,18 @@ impl Consumer {
         let client = self.client.connection(&endpoint).await?;
         let mut partition = FetchPartition::new(TopicRef::Id(id.topic), id.index, self.next, 1 << 20);
         partition.leader_epoch = epoch;
-        let Some(fetched) = fetch(&client, partition).await else {
+        if self.mode == Mode::Committed && self.client.rng.below(3) == 0 {
+            partition.max_bytes = 100 << self.client.rng.below(4);
+            let replica = self.client.any_broker().await?;
+            let fetched = fetch(&replica, partition, self.mode).await.filter(|one| one.error.is_none())?;
+            return self.check_records(id, &fetched, client);
+        }
+        let Some(fetched) = fetch(&client, partition, self.mode).await else {
             self.client.disconnect(&endpoint);
             return None;
         };
         match fetched.error {
-            ErrorCode::NONE => self.check_records(id, &fetched),
+            ErrorCode::NONE => self.check_records(id, &fetched, client),
             ErrorCode::OFFSET_OUT_OF_RANGE => {
                 self.out_of_range((id, epoch), &client).await;
                 None
@@ -115,7 +130,7 @@ impl Consumer {
     async fn check_deleted_topic(&mut self, before: TopicId, metadata: &TopicMetadata) {
         let Some(client) = self.client.connection(&metadata.endpoint).await else { return };
         let partition = FetchPartition::new(TopicRef::Id(before), self.index, Offset(0), 1 << 20);
-        let Some(fetched) = fetch(&client, partition).await else { return };
+        let Some(fetched) = fetch(&client, partition, self.mode).await else { return };
         let right = [
             ErrorCode::UNKNOWN_TOPIC_ID,
             ErrorCode::INCONSISTENT_TOPIC_ID,
@@ -134,7 +149,7 @@ impl Consumer {
         }
     }
 
-    fn check_records(&mut self, id: PartitionId, fetched: &FetchedPartition) -> Option<()> {
+    fn check_records(&mut self, id: PartitionId, fetched: &FetchedPartition, leader: Client) -> Option<()> {
         let bytes = fetched.records.to_bytes().ok()?;
         let mut history = self.history.lock();
         for batch in Batches::of(&bytes).map_while(Result::ok) {
@@ -155,26 +170,55 @@ impl Consumer {
             }
             for record in Records::of(batch.payload(), header.count).map_while(Result::ok) {
                 let offset = header.base_offset.0 + i64::from(record.offset_delta);
-                if let Some(value) = record.value.filter(|_| offset >= self.next.0) {
+                if let Some(value) =
+                    record.value.filter(|_| offset >= self.next.0 && !header.attributes.is_control())
+                {
                     history.record_read(id, offset, String::from_utf8_lossy(value).into_owned());
                 }
             }
             self.next = self.next.max(header.next_offset());
         }
         history.record_visible(id, self.next.0);
-        if self.rereads && bytes.is_empty() {
-            self.next = fetched.log_start;
-        } else if !self.rereads {
-            history.consumed.insert(id, self.next.0);
+        match self.mode {
+            Mode::Once => {
+                history.consumed.insert(id, self.next.0);
+            }
+            Mode::Rereading if bytes.is_empty() => self.next = fetched.log_start,
+            Mode::Rereading => {}
+            Mode::Committed => {
+                read_committed::observe(&mut history, id, fetched, &bytes);
+                let consumed = history.transactions.consumed.entry(id).or_default();
+                *consumed = self.next.max(*consumed);
+                if !history.finishing {
+                    drop(history);
+                    self.disturb(leader, &bytes);
+                }
+            }
         }
         Some(())
     }
+
+    /// Sometimes seeks back, or sends a delayed duplicate of a fetched marker to the leader.
+    fn disturb(&mut self, leader: Client, bytes: &[u8]) {
+        let rng = &self.client.rng;
+        if rng.below(8) == 0 {
+            self.next = Offset(rng.below(self.next.0.unsigned_abs() + 1).cast_signed());
+        } else if rng.below(3) == 0
+            && let Some(request) = read_committed::repeat_last_marker(&self.topic, self.index, bytes)
+        {
+            self.client.disconnect(leader.endpoint());
+            self.client.delay(async move {
+                let _ = leader.write_txn_markers(&request, 2, super::REQUEST_TIMEOUT).await;
+            });
+        }
+    }
 }
 
-async fn fetch(client: &Client, partition: FetchPartition) -> Option<FetchedPartition> {
+async fn fetch(client: &Client, partition: FetchPartition, mode: Mode) -> Option<FetchedPartition> {
     let request = FetchRequest {
         max_wait_ms: 300,
         min_bytes: 1,
+        isolation: i8::from(mode == Mode::Committed),
         partitions: vec![partition],
         ..FetchRequest::default()
     };

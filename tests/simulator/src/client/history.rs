@@ -1,11 +1,15 @@
 //! History of all clients. It must be consistent, whichever broker served a request.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_checker::ProduceResult;
-use quorate_consensus::ids::{LeaderEpoch, PartitionId, TopicId};
+use quorate_checker::{Outcome, ProduceResult, Transaction};
+use quorate_consensus::ids::{LeaderEpoch, Offset, PartitionId, ProducerId, TopicId};
 
-use crate::{Violation, invariants::asserts, topics};
+use crate::{
+    Violation,
+    invariants::asserts,
+    topics::{self, Topic},
+};
 
 const LATEST: LeaderEpoch = LeaderEpoch(i32::MAX);
 
@@ -39,6 +43,40 @@ pub(crate) struct History {
     pub(crate) commits: u64,
     /// Position of each consumer.
     pub(crate) consumed: BTreeMap<PartitionId, i64>,
+    pub(crate) transactions: TransactionHistory,
+}
+
+/// History of the transactional producers, and of the consumers with `read_committed`.
+#[derive(Default)]
+pub(crate) struct TransactionHistory {
+    /// Producers that have not committed their last transaction.
+    pub(crate) running: BTreeSet<String>,
+    /// Transactions for which their producers send no more requests.
+    pub(crate) ended: Vec<Transaction>,
+    /// The partition of each value.
+    pub(crate) sent: BTreeMap<String, (Topic, PartitionId)>,
+    /// The epoch in the last successful response to each producer.
+    pub(crate) epochs: BTreeMap<ProducerId, i16>,
+    /// Transactions whose commit was acknowledged after their producer was fenced.
+    pub(crate) zombie_commits: Vec<String>,
+    /// Transactions whose offsets OffsetFetch has returned.
+    pub(crate) published: BTreeSet<String>,
+    /// The values that consumers have read, with their offsets.
+    pub(crate) observed: BTreeSet<(PartitionId, i64, String)>,
+    /// The highest position of each consumer.
+    pub(crate) consumed: BTreeMap<PartitionId, Offset>,
+}
+
+impl TransactionHistory {
+    pub(crate) fn committed(&self) -> usize {
+        self.ended.iter().filter(|one| one.outcome == Outcome::Committed).count()
+    }
+
+    /// Returns offset and value of the first observed record at or after `from`.
+    pub(crate) fn first_observed(&self, id: PartitionId, from: i64) -> Option<(i64, String)> {
+        let (of, offset, value) = self.observed.range((id, from, String::new())..).next()?;
+        (*of == id).then(|| (*offset, value.clone()))
+    }
 }
 
 /// A violation that depends on who served the request.

@@ -7,15 +7,17 @@ mod creator;
 mod group_member;
 mod history;
 mod producer;
+mod read_committed;
 mod reassigner;
+mod transactional;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 pub(super) use history::{History, SuspectedViolation};
 use parking_lot::Mutex;
 use quorate_consensus::{
-    ids::{LeaderEpoch, TopicId},
-    runtime::{Clock, Rng, Runtime},
+    ids::{LeaderEpoch, ProducerId, TopicId},
+    runtime::{Clock, Moment, Rng, Runtime},
 };
 use quorate_core::protocol::{
     bodies::{
@@ -26,11 +28,13 @@ use quorate_core::protocol::{
     },
     client::Client,
     errors::ErrorCode,
+    transaction::TransactionVersion,
 };
 
+use self::{consumer::Mode, transactional::TransactionalProducer};
 use super::{
     node::{Shared, name},
-    topics::{SPARSE, Topic},
+    topics::{OFFSETS, SPARSE, SPARSE_INTERVAL, TRANSACTIONS, Topic},
 };
 
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -44,6 +48,12 @@ const GROUP_MEMBERS: u64 = 3;
 
 /// One of so many seeds reassigns partitions.
 const SEEDS_PER_REASSIGNER: u64 = 5;
+
+const TRANSACTIONAL_PRODUCERS: [TransactionVersion; 3] =
+    [TransactionVersion::V0, TransactionVersion::V2, TransactionVersion::V2];
+
+/// Producer id and epoch.
+type Identity = (ProducerId, i16);
 
 pub(super) type SharedHistory = Arc<Mutex<History>>;
 
@@ -62,23 +72,35 @@ pub(super) fn start(
     let mut number = 100;
     for topic in topics {
         for index in 0..topic.partitions {
-            for again in [false, true].into_iter().filter(|again| !again || *topic != SPARSE) {
+            let rereading = (*topic != SPARSE).then_some(Mode::Rereading);
+            let committed = shared.has_transactions.then_some(Mode::Committed);
+            for mode in [Some(Mode::Once), rereading, committed].into_iter().flatten() {
                 number += 1;
                 let client = ClusterClient::new(shared, disk, &format!("consumer{number}"), number);
-                let consumer = consumer::Consumer::new(*topic, index, again, client, history.clone());
+                let consumer = consumer::Consumer::new(*topic, index, mode, client, history.clone());
                 shared.tasks.spawn(consumer.run());
             }
         }
     }
+    let mut administered = topics.to_vec();
+    if shared.has_transactions {
+        administered.extend([TRANSACTIONS, OFFSETS]);
+        for (number, version) in (0..).zip(TRANSACTIONAL_PRODUCERS) {
+            let client = ClusterClient::new(shared, disk, &format!("transactional{number}"), 80 + number);
+            let producer =
+                TransactionalProducer::new(number, version, topics.to_vec(), client, history.clone());
+            shared.tasks.spawn(producer.run());
+        }
+    }
     let client = ClusterClient::new(shared, disk, "admin", 99);
-    shared.tasks.spawn(admin::Admin::new(topics.to_vec(), client, history.clone()).run());
+    shared.tasks.spawn(admin::Admin::new(administered.clone(), client, history.clone()).run());
     if shared.seed.is_multiple_of(SEEDS_PER_CREATOR) {
         let client = ClusterClient::new(shared, disk, "creator", 98);
         shared.tasks.spawn(creator::Creator::new(client, history.clone()).run());
     }
     if shared.seed.is_multiple_of(SEEDS_PER_REASSIGNER) {
         let client = ClusterClient::new(shared, disk, "reassigner", 97);
-        shared.tasks.spawn(reassigner::run(topics.to_vec(), client, history.clone()));
+        shared.tasks.spawn(reassigner::run(administered, client, history.clone()));
     }
     let is_classic = shared.seed.is_multiple_of(SEEDS_PER_GROUP);
     if is_classic || shared.seed % (2 * SEEDS_PER_GROUP) == 1 {
@@ -135,6 +157,24 @@ impl ClusterClient {
 
     pub(super) async fn pause(&self) {
         self.clock.sleep(Duration::from_millis(10 + self.rng.below(90))).await;
+    }
+
+    /// Sends a request in the background, after a delay between a round trip and several transactions.
+    fn delay(&self, send: impl Future<Output = ()> + Send + 'static) {
+        let (clock, delay_ms) = (self.clock.clone(), self.rng.below(4 << self.rng.below(8)));
+        self.runtime.tasks.spawn(async move {
+            clock.sleep(Duration::from_millis(delay_ms)).await;
+            send.await;
+        });
+    }
+
+    fn any_partition(&self, topic: &Topic) -> i32 {
+        if *topic == SPARSE {
+            let intervals =
+                self.clock.now().since(Moment::default()).as_millis() / SPARSE_INTERVAL.as_millis();
+            return i32::try_from(intervals).unwrap_or(0) % topic.partitions;
+        }
+        i32::try_from(self.rng.below(topic.partitions.unsigned_abs().into())).unwrap_or(0)
     }
 
     /// Returns a connection to an address; `None` if it cannot be opened.

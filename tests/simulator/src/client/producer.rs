@@ -20,8 +20,8 @@ use quorate_core::protocol::{
 };
 use tokio::sync::oneshot;
 
-use super::{ClusterClient, SharedHistory};
-use crate::topics::{self, ORDERS, SPARSE, SPARSE_INTERVAL, Topic};
+use super::{ClusterClient, Identity, SharedHistory};
+use crate::topics::{self, ORDERS, Topic};
 
 /// Time in which a batch is retried.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
@@ -37,9 +37,6 @@ const REQUEST_GAP_MAX_MS: u64 = 120;
 
 /// The leader epoch in the client's metadata with the response, or the reason why there is no response.
 type Response = Result<(LeaderEpoch, ProducedPartition), String>;
-
-/// Producer id and epoch.
-type Identity = (ProducerId, i16);
 
 pub(super) struct Producer {
     number: u32,
@@ -92,7 +89,7 @@ impl Producer {
             let Some(identity) = self.identity().await else { continue };
             let topic = self.any_topic();
             let Some(metadata) = self.client.metadata(&topic).await else { continue };
-            let id = PartitionId { topic: metadata.topic, index: self.any_partition(&topic) };
+            let id = PartitionId { topic: metadata.topic, index: self.client.any_partition(&topic) };
             let count = 1 + self.client.rng.below(IN_FLIGHT_MAX);
             let batches: Vec<_> = (0..count).map(|_| self.next_batch(topic, id, identity)).collect();
             self.history.lock().in_flight += count;
@@ -117,15 +114,6 @@ impl Producer {
         let chosen = self.client.rng.below(2 * self.topics.len() as u64);
         let chosen = usize::try_from(chosen).unwrap_or(0);
         self.topics.get(chosen).copied().unwrap_or(ORDERS)
-    }
-
-    fn any_partition(&self, topic: &Topic) -> i32 {
-        if *topic == SPARSE {
-            let intervals =
-                self.client.clock.now().since(Moment::default()).as_millis() / SPARSE_INTERVAL.as_millis();
-            return i32::try_from(intervals).unwrap_or(0) % topic.partitions;
-        }
-        i32::try_from(self.client.rng.below(topic.partitions.unsigned_abs().into())).unwrap_or(0)
     }
 
     async fn identity(&mut self) -> Option<Identity> {

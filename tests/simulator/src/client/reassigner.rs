@@ -18,7 +18,9 @@ const TARGETS: [&[i32]; 10] =
     [&[1, 2], &[2, 1], &[1, 3], &[3, 1], &[2, 3], &[3, 2], &[1, 2, 3], &[3, 2, 1], &[], &[]];
 
 pub(super) async fn run(mut topics: Vec<Topic>, mut client: ClusterClient, history: SharedHistory) {
-    topics.push(OFFSETS);
+    if !topics.contains(&OFFSETS) {
+        topics.push(OFFSETS);
+    }
     let rng = client.rng.clone();
     let partition = |index| {
         let target = TARGETS.get(rng.below(TARGETS.len() as u64) as usize).filter(|nodes| !nodes.is_empty());

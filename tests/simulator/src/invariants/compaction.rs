@@ -9,7 +9,11 @@ use quorate_consensus::{
 };
 use quorate_core::metadata::image::Partition;
 
-use super::{Violation, ensure, records::RunningReplica, scan::LogScan};
+use super::{
+    Violation, ensure,
+    records::RunningReplica,
+    scan::{KeyedRecord, LogScan},
+};
 use crate::{
     cluster::SimulatedCluster,
     topics::{DELETE_RETENTION, LATEST},
@@ -67,7 +71,7 @@ pub(super) fn check(
     let is_clock_steady = !cluster.faults.iter().any(|(_, fault)| fault.contains("wall clock"));
     for (node, scan) in scans.iter().filter(|(node, _)| partition.isr.contains(node)) {
         let Some(keyed) = &scan.keyed else { continue };
-        let last: BTreeMap<&String, i64> = keyed.iter().map(|(key, offset, _)| (key, *offset)).collect();
+        let last: BTreeMap<&String, i64> = keyed.iter().map(|record| (&record.key, record.offset)).collect();
         let newest = cluster.checker.compaction.newest.iter().filter(|((of, _), _)| *of == id);
         for ((_, key), newest) in newest {
             let found = last.get(key).copied();
@@ -102,8 +106,9 @@ fn check_producers(id: PartitionId, node: NodeId, scan: &LogScan) -> Result<(), 
 
 impl Observed {
     fn add_visible(&mut self, id: PartitionId, scan: &LogScan, now: Moment) {
-        let end = scan.progress.high_watermark.0;
-        for (key, offset, has_value) in scan.keyed.iter().flatten().filter(|(_, offset, _)| *offset < end) {
+        for KeyedRecord { key, offset, has_value, .. } in
+            scan.keyed.iter().flatten().filter(|record| record.is_visible)
+        {
             let record = Newest { offset: *offset, has_value: *has_value, found_at: now };
             let newest = self.newest.entry((id, key.clone())).or_insert(record);
             if newest.offset < record.offset {

@@ -12,20 +12,25 @@ use quorate_core::{
     metadata::{image::DurabilityLevel, settings},
 };
 
-use super::{Violation, ensure, records::leader_of};
+use super::{
+    Violation, ensure,
+    records::{leader_of, running},
+};
 use crate::{
     client::History,
     cluster::SimulatedCluster,
     expected::{partitions, topic_of},
     machine_faults::RECORDS,
-    topics::{LATEST, ORDERS},
+    topics::{LATEST, ORDERS, is_internal},
 };
 
 /// Returns the reason why the cluster has not converged; `None` if it has.
-pub(crate) fn not_converged(cluster: &SimulatedCluster) -> Option<String> {
+pub(crate) fn not_converged(cluster: &SimulatedCluster) -> Option<Violation> {
     nodes_not_converged(cluster)
         .or_else(|| partitions_not_converged(cluster))
         .or_else(|| clients_not_converged(cluster))
+        .map(|reason| Violation::new(40, reason))
+        .or_else(|| transactions_not_converged(cluster).map(|reason| Violation::new(30, reason)))
 }
 
 fn nodes_not_converged(cluster: &SimulatedCluster) -> Option<String> {
@@ -146,6 +151,23 @@ fn clients_not_converged(cluster: &SimulatedCluster) -> Option<String> {
     image.topic(ORDERS.name).is_none().then(|| "the topic was not created".to_owned())
 }
 
+/// Describes a transaction, a producer or a consumer that has not finished.
+fn transactions_not_converged(cluster: &SimulatedCluster) -> Option<String> {
+    let history = &cluster.history.lock().transactions;
+    if let Some(producer) = history.running.first() {
+        return Some(format!("producer {producer} has not committed its last transaction"));
+    }
+    if history.ended.is_empty() {
+        return None;
+    }
+    running(cluster).iter().find_map(|one| {
+        let (topic, id, now) = (&one.replica.topic, one.replica.partition, one.progress);
+        let read = history.consumed.get(&id).copied().unwrap_or_default();
+        (now.last_stable < now.log_end || (read < now.log_end && !is_internal(topic)))
+            .then(|| format!("{topic}-{} on node {} is read up to {read}: {now:?}", id.index, one.node))
+    })
+}
+
 /// Compares the outcomes of all producers with the records that consumers have read.
 pub(crate) fn check_history(cluster: &SimulatedCluster) -> Result<(), Violation> {
     let history = cluster.history.lock();
@@ -153,7 +175,9 @@ pub(crate) fn check_history(cluster: &SimulatedCluster) -> Result<(), Violation>
         let clean = |index: i32| !cluster.expected.is_unclean(PartitionId { topic, index });
         let outcomes: Vec<ProduceResult> =
             outcomes.iter().filter(|outcome| clean(outcome.partition)).cloned().collect();
-        let written = |((id, _), _): &(&(PartitionId, i64), &String)| id.topic == topic && clean(id.index);
+        let written = |((id, _), value): &(&(PartitionId, i64), &String)| {
+            id.topic == topic && clean(id.index) && !history.transactions.sent.contains_key(*value)
+        };
         // A replica that never had a producer's batches, or has deleted them and lost its snapshot, does not know that producer.
         // A retry appends them once more, and that copy may be deleted too before a consumer reads it.
         let is_unread = |outcome: &&ProduceResult| {

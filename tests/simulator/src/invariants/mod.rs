@@ -52,10 +52,15 @@ mod reassignment;
 pub(super) mod records;
 mod restarts;
 mod scan;
+mod transaction_scan;
+pub(super) mod transactions;
 
-use std::{cell::Cell, fmt};
+use std::{cell::Cell, fmt, ops::RangeInclusive};
 
 use super::{client::SuspectedViolation, cluster::SimulatedCluster};
+
+/// The invariants that only runs with transactions can violate.
+pub(super) const OF_TRANSACTIONS: RangeInclusive<u32> = 29..=32;
 
 /// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]

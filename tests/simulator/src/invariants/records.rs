@@ -20,6 +20,7 @@ use quorate_core::{
 use super::{
     Violation, compaction, ensure, restarts,
     scan::{LogScan, Recorded},
+    transactions,
 };
 use crate::{
     cluster::SimulatedCluster,
@@ -101,6 +102,7 @@ pub(super) fn check_progress(cluster: &mut SimulatedCluster) -> Result<(), Viola
         check_replica(cluster, one)?;
         if one.progress.leads {
             compaction::observe(cluster, one)?;
+            transactions::check_age(cluster, one)?;
         }
     }
     merge_client_history(cluster);
@@ -114,7 +116,7 @@ pub(super) fn check_progress(cluster: &mut SimulatedCluster) -> Result<(), Viola
 fn check_replica(cluster: &mut SimulatedCluster, one: &RunningReplica) -> Result<(), Violation> {
     let (node, id, now) = (one.node, one.replica.partition, one.progress);
     let name = format!("{}-{} on node {node}", one.replica.topic, id.index);
-    let ordered = now.log_start <= now.high_watermark && now.high_watermark <= now.log_end;
+    let ordered = [now.log_start, now.last_stable, now.high_watermark, now.log_end].is_sorted();
     ensure!(15, ordered && now.synced_end <= now.log_end, "{name}: {now:?}");
     if now.leads {
         check_leadership(cluster, one, &name)?;
@@ -301,6 +303,7 @@ pub(super) fn scan(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
         scan.check_sequences(&format!("{id} on node {}", one.node), from_first)?;
         scans.entry(id).or_default().push((one.node, scan));
     }
+    transactions::check_coordinator(cluster, &scans)?;
     let image = cluster.expected.newest();
     for (id, scans) in &scans {
         compare(cluster, *id, scans)?;

@@ -7,13 +7,13 @@ use quorate_core::{
     log::{EpochEntry, ReadRequest, producer_states::ProducerState},
     partition::replica::{Progress, Replica},
     protocol::{
-        batch::{BatchHeader, Batches},
+        batch::{Batch, BatchHeader, Batches, NO_SEQUENCE},
         records::Records,
     },
 };
 
-use super::{Violation, ensure};
-use crate::topics::{self, OFFSETS};
+use super::{Violation, ensure, transaction_scan::TransactionScan};
+use crate::topics::{self, TRANSACTIONS};
 
 /// Offset, leader epoch and value of a record.
 pub(super) type Recorded = (i64, LeaderEpoch, String);
@@ -25,10 +25,22 @@ pub(super) struct LogScan {
     /// Records in order.
     pub(super) records: Vec<Recorded>,
     pub(super) epochs: Vec<EpochEntry>,
-    /// Key, offset and whether there is a value, for the records of a compacted topic; `None` for other topics.
-    pub(super) keyed: Option<Vec<(String, i64, bool)>>,
+    /// The records of a compacted topic, without markers and aborted ones; `None` for other topics.
+    pub(super) keyed: Option<Vec<KeyedRecord>>,
     /// The last offset of each producer, from its state.
     pub(super) last_offsets: Vec<(ProducerId, Offset)>,
+    pub(super) transactions: TransactionScan,
+    /// The last epoch of each producer in the records of a transaction coordinator.
+    pub(super) stored_epochs: BTreeMap<ProducerId, i16>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct KeyedRecord {
+    pub(super) key: String,
+    pub(super) offset: i64,
+    pub(super) has_value: bool,
+    /// The record, and the commit marker of its transaction, are below the high watermark.
+    pub(super) is_visible: bool,
 }
 
 impl LogScan {
@@ -53,41 +65,62 @@ impl LogScan {
                 producer.batches().last().map(|batch| (id, batch.last_offset))
             };
             let last_offsets = producers.iter().filter_map(last_offset).collect();
-            Some((bytes, log.epochs().entries().to_vec(), last_offsets))
+            let aborted = log.aborted_transactions(log.start_offset()..log.end_offset()).ok()?;
+            Some((bytes, log.epochs().entries().to_vec(), last_offsets, aborted))
         });
-        let Some((bytes, epochs, last_offsets)) = read else { return Ok(None) };
+        let Some((bytes, epochs, last_offsets, aborted)) = read else { return Ok(None) };
         let keyed = replica.settings().compacted.then(Vec::new);
-        let (batches, records) = (Vec::new(), Vec::new());
-        let mut scan = Self { progress, batches, records, epochs, keyed, last_offsets };
+        let (batches, records, stored_epochs) = (Vec::new(), Vec::new(), BTreeMap::new());
+        let transactions = TransactionScan::of(Batches::of(&bytes).map_while(Result::ok));
+        let mut scan =
+            Self { progress, batches, records, epochs, keyed, last_offsets, transactions, stored_epochs };
         for batch in Batches::of(&bytes) {
             let batch = batch.map_err(|error| Violation::new(20, format!("{name}: {error}")))?;
-            let header = batch.header();
-            ensure!(
-                38,
-                batch.check_crc().is_ok(),
-                "{name}: a wrong checksum at offset {}",
-                header.base_offset
-            );
-            for record in Records::of(batch.payload(), header.count).map_while(Result::ok) {
-                let offset = header.base_offset.0 + i64::from(record.offset_delta);
-                let value = String::from_utf8_lossy(record.value.unwrap_or_default()).into_owned();
-                let is_tombstone = scan.keyed.is_some() && record.value.is_none();
-                let own = is_tombstone || value.ends_with(&suffix) || *replica.topic == *OFFSETS.name;
-                ensure!(
-                    25,
-                    own,
-                    "{name}: '{value}' at offset {offset} belongs to another topic: its values end with {suffix}"
-                );
-                scan.records.push((offset, header.leader_epoch, value));
-                if let Some(keyed) = &mut scan.keyed {
-                    let key = String::from_utf8_lossy(record.key.unwrap_or_default()).into_owned();
-                    keyed.push((key, offset, record.value.is_some()));
-                }
-            }
-            scan.batches.push(*header);
+            scan.add(replica, (&name, &suffix), &batch)?;
         }
         scan.check_structure(&name)?;
+        let is_complete = scan.keyed.is_none() && progress.log_start == Offset(0);
+        scan.transactions.check_last_stable(&name, &progress, is_complete)?;
+        scan.transactions.check_index(&name, &aborted)?;
+        scan.transactions.check_epochs(&name)?;
         Ok(Some(scan))
+    }
+
+    fn add(
+        &mut self,
+        replica: &Replica,
+        (name, suffix): (&str, &str),
+        batch: &Batch<'_>,
+    ) -> Result<(), Violation> {
+        let header = batch.header();
+        ensure!(38, batch.check_crc().is_ok(), "{name}: a wrong checksum at offset {}", header.base_offset);
+        for record in Records::of(batch.payload(), header.count).map_while(Result::ok) {
+            let offset = header.base_offset.0 + i64::from(record.offset_delta);
+            let value = String::from_utf8_lossy(record.value.unwrap_or_default()).into_owned();
+            let is_marker = header.attributes.is_control();
+            let is_tombstone = self.keyed.is_some() && record.value.is_none();
+            let own =
+                is_tombstone || value.ends_with(suffix) || is_marker || topics::is_internal(&replica.topic);
+            ensure!(
+                25,
+                own,
+                "{name}: '{value}' at offset {offset} belongs to another topic: its values end with {suffix}"
+            );
+            self.records.push((offset, header.leader_epoch, value));
+            if let Some(keyed) = &mut self.keyed
+                && !is_marker
+                && let Some(commit) = self.transactions.commit_offset(header)
+            {
+                let key = String::from_utf8_lossy(record.key.unwrap_or_default()).into_owned();
+                let is_visible = commit < self.progress.high_watermark;
+                keyed.push(KeyedRecord { key, offset, has_value: record.value.is_some(), is_visible });
+            }
+            if *replica.topic == *TRANSACTIONS.name {
+                self.stored_epochs.extend(record.value.and_then(stored_epoch));
+            }
+        }
+        self.batches.push(*header);
+        Ok(())
     }
 
     /// Checks the log by itself.
@@ -142,6 +175,10 @@ impl LogScan {
                 "{name}: a batch of producer {producer:?} at {base} follows one of its epoch {newest}"
             );
             epochs.insert(producer.0, newest.max(producer.1));
+            // Markers and offsets have no sequence numbers.
+            if sequence == NO_SEQUENCE {
+                continue;
+            }
             // A replaced leader lacks batches, and accepts any sequence number of an unknown producer. That is never committed.
             let is_committed = base < self.progress.high_watermark;
             let expected = last.get(&producer).copied().or((from_first && is_committed).then_some(0));
@@ -217,4 +254,10 @@ impl LogScan {
         let at = self.batches.partition_point(|batch| batch.base_offset < start);
         self.batches.get(at..).unwrap_or_default()
     }
+}
+
+/// Reads producer id and epoch, which follow the version in a value of `__transaction_state`.
+fn stored_epoch(value: &[u8]) -> Option<(ProducerId, i16)> {
+    let (producer, rest) = value.get(2..)?.split_first_chunk()?;
+    Some((ProducerId(i64::from_be_bytes(*producer)), i16::from_be_bytes(*rest.first_chunk()?)))
 }
