@@ -110,3 +110,19 @@ async fn a_lowered_minimum_does_not_apply_to_an_outdated_isr() {
     change(&mut bench, &NODES[..1], 1);
     assert_eq!(bench.leader().progress().high_watermark, Offset(1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_log_takes_part_in_an_election_once_it_is_as_durable_as_acknowledgements() {
+    for (durability, needs_sync) in [(DurabilityLevel::Synced, true), (DurabilityLevel::Replicated, false)] {
+        let mut bench = Bench::new(durability);
+        bench.leader().append_as_leader(&batch("a"), Acks::All).unwrap();
+        bench.elect(NodeId::NONE, &[]);
+        bench.state.log_summaries = Some(Vec::new());
+        bench.apply_state();
+        let reports =
+            || bench.at(NODES[0]).take_alter_partition().is_some_and(|request| request.log.is_some());
+        assert_eq!(reports(), !needs_sync);
+        bench.sync(NODES[0]).await;
+        assert_eq!(reports(), needs_sync);
+    }
+}

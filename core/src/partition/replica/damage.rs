@@ -19,7 +19,10 @@ use crate::{
     ids::{LeaderEpoch, NodeId, PartitionEpoch},
     log::{RecoveryReport, Unusable},
     metadata::image::Partition,
-    partition::isr::{AlterPartition, AlterPartitionResult, FollowUp, awaits_metadata},
+    partition::{
+        isr::{AlterPartition, AlterPartitionResult, FollowUp, awaits_metadata},
+        settings::Settings,
+    },
     protocol::fetch_response::EpochEndOffset,
     runtime::Moment,
 };
@@ -279,17 +282,19 @@ impl State {
     }
 
     /// Returns whether the replica must withdraw or report its log. Once per partition epoch.
-    pub(super) fn has_report(&self) -> bool {
+    pub(super) fn has_report(&self, settings: &Settings) -> bool {
         let Membership { version, is_summary_awaited, .. } = self.damage_recovery.membership;
+        // An elected replica counts as complete after a power cut, so the records that win the election must survive one.
+        let is_durable = || self.log.unusable().is_some() || self.ack_end(settings) == self.log.end_offset();
         version.is_some()
             && self.damage_recovery.requested != version
-            && (is_summary_awaited || self.must_withdraw())
+            && ((is_summary_awaited && is_durable()) || self.must_withdraw())
     }
 
     /// Returns the request to withdraw or to report the log, once.
-    pub(super) fn take_report(&mut self, node: NodeId) -> Option<AlterPartition> {
+    pub(super) fn take_report(&mut self, node: NodeId, settings: &Settings) -> Option<AlterPartition> {
         let (leader_epoch, partition_epoch) =
-            self.damage_recovery.membership.version.filter(|_| self.has_report())?;
+            self.damage_recovery.membership.version.filter(|_| self.has_report(settings))?;
         self.damage_recovery.requested = Some((leader_epoch, partition_epoch));
         let (withdraws, log) = (self.must_withdraw(), Some(self.summary(node)));
         Some(AlterPartition { leader_epoch, partition_epoch, isr: Vec::new(), withdraws, log })

@@ -393,7 +393,7 @@ impl Replica {
     pub fn take_alter_partition(&self) -> Option<AlterPartition> {
         self.in_alter_partition.store(false, Ordering::Release);
         let mut state = self.state.lock();
-        let report = state.take_report(self.node);
+        let report = state.take_report(self.node, &self.settings.load());
         match &mut state.role {
             Role::Leader(leader) => report.or_else(|| leader.take_alter_partition()),
             _ => report,
@@ -445,7 +445,7 @@ impl Replica {
         guard.tolerate_failed_read(now);
         guard.advance(&settings, now);
         let has_alter_partition = matches!(&guard.role, Role::Leader(leader) if leader.has_alter_partition());
-        if has_alter_partition || guard.has_report() {
+        if has_alter_partition || guard.has_report(&settings) {
             self.enqueue(&self.in_alter_partition, &self.queues.alter_partition);
         }
         self.request_sync(&guard, &settings);
