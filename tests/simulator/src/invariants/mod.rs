@@ -1,7 +1,8 @@
 //! Invariants of replication and consensus, one file per group.
 //!
 //! After an unclean election that the topic permits, records that clients know of may be lost: invariants 1, 2, 6, 7,
-//! 15, 17, 18, 19, 27, 28 and 39 are not asserted for that partition any more.
+//! 15, 17, 18, 19, 27, 28 and 39 are not asserted for that partition any more. After one in `__transaction_state`,
+//! transactions need not be atomic, but they must still end.
 //!
 //! | nr | invariant | asserted in | planted bugs that it finds |
 //! |---|---|---|---|
@@ -19,8 +20,8 @@
 //! | 12 | a replica that has lost records is in ISR or ELR only after it has caught up | `restarts` | `ForgetsLosses` |
 //! | 13 | the broker epoch grows with each registration | `metadata` | `BrokerEpochStays` |
 //! | 14 | a process with other log directories registers only after the previous broker is fenced | `metadata` | `ReplacesAtOnce` |
-//! | 15 | log start ≤ high watermark ≤ log end; the high watermark never decreases | `records` | `HighWatermarkFalls` |
-//! | 16 | consumers read nothing past the high watermark | consumers | `ServesInvisible` |
+//! | 15 | log start ≤ last stable offset ≤ high watermark ≤ log end; the high watermark never decreases | `records` | `HighWatermarkFalls` |
+//! | 16 | consumers read nothing past the high watermark, or with `read_committed` past the last stable offset | consumers | `ServesInvisible` |
 //! | 17 | visible records of `synced` topics are synced by the maximal ISR | `records`, `convergence` | `CountsUnsynced` |
 //! | 18 | a leader truncates nothing, and a follower nothing visible | `records` | `LeaderCutsToHighWatermark`, `FollowerCutsToHighWatermark` |
 //! | 19 | a restart truncates no record that the leader has | `restarts` | `CutsToCheckpoint` |
@@ -33,7 +34,10 @@
 //! | 26 | assignment of replicas to log directories | not applicable: nodes have one log directory here; 12 and 14 cover its loss | |
 //! | 27 | batches of a producer are in sequence; a duplicate gets the offset of the first | `scan`, producers, `convergence` | `ForgetsProducers`, `TrustsNewProducers` |
 //! | 28 | batches of an old producer epoch are rejected | producers, `scan` | `TakesOldEpochs` |
-//! | 29–32 | transactions | not supported yet | |
+//! | 29 | `read_committed` returns all records of a committed transaction, and none of an aborted one | `transactions`, `transaction_scan` | `TakesLateMarkers`, `TakesLateEnds`, `ListsEarlierAborts`, `GuardOutlivesMarker` |
+//! | 30 | last stable offset and aborted transactions agree with the batches; no transaction hangs | `transaction_scan`, `transactions`, `convergence` | `ForgetsTransactions`, `StableTooEarly`, `TrustsSnapshot` |
+//! | 31 | the offsets of a transaction take effect if and only if it commits | `transactions` | `PublishesAbortedOffsets`, `HidesPendingOffsets` |
+//! | 32 | a transaction coordinator responds and sends markers only after its records are committed | `transactions`, producers | `EndsUncommitted`, `MarksUncommitted` |
 //! | 33 | a partition has one owner in a generation of a group; an acknowledged commit is never lost | group members | `RespondsToUncommitted`, `KeepsGeneration`, `SkipsLoading` |
 //! | 34 | retention deletes visible records only | `records` | `DeletesInvisible` |
 //! | 34 | the log cleaner keeps the newest record of each key, tombstones for a time, and the last batch of each producer | `compaction` | `CleansInvisible`, `RemovesTombstonesEarly`, `ForgetsSequences`, `BringsDeletedBack` |
