@@ -2,7 +2,7 @@
 
 transact.py BOOTSTRAP TRANSACTIONAL_ID TOPIC STEP... < CONFIGS
 
-A step is `commit`, `abort`, or the value of a record.
+A step is `commit`, `abort`, or a record: `VALUE` or `KEY=VALUE`.
 """
 
 import sys
@@ -22,5 +22,6 @@ for step in steps:
         ends[step]()
         producer.begin_transaction()
     else:
-        producer.produce(topic, step, partition=0)
+        key, _, value = step.rpartition("=")
+        producer.produce(topic, value, key or None, partition=0)
         producer.flush()

@@ -44,7 +44,10 @@ async fn a_removed_marker_leaves_no_transaction_open_in_a_copy_or_an_old_snapsho
     // The marker is in the next segment, which is too large for a merge.
     (10..17).for_each(|key| model.write(None, key, true));
     model.end(2, true);
-    model.transaction(2, 2, true);
+    model.replicate().await;
+    // The producer expires, so that its only marker can be removed.
+    model.bench.leader().state.lock().producers.expire(model.bench.clock.now(), Duration::ZERO);
+    model.producers.clear();
     model.clean_and_wait().await;
     model.bench.fetch(ABSENT).unwrap();
     model.write(None, 1, true);
@@ -105,5 +108,18 @@ async fn no_aborted_record_becomes_visible_whenever_the_power_fails_in_a_pass() 
             model.step(Op::CleanAndCrash { at: 0, operations, crash, lost_snapshots: 0 }).await;
             model.check(NODES[0], 1000);
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_index_of_a_cleaned_segment_has_an_abort_as_long_as_its_marker() {
+    let mut model = Model::new(DurabilityLevel::Synced, 500);
+    model.write(None, 9, true);
+    model.transaction(2, 1, false);
+    model.transaction(2, 2, true);
+    for listed in [1, 0] {
+        model.clean_and_wait().await;
+        assert_eq!(fetch(model.bench.leader(), Offset(0), 1000).aborted.unwrap().len(), listed);
+        model.check(NODES[0], 1000);
     }
 }

@@ -5,3 +5,4 @@ mod commands;
 mod copy_job;
 mod index_files;
 mod offsets;
+mod read_committed;
