@@ -142,7 +142,9 @@ async fn a_delayed_end_on_an_older_connection_does_not_end_the_next_transaction(
     let mut older = std::mem::replace(&mut producer.peer, newer);
     producer.add(&[("orders", 0)]).await;
     let abort = message!(EndTxnRequest { transactional_id = x(), producer_id = producer.id });
-    assert_ne!(codes(&older.call(&abort, 3).await), [NONE]);
+    assert_eq!(codes(&producer.peer.call(&abort, 3).await), [NONE]);
+    producer.add(&[("orders", 0)]).await;
+    assert_eq!(codes(&older.call(&abort, 3).await), [ErrorCode::CONCURRENT_TRANSACTIONS]);
     assert_eq!(producer.describe("admin").await, ["Ongoing", "orders"]);
 }
 
