@@ -1,4 +1,5 @@
 import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.node.ObjectNode;
 import java.lang.reflect.Field;
 import java.lang.reflect.ParameterizedType;
 import java.lang.reflect.Type;
@@ -13,9 +14,11 @@ import java.util.Locale;
 import java.util.zip.CRC32C;
 import org.apache.kafka.common.Uuid;
 import org.apache.kafka.common.compress.Compression;
+import org.apache.kafka.common.message.FetchResponseData;
 import org.apache.kafka.common.protocol.ApiKeys;
 import org.apache.kafka.common.protocol.ApiMessage;
 import org.apache.kafka.common.protocol.types.Schema;
+import org.apache.kafka.common.record.internal.EndTransactionMarker;
 import org.apache.kafka.common.record.internal.MemoryRecords;
 import org.apache.kafka.common.record.internal.SimpleRecord;
 
@@ -33,7 +36,36 @@ final class Messages {
 
     static JsonNode toJson(ApiMessage message, short version) throws ReflectiveOperationException {
         Class<?> converter = Class.forName(message.getClass().getName() + "JsonConverter");
-        return (JsonNode) converter.getMethod("write", message.getClass(), short.class).invoke(null, message, version);
+        var write = converter.getMethod("write", message.getClass(), short.class);
+        JsonNode json = (JsonNode) write.invoke(null, message, version);
+        if (message instanceof FetchResponseData fetched) {
+            // The converter writes all records as empty.
+            var partitions = fetched.responses().stream().flatMap(topic -> topic.partitions().stream()).iterator();
+            for (JsonNode partition : json.findParents("records")) {
+                if (partitions.next().records() instanceof MemoryRecords records) {
+                    ((ObjectNode) partition).put("records", describe(records));
+                }
+            }
+        }
+        return json;
+    }
+
+    /** Describes the records of whole batches, without producer ids and times. */
+    private static String describe(MemoryRecords records) {
+        List<String> described = new ArrayList<>();
+        for (var batch : records.batches()) {
+            batch.ensureValid();
+            for (var record : batch) {
+                String kind = batch.isTransactional() ? "transactional" : "plain";
+                if (batch.isControlBatch()) {
+                    EndTransactionMarker marker = EndTransactionMarker.deserialize(record);
+                    kind = marker.controlType() + " of coordinator epoch " + marker.coordinatorEpoch();
+                }
+                described.add("%d: %s, epoch %d, sequence %d, in %d bytes".formatted(
+                    record.offset(), kind, batch.producerEpoch(), record.sequence(), batch.sizeInBytes()));
+            }
+        }
+        return String.join("; ", described);
     }
 
     private static Object struct(Class<?> type, JsonNode fields, short version) throws ReflectiveOperationException {

@@ -1,19 +1,14 @@
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.node.ObjectNode;
 import com.fasterxml.jackson.databind.node.TextNode;
-import java.nio.ByteBuffer;
 import java.util.ArrayList;
-import java.util.Base64;
 import java.util.Comparator;
 import java.util.List;
 import java.util.Map;
-import java.util.Optional;
 import java.util.Set;
 import java.util.stream.Collectors;
 import org.apache.kafka.common.Uuid;
 import org.apache.kafka.common.protocol.Errors;
-import org.apache.kafka.common.record.internal.EndTransactionMarker;
-import org.apache.kafka.common.record.internal.MemoryRecords;
 
 /** Removes from responses what also differs between two clusters of Kafka, and the wording of texts. */
 final class Responses {
@@ -66,9 +61,6 @@ final class Responses {
         if (NO_VALUE.contains(text)) {
             return text.isEmpty() ? "empty" : text;
         }
-        if (field.equals("records")) {
-            return transactionalBatches(text).orElse(text);
-        }
         for (var variable : variables.entrySet()) {
             boolean isNamed = Character.isLetter(variable.getKey().charAt(0));
             if (isNamed && json.isTextual() && json.equals(variable.getValue())) {
@@ -78,25 +70,6 @@ final class Responses {
         boolean isSession = field.equals("sessionId") && json.asInt() != 0;
         boolean isMarkerTime = field.equals("lastTimestamp") && json.asLong() > CLOCK_MS_MIN;
         return isSession || isMarkerTime || ARBITRARY.contains(field) ? "set" : text;
-    }
-
-    /** Describes batches without their producer ids and times, if all are transactional. */
-    private static Optional<String> transactionalBatches(String base64) {
-        List<String> described = new ArrayList<>();
-        for (var batch : MemoryRecords.readableRecords(ByteBuffer.wrap(Base64.getDecoder().decode(base64))).batches()) {
-            if (!batch.isTransactional()) {
-                return Optional.empty();
-            }
-            batch.ensureValid();
-            batch.forEach(record -> described.add("%d: epoch %d, sequence %d, %d bytes, %s".formatted(
-                record.offset(), batch.producerEpoch(), record.sequence(), batch.sizeInBytes(),
-                batch.isControlBatch() ? marker(EndTransactionMarker.deserialize(record)) : "data")));
-        }
-        return described.stream().reduce((earlier, later) -> earlier + "; " + later);
-    }
-
-    private static String marker(EndTransactionMarker marker) {
-        return marker.controlType() + " of coordinator epoch " + marker.coordinatorEpoch();
     }
 
     private static JsonNode inOrder(List<JsonNode> elements) {

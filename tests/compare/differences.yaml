@@ -178,7 +178,7 @@
 - section: DescribeQuorum, DescribeLogDirs
   quote: different numbers of records
   request: "DescribeLogDirs: all topics"
-  field: "*/__consumer_offsets/*/partitionSize"
+  field: ["*/__consumer_offsets/*/partitionSize", "*/__transaction_state/*/partitionSize"]
   kafka: "*"
   quorate: "*"
 
@@ -198,7 +198,7 @@
 
 - section: Produce
   quote: A retry gets the response of the first attempt
-  request: ["Produce: repeated sequence", "Produce: unknown producer, retry"]
+  request: ["Produce: *repeated sequence", "Produce: unknown producer, retry"]
   field: "*/logAppendTimeMs"
   kafka: set
   quorate: "-1"
@@ -235,6 +235,7 @@
     - "ConsumerGroupDescribe: *twice"
     - "OffsetFetch: *twice"
     - "DescribeProducers: *twice"
+    - "DescribeTransactions: *twice"
   field: "*+"
   kafka: NONE
   quorate: absent
@@ -283,7 +284,11 @@
 
 - section: Errors
   quote: have the log start offset
-  request: ["Produce: invalid batch, *", "Produce: compacted, without a key"]
+  request:
+    - "Produce: invalid batch, *"
+    - "Produce: compacted, without a key"
+    - "Produce: in a transaction, no sequence"
+    - "Produce: in a transaction, control"
   field: "*/logStartOffset"
   kafka: "0"
   quorate: "-1"
@@ -420,3 +425,41 @@
   field: ["*/super.users", "*/allow.everyone.if.no.acl.found"]
   kafka: absent
   quorate: present
+
+- section: The transaction coordinator
+  quote: also an InitProducerId that aborts a transaction
+  request: "InitProducerId: in a transaction"
+  field: /errorCode
+  kafka: CONCURRENT_TRANSACTIONS
+  quorate: NONE
+
+- section: The transaction coordinator
+  quote: its InitProducerId first aborts the ongoing transaction
+  request: "InitProducerId: wrong epoch in a transaction"
+  field: /errorCode
+  kafka: CONCURRENT_TRANSACTIONS
+  quorate: [PRODUCER_FENCED, INVALID_PRODUCER_EPOCH]
+
+- section: The transaction coordinator
+  quote: The commit of a transaction that was aborted
+  request:
+    - "InitProducerId: the fenced producer"
+    - "EndTxn: opposite of abort"
+    - "EndTxn: after the timeout, committed true"
+  field: /errorCode
+  kafka: INVALID_TXN_STATE
+  quorate: PRODUCER_FENCED
+
+- section: The transaction coordinator
+  quote: not written again
+  request: "WriteTxnMarkers: the log after the duplicate"
+  field: ["*/0/highWatermark", "*/0/lastStableOffset", "*/0/records"]
+  kafka: "*"
+  quorate: "*"
+
+- section: Requests that a correct client does not send
+  quote: lists each requested topic and partition once
+  request: ["AddPartitionsToTxn: a partition twice", "AddPartitionsToTxn: verify no partitions"]
+  field: ["*/0+", "*/topicResults/topic"]
+  kafka: [present, absent]
+  quorate: [absent, present]

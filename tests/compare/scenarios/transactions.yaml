@@ -72,11 +72,8 @@
       producerId: $2
       producerEpoch: $3
     a producer of an unknown id: {transactionalId: $group, producerId: 999999, producerEpoch: 3}
-    init: *init
-    add: *add
-    future epoch in a transaction: {_since: 3, producerId: $producer, producerEpoch: 99}
     second id: {<<: *init, transactionalId: $group}
-    second add: {<<: *add, transactions: [{<<: *transaction, transactionalId: $group}]}
+    add to the second id: {<<: *add, transactions: [{<<: *transaction, transactionalId: $group}]}
     in a transaction: {transactionalId: $group}
     the fenced producer: {<<: *commit, transactionalId: $group}
     the log: &log
@@ -85,6 +82,9 @@
       topics:
         - topicId: $topicId
           partitions: [{partitionMaxBytes: 10000}, {partition: 1, partitionMaxBytes: 10000}]
+    init: *init
+    add: *add
+    wrong epoch in a transaction: {_since: 3, producerId: $producer, producerEpoch: 0}
 
 - api: AddPartitionsToTxn
   defaults:
@@ -246,7 +246,7 @@
       groupInstanceId: $3
       generationIdOrMemberEpoch: $4
       topics: [{name: topic, topicId: $topicId, partitions: [{committedOffset: 9}, {partitionIndex: 1}]}]
-    join a consumer group:
+    subscribe:
       _api: ConsumerGroupHeartbeat
       groupId: $transaction
       memberId: consumer
@@ -295,6 +295,7 @@
     the log: *log
     duplicate:
       markers: [{producerId: $producer, producerEpoch: 2, coordinatorEpoch: 6, transactionVersion: 2, topics: *marked}]
+    the log after the duplicate: *log
     topic '$1':
       _each: [topic, unknown, __consumer_offsets]
       markers: [{producerId: 999999, topics: [{name: $1, partitionIndexes: [0, 2, -1]}]}]
@@ -326,8 +327,8 @@
         - [gap, {<<: *records, sequence: 5}]
         - [no sequence, {<<: *records, patch: [53, ffffffff]}]
         - [old epoch, {<<: *records, epoch: 0, sequence: 2}]
-        - [future epoch, {<<: *records, epoch: 5}]
         - [not transactional, {<<: *records, transactional: false, sequence: 2}]
+        - [future epoch, {<<: *records, epoch: 5}]
         - [control, {<<: *records, sequence: 2, patch: [22, "30"]}]
     two producers:
       topicData:

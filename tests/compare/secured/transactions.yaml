@@ -23,8 +23,9 @@
     ids: {transactionalIds: [$transaction, unknown, other]}
 
 - api: FindCoordinator
-  needs: [Describe TransactionalId]
+  needs: [Describe TransactionalId, Describe Group]
   cases:
+    # Version 0 has only keys of groups.
     transactional ids: {keyType: 1, key: $transaction, coordinatorKeys: [$transaction, other]}
 
 - api: InitProducerId
