@@ -122,11 +122,10 @@ fn refuse(
     let refused = requested.partitions.into_iter().map(|ProducePartition { topic, index, .. }| {
         let is_denied = error != ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
             && is_denied(&find_topic(image, &request.caller, Operation::Write, &topic));
-        ProducedPartition::failed(
-            topic,
-            index,
-            if is_denied { ErrorCode::TOPIC_AUTHORIZATION_FAILED } else { error },
-        )
+        let error = if is_denied { ErrorCode::TOPIC_AUTHORIZATION_FAILED } else { error };
+        let message = (error == ErrorCode::INVALID_PRODUCER_ID_MAPPING)
+            .then(|| "the transactional batches of a request must have one producer id and epoch".into());
+        ProducedPartition { message, ..ProducedPartition::failed(topic, index, error) }
     });
     respond(request, image, context, refused.collect())
 }
