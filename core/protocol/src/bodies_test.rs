@@ -20,7 +20,12 @@ impl Maker<'_> {
         let (version, mut tagged) = (self.version, Vec::new());
         for field in layout.iter().filter(|field| field.versions.contains(&version)) {
             let start = self.out.len();
-            self.value(field.kind);
+            // The own codecs leave the throttle time to `throttle_time::raise`.
+            if field.is_throttle_time {
+                self.out.put_i32(0);
+            } else {
+                self.value(field.kind);
+            }
             tagged.extend(field.tag.map(|tag| (tag, self.out.split_off(start))));
         }
         if self.flexible {
