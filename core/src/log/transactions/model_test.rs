@@ -174,6 +174,7 @@ impl Model {
         let (wal, context) = open_wal(&self.disk)?;
         // As the first write-back does: the model cannot follow batches that return from an interrupted truncation.
         self.disk.sync_dir(DIR.as_ref())?;
+        self.files(".log").iter().try_for_each(|path| self.disk.open(path, Open::Write)?.sync_now())?;
         self.load(wal, &context)
     }
 
