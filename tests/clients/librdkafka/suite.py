@@ -43,6 +43,7 @@ SECURED = {
         "0142/do_test_consumer",
         "0142/do_test_producer",
         "0142/do_test_reauth_failure",
+        "0142/do_test_txn_producer",
     ],
     "oidc": ["0126", "0142/do_test_oauthbearer"],
 }
@@ -113,6 +114,7 @@ class Suite:
             "TEST_CONSUMER_GROUP_PROTOCOL": protocol,
             "BROKERS": bootstrap,
             "KAFKA_PATH": HERE,
+            "KAFKA_JARS": DEPS / "java/jars",
             "CLASSPATH": DEPS / "java/jars/*",
         }
         if scenario == "tls":
