@@ -98,6 +98,12 @@ tools: deps ## Kafka's command line tools, and MirrorMaker 2 between Apache Kafk
 	tests/install.sh mirror-maker
 	$(ECOSYSTEM) mirror_maker
 
+.PHONY: applications
+APPLICATIONS ?= streams connect flink spring quix
+applications: ## exactly-once applications under kills (APPLICATIONS="streams flink" selects some, BROKER=kafka runs Apache Kafka)
+	tests/install.sh applications $(APPLICATIONS)
+	$(ECOSYSTEM) $(addprefix applications::,$(APPLICATIONS))
+
 .PHONY: upgrade
 LAST_RELEASE = 17e99db
 upgrade: deps ## a rolling upgrade under load from the last release, built from git unless LAST_RELEASE_BINARY names it

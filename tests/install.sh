@@ -3,6 +3,7 @@
 # what comes as system packages. What is there is used, a step that is done is not done again.
 # `tests/install.sh bench` adds librdkafka's own measuring program, `tests/install.sh librdkafka` its test suite,
 # `tests/install.sh clients` further clients, and `tests/install.sh mirror-maker` MirrorMaker 2.
+# `tests/install.sh applications NAME…` adds programs of tests/clients/applications.
 # `tests/install.sh lint` installs only the linters of tests/lint/run.sh.
 set -eu
 root=$(cd "$(dirname "$0")/.." && pwd)
@@ -118,6 +119,29 @@ mirror_maker() {
     touch "$mark"
 }
 
+# application NAME : each has its own libraries, because their versions conflict.
+application() {
+    from="$root/tests/clients/applications/$1"
+    to="$deps/applications/$1"
+    [ -d "$from" ] || fail "unknown application $1: choose from $(cd "$root/tests/clients/applications" && echo *)"
+    if [ "$1" = connect ]; then
+        missing=
+        command -v curl >/dev/null 2>&1 || missing=" curl"
+        ls /usr/lib/postgresql/*/bin/postgres >/dev/null 2>&1 || missing="$missing postgresql"
+        install_missing
+    fi
+    step "application-$1" "$from"/* || return 0
+    rm -rf "$to"
+    if [ -e "$from/pom.xml" ]; then
+        jars "$from/pom.xml" "$to"
+        find "$from" -name '*.java' -exec javac -Xlint:all -Werror -cp "$to/*" -d "$to" {} +
+    else
+        python3 -m venv "$to"
+        again "$to/bin/pip" install -q -r "$from/requirements.txt"
+    fi
+    touch "$mark"
+}
+
 # Sets `go` to this machine's Go if that is new enough for the modules (Debian's is not), else to a pinned one.
 find_go() {
     go=go
@@ -220,6 +244,10 @@ go_program go "$root/tests/clients/go" quorate-go-client
 go_program etcd "$root/tests/etcd" etcd
 etcd_floor
 case "${1:-}" in
+applications)
+    shift
+    for selected; do application "$selected"; done
+    ;;
 bench) rdkafka_performance ;;
 clients) more_clients ;;
 librdkafka) shared_librdkafka ;;

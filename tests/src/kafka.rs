@@ -100,7 +100,7 @@ impl Kafka {
         cluster
     }
 
-    /// Starts a formatted node.
+    /// Starts the next formatted node, or restarts a killed one.
     ///
     /// # Panics
     /// If Java is not installed.
@@ -119,7 +119,11 @@ impl Kafka {
         let mut broker = jvm(&options, "kafka.Kafka");
         broker.arg(self.properties(id));
         broker.stdin(Stdio::null()).stdout(log.try_clone().expect("a second handle")).stderr(log);
-        self.nodes.push(broker.spawn().expect("java"));
+        let process = broker.spawn().expect("java");
+        match self.nodes.get_mut(usize::from(id) - 1) {
+            Some(killed) => *killed = process,
+            None => self.nodes.push(process),
+        }
     }
 
     /// Waits until the metadata has all brokers.

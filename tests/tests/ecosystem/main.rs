@@ -1,9 +1,13 @@
-//! Programs of other projects on clusters of three nodes: `make librdkafka` and `make tools`.
+//! Programs of other projects on clusters of three nodes: `make applications`, `make librdkafka` and `make tools`.
 #![expect(clippy::disallowed_methods, reason = "environment variables select the broker and the cases")]
 #![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
+mod applications;
+mod brokers;
+
 use std::{env, fs, path::Path, process::Command};
 
+use brokers::{Brokers, is_broker_kafka, start_kafka, start_quorate};
 use quorate_tests::{
     clients::{java, python, script},
     cluster::{Backend, Cluster, installed},
@@ -19,37 +23,6 @@ const LIBRDKAFKA_CONFIGS: &str = "num.partitions=4\n\
 const GROUP_PROTOCOLS: [&str; 2] = ["classic", "consumer"];
 const TOOL_CONFIGS: &str = "group.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=1\n";
 
-/// Starts three nodes, each with its own rack and two log directories.
-fn start_quorate(configs: &str) -> Cluster {
-    let mut cluster = Cluster::prepare_with(3, &Backend::Raftrs, configs);
-    for id in cluster.ids() {
-        let node = cluster.node(id);
-        node.set("broker.rack", &format!("RACK{id}"));
-        node.set("log.dirs", &format!("{0},{0}-2", node.data().display()));
-        node.start();
-    }
-    cluster.wait_ready();
-    cluster
-}
-
-fn start_kafka(count: u16, configs: &str) -> Kafka {
-    let mut kafka = Kafka::formatted(count, configs);
-    for id in 1..=count {
-        kafka.set(id, "broker.rack", &format!("RACK{id}"));
-        kafka.run(id);
-    }
-    kafka.wait_ready();
-    kafka
-}
-
-fn is_broker_kafka() -> bool {
-    match env::var("BROKER").as_deref() {
-        Ok("kafka") => true,
-        Ok("quorate") | Err(_) => false,
-        Ok(other) => panic!("BROKER is {other}: set it to kafka or quorate"),
-    }
-}
-
 fn librdkafka_suite(bootstrap: &str, scenario: &str, protocol: &str) -> Command {
     let mut suite = python("../librdkafka/suite.py");
     suite
@@ -62,13 +35,8 @@ fn librdkafka_suite(bootstrap: &str, scenario: &str, protocol: &str) -> Command 
 fn run_librdkafka(scenario: &str, configs: &str) {
     let configs = format!("{LIBRDKAFKA_CONFIGS}{configs}");
     let has_passed = GROUP_PROTOCOLS.map(|protocol| {
-        let suite =
-            |bootstrap: &str| librdkafka_suite(bootstrap, scenario, protocol).status().unwrap().success();
-        if is_broker_kafka() {
-            suite(&start_kafka(3, &configs).bootstrap())
-        } else {
-            suite(&start_quorate(&configs).bootstrap())
-        }
+        let brokers = Brokers::start(&configs);
+        librdkafka_suite(&brokers.bootstrap(), scenario, protocol).status().unwrap().success()
     });
     assert_eq!(has_passed, [true; 2]);
 }
