@@ -86,6 +86,8 @@ func main() {
 		consume(bootstrap, topic, int32(number(4)), int64(number(5)), number(6))
 	case "subscribe":
 		subscribe(bootstrap, topic, args[4], args[5])
+	case "transact":
+		transact(bootstrap, topic, args[4], args[5], number(6))
 	case "files":
 		files(bootstrap, topic, int32(number(4)), args[5], number(6))
 	case "workload":

@@ -36,6 +36,7 @@ public final class Driver {
             case "produce" -> produce(args[1], partition(args), args[4]);
             case "consume" -> consume(args[1], partition(args), Long.parseLong(args[4]), Integer.parseInt(args[5]));
             case "subscribe" -> subscribe(args[1], args[2], args[3], args[4]);
+            case "transact" -> transact(args[1], args[2], args[3], args[4], Integer.parseInt(args[5]));
             case "logins" -> Logins.run();
             default -> administer(args);
         }
@@ -109,6 +110,34 @@ public final class Driver {
             consumer.subscribe(List.of(topic));
             while (!input.isDone()) {
                 consumer.poll(POLL_TIMEOUT).forEach(record -> System.out.println(text(record.value())));
+            }
+        }
+    }
+
+    private static void transact(String bootstrap, String from, String to, String id, int count) throws Exception {
+        Map<String, Object> settings = Map.of("bootstrap.servers", bootstrap, "transactional.id", id);
+        Map<String, String> group = Map.of(
+            "group.id", from, "isolation.level", "read_committed", "enable.auto.commit", "false", "max.poll.records", "1");
+        BufferedReader outcomes = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
+        ByteArraySerializer bytes = new ByteArraySerializer();
+        try (var producer = new KafkaProducer<>(settings, bytes, bytes); var consumer = consumer(bootstrap, group)) {
+            producer.initTransactions();
+            consumer.subscribe(List.of(from));
+            for (int ended = 0; ended < count; ended++) {
+                var records = consumer.poll(POLL_TIMEOUT);
+                while (records.isEmpty()) {
+                    records = consumer.poll(POLL_TIMEOUT);
+                }
+                byte[] value = records.iterator().next().value();
+                producer.beginTransaction();
+                producer.send(new ProducerRecord<>(to, value)).get();
+                producer.sendOffsetsToTransaction(records.nextOffsets(), consumer.groupMetadata());
+                System.out.println(text(value));
+                if (outcomes.readLine().equals("commit")) {
+                    producer.commitTransaction();
+                } else {
+                    producer.abortTransaction();
+                }
             }
         }
     }

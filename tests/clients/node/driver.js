@@ -1,5 +1,6 @@
 // The common part of the Node.js drivers. ../README.md has their commands.
 const { once } = require("node:events");
+const { createInterface } = require("node:readline");
 
 const encode = (text) => (text === null ? null : Buffer.from(text));
 const decode = (bytes) => bytes?.toString() ?? null;
@@ -33,10 +34,19 @@ function printRecord({ offset, key, value, timestamp }, headers) {
 
 const endOfInput = () => once(process.stdin.resume(), "end");
 
+let outcomes;
+
+// Prints the value in the open transaction, and waits for its outcome: "commit" or "abort".
+async function outcome(value) {
+  outcomes ??= createInterface({ input: process.stdin })[Symbol.asyncIterator]();
+  console.log(decode(value));
+  return (await outcomes.next()).value;
+}
+
 async function main(commands) {
   const [command, ...args] = process.argv.slice(2);
   await commands[command](...args.map((arg) => (/^\d+$/.test(arg) ? Number(arg) : arg)));
   process.stdout.write("", () => process.exit());
 }
 
-module.exports = { encode, decode, batches, printOffsets, printRecord, endOfInput, main };
+module.exports = { encode, decode, batches, printOffsets, printRecord, endOfInput, outcome, main };

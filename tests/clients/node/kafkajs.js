@@ -1,5 +1,6 @@
 // The driver of kafkajs.
 const { readFileSync } = require("node:fs");
+const { PassThrough } = require("node:stream");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { CompressionTypes, Kafka, logLevel } = require("kafkajs");
 const driver = require("./driver");
@@ -12,11 +13,11 @@ async function connect(bootstrap, role, config) {
   return client;
 }
 
-async function join(bootstrap, topic, groupId, eachMessage) {
+async function join(bootstrap, topic, groupId, eachMessage, autoCommit = true) {
   const consumer = await connect(bootstrap, "consumer", { groupId, maxWaitTimeInMs: 500 });
   consumer.on(consumer.events.CRASH, ({ payload }) => console.error(payload.error));
   await consumer.subscribe({ topic, fromBeginning: true });
-  await consumer.run({ eachMessage });
+  await consumer.run({ eachMessage, autoCommit });
   return consumer;
 }
 
@@ -81,6 +82,20 @@ driver.main({
     const print = async ({ message }) => console.log(driver.decode(message.value));
     const consumer = await join(bootstrap, topic, group, print);
     await driver.endOfInput();
+    await consumer.disconnect();
+  },
+
+  async transact(bootstrap, from, to, transactionalId, count) {
+    const producer = await connect(bootstrap, "producer", { transactionalId, idempotent: true, maxInFlightRequests: 1 });
+    const records = new PassThrough({ objectMode: true });
+    const consumer = await join(bootstrap, from, from, async (record) => records.push(record), false);
+    for await (const { partition, message } of records.take(count)) {
+      const transaction = await producer.transaction();
+      await transaction.send({ topic: to, messages: [{ value: message.value }] });
+      const partitions = [{ partition, offset: String(Number(message.offset) + 1) }];
+      await transaction.sendOffsets({ consumerGroupId: from, topics: [{ topic: from, partitions }] });
+      await transaction[await driver.outcome(message.value)]();
+    }
     await consumer.disconnect();
   },
 

@@ -4,6 +4,8 @@ const { promisify } = require("node:util");
 const { AdminClient, KafkaConsumer, Producer } = require("node-rdkafka");
 const driver = require("./driver");
 
+const NO_TIMEOUT = -1;
+
 const call = (client, method, ...args) => promisify(client[method]).apply(client, args);
 const admin = (bootstrap) => AdminClient.create({ "bootstrap.servers": bootstrap });
 
@@ -57,6 +59,25 @@ driver.main({
     consumer.consume();
     await driver.endOfInput();
     await call(consumer, "disconnect");
+  },
+
+  async transact(bootstrap, from, to, id, count) {
+    const producer = new Producer({ "bootstrap.servers": bootstrap, "transactional.id": id });
+    await call(producer, "connect", {});
+    await call(producer, "initTransactions", NO_TIMEOUT);
+    const consumer = await connectConsumer(bootstrap, { "group.id": from, "enable.auto.commit": false });
+    consumer.subscribe([from]);
+    while (count > 0) {
+      for (const { value } of await call(consumer, "consume", 1)) {
+        await call(producer, "beginTransaction");
+        producer.produce(to, null, value);
+        await call(producer, "sendOffsetsToTransaction", consumer.position(), consumer, NO_TIMEOUT);
+        await call(producer, `${await driver.outcome(value)}Transaction`, NO_TIMEOUT);
+        count -= 1;
+      }
+    }
+    await call(consumer, "disconnect");
+    await call(producer, "disconnect");
   },
 
   async create(bootstrap, topic, partitions) {

@@ -46,6 +46,22 @@ driver.main({
     await consumer.close();
   },
 
+  async transact(bootstrap, from, to, transactionalId, count) {
+    const producer = new Producer({ ...config(bootstrap), idempotent: true, transactionalId });
+    const consumer = new Consumer({ ...config(bootstrap), groupId: from, maxWaitTime: 500 });
+    const stream = await consumer.consume({ topics: [from], mode: "committed", fallbackMode: "earliest", autocommit: false });
+    for await (const message of stream) {
+      // By default the client claims producer id 0, which is fenced if the transactional id exists, also on Kafka.
+      const transaction = await producer.beginTransaction({ producerId: -1n, producerEpoch: -1 });
+      await transaction.send({ messages: [{ topic: to, value: message.value }] });
+      await transaction.addConsumer(consumer);
+      await transaction.addOffset(message);
+      await transaction[await driver.outcome(message.value)]();
+      if (--count === 0) break;
+    }
+    await consumer.close(true);
+  },
+
   async create(bootstrap, topic, partitions) {
     await new Admin(config(bootstrap)).createTopics({ topics: [topic], partitions, replicas: 3 });
   },

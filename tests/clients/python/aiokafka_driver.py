@@ -44,6 +44,21 @@ async def subscribe(bootstrap, topic, group, _protocol):
                 print(driver.decode(record.value))
 
 
+async def transact(bootstrap, source, target, transactional_id, count):
+    producer = AIOKafkaProducer(bootstrap_servers=bootstrap, transactional_id=transactional_id)
+    config = {"auto_offset_reset": "earliest", "enable_auto_commit": False, "isolation_level": "read_committed"}
+    async with producer, AIOKafkaConsumer(source, bootstrap_servers=bootstrap, group_id=source, **config) as consumer:
+        for _ in range(count):
+            record = await consumer.getone()
+            await producer.begin_transaction()
+            await producer.send_and_wait(target, record.value)
+            await producer.send_offsets_to_transaction({TopicPartition(source, record.partition): record.offset + 1}, source)
+            if await asyncio.to_thread(driver.should_commit, record.value):
+                await producer.commit_transaction()
+            else:
+                await producer.abort_transaction()
+
+
 @asynccontextmanager
 async def admin_client(bootstrap):
     admin = AIOKafkaAdminClient(bootstrap_servers=bootstrap)
@@ -106,6 +121,7 @@ asyncio.run(
         produce=produce,
         consume=consume,
         subscribe=subscribe,
+        transact=transact,
         create=create,
         list=list_topics,
         delete=delete,

@@ -65,6 +65,24 @@ def subscribe(bootstrap, topic, group, protocol):
     consumer.close()
 
 
+def transact(bootstrap, source, target, transactional_id, count):
+    producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": transactional_id})
+    producer.init_transactions()
+    consumer = new_consumer(bootstrap, {"group.id": source, "enable.auto.commit": False})
+    consumer.subscribe([source])
+    for _ in range(count):
+        value = consumer.poll().value()
+        producer.begin_transaction()
+        producer.produce(target, value)
+        producer.flush()
+        producer.send_offsets_to_transaction(consumer.position(consumer.assignment()), consumer.consumer_group_metadata())
+        if driver.should_commit(value):
+            producer.commit_transaction()
+        else:
+            producer.abort_transaction()
+    consumer.close()
+
+
 def create(bootstrap, topic, partitions):
     admin = AdminClient({"bootstrap.servers": bootstrap})
     admin.create_topics([NewTopic(topic, partitions, 3)])[topic].result()
@@ -121,6 +139,7 @@ driver.main(
     produce=produce,
     consume=consume,
     subscribe=subscribe,
+    transact=transact,
     create=create,
     list=list_topics,
     delete=delete,

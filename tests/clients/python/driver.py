@@ -47,6 +47,12 @@ def watch_input():
     return reader.is_alive
 
 
+def should_commit(value):
+    """Prints the value in the open transaction, and waits for its outcome."""
+    print(decode(value))
+    return input() == "commit"
+
+
 def logins():
     """Yields bootstrap servers, settings, topic and record count of each line of standard input."""
     for line in sys.stdin:

@@ -51,4 +51,23 @@ def subscribe(bootstrap, topic, group, _protocol):
     sys.exit(process.returncode)
 
 
-driver.main(produce=produce, consume=consume, subscribe=subscribe)
+def committed_values(bootstrap, topic, *limit):
+    return kcat(bootstrap, ["-C", "-q", "-t", topic, *limit], stdout=subprocess.PIPE).communicate()[0].splitlines()
+
+
+def transact(bootstrap, source, target, transactional_id, count):
+    """A process of kcat is one transaction. It cannot add offsets, so the length of the target is the position."""
+    position = len(committed_values(bootstrap, target, "-e"))
+    arguments = ["-P", "-t", target, "-X", f"transactional.id={transactional_id}"]
+    for index in range(position, position + count):
+        value = committed_values(bootstrap, source, "-c", index + 1)[index]
+        with kcat(bootstrap, arguments, stdin=subprocess.PIPE) as process:
+            # kcat reads whole blocks of its input, and skips empty lines.
+            process.stdin.write(value.ljust(4096, "\n"))
+            if not driver.should_commit(value.encode()):
+                process.terminate()
+        if process.returncode != 0:
+            sys.exit(process.returncode)
+
+
+driver.main(produce=produce, consume=consume, subscribe=subscribe, transact=transact)

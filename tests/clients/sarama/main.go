@@ -55,9 +55,8 @@ func newConfig() *sarama.Config {
 	return config
 }
 
-func produce(brokers []string, topic string, partition int32, codec string) {
+func newProducerConfig() *sarama.Config {
 	config := newConfig()
-	check(config.Producer.Compression.UnmarshalText([]byte(codec)))
 	config.Producer.Idempotent = true
 	config.Net.MaxOpenRequests = 1
 	config.Producer.RequiredAcks = sarama.WaitForAll
@@ -65,6 +64,12 @@ func produce(brokers []string, topic string, partition int32, codec string) {
 	config.Producer.Return.Successes = true
 	// The default retries end after 300 ms, which may be before a new leader is elected.
 	config.Producer.Retry.Max = 300
+	return config
+}
+
+func produce(brokers []string, topic string, partition int32, codec string) {
+	config := newProducerConfig()
+	check(config.Producer.Compression.UnmarshalText([]byte(codec)))
 	producer := must(sarama.NewAsyncProducer(brokers, config))
 	go func() {
 		defer producer.AsyncClose()
@@ -129,6 +134,44 @@ func subscribe(brokers []string, topic, id string) {
 	check(group.Close())
 }
 
+type copier struct {
+	member
+	producer sarama.SyncProducer
+	to       string
+	count    int
+}
+
+func (c copier) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
+	group := sarama.NewConsumerGroupMetadataFromSession(session, claim.Topic(), nil)
+	for range c.count {
+		message := <-claim.Messages()
+		check(c.producer.BeginTxn())
+		_, _, err := c.producer.SendMessage(&sarama.ProducerMessage{Topic: c.to, Value: sarama.ByteEncoder(message.Value)})
+		check(err)
+		check(c.producer.AddMessageToTxnWithGroupMetadata(message, group, nil))
+		fmt.Println(string(message.Value))
+		var outcome string
+		must(fmt.Scanln(&outcome))
+		if outcome == "commit" {
+			check(c.producer.CommitTxn())
+		} else {
+			check(c.producer.AbortTxn())
+		}
+	}
+	return nil
+}
+
+func transact(brokers []string, from, to, id string, count int) {
+	config := newProducerConfig()
+	config.Producer.Transaction.ID = id
+	config.Consumer.IsolationLevel = sarama.ReadCommitted
+	config.Consumer.Offsets.AutoCommit.Enable = false
+	producer := must(sarama.NewSyncProducer(brokers, config))
+	group := must(sarama.NewConsumerGroup(brokers, from, config))
+	check(group.Consume(context.Background(), []string{from}, copier{producer: producer, to: to, count: count}))
+	check(group.Close())
+}
+
 func main() {
 	command, brokers, args := os.Args[1], strings.Split(os.Args[2], ","), os.Args[3:]
 	number := func(at int) int { return must(strconv.Atoi(args[at])) }
@@ -140,6 +183,8 @@ func main() {
 		consume(brokers, args[0], int32(number(1)), int64(number(2)), number(3))
 	case "subscribe":
 		subscribe(brokers, args[0], args[1])
+	case "transact":
+		transact(brokers, args[0], args[1], args[2], number(3))
 	case "create":
 		detail := sarama.TopicDetail{NumPartitions: int32(number(1)), ReplicationFactor: 3}
 		check(admin().CreateTopic(args[0], &detail, false))

@@ -8,7 +8,7 @@ use quorate_tests::{
 };
 
 use super::{
-    Feature::{self, Admin, Assignment, Codec, Group, Idempotence, MixedGroup, Timestamps},
+    Feature::{self, Admin, Assignment, Codec, Group, Idempotence, MixedGroup, Timestamps, Transactions},
     TIMEOUT,
 };
 
@@ -91,7 +91,7 @@ pub(super) const DRIVERS: [Driver; 13] = [
         command: || Command::new(installed("rust/debug/rskafka")),
         is_always_installed: false,
         version: Version::Pinned("rust/Cargo.toml", "rskafka ="),
-        lacks: &[Idempotence, Group("classic"), Group("consumer")],
+        lacks: &[Idempotence, Group("classic"), Group("consumer"), Transactions],
     },
     Driver {
         name: "Java",
@@ -119,7 +119,7 @@ pub(super) const DRIVERS: [Driver; 13] = [
         command: || Command::new(installed("bin/quorate-kafka-go-client")),
         is_always_installed: false,
         version: Version::Pinned("kafka-go/go.mod", "kafka-go v"),
-        lacks: &[Idempotence, Group("consumer")],
+        lacks: &[Idempotence, Group("consumer"), Transactions],
     },
 ];
 

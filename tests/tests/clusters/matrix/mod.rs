@@ -11,6 +11,7 @@ mod logins;
 mod page;
 mod process;
 mod records;
+mod transactions;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -30,12 +31,13 @@ enum Feature {
     Assignment,
     Group(&'static str),
     MixedGroup,
+    Transactions,
     Admin,
     Failover,
 }
 
 /// The columns of the table. `Failover` is last, because it kills a node.
-const FEATURES: [Feature; 16] = [
+const FEATURES: [Feature; 17] = [
     Feature::Produce,
     Feature::Codec("gzip"),
     Feature::Codec("snappy"),
@@ -50,13 +52,15 @@ const FEATURES: [Feature; 16] = [
     Feature::Group("classic"),
     Feature::Group("consumer"),
     Feature::MixedGroup,
+    Feature::Transactions,
     Feature::Admin,
     Feature::Failover,
 ];
 
 /// The timestamps of the records are older than the default retention.
 const CONFIGS: &str = "log.retention.ms=-1\nlog.cleaner.backoff.ms=200\n\
-                       group.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=5\n";
+                       group.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=5\n\
+                       transaction.state.log.num.partitions=5\n";
 const CLIENTS_PER_THREAD: usize = 3;
 const FAILED: &str = "**fails**";
 
@@ -102,6 +106,7 @@ impl Case<'_> {
             Feature::Assignment => records::assignment(self),
             Feature::Group(protocol) => groups::share_and_resume(self, [protocol; 3]),
             Feature::MixedGroup => groups::share_and_resume(self, ["classic", "consumer", "classic"]),
+            Feature::Transactions => transactions::commit_abort_and_fence(self),
             Feature::Admin => self.admin(),
             Feature::Failover => failover::kill_the_leader(self),
         }

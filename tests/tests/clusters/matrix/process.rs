@@ -29,10 +29,14 @@ impl Process {
         Self { child: command.spawn().unwrap(), stdout, stderr }
     }
 
-    /// Writes records to standard input, and kills a driver that does not read them in time.
     pub(super) fn send(&mut self, records: &[Record]) {
         let lines: String =
             records.iter().map(|record| serde_json::to_string(record).unwrap() + "\n").collect();
+        self.write(&lines);
+    }
+
+    /// Writes to standard input, and kills a driver that does not read it in time.
+    pub(super) fn write(&mut self, lines: &str) {
         let mut stdin = self.child.stdin.take().unwrap();
         std::thread::scope(|threads| {
             let writer = threads.spawn(|| stdin.write_all(lines.as_bytes()));
@@ -59,6 +63,13 @@ impl Process {
         self.child.stdin = None;
         wait_for("the exit of the driver", TIMEOUT, || self.child.try_wait().unwrap());
         self.lines()
+    }
+
+    /// Waits until the driver fails, and returns its standard error.
+    pub(super) fn failure(mut self) -> String {
+        let status = wait_for("the failure of the driver", TIMEOUT, || self.child.try_wait().unwrap());
+        assert!(!status.success(), "the driver has not failed");
+        fs::read_to_string(&self.stderr).unwrap()
     }
 }
 

@@ -9,7 +9,8 @@ use rdkafka::{
     client::DefaultClientContext,
     consumer::{BaseConsumer, Consumer as _},
     message::{BorrowedMessage, Header, Headers as _, OwnedHeaders},
-    producer::{FutureProducer, FutureRecord},
+    producer::{FutureProducer, FutureRecord, Producer as _},
+    util::Timeout::Never,
 };
 
 async fn produce(mut config: ClientConfig, topic: &str, partition: i32, codec: &str) -> DriverResult {
@@ -73,6 +74,29 @@ fn subscribe(mut config: ClientConfig, topic: &str, group: &str, protocol: &str)
     Ok(())
 }
 
+async fn transact(mut config: ClientConfig, from: &str, to: &str, id: &str, count: usize) -> DriverResult {
+    let producer: FutureProducer = config.clone().set("transactional.id", id).create()?;
+    producer.init_transactions(Never)?;
+    config.set("group.id", from).set("enable.auto.commit", "false").set("auto.offset.reset", "earliest");
+    let consumer: BaseConsumer = config.create()?;
+    consumer.subscribe(&[from])?;
+    for message in std::iter::repeat_with(|| poll(&consumer)).flatten().take(count) {
+        let value = message.payload().ok_or("no value")?;
+        producer.begin_transaction()?;
+        let record = FutureRecord::<(), _>::to(to).payload(value);
+        producer.send_result(record).map_err(|(error, _)| error)?.await?.map_err(|(error, _)| error)?;
+        let group = consumer.group_metadata().ok_or("no group")?;
+        producer.send_offsets_to_transaction(&consumer.position()?, &group, Never)?;
+        println!("{}", text(value));
+        if io::stdin().lines().next().ok_or("no outcome")?? == "commit" {
+            producer.commit_transaction(Never)?;
+        } else {
+            producer.abort_transaction(Never)?;
+        }
+    }
+    Ok(())
+}
+
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> DriverResult {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -87,6 +111,7 @@ async fn main() -> DriverResult {
             consume(config, topic, partition.parse()?, offset.parse()?, count.parse()?)?;
         }
         ["subscribe", _, topic, group, protocol] => subscribe(config, topic, group, protocol)?,
+        ["transact", _, from, to, id, count] => transact(config, from, to, id, count.parse()?).await?,
         ["create", _, topic, partitions] => {
             let topic = NewTopic::new(topic, partitions.parse()?, TopicReplication::Fixed(3));
             admin()?.create_topics([&topic], &options).await?.remove(0).map_err(|(_, error)| error)?;
