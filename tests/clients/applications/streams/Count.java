@@ -19,6 +19,8 @@ public final class Count {
         config.put("processing.guarantee", "exactly_once_v2");
         config.put("num.standby.replicas", 1);
         config.put("state.dir", "state");
+        // If a commit takes longer than the default of 100 ms, as on a busy machine, Streams commits after every record.
+        config.put("commit.interval.ms", 1_000);
         // Without a cache, every count is sent downstream.
         config.put("statestore.cache.max.bytes", 0);
         config.put("default.key.serde", Serdes.StringSerde.class);
