@@ -30,7 +30,9 @@ pub use config::BrokerConfig;
 pub use controller::describe_quorum::{TAG_CHANGE, TAG_PROBLEM, TAG_WARNING, describe_quorum, store_warning};
 pub use controller_client::{channel::ForwardError, forwarding::ClientIdentity, lifecycle::BrokerState};
 pub use coordinator::{metrics::GroupMetrics, transactions::TransactionMetrics};
-pub(crate) use coordinator::{shards::ReservedCall, transactional_offsets::TransactionalOffsets};
+pub(crate) use coordinator::{
+    shards::ReservedCall, transactional_offsets::TransactionalOffsets, transactions::next_connection_number,
+};
 pub use facade::Broker;
 pub use metadata_log::observer_server::observe;
 pub use node::{BoundListeners, ControllerLocation, HasPart, NodeContext};

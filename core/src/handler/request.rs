@@ -18,6 +18,7 @@ use crate::{
     broker::{
         Broker,
         config::{ListenerConfig, ListenerPurpose},
+        next_connection_number,
     },
     metrics::RequestTimer,
     protocol::{
@@ -66,7 +67,6 @@ impl ConnectionContext {
     /// Returns the context of a connection before its Hello request.
     #[must_use]
     pub fn new(listener: &ListenerConfig, peer: SocketAddr) -> Self {
-        static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
         let purposes = match listener.purpose {
             ListenerPurpose::Client => ListenerPurposes::CLIENTS,
             ListenerPurpose::InterBroker => ListenerPurposes::CLIENTS.union(ListenerPurposes::INTER_BROKER),
@@ -78,7 +78,7 @@ impl ConnectionContext {
             peer,
             hello: OnceLock::new(),
             software: OnceLock::new(),
-            number: NEXT_NUMBER.fetch_add(1, Ordering::Relaxed),
+            number: next_connection_number(),
             principal: OnceLock::new(),
             first_session: OnceLock::new(),
             client_id: OnceLock::new(),

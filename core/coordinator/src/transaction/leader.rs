@@ -40,6 +40,8 @@ pub(super) struct Leader {
     pub(super) held: HeldRequests,
     pub(super) expiration: Expiration,
     connections: BTreeMap<TransactionalId, Connections>,
+    /// Connections with a lower number are older than this leadership.
+    first_connection: u64,
     /// The times of the coordinator's own records: timeouts of transactions, and retries.
     write_deadlines: Deadlines,
     hold_deadlines: Deadlines,
@@ -72,6 +74,7 @@ impl Leader {
         table: &TransactionTable,
         config: &TransactionConfig,
         counters: Arc<Counters>,
+        first_connection: u64,
         context: &Context<'_>,
     ) -> Self {
         let mut leader = Self {
@@ -79,6 +82,7 @@ impl Leader {
             held: HeldRequests::default(),
             expiration: Expiration::new(config, context.now),
             connections: BTreeMap::new(),
+            first_connection,
             write_deadlines: Deadlines::default(),
             hold_deadlines: Deadlines::default(),
             now: context.now,
@@ -182,7 +186,11 @@ impl Leader {
             return Err(ErrorCode::CONCURRENT_TRANSACTIONS);
         }
         if let Some(connection) = connection.filter(|_| version < TransactionVersion::V2) {
-            let connections = self.connections.entry(id.clone()).or_default();
+            let connections = self.connections.entry(id.clone()).or_insert_with(|| {
+                let is_first_transaction =
+                    table.get(id).is_some_and(|entry| entry.metadata.state == TransactionState::Empty);
+                Connections::new(if is_first_transaction { 0 } else { self.first_connection })
+            });
             if writes && !connections.admit(connection) {
                 return Err(ErrorCode::CONCURRENT_TRANSACTIONS);
             }

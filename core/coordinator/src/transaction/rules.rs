@@ -139,7 +139,9 @@ impl Rules<'_> {
         }
         check_producer(current, request.producer)?;
         if !bumps_epoch && current.state.completed() == Some(request.result) {
-            return Ok(self.repeat_end(current));
+            // The request may be about a later transaction of this epoch, if another node has become the coordinator. Then this
+            // record is never committed.
+            return Ok(Decision::Write(current.clone(), Response::EndTransaction(current.producer)));
         }
         // In version 2 a Produce request begins the transaction. The abort must fence one that is still on its way.
         let may_be_empty = bumps_epoch && request.result == TransactionResult::Abort;

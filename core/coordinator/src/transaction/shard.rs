@@ -33,6 +33,7 @@ pub struct TransactionShard {
     /// `None` on a follower.
     leader: Option<Leader>,
     producer_ids: Box<dyn FnMut() -> Option<ProducerId> + Send>,
+    connection_numbers: Box<dyn Fn() -> u64 + Send>,
     counters: Arc<Counters>,
     skipped_records: u64,
 }
@@ -45,11 +46,13 @@ impl fmt::Debug for TransactionShard {
 
 impl TransactionShard {
     /// `producer_ids` returns an unused id, or `None` while the node requests a block of them from the controller. It is called
-    /// only for a new transactional id and for an exhausted epoch.
+    /// only for a new transactional id and for an exhausted epoch. `connection_numbers` returns the number that a new connection
+    /// would get.
     #[must_use]
     pub fn new(
         config: TransactionConfig,
         producer_ids: Box<dyn FnMut() -> Option<ProducerId> + Send>,
+        connection_numbers: Box<dyn Fn() -> u64 + Send>,
         counters: Arc<Counters>,
     ) -> Self {
         Self {
@@ -57,6 +60,7 @@ impl TransactionShard {
             table: TransactionTable::default(),
             leader: None,
             producer_ids,
+            connection_numbers,
             counters,
             skipped_records: 0,
         }
@@ -164,7 +168,8 @@ impl Shard for TransactionShard {
     fn commit(&mut self, _: Offset) {}
 
     fn become_leader(&mut self, context: &Context<'_>) -> Output<Response> {
-        self.leader = Some(Leader::new(&self.table, &self.config, self.counters.clone(), context));
+        let (counters, first_connection) = (self.counters.clone(), (self.connection_numbers)());
+        self.leader = Some(Leader::new(&self.table, &self.config, counters, first_connection, context));
         Output::default()
     }
 

@@ -22,7 +22,11 @@ mod writes;
 
 use std::sync::Arc;
 
-use self::{groups::GroupShards, local::LocalShards, transactions::TransactionShards};
+use self::{
+    groups::GroupShards,
+    local::LocalShards,
+    transactions::{TransactionShards, next_connection_number},
+};
 use crate::{
     broker::{
         controller_client::{lifecycle::Lifecycle, producer_ids::ProducerIds},
@@ -91,7 +95,12 @@ impl Coordinators {
         let (coordinators, counters) = (self.clone(), self.transactions.counters.clone());
         let new_shard = move |node: &NodeContext| {
             let (config, ids) = (node.settings(TransactionConfig::read), producer_ids.clone());
-            TransactionShard::new(config, Box::new(move || ids.take()), counters.clone())
+            TransactionShard::new(
+                config,
+                Box::new(move || ids.take()),
+                Box::new(next_connection_number),
+                counters.clone(),
+            )
         };
         tasks.spawn_thread("txn-coordinator", async move {
             let shards = coordinators.transactions.run_shards(coordinators.clone(), new_shard);

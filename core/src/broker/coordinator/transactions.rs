@@ -1,6 +1,9 @@
 //! The transaction coordinators of a node.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
 
 use futures_util::future::join_all;
 
@@ -35,6 +38,12 @@ pub struct TransactionMetrics {
     pub shards: ShardMetrics,
     /// The events since the start of the node.
     pub counters: Arc<Counters>,
+}
+
+/// Orders the connections of clients, among each other and with the elections of coordinators.
+pub(crate) fn next_connection_number() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    NEXT.fetch_add(1, Ordering::Relaxed)
 }
 
 impl TransactionShards {

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicI64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -38,6 +38,7 @@ pub(super) enum Event {
 pub(super) struct Node {
     pub(super) counters: Arc<Counters>,
     pub(super) lacks_producer_ids: AtomicBool,
+    pub(super) next_connection: AtomicU64,
     last_producer_id: AtomicI64,
 }
 
@@ -49,7 +50,14 @@ impl Node {
 
     fn shard(self: &Arc<Self>, config: &TransactionConfig) -> TransactionShard {
         let node = self.clone();
-        TransactionShard::new(config.clone(), Box::new(move || node.producer_id()), self.counters.clone())
+        let connection_numbers = Box::new(move || node.next_connection.load(Relaxed));
+        let node = self.clone();
+        TransactionShard::new(
+            config.clone(),
+            Box::new(move || node.producer_id()),
+            connection_numbers,
+            self.counters.clone(),
+        )
     }
 }
 

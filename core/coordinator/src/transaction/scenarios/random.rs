@@ -89,9 +89,8 @@ impl History {
             88..92 => driver.node.lacks_producer_ids.store(rng.below(3) == 0, Relaxed),
             92..97 => driver.pass(Duration::from_millis(1 << rng.below(18))),
             97..99 => {
+                driver.node.next_connection.store(self.counter, Relaxed);
                 driver.fail_over(rng.below(2) == 0);
-                // Only version 2 is safe from a request that outlives the leader epoch.
-                self.delayed.retain(|line| line.contains("version=2"));
             }
             _ => {}
         }

@@ -40,6 +40,9 @@ impl Script {
             }
             ["coordinator", "moves"] => driver.fail_over(false),
             ["coordinator", "moves", "with", "all", "records"] => driver.fail_over(true),
+            ["next", "connection", "is", number] => {
+                driver.node.next_connection.store(number.parse().unwrap(), Relaxed)
+            }
             ["first", "client", "disconnects"] => driver.cancel(driver.waiting[0]),
             ["limit", "is", bytes, "bytes"] => {
                 driver.config.id_bytes_max = bytes.parse().unwrap();
