@@ -1,12 +1,13 @@
 use bytes::BytesMut;
 use kafka_protocol::messages;
+use quorate_consensus::ids::{BrokerEpoch, LeaderEpoch, PartitionId, TopicId};
 
 use super::*;
 use crate::{
     bodies::{self, tests::for_each_sample},
     schemas,
     txn_offset_commit::{TxnOffsetCommitRequest, TxnOffsetCommitResponse},
-    write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse},
+    write_txn_markers::{MarkerFence, WriteTxnMarkersRequest, WriteTxnMarkersResponse},
 };
 
 const MARKER: Marker = Marker {
@@ -106,8 +107,25 @@ fn the_own_codecs_reproduce_random_messages_of_their_schemas() {
 fn only_version_2_of_write_txn_markers_has_the_transaction_version() {
     for (version, expected) in [(1, TransactionVersion::V0), (2, TransactionVersion::V2)] {
         let mut buffer = BytesMut::new();
-        WriteTxnMarkersRequest { markers: vec![(MARKER, Vec::new())] }.encode(&mut buffer, version);
+        WriteTxnMarkersRequest { markers: vec![(MARKER, Vec::new())], fence: None }
+            .encode(&mut buffer, version);
         let decoded = WriteTxnMarkersRequest::decode(&buffer.freeze(), version).unwrap();
         assert_eq!(decoded.markers[0].0, Marker { version: expected, ..MARKER });
     }
+}
+
+#[test]
+fn the_fence_of_markers_is_decoded_and_no_damaged_byte_of_it_causes_a_panic() {
+    let partition = PartitionId { topic: TopicId(uuid::Uuid::from_u128(3)), index: 4 };
+    let fence =
+        MarkerFence { generation: (BrokerEpoch(1), 2), leader_epochs: [(partition, LeaderEpoch(5))].into() };
+    let request = WriteTxnMarkersRequest { markers: Vec::new(), fence: Some(fence) };
+    let mut intact = BytesMut::new();
+    request.encode(&mut intact, 2);
+    for (at, byte) in (0..intact.len()).flat_map(|at| (0..=u8::MAX).map(move |byte| (at, byte))) {
+        let mut damaged = intact.clone();
+        damaged[at] = byte;
+        let _ = WriteTxnMarkersRequest::decode(&damaged.freeze(), 2);
+    }
+    assert_eq!(WriteTxnMarkersRequest::decode(&intact.freeze(), 2), Ok(request));
 }

@@ -2,10 +2,10 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 
 use crate::{
-    broker::transactions::{CoordinatorFenced, TransactionClient},
+    broker::transactions::TransactionClient,
     coordinator::PendingMarkers,
     ids::{LeaderEpoch, Offset},
 };
@@ -18,7 +18,7 @@ use crate::{
 pub(super) struct OutgoingMarkers {
     /// With the end of the records that decide them. They have no timeout, because the records stay in the log.
     uncommitted: VecDeque<(Offset, PendingMarkers)>,
-    in_flight: FuturesUnordered<BoxFuture<'static, Result<PendingMarkers, CoordinatorFenced>>>,
+    in_flight: FuturesUnordered<BoxFuture<'static, PendingMarkers>>,
 }
 
 impl OutgoingMarkers {
@@ -35,24 +35,19 @@ impl OutgoingMarkers {
     /// Begins to send the markers whose decision is committed.
     pub(super) fn send_committed<F>(&mut self, high_watermark: Offset, send: impl Fn(&PendingMarkers) -> F)
     where
-        F: Future<Output = Result<(), CoordinatorFenced>> + Send + 'static,
+        F: Future<Output = ()> + Send + 'static,
     {
         while self.uncommitted.front().is_some_and(|(end, _)| *end <= high_watermark)
             && let Some((_, markers)) = self.uncommitted.pop_front()
         {
             let sent = send(&markers);
-            self.in_flight.push(Box::pin(async move { sent.await.map(|()| markers) }));
+            self.in_flight.push(sent.map(|()| markers).boxed());
         }
     }
 
     /// Waits until the markers of a transaction are written; `None` if none are in flight. Cancellation loses nothing.
     pub(super) async fn written(&mut self) -> Option<PendingMarkers> {
-        loop {
-            // After an error, a newer coordinator completes the transaction.
-            if let Ok(markers) = self.in_flight.next().await? {
-                return Some(markers);
-            }
-        }
+        self.in_flight.next().await
     }
 }
 
@@ -60,7 +55,7 @@ impl OutgoingMarkers {
 pub(super) fn send(
     client: &Arc<TransactionClient>,
     markers: &PendingMarkers,
-) -> impl Future<Output = Result<(), CoordinatorFenced>> + use<> {
+) -> impl Future<Output = ()> + use<> {
     let (client, marker) = (client.clone(), markers.marker);
     let topics = markers.partitions.iter();
     let partitions = topics.flat_map(|(topic, indexes)| indexes.iter().map(|index| (topic.clone(), *index)));
@@ -79,9 +74,9 @@ mod tests {
     };
 
     #[tokio::test]
-    async fn markers_wait_for_their_decision_and_complete_once_unless_they_are_fenced() {
+    async fn markers_wait_for_their_decision_and_complete_once() {
         let mut outgoing = OutgoingMarkers::default();
-        for (id, end) in [("fenced", 5), ("first", 5), ("second", 6)] {
+        for (id, end) in [("first", 5), ("second", 6)] {
             let marker = Marker {
                 producer: ProducerId(1),
                 producer_epoch: 0,
@@ -94,7 +89,7 @@ mod tests {
         }
         let send = |markers: &PendingMarkers| {
             assert_eq!(markers.marker.coordinator_epoch, 7);
-            ready(if &*markers.transactional_id == "fenced" { Err(CoordinatorFenced) } else { Ok(()) })
+            ready(())
         };
         for (high_watermark, expected) in [(4, None), (5, Some("first")), (5, None), (6, Some("second"))] {
             outgoing.send_committed(Offset(high_watermark), send);

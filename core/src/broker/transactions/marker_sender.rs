@@ -7,6 +7,7 @@ use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use super::{
     batcher::{BatchedApi, Batcher, Entries, REQUEST_PARTITIONS_MAX, Results, by_topic},
     connections::Connections,
+    late_markers::AbandonedAttempts,
     leaders::Leader,
     marker_writer::{MarkerWriter, REPLICATION_TIMEOUT},
 };
@@ -28,12 +29,9 @@ const REQUEST_TIMEOUT: Duration = REPLICATION_TIMEOUT.saturating_add(Duration::f
 /// At least 10 s: the controller has replaced a failed leader by then.
 const FAILURES_UNTIL_WARNING: u32 = 30;
 
-/// A partition has a marker of a newer coordinator, which completes the transaction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct CoordinatorFenced;
-
 pub(super) struct MarkerSender {
     node: Arc<NodeContext>,
+    abandoned: Arc<AbandonedAttempts>,
     requests: Arc<Batcher<WriteTxnMarkers>>,
 }
 
@@ -47,16 +45,18 @@ struct Remaining {
 impl MarkerSender {
     pub(super) fn new(replication: &Arc<Replication>, local: MarkerWriter) -> Self {
         let node = replication.node.clone();
-        let api = WriteTxnMarkers { own_id: node.id(), local, connections: Connections::new(replication) };
-        Self { requests: Batcher::new(api, node.runtime.tasks.clone()), node }
+        let abandoned = Arc::<AbandonedAttempts>::default();
+        let api = WriteTxnMarkers {
+            node: node.clone(),
+            abandoned: abandoned.clone(),
+            local,
+            connections: Connections::new(replication),
+        };
+        Self { requests: Batcher::new(api, node.runtime.tasks.clone()), node, abandoned }
     }
 
     /// The attempts at each leader are independent of those at the others.
-    pub(super) async fn send(
-        &self,
-        marker: Marker,
-        partitions: Vec<PartitionName>,
-    ) -> Result<(), CoordinatorFenced> {
+    pub(super) async fn send(&self, marker: Marker, partitions: Vec<PartitionName>) {
         let mut attempts = FuturesUnordered::new();
         let mut next = Some(Remaining { partitions, failures: 0 });
         while let Some(Remaining { partitions, failures }) = next {
@@ -65,9 +65,8 @@ impl MarkerSender {
                     attempts.push(self.attempt(marker, leader, Remaining { partitions, failures }));
                 }
             }
-            next = attempts.next().await.transpose()?;
+            next = attempts.next().await;
         }
-        Ok(())
     }
 
     /// Leaves out deleted partitions. A topic that was created again gets the marker: a transaction has its topics by name, so
@@ -88,15 +87,15 @@ impl MarkerSender {
         marker: Marker,
         leader: Leader,
         Remaining { partitions, failures }: Remaining,
-    ) -> Result<Remaining, CoordinatorFenced> {
+    ) -> Remaining {
+        let attempt = self.abandoned.begin();
         let request = self.requests.send(leader.broker, marker, &partitions, failures > 0);
         let Some(errors) = leader.attempt(&self.node, &partitions, failures, request).await else {
-            return Ok(Remaining { partitions, failures: 0 });
+            return Remaining { partitions, failures: 0 };
         };
-        if errors.contains(&ErrorCode::TRANSACTION_COORDINATOR_FENCED) {
-            return Err(CoordinatorFenced);
-        }
-        // A partition with a newer epoch of the producer is past this transaction.
+        attempt.end(&errors);
+        // A partition with a newer epoch of the producer is past this transaction. A newer coordinator epoch may come from an
+        // operator's marker, so it is retried: a coordinator that is really replaced resigns.
         let is_done = |error| matches!(error, ErrorCode::NONE | ErrorCode::INVALID_PRODUCER_EPOCH);
         let (partitions, errors): (Vec<_>, Vec<_>) =
             partitions.into_iter().zip(errors).filter(|(_, error)| !is_done(*error)).unzip();
@@ -109,12 +108,13 @@ impl MarkerSender {
                 "{topic}-{index}: a transaction marker cannot be written, and is retried: check the leader and the ISR"
             );
         }
-        Ok(Remaining { partitions, failures: failures.saturating_add(1) })
+        Remaining { partitions, failures: failures.saturating_add(1) }
     }
 }
 
 struct WriteTxnMarkers {
-    own_id: NodeId,
+    node: Arc<NodeContext>,
+    abandoned: Arc<AbandonedAttempts>,
     local: MarkerWriter,
     connections: Connections,
 }
@@ -132,13 +132,14 @@ impl BatchedApi for WriteTxnMarkers {
         broker: NodeId,
         entries: Entries<Marker>,
     ) -> Result<Results<ProducerId>, ClientError> {
+        let fence = self.abandoned.fence(&self.node, &entries);
         let markers = entries.into_iter().map(|(marker, partitions)| {
             let topics = by_topic(partitions).into_iter();
             (marker, topics.map(|(topic, indexes)| (text(&*topic), indexes)).collect())
         });
-        let request = WriteTxnMarkersRequest { markers: markers.collect() };
-        let response = if broker == self.own_id {
-            self.local.write(request, true).await
+        let request = WriteTxnMarkersRequest { markers: markers.collect(), fence };
+        let response = if broker == self.node.id() {
+            self.local.write(request, Some(broker)).await
         } else {
             let sent = self.connections.request(broker, REQUEST_TIMEOUT, |client| async move {
                 client.write_txn_markers(&request, REQUEST_VERSION, REQUEST_TIMEOUT).await

@@ -4,10 +4,10 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt as _, future::join_all};
 
-use super::{batcher::join_without_stragglers, local::LocalCoordinators};
+use super::{batcher::join_without_stragglers, late_markers::SenderGenerations, local::LocalCoordinators};
 use crate::{
     broker::replication::Replication,
-    ids::PartitionId,
+    ids::{NodeId, PartitionId},
     metadata::{
         internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE},
         version::has_transactions,
@@ -17,7 +17,7 @@ use crate::{
         bodies::StrBytes,
         errors::ErrorCode,
         transaction::Marker,
-        write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse},
+        write_txn_markers::{MarkerFence, WriteTxnMarkersRequest, WriteTxnMarkersResponse},
     },
 };
 
@@ -28,17 +28,18 @@ pub(super) const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) struct MarkerWriter {
     replication: Arc<Replication>,
     coordinators: Arc<dyn LocalCoordinators>,
+    generations: Arc<SenderGenerations>,
 }
 
 impl MarkerWriter {
     pub(super) fn new(replication: &Arc<Replication>, coordinators: Arc<dyn LocalCoordinators>) -> Self {
-        Self { replication: replication.clone(), coordinators }
+        Self { replication: replication.clone(), coordinators, generations: Arc::default() }
     }
 
     pub(super) async fn write(
         &self,
         request: WriteTxnMarkersRequest,
-        is_from_broker: bool,
+        sender: Option<NodeId>,
     ) -> WriteTxnMarkersResponse {
         let mut by_partition: BTreeMap<_, BTreeMap<usize, Marker>> = BTreeMap::new();
         for (at, (marker, topics)) in request.markers.iter().enumerate() {
@@ -46,9 +47,10 @@ impl MarkerWriter {
                 by_partition.entry(partition).or_default().insert(at, *marker);
             }
         }
+        let fence = sender.zip(request.fence.as_ref());
         let mut writes = BTreeMap::new();
         for ((topic, index), markers) in by_partition {
-            writes.insert((topic, index), self.write_partition(topic, index, markers).shared());
+            writes.insert((topic, index), self.write_partition(topic, index, markers, fence).shared());
         }
         let mut transactions = Vec::new();
         for (_, topics) in &request.markers {
@@ -56,7 +58,7 @@ impl MarkerWriter {
                 .push(join_all(partitions(topics).filter_map(|partition| writes.get(&partition).cloned())));
         }
         let clock = &self.replication.node.runtime.clock;
-        let replicated = if is_from_broker {
+        let replicated = if sender.is_some() {
             join_without_stragglers(clock, transactions).map(drop).left_future()
         } else {
             join_all(transactions).map(drop).right_future()
@@ -72,8 +74,9 @@ impl MarkerWriter {
         topic: &str,
         index: i32,
         markers: BTreeMap<usize, Marker>,
+        fence: Option<(NodeId, &MarkerFence)>,
     ) -> Arc<BTreeMap<usize, ErrorCode>> {
-        let errors = self.append(topic, index, markers.values().copied().collect()).await;
+        let errors = self.append(topic, index, markers.values().copied().collect(), fence).await;
         let errors = errors.unwrap_or_else(|error| vec![error; markers.len()]);
         Arc::new(markers.into_keys().zip(errors).collect())
     }
@@ -83,8 +86,11 @@ impl MarkerWriter {
         topic: &str,
         index: i32,
         markers: Vec<Marker>,
+        fence: Option<(NodeId, &MarkerFence)>,
     ) -> Result<Vec<ErrorCode>, ErrorCode> {
         let partition = self.led_partition(topic, index)?;
+        let admit = |fence| self.generations.admit(&self.replication.node.image(), fence, partition);
+        let epoch = fence.map(admit).transpose()?;
         match topic {
             CONSUMER_OFFSETS => Ok(self.coordinators.write_group_markers(index, markers, None).await),
             // It has no transactional records, and its coordinator is its only writer.
@@ -92,7 +98,7 @@ impl MarkerWriter {
             _ => {
                 // A dormant replica is activated, because its marker fences delayed batches.
                 let replica = self.replication.replica(partition).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
-                let appended = replica.append_markers(&markers, None).map_err(|error| error.error_code())?;
+                let appended = replica.append_markers(&markers, epoch).map_err(|error| error.error_code())?;
                 // A refusal also depends on records that a failover may still remove.
                 replica.acknowledged(&appended.written, Acks::All).await.map_err(AckError::error_code)?;
                 let results = appended.results.into_iter();

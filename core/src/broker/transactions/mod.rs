@@ -11,6 +11,7 @@ mod batcher;
 mod connections;
 pub(crate) mod errors;
 mod hanging;
+mod late_markers;
 mod leaders;
 mod local;
 mod marker_sender;
@@ -33,13 +34,13 @@ use self::{
 pub(crate) use self::{
     batcher::join_without_stragglers,
     local::{AddPartitions, LocalCoordinators},
-    marker_sender::CoordinatorFenced,
     marker_writer::response as marker_response,
     unfinished::UnfinishedQuery,
 };
 pub(crate) use crate::broker::storage::layout::checkpoints::PartitionName;
 use crate::{
     broker::replication::Replication,
+    ids::NodeId,
     protocol::{
         errors::ErrorCode,
         transaction::Marker,
@@ -75,21 +76,17 @@ impl TransactionClient {
     }
 
     /// Sends a marker until each partition has replicated it or is deleted. Dropping the future ends the retries.
-    pub(crate) async fn send_markers(
-        &self,
-        marker: Marker,
-        partitions: Vec<PartitionName>,
-    ) -> Result<(), CoordinatorFenced> {
-        self.sender.send(marker, partitions).await
+    pub(crate) async fn send_markers(&self, marker: Marker, partitions: Vec<PartitionName>) {
+        self.sender.send(marker, partitions).await;
     }
 
-    /// Appends markers to partitions that this broker leads. Only a broker as the sender retries stragglers.
+    /// Appends markers to partitions that this broker leads. `sender` is set for a broker, which retries stragglers.
     pub(crate) async fn write_markers(
         &self,
         request: WriteTxnMarkersRequest,
-        is_from_broker: bool,
+        sender: Option<NodeId>,
     ) -> WriteTxnMarkersResponse {
-        self.writer.write(request, is_from_broker).await
+        self.writer.write(request, sender).await
     }
 
     /// Aborts the hanging transactions in the partitions that this broker leads, until it stops.

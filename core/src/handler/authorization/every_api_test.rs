@@ -226,7 +226,8 @@ fn own_codecs(name: &'static str) -> Vec<Case> {
     };
     let (result, version) = (TransactionResult::Abort, TransactionVersion::V0);
     let marker = Marker { producer, producer_epoch, coordinator_epoch: 0, result, version };
-    let markers = WriteTxnMarkersRequest { markers: vec![(marker, vec![(text(name), vec![0])])] };
+    let markers =
+        WriteTxnMarkersRequest { markers: vec![(marker, vec![(text(name), vec![0])])], fence: None };
     vec![
         case!(PRODUCE 3..=12, [topic(Write)], produce(named(name), batch(1)), ProduceResponse),
         case!(FETCH 4..=12, [topic(Read)], fetch(named(name)), FetchResponse),

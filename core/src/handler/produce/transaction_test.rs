@@ -217,13 +217,7 @@ async fn a_marker_during_the_verification_rejects_the_batch() {
     let (result, version) = (TransactionResult::Abort, TransactionVersion::V0);
     let marker =
         Marker { producer: alice.id, producer_epoch: alice.epoch, coordinator_epoch: 0, result, version };
-    cluster
-        .broker(2)
-        .transaction_client()
-        .unwrap()
-        .send_markers(marker, vec![("t".into(), 0)])
-        .await
-        .unwrap();
+    cluster.broker(2).transaction_client().unwrap().send_markers(marker, vec![("t".into(), 0)]).await;
     cluster.network.heal_all();
     assert_eq!(alice.receive().await, [Err(ErrorCode::INVALID_TXN_STATE)]);
 }

@@ -36,10 +36,10 @@ fn begin(
     let transactions = authorize(&request.caller).and_then(|()| {
         handlers.broker.transaction_client().cloned().ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)
     });
-    let is_from_broker = context.is_multiplexed();
+    let sender = context.hello.get().filter(|_| context.is_multiplexed()).map(|hello| hello.node);
     Ok(PendingResponse::later(async move {
         let response = match transactions {
-            Ok(transactions) => transactions.write_markers(requested, is_from_broker).await,
+            Ok(transactions) => transactions.write_markers(requested, sender).await,
             Err(error) => marker_response(&requested, |_, _, _| Some(error)),
         };
         request.respond_raw(&response, |buffer| response.encode(buffer, request.version))

@@ -100,8 +100,10 @@ pub async fn abort_hanging(
         result: TransactionResult::Abort,
         version: TransactionVersion::V0,
     };
-    let request =
-        WriteTxnMarkersRequest { markers: vec![(marker, vec![(text(topic), vec![open.partition])])] };
+    let request = WriteTxnMarkersRequest {
+        markers: vec![(marker, vec![(text(topic), vec![open.partition])])],
+        fence: None,
+    };
     let client = cluster.broker(open.leader).await?;
     let response = client.write_txn_markers(&request, WRITE_MARKERS_VERSION, REQUEST_TIMEOUT).await;
     let topics = cluster.check_result(&client, response)?.markers.into_iter().flat_map(|(_, topics)| topics);

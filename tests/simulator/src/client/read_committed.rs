@@ -52,5 +52,8 @@ pub(super) fn repeat_last_marker(topic: &Topic, index: i32, bytes: &[u8]) -> Opt
     let (producer, producer_epoch) = (batch.header().producer_id, batch.header().producer_epoch);
     let marker =
         Marker { producer, producer_epoch, coordinator_epoch, result, version: TransactionVersion::V2 };
-    Some(WriteTxnMarkersRequest { markers: vec![(marker, vec![(text(topic.name), vec![index])])] })
+    Some(WriteTxnMarkersRequest {
+        markers: vec![(marker, vec![(text(topic.name), vec![index])])],
+        fence: None,
+    })
 }

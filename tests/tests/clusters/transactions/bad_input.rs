@@ -198,7 +198,7 @@ impl Producer {
 
     fn write_marker(&self, marker: Marker) -> Result<(), ErrorCode> {
         let mut body = BytesMut::new();
-        WriteTxnMarkersRequest { markers: vec![(marker, vec![(text(self.topic), vec![0])])] }
+        WriteTxnMarkersRequest { markers: vec![(marker, vec![(text(self.topic), vec![0])])], fence: None }
             .encode(&mut body, 2);
         self.exchange(ApiKey::WRITE_TXN_MARKERS, 2, &body, |body| {
             let (_, topics) = head(WriteTxnMarkersResponse::decode(&body, 2).expect("a response").markers);
