@@ -178,7 +178,7 @@
 - section: DescribeQuorum, DescribeLogDirs
   quote: different numbers of records
   request: "DescribeLogDirs: all topics"
-  field: ["*/__consumer_offsets/*/partitionSize", "*/__transaction_state/*/partitionSize"]
+  field: "*/__consumer_offsets/*/partitionSize"
   kafka: "*"
   quorate: "*"
 

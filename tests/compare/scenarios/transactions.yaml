@@ -263,6 +263,10 @@
 
 - api: WriteTxnMarkers
   cases:
+    # A marker is decades younger than the records, and a fetch ends with its segment.
+    one segment: &oneSegment
+      _api: IncrementalAlterConfigs
+      resources: [{resourceType: 2, resourceName: topic, configs: [{name: segment.ms, value: 9000000000000}]}]
     first producer: *init
     second producer: *init
     produce: &produce
@@ -308,6 +312,7 @@
     timeoutMs: 30000
     topicData: [{name: topic, topicId: $topicId, partitionData: [{records: $2}]}]
   cases:
+    one segment: *oneSegment
     first producer: *init
     second producer: *init
     transactional id '$1': {_each: [["", *records], [unknown, *records]], transactionalId: $1}
@@ -344,6 +349,7 @@
 
 - api: Fetch
   cases:
+    one segment: *oneSegment
     # Offset 0 is aborted, 2 is committed, and 4 is in an open transaction.
     init: *init
     first: *produce
