@@ -47,6 +47,12 @@ impl Log {
         self.aborted.may_overlap(&range)
     }
 
+    /// True if the log has or had the marker of a transaction.
+    #[must_use]
+    pub fn has_markers(&self) -> bool {
+        self.aborted.has_markers()
+    }
+
     #[must_use]
     pub fn aborted_reader(&self) -> AbortedReader {
         self.aborted.reader(&self.files)

@@ -3,6 +3,9 @@
 //! A snapshot is written when a segment is rolled and with a full sync. It is never synced. A torn one
 //! has an invalid checksum; recovery then uses an older one. So those at the start of a segment are kept as long as it, and only
 //! the newest of the others.
+//!
+//! A log with markers also keeps the one before the newest as a *spare*. Its recovery starts at or below the high watermark and
+//! the recovery point, which lag behind the log end, and would otherwise read the whole active segment.
 
 use std::io::{self, IoSlice};
 
@@ -36,7 +39,7 @@ impl Log {
     /// Returns the newest snapshot and its offset, and removes those that are damaged or not needed.
     pub(super) fn load_newest_snapshot(&mut self) -> io::Result<(ProducerStates, Offset)> {
         let (producers, at) = self.newest_snapshot()?;
-        self.replace_snapshot(at)?;
+        self.snapshot.replace(at);
         Ok((producers, at))
     }
 
@@ -75,13 +78,15 @@ impl Log {
         written.and_then(|()| self.replace_snapshot(at)).map_err(|source| DiskFailure { path, source })
     }
 
-    /// Makes the snapshot at an offset the newest one, and removes the one before it unless a segment starts there.
+    /// Makes the snapshot at an offset the newest one, and removes the one that is not needed any more.
     fn replace_snapshot(&mut self, newest: Offset) -> io::Result<()> {
         let before = self.snapshot.replace(newest);
-        if before == newest || self.is_segment_start(before) {
+        let is_spare = self.has_markers() && before < newest;
+        let outdated = if is_spare { self.snapshot.replace_spare(before) } else { before };
+        if outdated == newest || self.is_segment_start(outdated) {
             return Ok(());
         }
-        self.files.remove(before, FileKind::Snapshot)
+        self.files.remove(outdated, FileKind::Snapshot)
     }
 
     fn is_segment_start(&self, offset: Offset) -> bool {
@@ -102,12 +107,14 @@ impl Log {
     }
 
     /// Returns the newest readable snapshot and its offset, or no producers and the start of the first segment.
-    fn newest_snapshot(&self) -> io::Result<(ProducerStates, Offset)> {
+    fn newest_snapshot(&mut self) -> io::Result<(ProducerStates, Offset)> {
         let mut offsets = self.list_snapshots()?;
         offsets.sort_unstable();
         while let Some(offset) = offsets.pop() {
             let path = file_path(&self.files.dir, offset, FileKind::Snapshot);
             if let Some(producers) = self.read_snapshot(offset)? {
+                let spare = offsets.pop_if(|_| self.has_markers());
+                self.snapshot.replace_spare(spare.unwrap_or_default());
                 let mut others = offsets.into_iter().filter(|at| !self.is_segment_start(*at));
                 others.try_for_each(|at| self.files.remove(at, FileKind::Snapshot))?;
                 return Ok((producers, offset));

@@ -10,6 +10,8 @@ pub(in crate::log) struct NewestSnapshot {
     offset: Offset,
     /// The size of the batches after it.
     uncovered_bytes: u64,
+    /// The snapshot before it, in a log with markers.
+    spare: Offset,
 }
 
 impl NewestSnapshot {
@@ -24,6 +26,12 @@ impl NewestSnapshot {
 
     /// Returns the offset of the previous snapshot.
     pub(in crate::log) fn replace(&mut self, offset: Offset) -> Offset {
-        std::mem::replace(self, Self { offset, uncovered_bytes: 0 }).offset
+        self.uncovered_bytes = 0;
+        std::mem::replace(&mut self.offset, offset)
+    }
+
+    /// Returns the offset of the previous spare snapshot.
+    pub(in crate::log) fn replace_spare(&mut self, offset: Offset) -> Offset {
+        std::mem::replace(&mut self.spare, offset)
     }
 }

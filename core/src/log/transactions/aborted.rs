@@ -85,7 +85,6 @@ impl AbortedTransactions {
             }
         }
         if let Some(indexes) = &mut self.0 {
-            indexes.truncate(recovery_point);
             indexes.add_missing(recovery_point..NO_END);
         }
         Ok(())
@@ -293,7 +292,7 @@ impl Indexes {
                 self.change += 1;
                 continue;
             };
-            match unless_damaged(files, base, TransactionIndex::open(files, base, &checksums))? {
+            match unless_damaged(files, base, TransactionIndex::open(files, base, &checksums, end))? {
                 Some(index) if segment == base => self.slot(base).index = Arc::new(index),
                 _ => complete_end = complete_end.min(segment),
             }

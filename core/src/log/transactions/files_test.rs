@@ -58,6 +58,32 @@ async fn synced_indexes_are_not_rebuilt_and_are_deleted_with_their_segments() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_start_with_checkpoints_below_the_newest_snapshot_reads_only_the_last_batches() {
+    for has_new_recovery_point in [true, false] {
+        let mut model = Model::new(0, LogConfig::default(), &aborts(200)).await;
+        // A replay of the segment would find this damage in the first marker.
+        let position = Data(1).encode(0).len() + Abort(1).encode(1).len() - 9;
+        model.disk.flip_bit(&model.files(".log")[0], position as u64, 0).unwrap();
+        for _ in 0..3 {
+            model.high_watermark = model.log.end;
+            model.sync(SyncScope::Full, &[]).await.unwrap();
+            model.write_checkpoint().unwrap();
+            model.append(&aborts(2)).unwrap();
+            model.snapshot().unwrap();
+            assert_eq!(model.files(".snapshot").len(), 2);
+            model.sync(SyncScope::Full, &[]).await.unwrap();
+            if has_new_recovery_point {
+                model.write_checkpoint().unwrap();
+            }
+            for _ in 0..2 {
+                restart(&mut model, Crash::Process);
+                model.check_all();
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn deleted_files_are_rebuilt_at_the_start() {
     let suffixes = [".txnindex", CHECKPOINT_FILE, ".snapshot"];
     for subset in 1..8 {

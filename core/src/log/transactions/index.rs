@@ -101,12 +101,18 @@ impl TransactionIndex {
         Self { base, blocks: Vec::new(), unwritten: Vec::new() }
     }
 
-    /// Reads the file. Fails unless it begins with blocks that have these checksums.
-    pub(super) fn open(files: &Files, base: Offset, checksums: &[BlockChecksum]) -> io::Result<Self> {
+    /// Reads the entries with a marker below `end`. Fails unless the file begins with blocks that have these checksums.
+    pub(super) fn open(
+        files: &Files,
+        base: Offset,
+        checksums: &[BlockChecksum],
+        end: Offset,
+    ) -> io::Result<Self> {
         let mut index = Self::new(base);
         for (at, checksum) in checksums.iter().enumerate() {
             let bytes = index.read_file(files, at, checksum.bytes())?;
-            verified(&bytes, *checksum)?.for_each(|aborted| _ = index.push(aborted));
+            let entries = verified(&bytes, *checksum)?.filter(|aborted| aborted.marker < end);
+            entries.for_each(|aborted| _ = index.push(aborted));
             index.unwritten = Vec::new();
         }
         Ok(index)

@@ -167,6 +167,13 @@ impl FutureLog {
     /// # Errors
     /// As [`SyncJob::run`](crate::log::SyncJob::run).
     pub async fn sync(&mut self) -> Result<(), DiskFailure> {
+        // The partition is closed while the copy is opened, which replays it from a snapshot below the high watermark.
+        if self.log.has_markers() && self.log.is_producer_snapshot_due() {
+            let written = self.log.write_producer_snapshot(&self.producers, self.log.end_offset());
+            if let Err(error) = written {
+                tracing::debug!("the producer state snapshot was not written: {error}");
+            }
+        }
         if let Some(job) = self.log.begin_sync(SyncScope::Full)? {
             job.run().await?;
             self.log.finish_sync(job);

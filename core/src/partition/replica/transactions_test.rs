@@ -336,3 +336,21 @@ async fn a_move_to_another_directory_keeps_transactions_and_guards() {
     assert_eq!((last_stable(&bench), aborted(bench.leader())), ([2; 3], vec![(0, 1), (2, 3)]));
     assert_eq!(append(&bench, &data(P, 5, 0), ended), STATE);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_moved_log_has_a_snapshot_close_below_its_high_watermark() {
+    let (bench, dir) = (bench(), PathBuf::from("/data/future-0"));
+    for epoch in 0..500 {
+        write(&bench, P, epoch, 0);
+        end(&bench, &[marker(P, epoch + 1, Commit)]);
+    }
+    let context = context(&bench);
+    let log = Log::create(&dir, TopicId::default(), LogConfig::default(), &context);
+    let mut future = FutureLog::new(bench.leader().clone(), log);
+    while future.copy_chunk().unwrap().has_more {}
+    future.sync().await.unwrap();
+    write(&bench, P, 500, 0);
+    assert!(bench.leader().close());
+    future.complete().unwrap();
+    assert!(context.disk.exists(&dir.join("00000000000000001000.snapshot")).unwrap());
+}
