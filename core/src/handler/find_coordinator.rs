@@ -9,7 +9,10 @@ use super::{
 };
 use crate::{
     coordinator::{group::partition_of_group, transaction::partition_of_transaction},
-    metadata::Image,
+    metadata::{
+        Image,
+        version::{self, MetadataVersion},
+    },
     protocol::{
         apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         bodies::{
@@ -58,9 +61,16 @@ fn begin(
             _ => None,
         };
         let is_any_allowed = |kind| keys.iter().any(|key| caller.may(Operation::Describe, (kind, &**key)));
-        let image = match coordinated.filter(|(_, kind)| is_any_allowed(*kind)) {
-            Some((topic, _)) => handlers.image_with(topic, &context).await,
+        let allowed = coordinated.filter(|(_, kind)| is_any_allowed(*kind)).map(|(topic, _)| topic);
+        let image = match allowed {
+            Some(topic) => handlers.image_with(topic, &context).await,
             None => handlers.broker.image_arc(),
+        };
+        let upgrade = match allowed {
+            Some(InternalTopic::Transactions) if handlers.broker.is_image_loaded() => {
+                report_pending_upgrade(&image)
+            }
+            _ => None,
         };
         let found = keys.into_iter().map(|key| {
             let found = match coordinated {
@@ -72,7 +82,7 @@ fn begin(
                     .and(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)),
                 None => Err(ErrorCode::INVALID_REQUEST),
             };
-            found.unwrap_or_else(unavailable).with_key(key)
+            found.unwrap_or_else(|error| unavailable(error, upgrade.as_deref())).with_key(key)
         });
         request.respond(&response(found.collect(), request.version))
     }))
@@ -96,9 +106,21 @@ fn find(image: &Image, topic: InternalTopic, key: &str, listener: &str) -> Resul
         .with_port(endpoint.port.into()))
 }
 
-fn unavailable(error: ErrorCode) -> Coordinator {
+/// Logs and returns the reason why a cluster with nodes of an earlier release has no transaction coordinator. Producers retry
+/// without a message of their own.
+fn report_pending_upgrade(image: &Image) -> Option<String> {
+    let (finalized, required) = (version::of(image).level(), MetadataVersion::Transactions.level());
+    (finalized < required).then(|| {
+        let reason = format!("a transaction requires metadata version {required}, and the cluster has {finalized}: upgrade all nodes");
+        tracing::warn!("transactions are not available: {reason}");
+        reason
+    })
+}
+
+fn unavailable(error: ErrorCode, reason: Option<&str>) -> Coordinator {
+    let reason = reason.filter(|_| error == ErrorCode::COORDINATOR_NOT_AVAILABLE);
     let coordinator = Coordinator::default().with_node_id((-1).into()).with_port(-1).with_error_code(error.0);
-    coordinator.with_error_message(Some(text(denial_message(error))))
+    coordinator.with_error_message(Some(text(reason.unwrap_or(denial_message(error)))))
 }
 
 fn response(mut coordinators: Vec<Coordinator>, version: i16) -> FindCoordinatorResponse {
@@ -107,9 +129,11 @@ fn response(mut coordinators: Vec<Coordinator>, version: i16) -> FindCoordinator
         return response.with_coordinators(coordinators);
     }
     let Some(only) = coordinators.pop() else { return response };
+    let message =
+        if only.error_code == 0 { Some(text(denial_message(ErrorCode::NONE))) } else { only.error_message };
     response
         .with_error_code(only.error_code)
-        .with_error_message(Some(text(denial_message(ErrorCode(only.error_code)))))
+        .with_error_message(message)
         .with_node_id(only.node_id)
         .with_host(only.host)
         .with_port(only.port)

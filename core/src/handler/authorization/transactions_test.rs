@@ -7,7 +7,7 @@ use crate::{
         Image,
         internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE},
         security::{Operation::Describe, PermissionType::Allow, ResourceType},
-        version::TRANSACTION_VERSION,
+        version::{FEATURE, TRANSACTION_VERSION},
     },
     protocol::{
         bodies::{
@@ -199,4 +199,15 @@ async fn the_topic_is_created_neither_for_a_stranger_nor_during_an_upgrade() {
     assert_eq!(codes(&response), [ErrorCode::COORDINATOR_NOT_AVAILABLE]);
     secured.settle().await;
     assert!(secured.controller().image().topic(TRANSACTION_STATE).is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_producer_gets_the_metadata_version_that_it_waits_for() {
+    let secured = Secured::start().await;
+    let mut image = Image::clone(&secured.cluster.broker(1).image_arc());
+    image.features.insert(FEATURE.into(), 12);
+    secured.cluster.broker(1).publish(image.into());
+    let find = message!(FindCoordinatorRequest { key = x().0, key_type = 1 });
+    let response = secured.connect(1, "INTERNAL", "admin").call(&find, 3).await;
+    assert!(response.error_message.unwrap().contains("requires metadata version 13"));
 }

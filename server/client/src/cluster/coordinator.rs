@@ -68,11 +68,11 @@ impl CoordinatorKey<'_> {
         let subject = self.to_string();
         match (self, code) {
             (Self::Transaction(_), ErrorCode::COORDINATOR_NOT_AVAILABLE | ErrorCode::NOT_COORDINATOR) => {
-                let cause =
-                    message.filter(|message| !message.is_empty()).map(|message| format!(" ({message})"));
-                Err(AttemptError::Retriable(
-                    no_coordinator(&subject, TRANSACTION_STATE) + &cause.unwrap_or_default(),
-                ))
+                let reason = message.filter(|message| !message.is_empty() && Some(*message) != code.name());
+                Err(AttemptError::Retriable(match reason {
+                    Some(reason) => format!("{subject}: {reason}"),
+                    None => format!("{} ({code})", no_coordinator(&subject, TRANSACTION_STATE)),
+                }))
             }
             _ => AttemptError::check(code, &subject, message),
         }
