@@ -43,5 +43,6 @@ pub mod topics;
 pub mod transaction;
 pub mod txn_offset_commit;
 pub mod unbuffered;
+pub mod unfinished_transactions;
 pub mod validate;
 pub mod write_txn_markers;

@@ -10,7 +10,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use super::{connections::Connections, local::LocalCoordinators, unfinished::UnfinishedQuery};
+use super::{connections::Connections, local::LocalCoordinators};
 use crate::{
     broker::{node::NodeContext, replication::Replication},
     ids::ProducerId,
@@ -23,6 +23,7 @@ use crate::{
     protocol::{
         errors::ErrorCode,
         transaction::{Marker, TransactionResult, TransactionVersion},
+        unfinished_transactions::UnfinishedQuery,
     },
 };
 

@@ -16,7 +16,6 @@ mod leaders;
 mod local;
 mod marker_sender;
 mod marker_writer;
-mod unfinished;
 
 #[cfg(test)]
 mod hanging_test;
@@ -35,7 +34,6 @@ pub(crate) use self::{
     batcher::join_without_stragglers,
     local::{AddPartitions, LocalCoordinators},
     marker_writer::response as marker_response,
-    unfinished::UnfinishedQuery,
 };
 pub(crate) use crate::broker::storage::layout::checkpoints::PartitionName;
 use crate::{

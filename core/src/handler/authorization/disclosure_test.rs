@@ -2,7 +2,6 @@
 
 use super::testing::{AUDITED, Secured, fetch, message, named, offset_commit, offset_fetch};
 use crate::{
-    broker::transactions::UnfinishedQuery,
     ids::ProducerId,
     metadata::security::{CLUSTER_NAME, Operation::*, PermissionType::Allow, ResourceType::*},
     protocol::{
@@ -11,6 +10,7 @@ use crate::{
         errors::ErrorCode,
         offset_fetch::OffsetFetchResponse,
         topics::TopicRef,
+        unfinished_transactions::UnfinishedQuery,
     },
 };
 
@@ -21,7 +21,7 @@ fn metadata(topic: MetadataRequestTopic) -> MetadataRequest {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_broker_finds_transactions_by_their_producer() {
+async fn a_user_without_a_permission_on_the_cluster_finds_no_transaction_by_its_producer() {
     let secured = Secured::start().await;
     let request = UnfinishedQuery { index: 0, producers: [ProducerId(0)].into() }.request();
     let denied = UnfinishedQuery::response(Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED));

@@ -2,11 +2,13 @@
 
 use super::testing::{Secured, message};
 use crate::{
+    coordinator::transaction::partition_of_transaction,
     handler::testing::Peer,
+    ids,
     metadata::{
         Image,
         internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE},
-        security::{Operation::Describe, PermissionType::Allow, ResourceType},
+        security::{CLUSTER_NAME, Operation::Describe, PermissionType::Allow, ResourceType},
         version::{FEATURE, TRANSACTION_VERSION},
     },
     protocol::{
@@ -16,6 +18,7 @@ use crate::{
         },
         errors::ErrorCode,
         response_errors::ResponseErrors,
+        unfinished_transactions::UnfinishedQuery,
     },
 };
 
@@ -185,6 +188,20 @@ async fn responses_omit_hidden_ids_and_topics() {
         let listed = producer.connect(user).call(&ListTransactionsRequest::default(), 2).await;
         assert_eq!(listed.transaction_states.len(), count);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_operator_finds_the_partitions_of_a_hidden_id_without_its_name() {
+    let mut producer = Producer::start().await;
+    producer.add(&[("orders", 0)]).await;
+    producer.secured.add("alice", Allow, &[(Describe, ResourceType::Cluster, CLUSTER_NAME)]).await;
+    let index = partition_of_transaction(&producer.secured.controller().image(), "x").unwrap().index;
+    let id = ids::ProducerId(producer.id.0);
+    let request = UnfinishedQuery { index, producers: [id].into() }.request();
+    let response = producer.connect("alice").call(&request, 0).await;
+    assert_eq!(UnfinishedQuery::partitions(&response), Ok([(id, "orders", 0)].into()));
+    let found = &response.transaction_states[0];
+    assert!(found.transactional_id.is_empty() && found.transaction_state.is_empty());
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use crate::{
-    broker::transactions::UnfinishedQuery,
     controller::distinct,
     coordinator::transaction::request::{DescribeTransaction, DescribedTransaction, ListTransactions},
     handler::{
@@ -18,6 +17,7 @@ use crate::{
             text, topic_name,
         },
         errors::ErrorCode,
+        unfinished_transactions::UnfinishedQuery,
     },
     security::authorizer::{Caller, Cluster, Operation},
 };
@@ -69,18 +69,22 @@ async fn describe(
     Ok(state)
 }
 
-/// Serves a broker, which aborts what the result lacks. So no ACL filters it. Finished transactions have no partitions.
+/// Serves a broker or an operator, which aborts what the result lacks. So no ACL filters it, and it has only producer ids and
+/// partitions: Describe on the cluster shows the names of all topics anyway. Finished transactions have no partitions.
 async fn unfinished(
     handlers: &Handlers,
     caller: &Caller,
     UnfinishedQuery { index, producers }: UnfinishedQuery,
 ) -> Result<Vec<TransactionState>, ErrorCode> {
-    caller.check(Operation::ClusterAction, Cluster)?;
+    let is_broker = caller.may(Operation::ClusterAction, Cluster);
+    caller.check(if is_broker { Operation::ClusterAction } else { Operation::Describe }, Cluster)?;
     let list = ListTransactions { producer_ids: Arc::new(producers), ..ListTransactions::default() };
     let mut states = Vec::new();
     for listed in handlers.broker.call_transaction_partition(index, list).await? {
         let call = DescribeTransaction { transactional_id: listed.transactional_id };
-        states.push(state(handlers.broker.call_transaction_partition(index, call).await?));
+        let found = state(handlers.broker.call_transaction_partition(index, call).await?);
+        states
+            .push(TransactionState::default().with_producer_id(found.producer_id).with_topics(found.topics));
     }
     Ok(states)
 }

@@ -137,13 +137,11 @@ impl<'a> Access<'a> {
             TransactionTarget::Id(id) => {
                 access.with(if is_abort { "Write" } else { "Describe" }, TransactionalId, Names::One(id))
             }
-            TransactionTarget::Topic(topic, _) => {
-                let access = access
-                    .with("Read", Topic, Names::One(topic))
-                    .with("Describe", Topic, Names::One(TRANSACTION_STATE))
-                    .on_all("Describe", TransactionalId);
-                if is_abort { access.on_all("Alter", Cluster) } else { access }
-            }
+            TransactionTarget::Topic(topic, _) => access
+                .with("Read", Topic, Names::One(topic))
+                .with("Describe", Topic, Names::One(TRANSACTION_STATE))
+                .on_all("Describe", TransactionalId)
+                .on_all(if is_abort { "Alter" } else { "Describe" }, Cluster),
         }
     }
 

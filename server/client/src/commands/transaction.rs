@@ -84,6 +84,7 @@ async fn describe_topic(
     let rows = found.into_iter().map(|(open, owner)| {
         let (state, id) = match owner {
             Owner::Id { id, state } => (state, id),
+            Owner::Hidden => ("hidden".to_owned(), String::new()),
             Owner::Hanging => ("hanging".to_owned(), String::new()),
             Owner::Unknown => ("unknown".to_owned(), String::new()),
         };
@@ -107,10 +108,10 @@ async fn abort_hanging(
     topic: &str,
     partition: Option<i32>,
 ) -> Result<(), AttemptError> {
-    let (mut has_aborted, mut first_id) = (false, None);
+    let (mut has_aborted, mut first_owner) = (false, None);
     for (open, owner) in transactions::open_in(cluster, topic, partition).await? {
         match owner {
-            Owner::Id { id, .. } => first_id = first_id.or(Some(id)),
+            Owner::Id { .. } | Owner::Hidden => first_owner = first_owner.or(Some(owner)),
             Owner::Unknown => return Err(AttemptError::Retriable(missing_coordinator())),
             Owner::Hanging => {
                 transactions::abort_hanging(cluster, topic, &open).await?;
@@ -124,20 +125,26 @@ async fn abort_hanging(
             }
         }
     }
-    match first_id {
+    match first_owner {
         _ if has_aborted => {}
         None => outputln!("no transaction is open"),
-        Some(id) => {
+        Some(Owner::Id { id, .. }) => {
             return Err(AttemptError::Fatal(format!(
                 "no transaction is hanging; to abort the first open one in all its partitions: quorate transaction abort {}{}",
                 if id.starts_with('-') { "-- " } else { "" },
                 quoted(&id)
             )));
         }
+        Some(_) => {
+            return Err(AttemptError::Fatal(
+                "no transaction is hanging; the first open one has an id that this user may not describe"
+                    .to_owned(),
+            ));
+        }
     }
     Ok(())
 }
 
 fn missing_coordinator() -> String {
-    format!("a partition of {TRANSACTION_STATE} has no leader, or a new one; run 'quorate doctor'")
+    format!("a partition of {TRANSACTION_STATE} has no leader; run 'quorate doctor'")
 }

@@ -13,7 +13,9 @@ use crate::cluster::{AttemptError, ClusterClient, CoordinatorKey};
 /// Describes the ongoing or last transaction of an id. An unknown id is an error.
 pub async fn describe(cluster: &mut ClusterClient, id: &str) -> Result<TransactionState, AttemptError> {
     let key = CoordinatorKey::Transaction(id);
-    let described = key.call(cluster, &describe_request(id)).await?.transaction_states.pop();
+    let request =
+        DescribeTransactionsRequest::default().with_transactional_ids(vec![TransactionalId(text(id))]);
+    let described = key.call(cluster, &request).await?.transaction_states.pop();
     let described =
         described.ok_or_else(|| AttemptError::Fatal(format!("{key}: missing in the response")))?;
     key.check(ErrorCode(described.error_code), None)?;
@@ -50,8 +52,4 @@ pub async fn abort(cluster: &mut ClusterClient, id: &str) -> Result<(), String> 
             error => key.check(error, None),
         });
     aborted.await
-}
-
-pub(super) fn describe_request(id: &str) -> DescribeTransactionsRequest {
-    DescribeTransactionsRequest::default().with_transactional_ids(vec![TransactionalId(text(id))])
 }

@@ -1,14 +1,11 @@
 //! Lists the transactional ids of all coordinators.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use quorate_metadata::internal_topics::TRANSACTION_STATE;
-use quorate_protocol::{
-    bodies::{ListTransactionsRequest, metadata_response::MetadataResponsePartition},
-    errors::ErrorCode,
-};
+use quorate_protocol::{bodies::ListTransactionsRequest, errors::ErrorCode};
 
-use crate::cluster::{AttemptError, ClusterClient, topics_request};
+use crate::cluster::{AttemptError, ClusterClient};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedTransaction {
@@ -21,8 +18,7 @@ pub struct ListedTransaction {
 pub struct TransactionList {
     /// The ids that the client may describe.
     pub ids: BTreeMap<String, ListedTransaction>,
-    /// False if a partition of `__transaction_state` had no leader, or has moved between the requests. True also if the client
-    /// may not describe that topic.
+    /// False if a partition of `__transaction_state` has no leader. True also if the client may not describe that topic.
     pub is_complete: bool,
 }
 
@@ -31,33 +27,33 @@ pub async fn list(
     cluster: &mut ClusterClient,
     request: &ListTransactionsRequest,
 ) -> Result<TransactionList, AttemptError> {
-    let (mut ids, mut listed_partitions, mut partition_count) = (BTreeMap::new(), BTreeSet::new(), 0);
+    let mut ids = BTreeMap::new();
+    let is_complete = match coordinators(cluster).await {
+        // There are no ids, and brokers of an earlier release would close the connection.
+        Ok(coordinators) if coordinators.is_empty() => return Ok(TransactionList { ids, is_complete: true }),
+        Err(AttemptError::Denied(_)) => true,
+        coordinators => coordinators?.iter().all(|(_, leader)| leader.is_some()),
+    };
     for node in cluster.brokers().await? {
-        let before = state_partitions(cluster, node).await?;
         let response = cluster.send_to(node, request).await?;
         AttemptError::check(
             ErrorCode(response.error_code),
             &format!("the transactions of broker {node}"),
             None,
         )?;
-        let after = state_partitions(cluster, node).await?;
-        partition_count = partition_count.max(after.len());
-        let led =
-            after.iter().filter(|partition| partition.leader_id.0 == node && before.contains(partition));
-        listed_partitions.extend(led.map(|partition| partition.partition_index));
         ids.extend(response.transaction_states.into_iter().map(|listed| {
             let (state, producer_id) = (listed.transaction_state.to_string(), listed.producer_id.0);
             (listed.transactional_id.to_string(), ListedTransaction { state, producer_id, coordinator: node })
         }));
     }
-    Ok(TransactionList { ids, is_complete: listed_partitions.len() == partition_count })
+    Ok(TransactionList { ids, is_complete })
 }
 
-/// The partitions of `__transaction_state` in the metadata of one broker, which selects the ids that this broker lists.
-async fn state_partitions(
+/// The partitions of `__transaction_state` with their reachable leaders.
+pub(super) async fn coordinators(
     cluster: &mut ClusterClient,
-    node: i32,
-) -> Result<Vec<MetadataResponsePartition>, AttemptError> {
-    let response = cluster.send_to(node, &topics_request(Some(vec![TRANSACTION_STATE.to_owned()]))).await?;
-    Ok(response.topics.into_iter().flat_map(|topic| topic.partitions).collect())
+) -> Result<Vec<(i32, Option<i32>)>, AttemptError> {
+    let topics = cluster.existing_topics([&TRANSACTION_STATE.to_owned()]).await?;
+    let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+    Ok(partitions.map(|partition| (partition.index, partition.reachable_leader().ok())).collect())
 }

@@ -1,6 +1,6 @@
 //! The open transactions of partitions, and the abort of those that no coordinator ends (KIP-664).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_consensus::ids::ProducerId;
 use quorate_metadata::internal_topics::TRANSACTION_STATE;
@@ -11,14 +11,15 @@ use quorate_protocol::{
     },
     errors::ErrorCode,
     transaction::{Marker, TransactionResult, TransactionVersion},
+    unfinished_transactions::UnfinishedQuery,
     write_txn_markers::WriteTxnMarkersRequest,
 };
 
 use super::{
-    coordinator::{describe, describe_request},
-    list::list,
+    coordinator::describe,
+    list::{coordinators, list},
 };
-use crate::cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, is_denial};
+use crate::cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT};
 
 /// The version without a transaction version, whose marker may have the epoch of the open transaction.
 const WRITE_MARKERS_VERSION: i16 = 1;
@@ -41,6 +42,8 @@ pub enum Owner {
         id: String,
         state: String,
     },
+    /// A coordinator has the transaction, under an id that the client may not describe.
+    Hidden,
     /// No coordinator has the partition in a transaction of this producer.
     Hanging,
     /// A coordinator is not available.
@@ -53,7 +56,7 @@ pub async fn open_in(
     topic: &str,
     partition: Option<i32>,
 ) -> Result<Vec<(OpenTransaction, Owner)>, AttemptError> {
-    let before = describe_producers(cluster, topic, partition).await?;
+    let mut before = describe_producers(cluster, topic, partition).await?;
     if before.is_empty() {
         return Ok(Vec::new());
     }
@@ -71,20 +74,25 @@ pub async fn open_in(
             .flat_map(|added| &added.partitions);
         owners.extend(indexes.map(|index| ((described.producer_id.0, *index), owner.clone())));
     }
+    // The search needs a permission on the cluster, so it omits the transactions that have ended.
+    let still_open = describe_producers(cluster, topic, partition).await?;
+    before
+        .retain(|open| still_open.contains(open) || owners.contains_key(&(open.producer_id, open.partition)));
+    let unlisted = before.iter().filter(|open| !owners.contains_key(&(open.producer_id, open.partition)));
+    let unlisted: BTreeSet<_> = unlisted.map(|open| ProducerId(open.producer_id)).collect();
+    let is_complete =
+        unlisted.is_empty() || add_hidden_owners(cluster, topic, &unlisted, &mut owners).await?;
     // A transaction that has ended meanwhile has no owner either.
     let after = describe_producers(cluster, topic, partition).await?;
-    let mut found = Vec::new();
-    for open in before {
-        match owners.remove(&(open.producer_id, open.partition)) {
-            Some(owner) => found.push((open, owner)),
+    let found =
+        before.into_iter().filter_map(|open| match owners.remove(&(open.producer_id, open.partition)) {
+            Some(owner) => Some((open, owner)),
             None if after.contains(&open) => {
-                check_all_ids_visible(cluster).await?;
-                found.push((open, if listed.is_complete { Owner::Hanging } else { Owner::Unknown }));
+                Some((open, if is_complete { Owner::Hanging } else { Owner::Unknown }))
             }
-            None => {}
-        }
-    }
-    Ok(found)
+            None => None,
+        });
+    Ok(found.collect())
 }
 
 /// Writes an abort marker to one partition. This tears a transaction whose owner is not [`Owner::Hanging`].
@@ -114,14 +122,32 @@ pub async fn abort_hanging(
     AttemptError::check(error, &subject(topic, open.partition), None)
 }
 
-/// Brokers omit the ids that a client may not describe, so their transactions would look hanging. Only a client that may
-/// describe all ids may describe a random one.
-async fn check_all_ids_visible(cluster: &mut ClusterClient) -> Result<(), AttemptError> {
-    cluster.existing_topics([&TRANSACTION_STATE.to_owned()]).await?;
-    let request = describe_request(&format!("quorate-probe-{}", cluster.runtime.rng.uuid()));
-    let described = cluster.send(&request).await?.transaction_states;
-    let denial = described.iter().map(|state| ErrorCode(state.error_code)).find(|error| is_denial(*error));
-    denial.map_or(Ok(()), |error| Err(AttemptError::new(error, "the list of all transactional ids", None)))
+/// Requests the transactions of `producers` from each coordinator, as a leader does before it aborts one. Returns false if a
+/// partition of `__transaction_state` has no coordinator.
+async fn add_hidden_owners(
+    cluster: &mut ClusterClient,
+    topic: &str,
+    producers: &BTreeSet<ProducerId>,
+    owners: &mut BTreeMap<(i64, i32), Owner>,
+) -> Result<bool, AttemptError> {
+    let coordinators = coordinators(cluster).await?;
+    for &(index, leader) in &coordinators {
+        let Some(leader) = leader else { continue };
+        let request = UnfinishedQuery { index, producers: producers.clone() }.request();
+        let response = cluster.send_to(leader, &request).await?;
+        let unfinished = UnfinishedQuery::partitions(&response).map_err(|error| {
+            let subject = "the search for hanging transactions";
+            if error.is_retriable() {
+                AttemptError::Retriable(format!("{subject}: {TRANSACTION_STATE}-{index}: {error}"))
+            } else {
+                AttemptError::new(error, subject, None)
+            }
+        })?;
+        for (producer, _, partition) in unfinished.into_iter().filter(|(_, name, _)| *name == topic) {
+            owners.entry((producer.0, partition)).or_insert(Owner::Hidden);
+        }
+    }
+    Ok(coordinators.iter().all(|(_, leader)| leader.is_some()))
 }
 
 async fn describe_producers(

@@ -88,19 +88,20 @@ fn only_a_transaction_without_a_coordinator_is_aborted_in_its_partition() {
     let cluster = start();
     transact(&cluster, "lost", "orders", &["a"]);
     run(&cluster, "produce orders --partition 0 --value b");
-    // This user may write markers, and does not see the transactional id.
-    run(&cluster, "acl add alice --operation Alter --cluster");
     run(&cluster, "acl add alice --operation Read --topic *");
-    assert_fails(
-        &cluster,
-        "alice",
-        "transaction abort --topic orders",
-        "all transactional ids: permission denied",
-    );
+    assert_fails(&cluster, "alice", "transaction describe --topic orders", "--operation Describe --cluster");
+    // This user may write markers, and sees every transactional id but this one.
+    run(&cluster, "acl add alice --operation Alter --cluster");
+    run(&cluster, "acl add alice --operation Describe --transactional-id *");
+    run(&cluster, "acl add alice --deny --operation Describe --transactional-id lost");
+    assert!(run_as(&cluster, "alice", "transaction describe --topic orders").unwrap().ends_with(" hidden"));
+    assert_fails(&cluster, "alice", "transaction abort --topic orders", "no transaction is hanging");
     assert_eq!(run(&cluster, READ_COMMITTED), "");
 
     run(&cluster, "topic delete __transaction_state");
     assert_prints(&cluster, "transaction describe --topic orders", "hanging");
+    // This creates the topic again, with coordinators that lack the id.
+    assert_fails(&cluster, ADMIN, "transaction describe lost", "unknown transactional id");
     assert_prints(&cluster, "transaction abort --topic orders --partition 0", "at offset 0 of partition 0");
     assert_eq!(run(&cluster, READ_COMMITTED), "b");
 }

@@ -1,48 +1,50 @@
-//! A broker's request for the unfinished transactions of producers, in a tagged field of DescribeTransactions.
+//! A request for the unfinished transactions of producers, in a tagged field of DescribeTransactions.
 //!
-//! ListTransactions cannot prove that there is none: it omits a coordinator that moves between two brokers' responses.
+//! ListTransactions cannot prove that there is none: it omits the ids that ACLs hide, and a coordinator that moves between two
+//! brokers' responses.
 
 use std::collections::BTreeSet;
 
 use bytes::{Buf as _, Bytes};
+use quorate_consensus::ids::ProducerId;
 
-use crate::{
-    ids::ProducerId,
-    protocol::{
-        bodies::{
-            DescribeTransactionsRequest, DescribeTransactionsResponse,
-            describe_transactions_response::TransactionState,
-        },
-        errors::ErrorCode,
+use super::{
+    bodies::{
+        DescribeTransactionsRequest, DescribeTransactionsResponse,
+        describe_transactions_response::TransactionState,
     },
+    errors::ErrorCode,
 };
 
 /// In the request, the partition as `i32` and each producer as `i64`. In the response, the error code.
 const TAG_UNFINISHED: i32 = 10_000;
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct UnfinishedQuery {
+pub struct UnfinishedQuery {
     /// The partition of `__transaction_state`.
-    pub(crate) index: i32,
-    pub(crate) producers: BTreeSet<ProducerId>,
+    pub index: i32,
+    pub producers: BTreeSet<ProducerId>,
 }
 
 impl UnfinishedQuery {
-    pub(crate) fn request(&self) -> DescribeTransactionsRequest {
+    #[must_use]
+    pub fn request(&self) -> DescribeTransactionsRequest {
         let producers = self.producers.iter().flat_map(|producer| producer.0.to_be_bytes());
         let field = self.index.to_be_bytes().into_iter().chain(producers).collect();
         DescribeTransactionsRequest::default().with_unknown_tagged_field(TAG_UNFINISHED, field)
     }
 
     /// Returns `None` for a request without a valid query.
-    pub(crate) fn of(request: &DescribeTransactionsRequest) -> Option<Self> {
+    #[must_use]
+    pub fn of(request: &DescribeTransactionsRequest) -> Option<Self> {
         let (index, producers) = request.unknown_tagged_fields.get(&TAG_UNFINISHED)?.split_first_chunk()?;
         let (producers @ [_, ..], []) = producers.as_chunks() else { return None };
         let producers = producers.iter().map(|id| ProducerId(i64::from_be_bytes(*id))).collect();
         Some(Self { index: i32::from_be_bytes(*index), producers })
     }
 
-    pub(crate) fn response(states: Result<Vec<TransactionState>, ErrorCode>) -> DescribeTransactionsResponse {
+    #[must_use]
+    pub fn response(states: Result<Vec<TransactionState>, ErrorCode>) -> DescribeTransactionsResponse {
         let error = states.as_ref().err().unwrap_or(&ErrorCode::NONE).0.to_be_bytes();
         DescribeTransactionsResponse::default()
             .with_transaction_states(states.unwrap_or_default())
@@ -50,7 +52,10 @@ impl UnfinishedQuery {
     }
 
     /// Returns producer, topic and index of each partition in a response.
-    pub(super) fn partitions(
+    ///
+    /// # Errors
+    /// That of the coordinator, or UNSUPPORTED_VERSION if the broker has ignored the query.
+    pub fn partitions(
         response: &DescribeTransactionsResponse,
     ) -> Result<BTreeSet<(ProducerId, &str, i32)>, ErrorCode> {
         let error = response
