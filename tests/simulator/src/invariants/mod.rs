@@ -34,7 +34,7 @@
 //! | 26 | assignment of replicas to log directories | not applicable: nodes have one log directory here; 12 and 14 cover its loss | |
 //! | 27 | batches of a producer are in sequence; a duplicate gets the offset of the first | `scan`, producers, `convergence` | `ForgetsProducers`, `TrustsNewProducers` |
 //! | 28 | batches of an old producer epoch are rejected | producers, `scan` | `TakesOldEpochs` |
-//! | 29 | `read_committed` returns all records of a committed transaction, and none of an aborted one | `transactions`, `transaction_scan` | `TakesLateMarkers`, `TakesLateEnds`, `ListsEarlierAborts`, `GuardOutlivesMarker` |
+//! | 29 | `read_committed` returns all records of a committed transaction, and none of an aborted one | `transactions`, `transaction_scan` | `TakesLateMarkers`, `TakesLateEnds`, `ListsEarlierAborts` |
 //! | 30 | last stable offset and aborted transactions agree with the batches; no transaction hangs | `transaction_scan`, `transactions`, `convergence` | `ForgetsTransactions`, `StableTooEarly`, `TrustsSnapshot` |
 //! | 31 | the offsets of a transaction take effect if and only if it commits | `transactions` | `PublishesAbortedOffsets`, `HidesPendingOffsets` |
 //! | 32 | a transaction coordinator responds and sends markers only after its records are committed | `transactions`, producers | `EndsUncommitted`, `MarksUncommitted` |

@@ -30,7 +30,7 @@ pub(super) struct LogScan {
     /// The last offset of each producer, from its state.
     pub(super) last_offsets: Vec<(ProducerId, Offset)>,
     pub(super) transactions: TransactionScan,
-    /// The last epoch of each producer in the records of a transaction coordinator.
+    /// The last epoch of each producer in the committed records of a transaction coordinator.
     pub(super) stored_epochs: BTreeMap<ProducerId, i16>,
 }
 
@@ -115,7 +115,7 @@ impl LogScan {
                 let is_visible = commit < self.progress.high_watermark;
                 keyed.push(KeyedRecord { key, offset, has_value: record.value.is_some(), is_visible });
             }
-            if *replica.topic == *TRANSACTIONS.name {
+            if *replica.topic == *TRANSACTIONS.name && offset < self.progress.high_watermark.0 {
                 self.stored_epochs.extend(record.value.and_then(stored_epoch));
             }
         }

@@ -13,7 +13,7 @@ use crate::{
     topics::{AGAIN, BRIEF, LATEST, LEDGER, OFFSETS, TRANSACTIONS, Topic},
 };
 
-/// Every producer epoch in a response or in a partition is in the coordinator's log on all members of its ISR. In version 2,
+/// Every producer epoch in a response or in a partition is in a committed record of the coordinator. In version 2,
 /// the epoch of a marker first appears in the record that decides the outcome.
 pub(super) fn check_coordinator(
     cluster: &SimulatedCluster,
@@ -21,15 +21,20 @@ pub(super) fn check_coordinator(
 ) -> Result<(), Violation> {
     let (image, history) = (cluster.expected.newest(), cluster.history.lock());
     let Some(id) = intact_partition(cluster, &TRANSACTIONS) else { return Ok(()) };
-    let is_in_sync = |node| image.partition(id).is_some_and(|partition| partition.isr.contains(node));
-    for (node, log) in scans.get(&id).into_iter().flatten().filter(|(node, _)| is_in_sync(node)) {
+    // A new leader's high watermark may be below that of the previous one until it reaches the start of the epoch.
+    let has_high_watermark = |LogScan { progress, epochs, .. }: &LogScan| {
+        progress.leads
+            && image.partition(id).is_some_and(|partition| partition.leader_epoch == progress.leader_epoch)
+            && epochs.last().is_some_and(|epoch| epoch.start <= progress.high_watermark)
+    };
+    for (node, log) in scans.get(&id).into_iter().flatten().filter(|(_, log)| has_high_watermark(log)) {
         let written = scans.values().flatten().flat_map(|(_, scan)| &scan.transactions.epochs);
         for (producer, epoch) in written.chain(&history.transactions.epochs) {
             let stored = log.stored_epochs.get(producer);
             ensure!(
                 32,
                 stored >= Some(epoch),
-                "epoch {epoch} of producer {producer} is in use, but the coordinator's log on node {node} has {stored:?}"
+                "epoch {epoch} of producer {producer} is in use, but the coordinator on node {node} has committed {stored:?}"
             );
         }
     }

@@ -105,12 +105,12 @@ impl TransactionalProducer {
     /// Returns `None` if the next transaction needs a new epoch.
     async fn transact(&mut self, transaction: &mut Transaction) -> Option<()> {
         let is_last = self.sender.history.lock().finishing;
+        if is_last || self.below(3) == 0 {
+            self.consume(transaction).await?;
+        }
         for _ in 0..=self.below(3) {
             let request = self.prepare_write(transaction).await?;
             self.send(request).await?;
-        }
-        if is_last || self.below(3) == 0 {
-            self.consume(transaction).await?;
         }
         let ending = match self.below(40) {
             _ if is_last => Ending::Commit,

@@ -18,9 +18,6 @@ use crate::{
 /// Time in which a request is retried.
 const RETRY_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// One of so many requests has a delayed duplicate.
-const REQUESTS_PER_DUPLICATE: u64 = 8;
-
 /// Errors after which a client does not repeat the request.
 const FINAL_ERRORS: [ErrorCode; 7] = [
     ErrorCode::PRODUCER_FENCED,
@@ -40,9 +37,7 @@ pub(super) struct Sender {
 impl Sender {
     /// Sends a request until it succeeds, fails for good or times out. Returns the identity for the next one.
     pub(super) async fn deliver(&mut self, session: &Session, request: &Request) -> Option<Identity> {
-        // The older protocol cannot distinguish late offsets from those of the next transaction.
-        let may_be_late = session.is_v2() || !matches!(request, Request::CommitOffsets(_));
-        if may_be_late && self.client.rng.below(REQUESTS_PER_DUPLICATE) == 0 {
+        if self.client.rng.below(100) < duplicate_percentage(session, request) {
             self.send_late(session, request).await;
         }
         let deadline = self.client.clock.now().plus(RETRY_TIMEOUT);
@@ -104,6 +99,16 @@ impl Sender {
                 self.history.lock().suspect(leader, invariant, what);
             }
         })
+    }
+}
+
+/// Returns the share of requests with a delayed duplicate.
+fn duplicate_percentage(session: &Session, request: &Request) -> u64 {
+    match request {
+        // The older protocol cannot distinguish late offsets from those of the next transaction.
+        Request::CommitOffsets(_) if !session.is_v2() => 0,
+        Request::End(_) => 75,
+        _ => 12,
     }
 }
 
