@@ -19,7 +19,7 @@ application = Application(
     processing_guarantee="exactly-once",
     auto_offset_reset="earliest",
     commit_interval=0.5,
-    consumer_extra_config=NO_TELEMETRY | {"session.timeout.ms": 10_000},
+    consumer_extra_config=NO_TELEMETRY,
     producer_extra_config=NO_TELEMETRY,
 )
 records = application.dataframe(application.topic("input", value_deserializer="str"))

@@ -25,7 +25,9 @@ public final class Count {
         config.put("statestore.cache.max.bytes", 0);
         config.put("default.key.serde", Serdes.StringSerde.class);
         config.put("default.value.serde", Serdes.StringSerde.class);
-        config.put("session.timeout.ms", 10_000);
+        // Both outlast a failover of Apache Kafka, which takes more than 9 s.
+        config.put("session.timeout.ms", 30_000);
+        config.put("transaction.timeout.ms", 30_000);
         config.put("enable.metrics.push", false);
 
         KafkaStreams streams = new KafkaStreams(builder.build(), config);
