@@ -62,7 +62,7 @@ impl AbandonedAttempts {
             let topic = image.topic(topic)?;
             Some((PartitionId { topic: topic.id, index: *index }, topic.partition(*index)?.leader_epoch))
         });
-        let generation = (image.broker_epoch(node.id()), self.0.load(Relaxed));
+        let generation = (node.broker_epoch(), self.0.load(Relaxed));
         Some(MarkerFence { generation, leader_epochs: leader_epochs.collect() })
     }
 }
