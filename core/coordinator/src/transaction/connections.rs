@@ -2,14 +2,62 @@
 //!
 //! Their transactions share an epoch, so a delayed EndTxn would end the next transaction, and a delayed AddPartitionsToTxn would
 //! begin one. A request is only overtaken if the producer has abandoned its connection and retried on a newer one. So a request
-//! is late if its connection is older than that of the last EndTxn. That EndTxn may have reached another coordinator, so a
-//! connection from before this node became the coordinator counts as older too.
+//! is late if its connection is older than that of the last EndTxn. If another node was the coordinator in between, that
+//! EndTxn may have reached it, so the connections of this node's earlier leadership count as older too.
 //!
 //! A client with a pool of connections may use an older one on purpose. Therefore the error is retriable, and a connection gets
-//! it once: an abandoned connection has no retry.
+//! it once: an abandoned connection has no retry. kafkajs retries no EndTxn, so no other connection may get the error.
+
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+};
+
+use super::metadata::TransactionalId;
 
 /// The number of rejections that are remembered.
 const REJECTED_MAX: usize = 8;
+
+/// The last time that a node has resigned as the coordinator of a partition. It outlives the partition's shards.
+pub struct Resignation {
+    next_connection: Box<dyn Fn() -> u64 + Send + Sync>,
+    first_later_connection: AtomicU64,
+}
+
+impl Resignation {
+    /// `next_connection` returns the number that a new connection would get.
+    pub fn new(next_connection: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
+        Self { next_connection: Box::new(next_connection), first_later_connection: AtomicU64::new(0) }
+    }
+
+    pub(super) fn record(&self) {
+        self.first_later_connection.store((self.next_connection)(), Relaxed);
+    }
+}
+
+/// The connections of all producers. Valid until another coordinator writes a record.
+#[derive(Debug)]
+pub(super) struct ConnectionOrder {
+    by_id: BTreeMap<TransactionalId, Connections>,
+    /// Connections with a lower number may have requests for an earlier leadership.
+    first: u64,
+}
+
+impl ConnectionOrder {
+    pub(super) fn after(resignation: &Resignation) -> Self {
+        Self { by_id: BTreeMap::new(), first: resignation.first_later_connection.load(Relaxed) }
+    }
+
+    /// No request is late before the first transaction of a producer epoch.
+    pub(super) fn of(&mut self, id: &TransactionalId, is_first_transaction: bool) -> &mut Connections {
+        let newest = if is_first_transaction { 0 } else { self.first };
+        self.by_id.entry(id.clone()).or_insert(Connections { newest, rejected: Vec::new() })
+    }
+
+    pub(super) fn remove(&mut self, id: &str) {
+        self.by_id.remove(id);
+    }
+}
 
 /// The connections of one producer epoch to this node.
 #[derive(Debug)]
@@ -20,10 +68,6 @@ pub(super) struct Connections {
 }
 
 impl Connections {
-    pub(super) fn new(newest: u64) -> Self {
-        Self { newest, rejected: Vec::new() }
-    }
-
     pub(super) fn transaction_ended(&mut self, connection: u64) {
         self.newest = self.newest.max(connection);
         // The producer may have abandoned them since their retry.

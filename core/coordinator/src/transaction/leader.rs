@@ -1,17 +1,13 @@
 //! The state that begins and ends with a leader epoch. Every event of a transactional id leads to [`Leader::advance`].
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use quorate_consensus::runtime::Moment;
 use quorate_protocol::{errors::ErrorCode, transaction::TransactionVersion};
 
 use super::{
     config::TransactionConfig,
-    connections::Connections,
+    connections::ConnectionOrder,
     deadlines::Deadlines,
     expiration::Expiration,
     held::{HeldRequest, HeldRequests},
@@ -39,9 +35,7 @@ pub(super) struct Leader {
     pub(super) open: OpenTransactions,
     pub(super) held: HeldRequests,
     pub(super) expiration: Expiration,
-    connections: BTreeMap<TransactionalId, Connections>,
-    /// Connections with a lower number are older than this leadership.
-    first_connection: u64,
+    pub(super) connections: ConnectionOrder,
     /// The times of the coordinator's own records: timeouts of transactions, and retries.
     write_deadlines: Deadlines,
     hold_deadlines: Deadlines,
@@ -74,15 +68,14 @@ impl Leader {
         table: &TransactionTable,
         config: &TransactionConfig,
         counters: Arc<Counters>,
-        first_connection: u64,
+        connections: ConnectionOrder,
         context: &Context<'_>,
     ) -> Self {
         let mut leader = Self {
             open: OpenTransactions::new(counters),
             held: HeldRequests::default(),
             expiration: Expiration::new(config, context.now),
-            connections: BTreeMap::new(),
-            first_connection,
+            connections,
             write_deadlines: Deadlines::default(),
             hold_deadlines: Deadlines::default(),
             now: context.now,
@@ -186,11 +179,9 @@ impl Leader {
             return Err(ErrorCode::CONCURRENT_TRANSACTIONS);
         }
         if let Some(connection) = connection.filter(|_| version < TransactionVersion::V2) {
-            let connections = self.connections.entry(id.clone()).or_insert_with(|| {
-                let is_first_transaction =
-                    table.get(id).is_some_and(|entry| entry.metadata.state == TransactionState::Empty);
-                Connections::new(if is_first_transaction { 0 } else { self.first_connection })
-            });
+            let is_first_transaction =
+                table.get(id).is_some_and(|entry| entry.metadata.state == TransactionState::Empty);
+            let connections = self.connections.of(id, is_first_transaction);
             if writes && !connections.admit(connection) {
                 return Err(ErrorCode::CONCURRENT_TRANSACTIONS);
             }

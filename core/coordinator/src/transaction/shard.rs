@@ -14,6 +14,7 @@ use quorate_protocol::{errors::ErrorCode, primitives::STRING_BYTES_MAX};
 
 use super::{
     config::TransactionConfig,
+    connections::{ConnectionOrder, Resignation},
     leader::Leader,
     metadata::{TransactionalId, duration},
     metrics::{Counters, ShardMetrics},
@@ -32,8 +33,10 @@ pub struct TransactionShard {
     pub(super) table: TransactionTable,
     /// `None` on a follower.
     leader: Option<Leader>,
+    /// Those of the last leader epoch, in case this node leads the next one too.
+    connections: Option<ConnectionOrder>,
     producer_ids: Box<dyn FnMut() -> Option<ProducerId> + Send>,
-    connection_numbers: Box<dyn Fn() -> u64 + Send>,
+    resignation: Arc<Resignation>,
     counters: Arc<Counters>,
     skipped_records: u64,
 }
@@ -46,13 +49,12 @@ impl fmt::Debug for TransactionShard {
 
 impl TransactionShard {
     /// `producer_ids` returns an unused id, or `None` while the node requests a block of them from the controller. It is called
-    /// only for a new transactional id and for an exhausted epoch. `connection_numbers` returns the number that a new connection
-    /// would get.
+    /// only for a new transactional id and for an exhausted epoch.
     #[must_use]
     pub fn new(
         config: TransactionConfig,
         producer_ids: Box<dyn FnMut() -> Option<ProducerId> + Send>,
-        connection_numbers: Box<dyn Fn() -> u64 + Send>,
+        resignation: Arc<Resignation>,
         counters: Arc<Counters>,
     ) -> Self {
         Self {
@@ -60,7 +62,8 @@ impl TransactionShard {
             table: TransactionTable::default(),
             leader: None,
             producer_ids,
-            connection_numbers,
+            resignation,
+            connections: None,
             counters,
             skipped_records: 0,
         }
@@ -156,6 +159,7 @@ impl Shard for TransactionShard {
         if let Some(leader) = &mut self.leader {
             leader.applied(&id, metadata.as_ref());
         }
+        self.connections = None;
         self.table.set(id, metadata.map(|metadata| Entry { metadata, end: offset.plus(1) }));
         Ok(())
     }
@@ -168,13 +172,16 @@ impl Shard for TransactionShard {
     fn commit(&mut self, _: Offset) {}
 
     fn become_leader(&mut self, context: &Context<'_>) -> Output<Response> {
-        let (counters, first_connection) = (self.counters.clone(), (self.connection_numbers)());
-        self.leader = Some(Leader::new(&self.table, &self.config, counters, first_connection, context));
+        let connections =
+            self.connections.take().unwrap_or_else(|| ConnectionOrder::after(&self.resignation));
+        self.leader =
+            Some(Leader::new(&self.table, &self.config, self.counters.clone(), connections, context));
         Output::default()
     }
 
     fn resign(&mut self) {
-        self.leader = None;
+        self.resignation.record();
+        self.connections = self.leader.take().map(|leader| leader.connections);
     }
 
     fn handle(&mut self, id: RequestId, request: Request, context: &Context<'_>) -> Output<Response> {

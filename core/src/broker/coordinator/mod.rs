@@ -20,7 +20,9 @@ pub(crate) mod transactions;
 mod transactions_test;
 mod writes;
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
+
+use parking_lot::Mutex;
 
 use self::{
     groups::GroupShards,
@@ -36,7 +38,7 @@ use crate::{
     },
     coordinator::{
         group::{GroupConfig, GroupShard},
-        transaction::{TransactionConfig, TransactionShard},
+        transaction::{Resignation, TransactionConfig, TransactionShard},
     },
     metadata::internal_topics::TRANSACTION_STATE,
 };
@@ -76,7 +78,7 @@ impl Coordinators {
     pub(super) fn spawn(self: &Arc<Self>, producer_ids: Arc<ProducerIds>) {
         let coordinators = self.clone();
         self.node.runtime.tasks.spawn_thread("group-coordinator", async move {
-            let new_shard = |node: &NodeContext| GroupShard::new(node.settings(GroupConfig::read));
+            let new_shard = |node: &NodeContext, _| GroupShard::new(node.settings(GroupConfig::read));
             let groups = coordinators.groups.run_shards(coordinators.clone(), new_shard);
             tokio::join!(groups, coordinators.spawn_transactions(producer_ids));
         });
@@ -93,14 +95,12 @@ impl Coordinators {
             }
         }
         let (coordinators, counters) = (self.clone(), self.transactions.counters.clone());
-        let new_shard = move |node: &NodeContext| {
+        let resignations = Arc::new(Mutex::new(BTreeMap::new()));
+        let new_shard = move |node: &NodeContext, partition| {
+            let never = || Arc::new(Resignation::new(next_connection_number));
+            let resignation = resignations.lock().entry(partition).or_insert_with(never).clone();
             let (config, ids) = (node.settings(TransactionConfig::read), producer_ids.clone());
-            TransactionShard::new(
-                config,
-                Box::new(move || ids.take()),
-                Box::new(next_connection_number),
-                counters.clone(),
-            )
+            TransactionShard::new(config, Box::new(move || ids.take()), resignation, counters.clone())
         };
         tasks.spawn_thread("txn-coordinator", async move {
             let shards = coordinators.transactions.run_shards(coordinators.clone(), new_shard);

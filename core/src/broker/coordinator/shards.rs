@@ -172,7 +172,7 @@ impl<S: Shard, C: Default> Shards<S, C> {
     pub(super) async fn run_shards(
         &self,
         coordinators: Arc<Coordinators>,
-        new_shard: impl Fn(&NodeContext) -> S + Clone + Send + 'static,
+        new_shard: impl Fn(&NodeContext, PartitionId) -> S + Clone + Send + 'static,
     ) {
         let clock = Arc::new(SteadyClock::new(coordinators.node.runtime.clock.clone()));
         let tasks = coordinators.node.runtime.tasks.here();
@@ -209,7 +209,7 @@ impl<S: Shard, C: Default> Shards<S, C> {
         &self,
         coordinators: &Arc<Coordinators>,
         clock: &Arc<SteadyClock>,
-        new_shard: &(impl Fn(&NodeContext) -> S + Clone + Send + 'static),
+        new_shard: &(impl Fn(&NodeContext, PartitionId) -> S + Clone + Send + 'static),
     ) -> bool {
         let image = coordinators.node.image_arc();
         let topic = image.topic(self.topic);
@@ -235,7 +235,7 @@ impl<S: Shard, C: Default> Shards<S, C> {
             shards.insert(partition, handle);
             let new_shard = new_shard.clone();
             let node = coordinators.node.clone();
-            let new_shard = move || new_shard(&node);
+            let new_shard = move || new_shard(&node, partition);
             let task = ShardTask::new(coordinators, replica, clock.clone(), new_shard, (received, state));
             coordinators.node.runtime.tasks.here().spawn(task.run());
         }

@@ -40,7 +40,7 @@ pub struct TransactionMetrics {
     pub counters: Arc<Counters>,
 }
 
-/// Orders the connections of clients, among each other and with the elections of coordinators.
+/// Orders the connections of clients, among each other and with the resignations of coordinators.
 pub(crate) fn next_connection_number() -> u64 {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     NEXT.fetch_add(1, Ordering::Relaxed)

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -19,7 +19,7 @@ use quorate_protocol::errors::ErrorCode;
 use crate::{
     Context, Output, PendingMarkers, Record, RequestId, Shard as _,
     transaction::{
-        TransactionConfig, TransactionShard,
+        Resignation, TransactionConfig, TransactionShard,
         metadata::TransactionMetadata,
         metrics::Counters,
         record,
@@ -38,7 +38,8 @@ pub(super) enum Event {
 pub(super) struct Node {
     pub(super) counters: Arc<Counters>,
     pub(super) lacks_producer_ids: AtomicBool,
-    pub(super) next_connection: AtomicU64,
+    pub(super) next_connection: Arc<AtomicU64>,
+    resignation: OnceLock<Arc<Resignation>>,
     last_producer_id: AtomicI64,
 }
 
@@ -49,13 +50,14 @@ impl Node {
     }
 
     fn shard(self: &Arc<Self>, config: &TransactionConfig) -> TransactionShard {
-        let node = self.clone();
-        let connection_numbers = Box::new(move || node.next_connection.load(Relaxed));
+        let next = self.next_connection.clone();
+        let resignation =
+            self.resignation.get_or_init(|| Arc::new(Resignation::new(move || next.load(Relaxed))));
         let node = self.clone();
         TransactionShard::new(
             config.clone(),
             Box::new(move || node.producer_id()),
-            connection_numbers,
+            resignation.clone(),
             self.counters.clone(),
         )
     }
@@ -162,6 +164,22 @@ impl Driver {
             self.log.truncate(self.high_watermark);
         }
         self.shard = self.replay_compacted();
+        self.decide(TransactionShard::become_leader);
+    }
+
+    /// Ends the leader epoch of the node that [`Self::fail_over`] or [`Self::elect`] makes the coordinator again.
+    pub(super) fn resign(&mut self) {
+        self.shard.resign();
+    }
+
+    /// Applies a copy of the last record, as if another coordinator had written it.
+    pub(super) fn follow(&mut self) {
+        let record = self.log.last().unwrap().clone();
+        self.shard.apply(Offset(self.log.len().try_into().unwrap()), &record).unwrap();
+        self.log.push(record);
+    }
+
+    pub(super) fn elect(&mut self) {
         self.decide(TransactionShard::become_leader);
     }
 

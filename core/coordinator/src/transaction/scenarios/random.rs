@@ -90,6 +90,7 @@ impl History {
             92..97 => driver.pass(Duration::from_millis(1 << rng.below(18))),
             97..99 => {
                 driver.node.next_connection.store(self.counter, Relaxed);
+                driver.resign();
                 driver.fail_over(rng.below(2) == 0);
             }
             _ => {}

@@ -40,6 +40,9 @@ impl Script {
             }
             ["coordinator", "moves"] => driver.fail_over(false),
             ["coordinator", "moves", "with", "all", "records"] => driver.fail_over(true),
+            ["coordinator", "resigns"] => driver.resign(),
+            ["another", "coordinator", "writes"] => driver.follow(),
+            ["coordinator", "is", "elected"] => driver.elect(),
             ["next", "connection", "is", number] => {
                 driver.node.next_connection.store(number.parse().unwrap(), Relaxed)
             }
