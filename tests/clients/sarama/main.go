@@ -10,6 +10,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/IBM/sarama"
@@ -71,8 +72,11 @@ func produce(brokers []string, topic string, partition int32, codec string) {
 	config := newProducerConfig()
 	check(config.Producer.Compression.UnmarshalText([]byte(codec)))
 	producer := must(sarama.NewAsyncProducer(brokers, config))
+	var unacknowledged sync.WaitGroup
 	go func() {
 		defer producer.AsyncClose()
+		// Closing fails a batch that waits for its retry.
+		defer unacknowledged.Wait()
 		for input := json.NewDecoder(os.Stdin); input.More(); {
 			var r record
 			check(input.Decode(&r))
@@ -81,6 +85,7 @@ func produce(brokers []string, topic string, partition int32, codec string) {
 			for _, h := range r.Headers {
 				message.Headers = append(message.Headers, sarama.RecordHeader{Key: encode(h[0]), Value: encode(h[1])})
 			}
+			unacknowledged.Add(1)
 			producer.Input() <- message
 		}
 	}()
@@ -91,6 +96,7 @@ func produce(brokers []string, topic string, partition int32, codec string) {
 	}()
 	for message := range producer.Successes() {
 		fmt.Printf("{\"offset\": %d}\n", message.Offset)
+		unacknowledged.Done()
 	}
 }
 
