@@ -13,8 +13,8 @@ use quorate_simulator::{BUGS, Bug, Options, run};
 /// broker changes which seeds find them.
 const SEEDS: u64 = 1000;
 
-fn first(bug: Bug, only: Option<u32>) -> Option<(u64, u32)> {
-    (0..SEEDS).find_map(|seed| {
+fn first(bug: Bug, only: Option<u32>, from: u64) -> Option<(u64, u32)> {
+    (from..SEEDS).find_map(|seed| {
         let violation = run(Options { only, ..Options::with(seed, bug) }).violation?;
         Some((seed, violation.invariant))
     })
@@ -27,7 +27,9 @@ fn wanted(bug: Bug) -> bool {
 
 /// Returns whether the bug was found, and by its own invariant as well.
 fn is_found(bug: Bug, invariant: u32) -> bool {
-    let (all, own) = (first(bug, None), first(bug, Some(invariant)));
+    let all = first(bug, None, 0);
+    // The earlier seeds violate no invariant.
+    let own = all.and_then(|(seed, _)| first(bug, Some(invariant), seed));
     // A violation that the same seed has without the bug proves nothing.
     let own = own
         .filter(|(seed, _)| run(Options { planted: None, ..Options::with(*seed, bug) }).violation.is_none());
