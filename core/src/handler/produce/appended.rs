@@ -29,6 +29,9 @@ use crate::{
     security::authorizer::Operation,
 };
 
+/// The name by which operators set the level.
+const LOGGER: &str = "quorate_core::handler::produce";
+
 /// The first version that permits zstd (KIP-110).
 const ZSTD_VERSION_MIN: i16 = 7;
 
@@ -193,6 +196,6 @@ fn set_rejected(result: &mut ProducedPartition, error: &ProduceError, replica: &
             .collect();
     }
     if let ProduceError::Storage(storage) = error {
-        tracing::warn!("a batch was not appended: {storage}");
+        tracing::warn!(target: LOGGER, "a batch was not appended: {storage}");
     }
 }
