@@ -25,10 +25,13 @@ impl RequestError {
 impl From<Rejection> for RequestError {
     fn from(rejection: Rejection) -> Self {
         let code = match &rejection {
-            Rejection::Malformed(_) | Rejection::BrokerRunning(_) | Rejection::BrokerNeeded { .. } => {
-                ErrorCode::INVALID_REQUEST
+            Rejection::Malformed(_)
+            | Rejection::Switch(_)
+            | Rejection::BrokerRunning(_)
+            | Rejection::BrokerNeeded { .. } => ErrorCode::INVALID_REQUEST,
+            Rejection::NoController(_) | Rejection::NotBootstrapped | Rejection::LogEnded => {
+                ErrorCode::NOT_CONTROLLER
             }
-            Rejection::NoController(_) | Rejection::NotBootstrapped => ErrorCode::NOT_CONTROLLER,
             Rejection::AlreadyBootstrapped | Rejection::Exhausted => ErrorCode::UNKNOWN_SERVER_ERROR,
             Rejection::DuplicateBroker(_) | Rejection::DirectoryInUse { .. } => {
                 ErrorCode::DUPLICATE_BROKER_REGISTRATION

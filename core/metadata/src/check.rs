@@ -3,6 +3,7 @@
 use quorate_consensus::ids::{NodeId, PartitionId};
 
 use super::{
+    generation::Generation,
     image::{Image, Partition, Topic},
     reassignment::Reassignment,
     settings,
@@ -24,6 +25,9 @@ pub fn violation(image: &Image) -> Option<String> {
     if let Some(id) = image.reassignments.keys().find(|id| image.partition(**id).is_none()) {
         return Some(format!("the unknown partition {id} has a reassignment"));
     }
+    if let Some(violation) = generation_violation(image) {
+        return Some(violation.to_owned());
+    }
     for topic in image.topics.values() {
         if image.names.get(&topic.name) != Some(&topic.id) {
             return Some(format!("the name of topic '{}' does not map to its id", topic.name));
@@ -36,6 +40,25 @@ pub fn violation(image: &Image) -> Option<String> {
         }
     }
     None
+}
+
+fn generation_violation(image: &Image) -> Option<&'static str> {
+    let current = image.bootstrap.map(|bootstrap| (bootstrap.cluster, bootstrap.generation));
+    let is_current =
+        |record: &Generation| record.is_decided() && current == Some((record.cluster, record.number));
+    let base = image.base();
+    let rules = [
+        (
+            image.generation.as_deref().is_none_or(is_current),
+            "the record is not that of the image's generation",
+        ),
+        (image.index.0 >= base.index && image.epoch.0 >= base.epoch, "the image precedes its generation"),
+        (
+            image.barrier().is_none_or(Generation::is_decided),
+            "the generation after the barrier has no origin",
+        ),
+    ];
+    rules.into_iter().find(|(holds, _)| !holds).map(|(_, violation)| violation)
 }
 
 fn partition_violation(

@@ -6,7 +6,11 @@ use prost::{Message, Oneof};
 use thiserror::Error;
 use uuid::Uuid;
 
+use super::lineage::commands::{
+    Adoption, Barrier, CancelSwitch, FinalizeSwitch, PrepareSwitch, SwitchPrepared,
+};
 pub use super::{
+    config_change::{ConfigChange, ConfigOperation},
     isr_change::{AlterPartitions, IsrChange, IsrMember},
     reassignment::{ReassignPartitions, TargetAssignment},
     security::{AclList, AlterQuotas, AlterToken, AlterUsers, DelegationToken, RemoveExpiredTokens},
@@ -96,6 +100,24 @@ pub enum Command {
     /// Sets and removes quotas of clients (KIP-546).
     #[prost(message, tag = "41")]
     AlterQuotas(AlterQuotas),
+    /// Begins or continues a switch of the consensus backend.
+    #[prost(message, tag = "42")]
+    PrepareSwitch(PrepareSwitch),
+    /// Ends a dry run, or holds a switch before its barrier.
+    #[prost(message, tag = "43")]
+    SwitchPrepared(SwitchPrepared),
+    /// Ends this log: the cluster continues in the target of the switch.
+    #[prost(message, tag = "44")]
+    Barrier(Barrier),
+    /// Ends a switch before its barrier.
+    #[prost(message, tag = "45")]
+    CancelSwitch(CancelSwitch),
+    /// Releases the source of a switch.
+    #[prost(message, tag = "46")]
+    FinalizeSwitch(FinalizeSwitch),
+    /// Copies an image into the log of a new generation. Rejected once that log has an image.
+    #[prost(message, tag = "47")]
+    Adoption(Adoption),
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -107,7 +129,8 @@ struct Entry {
     request: Option<Id>,
     #[prost(
         oneof = "Command",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, \
+                42, 43, 44, 45, 46, 47"
     )]
     command: Option<Command>,
 }
@@ -199,6 +222,12 @@ impl Command {
             Self::AlterToken(_) => "AlterToken",
             Self::RemoveExpiredTokens(_) => "RemoveExpiredTokens",
             Self::AlterQuotas(_) => "AlterQuotas",
+            Self::PrepareSwitch(_) => "PrepareSwitch",
+            Self::SwitchPrepared(_) => "SwitchPrepared",
+            Self::Barrier(_) => "Barrier",
+            Self::CancelSwitch(_) => "CancelSwitch",
+            Self::FinalizeSwitch(_) => "FinalizeSwitch",
+            Self::Adoption(_) => "Adoption",
         }
     }
 }
@@ -532,32 +561,6 @@ pub enum ConfigTarget {
     /// A subscription to metrics of clients (KIP-714).
     #[prost(string, tag = "6")]
     ClientMetrics(String),
-}
-
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct ConfigChange {
-    #[prost(string, tag = "1")]
-    pub name: String,
-    /// The new value, or the list items to append or subtract, separated by commas.
-    #[prost(string, tag = "2")]
-    pub value: String,
-    /// A [`ConfigOperation`].
-    #[prost(enumeration = "ConfigOperation", tag = "3")]
-    pub operation: i32,
-}
-
-/// Operations of IncrementalAlterConfigs with Kafka's ids.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
-#[repr(i32)]
-pub enum ConfigOperation {
-    /// Replaces the value.
-    Set = 0,
-    /// Removes the value: the default applies.
-    Delete = 1,
-    /// Adds items to a list.
-    Append = 2,
-    /// Removes items from a list.
-    Subtract = 3,
 }
 
 /// See [`Command::AllocateProducerIds`].

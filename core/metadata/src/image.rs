@@ -17,7 +17,12 @@ pub use super::{
     command::{DurabilityLevel, SecurityProtocol},
     partitions::Partitions,
 };
-use super::{longest_log::LogSummary, reassignment::Reassignment, security::SecurityMetadata};
+use super::{
+    lineage::{generation::Generation, switch::Switch},
+    longest_log::LogSummary,
+    reassignment::Reassignment,
+    security::SecurityMetadata,
+};
 
 /// State of the cluster after the entry at [`Image::index`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,6 +36,10 @@ pub struct Image {
     pub chain: Chain,
     /// `None` until the cluster is bootstrapped.
     pub bootstrap: Option<BootstrapMetadata>,
+    /// `None` unless the log began with an adoption.
+    pub generation: Option<Arc<Generation>>,
+    /// The latest switch of the consensus backend.
+    pub switch: Option<Arc<Switch>>,
     pub controller: Option<Controller>,
     /// Set after a controller has stepped down because it was isolated; kept for one more controller epoch.
     pub isolated_controller: Option<IsolatedController>,

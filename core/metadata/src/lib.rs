@@ -5,15 +5,19 @@
 //! Nodes that have applied the same log hold the same image, byte for byte ([`snapshot`]).
 #![forbid(unsafe_code)]
 
+pub mod adoption;
 pub mod apply;
 pub mod check;
 pub mod command;
+mod config_change;
 pub mod configs;
 pub mod diff;
 mod election;
+pub mod generation;
 pub mod image;
 pub mod internal_topics;
 mod isr_change;
+mod lineage;
 pub mod longest_log;
 pub mod offline;
 mod partitions;
@@ -24,6 +28,7 @@ pub mod security;
 mod security_protocol;
 pub mod settings;
 pub mod snapshot;
+pub mod switch;
 pub mod version;
 
 #[cfg(test)]

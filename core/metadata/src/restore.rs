@@ -1,5 +1,5 @@
-//! Creates the first image of a new generation of the metadata log, after the old log was lost. It is made from the
-//! newest image that a node has kept. Numbers that the lost entries may have used are skipped: leader epochs are in the
+//! Creates the first image of a new generation of the metadata log. If the old log was lost, it is made from the
+//! newest image that was kept. Numbers that the lost entries may have used are skipped: leader epochs are in the
 //! logs of partitions, broker epochs are log indexes, and producers hold blocks of producer ids.
 //!
 //! The metadata does not continue from the backup of the log: that may be older than the records, and have an ISR whose
@@ -15,14 +15,13 @@ use quorate_consensus::{
 use thiserror::Error;
 
 use super::{
+    generation::{self, Generation, LOG_EPOCH_GAP, LOG_INDEX_GAP, Origin},
     image::{BootstrapMetadata, Image, Partition, Topic},
     snapshot,
+    switch::{Switch, SwitchStep},
 };
 
-/// Gap of log indexes: more entries than any log can have lost.
-const LOG_INDEX_GAP: u64 = 1 << 32;
-/// Gap of epochs of the metadata log, of partitions and of their leaders. The range of a leader epoch is enough for
-/// 2,000 generations.
+/// Gap of epochs of partitions and of their leaders. The range of a leader epoch is enough for 2,000 losses.
 const EPOCH_GAP: i32 = 1 << 20;
 /// Gap of producer ids: more than a block of a thousand for every entry that may have been lost.
 const PRODUCER_ID_GAP: i64 = 1 << 40;
@@ -36,6 +35,34 @@ pub enum RestoreError {
     Generation(u64),
     #[error("the range of a number is exhausted")]
     Exhausted,
+    #[error("the metadata image is not the one that generation {0} continues")]
+    NotOrigin(u64),
+}
+
+/// Returns the image that the log of a decided generation [adopts](super::adoption), positioned at its base.
+///
+/// The metadata version stays that of `origin`, however old: the active controller raises it as in any upgrade.
+///
+/// # Errors
+/// [`RestoreError`].
+pub fn first_image(origin: &Image, generation: &Generation) -> Result<Image, RestoreError> {
+    let losses = generation.losses.saturating_sub(generation::losses(origin));
+    let continued = continued(origin, generation.number, losses)?;
+    if generation.origin != Some(Origin::of(origin)) {
+        return Err(RestoreError::NotOrigin(generation.number));
+    }
+    // A loss ends a switch at any step.
+    let switch = origin.switch.as_deref().filter(|_| !generation.follows_loss());
+    let log_id = generation.log_id.unwrap_or_default();
+    Ok(Image {
+        log_id,
+        index: LogIndex(generation.base.index),
+        epoch: Epoch(generation.base.epoch),
+        chain: Chain::start(log_id),
+        generation: Some(Arc::new(generation.clone())),
+        switch: switch.map(|switch| Arc::new(Switch { step: SwitchStep::Adopted, ..switch.clone() })),
+        ..continued
+    })
 }
 
 /// Returns the first image of `generation`, made from `image`. `beyond` is the highest position of the lost log that is
@@ -48,43 +75,49 @@ pub fn restored_image(
     generation: u64,
     beyond: (LogIndex, Epoch),
 ) -> Result<Image, RestoreError> {
+    let cluster = image.bootstrap.ok_or(RestoreError::NotBootstrapped)?.cluster;
+    let continued = continued(image, generation, 1)?;
+    let index = image.index.max(beyond.0).0.checked_add(LOG_INDEX_GAP).ok_or(RestoreError::Exhausted)?;
+    let epoch = image.epoch.max(beyond.1).0.checked_add(LOG_EPOCH_GAP).ok_or(RestoreError::Exhausted)?;
+    let log_id = LogId::of(cluster, generation);
+    // The chain depends on the image, so that two nodes which restore different images have different histories.
+    let chain = Chain::start(log_id).link(Epoch(epoch), &snapshot::hash(image));
+    Ok(Image { log_id, index: LogIndex(index), epoch: Epoch(epoch), chain, ..continued })
+}
+
+/// Returns the state of `image` for a later generation, with one gap in epochs and producer ids for each of `losses`.
+fn continued(image: &Image, generation: u64, losses: u64) -> Result<Image, RestoreError> {
     let bootstrap = image.bootstrap.ok_or(RestoreError::NotBootstrapped)?;
     if generation <= bootstrap.generation {
         return Err(RestoreError::Generation(bootstrap.generation));
     }
-    let skipped = u64::from(EPOCH_GAP.unsigned_abs());
-    let index = image.index.max(beyond.0).0.checked_add(LOG_INDEX_GAP).ok_or(RestoreError::Exhausted)?;
-    let epoch = image.epoch.max(beyond.1).0.checked_add(skipped).ok_or(RestoreError::Exhausted)?;
-    let next_producer_id =
-        image.next_producer_id.checked_add(PRODUCER_ID_GAP).ok_or(RestoreError::Exhausted)?;
-    let log_id = LogId::of(bootstrap.cluster, generation);
-    // The chain depends on the image, so that two nodes which restore different images have different histories.
-    let chain = Chain::start(log_id).link(Epoch(epoch), &snapshot::hash(image));
+    let losses = i32::try_from(losses).map_err(|_| RestoreError::Exhausted)?;
+    let epoch_gap = EPOCH_GAP.checked_mul(losses).ok_or(RestoreError::Exhausted)?;
+    let next_producer_id = image.next_producer_id.checked_add(PRODUCER_ID_GAP * i64::from(losses));
     Ok(Image {
-        log_id,
-        index: LogIndex(index),
-        epoch: Epoch(epoch),
-        chain,
         bootstrap: Some(BootstrapMetadata { generation, ..bootstrap }),
+        generation: None,
+        switch: None,
         controller: None,
         isolated_controller: None,
-        topics: topics(image)?,
-        next_producer_id,
-        ..Image::clone(image)
+        topics: if losses == 0 { image.topics.clone() } else { topics(image, epoch_gap)? },
+        next_producer_id: next_producer_id.ok_or(RestoreError::Exhausted)?,
+        ..image.clone()
     })
 }
 
-fn topics(image: &Image) -> Result<OrdMap<TopicId, Arc<Topic>>, RestoreError> {
+fn topics(image: &Image, gap: i32) -> Result<OrdMap<TopicId, Arc<Topic>>, RestoreError> {
     let skip = |topic: &Arc<Topic>| {
-        let partitions = topic.partitions.iter().map(skip_epochs).collect::<Result<_, _>>()?;
+        let partitions =
+            topic.partitions.iter().map(|one| skip_epochs(one, gap)).collect::<Result<_, _>>()?;
         Ok(Arc::new(Topic { partitions, ..Topic::clone(topic) }))
     };
     image.topics.iter().map(|(id, topic)| Ok((*id, skip(topic)?))).collect()
 }
 
 /// Keeps leader and ISR, and skips epochs that the lost entries may have used.
-fn skip_epochs(partition: &Partition) -> Result<Partition, RestoreError> {
-    let skip = |epoch: i32| epoch.checked_add(EPOCH_GAP).ok_or(RestoreError::Exhausted);
+fn skip_epochs(partition: &Partition, gap: i32) -> Result<Partition, RestoreError> {
+    let skip = |epoch: i32| epoch.checked_add(gap).ok_or(RestoreError::Exhausted);
     Ok(Partition {
         leader_epoch: LeaderEpoch(skip(partition.leader_epoch.0)?),
         partition_epoch: PartitionEpoch(skip(partition.partition_epoch.0)?),

@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "only tests call this")]
 
 pub mod script;
+pub mod switch;
 
 use std::sync::Arc;
 

@@ -66,11 +66,13 @@ pub enum MetadataVersion {
     Security = 12,
     /// Logs have transactions. An older release would return aborted records, and could not coordinate transactions.
     Transactions = 13,
+    /// The consensus backend can be switched. An older release would not find the log of the next generation.
+    Generations = 14,
 }
 
 impl MetadataVersion {
     /// The highest level that this build supports. A new cluster starts with it.
-    pub const LATEST: Self = Self::Transactions;
+    pub const LATEST: Self = Self::Generations;
 
     #[must_use]
     pub fn level(self) -> u32 {
@@ -96,7 +98,8 @@ pub fn of(image: &Image) -> MetadataVersion {
         10 => MetadataVersion::DurabilityChanges,
         11 => MetadataVersion::LongestLog,
         12 => MetadataVersion::Security,
-        _ => MetadataVersion::Transactions,
+        13 => MetadataVersion::Transactions,
+        _ => MetadataVersion::Generations,
     }
 }
 

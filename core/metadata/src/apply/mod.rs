@@ -12,6 +12,7 @@ mod outcome;
 mod partitions;
 mod reassignments;
 mod security;
+mod switch;
 mod topics;
 
 pub use outcome::{AlterPartitionError, ApplyError, ApplyResult, CommandOutput, ElectionError, Rejection};
@@ -20,6 +21,7 @@ use quorate_consensus::ids::{Epoch, LogIndex, NodeId};
 use super::{command::Command, image::Image, version};
 
 /// Applies the next entry, and returns the new image. `data` is empty for entries of the consensus backend.
+/// `index` and `epoch` include the [base](Image::base).
 ///
 /// # Errors
 /// The node must stop, because its image would differ from that of other nodes.
@@ -32,10 +34,10 @@ pub fn apply(
     if index != image.index.next() {
         return Err(ApplyError::Hole { last: image.index, found: index });
     }
-    if epoch < image.epoch {
+    let Some(backend_epoch) = image.base().backend_epoch(epoch).filter(|_| epoch >= image.epoch) else {
         return Err(ApplyError::EpochFell { index, last: image.epoch, found: epoch });
-    }
-    let mut next = Image { index, epoch, chain: image.chain.link(epoch, data), ..image.clone() };
+    };
+    let mut next = Image { index, epoch, chain: image.chain.link(backend_epoch, data), ..image.clone() };
     if data.is_empty() {
         return Ok((next, ApplyResult::Empty));
     }
@@ -69,6 +71,9 @@ pub fn validate(image: &Image, command: &Command) -> Result<CommandOutput, Rejec
 
 /// Changes the draft, which is discarded if the command is rejected.
 fn run(draft: &mut Image, command: Command) -> Result<CommandOutput, Rejection> {
+    if draft.barrier().is_some() {
+        return Err(Rejection::LogEnded);
+    }
     if let Command::ControllerUp(command) = command {
         return cluster::controller_up(draft, command);
     }
@@ -110,5 +115,11 @@ fn run(draft: &mut Image, command: Command) -> Result<CommandOutput, Rejection> 
             Ok(security::remove_expired_tokens(security::of(draft)?, command))
         }
         Command::AlterQuotas(command) => security::alter_quotas(security::of(draft)?, &command),
+        Command::PrepareSwitch(command) => switch::prepare(draft, command),
+        Command::SwitchPrepared(command) => switch::prepared(draft, command),
+        Command::Barrier(command) => switch::barrier(draft, command),
+        Command::CancelSwitch(command) => switch::cancel(draft, command),
+        Command::FinalizeSwitch(command) => switch::finalize(draft, command),
+        Command::Adoption(_) => Err(Rejection::AlreadyBootstrapped),
     }
 }

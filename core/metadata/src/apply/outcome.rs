@@ -11,6 +11,7 @@ use crate::{
     image::Partition,
     reassignment::ReassignmentError,
     security::{Acl, DelegationToken, InvalidCredential, ScramMechanism},
+    switch::SwitchError,
     version::MetadataVersion,
 };
 
@@ -132,6 +133,11 @@ pub enum Rejection {
     UnknownCredential(ScramMechanism),
     #[error("unknown delegation token")]
     UnknownToken,
+    /// The command follows a barrier. It can be repeated in the next generation.
+    #[error("the metadata log continues on another consensus backend: retry")]
+    LogEnded,
+    #[error(transparent)]
+    Switch(#[from] SwitchError),
 }
 
 /// Errors of ISR changes, in Kafka's order of checks.

@@ -18,8 +18,10 @@ use super::{
 use crate::{
     check,
     command::uuid,
+    generation::{Generation, InvalidGeneration},
     image::{BootstrapMetadata, Configs, Controller, Image, IsolatedController, Partitions, Topic},
     reassignment::Reassignment,
+    switch::Switch,
     version,
 };
 
@@ -143,6 +145,8 @@ impl Reader {
                 let added = record.add_to(Arc::make_mut(&mut image.security));
                 added.ok_or_else(|| damaged("an ACL, a user, a token or a quota is invalid"))?;
             }
+            Body::Generation(record) => image.generation = Some(Arc::new(Generation::decode(&record)?)),
+            Body::Switch(record) => image.switch = Some(Arc::new(Switch::decode(&record)?)),
             Body::Trailer(trailer) => {
                 end_topic(image, self.topic.take());
                 self.verify(&trailer)?;
@@ -226,6 +230,12 @@ fn read_header(header: Header) -> Option<Image> {
         }),
         ..Image::default()
     })
+}
+
+impl From<InvalidGeneration> for DecodeError {
+    fn from(_: InvalidGeneration) -> Self {
+        damaged("a generation or a switch has invalid values")
+    }
 }
 
 fn damaged(what: impl Into<String>) -> DecodeError {

@@ -12,7 +12,7 @@ use crate::{
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Record {
-    #[prost(oneof = "Body", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "Body", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
     pub(super) body: Option<Body>,
 }
 
@@ -43,6 +43,12 @@ pub(super) enum Body {
     /// Follows the reassignments.
     #[prost(message, tag = "9")]
     Security(SecurityRecord),
+    /// The encoded record of the generation. A release without generations would ignore it as a field of the header.
+    #[prost(bytes = "vec", tag = "10")]
+    Generation(Vec<u8>),
+    /// The encoded state of the latest switch.
+    #[prost(bytes = "vec", tag = "11")]
+    Switch(Vec<u8>),
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -66,11 +66,7 @@ impl Chunks {
         let image = self.image.clone();
         self.next = match &self.next {
             Stage::Header => {
-                self.push(Body::Header(header(&image)));
-                let version = version::of(&image);
-                if version >= MetadataVersion::LostLogs {
-                    self.push(Body::MetadataVersion(version.level()));
-                }
+                self.push_header(&image);
                 self.push_configs(ConfigsOf::Cluster(true), &image.cluster_configs);
                 for (node, configs) in &image.broker_configs {
                     self.push_configs(ConfigsOf::Broker(node.0), configs);
@@ -127,6 +123,20 @@ impl Chunks {
             }
             Stage::End => Stage::End,
         };
+    }
+
+    fn push_header(&mut self, image: &Image) {
+        self.push(Body::Header(header(image)));
+        let version = version::of(image);
+        if version >= MetadataVersion::LostLogs {
+            self.push(Body::MetadataVersion(version.level()));
+        }
+        if let Some(generation) = &image.generation {
+            self.push(Body::Generation(generation.encode()));
+        }
+        if let Some(switch) = &image.switch {
+            self.push(Body::Switch(switch.encode()));
+        }
     }
 
     fn push_reassignment(&mut self, image: &Image, after: Bound<PartitionId>) -> Stage {
