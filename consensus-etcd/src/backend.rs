@@ -16,12 +16,17 @@ use crate::{
     compaction,
     config::{ConfigError, EtcdConfig},
     leader_probe,
+    ownership::{Claim, Continuation},
     proposal::BATCH_BYTES_MAX,
     queue::Proposal,
     reader::LogReader,
     session,
     shared::{Fence, Shared},
-    storage::{Store, keys::Keys, records::Tail},
+    storage::{
+        Store,
+        keys::Keys,
+        records::{Tail, Voters},
+    },
     transport::{Connection, probe},
     watcher,
 };
@@ -33,6 +38,7 @@ const BARRIER_ATTEMPTS: u32 = 3;
 #[derive(Debug)]
 pub struct Etcd {
     config: EtcdConfig,
+    continuation: Option<Continuation>,
 }
 
 impl Etcd {
@@ -42,7 +48,15 @@ impl Etcd {
     /// [`ConfigError`] with the configuration key.
     pub fn new(config: EtcdConfig) -> Result<Self, ConfigError> {
         config.validate()?;
-        Ok(Self { config })
+        Ok(Self { config, continuation: None })
+    }
+
+    /// As [`Etcd::new`], for a log that continues a cluster. It fails after its start if another cluster uses the prefix.
+    ///
+    /// # Errors
+    /// [`ConfigError`] with the configuration key.
+    pub fn continuing(config: EtcdConfig, continuation: Continuation) -> Result<Self, ConfigError> {
+        Ok(Self { continuation: Some(continuation), ..Self::new(config)? })
     }
 }
 
@@ -52,7 +66,7 @@ impl Consensus for Etcd {
         let mut config = self.config;
         config.runtime.tasks = config.runtime.tasks.child();
         let connection = Arc::new(Connection::new(&config).map_err(StartError::Config)?);
-        let handle = start(&config, resume, connection.clone());
+        let handle = start(&config, self.continuation, resume, connection.clone());
         let shared = handle.shared.clone();
         spawn(&handle.shared, async move {
             tokio::select! { biased;
@@ -65,10 +79,18 @@ impl Consensus for Etcd {
 }
 
 /// Spawns the tasks of a backend on any store.
-pub(crate) fn start(config: &EtcdConfig, resume: Resume, store: Arc<dyn Store>) -> Handle {
+pub(crate) fn start(
+    config: &EtcdConfig,
+    continuation: Option<Continuation>,
+    resume: Resume,
+    store: Arc<dyn Store>,
+) -> Handle {
+    let claim = continuation.map(|log| Claim::new(&config.prefix, &log, Voters(config.voters.clone())));
+    let prefix = continuation.map_or_else(|| config.prefix.clone(), |log| log.prefix(&config.prefix));
+    let config = &EtcdConfig { prefix, ..config.clone() };
     let (announcer, _) = leader_channel();
     let shared = Arc::new(Shared::new(config, resume, store, announcer));
-    spawn(&shared, watcher::run(shared.clone()));
+    spawn(&shared, watcher::run(shared.clone(), claim));
     if config.campaigns {
         spawn(&shared, session::run(shared.clone()));
         spawn(&shared, leader_probe::run(shared.clone()));
@@ -196,6 +218,7 @@ impl ConsensusHandle for Handle {
             fatal: shared.fatal(),
             ..Status::default()
         };
+        status.peers.extend(shared.continued.lock().clone());
         if let Some(state) = shared.log_state() {
             status.epoch = status.epoch.max(state.epoch);
             status.committed = state.tail.index;

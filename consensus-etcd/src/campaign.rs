@@ -90,7 +90,7 @@ impl Campaign {
             success.push(put(keys.controllers(), me.voters.write(), None));
         }
         if state.id.is_none() {
-            compare.push(Compare::ModRevision(keys.id(), 0));
+            compare.extend([keys.id(), keys.owner()].map(|key| Compare::ModRevision(key, 0)));
             success.push(put(keys.id(), write_id(log), None));
         }
         let failure = vec![Op::Get(Keys::one(keys.leader())), Op::Get(Keys::one(keys.tail()))];

@@ -19,6 +19,7 @@ mod config;
 mod leader_probe;
 mod log_state;
 mod options;
+mod ownership;
 mod proposal;
 mod proposer;
 mod queue;
@@ -35,3 +36,4 @@ mod watcher;
 
 pub use backend::Etcd;
 pub use config::{ConfigError, Credentials, EtcdConfig, Tls};
+pub use ownership::Continuation;

@@ -10,8 +10,8 @@ use crate::storage::{
     KeyValue, Op, Revision, Txn, TxnResponse,
     keys::Keys,
     records::{
-        CandidateRecord, Damaged, HistoryRecord, LeaderRecord, SnapshotRecord, Tail, Voters, read_ended,
-        read_epoch, read_id,
+        CandidateRecord, Damaged, HistoryRecord, LeaderRecord, OwnerRecord, SnapshotRecord, Tail, Voters,
+        read_ended, read_epoch, read_id,
     },
 };
 
@@ -37,6 +37,8 @@ pub(crate) struct LogState {
     pub(crate) ended: Option<u64>,
     /// The state that this generation started from; `None` in the first generation.
     pub(crate) history: Option<HistoryRecord>,
+    /// The claim of the prefix by a later generation, with its `mod_revision`.
+    pub(crate) owner: Option<(OwnerRecord, Revision)>,
     /// The first entry that is still in the log; one past the tail if there is none.
     pub(crate) first: LogIndex,
 }
@@ -66,6 +68,8 @@ impl LogState {
             (self.epoch, self.epoch_revision) = (read_epoch(kv)?, kv.mod_revision);
         } else if key == keys.controllers() {
             self.voters = Some(Voters::read(kv)?);
+        } else if key == keys.owner() {
+            self.owner = Some((OwnerRecord::read(kv)?, kv.mod_revision));
         } else if key == keys.ended() {
             self.ended = Some(read_ended(kv)?);
         } else if key == keys.history() {
@@ -124,6 +128,16 @@ pub(crate) enum LogCheckError {
          consensus.etcd.prefix, or, for a new node of that cluster, list its controllers in controller.quorum.voters"
     )]
     PrefixInUse { prefix: String, recorded: Voters, listed: Voters },
+    #[error(
+        "consensus.etcd.prefix={prefix} belongs to another cluster, {found}: give each cluster on one etcd its own prefix"
+    )]
+    ForeignPrefix { prefix: String, found: LogId },
+    /// The node waits instead of stopping: another controller has the record of that generation.
+    #[error(
+        "consensus.etcd.prefix={prefix} belongs to cluster {cluster}, which has a later generation of its log: start \
+         another controller of that cluster, and this node follows it; a new cluster needs another prefix"
+    )]
+    Continued { prefix: String, cluster: LogId },
     #[error(
         "the log in etcd under {root} was rewound: this node has read entry {known} and the log ends at {tail}, as after \
          a restore from an old backup; stop every node, then restore etcd from a newer backup, or accept the loss \

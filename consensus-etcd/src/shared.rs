@@ -18,6 +18,7 @@ use uuid::Uuid;
 use crate::{
     config::EtcdConfig,
     log_state::{KnownTail, LogCheckError, LogState, check_log, check_voters},
+    ownership,
     proposal::LeaderTerm,
     queue::ProposalQueue,
     storage::{
@@ -54,6 +55,8 @@ pub(crate) struct Shared {
     pub(crate) stopped: CancellationToken,
     /// Set once the log has the warning that etcd's leases are longer than configured.
     pub(crate) has_logged_ttl: AtomicBool,
+    /// Set while this node has no state and its cluster is in a later generation.
+    pub(crate) continued: Mutex<Option<Peer>>,
     known: Mutex<KnownTail>,
     contact: Mutex<Option<Moment>>,
     duplicate_node: Mutex<Option<Peer>>,
@@ -99,6 +102,7 @@ impl Shared {
             refresh: Notify::new(),
             stopped: CancellationToken::new(),
             has_logged_ttl: AtomicBool::new(false),
+            continued: Mutex::new(None),
             known: Mutex::new(KnownTail { log: resume.log_id, index: resume.applied, chain: resume.chain }),
             contact: Mutex::new(None),
             duplicate_node: Mutex::new(None),
@@ -138,6 +142,11 @@ impl Shared {
             Ok(state) => state,
             Err(damaged) => return Ok(Err(damaged.into())),
         };
+        if known.log.is_none()
+            && let Err(error) = ownership::check_new_node(&self.keys, &self.voters, &state)
+        {
+            return Ok(Err(error));
+        }
         let checked = check_log(&self.keys, &known, &state).and_then(|()| match known.log {
             None => check_voters(&self.keys, &self.voters, &state),
             Some(_) => Ok(()),

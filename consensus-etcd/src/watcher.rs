@@ -6,6 +6,7 @@ use quorate_consensus::{Epoch, Leader};
 
 use crate::{
     log_state::{LogCheckError, LogState},
+    ownership::{self, Claim},
     shared::Shared,
     storage::{StoreError, Watch, keys::Keys},
 };
@@ -15,15 +16,20 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// Between attempts of a request that etcd has not responded to.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Runs until the backend stops.
-pub(crate) async fn run(shared: Arc<Shared>) {
+/// Runs until the backend stops. The other tasks wait for its first log state, which follows the claim.
+pub(crate) async fn run(shared: Arc<Shared>, claim: Option<Claim>) {
     tokio::select! { biased;
         () = shared.stopping() => {}
-        () = watch_log(&shared) => {}
+        () = watch_log(&shared, claim) => {}
     }
 }
 
-async fn watch_log(shared: &Shared) {
+async fn watch_log(shared: &Shared, claim: Option<Claim>) {
+    if let Some(claim) = claim
+        && let Err(error) = claim.acquire(shared).await
+    {
+        return shared.fail(&error.to_string());
+    }
     let mut watch: Option<Box<dyn Watch>> = None;
     let mut is_silent = false;
     let mut is_failing = false;
@@ -34,6 +40,11 @@ async fn watch_log(shared: &Shared) {
             Ok(Err(LogCheckError::Superseded { root, generation })) if shared.is_new() => {
                 tracing::info!(node = %shared.node, generation, "the log under {root} was replaced; using the next generation");
                 shared.keys.follow(generation);
+                continue;
+            }
+            Ok(Err(reason @ LogCheckError::Continued { .. })) => {
+                ownership::report(shared, Some(&reason));
+                shared.runtime.clock.sleep(SILENCE_MAX).await;
                 continue;
             }
             Ok(Err(error)) => return shared.fail(&error.to_string()),
@@ -47,6 +58,7 @@ async fn watch_log(shared: &Shared) {
                 continue;
             }
         };
+        ownership::report(shared, None);
         if std::mem::take(&mut is_failing) {
             tracing::info!(node = %shared.node, "etcd responds again");
         }

@@ -126,7 +126,7 @@ impl SimulatedCluster {
         let from = applied.lock().clone();
         let resume = Resume { log_id: from.log, applied: from.index, chain: from.chain };
         let store = ModelStore { model: self.model.clone(), link: self.links.get(&id).unwrap().clone() };
-        let handle = Arc::new(start(&config, resume, Arc::new(store)));
+        let handle = Arc::new(start(&config, None, resume, Arc::new(store)));
         let mut events = handle.leader_events();
         let oracle = self.oracle.clone();
         tasks.spawn(async move {

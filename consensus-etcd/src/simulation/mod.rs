@@ -11,6 +11,8 @@ mod model;
 #[cfg(test)]
 mod oracle;
 #[cfg(test)]
+mod ownership_test;
+#[cfg(test)]
 mod snapshots;
 #[cfg(test)]
 mod tests;

@@ -3,6 +3,7 @@
 //! | key | value |
 //! |---|---|
 //! | `candidates/<node>` | a node that may lead; with a lease |
+//! | `cluster` | in generation 1: the cluster that has continued in other logs below the prefix |
 //! | `controllers` | `controller.quorum.voters` of the newest leader |
 //! | `ended` | the generation that replaces this one |
 //! | `epoch` | the newest epoch |
@@ -63,6 +64,10 @@ impl Keys {
         format!("{}/candidates/{node}", self.root())
     }
 
+    pub(crate) fn owner(&self) -> String {
+        format!("{}/cluster", self.root())
+    }
+
     pub(crate) fn controllers(&self) -> String {
         format!("{}/controllers", self.root())
     }
@@ -103,7 +108,7 @@ impl Keys {
         format!("{}/snap/{:020}/{number:010}", self.root(), index.0)
     }
 
-    /// The range of `candidates/…`, `controllers`, `ended`, `epoch`, `history`, `id` and `leader`: small keys that
+    /// The range of `candidates/…`, `cluster`, `controllers`, `ended`, `epoch`, `history`, `id` and `leader`: small keys that
     /// rarely change.
     pub(crate) fn state_keys(&self) -> Range {
         let to = Some(format!("{}/log/", self.root()));
@@ -160,7 +165,7 @@ mod tests {
         assert_eq!(keys.index_of(&ten), Some(LogIndex(10)));
         let state_keys = keys.state_keys();
         let inside = |key: &String| *key >= state_keys.from && *key < *state_keys.to.as_ref().unwrap();
-        let small = [keys.candidate(NodeId(0)), keys.epoch(), keys.id(), keys.leader()];
+        let small = [keys.candidate(NodeId(0)), keys.owner(), keys.epoch(), keys.id(), keys.leader()];
         assert!(small.iter().chain(&[keys.controllers(), keys.ended(), keys.history()]).all(inside));
         assert!(![nine, keys.tail(), keys.snapshot()].iter().any(inside));
         let (from, to) = keys.chunks_before(LogIndex(7));

@@ -83,6 +83,15 @@ pub(crate) struct HistoryRecord {
     pub(crate) base: LogIndex,
 }
 
+/// The cluster that a prefix belongs to, as its latest generation there has written it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct OwnerRecord {
+    pub(crate) cluster: LogId,
+    pub(crate) generation: u64,
+    pub(crate) is_after_loss: bool,
+    pub(crate) voters: Option<Voters>,
+}
+
 /// An entry of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
@@ -181,6 +190,24 @@ impl HistoryRecord {
             chain: Chain(fields.hex("chain")?),
             node: NodeId(fields.number("node")?),
             base: LogIndex(fields.number("base")?),
+        })
+    }
+}
+
+impl OwnerRecord {
+    pub(crate) fn write(&self) -> Bytes {
+        let voters = self.voters.as_ref().map(|voters| format!(" voters={voters}")).unwrap_or_default();
+        let rest = format!(" generation={} loss={}{voters}", self.generation, self.is_after_loss);
+        [&write_id(self.cluster), rest.as_bytes()].concat().into()
+    }
+
+    pub(crate) fn read(kv: &KeyValue) -> Result<Self, Damaged> {
+        let fields = Fields::of(kv)?;
+        Ok(Self {
+            cluster: read_id(kv)?,
+            generation: fields.number("generation")?,
+            is_after_loss: fields.text("loss")? == "true",
+            voters: fields.text("voters").is_ok().then(|| Voters::read(kv)).transpose()?,
         })
     }
 }
