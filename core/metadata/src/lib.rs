@@ -7,6 +7,7 @@
 
 pub mod adoption;
 pub mod apply;
+pub mod backup;
 pub mod check;
 pub mod command;
 mod config_change;
@@ -23,6 +24,7 @@ pub mod offline;
 mod partitions;
 pub mod reassignment;
 mod replica_bitmap;
+pub mod report;
 pub mod restore;
 pub mod security;
 mod security_protocol;

@@ -51,6 +51,22 @@ pub enum DecodeError {
     UnsupportedVersion { found: u32 },
 }
 
+/// Encodes an image in one piece.
+#[must_use]
+pub fn encode(image: std::sync::Arc<Image>) -> Vec<u8> {
+    Chunks::of(image).collect::<Vec<_>>().concat()
+}
+
+/// Decodes an image that is in one piece.
+///
+/// # Errors
+/// [`DecodeError`].
+pub fn decode(bytes: &[u8]) -> Result<Image, DecodeError> {
+    let mut reader = Reader::new();
+    bytes.chunks(SNAPSHOT_CHUNK_BYTES).try_for_each(|chunk| reader.push(chunk))?;
+    reader.finish()
+}
+
 /// Returns the SHA-256 of an image's encoding.
 #[must_use]
 pub fn hash(image: &std::sync::Arc<Image>) -> [u8; 32] {
