@@ -6,6 +6,12 @@ use std::{fmt, ops::RangeInclusive};
 pub struct ApiKey(pub i16);
 
 impl ApiKey {
+    /// False for Quorate's own APIs. ApiVersions omits them, so that Kafka's clients and tools see no unknown key.
+    #[must_use]
+    pub const fn is_of_kafka(self) -> bool {
+        self.0 < Self::HELLO.0
+    }
+
     /// False for ApiVersions, so that a client can read the response to a version that the broker does not support (KIP-511).
     pub(crate) const fn has_response_header_tags(self) -> bool {
         self.0 != Self::API_VERSIONS.0

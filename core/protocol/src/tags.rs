@@ -4,6 +4,8 @@
 pub const TAG_CHANGE: i32 = 10_000;
 /// In the response to DescribeQuorum: a warning about the external store or the number of voters, as text.
 pub const TAG_WARNING: i32 = 10_001;
+/// In the response to DescribeQuorum: the generation of the metadata log and its switch, as an encoded `NodeReport`.
+pub const TAG_REPORT: i32 = 10_002;
 /// In a replica state of DescribeQuorum: the reason why the replica does not take part, as text.
 pub const TAG_PROBLEM: i32 = 10_000;
 /// In a broker of DescribeCluster, without content: it is in its controlled shutdown, and not fenced yet. Sent only to

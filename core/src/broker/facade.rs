@@ -53,6 +53,7 @@ use crate::{
         transaction::request::Call as TransactionCall,
     },
     ids::{LogIndex, NodeId, PartitionId, ProducerId},
+    metadata::report::NodeReport,
     metrics::HistogramSnapshot,
     partition::replica::Replica,
     protocol::{
@@ -133,6 +134,12 @@ impl Broker {
     #[must_use]
     pub fn consensus(&self) -> Option<&Arc<dyn ConsensusHandle>> {
         Some(&self.parts.get()?.metadata_log.consensus)
+    }
+
+    /// The node's generation of the metadata log, once it has read its disk.
+    #[must_use]
+    pub fn generation_report(&self) -> Option<NodeReport> {
+        self.parts.get().map(|_| NodeReport::of(self.id(), &self.image()))
     }
 }
 

@@ -34,7 +34,10 @@ pub(crate) use coordinator::{
     shards::ReservedCall, transactional_offsets::TransactionalOffsets, transactions::next_connection_number,
 };
 pub use facade::Broker;
-pub use metadata_log::observer_server::observe;
+pub use metadata_log::{
+    observer_server::observe,
+    remote_node::{RemoteError, RemoteNode},
+};
 pub use node::{BoundListeners, ControllerLocation, HasPart, NodeContext};
 pub use replication::partitions::{Partitions, ReplicaMetrics};
 pub(crate) use storage::cold_reads::ColdRead;

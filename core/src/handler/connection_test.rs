@@ -147,6 +147,10 @@ async fn an_unsupported_request_closes_the_connection() {
         ("PLAINTEXT", -1, 0),
         ("PLAINTEXT", 63, 0),
         ("PLAINTEXT", 32000, 0),
+        ("PLAINTEXT", 32002, 0),
+        ("PLAINTEXT", 32003, 0),
+        ("PLAINTEXT", 32004, 1),
+        ("PLAINTEXT", 32005, 1),
         ("CONTROLLER", 3, 1),
     ] {
         let mut peer = Peer::connect(&handlers, listener);

@@ -35,6 +35,8 @@ pub(super) const API: Declaration<Handler> = Declaration {
     handler: Handler::Guarded(&Handler::Immediate(handle), denied),
 };
 
+pub(super) const NOT_A_NODE: &str = "the principal of the node lacks ClusterAction: add it to super.users";
+
 /// Checks the peer's identity and stores it for the connection.
 fn handle(
     handlers: &Handlers,
@@ -47,8 +49,10 @@ fn handle(
         return Ok(refused(request, message));
     }
     // Observe checks this too, but cannot tell the peer why it fails.
-    if hello.purpose == ConnectionPurpose::Observe && !observe::may_read_log(handlers, context) {
-        audit_denial(handlers, context, None);
+    if hello.purpose == ConnectionPurpose::Observe
+        && !observe::may_read_log(handlers, context, Operation::ClusterAction)
+    {
+        audit_denial(handlers, context, ApiKey::HELLO, Operation::ClusterAction, None);
         return denied(request);
     }
     let mut response = service::hello(&handlers.broker, &hello);
@@ -65,7 +69,8 @@ fn handle(
 fn may_claim(handlers: &Handlers, context: &ConnectionContext, node: NodeId) -> bool {
     let may_claim = handlers.broker.security.may_claim_node(&principal(context), node);
     if !may_claim {
-        audit_denial(handlers, context, Some(&format!("quorate.node.principal of node {node}")));
+        let rule = format!("quorate.node.principal of node {node}");
+        audit_denial(handlers, context, ApiKey::HELLO, Operation::ClusterAction, Some(&rule));
     }
     may_claim
 }
@@ -74,11 +79,18 @@ fn principal(context: &ConnectionContext) -> Principal {
     context.principal().cloned().unwrap_or_else(Principal::anonymous)
 }
 
-fn audit_denial(handlers: &Handlers, context: &ConnectionContext, rule: Option<&str>) {
+/// Records the denial of an operation on the cluster that the authorizer has allowed.
+pub(super) fn audit_denial(
+    handlers: &Handlers,
+    context: &ConnectionContext,
+    api: ApiKey,
+    operation: Operation,
+    rule: Option<&str>,
+) {
     let access = Access {
         principal: &principal(context),
-        api: ApiKey::HELLO,
-        operation: Operation::ClusterAction.name(),
+        api,
+        operation: operation.name(),
         resource_type: Cluster.resource_type().name(),
         resource: Cluster.name(),
         rule,
@@ -119,7 +131,7 @@ fn registered(handlers: &Handlers, node: NodeId, hello: &HelloRequest) -> Option
 }
 
 fn denied(request: &Request) -> Result<Response, CloseReason> {
-    Ok(refused(request, "the principal of the node lacks ClusterAction: add it to super.users".to_owned()))
+    Ok(refused(request, NOT_A_NODE.to_owned()))
 }
 
 /// The response identifies neither this node nor its cluster.

@@ -21,6 +21,7 @@ mod describe_client_quotas;
 mod describe_cluster;
 mod describe_configs;
 mod describe_delegation_token;
+mod describe_generation;
 mod describe_log_dirs;
 mod describe_producers;
 mod describe_quorum;
@@ -36,6 +37,7 @@ mod forwarding;
 mod group;
 mod handlers;
 mod hello;
+mod image;
 mod incremental_alter_configs;
 mod internal_topic;
 mod key_stores;
@@ -91,6 +93,7 @@ const LOCAL_APIS: &[Declaration<Handler>] = &[
     describe_cluster::API,
     describe_configs::API,
     describe_delegation_token::API,
+    describe_generation::API,
     describe_log_dirs::API,
     describe_producers::API,
     describe_quorum::API,
@@ -112,6 +115,8 @@ const LOCAL_APIS: &[Declaration<Handler>] = &[
     group::sync_group::API,
     group::txn_offset_commit::API,
     hello::API,
+    image::BACKUP_API,
+    image::FETCH_API,
     incremental_alter_configs::API,
     list_config_resources::API,
     list_offsets::API,

@@ -55,7 +55,7 @@ const fn route(local: &[Declaration<Handler>], schema: &Schema) -> Route {
         Handler::Forwarded(_) => true,
     };
     assert!(is_checked, "a permission on the cluster and the response to its denial require each other");
-    let advertised = listeners.intersects(ListenerPurposes::CLIENTS);
+    let advertised = key.is_of_kafka() && listeners.intersects(ListenerPurposes::CLIENTS);
     let api = Api { key, min, max, flexible, listeners, advertised };
     Route { api, permission, pipelining, startup, handler }
 }

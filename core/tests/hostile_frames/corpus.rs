@@ -1,10 +1,11 @@
 //! The seeds of the fuzz test.
 
 use bytes::BytesMut;
-use quorate_consensus::ids::{LogIndex, TopicId};
+use quorate_consensus::ids::{LogIndex, NodeId, TopicId};
 use quorate_core::protocol::{
     apis::{Api, ApiKey},
     bodies::*,
+    generations::*,
     header,
     observe::ObserveRequest,
     primitives::Reader,
@@ -42,7 +43,7 @@ fn from_hexadecimal(text: &str) -> Vec<u8> {
     (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).unwrap()).collect()
 }
 
-/// A request of an API that no client uses.
+/// A request of an API that Kafka's clients do not use.
 fn between_nodes(node: &Node, key: ApiKey, version: i16) -> Option<BytesMut> {
     let (id, epoch) = (BrokerId(1), node.started.broker().broker_epoch().0);
     let mut body = BytesMut::new();
@@ -79,6 +80,13 @@ fn between_nodes(node: &Node, key: ApiKey, version: i16) -> Option<BytesMut> {
         ApiKey::HELLO => hello(node).encode(&mut body),
         ApiKey::OBSERVE => {
             ObserveRequest { after: LogIndex(1), max_bytes: 1000, wait_ms: 0, chunk: None }.encode(&mut body)
+        }
+        ApiKey::DESCRIBE_GENERATION => body = encoded(&DescribeGenerationRequest {}, version),
+        ApiKey::FETCH_IMAGE => body = encoded(&FetchImageRequest {}, version),
+        ApiKey::BACKUP_IMAGE => body = encoded(&BackupImageRequest {}, version),
+        ApiKey::SWITCH_BACKEND => {
+            let (backend, nodes) = ("other".to_owned(), vec![NodeId(2)]);
+            body = encoded(&SwitchBackendRequest { backend, nodes, ..Default::default() }, version);
         }
         _ => return None,
     }

@@ -23,7 +23,7 @@ use tokio::{
 
 use super::{
     apis::{Api, ApiKey},
-    bodies::{self, EncodeError, RequestBody},
+    bodies::{self, ApiVersionsRequest, EncodeError, RequestBody},
     errors::ErrorCode,
     frame::{FrameError, FrameReader},
     header::{self, InternalFields, RequestHeader},
@@ -181,6 +181,16 @@ impl Client {
         let write = |buffer: &mut BytesMut| bodies::encode(buffer, request, schema.key, version);
         let (internal_fields, body) = self.send(schema, version, internal_fields, write, timeout).await?;
         Ok((bodies::decode_response::<R>(body, version)?, internal_fields))
+    }
+
+    /// Returns the highest level of a feature that the node's release supports; 0 if it does not have the feature.
+    pub async fn supported_level(&self, feature: &str, timeout: Duration) -> Result<u32, ClientError> {
+        let request = ApiVersionsRequest::default()
+            .with_client_software_name(bodies::text("quorate"))
+            .with_client_software_version(bodies::text(env!("CARGO_PKG_VERSION")));
+        let features = self.call(&request, timeout).await?.supported_features;
+        let supported = features.iter().find(|supported| supported.name.as_str() == feature);
+        Ok(supported.and_then(|supported| supported.max_version.try_into().ok()).unwrap_or(0))
     }
 
     /// Like [`Client::send`], for an API that need not have a schema.

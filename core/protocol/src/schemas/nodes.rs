@@ -1,4 +1,4 @@
-//! The APIs between nodes.
+//! The APIs between nodes, and Quorate's own.
 
 use super::notation::schemas;
 
@@ -71,4 +71,20 @@ schemas! {
     HELLO = 32000, versions 0..=0, flexible 0..;
 
     OBSERVE = 32001, versions 0..=0, flexible 0..;
+
+    DESCRIBE_GENERATION = 32002, versions 0..=0, flexible 0..,
+    request {}
+    response { error_code: int16, error_message: string, report: bytes };
+
+    FETCH_IMAGE = 32003, versions 0..=0, flexible 0..,
+    request {}
+    response { error_code: int16, error_message: string, index: int64, image: bytes };
+
+    BACKUP_IMAGE = 32004, versions 0..=0, flexible 0..,
+    request {}
+    response { error_code: int16, error_message: string, index: int64, image: bytes };
+
+    SWITCH_BACKEND = 32005, versions 0..=0, flexible 0..,
+    request { action: int8, backend: string, nodes: [int32], timeout_ms: int32 }
+    response { error_code: int16, error_message: string, generation: int64 };
 }

@@ -10,6 +10,7 @@ pub mod observer_server;
 pub(super) mod private_files;
 mod propose;
 pub mod quorum_node;
+pub mod remote_node;
 pub(crate) mod request_ids;
 mod snapshot_chunks;
 pub mod stopped_node;

@@ -22,6 +22,9 @@ use crate::{
         bodies::{self, RequestBody, metadata_request::MetadataRequestTopic, text, topic_name},
         errors::ErrorCode,
         fetch_response::FetchResponse,
+        generations::{
+            BackupImageRequest, DescribeGenerationRequest, FetchImageRequest, SwitchBackendRequest,
+        },
         internal::{ConnectionPurpose, HelloRequest, HelloResponse},
         observe::ObserveRequest,
         offset_commit::OffsetCommitResponse,
@@ -80,6 +83,7 @@ async fn every_api_needs_its_rights_and_no_others() {
         cluster_cases(),
         security_cases(),
         node_cases(&secured),
+        generation_cases(),
         topic_cases("orders"),
     ];
     let cases: Vec<Case> = lists.into_iter().flatten().collect();
@@ -166,7 +170,7 @@ impl Case {
 
     async fn send(&self, secured: &Secured, mut peer: Peer, version: i16, body: &[u8]) -> Option<ErrorCode> {
         let is_observe = self.key == ApiKey::OBSERVE;
-        if !apis::find(self.key).unwrap().advertised && self.key != ApiKey::HELLO {
+        if is_observe || (self.key.is_of_kafka() && !apis::find(self.key).unwrap().advertised) {
             let purpose = if is_observe { ConnectionPurpose::Observe } else { ConnectionPurpose::Controller };
             peer.exchange(ApiKey::HELLO, 0, |body| hello(secured, purpose).encode(body)).await;
         }
@@ -364,4 +368,13 @@ fn node_cases(secured: &Secured) -> Vec<Case> {
         Case::new(ApiKey::OBSERVE, &node, 0..=0, |body, _| observe.encode(body), |_, _| None),
     ]);
     cases.into_iter().map(|case| Case { listener: "CONTROLLER", ..case }).collect()
+}
+
+fn generation_cases() -> Vec<Case> {
+    vec![
+        Case::of(&DescribeGenerationRequest {}, &[cluster(ClusterAction)]),
+        Case::of(&FetchImageRequest {}, &[cluster(ClusterAction)]),
+        Case::of(&BackupImageRequest {}, &[cluster(Alter)]),
+        Case::of(&SwitchBackendRequest::default(), &[cluster(Alter)]),
+    ]
 }

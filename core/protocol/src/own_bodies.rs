@@ -1,0 +1,168 @@
+//! Defines messages of Quorate's own APIs with the traits of Kafka's, so that they are sent and forwarded like those.
+//!
+//! They have one version, which is flexible. A later release adds tagged fields, which this one skips.
+
+use bytes::{BufMut as _, Bytes, BytesMut};
+pub(crate) use kafka_protocol::protocol::{
+    Decodable, Encodable, HeaderVersion, Message, Request, VersionRange,
+    buf::{ByteBuf, ByteBufMut},
+};
+use quorate_consensus::ids::NodeId;
+
+use super::{
+    errors::ErrorCode,
+    primitives::{Malformed, Reader, Writer as _},
+};
+
+/// The type of a field.
+pub(crate) trait Field: Sized {
+    fn write(&self, buffer: &mut BytesMut);
+
+    /// `reader` reads `body`, of which byte arrays are slices.
+    fn read(reader: &mut Reader<'_>, body: &Bytes) -> Result<Self, Malformed>;
+}
+
+/// Defines a `request` with its key and response, or a `response`, which begins with an error code and a message.
+macro_rules! message {
+    ($(#[$doc:meta])* request $name:ident($key:ident) -> $response:ty { $($fields:tt)* }) => {
+        message!(@body $(#[$doc])* $name, header 2, $($fields)*);
+
+        impl $crate::own_bodies::Request for $name {
+            const KEY: i16 = $crate::apis::ApiKey::$key.0;
+            type Response = $response;
+        }
+    };
+    ($(#[$doc:meta])* response $name:ident { $($fields:tt)* }) => {
+        message!(@body $(#[$doc])* $name, header 1, error: ErrorCode, message: Option<String>, $($fields)*);
+
+        impl $name {
+            #[must_use]
+            pub fn failed(error: ErrorCode, message: impl Into<String>) -> Self {
+                Self { error, message: Some(message.into()), ..Self::default() }
+            }
+        }
+
+        error_paths! { $name, [error] }
+    };
+    (@body $(#[$doc:meta])* $name:ident, header $header:literal, $($(#[$about:meta])* $field:ident: $type:ty,)*) => {
+        $(#[$doc])*
+        #[derive(Clone, Debug, Default, PartialEq, Eq)]
+        pub struct $name {
+            $($(#[$about])* pub $field: $type,)*
+        }
+
+        const _: () = {
+            use $crate::own_bodies::*;
+
+            impl Message for $name {
+                const VERSIONS: VersionRange = VersionRange { min: 0, max: 0 };
+                const DEPRECATED_VERSIONS: Option<VersionRange> = None;
+            }
+
+            impl HeaderVersion for $name {
+                fn header_version(_: i16) -> i16 {
+                    $header
+                }
+            }
+
+            impl Encodable for $name {
+                fn encode<B: ByteBufMut>(&self, buffer: &mut B, _: i16) -> anyhow::Result<()> {
+                    let mut body = BytesMut::new();
+                    $(Field::write(&self.$field, &mut body);)*
+                    // The number of tagged fields.
+                    body.put_u8(0);
+                    buffer.put_slice(&body);
+                    Ok(())
+                }
+
+                fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
+                    let mut body = BytesMut::new();
+                    self.encode(&mut body, version).map(|()| body.len())
+                }
+            }
+
+            impl Decodable for $name {
+                fn decode<B: ByteBuf>(buffer: &mut B, _: i16) -> anyhow::Result<Self> {
+                    let body = buffer.copy_to_bytes(buffer.remaining());
+                    let mut reader = Reader::new(&body);
+                    let message = Self { $($field: Field::read(&mut reader, &body)?,)* };
+                    reader.skip_tags(true)?;
+                    Ok(message)
+                }
+            }
+        };
+    };
+}
+
+pub(crate) use message;
+
+impl Field for i32 {
+    fn write(&self, buffer: &mut BytesMut) {
+        buffer.put_i32(*self);
+    }
+
+    fn read(reader: &mut Reader<'_>, _: &Bytes) -> Result<Self, Malformed> {
+        reader.i32()
+    }
+}
+
+impl Field for u64 {
+    fn write(&self, buffer: &mut BytesMut) {
+        buffer.put_u64(*self);
+    }
+
+    fn read(reader: &mut Reader<'_>, _: &Bytes) -> Result<Self, Malformed> {
+        reader.i64().map(i64::cast_unsigned)
+    }
+}
+
+impl Field for ErrorCode {
+    fn write(&self, buffer: &mut BytesMut) {
+        buffer.put_i16(self.0);
+    }
+
+    fn read(reader: &mut Reader<'_>, _: &Bytes) -> Result<Self, Malformed> {
+        reader.i16().map(Self)
+    }
+}
+
+impl Field for String {
+    fn write(&self, buffer: &mut BytesMut) {
+        buffer.nullable_string(true, Some(self));
+    }
+
+    fn read(reader: &mut Reader<'_>, _: &Bytes) -> Result<Self, Malformed> {
+        reader.string(true).map(str::to_owned)
+    }
+}
+
+impl Field for Option<String> {
+    fn write(&self, buffer: &mut BytesMut) {
+        buffer.nullable_string(true, self.as_deref());
+    }
+
+    fn read(reader: &mut Reader<'_>, _: &Bytes) -> Result<Self, Malformed> {
+        Ok(reader.nullable_string(true)?.map(str::to_owned))
+    }
+}
+
+impl Field for Bytes {
+    fn write(&self, buffer: &mut BytesMut) {
+        buffer.nullable_bytes(true, Some(self));
+    }
+
+    fn read(reader: &mut Reader<'_>, body: &Bytes) -> Result<Self, Malformed> {
+        Ok(body.slice_ref(reader.nullable_bytes(true)?.ok_or(Malformed::Value)?))
+    }
+}
+
+impl Field for Vec<NodeId> {
+    fn write(&self, buffer: &mut BytesMut) {
+        buffer.count(true, Some(self.len()));
+        self.iter().for_each(|node| buffer.put_i32(node.0));
+    }
+
+    fn read(reader: &mut Reader<'_>, _: &Bytes) -> Result<Self, Malformed> {
+        (0..reader.count(true, size_of::<i32>())?).map(|_| reader.i32().map(NodeId)).collect()
+    }
+}

@@ -1,0 +1,101 @@
+//! Requests the report and the image of another node, which need not have a controller.
+
+use std::{sync::Arc, time::Duration};
+
+use thiserror::Error;
+
+use crate::{
+    metadata::{
+        Image,
+        report::NodeReport,
+        snapshot::{self, DecodeError},
+        version::{FEATURE, MetadataVersion},
+    },
+    protocol::{
+        client::{Client, ClientError},
+        errors::ErrorCode,
+        generations::{DescribeGenerationRequest, FetchImageRequest},
+        primitives::Malformed,
+    },
+    runtime::{NodeListener, Runtime, TaskScope},
+};
+
+const CLIENT_ID: &str = "quorate-generations";
+
+/// A connection to the controller listener or the inter-broker listener of a node. Clones share it.
+#[derive(Clone)]
+pub struct RemoteNode {
+    client: Client,
+    tasks: TaskScope,
+}
+
+/// A request to another node has failed.
+#[derive(Debug, Error)]
+pub enum RemoteError {
+    /// The node has none of these APIs.
+    #[error("the node runs an earlier release: upgrade it")]
+    EarlierRelease,
+    /// There is no valid response.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// The response has an error.
+    #[error("{message} ({error})")]
+    Rejected {
+        /// BROKER_NOT_AVAILABLE while the node reads its disk, or for the image of a node without one.
+        error: ErrorCode,
+        /// The cause, for the operator.
+        message: String,
+    },
+    /// The image is damaged, or of a later release.
+    #[error(transparent)]
+    Image(#[from] DecodeError),
+}
+
+impl RemoteNode {
+    /// Connects with this node's credentials, and checks the release: an earlier one would log each request as an error.
+    /// `timeout` applies to each of the two steps.
+    ///
+    /// # Errors
+    /// [`RemoteError::Client`], [`RemoteError::EarlierRelease`].
+    pub async fn connect(
+        runtime: &Runtime,
+        listener: NodeListener,
+        endpoint: &str,
+        timeout: Duration,
+    ) -> Result<Self, RemoteError> {
+        let client = Client::connect_node(runtime, listener, endpoint, CLIENT_ID, timeout).await?;
+        if client.supported_level(FEATURE, timeout).await? < MetadataVersion::Generations.level() {
+            return Err(RemoteError::EarlierRelease);
+        }
+        Ok(Self { client, tasks: runtime.tasks.clone() })
+    }
+
+    /// Requests the node's report. The caller checks its cluster id.
+    ///
+    /// # Errors
+    /// [`RemoteError::Client`], [`RemoteError::Rejected`].
+    pub async fn report(&self, timeout: Duration) -> Result<NodeReport, RemoteError> {
+        let response = self.client.call(&DescribeGenerationRequest {}, timeout).await?;
+        check(response.error, response.message)?;
+        Ok(NodeReport::from_bytes(&response.report).ok_or(ClientError::Malformed(Malformed::Value))?)
+    }
+
+    /// Requests the node's current image. The caller checks its cluster id and its position.
+    ///
+    /// # Errors
+    /// [`RemoteError::Client`], [`RemoteError::Rejected`], [`RemoteError::Image`].
+    pub async fn image(&self, timeout: Duration) -> Result<Arc<Image>, RemoteError> {
+        let response = self.client.call(&FetchImageRequest {}, timeout).await?;
+        check(response.error, response.message)?;
+        let decoded = self.tasks.run_blocking(move || snapshot::decode(&response.image)).await;
+        Ok(Arc::new(decoded.ok_or_else(|| ClientError::Closed(self.client.endpoint().to_owned()))??))
+    }
+}
+
+fn check(error: ErrorCode, message: Option<String>) -> Result<(), RemoteError> {
+    if error.is_none() {
+        Ok(())
+    } else {
+        Err(RemoteError::Rejected { error, message: message.unwrap_or_default() })
+    }
+}
