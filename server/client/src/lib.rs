@@ -1,4 +1,4 @@
-//! A client of a running cluster. It uses Kafka's protocol only, and links no broker.
+//! A client of a running cluster. It links no broker, and uses only Kafka's APIs except in [`backup`] and [`switch`].
 //!
 //! A [`ClusterClient`] holds the connections, describes topics, and sends any typed request of `quorate-protocol`. The
 //! functions in [`topics`], [`offsets`], [`groups`], [`transactions`], [`brokers`], [`disks`], [`reassign`], [`quorum`],
@@ -30,6 +30,7 @@
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod acls;
+pub mod backup;
 pub mod brokers;
 mod cluster;
 pub mod config;
@@ -40,6 +41,7 @@ pub mod offsets;
 pub mod quorum;
 pub mod quotas;
 pub mod reassign;
+pub mod switch;
 pub mod topics;
 pub mod transactions;
 pub mod users;

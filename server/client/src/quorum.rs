@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_metadata::report::NodeReport;
 use quorate_protocol::{
     bodies::{
         AddRaftVoterRequest, DescribeQuorumResponse, MetadataRequest, MetadataResponse,
@@ -9,12 +10,14 @@ use quorate_protocol::{
         text,
     },
     errors::ErrorCode,
-    tags::{TAG_CHANGE, TAG_PROBLEM, TAG_WARNING},
+    tags::{TAG_CHANGE, TAG_PROBLEM},
 };
 
 use crate::cluster::{
     AttemptError, CONTROLLER_TIMEOUT_MS, Change, ClusterClient,
-    describe_quorum::{describe_request, is_denied, is_missing, metadata_partition, tagged_text},
+    describe_quorum::{
+        describe_request, is_denied, is_missing, metadata_partition, tagged_report, tagged_text, warnings,
+    },
 };
 
 /// The controller quorum as the active controller describes it.
@@ -27,6 +30,8 @@ pub struct QuorumStatus {
     pub members: Vec<Member>,
     /// The membership change in progress.
     pub change: Option<String>,
+    /// The generation of the log, and its latest switch; `None` from an earlier release.
+    pub report: Option<NodeReport>,
     /// Recommended actions, the most urgent first.
     pub advice: Vec<String>,
 }
@@ -139,9 +144,17 @@ impl QuorumStatus {
         let members: Vec<Member> = voters.chain(others).collect();
         let change = tagged_text(&quorum.unknown_tagged_fields, TAG_CHANGE);
         let mut advice = advice(&members, change.is_some());
-        advice.extend(tagged_text(&quorum.unknown_tagged_fields, TAG_WARNING));
+        advice.extend(warnings(quorum));
         let (leader, epoch) = (partition.leader_id.0, partition.leader_epoch);
-        Ok(Self { leader, epoch, high_watermark: partition.high_watermark, members, change, advice })
+        Ok(Self {
+            leader,
+            epoch,
+            high_watermark: partition.high_watermark,
+            members,
+            change,
+            report: tagged_report(quorum),
+            advice,
+        })
     }
 }
 

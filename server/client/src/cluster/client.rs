@@ -126,10 +126,8 @@ impl ClusterClient {
         &mut self,
         request: &R,
     ) -> Result<R::Response, AttemptError> {
-        match self.select_broker().await?.problem {
-            Some(problem) => Err(AttemptError::Retriable(format!("no active controller: {problem}"))),
-            None => self.send(request).await,
-        }
+        self.select_broker().await?.with_controller()?;
+        self.send(request).await
     }
 
     /// Returns true if the selected broker knows the active controller.
@@ -204,7 +202,7 @@ impl ClusterClient {
     }
 
     /// Returns the selected broker, or selects one.
-    async fn select_broker(&mut self) -> Result<SelectedBroker, AttemptError> {
+    pub(super) async fn select_broker(&mut self) -> Result<SelectedBroker, AttemptError> {
         if let Some(selected) =
             self.selected.as_ref().filter(|selected| selected.connection.is_usable(&self.runtime))
         {

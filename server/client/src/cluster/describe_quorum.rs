@@ -3,6 +3,10 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
+use quorate_metadata::{
+    report::NodeReport,
+    switch::{Switch, SwitchStep},
+};
 use quorate_protocol::{
     bodies::{
         DescribeQuorumRequest, DescribeQuorumResponse, describe_quorum_request,
@@ -11,7 +15,7 @@ use quorate_protocol::{
     },
     client::{Client, ClientError},
     errors::ErrorCode,
-    tags::TAG_PROBLEM,
+    tags::{TAG_PROBLEM, TAG_REPORT, TAG_WARNING},
 };
 
 /// Shorter than the timeout of other requests, as there may be more brokers to try.
@@ -47,6 +51,36 @@ pub(crate) fn tagged_text(fields: &BTreeMap<i32, Bytes>, tag: i32) -> Option<Str
     fields.get(&tag).map(|text| String::from_utf8_lossy(text).into_owned())
 }
 
+/// `None` from an earlier release, and from a node that is starting.
+pub(crate) fn tagged_report(quorum: &DescribeQuorumResponse) -> Option<NodeReport> {
+    NodeReport::from_bytes(quorum.unknown_tagged_fields.get(&TAG_REPORT)?)
+}
+
+/// Returns the warning of the active controller, and the advice for an unfinished switch.
+pub(crate) fn warnings(quorum: &DescribeQuorumResponse) -> impl Iterator<Item = String> {
+    let switch = tagged_report(quorum).and_then(|report| switch_advice(&report.switch?));
+    tagged_text(&quorum.unknown_tagged_fields, TAG_WARNING).into_iter().chain(switch)
+}
+
+/// Recommends the next action for a switch that is not over.
+pub(crate) fn switch_advice(switch: &Switch) -> Option<String> {
+    let backend = &switch.target.backend;
+    match switch.step {
+        SwitchStep::Prepared => Some(format!(
+            "the switch to {backend} is prepared. Complete it: quorate consensus switch --to {backend}; or end it: quorate \
+             consensus cancel"
+        )),
+        SwitchStep::Barrier => Some(format!(
+            "the switch to {backend} has passed its barrier, and the metadata cannot change until {backend} has a quorum"
+        )),
+        SwitchStep::Adopted => Some(format!(
+            "the switch to {backend} is not finalized. Set consensus={backend} in the configuration of every node, and run: \
+             quorate consensus finalize"
+        )),
+        SwitchStep::Preparing | SwitchStep::Finalized | SwitchStep::Cancelled | SwitchStep::Rehearsed => None,
+    }
+}
+
 pub(crate) fn describe_request() -> DescribeQuorumRequest {
     let partition = describe_quorum_request::PartitionData::default().with_partition_index(0);
     let topic = describe_quorum_request::TopicData::default()
@@ -66,5 +100,10 @@ pub(crate) fn metadata_partition(quorum: &DescribeQuorumResponse) -> Result<&Par
         return Ok(partition);
     }
     let message = partition.error_message.as_ref().map(ToString::to_string);
-    Err(message.unwrap_or_else(|| ErrorCode(partition.error_code).to_string()))
+    let message = message.unwrap_or_else(|| ErrorCode(partition.error_code).to_string());
+    let switch = tagged_report(quorum).and_then(|report| report.switch);
+    Err(match switch.filter(|switch| switch.step == SwitchStep::Barrier).as_ref().and_then(switch_advice) {
+        Some(barrier) => format!("{barrier}. {message}"),
+        None => message,
+    })
 }

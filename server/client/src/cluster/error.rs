@@ -23,6 +23,10 @@ impl AttemptError {
         if code.is_none() { Ok(()) } else { Err(Self::new(code, subject, message)) }
     }
 
+    pub(crate) fn no_controller(reason: &str) -> Self {
+        Self::Retriable(format!("no active controller: {reason}"))
+    }
+
     /// Classifies an error code about `subject` as Kafka's clients do.
     pub fn new(error: ErrorCode, subject: &str, message: Option<&str>) -> Self {
         let text = error_text(error, subject, message);

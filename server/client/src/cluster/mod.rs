@@ -7,6 +7,7 @@ mod coordinator;
 pub(crate) mod describe_quorum;
 mod error;
 mod metadata;
+mod own_apis;
 mod pool;
 mod rejection;
 
@@ -17,6 +18,7 @@ pub(crate) use self::{
     coordinator::{Coordinator, CoordinatorKey},
     error::{ADD_LISTENER, LACKS_LISTENER, error_text, is_denial},
     metadata::topics_request,
+    own_apis::earlier_release,
     pool::CONNECT_TIMEOUT,
 };
 pub use self::{

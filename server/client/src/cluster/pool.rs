@@ -53,6 +53,13 @@ pub(super) struct SelectedBroker {
     responds: bool,
 }
 
+impl SelectedBroker {
+    /// Returns the connection if the broker knows the active controller.
+    pub(super) fn with_controller(self) -> Result<Client, AttemptError> {
+        self.problem.map_or(Ok(self.connection.client), |problem| Err(AttemptError::no_controller(&problem)))
+    }
+}
+
 impl Pool {
     pub(super) fn new(runtime: Runtime, config: ClientConfig, timeout: Duration) -> Self {
         Self {

@@ -85,11 +85,16 @@ impl<'a> Access<'a> {
     }
 
     pub(super) fn of_quorum(command: &QuorumCommand) -> Self {
-        match command {
-            QuorumCommand::AddVoter(args) => Self::to(&args.cluster).on_all("Alter", Cluster),
-            QuorumCommand::RemoveVoter(args) => Self::to(&args.cluster).on_all("Alter", Cluster),
-            QuorumCommand::Status(cluster) => Self::to(cluster).on_all("Describe", Cluster),
-        }
+        let cluster = match command {
+            QuorumCommand::Status(cluster) => return Self::to(cluster).on_all("Describe", Cluster),
+            QuorumCommand::AddVoter(args) => &args.cluster,
+            QuorumCommand::RemoveVoter(args) => &args.cluster,
+            QuorumCommand::Backup(args) => &args.cluster,
+            QuorumCommand::Switch(args) => &args.cluster,
+            QuorumCommand::Cancel(cluster) => cluster,
+            QuorumCommand::Finalize(args) => &args.cluster,
+        };
+        Self::to(cluster).on_all("Alter", Cluster)
     }
 
     /// Reads the client file, and returns a client that is not connected yet.

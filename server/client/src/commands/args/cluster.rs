@@ -8,6 +8,7 @@ use quorate_consensus::runtime::Runtime;
 use crate::{
     cluster::ClusterClient,
     config::{ClientConfig, VARIABLE},
+    terminal::shell::quoted,
 };
 
 /// The cluster to connect to.
@@ -31,6 +32,13 @@ pub(super) struct ConfigArgs {
 }
 
 impl ClusterArgs {
+    /// The flags with which a suggested command reaches the same cluster, each after a space.
+    pub(crate) fn flags(&self) -> String {
+        let servers = self.bootstrap_server.iter().map(|servers| format!(" -b {}", quoted(servers)));
+        let config = self.config.command_config.iter().filter(|path| !path.is_empty());
+        servers.chain(config.map(|path| format!(" --command-config {}", quoted(path.display())))).collect()
+    }
+
     pub(crate) fn client(&self, runtime: Runtime) -> Result<ClusterClient, String> {
         let path = self.config.command_config.as_ref().filter(|path| !path.is_empty());
         let config = path.map(|path| ClientConfig::read(path.as_ref())).transpose()?.unwrap_or_default();

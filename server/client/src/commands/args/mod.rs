@@ -2,6 +2,7 @@
 
 mod acl;
 mod cluster;
+mod consensus;
 mod group;
 mod names;
 mod quota;
@@ -17,6 +18,7 @@ pub(crate) use self::transaction::TransactionTarget;
 pub use self::{
     acl::{AclArgs, AclCommand, AclResources, WhyArgs},
     cluster::ClusterArgs,
+    consensus::{BackupArgs, FinalizeArgs, SwitchArgs},
     group::{
         GroupCommand, GroupDeleteArgs, GroupDescribeArgs, GroupListArgs, ResetOffsetsArgs, ResetScope,
         ResetTarget, TopicPartitions,
@@ -68,8 +70,16 @@ pub enum QuorumCommand {
     AddVoter(AddVoterArgs),
     /// Remove a voter, or cancel the addition of one.
     RemoveVoter(RemoveVoterArgs),
-    /// Describe the controller quorum: leader, voters, learners, observers, and a membership change in progress.
+    /// Describe the controller quorum: leader, voters, learners, observers, the backend, and a change in progress.
     Status(ClusterArgs),
+    /// Write the metadata of a running cluster to a file. It contains credentials, and no records.
+    Backup(BackupArgs),
+    /// Move the metadata of a running cluster to another backend. Repeat the command to watch a switch in progress.
+    Switch(SwitchArgs),
+    /// Cancel a switch before its barrier.
+    Cancel(ClusterArgs),
+    /// End a switch: the nodes stop the earlier backend and delete its files.
+    Finalize(FinalizeArgs),
 }
 
 #[derive(Args, Clone, Debug)]

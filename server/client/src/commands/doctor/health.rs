@@ -9,7 +9,6 @@ use quorate_protocol::{
         describe_quorum_response::PartitionData, text,
     },
     errors::ErrorCode,
-    tags::TAG_WARNING,
 };
 
 use super::{
@@ -19,7 +18,7 @@ use super::{
 use crate::{
     cluster::{
         ADD_LISTENER, AttemptError, ClusterClient, LACKS_LISTENER, PartitionDescription,
-        describe_quorum::{describe_request, is_missing, metadata_partition, tagged_text},
+        describe_quorum::{describe_request, is_missing, metadata_partition, warnings},
     },
     commands::reassign::stopped_brokers,
     disks::{Disks, FREE_SPACE, MIB},
@@ -36,7 +35,7 @@ const SKEW_MS_MAX: u64 = 2000;
 const PARTITIONS_PER_REQUEST: usize = 10_000;
 
 const START_CONTROLLERS: &str = "start a majority of the controllers, and etcd with consensus=etcd; check the network between them. If half \
-     of the voters of a Raft backend have lost their disks, restart no other node: see 'Loss of the majority' in docs/raft.md";
+     of the voters of a Raft backend have lost their disks, or etcd its data, use 'quorate consensus recover': see docs/recovery.md";
 
 /// The milliseconds by which the clock of each broker is ahead of this host's.
 pub(super) type ClockSkews = BTreeMap<i32, i64>;
@@ -45,7 +44,7 @@ pub(super) async fn controller(cluster: &mut ClusterClient, brokers: &[Broker]) 
     let quorum = cluster.retry(async |cluster| {
         let quorum = cluster.send_to_controller(&describe_request()).await?;
         let partition = metadata_partition(&quorum).map_err(AttemptError::Retriable)?;
-        Ok((partition.clone(), tagged_text(&quorum.unknown_tagged_fields, TAG_WARNING)))
+        Ok((partition.clone(), warnings(&quorum).next()))
     });
     let (quorum, warning) = quorum.await.map_err(|error| Problem::new(error, START_CONTROLLERS))?;
     let summary = format!("node {} is active", quorum.leader_id.0);

@@ -1,42 +1,44 @@
-//! `quorate consensus status`, `add-voter` and `remove-voter`.
+//! The output of `quorate consensus status`.
 
-use super::args::QuorumCommand;
+use quorate_metadata::{
+    report::NodeReport,
+    switch::{Switch, SwitchStep},
+};
+
 use crate::{
-    cluster::ClusterClient,
-    quorum::{self, Member, QuorumStatus, Role},
+    quorum::{Member, QuorumStatus, Role},
     terminal::{escape::escaped, table::table},
 };
 
-pub(super) async fn run(command: &QuorumCommand, mut cluster: ClusterClient) -> Result<(), String> {
-    match command {
-        QuorumCommand::AddVoter(args) => {
-            let endpoint =
-                args.endpoint.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
-            let Some((host, port)) = endpoint.filter(|(host, _)| !host.is_empty()) else {
-                return Err(format!("'{}' is not HOST:PORT", args.endpoint));
-            };
-            quorum::add_voter(&mut cluster, args.node, host, port).await?;
-            outputln!("node {} is a voter", args.node);
-        }
-        QuorumCommand::RemoveVoter(args) => {
-            quorum::remove_voter(&mut cluster, args.node).await?;
-            outputln!("node {} is no longer a voter", args.node);
-        }
-        QuorumCommand::Status(_) => {
-            output!("{}", description(&cluster.retry(quorum::status).await?));
-        }
-    }
-    Ok(())
-}
-
-fn description(status: &QuorumStatus) -> String {
-    let QuorumStatus { leader, epoch, high_watermark, members, change, advice } = status;
+pub(super) fn description(status: &QuorumStatus) -> String {
+    let QuorumStatus { leader, epoch, high_watermark, members, change, report, advice } = status;
     let mut text = format!("leader: node {leader}, epoch {epoch}, high watermark {high_watermark}\n");
     let rows: Vec<[String; 6]> = members.iter().map(cells).collect();
     text += &table(["NODE", "ROLE", "ENDPOINT", "LAG", "LAST CONTACT", "PROBLEM"], &rows);
     text += &format!("membership change: {}\n", escaped(change.as_deref().unwrap_or("none")));
+    text.extend(report.iter().flat_map(generation_lines).map(|line| escaped(line) + "\n"));
     text.extend(advice.iter().map(|advice| format!("to do: {}\n", escaped(advice))));
     text
+}
+
+fn generation_lines(report: &NodeReport) -> Vec<String> {
+    let backend = format!("backend: {}, generation {}", report.backend, report.number);
+    let switch =
+        format!("switch: {}", report.switch.as_ref().and_then(switch_text).as_deref().unwrap_or("none"));
+    let waiting = report.waiting_for.iter().map(|reason| format!("waiting for {reason}"));
+    [backend, switch].into_iter().chain(waiting).collect()
+}
+
+fn switch_text(switch: &Switch) -> Option<String> {
+    let step = match switch.step {
+        SwitchStep::Preparing | SwitchStep::Prepared => switch.step.name(),
+        SwitchStep::Barrier => "copying",
+        SwitchStep::Adopted => "not finalized",
+        SwitchStep::Finalized => return None,
+        SwitchStep::Cancelled => &format!("cancelled: {}", switch.reason),
+        SwitchStep::Rehearsed => "dry run passed",
+    };
+    Some(format!("to {}, {step}", switch.target.backend))
 }
 
 /// The cells of a member's row.
@@ -65,6 +67,7 @@ mod tests {
     use quorate_protocol::{
         bodies::{MetadataResponse, describe_quorum_response::*, text as kafka_text},
         errors::ErrorCode,
+        tags::TAG_REPORT,
     };
 
     use super::*;
@@ -113,6 +116,35 @@ mod tests {
             "{text}"
         );
         assert!(text.contains("Make it a voter: quorate consensus add-voter 4 h4:9093"), "{text}");
+    }
+
+    #[test]
+    fn the_status_has_the_step_of_a_switch_and_its_next_command() {
+        let status = |step, error: ErrorCode| {
+            let mut switch = Switch { step, reason: "a\nb".into(), ..Switch::default() };
+            switch.target.backend = "etcd".into();
+            let report = NodeReport {
+                backend: "raftrs".into(),
+                number: 1,
+                switch: Some(switch),
+                ..Default::default()
+            };
+            let quorum = described(PartitionData::default().with_error_code(error.0), &[])
+                .with_unknown_tagged_field(TAG_REPORT, report.to_bytes());
+            QuorumStatus::new(&quorum, &MetadataResponse::default(), 0)
+        };
+        for (step, end) in [
+            (SwitchStep::Preparing, "\nbackend: raftrs, generation 1\nswitch: to etcd, preparing\n"),
+            (SwitchStep::Prepared, "quorate consensus cancel\n"),
+            (SwitchStep::Adopted, "quorate consensus finalize\n"),
+            (SwitchStep::Finalized, "switch: none\n"),
+            (SwitchStep::Cancelled, &format!("to etcd, cancelled: {}\n", escaped("a\nb"))),
+        ] {
+            let text = description(&status(step, ErrorCode::NONE).unwrap());
+            assert!(text.ends_with(end), "{text}");
+        }
+        let error = status(SwitchStep::Barrier, ErrorCode::NOT_LEADER_OR_FOLLOWER).unwrap_err();
+        assert!(error.starts_with("the switch to etcd has passed its barrier"), "{error}");
     }
 
     #[test]

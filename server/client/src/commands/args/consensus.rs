@@ -1,0 +1,49 @@
+//! The arguments of `quorate consensus backup`, `switch` and `finalize`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use super::cluster::ClusterArgs;
+
+#[derive(Args, Debug)]
+pub struct BackupArgs {
+    /// The file to write. An earlier backup of the same cluster is replaced
+    pub(crate) file: PathBuf,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
+}
+
+#[derive(Args, Debug)]
+#[command(mut_arg("timeout", |timeout| {
+    let help = "The time to wait for the cluster, and for the target to become ready: the switch is cancelled after it";
+    timeout.default_value("60").value_parser(clap::value_parser!(u64).range(1..=86_400)).help(help)
+}))]
+pub struct SwitchArgs {
+    /// raftrs, openraft, etcd, or a NAME that consensus.backend.NAME defines in the configuration of every controller
+    #[arg(long, value_name = "BACKEND")]
+    pub(crate) to: String,
+    /// Start the target and copy the metadata to it, but stay on the current backend
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Stop when the target is ready. The command without this flag completes the switch
+    #[arg(long, conflicts_with = "dry_run")]
+    pub(crate) prepare_only: bool,
+    /// Leave a voter that is down out of the target; may be repeated
+    #[arg(long, value_name = "NODE", value_parser = clap::value_parser!(i32).range(0..))]
+    pub(crate) without: Vec<i32>,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
+}
+
+#[derive(Args, Debug)]
+#[command(mut_arg("timeout", |timeout| {
+    timeout.default_value("30").help("The time to wait for all nodes to enter the new generation")
+}))]
+pub struct FinalizeArgs {
+    /// Do not wait for a node that is down; may be repeated
+    #[arg(long, value_name = "NODE", value_parser = clap::value_parser!(i32).range(0..))]
+    pub(crate) abandon: Vec<i32>,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
+}

@@ -1,0 +1,132 @@
+//! `quorate consensus switch`, `cancel` and `finalize`.
+
+use std::time::Duration;
+
+use quorate_consensus::ids::NodeId;
+use quorate_metadata::{report::NodeReport, switch::SwitchStep};
+use quorate_protocol::generations::{SwitchAction, SwitchBackendRequest};
+
+use super::progress::{Outcome, Progress};
+use crate::{
+    cluster::{AttemptError, ClusterClient},
+    commands::args::{FinalizeArgs, SwitchArgs},
+    switch,
+    terminal::{shell::quoted, signals::Signals},
+};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A short timeout for the target must not end the command during an election.
+const WATCH_TIMEOUT_MIN: Duration = Duration::from_secs(15);
+
+pub(super) async fn run(args: &SwitchArgs, mut cluster: ClusterClient) -> Result<(), String> {
+    let request = SwitchBackendRequest {
+        action: match (args.dry_run, args.prepare_only) {
+            (true, _) => SwitchAction::DryRun,
+            (_, true) => SwitchAction::PrepareOnly,
+            _ => SwitchAction::Switch,
+        },
+        backend: args.to.clone(),
+        nodes: args.without.iter().copied().map(NodeId).collect(),
+        timeout_ms: cluster.timeout.as_millis().try_into().unwrap_or(i32::MAX),
+    };
+    let number = begin(&mut cluster, &request).await?;
+    let (backend, flags) = (&args.to, args.cluster.flags());
+    let outcome = watch(&mut cluster, Progress::new(number, request.action)).await.map_err(|error| {
+        let error = error.trim_end_matches('.');
+        format!("{error}. The switch continues without this command, see: quorate consensus status{flags}")
+    })?;
+    match outcome {
+        Outcome::Switched => {
+            outputln!("switched to {backend}: generation {number}");
+            outputln!("Change this line in the configuration of every node: consensus={backend}");
+            outputln!("Then run: quorate consensus finalize{flags}");
+        }
+        Outcome::Prepared => {
+            let without: String = args.without.iter().map(|node| format!(" --without {node}")).collect();
+            outputln!("prepared: generation {number} on {backend} is ready");
+            outputln!(
+                "To complete the switch, run: quorate consensus switch --to {}{without}{flags}",
+                quoted(backend)
+            );
+        }
+        Outcome::Rehearsed => outputln!("dry run passed: the cluster can switch to {backend}"),
+        Outcome::Failed(reason) => return Err(reason),
+    }
+    Ok(())
+}
+
+pub(super) async fn cancel(mut cluster: ClusterClient) -> Result<(), String> {
+    let request = SwitchBackendRequest { action: SwitchAction::Cancel, ..SwitchBackendRequest::default() };
+    let before = connect(&mut cluster).await?.switch;
+    let cancelled = cluster.retry(async |cluster| {
+        let report = switch::report(cluster).await?;
+        // An attempt without a response may have succeeded.
+        let is_done = report.switch != before
+            && report.switch.as_ref().is_some_and(|switch| switch.step == SwitchStep::Cancelled);
+        if !is_done {
+            switch::request(cluster, &request).await?;
+        }
+        let latest = switch::report(cluster).await?.switch;
+        latest.ok_or_else(|| AttemptError::Retriable("the broker reports no switch".to_owned()))
+    });
+    let cancelled = cancelled.await?;
+    let (target, source) = (cancelled.target.backend, cancelled.source_backend);
+    outputln!("cancelled the switch to {target}: the cluster continues on {source}");
+    Ok(())
+}
+
+pub(super) async fn finalize(args: &FinalizeArgs, mut cluster: ClusterClient) -> Result<(), String> {
+    let nodes = args.abandon.iter().copied().map(NodeId).collect();
+    let request =
+        SwitchBackendRequest { action: SwitchAction::Finalize, nodes, ..SwitchBackendRequest::default() };
+    connect(&mut cluster).await?;
+    let number = cluster.retry(async |cluster| switch::request(cluster, &request).await).await?;
+    outputln!("finalized generation {number} on {}", cluster.retry(switch::report).await?.backend);
+    Ok(())
+}
+
+/// Returns a first report, and requests the addresses of all brokers, so that the command outlives the first one.
+async fn connect(cluster: &mut ClusterClient) -> Result<NodeReport, String> {
+    let report = cluster.retry(switch::report).await?;
+    // A controller listener does not serve Metadata. The bootstrap servers remain then.
+    drop(cluster.brokers().await);
+    Ok(report)
+}
+
+/// Returns the number of the generation that the switch creates.
+async fn begin(cluster: &mut ClusterClient, request: &SwitchBackendRequest) -> Result<u64, String> {
+    let before = connect(cluster).await?.switch.map_or(0, |switch| switch.target.number);
+    let begun = cluster.retry(async |cluster| {
+        // An attempt without a response may have begun a switch. If that is over, a retry would begin another one, even after
+        // a cancellation.
+        let ended = switch::report(cluster).await?.switch.filter(|switch| switch.step.is_over());
+        match ended.map(|switch| switch.target) {
+            Some(target) if target.number > before && target.backend == request.backend => Ok(target.number),
+            _ => switch::request(cluster, request).await,
+        }
+    });
+    begun.await
+}
+
+/// Prints the steps of a switch until it has an outcome. The active controller limits the time of the preparation.
+async fn watch(cluster: &mut ClusterClient, mut progress: Progress) -> Result<Outcome, String> {
+    cluster.timeout = cluster.timeout.max(WATCH_TIMEOUT_MIN);
+    let mut signals = Signals::new().map_err(|error| error.to_string())?;
+    loop {
+        let poll = cluster.retry(async |cluster| {
+            let observation = switch::observe(cluster).await?;
+            for line in progress.new_lines(&observation.report) {
+                outputln!("{line}");
+            }
+            progress.outcome(&observation)
+        });
+        let outcome = tokio::select! { biased;
+            () = signals.wait_for_shutdown() => return Err("interrupted".to_owned()),
+            outcome = poll => outcome?,
+        };
+        match outcome {
+            Some(outcome) => return Ok(outcome),
+            None => cluster.runtime.clock.sleep(POLL_INTERVAL).await,
+        }
+    }
+}
