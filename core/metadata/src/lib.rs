@@ -34,11 +34,15 @@ pub mod switch;
 pub mod version;
 
 #[cfg(test)]
+mod adoption_test;
+#[cfg(test)]
 mod apply_test;
 #[cfg(test)]
 mod command_test;
 #[cfg(test)]
 mod election_test;
+#[cfg(test)]
+mod generation_test;
 #[cfg(test)]
 mod longest_log_test;
 #[cfg(test)]
@@ -47,6 +51,8 @@ mod random_test;
 mod reassignment_test;
 #[cfg(test)]
 mod security_test;
+#[cfg(test)]
+mod switch_test;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]

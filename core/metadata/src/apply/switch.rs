@@ -22,18 +22,19 @@ pub(super) fn prepare(draft: &mut Image, command: PrepareSwitch) -> Result<Comma
     if !is_backend_name(&backend) {
         return Err(SwitchError::InvalidName.into());
     }
-    let (Ok(id), Ok(mode), false) = (Uuid::from_slice(&id), SwitchMode::try_from(mode), voters.is_empty())
-    else {
-        return Err(Rejection::Malformed("a switch has an id, a mode and voters"));
+    let (Ok(id), Ok(mode)) = (Uuid::from_slice(&id), SwitchMode::try_from(mode)) else {
+        return Err(Rejection::Malformed("a switch has an id and a mode"));
     };
     let switch = match draft.switch.as_deref().filter(|switch| !switch.step.is_over()) {
-        Some(switch) if !switch.step.is_preparing() => {
-            return Err(SwitchError::NotFinalized(switch.target.backend.clone()).into());
+        Some(switch)
+            if switch.step.is_preparing() && (switch.target.number, switch.target.id) == (number, id) =>
+        {
+            switch.clone()
         }
-        Some(switch) if (switch.target.number, switch.target.id) == (number, id) => switch.clone(),
-        Some(switch) => return Err(SwitchError::InProgress(switch.target.backend.clone()).into()),
+        Some(switch) => return Err(switch.conflict().into()),
+        None if voters.is_empty() => return Err(Rejection::Malformed("a new switch has voters")),
         None => {
-            // A command that continues an attempt must not revive it after its cancellation.
+            // A late command must not revive an attempt after its cancellation.
             let next = Generation::after(draft).filter(|next| next.number == number);
             let voters = voters.into_iter().map(|(node, address)| (NodeId(node), address)).collect();
             let target = Generation { id, backend, kind, voters, ..next.ok_or(SwitchError::NotInProgress)? };
@@ -49,7 +50,7 @@ pub(super) fn prepared(draft: &mut Image, command: SwitchPrepared) -> Result<Com
     let step = match switch.mode {
         SwitchMode::DryRun => SwitchStep::Rehearsed,
         SwitchMode::PrepareOnly => SwitchStep::Prepared,
-        SwitchMode::Normal => return Err(SwitchError::InProgress(switch.target.backend).into()),
+        SwitchMode::Normal => return Err(switch.conflict().into()),
     };
     Ok(store(draft, Switch { step, ..switch }))
 }

@@ -56,6 +56,16 @@ pub enum SwitchStep {
     Rehearsed = 6,
 }
 
+impl Switch {
+    /// Returns the error of a change that has to wait until this switch is over.
+    #[must_use]
+    pub fn conflict(&self) -> SwitchError {
+        let error =
+            if self.step.is_preparing() { SwitchError::InProgress } else { SwitchError::NotFinalized };
+        error(self.target.backend.clone())
+    }
+}
+
 impl SwitchStep {
     /// Returns the name that operators see.
     #[must_use]
