@@ -12,6 +12,7 @@ mod liveness;
 mod placement;
 mod registration;
 mod request_error;
+pub mod switch;
 mod topics;
 mod upgrade;
 
