@@ -10,6 +10,7 @@ use quorate_consensus::{
     Chain, LogId, SNAPSHOT_CHUNK_BYTES, SnapshotMeta,
     ids::{Epoch, LogIndex, NodeId},
 };
+use uuid::Uuid;
 
 use super::{
     errors::ErrorCode,
@@ -17,6 +18,8 @@ use super::{
     response_errors::ResponseErrors,
 };
 
+/// Tagged field [`ObserveRequest::generation`]: UUID.
+const TAG_GENERATION: u32 = 0;
 /// Tagged field [`ObserveResponse::quorum_contact_age`]: milliseconds, INT64.
 const TAG_QUORUM_CONTACT_AGE: u32 = 0;
 /// Tagged field [`ObserveResponse::voters`]: an array of INT32 and COMPACT_STRING.
@@ -33,6 +36,8 @@ pub struct ObserveRequest {
     pub wait_ms: u32,
     /// Requests a chunk of a snapshot instead: the snapshot's index and the chunk's number.
     pub chunk: Option<(LogIndex, u32)>,
+    /// The id of the generation whose log is read; `None` for one without a record.
+    pub generation: Option<Uuid>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,7 +82,10 @@ impl ObserveRequest {
             buffer.put_u64(index.0);
             buffer.put_u32(chunk);
         }
-        buffer.put_u8(0);
+        buffer.unsigned_varint(u32::from(self.generation.is_some()));
+        if let Some(generation) = self.generation {
+            buffer.tag(TAG_GENERATION, generation.as_bytes());
+        }
     }
 
     pub fn decode(body: &[u8]) -> Result<Self, Malformed> {
@@ -89,9 +97,16 @@ impl ObserveRequest {
             true => Some((LogIndex(u64_of(&mut reader)?), u32_of(&mut reader)?)),
             false => None,
         };
-        reader.skip_tags(true)?;
+        let mut generation = None;
+        reader.tags(true, |tag, mut field| {
+            if tag != TAG_GENERATION {
+                return Ok(());
+            }
+            generation = Some(field.uuid()?);
+            field.finish().map_err(|_| Malformed::TagLength)
+        })?;
         reader.finish()?;
-        Ok(Self { after, max_bytes, wait_ms, chunk })
+        Ok(Self { after, max_bytes, wait_ms, chunk, generation })
     }
 }
 
@@ -214,8 +229,8 @@ mod tests {
 
     #[test]
     fn bodies_are_decoded_and_truncated_ones_rejected() {
-        for chunk in [None, Some((LogIndex(9), 3))] {
-            let request = ObserveRequest { after: LogIndex(7), max_bytes: 1, wait_ms: 2, chunk };
+        for (chunk, generation) in [(None, None), (Some((LogIndex(9), 3)), Some(Uuid::from_u128(5)))] {
+            let request = ObserveRequest { after: LogIndex(7), max_bytes: 1, wait_ms: 2, chunk, generation };
             let mut buffer = BytesMut::new();
             request.encode(&mut buffer);
             assert_eq!(ObserveRequest::decode(&buffer), Ok(request));
@@ -261,7 +276,8 @@ mod tests {
 
     #[test]
     fn the_encoding_is_compatible_with_other_releases() {
-        let request = ObserveRequest { after: LogIndex(7), max_bytes: 1, wait_ms: 2, chunk: None };
+        let request =
+            ObserveRequest { after: LogIndex(7), max_bytes: 1, wait_ms: 2, chunk: None, generation: None };
         let mut encoded = BytesMut::new();
         request.encode(&mut encoded);
         assert_eq!(encoded[..], [0, 0, 0, 0, 0, 0, 0, 7, 0, 0, 0, 1, 0, 0, 0, 2, 0, 0]);

@@ -3,10 +3,7 @@
 use std::{collections::BTreeMap, net::SocketAddr, ops::Range, sync::Arc, time::Duration};
 
 use bytes::BytesMut;
-use quorate_consensus::{
-    Consensus,
-    memory::{Memory, MemoryCluster, MemoryConfig},
-};
+use quorate_consensus::memory::{MemoryCluster, MemoryConfig};
 use uuid::Uuid;
 
 use crate::{
@@ -16,7 +13,7 @@ use crate::{
         config::{ClusterDefaults, ListenerConfig, ListenerPurpose, Timings},
         controller::service::{self, ControllerRequest, Peer},
         controller_client::registration,
-        metadata_log::{image_file, observer_client::Observer, quorum_node::QuorumNode},
+        metadata_log::{image_file, testing::MemoryLogs},
         security::Security,
         start::{Constructed, Started},
         storage::previous_run::RunFile,
@@ -53,7 +50,11 @@ const ELECTION: Duration = Duration::from_millis(500);
 pub(crate) struct SimulatedCluster {
     pub(crate) clock: Clock,
     pub(crate) network: SimulatedNetwork,
+    /// The log of the first generation.
     pub(crate) consensus: MemoryCluster,
+    pub(crate) logs: MemoryLogs,
+    /// The node that starts without its backend.
+    pub(crate) in_recovery: Option<i32>,
     pub(crate) nodes: BTreeMap<i32, Node>,
     pub(crate) disks: BTreeMap<i32, SimulatedDisk>,
     /// Changes the configuration of each node that starts.
@@ -86,6 +87,8 @@ impl SimulatedCluster {
         Self {
             clock,
             network,
+            logs: MemoryLogs::new(consensus.clone()),
+            in_recovery: None,
             consensus,
             nodes: BTreeMap::new(),
             disks: BTreeMap::new(),
@@ -132,19 +135,14 @@ impl SimulatedCluster {
             network: self.network.machine(&machine),
             tasks: tasks.clone(),
         };
-        let (directory, BrokerConfig { voters, metadata_dir, .. }) =
-            (storage_state.directories[0], config(node));
-        let observer = Observer::new(runtime.clone(), NodeId(node), directory, voters, metadata_dir);
-        let consensus: Box<dyn Consensus> = if node <= 3 {
-            let backend = Box::new(Memory::new(&self.consensus, NodeId(node)));
-            Box::new(QuorumNode::new(runtime.clone(), NodeId(node), backend, observer))
-        } else {
-            Box::new(observer)
-        };
+        let backends = self.logs.backends(config(node), storage_state.directories[0]);
         let mut config = config(node);
         (self.configure)(&mut config);
         let security = (self.security)(&config);
-        let constructed = Constructed::with_security(config, security, runtime, consensus);
+        let mut constructed = Constructed::with_backends(config, security, runtime, backends);
+        if self.in_recovery == Some(node) {
+            constructed = constructed.for_recovery();
+        }
         let connections = TaskScope::single_threaded();
         let bound = bind(constructed.broker(), &machine, &connections);
         let started = constructed.bound(bound).start(storage_state).await.unwrap();
@@ -161,7 +159,7 @@ impl SimulatedCluster {
         gone.tasks.kill();
         gone.connections.kill();
         self.network.kill(&gone.machine);
-        self.consensus.kill(NodeId(node));
+        self.logs.kill(NodeId(node));
         self.disks[&node].crash(Crash::Process);
     }
 

@@ -7,6 +7,7 @@ use crate::{
     metadata::{
         command::SecurityProtocol,
         configs::{Values, keys},
+        generation::Generation,
         image::{Configs, DurabilityLevel, ProcessRoles},
     },
 };
@@ -121,13 +122,16 @@ impl Timings {
 }
 
 impl BrokerConfig {
-    /// Returns the controller listeners of the voters that the backend reports, as far as they are known.
+    /// Returns the controller listeners of the voters that the backend of a generation reports, as far as they are known.
     pub(super) fn controller_listeners(
         &self,
+        generation: Option<&Generation>,
         mut voters: BTreeMap<NodeId, String>,
     ) -> BTreeMap<NodeId, String> {
-        for (node, address) in voters.iter_mut().filter(|_| self.has_backend_listeners) {
-            if let Some(configured) = self.voters.get(node) {
+        let has_listeners =
+            generation.map_or(self.has_backend_listeners, |record| record.kind.starts_with("plugin:"));
+        for (node, address) in voters.iter_mut().filter(|_| has_listeners) {
+            if let Some(configured) = self.voters.get(node).or_else(|| generation?.voters.get(node)) {
                 address.clone_from(configured);
             }
         }

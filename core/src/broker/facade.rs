@@ -136,10 +136,10 @@ impl Broker {
         Some(&self.parts.get()?.metadata_log.consensus)
     }
 
-    /// The node's generation of the metadata log, once it has read its disk.
+    /// The node's generation of the metadata log, once it is started.
     #[must_use]
     pub fn generation_report(&self) -> Option<NodeReport> {
-        self.parts.get().map(|_| NodeReport::of(self.id(), &self.image()))
+        Some(self.parts.get()?.metadata_log.report())
     }
 }
 

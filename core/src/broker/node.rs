@@ -24,6 +24,7 @@ use crate::{
     metadata::{
         Image,
         configs::{TypedKey, Value, Values, broker_key, broker_setting},
+        generation::Generation,
         image::Endpoint,
     },
     partition::durable_metadata::DurableMetadata,
@@ -54,6 +55,7 @@ pub struct NodeContext {
     image: PublishedImage,
     /// True once a controller's image has caught up with the metadata log. That of a broker has when it is unfenced.
     pub(super) has_caught_up: watch::Sender<bool>,
+    pub(super) generation: watch::Sender<Option<Arc<Generation>>>,
     pub(super) durable_metadata: Arc<DurableMetadata>,
     pub(super) controller_location: watch::Sender<ControllerLocation>,
     /// The disk of `runtime`.
@@ -145,6 +147,7 @@ impl NodeContext {
             runtime,
             image: PublishedImage::default(),
             has_caught_up: watch::Sender::default(),
+            generation: watch::Sender::default(),
             durable_metadata: Arc::default(),
             controller_location: watch::Sender::default(),
             disk,
@@ -286,6 +289,12 @@ impl NodeContext {
     /// The current value of one broker config.
     pub(crate) fn value<T: Value>(&self, key: &'static TypedKey<T>) -> T {
         Values::of_broker(&self.image(), self.id(), &self.config.file).get(key)
+    }
+
+    /// Subscribes to the record in this node's generation file. In a switch it is written after the adoption.
+    #[must_use]
+    pub fn generation(&self) -> watch::Receiver<Option<Arc<Generation>>> {
+        self.generation.subscribe()
     }
 
     /// Subscribes to changes of the active controller.

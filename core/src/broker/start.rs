@@ -3,14 +3,14 @@
 //! ```text
 //!   Constructed ──bound()──► Bound ──start().await──► Started ──stop().await
 //!   no disk, no network,     listeners respond        applier, roles and heartbeats run;
-//!   no task                  without metadata         no other node was waited for
+//!   no task                  without metadata         no leader was waited for
 //! ```
-//! `start` is the first await of a node, and waits for no other node. The cluster is bootstrapped by the active controller alone,
+//! `start` is the first await of a node, and needs no other node. The cluster is bootstrapped by the active controller alone,
 //! which requires a token that only a leader event provides.
 
 use std::{cmp::Ordering, io, sync::Arc, time::Duration};
 
-use quorate_consensus::{Consensus, LogId, Resume};
+use quorate_consensus::Consensus;
 use thiserror::Error;
 
 use crate::{
@@ -21,12 +21,16 @@ use crate::{
         coordinator::Coordinators,
         disk_policy,
         facade::{Broker, Parts},
-        metadata_log::{MetadataLog, image_file, private_files},
+        metadata_log::{
+            MetadataLog, backends::Backends, generations, image_file, private_files,
+            running_backends::RunningBackends,
+        },
         node::{BoundListeners, ControllerLocation, NodeContext},
         replication::Replication,
         security::Security,
         storage::{
             Storage,
+            identity::generation_file,
             layout::partition_dirs,
             previous_run::{RunFile, StorageState},
             start::{LogDirectoryError, OpenedDirectories},
@@ -34,7 +38,7 @@ use crate::{
     },
     controller::MissingDirectories,
     ids::base64_id,
-    metadata::Image,
+    metadata::{Image, generation::Generation},
     runtime::{Runtime, create_dir_durably},
 };
 
@@ -44,14 +48,16 @@ const NO_QUORUM_TIMEOUT: Duration = Duration::from_millis(600);
 /// A node of which nothing runs yet.
 pub struct Constructed {
     broker: Arc<Broker>,
-    consensus: Box<dyn Consensus>,
+    backends: RunningBackends,
+    is_recovery: bool,
 }
 
 /// A node whose listeners are bound.
 pub struct Bound {
     listeners: BoundListeners,
     broker: Arc<Broker>,
-    consensus: Box<dyn Consensus>,
+    backends: RunningBackends,
+    is_recovery: bool,
 }
 
 /// A running node.
@@ -89,10 +95,10 @@ pub enum StartError {
 }
 
 impl Constructed {
-    /// `consensus` is constructed and not started.
+    /// `consensus` is constructed and not started. The node cannot switch to another backend.
     #[must_use]
     pub fn new(config: BrokerConfig, runtime: Runtime, consensus: Box<dyn Consensus>) -> Self {
-        Self { broker: Broker::new(config, runtime), consensus }
+        Self::with_security(config, Security::default(), runtime, consensus)
     }
 
     /// Like [`Constructed::new`], for a node that authenticates or authorizes its peers.
@@ -103,7 +109,26 @@ impl Constructed {
         runtime: Runtime,
         consensus: Box<dyn Consensus>,
     ) -> Self {
-        Self { broker: Broker::with_security(config, security, runtime), consensus }
+        let backends = RunningBackends::fixed(runtime.clone(), consensus);
+        Self { broker: Broker::with_security(config, security, runtime), backends, is_recovery: false }
+    }
+
+    /// Like [`Constructed::with_security`], for a node that follows its cluster to other backends.
+    #[must_use]
+    pub fn with_backends(
+        config: BrokerConfig,
+        security: Security,
+        runtime: Runtime,
+        backends: Arc<dyn Backends>,
+    ) -> Self {
+        let backends = RunningBackends::configured(runtime.clone(), backends);
+        Self { broker: Broker::with_security(config, security, runtime), backends, is_recovery: false }
+    }
+
+    /// Makes the node start without its backend. It serves its image to other nodes, and waits for a later generation.
+    #[must_use]
+    pub fn for_recovery(self) -> Self {
+        Self { is_recovery: true, ..self }
     }
 
     /// The broker, for accept loops.
@@ -116,7 +141,7 @@ impl Constructed {
     #[must_use]
     pub fn bound(self, listeners: BoundListeners) -> Bound {
         self.broker.bound.get_or_init(|| listeners.clone());
-        Bound { broker: self.broker, consensus: self.consensus, listeners }
+        Bound { broker: self.broker, backends: self.backends, is_recovery: self.is_recovery, listeners }
     }
 }
 
@@ -127,21 +152,22 @@ impl Bound {
         &self.broker
     }
 
-    /// Loads the durable image, replays the WALs, starts the backend, and spawns the node's tasks. Waits for no other node
-    /// and no leader.
+    /// Loads the durable image, replays the WALs, starts the backend, and spawns the node's tasks. Waits for no leader.
+    /// A node with [`Backends`] that is empty, or whose backend fails, gives the controllers a second to report a later generation.
     ///
     /// # Errors
     /// [`StartError`].
     pub async fn start(self, storage_state: StorageState) -> Result<Started, StartError> {
-        let Self { broker, consensus, listeners } = self;
+        let Self { broker, backends, is_recovery, listeners } = self;
         let (image, run, opened) = recover(&broker, storage_state)?;
-        let log_id = (image.log_id != LogId::default()).then_some(image.log_id).or(run.previous.log_id());
-        let resume = Resume { log_id, applied: image.index, chain: image.chain };
         let run = broker.run.get_or_init(|| Arc::new(run)).clone();
         broker.publish(Arc::new(image));
 
         let storage = Storage::new(broker.node.clone(), run, &opened, broker.partitions.clone());
-        let metadata_log = MetadataLog::new(&storage, consensus.start(resume).await?);
+        let metadata_log = MetadataLog::new(&storage, backends);
+        if !is_recovery {
+            generations::start(&metadata_log).await?;
+        }
         let controller_server =
             ControllerServer::new(&metadata_log, listeners.controller.unwrap_or_default());
         let controller_client =
@@ -157,7 +183,7 @@ impl Bound {
     }
 }
 
-/// Loads the durable image, replays the WALs, and completes the report of the previous run.
+/// Loads the durable image and the generation file, replays the WALs, and completes the report of the previous run.
 fn recover(
     node: &NodeContext,
     given: StorageState,
@@ -167,7 +193,9 @@ fn recover(
     let image = create_dir_durably(disk, dir).and_then(|()| image_file::load(disk, dir)).map_err(metadata)?;
     private_files::restrict(disk, dir);
     let is_used = given.cluster.is_some() || image.bootstrap.is_some();
-    let image = check_image(image, &given, || dir.display().to_string())?;
+    let record = generation_file::load(disk, dir).map_err(metadata)?;
+    let image = check_image(image, record.as_ref(), &given, || dir.display().to_string())?;
+    node.generation.send_replace(record.map(Arc::new));
     let mut run = RunFile::open(disk, dir, is_used, given).map_err(metadata)?;
     let mut opened = OpenedDirectories::default();
     if node.config.roles.broker {
@@ -196,18 +224,22 @@ fn spawn(broker: &Broker, parts: &Parts, opened: OpenedDirectories) {
     }
 }
 
-/// Compares the durable image with the log directories. An image of an earlier generation is dropped: an operator has
-/// accepted the loss of that log, and the next generation replaces it.
+/// Compares the durable metadata with the log directories. Without a record they decide the generation, and an image of an
+/// earlier one is dropped: an operator has accepted the loss of that log, and the next generation replaces it.
 fn check_image(
     image: Image,
+    record: Option<&Generation>,
     storage_state: &StorageState,
     dir: impl Fn() -> String,
 ) -> Result<Image, StartError> {
-    let (Some(bootstrap), Some(cluster)) = (image.bootstrap, storage_state.cluster) else { return Ok(image) };
-    if bootstrap.cluster != cluster {
-        let (metadata, records) = (base64_id(bootstrap.cluster), base64_id(cluster));
+    let Some(cluster) = storage_state.cluster else { return Ok(image) };
+    let clusters = [image.bootstrap.map(|bootstrap| bootstrap.cluster), record.map(|record| record.cluster)];
+    if let Some(other) = clusters.into_iter().flatten().find(|other| *other != cluster) {
+        let (metadata, records) = (base64_id(other), base64_id(cluster));
         return Err(StartError::Foreign { dir: dir(), metadata, records });
     }
+    let has_record = record.is_some() || image.generation.is_some();
+    let Some(bootstrap) = image.bootstrap.filter(|_| !has_record) else { return Ok(image) };
     match bootstrap.generation.cmp(&storage_state.generation) {
         Ordering::Less => Ok(Image::default()),
         Ordering::Equal => Ok(image),

@@ -1,7 +1,7 @@
 //! A node whose consensus backend is still starting, so that it has no parts.
 
 use async_trait::async_trait;
-use quorate_consensus::{ConsensusHandle, memory::Memory};
+use quorate_consensus::{ConsensusHandle, Resume, memory::Memory};
 
 use super::*;
 use crate::{

@@ -79,7 +79,8 @@ fn between_nodes(node: &Node, key: ApiKey, version: i16) -> Option<BytesMut> {
         }
         ApiKey::HELLO => hello(node).encode(&mut body),
         ApiKey::OBSERVE => {
-            ObserveRequest { after: LogIndex(1), max_bytes: 1000, wait_ms: 0, chunk: None }.encode(&mut body)
+            ObserveRequest { after: LogIndex(1), max_bytes: 1000, wait_ms: 0, chunk: None, generation: None }
+                .encode(&mut body)
         }
         ApiKey::DESCRIBE_GENERATION => body = encoded(&DescribeGenerationRequest {}, version),
         ApiKey::FETCH_IMAGE => body = encoded(&FetchImageRequest {}, version),

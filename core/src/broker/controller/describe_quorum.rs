@@ -80,7 +80,7 @@ pub(super) fn describe(
     }
     let image = node.image_arc();
     let mut status = server.map(|server| server.log.consensus.status()).unwrap_or_default();
-    status.voters = node.config.controller_listeners(status.voters);
+    status.voters = node.config.controller_listeners(image.generation.as_deref(), status.voters);
     let quorum = Quorum {
         leader: leader(node),
         node: node.id(),

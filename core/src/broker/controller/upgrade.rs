@@ -69,7 +69,7 @@ async fn finalize(server: &Arc<ControllerServer>, epoch: Epoch, command: &Comman
 /// does not respond.
 async fn controller_levels(server: &Arc<ControllerServer>) -> BTreeMap<NodeId, u32> {
     let status = server.log.consensus.status();
-    let mut controllers = server.node.config.controller_listeners(status.voters);
+    let mut controllers = server.log.controller_listeners(status.voters);
     // An external store lists the running controllers alone. Its own members have no node id.
     if status.peers.iter().any(|peer| peer.node.is_none()) {
         controllers.extend(server.node.config.voters.clone());

@@ -1,10 +1,10 @@
-//! Applies the committed entries of the metadata log to the metadata image. It is the only writer of the image on this node.
+//! Applies the committed entries of one generation of the metadata log to the metadata image.
 
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::StreamExt as _;
-use quorate_consensus::{Committed, CompactError, LogId, Snapshot};
+use quorate_consensus::{Committed, CompactError, ConsensusHandle, LogId, Snapshot};
 use tokio::sync::mpsc;
 
 use super::{
@@ -13,8 +13,11 @@ use super::{
     image_file,
 };
 use crate::{
+    broker::node::NodeContext,
     ids::{Epoch, LogIndex},
-    metadata::{ApplyResult, Image, apply, command::request_of, snapshot::Reader},
+    metadata::{
+        ApplyResult, Command, Image, apply, command::request_of, generation::Generation, snapshot::Reader,
+    },
     runtime::Moment,
 };
 
@@ -36,56 +39,70 @@ const LISTED_PARTITIONS_MAX: usize = 10;
 const TURN_ENTRIES: u64 = 64;
 /// Pause before an incomplete snapshot is requested again.
 const SNAPSHOT_RETRY_INTERVAL: Duration = Duration::from_millis(500);
+pub(super) const NO_LOG_ID: &str = "the backend has committed an entry without a log id";
+const LATER_GENERATION: &str = "the backend has the metadata log of a later generation, and no controller has sent its \
+    record: start the other controllers first";
 
-/// Applies entries until the backend or the node stops.
-pub(super) async fn run(log: Arc<MetadataLog>, store: mpsc::Sender<ToStore>) {
-    let node = &log.node;
-    let mut applier = Applier {
-        image: node.image_arc(),
-        stored: LogIndex(0),
-        bytes: 0,
-        changes: None,
-        topics_changed: false,
-        log: log.clone(),
-        store,
-    };
-    log.request_ids.skip_to(applier.image.index);
-    loop {
-        let mut committed = log.consensus.committed(applier.image.index);
-        loop {
-            let item = tokio::select! { biased;
-                () = node.runtime.tasks.stopping() => return,
-                item = committed.next() => item,
-                () = applier.write_due() => {
-                    applier.write(Reason::Changes);
-                    continue;
-                }
-            };
-            let applied = match item {
-                Some(Committed::Entry { index, epoch, data }) => applier.apply_entry(index, epoch, &data),
-                Some(Committed::Snapshot(snapshot)) => applier.load_snapshot(snapshot).await,
-                None => {
-                    if let Some(fatal) = log.consensus.status().fatal {
-                        applier.write_last().await;
-                        node.fail(&fatal);
-                    }
-                    return;
-                }
-            };
-            match applied {
-                Ok(()) if applier.image.index.0.is_multiple_of(TURN_ENTRIES) => {
-                    tokio::task::yield_now().await
-                }
-                Ok(()) => {}
-                Err(ApplyError::Fatal(reason)) => return node.fail(&reason),
-                Err(ApplyError::Retriable(reason)) => {
-                    tracing::warn!(%reason, "metadata snapshot incomplete: requesting it again");
-                    break;
-                }
+/// The reason why a node reads no further in a log.
+pub(super) enum LogEnd {
+    /// The metadata continues in this generation.
+    Barrier(Arc<Generation>),
+    /// The backend has failed permanently, or its log is not usable.
+    Failed(String),
+    /// The node stops, or has failed.
+    Stopped,
+}
+
+impl LogEnd {
+    /// The reason why the streams of a backend have ended.
+    pub(super) fn of(backend: &dyn ConsensusHandle) -> Self {
+        backend.status().fatal.map_or(Self::Stopped, Self::Failed)
+    }
+}
+
+/// Applies the entries after the node's image. Cancel safe.
+pub(super) async fn run(log: &MetadataLog, store: &mpsc::Sender<ToStore>) -> LogEnd {
+    Applier::new(log, store).run().await
+}
+
+/// As [`run`], for an image that is not on the disk yet. A snapshot replaces the copies at the start of the log, but only after
+/// the requests that have waited for the new controller.
+pub(super) async fn run_after_adoption(log: &MetadataLog, store: &mpsc::Sender<ToStore>) -> LogEnd {
+    let (applier, now) = (Applier::new(log, store), log.node.runtime.clock.now());
+    let (stored, changes) = (applier.image.index, Some((now, now)));
+    Applier { stored, changes, topics_changed: true, next_write: Reason::Compaction, ..applier }.run().await
+}
+
+/// Writes the image after the backend has failed permanently. If the log is lost, this image is its latest state.
+/// Returns once it is written.
+pub(super) async fn write_last(log: &MetadataLog, store: &mpsc::Sender<ToStore>) {
+    let image = ToStore { image: log.node.image_arc(), reason: Reason::BackendFailed };
+    if may_store(log) && store.send(image).await.is_ok() {
+        store.closed().await;
+    }
+}
+
+fn may_store(log: &MetadataLog) -> bool {
+    !log.consensus.status().has_volatile_entries
+}
+
+/// Decodes a snapshot. Returns `None`, after a pause, if it is incomplete and must be requested again.
+pub(super) async fn read_snapshot(
+    node: &NodeContext,
+    mut snapshot: Snapshot,
+) -> Result<Option<Image>, String> {
+    let mut reader = Reader::new();
+    while let Some(chunk) = snapshot.chunks.next().await {
+        match chunk {
+            Ok(chunk) => reader.push(&chunk).map_err(|error| error.to_string())?,
+            Err(reason) => {
+                tracing::warn!(%reason, "metadata snapshot incomplete: requesting it again");
+                node.runtime.clock.sleep(SNAPSHOT_RETRY_INTERVAL).await;
+                return Ok(None);
             }
         }
-        node.runtime.clock.sleep(SNAPSHOT_RETRY_INTERVAL).await;
     }
+    reader.finish().map(Some).map_err(|error| error.to_string())
 }
 
 /// Writes the applier's images to the disk, and compacts the metadata log up to them. Runs on a thread of its own,
@@ -139,8 +156,8 @@ enum Reason {
     BackendFailed,
 }
 
-struct Applier {
-    log: Arc<MetadataLog>,
+struct Applier<'a> {
+    log: &'a MetadataLog,
     image: Arc<Image>,
     /// The last entry in the snapshot of the last known compaction.
     stored: LogIndex,
@@ -150,16 +167,72 @@ struct Applier {
     changes: Option<(Moment, Moment)>,
     /// Whether topics were created or deleted in these changes.
     topics_changed: bool,
-    store: mpsc::Sender<ToStore>,
+    /// The reason of the write that follows these changes.
+    next_write: Reason,
+    store: &'a mpsc::Sender<ToStore>,
 }
 
 enum ApplyError {
     /// The node cannot follow the log.
     Fatal(String),
-    Retriable(String),
+    IncompleteSnapshot,
 }
 
-impl Applier {
+impl<'a> Applier<'a> {
+    fn new(log: &'a MetadataLog, store: &'a mpsc::Sender<ToStore>) -> Self {
+        let (image, next_write) = (log.node.image_arc(), Reason::Changes);
+        Self {
+            log,
+            image,
+            stored: LogIndex(0),
+            bytes: 0,
+            changes: None,
+            topics_changed: false,
+            next_write,
+            store,
+        }
+    }
+
+    async fn run(mut self) -> LogEnd {
+        let consensus = &*self.log.consensus;
+        let mut committed = consensus.committed(self.image.index);
+        loop {
+            if let Some(next) = self.image.barrier().cloned() {
+                self.write(Reason::Changes);
+                return LogEnd::Barrier(Arc::new(next));
+            }
+            let item = tokio::select! { biased;
+                item = committed.next() => item,
+                () = self.write_due() => {
+                    self.write(self.next_write);
+                    continue;
+                }
+            };
+            let applied = match item {
+                Some(Committed::Entry { data, .. }) if self.begins_later_generation(&data) => {
+                    return LogEnd::Failed(LATER_GENERATION.to_owned());
+                }
+                Some(Committed::Entry { index, epoch, data }) => self.apply_entry(index, epoch, &data),
+                Some(Committed::Snapshot(snapshot)) => self.load_snapshot(snapshot).await,
+                None => return LogEnd::of(consensus),
+            };
+            match applied {
+                Ok(()) if self.image.index.0.is_multiple_of(TURN_ENTRIES) => tokio::task::yield_now().await,
+                Ok(()) => {}
+                Err(ApplyError::IncompleteSnapshot) => committed = consensus.committed(self.image.index),
+                Err(ApplyError::Fatal(reason)) => {
+                    self.log.node.fail(&reason);
+                    return LogEnd::Stopped;
+                }
+            }
+        }
+    }
+
+    /// An empty node may find such a log in an external store, and must not bootstrap a cluster in it.
+    fn begins_later_generation(&self, data: &[u8]) -> bool {
+        self.image.bootstrap.is_none() && matches!(Command::from_entry(data), Ok(Command::Adoption(_)))
+    }
+
     fn apply_entry(&mut self, index: LogIndex, epoch: Epoch, data: &Bytes) -> Result<(), ApplyError> {
         self.init_log_id()?;
         let (image, result) =
@@ -201,16 +274,12 @@ impl Applier {
 
     async fn load_snapshot(&mut self, snapshot: Snapshot) -> Result<(), ApplyError> {
         self.init_log_id()?;
-        let Snapshot { meta, mut chunks } = snapshot;
+        let meta = snapshot.meta;
         if meta.index <= self.image.index {
             return Ok(());
         }
-        let mut reader = Reader::new();
-        while let Some(chunk) = chunks.next().await {
-            let chunk = chunk.map_err(|error| ApplyError::Retriable(error.to_string()))?;
-            reader.push(&chunk).map_err(|error| ApplyError::Fatal(error.to_string()))?;
-        }
-        let image = reader.finish().map_err(|error| ApplyError::Fatal(error.to_string()))?;
+        let read = read_snapshot(&self.log.node, snapshot).await;
+        let image = read.map_err(ApplyError::Fatal)?.ok_or(ApplyError::IncompleteSnapshot)?;
         let is_same = (image.index, image.epoch, image.chain) == (meta.index, meta.epoch, meta.chain);
         if !is_same || image.log_id != self.image.log_id {
             return Err(ApplyError::Fatal("the metadata snapshot belongs to another log".to_owned()));
@@ -227,7 +296,7 @@ impl Applier {
             return Ok(());
         }
         let Some(log_id) = self.log.consensus.status().log_id else {
-            return Err(ApplyError::Fatal("the backend has committed an entry without a log id".to_owned()));
+            return Err(ApplyError::Fatal(NO_LOG_ID.to_owned()));
         };
         let expected = self.log.run.previous.log_id();
         if let Some(records) = expected.filter(|expected| *expected != log_id) {
@@ -247,19 +316,6 @@ impl Applier {
         self.log.node.publish(self.image.clone());
     }
 
-    /// Writes the image after the backend has failed permanently. If the log is lost, this image is its latest state.
-    /// Returns once it is written.
-    async fn write_last(&self) {
-        let image = ToStore { image: self.image.clone(), reason: Reason::BackendFailed };
-        if self.may_store() && self.store.send(image).await.is_ok() {
-            self.store.closed().await;
-        }
-    }
-
-    fn may_store(&self) -> bool {
-        !self.log.consensus.status().has_volatile_entries
-    }
-
     /// Waits until the changes are due to be written although a compaction is not.
     async fn write_due(&self) {
         let Some((first, last)) = self.changes else { return std::future::pending().await };
@@ -275,12 +331,13 @@ impl Applier {
     /// Passes the image to [`store`]. If that is still writing the last one, the next entry or [`Applier::write_due`]
     /// tries again.
     fn write(&mut self, reason: Reason) {
-        if self.may_store() && self.store.try_send(ToStore { image: self.image.clone(), reason }).is_ok() {
+        if may_store(self.log) && self.store.try_send(ToStore { image: self.image.clone(), reason }).is_ok() {
             self.changes = None;
             self.topics_changed = false;
             if reason == Reason::Compaction {
                 self.stored = self.image.index;
                 self.bytes = 0;
+                self.next_write = Reason::Changes;
             }
         } else {
             let now = self.log.node.runtime.clock.now();

@@ -3,68 +3,159 @@
 mod admin_logging;
 mod applier;
 mod apply_results;
+pub mod backends;
+mod current_log;
+mod discovery;
 mod durable_image;
+mod durable_record;
+pub(super) mod generations;
 pub(crate) mod image_file;
+mod new_log;
 pub mod observer_client;
 pub mod observer_server;
 pub(super) mod private_files;
 mod propose;
 pub mod quorum_node;
+pub mod record;
 pub mod remote_node;
+mod report;
 pub(crate) mod request_ids;
+pub(super) mod running_backends;
+mod second_backend;
 mod snapshot_chunks;
 pub mod stopped_node;
 
 #[cfg(test)]
+mod generations_test;
+#[cfg(test)]
 mod observer_test;
+#[cfg(test)]
+pub(crate) mod testing;
 
-use std::{io, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    io,
+    path::Path,
+    sync::{Arc, atomic::AtomicBool},
+};
 
 use parking_lot::Mutex;
 use quorate_consensus::ConsensusHandle;
 use tokio::sync::mpsc;
 
-use self::{apply_results::ApplyResults, request_ids::RequestIds, snapshot_chunks::SnapshotChunks};
+use self::{
+    apply_results::ApplyResults, current_log::CurrentLog, new_log::CopyProgress, record::Position,
+    request_ids::RequestIds, running_backends::RunningBackends, second_backend::Target,
+};
 use crate::{
     broker::{
         node::NodeContext,
         storage::{Storage, previous_run::RunFile},
     },
+    ids::NodeId,
     metadata::Image,
+    runtime::{Disk, watch},
 };
 
-/// The started consensus backend, and the results of the entries that this node has applied.
+/// The consensus backends of a node, and the results of the entries that this node has applied.
 pub struct MetadataLog {
     pub(super) node: Arc<NodeContext>,
+    /// `current`, as the other parts use it.
     pub(super) consensus: Arc<dyn ConsensusHandle>,
+    current: Arc<CurrentLog>,
     pub(super) request_ids: RequestIds,
     apply_results: ApplyResults,
     run: Arc<RunFile>,
     /// Serializes writes of the durable image: the applier and the shutdown use the same temporary file.
     image_file_lock: tokio::sync::Mutex<()>,
-    /// The snapshot that observers are fetching.
-    observer_snapshot: Mutex<Option<Arc<SnapshotChunks>>>,
+    generation_file_lock: tokio::sync::Mutex<()>,
+    /// The reason why the generation file is not written yet.
+    record_problem: Mutex<Option<String>>,
+    /// False in recovery.
+    has_started_backend: AtomicBool,
+    /// The first round of [`discovery`] is over.
+    has_discovered: watch::Sender<bool>,
+    adoption: watch::Sender<CopyProgress>,
+    target: Mutex<Option<Arc<Target>>>,
 }
 
 impl MetadataLog {
-    pub(super) fn new(storage: &Storage, consensus: Arc<dyn ConsensusHandle>) -> Arc<Self> {
+    /// The node has loaded its image and its generation file. [`generations::start`] starts the backend.
+    pub(super) fn new(storage: &Storage, backends: RunningBackends) -> Arc<Self> {
+        let (node, request_ids) = (storage.node.clone(), RequestIds::default());
+        request_ids.skip_to(node.image().index);
+        let has_discovered = watch::Sender::new(backends.source().is_none());
+        let record = record::latest(node.generation.borrow().as_deref().cloned(), &node.image());
+        let current = Arc::new(CurrentLog::new(backends, record));
         Arc::new(Self {
-            node: storage.node.clone(),
-            consensus,
-            request_ids: RequestIds::default(),
+            node,
+            consensus: current.clone(),
+            current,
+            request_ids,
             apply_results: ApplyResults::default(),
             run: storage.run.clone(),
             image_file_lock: tokio::sync::Mutex::default(),
-            observer_snapshot: Mutex::default(),
+            generation_file_lock: tokio::sync::Mutex::default(),
+            record_problem: Mutex::default(),
+            has_started_backend: AtomicBool::new(false),
+            has_discovered,
+            adoption: watch::Sender::default(),
+            target: Mutex::default(),
         })
     }
 
-    /// Spawns the applier, and the thread that writes its images.
+    /// Spawns the task that follows the log, and the thread that writes the images.
     pub(super) fn spawn(self: &Arc<Self>) {
+        let tasks = &self.node.runtime.tasks;
         // One image is written at a time; a newer one waits in the applier.
         let (store, images) = mpsc::channel(1);
-        self.node.runtime.tasks.spawn_thread("image", applier::store(self.clone(), images));
-        self.node.runtime.tasks.spawn(applier::run(self.clone(), store));
+        tasks.spawn_thread("image", applier::store(self.clone(), images));
+        let log = self.clone();
+        tasks.spawn(async move {
+            tokio::select! { biased;
+                () = log.node.runtime.tasks.stopping() => {}
+                () = generations::run(&log, store) => {}
+                () = second_backend::run(&log) => {}
+                () = durable_record::follow_image(&log) => {}
+            }
+            log.current.end_leader_events();
+        });
+    }
+
+    /// Returns the controller listeners of the voters that the current backend reports.
+    pub(super) fn controller_listeners(&self, voters: BTreeMap<NodeId, String>) -> BTreeMap<NodeId, String> {
+        self.node.config.controller_listeners(self.current.record().as_deref(), voters)
+    }
+
+    /// Whether the node's image is from the log of its current generation.
+    fn has_adopted(&self) -> bool {
+        record::contains(self.current.record().as_deref(), &self.node.image())
+    }
+
+    fn position(&self) -> Position {
+        let (image, storage) = (self.node.image(), &self.run.previous.storage);
+        // After a loss, only the record in the image has the log id.
+        let current = self.current.record();
+        let record =
+            if record::contains(current.as_deref(), &image) { image.generation.clone() } else { current };
+        let recorded = record.as_ref().map(|record| (record.cluster, record.number));
+        let (cluster, number) = recorded.or(image.bootstrap.map(|own| (own.cluster, own.generation))).unzip();
+        let (cluster, number) = (cluster.or(storage.cluster), number.unwrap_or(storage.generation));
+        Position { node: self.node.id(), cluster, number, record, index: image.index }
+    }
+
+    /// Accesses the metadata directory on a thread that may block.
+    async fn in_directory(
+        &self,
+        work: impl FnOnce(&dyn Disk, &Path) -> io::Result<()> + Send + 'static,
+    ) -> io::Result<()> {
+        let node = self.node.clone();
+        let done = self
+            .node
+            .runtime
+            .tasks
+            .run_blocking(move || work(&*node.runtime.disk, &node.config.metadata_dir));
+        done.await.ok_or(io::ErrorKind::Interrupted)?
     }
 
     /// Writes the last image of this process, unless the disk has it.

@@ -1,5 +1,5 @@
 //! Serves the Observe API (key 32001) on a voter: the committed log after an index, read from the backend as the
-//! applier reads it.
+//! applier reads it. During a switch both backends are served, each with its own indexes and epochs.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::{FutureExt as _, StreamExt as _};
 use quorate_consensus::{Committed, Leader, LogId, Snapshot};
 
-use super::{MetadataLog, snapshot_chunks::SnapshotChunks};
+use super::{MetadataLog, running_backends::Backend, snapshot_chunks::SnapshotChunks};
 use crate::{
     broker::node::HasPart,
     ids::{Epoch, LogIndex},
@@ -22,13 +22,14 @@ const RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// Responds to an observer; `None` while the backend does not run.
 pub async fn observe(node: &impl HasPart<MetadataLog>, request: &ObserveRequest) -> Option<ObserveResponse> {
     let log = node.part()?;
-    let consensus = &log.consensus;
-    if consensus.status().is_observer {
+    let backend = log.current.backends.find(request.generation);
+    let Some(backend) = backend.filter(|backend| !backend.handle.status().is_observer) else {
         return Some(not_a_voter());
-    }
+    };
+    let consensus = &backend.handle;
     let content = match request.chunk {
-        Some((index, number)) => ObserveContent::Chunk(chunk(log, index, number)),
-        None => read_log(log, request).await,
+        Some((index, number)) => ObserveContent::Chunk(chunk(&backend, index, number)),
+        None => read_log(log, &backend, request).await,
     };
     let status = consensus.status();
     let event = consensus.leader_events().last();
@@ -44,7 +45,7 @@ pub async fn observe(node: &impl HasPart<MetadataLog>, request: &ObserveRequest)
         committed: status.committed,
         quorum_contact_age: status.quorum_contact_age,
         voters: if status.bootstrap.is_none() {
-            log.node.config.controller_listeners(status.voters)
+            log.node.config.controller_listeners(backend.record.as_deref(), status.voters)
         } else {
             BTreeMap::new()
         },
@@ -65,14 +66,14 @@ fn not_a_voter() -> ObserveResponse {
     }
 }
 
-async fn read_log(log: &MetadataLog, request: &ObserveRequest) -> ObserveContent {
+async fn read_log(log: &MetadataLog, backend: &Backend, request: &ObserveRequest) -> ObserveContent {
     let nothing = ObserveContent::Entries(Vec::new());
     let wait = WAIT_MAX.min(Duration::from_millis(request.wait_ms.into()));
-    if log.consensus.status().log_id.unwrap_or_default() == LogId::default() {
+    if backend.handle.status().log_id.unwrap_or_default() == LogId::default() {
         log.node.runtime.clock.sleep(wait).await;
         return nothing;
     }
-    let mut committed = log.consensus.committed(request.after);
+    let mut committed = backend.handle.committed(request.after);
     let mut item = match log.node.runtime.clock.timeout(wait, committed.next()).await {
         Ok(item) => item,
         Err(_) => return nothing,
@@ -87,7 +88,7 @@ async fn read_log(log: &MetadataLog, request: &ObserveRequest) -> ObserveContent
                 entries.push((epoch, data));
             }
             Some(Committed::Snapshot(snapshot)) if entries.is_empty() => {
-                return keep(log, snapshot).await.unwrap_or(nothing);
+                return keep(backend, snapshot).await.unwrap_or(nothing);
             }
             Some(Committed::Snapshot(_)) | None => break,
         }
@@ -103,9 +104,9 @@ async fn read_log(log: &MetadataLog, request: &ObserveRequest) -> ObserveContent
 }
 
 /// Keeps a snapshot in memory for the requests that fetch its chunks.
-async fn keep(log: &MetadataLog, snapshot: Snapshot) -> Option<ObserveContent> {
+async fn keep(backend: &Backend, snapshot: Snapshot) -> Option<ObserveContent> {
     let Snapshot { meta, chunks: mut stream } = snapshot;
-    let kept = log.observer_snapshot.lock().clone();
+    let kept = backend.observer_snapshot.lock().clone();
     if let Some(kept) = kept.filter(|kept| kept.meta == meta) {
         return Some(ObserveContent::Snapshot(meta, u32::try_from(kept.chunks.len()).ok()?));
     }
@@ -114,12 +115,12 @@ async fn keep(log: &MetadataLog, snapshot: Snapshot) -> Option<ObserveContent> {
         chunks.push(chunk.ok()?);
     }
     let count = u32::try_from(chunks.len()).ok()?;
-    *log.observer_snapshot.lock() = Some(Arc::new(SnapshotChunks { meta, chunks }));
+    *backend.observer_snapshot.lock() = Some(Arc::new(SnapshotChunks { meta, chunks }));
     Some(ObserveContent::Snapshot(meta, count))
 }
 
-fn chunk(log: &MetadataLog, index: LogIndex, number: u32) -> Bytes {
-    let kept = log.observer_snapshot.lock().clone().filter(|kept| kept.meta.index == index);
+fn chunk(backend: &Backend, index: LogIndex, number: u32) -> Bytes {
+    let kept = backend.observer_snapshot.lock().clone().filter(|kept| kept.meta.index == index);
     let number = usize::try_from(number).unwrap_or(usize::MAX);
     kept.and_then(|kept| kept.chunks.get(number).cloned()).unwrap_or_default()
 }

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_consensus::ProposeError;
+use quorate_consensus::{ConsensusHandle, ProposeError};
 
 use super::MetadataLog;
 use crate::{
     ids::{Epoch, LogIndex},
     metadata::ApplyResult,
+    runtime::Clock,
 };
 
 /// Pause before a proposal that found a full queue is repeated.
@@ -24,21 +25,42 @@ impl MetadataLog {
         entry: Bytes,
     ) -> Result<(LogIndex, ApplyResult), ProposeError> {
         let pending = self.apply_results.begin(self.node.image().index);
-        let mut retries = 0;
-        let index = loop {
-            match self.consensus.propose(epoch, entry.clone()).await {
-                Err(ProposeError::Busy) if retries < BUSY_RETRIES_MAX => {
-                    retries += 1;
-                    self.node.runtime.clock.sleep(BUSY_RETRY_INTERVAL).await;
-                }
-                Err(error) => return Err(error),
-                Ok(index) => break index,
-            }
-        };
+        let index = append(&*self.consensus, &self.node.runtime.clock, epoch, entry).await?;
         let mut applied = self.node.applied();
         if applied.wait_for(|applied| applied.index >= index).await.is_err() {
             return Err(ProposeError::Unknown);
         }
-        pending.take(index).map(|result| (index, result)).ok_or(ProposeError::Unknown)
+        match pending.take(index) {
+            Some(result) => Ok((index, result)),
+            None if self.is_behind_barrier(index) => Err(ProposeError::NotLeader { hint: None }),
+            None => Err(ProposeError::Unknown),
+        }
+    }
+
+    /// Whether the entry follows the end of the previous generation, so that no node applies it.
+    fn is_behind_barrier(&self, index: LogIndex) -> bool {
+        self.current.record().is_some_and(|record| {
+            record.base.backend_index(index).is_none()
+                && record.origin.is_some_and(|origin| index > origin.index)
+        })
+    }
+}
+
+/// Proposes an entry and waits until it is committed. Retries for a while if the queue is full.
+pub(super) async fn append(
+    consensus: &dyn ConsensusHandle,
+    clock: &Clock,
+    epoch: Epoch,
+    entry: Bytes,
+) -> Result<LogIndex, ProposeError> {
+    let mut retries = 0;
+    loop {
+        match consensus.propose(epoch, entry.clone()).await {
+            Err(ProposeError::Busy) if retries < BUSY_RETRIES_MAX => {
+                retries += 1;
+                clock.sleep(BUSY_RETRY_INTERVAL).await;
+            }
+            result => return result,
+        }
     }
 }

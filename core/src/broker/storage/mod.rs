@@ -16,7 +16,7 @@ mod failures;
 
 use std::{io, sync::Arc};
 
-pub use identity::{directory_lock, log_dirs, meta_properties};
+pub use identity::{directory_lock, generation_file, log_dirs, meta_properties};
 
 use self::{
     layout::{log_directory::LogDirectory, partition_dirs::PartitionDirs},

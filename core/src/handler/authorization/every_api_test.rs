@@ -350,7 +350,8 @@ fn security_cases() -> Vec<Case> {
 
 fn node_cases(secured: &Secured) -> Vec<Case> {
     let (node, hello) = ([cluster(ClusterAction)], hello(secured, ConnectionPurpose::Controller));
-    let observe = ObserveRequest { after: LogIndex(0), max_bytes: 1000, wait_ms: 0, chunk: None };
+    let observe =
+        ObserveRequest { after: LogIndex(0), max_bytes: 1000, wait_ms: 0, chunk: None, generation: None };
     let mut cases = cases! {
         node AllocateProducerIdsRequest {},
         node AlterPartitionRequest {},

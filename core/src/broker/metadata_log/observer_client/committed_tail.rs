@@ -86,6 +86,7 @@ impl CommittedTail {
             max_bytes: RESPONSE_BYTES,
             wait_ms: u32::try_from(wait.as_millis()).unwrap_or_default(),
             chunk: None,
+            generation: self.shared.generation,
         };
         let response = self.shared.observe(&client, &request, LONG_POLL_WAIT + RESPONSE_TIMEOUT).await;
         let response = response.map_err(|error| self.shared.failed(node, &error.to_string()))?;
@@ -213,7 +214,13 @@ fn fetch_chunks(
         let (shared, client) = (shared.clone(), client.clone());
         async move {
             let chunk = Some((meta.index, number));
-            let request = ObserveRequest { after: meta.index, max_bytes: 0, wait_ms: 0, chunk };
+            let request = ObserveRequest {
+                after: meta.index,
+                max_bytes: 0,
+                wait_ms: 0,
+                chunk,
+                generation: shared.generation,
+            };
             let response = shared.observe(&client, &request, CHUNK_TIMEOUT).await;
             match response.map_err(|error| SnapshotError(error.to_string()))?.content {
                 ObserveContent::Chunk(bytes) if !bytes.is_empty() => Ok(bytes),

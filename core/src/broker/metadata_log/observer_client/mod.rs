@@ -20,8 +20,9 @@ use quorate_consensus::{
 use uuid::Uuid;
 
 use crate::{
-    broker::storage::identity::observer_file::{Voters, load},
+    broker::storage::identity::observer_file::{Voters, load, path},
     ids::{BrokerEpoch, DirectoryId, Epoch, LogIndex, NodeId},
+    metadata::generation::Generation,
     protocol::{
         apis::ApiKey,
         client::{Client, ClientError},
@@ -48,6 +49,7 @@ pub struct Observer {
     hello: HelloRequest,
     configured: Voters,
     dir: PathBuf,
+    generation: Option<Generation>,
 }
 
 impl Observer {
@@ -69,7 +71,13 @@ impl Observer {
             broker_epoch: BrokerEpoch::NONE,
             purpose: ConnectionPurpose::Observe,
         };
-        Self { runtime, hello, configured: voters, dir }
+        Self { runtime, hello, configured: voters, dir, generation: None }
+    }
+
+    /// Observes the log of a generation that has a record, beginning with its initial voters.
+    #[must_use]
+    pub fn of_generation(self, generation: &Generation) -> Self {
+        Self { generation: Some(generation.clone()), ..self }
     }
 
     /// Adds controllers whose ids are not known. As in Kafka, they have ids below -1, which no node has.
@@ -87,8 +95,12 @@ impl Observer {
         Ok(self.load()?.is_some())
     }
 
+    fn path(&self) -> PathBuf {
+        path(&self.dir, self.generation.as_ref())
+    }
+
     fn load(&self) -> Result<Option<Voters>, StartError> {
-        let loaded = load(self.runtime.disk.as_ref(), &self.dir);
+        let loaded = load(self.runtime.disk.as_ref(), &self.path());
         loaded.map_err(|error| {
             StartError::Storage(format!("the observer file in {}: {error}", self.dir.display()))
         })
@@ -96,28 +108,30 @@ impl Observer {
 
     /// Starts the observer. It connects to the voters once [`ConsensusHandle::committed`] is read.
     pub(crate) fn start_observing(self, log_id: Option<LogId>) -> Result<Arc<ObserverHandle>, StartError> {
-        let recorded = self.load()?;
+        let (recorded, path) = (self.load()?, self.path());
+        let (generation, initial) = self.generation.map(|record| (record.id, record.voters)).unzip();
         let status = Status { backend: "observer", log_id, is_observer: true, ..Status::default() };
         let not_contacted = |node: &NodeId| (*node, "not contacted yet".to_owned());
         let state = State {
             status,
             contact: None,
-            voters: recorded.clone().unwrap_or_default(),
+            voters: recorded.clone().filter(|voters| !voters.is_empty()).or(initial).unwrap_or_default(),
             problems: self.configured.keys().map(not_contacted).collect(),
             next_voter: 0,
             observed: LogIndex(0),
         };
-        let Self { runtime, hello, configured, dir } = self;
+        let Self { runtime, hello, configured, .. } = self;
         let shared = Arc::new(Shared {
             runtime: runtime.clone(),
             hello,
             configured,
+            generation,
             state: Mutex::new(state),
             file: ObserverFile::new(recorded),
             stopped: watch::Sender::new(false),
         });
         let writer = shared.clone();
-        runtime.tasks.spawn_thread("observer", async move { writer.file.run(&writer.runtime, &dir).await });
+        runtime.tasks.spawn_thread("observer", async move { writer.file.run(&writer.runtime, &path).await });
         let (announcer, _) = leader_channel();
         let observer = ObserverHandle { shared, announcer };
         observer.spawn_leader_timeout();
@@ -150,6 +164,7 @@ struct Shared {
     runtime: Runtime,
     hello: HelloRequest,
     configured: Voters,
+    generation: Option<Uuid>,
     state: Mutex<State>,
     file: ObserverFile,
     stopped: watch::Sender<bool>,
@@ -159,7 +174,7 @@ struct State {
     status: Status,
     /// Time of the last response from a voter that reaches a quorum, and the age of its quorum contact then.
     contact: Option<(Moment, Duration)>,
-    /// The voters in that response; empty before the first one.
+    /// The voters in that response, or those known at the start.
     voters: Voters,
     /// The errors because of which other voters were tried.
     problems: BTreeMap<NodeId, String>,

@@ -3,7 +3,7 @@
 use std::{path::Path, time::Duration};
 
 use crate::{
-    broker::storage::identity::observer_file::{NAME, Voters, store},
+    broker::storage::identity::observer_file::{Voters, store},
     runtime::{Runtime, watch},
 };
 
@@ -29,16 +29,15 @@ impl ObserverFile {
     }
 
     /// Writes each change until the node stops. Blocks: run it on a thread of its own.
-    pub(super) async fn run(&self, runtime: &Runtime, dir: &Path) {
+    pub(super) async fn run(&self, runtime: &Runtime, file: &Path) {
         let mut changes = self.current.subscribe();
         loop {
             let current = changes.borrow_and_update().clone();
             let mut retry = None;
             if *self.written.borrow() != current {
-                match store(runtime.disk.as_ref(), dir, current.as_ref()) {
+                match store(runtime.disk.as_ref(), file, current.as_ref()) {
                     Ok(()) => drop(self.written.send_replace(current)),
                     Err(error) => {
-                        let file = dir.join(NAME);
                         tracing::warn!(file = %file.display(), %error, "the observer file was not written");
                         retry = Some(runtime.clock.sleep(RETRY_INTERVAL));
                     }
@@ -58,7 +57,7 @@ impl ObserverFile {
 mod tests {
     use super::*;
     use crate::{
-        broker::storage::identity::observer_file::load,
+        broker::storage::identity::observer_file::{load, path},
         ids::NodeId,
         runtime::{Clock, Rng, simulated::SimulatedDisk},
     };
@@ -68,15 +67,16 @@ mod tests {
         let disk = SimulatedDisk::new(Clock::system(), Rng::seeded(1));
         let dir: &Path = "/meta".as_ref();
         disk.mount(dir).unwrap();
-        assert_eq!(load(&disk, dir).unwrap(), None);
+        let file = &path(dir, None);
+        assert_eq!(load(&disk, file).unwrap(), None);
         for voters in
             [Voters::new(), [(NodeId(0), "a:1".to_owned()), (NodeId(7), "[::1]:2".to_owned())].into()]
         {
-            store(&disk, dir, Some(&voters)).unwrap();
-            assert_eq!(load(&disk, dir).unwrap(), Some(voters));
+            store(&disk, file, Some(&voters)).unwrap();
+            assert_eq!(load(&disk, file).unwrap(), Some(voters));
         }
-        store(&disk, dir, None).unwrap();
-        store(&disk, dir, None).unwrap();
-        assert_eq!(load(&disk, dir).unwrap(), None);
+        store(&disk, file, None).unwrap();
+        store(&disk, file, None).unwrap();
+        assert_eq!(load(&disk, file).unwrap(), None);
     }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod broker_epoch_file;
 pub mod directory_lock;
+pub mod generation_file;
 pub mod log_dirs;
 pub mod meta_properties;
 pub(crate) mod observer_file;

@@ -1,26 +1,38 @@
 //! The file `quorate.observer`, which lists the last known voters. It exists while this node observes: the image
-//! beside it may then be ahead of the log of the node's own backend.
+//! beside it may then be ahead of the log of the node's own backend. A generation with a record has its own file,
+//! `quorate.observer-NUMBER`.
 
-use std::{collections::BTreeMap, io, path::Path};
+use std::{
+    collections::BTreeMap,
+    io,
+    ops::Range,
+    path::{Path, PathBuf},
+};
 
+use super::generation_file;
 use crate::{
     ids::NodeId,
+    metadata::generation::Generation,
     runtime::{Disk, read_file, replace_file},
 };
 
-pub(crate) const NAME: &str = "quorate.observer";
+const NAME: &str = "quorate.observer";
 /// More than the file ever has.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The controller listener of each voter.
 pub(crate) type Voters = BTreeMap<NodeId, String>;
 
+pub(crate) fn path(dir: &Path, generation: Option<&Generation>) -> PathBuf {
+    dir.join(generation.map_or(NAME.to_owned(), |generation| format!("{NAME}-{}", generation.number)))
+}
+
 /// Reads the voters in the file; `None` if it does not exist.
 ///
 /// # Errors
 /// IO errors.
-pub(crate) fn load(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Voters>> {
-    let text = match read_file(disk, &dir.join(NAME), FILE_BYTES_MAX) {
+pub(crate) fn load(disk: &dyn Disk, path: &Path) -> io::Result<Option<Voters>> {
+    let text = match read_file(disk, path, FILE_BYTES_MAX) {
         Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error),
@@ -37,16 +49,15 @@ pub(crate) fn load(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Voters>> {
 ///
 /// # Errors
 /// IO errors.
-pub(crate) fn store(disk: &dyn Disk, dir: &Path, voters: Option<&Voters>) -> io::Result<()> {
-    let path = dir.join(NAME);
+pub(crate) fn store(disk: &dyn Disk, path: &Path, voters: Option<&Voters>) -> io::Result<()> {
     let Some(voters) = voters else {
-        return match disk.remove_file(&path) {
+        return match disk.remove_file(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => disk.sync_dir(dir),
+            _ => path.parent().map_or(Ok(()), |dir| disk.sync_dir(dir)),
         };
     };
     let listed: Vec<String> = voters.iter().map(|(node, endpoint)| format!("{node}@{endpoint}")).collect();
-    replace_file(disk, &path, format!("version=1\nvoters={}\n", listed.join(",")).as_bytes())
+    replace_file(disk, path, format!("version=1\nvoters={}\n", listed.join(",")).as_bytes())
 }
 
 /// Makes a node whose own log is lost observe, from its next start until that log has caught up.
@@ -54,6 +65,21 @@ pub(crate) fn store(disk: &dyn Disk, dir: &Path, voters: Option<&Voters>) -> io:
 /// # Errors
 /// IO errors.
 pub(super) fn record_observing(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-    let voters = load(disk, dir)?.unwrap_or_default();
-    store(disk, dir, Some(&voters))
+    let path = path(dir, generation_file::load(disk, dir)?.as_ref());
+    let voters = load(disk, &path)?.unwrap_or_default();
+    store(disk, &path, Some(&voters))
+}
+
+/// Removes the files of these generations. The one without a number counts as the first.
+///
+/// # Errors
+/// IO errors.
+pub(crate) fn remove(disk: &dyn Disk, dir: &Path, numbers: &Range<u64>) -> io::Result<()> {
+    let number = |name: &str| match name.strip_prefix(NAME)? {
+        "" => Some(1),
+        suffix => suffix.strip_prefix('-')?.parse().ok(),
+    };
+    let mut names = disk.list(dir)?;
+    names.retain(|name| number(name).is_some_and(|number| numbers.contains(&number)));
+    names.iter().try_for_each(|name| store(disk, &dir.join(name), None))
 }

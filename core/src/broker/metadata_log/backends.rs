@@ -1,0 +1,38 @@
+//! The source of a node's consensus backends: each generation of the metadata log has its own.
+
+use std::{io, ops::Range};
+
+use quorate_consensus::Consensus;
+
+use crate::{metadata::generation::Generation, runtime::Runtime};
+
+/// Constructs the backends of a node from its own configuration. All methods but [`Self::bootstrap_servers`] may block.
+pub trait Backends: Send + Sync + 'static {
+    /// Constructs the backend of a generation, or an observer on a node without the controller role. `None` is the generation of
+    /// `meta.properties`, which has no record. The backend must use `runtime`, whose tasks end with it.
+    ///
+    /// # Errors
+    /// A message that names the missing or invalid lines of the configuration.
+    fn construct(
+        &self,
+        generation: Option<&Generation>,
+        runtime: Runtime,
+    ) -> Result<Box<dyn Consensus>, String>;
+
+    /// Returns the [kind](Generation::kind) of the backend with this name.
+    ///
+    /// # Errors
+    /// As [`Self::construct`].
+    fn kind(&self, name: &str) -> Result<String, String>;
+
+    /// Removes the local files of the stopped backends of these generations. Idempotent.
+    ///
+    /// # Errors
+    /// IO errors.
+    fn remove(&self, numbers: Range<u64>) -> io::Result<()>;
+
+    /// The listeners of controllers whose ids are not configured.
+    fn bootstrap_servers(&self) -> Vec<String> {
+        Vec::new()
+    }
+}

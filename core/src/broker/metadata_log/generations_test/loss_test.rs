@@ -1,0 +1,108 @@
+//! Generations that begin after the loss of a log.
+
+use super::*;
+use crate::{
+    broker::metadata_log::image_file,
+    ids::NodeId,
+    metadata::{generation::Generation, report::Stage},
+    runtime::{read_file, replace_file},
+};
+
+/// Gives the stopped node 1 the record of a generation that continues its image.
+fn recover(cluster: &SimulatedCluster, voters: &[i32], survivors: &[i32]) {
+    let image = image_file::load(&cluster.disks[&1], dir()).unwrap();
+    let voters = voters.iter().map(|node| (NodeId(*node), format!("node{node}:9093"))).collect();
+    let next = Generation {
+        id: Uuid::from_u128(8),
+        backend: "next".to_owned(),
+        voters,
+        ..Generation::after(&image).unwrap()
+    };
+    let record = next.decide_after_loss(&image, survivors.iter().copied().map(NodeId).collect()).unwrap();
+    generation_file::store(&cluster.disks[&1], dir(), &record).unwrap();
+}
+
+async fn assert_rejected(cluster: &mut SimulatedCluster, node: i32, reason: &str) {
+    let message = eventually(cluster, "it exits", || fatal(cluster, node)).await;
+    assert!(message.contains(reason) && message.contains("consensus rejoin"), "{message}");
+    assert_eq!(stored_number(cluster, node), None);
+    cluster.kill(node);
+}
+
+#[tokio::test(start_paused = true)]
+async fn survivors_follow_a_recovery_and_returning_voters_are_rejected() {
+    let mut cluster = cluster().await;
+    ALL.iter().for_each(|node| cluster.kill(*node));
+    recover(&cluster, &[1], &[1, 4]);
+    cluster.start(1).await;
+    runs_in(&cluster, 2).await;
+    for node in [2, 3] {
+        cluster.start(node).await;
+        assert_rejected(&mut cluster, node, "without this node").await;
+    }
+    assert_eq!(cluster.logs.files(1), [1, 2], "the lost log is kept");
+    assert!(generation_file::load(&cluster.disks[&1], dir()).unwrap().unwrap().log_id.is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_majority_with_a_controller_ends_when_it_reaches_the_recovered_node() {
+    let mut cluster = cluster().await;
+    cluster.kill(1);
+    settle(&cluster).await;
+    recover(&cluster, &[1], &[1, 4]);
+    cluster.start(1).await;
+    let leader = cluster.controller();
+    assert_rejected(&mut cluster, leader, "without this node").await;
+    assert_rejected(&mut cluster, 5 - leader, "without this node").await;
+    assert_rejected(&mut cluster, 4, "this node has applied index").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_in_recovery_starts_no_backend_before_it_has_stored_the_next_record() {
+    let mut cluster = cluster().await;
+    (1..=4).for_each(|node| cluster.kill(node));
+    cluster.logs.set(1, None);
+    cluster.in_recovery = Some(2);
+    cluster.start(2).await;
+    cluster.disks[&2].set_capacity(Some(cluster.disks[&2].used_bytes()));
+    recover(&cluster, &[1, 2], &[1, 2]);
+    cluster.start(1).await;
+    settle(&cluster).await;
+    assert_eq!(
+        (cluster.broker(2).generation_report().unwrap().stage, cluster.logs.files(2)),
+        (Stage::Recovery, vec![1])
+    );
+    cluster.disks[&2].set_capacity(None);
+    runs_in(&cluster, 2).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_empty_leader_fetches_the_origin() {
+    let mut cluster = cluster().await;
+    (1..=4).for_each(|node| cluster.kill(node));
+    cluster.disks.remove(&2);
+    recover(&cluster, &[2], &[1]);
+    cluster.start(1).await;
+    cluster.start(2).await;
+    runs_in(&cluster, 2).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_generation_file_that_is_cut_short_or_has_a_flipped_bit_is_rejected() {
+    let mut cluster = cluster().await;
+    cluster.kill(1);
+    recover(&cluster, ALL, ALL);
+    let (disk, path) = (&cluster.disks[&1], dir().join(generation_file::NAME));
+    let intact = read_file(disk, &path, 1000).unwrap();
+    for at in 0..intact.len() {
+        let mut flipped = intact.clone();
+        flipped[at] ^= 1 << (at % 8);
+        for damaged in [&flipped, &intact[..at]] {
+            replace_file(disk, &path, damaged).unwrap();
+            assert_eq!(
+                generation_file::load(disk, dir()).unwrap_err().kind(),
+                std::io::ErrorKind::InvalidData
+            );
+        }
+    }
+}
