@@ -232,7 +232,8 @@ fn record_losses(before: &Partition, after: &mut Partition, loss: Option<Loss>) 
 
 /// Clears the last known leader and the log summaries when there is a leader, and a lost log when its replica is in the ISR again.
 fn forget_losses(after: &mut Partition) {
-    let Partition { leader, isr, last_leader, lost_logs, log_summaries, .. } = after;
+    let Partition { leader, isr, last_leader, lost_logs, log_summaries, is_isr_unknown, .. } = after;
+    *is_isr_unknown &= *leader == NodeId::NONE;
     log_summaries.take_if(|_| *leader != NodeId::NONE);
     *last_leader = last_leader.filter(|_| *leader == NodeId::NONE);
     lost_logs.retain(|node| !isr.contains(node));

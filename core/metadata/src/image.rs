@@ -192,6 +192,8 @@ pub struct Partition {
     pub consistent: Nodes,
     /// Set while the replicas of a partition without a leader report their logs, see [`super::longest_log`].
     pub log_summaries: Option<Vec<LogSummary>>,
+    /// Metadata was lost since the last election, so any replica with a log may be the only complete one.
+    pub is_isr_unknown: bool,
 }
 
 impl ProcessRoles {

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 pub mod adoption;
+mod after_loss;
 pub mod apply;
 pub mod backup;
 pub mod check;
@@ -23,6 +24,7 @@ pub mod longest_log;
 pub mod offline;
 mod partitions;
 pub mod reassignment;
+pub mod recovery;
 mod replica_bitmap;
 pub mod report;
 pub mod restore;
@@ -49,6 +51,8 @@ mod longest_log_test;
 mod random_test;
 #[cfg(test)]
 mod reassignment_test;
+#[cfg(test)]
+mod recovery_test;
 #[cfg(test)]
 mod security_test;
 #[cfg(test)]

@@ -97,7 +97,11 @@ pub(super) fn elect(
         return eligible.and(leader).or(eligible);
     }
     let has_all_logs = with_log().all(is_active);
-    let was_complete = |one: &&LogSummary| partition.last_known_elr.contains(&NodeId(one.node));
+    if partition.is_isr_unknown && !has_all_logs {
+        return None;
+    }
+    let was_complete =
+        |one: &&LogSummary| partition.is_isr_unknown || partition.last_known_elr.contains(&NodeId(one.node));
     let is_permitted = match unclean {
         // An empty replica does not lead while another may return with records.
         UncleanElections::Enabled => {
@@ -108,7 +112,7 @@ pub(super) fn elect(
             let has_former_members = partition.elr.is_empty() && !partition.last_known_elr.is_empty();
             let mut damaged = summaries.iter().filter(was_complete).filter(|one| one.is_damaged);
             let is_elsewhere = |end: EpochEnd| longest.is_some_and(|longest| longest.contains(end));
-            (eligible.is_some() || (has_all_logs && has_former_members))
+            (eligible.is_some() || partition.is_isr_unknown || (has_all_logs && has_former_members))
                 && damaged.all(|one| one.written_end.is_some_and(is_elsewhere))
         }
     };

@@ -2,8 +2,8 @@
 //! newest image that was kept. Numbers that the lost entries may have used are skipped: leader epochs are in the
 //! logs of partitions, broker epochs are log indexes, and producers hold blocks of producer ids.
 //!
-//! The metadata does not continue from the backup of the log: that may be older than the records, and have an ISR whose
-//! members lack acknowledged ones.
+//! An image may be older than the records, and have an ISR whose members lack acknowledged ones. So [`first_image`] elects all
+//! leaders again after a loss. [`restored_image`] keeps them: its image is the newest one of all nodes.
 
 use std::sync::Arc;
 
@@ -15,6 +15,7 @@ use quorate_consensus::{
 use thiserror::Error;
 
 use super::{
+    after_loss,
     generation::{self, Generation, LOG_EPOCH_GAP, LOG_INDEX_GAP, Origin},
     image::{BootstrapMetadata, Image, Partition, Topic},
     snapshot,
@@ -41,8 +42,6 @@ pub enum RestoreError {
 
 /// Returns the image that the log of a decided generation [adopts](super::adoption), positioned at its base.
 ///
-/// The metadata version stays that of `origin`, however old: the active controller raises it as in any upgrade.
-///
 /// # Errors
 /// [`RestoreError`].
 pub fn first_image(origin: &Image, generation: &Generation) -> Result<Image, RestoreError> {
@@ -51,6 +50,10 @@ pub fn first_image(origin: &Image, generation: &Generation) -> Result<Image, Res
     if generation.origin != Some(Origin::of(origin)) {
         return Err(RestoreError::NotOrigin(generation.number));
     }
+    let continued = match generation.loss.as_ref().filter(|_| generation.follows_loss()) {
+        Some(loss) => after_loss::reset(&continued, loss),
+        None => continued,
+    };
     // A loss ends a switch at any step.
     let switch = origin.switch.as_deref().filter(|_| !generation.follows_loss());
     let log_id = generation.log_id.unwrap_or_default();
@@ -83,6 +86,12 @@ pub fn restored_image(
     // The chain depends on the image, so that two nodes which restore different images have different histories.
     let chain = Chain::start(log_id).link(Epoch(epoch), &snapshot::hash(image));
     Ok(Image { log_id, index: LogIndex(index), epoch: Epoch(epoch), chain, ..continued })
+}
+
+/// Returns whether metadata was lost between two leader epochs of a partition. The lost entries may have used a part of the gap.
+#[must_use]
+pub fn is_loss_between(earlier: LeaderEpoch, later: LeaderEpoch) -> bool {
+    later.0.saturating_sub(earlier.0) > EPOCH_GAP / 2
 }
 
 /// Returns the state of `image` for a later generation, with one gap in epochs and producer ids for each of `losses`.

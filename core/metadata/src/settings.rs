@@ -5,7 +5,7 @@ use super::{
     configs::{
         Key, Values,
         keys::{
-            QUORATE_DURABILITY,
+            QUORATE_DURABILITY, QUORATE_LOG_CLEANUP_PAUSED,
             topic::{FLUSH_MESSAGES, MIN_INSYNC_REPLICAS, UNCLEAN_LEADER_ELECTION_ENABLE},
         },
     },
@@ -66,6 +66,12 @@ pub fn own_durability(configs: &Configs) -> Option<DurabilityLevel> {
         "synced" => Some(DurabilityLevel::Synced),
         _ => None,
     }
+}
+
+/// Returns whether retention and compaction are paused in the whole cluster.
+#[must_use]
+pub fn is_cleanup_paused(image: &Image) -> bool {
+    Values::of(&image.cluster_configs).is(QUORATE_LOG_CLEANUP_PAUSED, true)
 }
 
 /// Returns whether this config of the cluster affects leaders or the ELR.

@@ -41,7 +41,8 @@ pub struct Settings {
     pub unclean_election: bool,
     /// `producer.id.expiration.ms`.
     pub producer_expiration: Duration,
-    /// False until the configs are [on this node's disk](super::durable_metadata). Retention and compaction wait for that.
+    /// False until the configs are [on this node's disk](super::durable_metadata), and until the operator has confirmed those
+    /// of a backup. Retention and compaction wait for that.
     pub is_durable: bool,
 }
 
@@ -76,6 +77,7 @@ impl Settings {
             durability: settings::durability(image, topic),
             leader: LeaderLimits { min_isr: settings::min_isr(image, topic), ..local.leader },
             unclean_election: settings::unclean_election(image, topic),
+            is_durable: !settings::is_cleanup_paused(image),
             ..local
         }
     }

@@ -203,6 +203,8 @@ pub(super) struct PartitionRecord {
     pub(super) has_log_summaries: bool,
     #[prost(message, repeated, tag = "14")]
     pub(super) log_summaries: Vec<LogSummary>,
+    #[prost(bool, tag = "15")]
+    pub(super) is_isr_unknown: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -233,6 +235,7 @@ impl From<&Partition> for PartitionRecord {
             leader_epoch: partition.leader_epoch.0,
             partition_epoch: partition.partition_epoch.0,
             recovering: partition.recovering,
+            is_isr_unknown: partition.is_isr_unknown,
             replicas: numbers(&partition.replicas),
             isr: numbers(&partition.isr),
             elr: numbers(&partition.elr),
@@ -255,6 +258,7 @@ impl From<PartitionRecord> for Partition {
             leader_epoch: LeaderEpoch(record.leader_epoch),
             partition_epoch: PartitionEpoch(record.partition_epoch),
             recovering: record.recovering,
+            is_isr_unknown: record.is_isr_unknown,
             replicas: nodes(record.replicas),
             isr: nodes(record.isr),
             elr: nodes(record.elr),

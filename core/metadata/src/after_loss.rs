@@ -1,0 +1,104 @@
+//! The state of brokers and partitions in the first image after a loss of metadata.
+//!
+//! The lost entries may have changed any leader and ISR, so the image does not show which replicas are complete. Their logs
+//! do: the leader that wrote the latest leader epoch had all earlier acknowledged records. So each partition starts without
+//! a leader, and elects the [longest log](super::longest_log) when all replicas that are present have reported.
+//!
+//! Below `min.insync.replicas` the high watermark does not advance: the last records would stay invisible, and coordinators
+//! could neither load offsets nor complete transactions. If too few replicas are present, the absent ones become the adding
+//! replicas of a [reassignment](super::reassignment), which do not raise the minimum before they have caught up.
+
+use std::sync::Arc;
+
+use quorate_consensus::ids::{NodeId, PartitionId};
+
+use super::{
+    configs::keys::QUORATE_LOG_CLEANUP_PAUSED,
+    generation::Loss,
+    image::{BrokerRegistration, Image, Nodes, Partition, Topic},
+    reassignment::Reassignment,
+    settings,
+    version::{self, MetadataVersion},
+};
+
+/// Returns `image` without the state that lost entries may have outdated.
+pub(super) fn reset(image: &Image, loss: &Loss) -> Image {
+    let mut next = image.clone();
+    // The elections need these rules, and only releases that have them enter a generation with a record.
+    let level = version::of(image).max(MetadataVersion::Generations).level();
+    next.features.insert(version::FEATURE.into(), level);
+    if loss.is_from_backup {
+        // Retention may have been raised since, or compaction disabled.
+        Arc::make_mut(&mut next.cluster_configs)
+            .insert(QUORATE_LOG_CLEANUP_PAUSED.name.into(), "true".into());
+    }
+    for broker in image.brokers.values() {
+        next.brokers.insert(broker.node, Arc::new(fenced(broker, loss)));
+    }
+    for topic in image.topics.values() {
+        let min_isr = settings::min_isr(image, topic);
+        let partitions = (0..).zip(&topic.partitions).map(|(index, before)| {
+            let mut partition = without_leader(before, loss);
+            let id = PartitionId { topic: topic.id, index };
+            if let Some(reassignment) = add_absent(&mut partition, image.reassignments.get(&id), min_isr) {
+                next.reassignments.insert(id, reassignment);
+            }
+            partition
+        });
+        let partitions = partitions.collect();
+        next.topics.insert(topic.id, Arc::new(Topic { partitions, ..Topic::clone(topic) }));
+    }
+    next
+}
+
+/// The operator has accepted the loss of all log directories except the survivors', so the others may register with any.
+fn fenced(broker: &BrokerRegistration, loss: &Loss) -> BrokerRegistration {
+    let mut fenced = BrokerRegistration { fenced: true, ..broker.clone() };
+    if !loss.survivors.contains(&broker.node) {
+        fenced.directories.clear();
+    }
+    fenced
+}
+
+fn without_leader(before: &Partition, loss: &Loss) -> Partition {
+    let replicas = || before.replicas.iter().copied();
+    let is_sole = before.replicas.len() == 1;
+    // An empty replica does not lead while an absent one may return with the only records.
+    let has_records = replicas().any(|node| loss.may_have_records(node));
+    Partition {
+        leader: NodeId::NONE,
+        leader_epoch: before.leader_epoch,
+        partition_epoch: before.partition_epoch,
+        replicas: before.replicas.clone(),
+        added_replicas: before.added_replicas,
+        elr: replicas().filter(|node| is_sole && before.is_complete(*node)).collect(),
+        lost_logs: replicas().filter(|node| has_records && loss.absent.contains(node)).collect(),
+        log_summaries: (!is_sole).then(Vec::new),
+        is_isr_unknown: !is_sole,
+        ..Partition::default()
+    }
+}
+
+/// Returns the reassignment that adds the absent replicas, if the others are fewer than the minimum of the ISR.
+fn add_absent(
+    partition: &mut Partition,
+    ongoing: Option<&Reassignment>,
+    min_isr: usize,
+) -> Option<Reassignment> {
+    let present: Nodes =
+        partition.replicas.iter().copied().filter(|node| !partition.has_lost_log(*node)).collect();
+    if present.len() >= min_isr.min(partition.replication_factor()) {
+        return None;
+    }
+    partition.added_replicas = partition.lost_logs.len().try_into().ok()?;
+    let target = ongoing.map_or(&partition.replicas, |ongoing| &ongoing.target).clone();
+    Some(Reassignment { original: present, target })
+}
+
+impl Loss {
+    /// Returns whether a node is present, and not known to be empty.
+    #[must_use]
+    pub fn may_have_records(&self, node: NodeId) -> bool {
+        self.survivors.contains(&node) || (self.is_from_backup && !self.absent.contains(&node))
+    }
+}
