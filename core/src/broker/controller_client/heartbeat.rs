@@ -79,6 +79,9 @@ impl BrokerSession {
     /// Sends one registration or heartbeat, and returns the pause before the next one; `None` at the end of the session.
     async fn step(&mut self) -> Option<Duration> {
         let interval = self.node.config.timings.heartbeat;
+        if self.is_registration_lost() {
+            (self.epoch, self.is_epoch_stored) = (BrokerEpoch::NONE, false);
+        }
         if self.is_replaced() {
             let node = self.node.id();
             self.node.fail(&format!(
@@ -118,6 +121,14 @@ impl BrokerSession {
             }
         }
         self.is_epoch_stored
+    }
+
+    /// Returns whether the registration of this process is among the entries that a recovery has given up.
+    fn is_registration_lost(&self) -> bool {
+        let image = self.node.image();
+        let recovered = image.generation.as_ref().filter(|generation| generation.follows_loss());
+        let lost = recovered.and_then(|one| Some(one.origin?.index.next().0..one.base.index));
+        lost.zip(u64::try_from(self.epoch.0).ok()).is_some_and(|(lost, epoch)| lost.contains(&epoch))
     }
 
     /// Whether another process has registered as this node since this process did.

@@ -1,6 +1,11 @@
 //! Loads and recovers the logs that are on the disks, on several threads, while the node serves the other partitions.
 
-use std::{io, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    io,
+    path::PathBuf,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use thiserror::Error;
 
@@ -15,7 +20,7 @@ use crate::{
         storage::layout::{log_directory::LogDirectory, partition_dirs::Found},
     },
     log::{Log, OpenError, ReadError, RecoveryOptions, partition_dir_name, wal::Replayed},
-    metadata::image::Partition,
+    metadata::{Image, image::Partition},
     partition::{
         replica::{Replica, WorkQueues},
         work_queue::WorkQueue,
@@ -227,6 +232,14 @@ impl Loader {
         replica.restore(&report);
         directory.replayed.lock().remove(&partition);
         Ok(Loaded::Replica(replica))
+    }
+}
+
+impl Replication {
+    /// Records that every stored log is loaded or removed according to `image`. Returns true the first time.
+    pub(super) fn complete_loads(&self, image: &Image) -> bool {
+        self.storage.record_reconciled(image);
+        !self.partitions.are_logs_loaded.swap(true, Ordering::AcqRel)
     }
 }
 

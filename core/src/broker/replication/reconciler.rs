@@ -5,7 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, atomic::Ordering},
+    sync::Arc,
 };
 
 use super::{
@@ -127,9 +127,7 @@ impl Reconciler {
                 self.handle(&name, Event::Orphaned(Disposal::LeftOver, None));
             }
         }
-        if !self.states.has_jobs()
-            && !self.replication.partitions.are_logs_loaded.swap(true, Ordering::AcqRel)
-        {
+        if !self.states.has_jobs() && self.replication.complete_loads(image) {
             tracing::info!("all logs are loaded");
         }
     }
@@ -448,7 +446,7 @@ impl Reconciler {
             let settings = Settings::of(&self.applied, topic, self.node.id(), &self.node.config.file);
             let is_durable = self.node.durable_metadata.request(self.configs_index);
             self.not_durable.extend((!is_durable).then_some(topic.id));
-            Arc::new(Settings { is_durable, ..settings })
+            Arc::new(Settings { is_durable: is_durable && settings.is_durable, ..settings })
         };
         self.settings.entry(topic.id).or_insert_with(of_topic).clone()
     }

@@ -14,16 +14,28 @@ mod sync;
 #[cfg(test)]
 mod failures;
 
-use std::{io, sync::Arc};
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
 pub use identity::{directory_lock, generation_file, log_dirs, meta_properties};
 
 use self::{
-    layout::{log_directory::LogDirectory, partition_dirs::PartitionDirs},
+    layout::{log_directory::LogDirectory, partition_dirs::PartitionDirs, reconciled_loss},
     maintenance::log_cleaner::LogCleaner,
     previous_run::RunFile,
 };
-use crate::{broker::node::NodeContext, ids::PartitionId, partition::replica::Replica, runtime::ErrorClass};
+use crate::{
+    broker::node::NodeContext,
+    ids::PartitionId,
+    metadata::{Image, generation},
+    partition::replica::Replica,
+    runtime::ErrorClass,
+};
 
 /// The open directories of a node. A node that is only a controller has no log directories here.
 pub(crate) struct Storage {
@@ -32,6 +44,8 @@ pub(crate) struct Storage {
     pub(super) dirs: Arc<PartitionDirs>,
     pub(super) log_cleaner: LogCleaner,
     replicas: Arc<dyn Replicas>,
+    /// The losses of metadata at the last call of [`Self::record_reconciled`].
+    reconciled_losses: AtomicU64,
 }
 
 /// The replicas whose logs the storage maintains. It opens and closes none of them.
@@ -59,6 +73,22 @@ impl Storage {
         directories.try_for_each(|directory| {
             meta_properties::remove_previous(&*self.node.runtime.disk, &directory.path)
         })
+    }
+
+    /// Calls [`reconciled_loss::store`] for each directory, once after each loss.
+    pub(super) fn record_reconciled(&self, image: &Image) {
+        let losses = generation::losses(image);
+        if self.reconciled_losses.swap(losses, Ordering::Relaxed) == losses {
+            return;
+        }
+        for directory in &self.dirs.directories {
+            if let Err(error) = reconciled_loss::store(&*self.node.runtime.disk, &directory.path, image)
+                && self.survives("writing a checkpoint", &error)
+            {
+                let path = directory.path.display();
+                tracing::warn!("{path}: {error}: deleted partitions are kept as -stray until the next start");
+            }
+        }
     }
 
     /// Fails this node after a failed fsync. Blocks: call it on the thread of the fsync.

@@ -103,7 +103,8 @@ impl Storage {
     ) -> Arc<Self> {
         let directories = opened.0.iter().map(|opened| opened.directory.clone()).collect();
         let dirs = Arc::new(PartitionDirs::new(&node.runtime, directories, run.previous.clone()));
-        Arc::new(Self { log_cleaner: LogCleaner::new(&node.runtime), node, run, dirs, replicas })
+        let log_cleaner = LogCleaner::new(&node.runtime);
+        Arc::new(Self { log_cleaner, node, run, dirs, replicas, reconciled_losses: 0.into() })
     }
 
     /// Spawns the tasks of the directories and the log cleaner. Returns the names that are in use on the disks.

@@ -8,6 +8,7 @@ use super::{FollowError, NotServed, Position, Replica, State};
 use crate::{
     ids::Offset,
     log::{Log, TruncateError, Unusable, producer_states::ProducerStates},
+    metadata::restore::is_loss_between,
     partition::follower::truncation_point,
     protocol::fetch_response::EpochEndOffset,
 };
@@ -71,6 +72,15 @@ impl Replica {
         if state.has_committed_from(point) {
             return Err(self.keep_diverged_log(guard, point));
         }
+        if state.predates_loss(point, position) {
+            tracing::error!(
+                "{}-{}: the leader that was elected after the loss of metadata lacks the records from offset {point} on, \
+                 which may have been acknowledged. The files of this replica are kept as -stray",
+                self.topic,
+                self.partition.index
+            );
+            return Err(self.mark_diverged(guard, point));
+        }
         let truncating = Truncating::begin(self);
         // At the log end, only leader epochs without records are removed.
         if point < state.log.end_offset() {
@@ -129,7 +139,7 @@ impl Replica {
     }
 
     /// Takes the log out of service instead of truncating it. An empty one replaces it, and its files are kept.
-    fn keep_diverged_log(self: &Arc<Self>, mut guard: MutexGuard<'_, State>, from: Offset) -> FollowError {
+    fn keep_diverged_log(self: &Arc<Self>, guard: MutexGuard<'_, State>, from: Offset) -> FollowError {
         tracing::error!(
             "{}-{}: the leader lacks the committed records from offset {from} to {} although it was elected cleanly, and has \
              committed others. The files of this replica are kept as -stray: copy these records from them",
@@ -137,6 +147,10 @@ impl Replica {
             self.partition.index,
             guard.high_watermark
         );
+        self.mark_diverged(guard, from)
+    }
+
+    fn mark_diverged(self: &Arc<Self>, mut guard: MutexGuard<'_, State>, from: Offset) -> FollowError {
         guard.log.mark_diverged(from);
         self.advance_and_notify(guard, self.clock.now());
         TruncateError::from(Unusable::Diverged(from)).into()
@@ -160,6 +174,14 @@ impl Replica {
 }
 
 impl State {
+    /// Returns whether the log has a record at `offset` from before a loss of metadata. The election after the loss may not have
+    /// considered this replica, and its high watermark may lag behind the acknowledged records.
+    fn predates_loss(&self, offset: Offset, position: &Position) -> bool {
+        let offset = offset.max(self.log.start_offset());
+        let epoch = self.log.epochs().epoch_for_offset(offset).filter(|_| offset < self.log.end_offset());
+        epoch.is_some_and(|epoch| is_loss_between(epoch, position.leader_epoch))
+    }
+
     fn has_committed_from(&self, offset: Offset) -> bool {
         self.committed_end().is_some_and(|committed| offset < committed.end)
     }

@@ -4,3 +4,4 @@ pub(crate) mod checkpoints;
 pub(crate) mod future_dir;
 pub(crate) mod log_directory;
 pub(crate) mod partition_dirs;
+pub(crate) mod reconciled_loss;

@@ -9,6 +9,7 @@ use std::{
 use super::{
     checkpoints::PartitionName,
     log_directory::{DELETED, LogDirectory},
+    reconciled_loss,
 };
 use crate::{
     broker::storage::previous_run::PreviousRun,
@@ -181,9 +182,11 @@ impl PartitionDirs {
                 deleted.push((directory.clone(), renamed));
             } else {
                 let kept = renamed.display();
+                let files =
+                    if disposal == Disposal::Stray { "damaged files" } else { "files of an unknown replica" };
                 tracing::warn!(
                     target: LOGGER,
-                    "{dir_name}: the damaged files are kept as {kept}: remove them when they are not needed"
+                    "{dir_name}: the {files} are kept as {kept}: remove them when they are not needed"
                 );
             }
         }
@@ -202,6 +205,9 @@ impl PartitionDirs {
             return Ok(STRAY);
         }
         if let Some(id) = read_topic_id(self.disk(), path).map_err(|error| with_path(path, error))? {
+            if reconciled_loss::is_pending(self.disk(), &directory.path, image) {
+                return Ok(STRAY);
+            }
             // A name such as `orders-0.bak-20261225` has the form of a partition's.
             return match image.topics.get(&id) {
                 Some(topic) if topic.name != name.0 || topic.partition(name.1).is_none() => {

@@ -2,6 +2,7 @@ use super::*;
 use crate::{
     ids::{DirectoryId, Offset, TopicId},
     log::{Log, LogConfig},
+    metadata::generation::{Generation, Loss},
     runtime::{
         Clock, Rng, TaskScope, is_out_of_descriptors,
         simulated::{Crash, Fault, SimulatedDisk, SimulatedNetwork},
@@ -126,4 +127,24 @@ async fn records_without_a_topic_id_are_never_deleted() {
     assert_eq!(find(&dirs, 7).unwrap(), None, "a creation that a power cut has interrupted");
     dirs.rename(&name, Disposal::Delete, &Image::default(), &mut deleted).unwrap();
     assert!(deleted.is_empty() && disk.list("/a".as_ref()).unwrap().iter().any(|name| name.ends_with(STRAY)));
+}
+
+#[tokio::test]
+async fn unknown_directories_are_kept_until_the_latest_loss_of_metadata_is_reconciled() {
+    let (disk, runtime) = disk();
+    let dirs = open(&runtime, &["/a"], PageCache::Kept);
+    let deletes = |image: &Image| {
+        create(&dirs, 0);
+        let mut deleted = Vec::new();
+        dirs.rename(&("orders".into(), 0), Disposal::LeftOver, image, &mut deleted).unwrap();
+        !deleted.is_empty()
+    };
+    for number in [2, 3] {
+        let generation =
+            Generation { loss: Some(Loss { number, ..Loss::default() }), ..Generation::default() };
+        let image = Image { generation: Some(Arc::new(generation)), ..Image::default() };
+        assert!(!deletes(&image));
+        reconciled_loss::store(&disk, Path::new("/a"), &image).unwrap();
+        assert!(deletes(&image));
+    }
 }
