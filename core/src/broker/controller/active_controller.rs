@@ -1,5 +1,7 @@
 //! The active controller's state, which its driver and the requests to it share.
 
+use std::sync::Arc;
+
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -13,4 +15,29 @@ pub(crate) struct ActiveController {
     pub(crate) liveness: Mutex<Liveness>,
     /// Wakes the driver when a decision may be due.
     pub(crate) wake: Notify,
+    /// The problems that delay the preparation of a switch.
+    pub(super) switch_waits_for: Mutex<Vec<String>>,
+    /// Each request that changes the voters holds a clone.
+    voter_changes: Arc<()>,
+}
+
+impl ActiveController {
+    pub(super) fn new(epoch: Epoch, liveness: Liveness) -> Self {
+        Self {
+            epoch,
+            liveness: Mutex::new(liveness),
+            wake: Notify::new(),
+            switch_waits_for: Mutex::default(),
+            voter_changes: Arc::default(),
+        }
+    }
+
+    /// Marks a change of the voters until the result is dropped. The backend's status may show the change only later.
+    pub(super) fn begin_change_of_voters(&self) -> Arc<()> {
+        self.voter_changes.clone()
+    }
+
+    pub(super) fn is_changing_voters(&self) -> bool {
+        Arc::strong_count(&self.voter_changes) > 1
+    }
 }

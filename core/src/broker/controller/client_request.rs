@@ -70,7 +70,7 @@ impl ClientRequest<'_> {
         self.tag.repeated_since.is_some()
     }
 
-    /// Records a committed change of an ACL, a user, a delegation token or a quota.
+    /// Records a committed change of an ACL, a user, a delegation token, a quota or the consensus backend.
     pub(super) fn audit_change(&self, description: &str) {
         let event = Event::Change { principal: &self.requester.principal, api: self.api, description };
         self.context.server.node.security.audit(self.requester.address, event);

@@ -21,7 +21,7 @@ use crate::{
     broker::node::{ControllerLocation, HasPart, NodeContext},
     controller::{METADATA_TOPIC, RequestError},
     ids::{Epoch, LogIndex, NodeId},
-    metadata::Image,
+    metadata::{Image, report::NodeReport},
     protocol::{
         apis::{
             ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
@@ -30,6 +30,7 @@ use crate::{
             DescribeQuorumRequest, DescribeQuorumResponse, describe_quorum_response::*, text, topic_name,
         },
         errors::ErrorCode,
+        tags::TAG_REPORT,
     },
 };
 
@@ -95,10 +96,16 @@ pub(super) fn describe(
     let warning = store_warning(&status).or_else(|| even_voters(&status));
     let texts = [(TAG_CHANGE, status.change.clone()), (TAG_WARNING, warning)];
     let fields = texts.into_iter().filter_map(|(tag, text)| Some((tag, Bytes::from(text?))));
+    let fields = fields.chain(server.map(|server| (TAG_REPORT, report(server).to_bytes())));
     DescribeQuorumResponse::default()
         .with_topics(vec![topic])
         .with_nodes(quorum.nodes())
         .with_unknown_tagged_fields(fields.collect())
+}
+
+fn report(server: &ControllerServer) -> NodeReport {
+    let waiting_for = server.active.load_full().map(|controller| controller.switch_waits_for.lock().clone());
+    NodeReport { waiting_for: waiting_for.unwrap_or_default(), ..server.log.report() }
 }
 
 /// Describes an external store that rejects requests or is near its quota, for the operator.
@@ -224,6 +231,8 @@ impl Quorum<'_> {
         let here = node == self.node || node == leader;
         let matched = || peer.and_then(|peer| peer.matched).or(broker.map(|(_, applied)| *applied));
         let end = if here { Some(self.status.committed) } else { matched() };
+        // The gap between two generations has no entries, so it is no part of a lag.
+        let end = end.map(|end| end.max(LogIndex(self.image.base().index)));
         state.log_end_offset = end.map_or(-1, offset);
         let since = age.and_then(|age| i64::try_from(age.as_millis()).ok()).map(|age| self.now_ms - age);
         let at = if here { self.now_ms } else { since.unwrap_or(-1) };
@@ -263,6 +272,19 @@ mod tests {
     use quorate_consensus::Peer;
 
     use super::*;
+
+    #[test]
+    fn a_broker_in_an_earlier_generation_lags_by_the_entries_of_the_current_one() {
+        let mut metadata = crate::metadata::testing::TestMetadata::bootstrapped(&[]);
+        let generation = metadata.pass_barrier();
+        let sessions = [(NodeId(2), (Duration::ZERO, metadata.image.index))].into();
+        metadata.adopt(&generation);
+        let (node, image) = (NodeId(1), &*metadata.image);
+        let status = &Status { committed: image.index, ..Status::default() };
+        let quorum = Quorum { leader: None, node, now_ms: 0, image, status, sessions };
+        let lag = offset(image.index) - quorum.replica(NodeId(2), node).log_end_offset;
+        assert_eq!(usize::try_from(lag), Ok(metadata.log.len()));
+    }
 
     #[test]
     fn a_voter_was_last_caught_up_at_its_last_contact_unless_it_runs_and_lags() {

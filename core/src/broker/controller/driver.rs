@@ -4,16 +4,14 @@
 use std::{io::ErrorKind, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use parking_lot::Mutex;
 use quorate_consensus::{
     ProposeError,
     activation::{ApplyProgress, Leading},
 };
-use tokio::sync::Notify;
 
 use super::{
     ControllerServer, active_controller::ActiveController, expired_tokens, first_users, offline_partitions,
-    upgrade,
+    switch_driver, upgrade,
 };
 use crate::{
     broker::node::{ControllerLocation, NodeContext},
@@ -71,14 +69,14 @@ pub(crate) async fn lead(server: &Arc<ControllerServer>, leading: Leading) {
     first_users::create(server, epoch).await;
     tracing::info!(controller_epoch = %epoch, "this node is the active controller");
     let liveness = Liveness::new(node.runtime.clock.now(), node.config.timings.session);
-    let controller =
-        Arc::new(ActiveController { epoch, liveness: Mutex::new(liveness), wake: Notify::new() });
+    let controller = Arc::new(ActiveController::new(epoch, liveness));
     let _role = ControllerRole(server);
     server.active.store(Some(controller.clone()));
     node.controller_location.send_replace(ControllerLocation::Local { epoch });
     tokio::select! { biased;
         () = decide_until_lost(server, &controller) => {}
         () = upgrade::run(server, epoch) => {}
+        () = switch_driver::run(server, &controller) => {}
         () = expired_tokens::remove(server, epoch) => {}
         () = offline_partitions::log_changes(server) => {}
     }

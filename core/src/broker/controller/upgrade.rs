@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 
-use super::{ControllerServer, first_users};
+use super::{ControllerServer, controllers, first_users};
 use crate::{
     broker::node::NodeContext,
     controller::{UpgradeStep, next_upgrade_step},
@@ -68,12 +68,7 @@ async fn finalize(server: &Arc<ControllerServer>, epoch: Epoch, command: &Comman
 /// Returns the highest supported level of each controller that is not a broker, and therefore has no registration; 0 if it
 /// does not respond.
 async fn controller_levels(server: &Arc<ControllerServer>) -> BTreeMap<NodeId, u32> {
-    let status = server.log.consensus.status();
-    let mut controllers = server.log.controller_listeners(status.voters);
-    // An external store lists the running controllers alone. Its own members have no node id.
-    if status.peers.iter().any(|peer| peer.node.is_none()) {
-        controllers.extend(server.node.config.voters.clone());
-    }
+    let controllers = controllers::listeners(server, &server.log.consensus.status());
     let image = server.node.image_arc();
     let unregistered = controllers
         .into_iter()

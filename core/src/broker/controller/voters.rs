@@ -13,7 +13,7 @@ use super::{
     request::{ControllerResponse, RequestContext, not_controller},
 };
 use crate::{
-    controller::RequestError,
+    controller::{RequestError, switch::check_change_of_voters},
     ids::{NodeId, base64_id},
     metadata::Image,
     protocol::{
@@ -200,6 +200,9 @@ async fn change(
     change: MembershipChange,
     timeout: Duration,
 ) -> Result<(), RequestError> {
+    // In this order, either this check finds a concurrent switch, or that switch finds the change.
+    let _changing = context.controller.begin_change_of_voters();
+    check_change_of_voters(&context.server.node.image())?;
     let consensus = &context.server.log.consensus;
     tracing::info!(?change, "changing the voters");
     let changed =

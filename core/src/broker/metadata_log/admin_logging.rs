@@ -11,6 +11,7 @@ use crate::{
         configs::broker_keys,
         reassignment::TargetAssignment,
         security::QuotaEntity,
+        switch,
     },
 };
 
@@ -82,7 +83,8 @@ fn describe(before: &Image, after: &Image, command: &Command, output: &CommandOu
             format!("set the expiry timestamp of {token} to {}", token.expiry_ms)
         }
         (Command::AlterQuotas(altered), _) => quotas(after, &altered.entity()),
-        (other, _) => format!("applied {other:?}"),
+        (Command::NoOp(_), _) => return Vec::new(),
+        (other, _) => switch::describe_request(other).unwrap_or_else(|| format!("applied {other:?}")),
     };
     vec![line]
 }
