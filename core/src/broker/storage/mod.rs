@@ -22,7 +22,7 @@ use std::{
     },
 };
 
-pub use identity::{directory_lock, generation_file, log_dirs, meta_properties};
+pub use identity::{backend_dirs, directory_lock, generation_file, log_dirs, meta_properties};
 
 use self::{
     layout::{log_directory::LogDirectory, partition_dirs::PartitionDirs, reconciled_loss},

@@ -43,7 +43,8 @@ keys! {
     CONNECTIONS_MAX_IDLE_MS: i64 =
         key("connections.max.idle.ms", Long(-1, i64::MAX), Some("600000"), ReadOnly);
 
-    /// Consensus backend, the same on every node. Keys with the prefix 'consensus.' configure it.
+    /// Consensus backend, the same on every node. Keys with the prefix 'consensus.' configure it. After the first start,
+    /// only 'quorate consensus switch' changes it.
     CONSENSUS: String = key("consensus", Text, Some("raftrs"), ReadOnly);
 
     /// Moves the leaderships of this broker to others before it stops.

@@ -4,26 +4,23 @@
 use std::{
     collections::BTreeMap,
     io,
-    ops::Deref,
     path::{Path, PathBuf},
-    sync::Arc,
 };
 
 use super::{
+    backend_dirs, generation_file,
     meta_properties::{self, MetaError, MetaProperties},
     observer_file,
 };
+pub use super::{
+    backend_dirs::CONSENSUS_DIR,
+    dir_generation::{follow_generations, record_cluster, repair},
+};
 use crate::{
-    broker::{
-        node::NodeContext,
-        storage::{layout::partition_dirs, previous_run},
-    },
+    broker::storage::{layout::partition_dirs, previous_run},
     ids::{DirectoryId, NodeId, PartitionId, parse_base64_id},
     runtime::{Disk, Runtime, create_dir_durably, read_file, replace_file},
 };
-
-/// The directory below `metadata.log.dir` in which each consensus backend has a directory for its votes and entries.
-pub const CONSENSUS_DIR: &str = "consensus";
 
 /// The file in `metadata.log.dir` with the directory id by which the other voters identify this one.
 const VOTER_ID: &str = "voter-directory-id";
@@ -41,11 +38,21 @@ pub fn open(
     backend: &str,
 ) -> Result<Vec<MetaProperties>, MetaError> {
     let found = LogDirs::read(runtime, dirs, node, backend)?;
-    if let Some(error) = found.outdated(runtime).or_else(|| found.missing()) {
-        return Err(error);
-    }
-    check_metadata_dir(runtime, dirs, metadata_dir)?;
-    found.record(runtime)
+    found.check_backend(backend)?;
+    found.open(runtime, dirs, metadata_dir)
+}
+
+/// As [`open`], for directories of any backend. `backend` is that of a node whose directories are all new.
+///
+/// # Errors
+/// As [`open`].
+pub fn open_any_backend(
+    runtime: &Runtime,
+    (dirs, metadata_dir): (&[PathBuf], &Path),
+    node: NodeId,
+    backend: &str,
+) -> Result<Vec<MetaProperties>, MetaError> {
+    LogDirs::read(runtime, dirs, node, backend)?.open(runtime, dirs, metadata_dir)
 }
 
 /// Accepts the loss of all missing log directories: they are removed from the lists, and the next registration reports them. If the
@@ -61,6 +68,10 @@ pub fn accept_loss(
     backend: &str,
 ) -> Result<Vec<MetaProperties>, MetaError> {
     let found = LogDirs::read(runtime, dirs, node, backend)?;
+    // The log directories may lag behind a record.
+    if !matches!(generation_file::load(runtime.disk.as_ref(), metadata_dir), Ok(Some(_))) {
+        found.check_backend(backend)?;
+    }
     if let Some(error) = found.outdated(runtime) {
         return Err(error);
     }
@@ -79,32 +90,24 @@ pub fn accept_loss(
     found.record(runtime)
 }
 
-/// Whether no consensus backend has files in the metadata directory, so that the votes of a voter are lost.
+/// Whether the backend of the node's generation has no files, so that the votes of a voter are lost.
 ///
 /// # Errors
 /// IO errors.
 pub fn lacks_votes(runtime: &Runtime, metadata_dir: &Path) -> io::Result<bool> {
-    let names = |dir: &Path| match runtime.disk.list(dir) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        listed => listed,
-    };
-    let dir = metadata_dir.join(CONSENSUS_DIR);
-    for backend in names(&dir)? {
-        if !names(&dir.join(backend))?.is_empty() {
-            return Ok(false);
-        }
-    }
-    Ok(true)
+    let disk = runtime.disk.as_ref();
+    let number = generation_file::load(disk, metadata_dir)?.map_or(1, |record| record.number);
+    Ok(!backend_dirs::have_files(disk, metadata_dir, &(number..=number))?)
 }
 
 /// Returns the directory id of a voter. A new voter takes `first`, that of its first log directory, and keeps it as long as
-/// its votes, whatever happens to `log.dirs`.
+/// its votes in any generation, whatever happens to `log.dirs`.
 ///
 /// # Errors
 /// IO errors.
 pub fn voter_id(runtime: &Runtime, metadata_dir: &Path, first: DirectoryId) -> io::Result<DirectoryId> {
     let (disk, path) = (runtime.disk.as_ref(), metadata_dir.join(VOTER_ID));
-    if !lacks_votes(runtime, metadata_dir)? && disk.exists(&path)? {
+    if backend_dirs::have_files(disk, metadata_dir, &..)? && disk.exists(&path)? {
         let bytes = read_file(disk, &path, VOTER_ID_BYTES_MAX)?;
         if let Some(id) = parse_base64_id(String::from_utf8_lossy(&bytes).trim()) {
             return Ok(DirectoryId(id));
@@ -149,13 +152,30 @@ impl LogDirs {
                 found.new.push(found.all.len());
                 meta_properties::new(dir, DirectoryId(runtime.rng.uuid()), node, backend)
             });
-            meta.check(node, backend)?;
+            meta.check_node(node)?;
             for other in &found.all {
                 meta.compare(other)?;
             }
             found.all.push(meta);
         }
         Ok(found)
+    }
+
+    fn check_backend(&self, backend: &str) -> Result<(), MetaError> {
+        self.all.iter().try_for_each(|meta| meta.check_backend(backend))
+    }
+
+    fn open(
+        self,
+        runtime: &Runtime,
+        dirs: &[PathBuf],
+        metadata_dir: &Path,
+    ) -> Result<Vec<MetaProperties>, MetaError> {
+        if let Some(error) = self.outdated(runtime).or_else(|| self.missing()) {
+            return Err(error);
+        }
+        check_metadata_dir(runtime, dirs, metadata_dir)?;
+        self.record(runtime)
     }
 
     /// The error for a listed directory that is not among the configured ones.
@@ -244,10 +264,10 @@ impl LogDirs {
     /// that does not exist.
     fn record(mut self, runtime: &Runtime) -> Result<Vec<MetaProperties>, MetaError> {
         let disk = runtime.disk.as_ref();
-        let known = self.all.iter().find_map(|meta| Some((meta.cluster?, meta.generation)));
+        let known = self.all.iter().find(|meta| meta.cluster.is_some()).cloned();
         for (at, meta) in self.all.iter_mut().enumerate() {
             if self.new.contains(&at) || (meta.cluster.is_none() && known.is_some()) {
-                meta.set_cluster_and_generation(known);
+                meta.inherit(known.as_ref());
                 meta.write(disk, meta_properties::NAME).map_err(|error| meta.io_error(error))?;
             }
         }
@@ -299,26 +319,6 @@ pub fn check_metadata_dir(runtime: &Runtime, dirs: &[PathBuf], metadata_dir: &Pa
         }
     }
     Ok(())
-}
-
-/// Waits until the cluster is bootstrapped, then writes its id to every log directory. Blocks its thread while it writes.
-pub async fn record_cluster(
-    node: Arc<impl Deref<Target = NodeContext>>,
-    mut directories: Vec<MetaProperties>,
-) {
-    let mut applied = node.applied();
-    let bootstrapped = applied.wait_for(|_| node.image().bootstrap.is_some());
-    tokio::select! { biased;
-        () = node.runtime.tasks.stopping() => return,
-        bootstrapped = bootstrapped => if bootstrapped.is_err() { return },
-    }
-    let Some(bootstrap) = node.image().bootstrap else { return };
-    for directory in &mut directories {
-        let joined = directory.join(node.runtime.disk.as_ref(), bootstrap.cluster, bootstrap.generation);
-        if let Err(error) = joined {
-            return node.fail(&directory.io_error(error).to_string());
-        }
-    }
 }
 
 #[cfg(test)]

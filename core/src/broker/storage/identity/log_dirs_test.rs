@@ -320,3 +320,24 @@ async fn a_damaged_file_is_rejected() {
         machine.edit("a", |_| before);
     }
 }
+
+#[tokio::test]
+async fn a_start_completes_an_interrupted_step_into_a_generation() {
+    use crate::metadata::generation::Generation;
+
+    let (machine, cluster) = (Machine::new(), Uuid::from_u128(7));
+    let mut dirs = machine.open(&["a", "b"], 1, "raftrs").unwrap();
+    dirs[0].enter(&RealDisk, cluster, 3, "etcd").unwrap();
+    let paths = ["a", "b", "c"].map(|name| machine.root.path().join(name));
+    let mut dirs = open_any_backend(&machine.runtime, (&paths, &paths[0]), NodeId(1), "openraft").unwrap();
+    let mut repaired = |cluster, number| {
+        let record = Generation { cluster, number, kind: "etcd".to_owned(), ..Generation::default() };
+        repair(&machine.runtime, &mut dirs, &paths[0], &record)
+    };
+    assert!(matches!(repaired(Uuid::max(), 3), Err(MetaError::Clusters { .. })));
+    assert!(matches!(repaired(cluster, 2), Err(MetaError::Generations { .. })));
+    repaired(cluster, 3).unwrap();
+    let dirs = machine.open(&["a", "b", "c"], 1, "etcd").unwrap();
+    assert!(dirs.iter().all(|dir| dir.generation == 3 && !dir.has_had_backend("openraft")));
+    assert!(dirs[1].has_had_backend("raftrs"));
+}

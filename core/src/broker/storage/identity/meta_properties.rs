@@ -25,6 +25,8 @@ const CLUSTER: &str = "cluster.id";
 const NODE: &str = "node.id";
 const DIRECTORY: &str = "directory.id";
 const BACKEND: &str = "quorate.consensus";
+/// Distinguishes a configuration from before a switch from one that was edited instead of a switch.
+const FORMER_BACKENDS: &str = "quorate.consensus.former";
 const GENERATION: &str = "quorate.generation";
 /// Prefix of a key for each log directory of the node: the directory id follows, and the value is its path.
 const SIBLING: &str = "quorate.directory.";
@@ -70,14 +72,16 @@ pub enum MetaError {
     Node { dir: String, found: String, node: NodeId },
     #[error(
         "{dir} belongs to a cluster with consensus={found}, but consensus={backend} is configured: set consensus={found}, \
-         or use an empty directory for a new cluster"
+         or use an empty directory for a new cluster. Only 'quorate consensus switch --to BACKEND' changes the backend; \
+         a node that has missed a switch follows it when it starts with its previous backend"
     )]
     Backend { dir: String, found: String, backend: String },
     #[error("{first} and {second} belong to different clusters: configure the node's own log.dirs")]
     Clusters { first: String, second: String },
     #[error(
         "{first} and {second} have different generations of the cluster's metadata: complete 'quorate consensus \
-         accept-restore FILE' (FILE is this node's configuration)"
+         accept-restore FILE' (FILE is this node's configuration), or the 'recover', 'restore' or 'rejoin' that was \
+         interrupted"
     )]
     Generations { first: String, second: String },
     #[error(
@@ -115,11 +119,47 @@ impl MetaProperties {
     /// # Errors
     /// IO errors. After a failed fsync the state of the disk is unknown.
     pub fn join(&mut self, disk: &dyn Disk, cluster: Uuid, generation: u64) -> io::Result<()> {
-        if (self.cluster, self.generation) == (Some(cluster), generation) {
+        let backend = self.backend().to_owned();
+        self.enter(disk, cluster, generation, &backend)
+    }
+
+    /// As [`MetaProperties::join`], for a generation that may have another kind of backend.
+    ///
+    /// # Errors
+    /// As [`MetaProperties::join`].
+    pub fn enter(
+        &mut self,
+        disk: &dyn Disk,
+        cluster: Uuid,
+        generation: u64,
+        backend: &str,
+    ) -> io::Result<()> {
+        if (self.cluster, self.generation, self.backend()) == (Some(cluster), generation, backend) {
             return Ok(());
         }
-        self.set_cluster_and_generation(Some((cluster, generation)));
+        if self.backend() != backend {
+            let former: Vec<&str> = self.backends().filter(|former| *former != backend).collect();
+            self.keys.insert(FORMER_BACKENDS.to_owned(), former.join(","));
+        }
+        self.set_log(cluster, generation, backend);
         self.write(disk, NAME)
+    }
+
+    /// The kind of the consensus backend.
+    #[must_use]
+    pub fn backend(&self) -> &str {
+        self.keys.get(BACKEND).map_or("", String::as_str)
+    }
+
+    /// Returns true for the kind of the backend, and for that of an earlier generation of this directory.
+    #[must_use]
+    pub fn has_had_backend(&self, backend: &str) -> bool {
+        self.backends().any(|known| known == backend)
+    }
+
+    fn backends(&self) -> impl Iterator<Item = &str> {
+        let former = self.keys.get(FORMER_BACKENDS).into_iter().flat_map(|former| former.split(','));
+        former.chain([self.backend()])
     }
 
     /// The ids and paths of the node's log directories. Files of earlier releases list none.
@@ -147,21 +187,31 @@ impl MetaProperties {
         self.write(disk, NAME)
     }
 
-    pub(crate) fn set_cluster_and_generation(&mut self, log: Option<(Uuid, u64)>) {
-        let Some((cluster, generation)) = log else { return };
+    /// Takes the cluster, the generation and the backend of another directory of the node.
+    pub(crate) fn inherit(&mut self, other: Option<&Self>) {
+        let Some(other @ &Self { cluster: Some(cluster), generation, .. }) = other else { return };
+        self.set_log(cluster, generation, other.backend());
+    }
+
+    fn set_log(&mut self, cluster: Uuid, generation: u64, backend: &str) {
         (self.cluster, self.generation) = (Some(cluster), generation);
         self.keys.insert(CLUSTER.to_owned(), base64_id(cluster));
         self.keys.insert(GENERATION.to_owned(), generation.to_string());
+        self.keys.insert(BACKEND.to_owned(), backend.to_owned());
     }
 
-    pub(crate) fn check(&self, node: NodeId, backend: &str) -> Result<(), MetaError> {
-        let dir = self.dir.display().to_string();
-        let found = |key: &str| self.keys.get(key).cloned().unwrap_or_default();
-        if found(NODE) != node.to_string() {
-            return Err(MetaError::Node { dir, found: found(NODE), node });
+    pub(crate) fn check_node(&self, node: NodeId) -> Result<(), MetaError> {
+        let found = self.keys.get(NODE).cloned().unwrap_or_default();
+        if found != node.to_string() {
+            return Err(MetaError::Node { dir: self.dir.display().to_string(), found, node });
         }
-        if found(BACKEND) != backend {
-            return Err(MetaError::Backend { dir, found: found(BACKEND), backend: backend.to_owned() });
+        Ok(())
+    }
+
+    pub(crate) fn check_backend(&self, backend: &str) -> Result<(), MetaError> {
+        if self.backend() != backend {
+            let (dir, found) = (self.dir.display().to_string(), self.backend().to_owned());
+            return Err(MetaError::Backend { dir, found, backend: backend.to_owned() });
         }
         Ok(())
     }
