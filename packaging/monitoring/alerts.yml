@@ -42,6 +42,16 @@ groups:
           summary: "The active controller of {{ $labels.job }} changes often"
           runbook: docs/runbooks.md#quoratecontrollerunstable
 
+      - alert: QuorateSwitchUnfinished
+        expr: |
+          max by (job, step) (quorate_consensus_switch_step{job=~"quorate.*"}) > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "A switch of the consensus backend of {{ $labels.job }} remains in the step {{ $labels.step }}"
+          runbook: docs/runbooks.md#quorateswitchunfinished
+
       - alert: QuorateEtcdNearQuota
         expr: |
           max by (job) (

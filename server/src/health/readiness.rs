@@ -1,12 +1,18 @@
 //! Determines the readiness of a node for clients, and what it waits for.
 
-use std::{path::PathBuf, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use quorate_consensus::{
     Peer, Status,
     ids::{NodeId, base64_id},
 };
-use quorate_core::broker::store_warning;
+use quorate_core::{
+    broker::store_warning,
+    metadata::{
+        report::{NodeReport, Stage},
+        switch::Switch,
+    },
+};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -22,6 +28,10 @@ const LEADERLESS_GRACE_PERIOD: Duration = Duration::from_secs(10);
 pub(crate) enum State {
     /// The consensus backend is not started yet.
     Starting,
+    /// The node was started with `--recovery`, and waits for a new generation.
+    Recovery,
+    /// The log of a new generation does not contain the metadata yet.
+    Adopting,
     /// The new cluster is not bootstrapped yet: voters are missing.
     Bootstrapping,
     /// The cluster exists, and this controller has no consensus state: its disk was emptied, or it was not added yet.
@@ -48,6 +58,10 @@ pub(crate) struct Progress {
     /// The status of the consensus backend; `None` before its start.
     pub(crate) status: Option<Status>,
     pub(crate) leader: LeaderStatus,
+    /// `None` before the node has loaded its generation.
+    pub(crate) generation: Option<NodeReport>,
+    /// The latest switch of the backend.
+    pub(crate) switch: Option<Arc<Switch>>,
     /// The metadata image has reached the epoch of the active controller.
     pub(crate) is_caught_up: bool,
     /// The broker is registered and not fenced. Always true on a node that is no broker.
@@ -72,6 +86,13 @@ pub(crate) struct MissingPeer {
     pub(crate) problem: Option<String>,
 }
 
+/// An unfinished switch of the consensus backend.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SwitchProgress {
+    pub(crate) to: String,
+    pub(crate) step: String,
+}
+
 /// The response of `/readyz`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Readiness {
@@ -86,6 +107,11 @@ pub(crate) struct Readiness {
     /// The consensus backend; absent before its start.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) backend: Option<String>,
+    /// The generation of the metadata log; absent before it is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) generation: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) switch: Option<SwitchProgress>,
     /// The cluster id; absent before the cluster is bootstrapped.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cluster: Option<String>,
@@ -108,6 +134,8 @@ pub(crate) struct Readiness {
 }
 
 const NO_CONTROLLER: &str = "no active controller: leaderships cannot move, so stop no healthy node";
+const RECOVERY: &str =
+    "started with --recovery: waiting for 'quorate consensus recover' on a controller, and its start";
 const METADATA_DISK: &str =
     "a write in metadata.log.dir hangs or fails, so this node cannot vote: check the disk";
 
@@ -126,6 +154,10 @@ pub(crate) fn readiness(node: NodeId, progress: &Progress) -> Readiness {
         node: node.0,
         pid: std::process::id(),
         backend: status.map(|status| status.backend.to_owned()),
+        generation: progress.generation.as_ref().map(|report| report.number).filter(|number| *number > 0),
+        switch: progress.switch.as_ref().filter(|switch| !switch.step.is_over()).map(|switch| {
+            SwitchProgress { to: switch.target.backend.clone(), step: switch.step.name().to_owned() }
+        }),
         cluster: progress.cluster.map(base64_id),
         leader: leader.leader.map(|leader| leader.0),
         epoch: leader.epoch.0,
@@ -167,6 +199,20 @@ fn state_and_reason(progress: &Progress) -> (State, Option<String>) {
     let Some(status) = status else {
         return (State::Starting, Some("starting the consensus backend".to_owned()));
     };
+    let leader = progress.leader;
+    let is_tolerated =
+        leader.changes > 0 && leader.leaderless.is_some_and(|gap| gap < LEADERLESS_GRACE_PERIOD);
+    match progress.generation.as_ref().map(|report| (report.stage, report)) {
+        Some((Stage::Recovery, _)) => return (State::Recovery, Some(RECOVERY.to_owned())),
+        // The pause of a switch counts as an election.
+        Some((Stage::Adopting, NodeReport { number, problem, .. }))
+            if leader.leaderless.is_some() && !is_tolerated =>
+        {
+            let cause = problem.clone().unwrap_or_else(|| format!("waiting for {}", status.waiting_for()));
+            return (State::Adopting, Some(format!("generation {number} has no metadata yet: {cause}")));
+        }
+        _ => {}
+    }
     if let Some(bootstrap) = &status.bootstrap
         && progress.cluster.is_some()
     {
@@ -176,10 +222,7 @@ fn state_and_reason(progress: &Progress) -> (State, Option<String>) {
     if status.bootstrap.is_some() {
         return (State::Bootstrapping, Some(format!("waiting for {}", status.waiting_for())));
     }
-    let leader = progress.leader;
     let election = leader.leaderless.map(|_| format!("waiting for {}", status.waiting_for()));
-    let is_tolerated =
-        leader.changes > 0 && leader.leaderless.is_some_and(|gap| gap < LEADERLESS_GRACE_PERIOD);
     if election.is_some() && !is_tolerated {
         return (State::Electing, election);
     }
@@ -240,6 +283,17 @@ mod tests {
             ..LeaderStatus::default()
         };
         Progress { leader, ..progress }
+    }
+
+    #[test]
+    fn a_node_stays_ready_in_a_short_adoption_and_is_not_ready_in_recovery() {
+        let state = |stage: Stage, gap| {
+            let generation = Some(NodeReport { number: 2, stage, ..NodeReport::default() });
+            readiness(NodeId(1), &Progress { generation, ..leaderless(with_leader(), gap, 1) }).state
+        };
+        assert_eq!(state(Stage::Adopting, Duration::ZERO), State::Ready);
+        assert_eq!(state(Stage::Adopting, LEADERLESS_GRACE_PERIOD), State::Adopting);
+        assert_eq!(state(Stage::Recovery, Duration::ZERO), State::Recovery);
     }
 
     #[test]

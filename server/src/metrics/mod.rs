@@ -7,6 +7,7 @@ mod connections;
 mod disks;
 mod encoding;
 mod exporter;
+mod generation;
 mod groups;
 mod latency;
 mod logins;
@@ -150,6 +151,7 @@ impl Collector for Page {
         groups::encode(&mut encoder, &self.sample.groups)?;
         transactions::encode(&mut encoder, &self.sample.transactions, &self.sample.latencies)?;
         self.sample.blocked.encode(&mut encoder)?;
+        generation::encode(&mut encoder, &self.sample.image)?;
         self.encode_consensus(&mut encoder)
     }
 }

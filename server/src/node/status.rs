@@ -68,6 +68,8 @@ impl StatusSource for NodeStatus {
             cluster: broker.image().bootstrap.map(|bootstrap| bootstrap.cluster),
             status: broker.consensus().map(|consensus| consensus.status()),
             leader,
+            generation: broker.generation_report(),
+            switch: broker.image().switch.clone(),
             is_caught_up: applied.controller.is_some_and(|(epoch, _)| epoch == leader.epoch),
             is_unfenced: !broker.config.roles.broker
                 || (state == BrokerState::Running && hanging_disk.is_none()),
