@@ -1,33 +1,20 @@
 //! `consensus=plugin:/path`: a consensus backend from a shared library.
 
-use std::{collections::BTreeMap, path::Path, sync::Arc};
+use std::sync::Arc;
 
-use quorate_consensus::{
-    Consensus,
-    ids::{DirectoryId, NodeId},
-};
+use quorate_consensus::{Consensus, ids::DirectoryId};
 pub(crate) use quorate_consensus_plugin::Library;
 use quorate_consensus_plugin::PluginConfig;
-use quorate_core::{broker::storage::log_dirs::CONSENSUS_DIR, security::Secret};
+use quorate_core::{broker::storage::backend_dirs, metadata::generation::Generation};
 
 use crate::config::{
     ServerConfig,
+    consensus::ConsensusConfig,
     consensus_keys::{LISTENER, LISTENER_PROTECTED, PEERS},
     endpoints::{Endpoint, parse_voters},
 };
 
-/// The prefix of the library's path in `consensus`.
-pub(crate) const PREFIX: &str = "plugin:";
-
 const OPTIONS: &str = "consensus.plugin.";
-
-/// Loads the shared library.
-///
-/// # Errors
-/// Names the file.
-pub(crate) fn open(path: &str) -> Result<Arc<Library>, String> {
-    Library::open(Path::new(path)).map_err(|error| format!("consensus={PREFIX}{path}: {error}"))
-}
 
 /// Constructs a backend, which is not started yet.
 ///
@@ -35,20 +22,23 @@ pub(crate) fn open(path: &str) -> Result<Arc<Library>, String> {
 /// Names the key whose value is invalid.
 pub(crate) fn construct(
     library: &Arc<Library>,
+    backend: &ConsensusConfig,
     config: &ServerConfig,
+    record: Option<&Generation>,
     directory_id: DirectoryId,
 ) -> Result<Box<dyn Consensus>, String> {
-    let text = plugin_config(library.name(), config, directory_id)?.to_json();
-    library.construct(&text).map_err(|error| format!("consensus={}: {error}", config.consensus.name))
+    let text = plugin_config(library.name(), backend, config, record, directory_id)?.to_json();
+    library.construct(&text).map_err(|error| format!("consensus={}: {error}", backend.name))
 }
 
 fn plugin_config(
     name: &str,
+    backend: &ConsensusConfig,
     config: &ServerConfig,
+    record: Option<&Generation>,
     directory_id: DirectoryId,
 ) -> Result<PluginConfig, String> {
-    let set =
-        |key: &str| config.consensus.options.get(key).map(Secret::expose).filter(|text| !text.is_empty());
+    let set = |key: &str| backend.option(key).filter(|text| !text.is_empty());
     let listener = set(LISTENER).map(Endpoint::parse).transpose();
     let listener = listener.map_err(|problem| format!("{LISTENER}: {problem}"))?;
     let peers = set(PEERS).map(parse_voters).transpose().map_err(|problem| format!("{PEERS}: {problem}"))?;
@@ -61,13 +51,25 @@ fn plugin_config(
              restrict it to the controllers, see docs/plugin.md, and set {LISTENER_PROTECTED}=true"
         ));
     }
-    let same = |peers: &BTreeMap<NodeId, Endpoint>| peers.keys().eq(config.voters.keys());
-    if !peers.as_ref().is_none_or(same) {
-        return Err(format!("{PEERS} must contain the same nodes as controller.quorum.voters"));
+    let mut voters = config.first_voters(record);
+    // Without addresses of its own, the plugin receives those of the controllers.
+    if let Some(peers) = peers {
+        if record.is_none() && !peers.keys().eq(voters.keys()) {
+            return Err(format!("{PEERS} must contain the same nodes as controller.quorum.voters"));
+        }
+        // A voter that has left the cluster since the generation began is in neither list.
+        voters.retain(|node, _| {
+            config.voters.contains_key(node)
+                || peers.contains_key(node)
+                || !record.is_some_and(Generation::is_decided)
+        });
+        for (node, address) in &mut voters {
+            *address = peers.get(node).ok_or_else(|| format!("{PEERS} lacks the voter {node}"))?.to_string();
+        }
     }
-    let dir = config.metadata_dir.join(CONSENSUS_DIR).join(format!("plugin-{name}-1"));
+    let dir = backend_dirs::path(&config.metadata_dir, &format!("plugin-{name}"), record);
     let dir = std::path::absolute(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
-    let options = config.consensus.options.iter().filter_map(|(key, value)| {
+    let options = backend.options.iter().filter_map(|(key, value)| {
         key.strip_prefix(OPTIONS).map(|option| (option.to_owned(), value.expose().to_owned()))
     });
     Ok(PluginConfig {
@@ -75,19 +77,17 @@ fn plugin_config(
         directory_id,
         folder: dir,
         listener: listener.map(|endpoint| endpoint.to_string()),
-        // Without addresses of its own, the plugin receives those of the controllers.
-        peers: peers
-            .as_ref()
-            .unwrap_or(&config.voters)
-            .iter()
-            .map(|(id, at)| (*id, at.to_string()))
-            .collect(),
+        peers: voters,
         options: options.collect(),
     })
 }
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
+    use quorate_consensus::ids::NodeId;
+
     use super::*;
     use crate::config::settings::{Settings, Sources};
 
@@ -95,11 +95,30 @@ mod tests {
         listeners=PLAINTEXT://h:1,C://h:2\ncontroller.quorum.voters=1@h:2,2@i:2\n";
 
     fn made(text: &str) -> Result<PluginConfig, String> {
+        made_for(None, text)
+    }
+
+    fn made_for(record: Option<&Generation>, text: &str) -> Result<PluginConfig, String> {
         let text = format!("{NODE}{text}");
         let sources = Sources { file: Some((Path::new("f"), &text)), ..Sources::default() };
         let settings = Settings::gather(&sources).map_err(|error| error.to_string())?;
         let config = ServerConfig::from_settings(&settings).map_err(|error| error.to_string())?;
-        plugin_config("x", &config, DirectoryId::default())
+        plugin_config("x", &config.consensus, &config, record, DirectoryId::default())
+    }
+
+    #[test]
+    fn a_later_generation_has_its_own_directory_and_voters() {
+        let of = |node| {
+            let record = Generation {
+                number: 4,
+                voters: [(NodeId(node), "j:2".to_owned())].into(),
+                ..Generation::default()
+            };
+            made_for(Some(&record), "consensus.listener=h:3\nconsensus.peers=1@h:3,2@i:3")
+        };
+        assert_eq!(of(1).unwrap().folder, Path::new("/d/consensus/plugin-x-4.00000000"));
+        assert_eq!(of(1).unwrap().peers, [(NodeId(1), "h:3".to_owned())].into());
+        assert!(of(3).unwrap_err().contains("consensus.peers lacks the voter 3"));
     }
 
     #[test]

@@ -70,7 +70,7 @@ pub(crate) struct DevArgs {
     /// [default: as the data directory]
     #[arg(long)]
     pub(crate) secure: bool,
-    /// The etcd binary to start [default: etcd from PATH]
+    /// The etcd binary to start. On another backend, it is started as the target of a switch [default: etcd from PATH]
     #[arg(long, value_name = "PATH")]
     pub(crate) etcd_binary: Option<PathBuf>,
     /// A config for all nodes; may be repeated
@@ -93,6 +93,10 @@ pub(crate) struct ServerArgs {
     /// Validate the configuration, print every effective value with its origin, and exit
     #[arg(long)]
     pub(crate) check: bool,
+    /// Start without the consensus backend, whose log is lost or damaged: serve this node's metadata to 'quorate consensus
+    /// recover', and continue in the generation that it begins
+    #[arg(long, conflicts_with = "check")]
+    pub(crate) recovery: bool,
     /// Kill this process when its parent process, which has this id, ends
     #[arg(long, value_name = "PID", hide = true)]
     pub(crate) parent: Option<u32>,

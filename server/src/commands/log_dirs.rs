@@ -10,9 +10,9 @@ use super::{
     server,
 };
 use crate::{
-    backend,
+    backend::selection,
     config::{self, ServerConfig},
-    node::directories,
+    node::{directories, generation},
     process::exit::Failure,
 };
 
@@ -40,18 +40,20 @@ fn accept_loss(args: &AcceptLossArgs) -> Result<(), Failure> {
     let _entered = executor.enter();
     let runtime = Runtime::real();
     let _locks = directories::lock(&config, &runtime)?;
-    let selected = backend::find(&config.consensus.name).map_err(Failure::Config)?;
-    let lacks_votes = backend::may_store_votes(&config)
+    let kind = generation::kind(&config)?;
+    let lacks_votes = config.roles.controller
+        && selection::may_store_votes(&kind)
         && log_dirs::lacks_votes(&runtime, &config.metadata_dir).map_err(Failure::new)?;
-    if lacks_votes && backend::stores_votes(&config) && config.voters.keys().eq([&config.node]) {
+    if lacks_votes && selection::stores_votes(&kind) && config.voters.keys().eq([&config.node]) {
         return Err(Failure::config(
             "the metadata log of this node is lost, and controller.quorum.voters lists no other voter: the node would \
              bootstrap a new cluster. If the cluster has other voters, list them and repeat this command. Otherwise \
+             run 'quorate consensus recover FILE' (FILE is this node's configuration), \
              restore all directories of this node from one backup, or empty them to start a new cluster",
         ));
     }
     let directories = (config.log_dirs.as_slice(), config.metadata_dir.as_path());
-    let accepted = log_dirs::accept_loss(&runtime, directories, config.node, &selected.recorded_name);
+    let accepted = log_dirs::accept_loss(&runtime, directories, config.node, &kind);
     for meta in accepted.map_err(directories::log_dir_failure)? {
         outputln!("Log directory {}: {}", meta.directory, meta.dir.display());
     }

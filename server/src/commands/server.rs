@@ -1,6 +1,6 @@
 //! `quorate server`: runs a node, or checks its configuration.
 
-use std::{fs, path::Path};
+use std::{fs, path::Path, sync::Arc};
 
 use super::args::ServerArgs;
 use crate::{
@@ -8,7 +8,8 @@ use crate::{
         self, ServerConfig, check, properties,
         settings::{Settings, Sources},
     },
-    logging, node,
+    logging,
+    node::{self, Mode},
     process::{exit::Failure, parent_death},
 };
 
@@ -46,9 +47,13 @@ pub(crate) fn run(args: &ServerArgs) -> Result<(), Failure> {
     );
     // They contain the secrets.
     drop(settings);
+    let mode = if args.recovery { Mode::Recovery } else { Mode::Normal };
     let args = args.clone();
-    let reload = move || Ok(load(args.file.as_deref(), &args.all_overrides(), config::environment())?.1);
-    node::run(&config, log_filter, Box::new(reload))
+    let reload = move || match load(args.file.as_deref(), &args.all_overrides(), config::environment()) {
+        Ok((_, config)) => Ok(config),
+        Err(Failure::Config(error) | Failure::Usage(error) | Failure::Failed(error)) => Err(error),
+    };
+    node::run(&config, mode, log_filter, Arc::new(reload))
 }
 
 /// Loads a node's configuration.

@@ -1,9 +1,13 @@
 //! Converts the server's configuration to the broker's.
 
+use std::collections::BTreeMap;
+
 use quorate_core::{
     broker::config::{BrokerConfig, ClusterDefaults, ListenerConfig, Timings},
+    ids::NodeId,
     metadata::{
         configs::{Values, keys},
+        generation::Generation,
         image::DurabilityLevel,
     },
 };
@@ -22,14 +26,17 @@ impl ServerConfig {
             protocol: self.security.protocol(&listener.name),
             purpose: listener.purpose,
         });
-        let voters = self.voters.iter().map(|(node, endpoint)| (*node, endpoint.to_string()));
         BrokerConfig {
             node: self.node,
             roles: self.roles,
             listeners: listeners.collect(),
             inter_broker_listener: self.inter_broker_listener.clone(),
-            voters: voters.collect(),
-            has_backend_listeners: self.consensus.options.contains_key(consensus_keys::PEERS),
+            voters: self.voter_addresses(),
+            has_backend_listeners: self
+                .consensus
+                .resolve(&self.consensus.name)
+                .option(consensus_keys::PEERS)
+                .is_some(),
             rack: self.rack.clone(),
             log_dirs: self.log_dirs.clone(),
             metadata_dir: self.metadata_dir.clone(),
@@ -38,6 +45,19 @@ impl ServerConfig {
             file: self.file.clone(),
             timings: Timings::read(Values::of(&self.file)),
         }
+    }
+
+    pub(crate) fn voter_addresses(&self) -> BTreeMap<NodeId, String> {
+        self.voters.iter().map(|(node, endpoint)| (*node, endpoint.to_string())).collect()
+    }
+
+    /// The voters with which a generation began, and this controller, which a backend expects among them also before it is
+    /// added. The configured addresses have precedence: they may have changed since.
+    pub(crate) fn first_voters(&self, record: Option<&Generation>) -> BTreeMap<NodeId, String> {
+        let mut configured = self.voter_addresses();
+        let Some(record) = record else { return configured };
+        configured.retain(|node, _| *node == self.node || record.voters.contains_key(node));
+        record.voters.clone().into_iter().chain(configured).collect()
     }
 
     fn cluster_defaults(&self) -> ClusterDefaults {

@@ -33,6 +33,15 @@ mod tests {
     use crate::config::settings::Sources;
 
     #[test]
+    fn secrets_of_a_named_backend_are_hidden() {
+        let text =
+            "consensus.backend.a.etcd.password=hunter2\nconsensus.backend.a.plugin.secret.key=hunter2\n";
+        let sources = Sources { file: Some((Path::new("f"), text)), ..Sources::default() };
+        let report = report(&Settings::gather(&sources).unwrap());
+        assert!(report.contains("a.etcd.password=[hidden]") && !report.contains("hunter2"), "{report}");
+    }
+
+    #[test]
     fn keys_of_a_pattern_are_shown_as_they_are_set() {
         let text = "consensus.plugin.store=/s\nconsensus.plugin.secret.key=k\n";
         let sources = Sources { file: Some((Path::new("f"), text)), ..Sources::default() };

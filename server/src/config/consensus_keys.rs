@@ -6,6 +6,22 @@ pub(crate) const ETCD_ENDPOINTS: &str = "consensus.etcd.endpoints";
 pub(crate) const LISTENER: &str = "consensus.listener";
 pub(crate) const LISTENER_PROTECTED: &str = "consensus.listener.protected";
 pub(crate) const PEERS: &str = "consensus.peers";
+/// The prefix of the keys that define and configure a named backend.
+pub(crate) const NAMED: &str = "consensus.backend.";
+
+/// The prefix of a library's path in `consensus`, and of its name in `meta.properties`.
+pub(crate) const PLUGIN: &str = "plugin:";
+/// Also those that this build lacks.
+pub(crate) const BUILT_IN: [&str; 3] = ["raftrs", "openraft", "etcd"];
+
+/// Splits `consensus.backend.NAME.X` into the name and the key `consensus.X`, which a definition lacks.
+pub(crate) fn split_named(key: &str) -> Option<(&str, Option<String>)> {
+    let rest = key.strip_prefix(NAMED)?;
+    Some(
+        rest.split_once('.')
+            .map_or((rest, None), |(name, option)| (name, Some(format!("consensus.{option}")))),
+    )
+}
 
 const fn key(name: &'static str, kind: Kind, default: Option<&'static str>, doc: &'static str) -> Key {
     Key { name, kind, default, scope: ConfigScope::ReadOnly, doc }
@@ -13,6 +29,13 @@ const fn key(name: &'static str, kind: Kind, default: Option<&'static str>, doc:
 
 /// The keys of the backends.
 pub(super) const KEYS: &[Key] = &[
+    key(
+        "consensus.backend.*",
+        Kind::Text,
+        None,
+        "Names a backend for consensus=NAME and for a switch: consensus.backend.NAME is raftrs, openraft, etcd or plugin:/path. \
+         consensus.backend.NAME.X replaces consensus.X for that backend; an empty text removes it.",
+    ),
     key(
         ETCD_ENDPOINTS,
         Kind::List(&[]),
@@ -23,7 +46,7 @@ pub(super) const KEYS: &[Key] = &[
         "consensus.etcd.lease.ttl.s",
         Kind::Int(2, 60),
         Some("6"),
-        "The time to live of the controller's lease in etcd, in seconds: the longest time without a controller after it fails.",
+        "The time to live of the controller's lease in etcd, in seconds. A paused or isolated controller is replaced after about a quarter of it, at least 1.5 s.",
     ),
     key("consensus.etcd.password", Kind::Password, None, "The password for consensus.etcd.username."),
     key(

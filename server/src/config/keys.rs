@@ -21,8 +21,11 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Key> {
     configs::broker_keys().chain(FILE_KEYS).chain(consensus_keys::KEYS)
 }
 
-/// The key of this name, also with the prefix of a listener, or the longest pattern that matches it.
+/// The key of this name, also with the prefix of a listener or a backend, or the longest pattern that matches it.
 pub(crate) fn find(name: &str) -> Option<&'static Key> {
+    if let Some((_, Some(common))) = consensus_keys::split_named(name) {
+        return if common.starts_with(consensus_keys::NAMED) { None } else { find(&common) };
+    }
     let longest = |key: &&'static Key| key.name.len();
     all()
         .find(|key| key.name == name)
@@ -41,7 +44,13 @@ pub(crate) fn unknown(name: &str) -> String {
     let bare = [".ssl.", ".sasl."].iter().filter_map(|family| shown.rfind(family)).max();
     let (prefix, bare) =
         shown.split_at(bare.filter(|_| shown.starts_with(configs::LISTENER_PREFIX)).map_or(0, |at| at + 1));
-    let hint = nearest(bare).map(|near| format!("; did you mean '{prefix}{near}'?"));
+    let near = match consensus_keys::split_named(&shown) {
+        Some((backend, Some(common))) => nearest(&common)
+            .and_then(|near| near.strip_prefix(BACKEND_PREFIX))
+            .map(|near| format!("{}{backend}.{near}", consensus_keys::NAMED)),
+        _ => nearest(bare).map(|near| format!("{prefix}{near}")),
+    };
+    let hint = near.map(|near| format!("; did you mean '{near}'?"));
     format!("unknown key '{shown}'{}", hint.unwrap_or_default())
 }
 

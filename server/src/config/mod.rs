@@ -2,6 +2,7 @@
 
 mod broker;
 pub(crate) mod check;
+pub(crate) mod consensus;
 pub(crate) mod consensus_keys;
 pub(crate) mod endpoints;
 mod former_keys;
@@ -20,6 +21,9 @@ pub(crate) mod variables;
 pub(crate) use quorate_client::config::environment;
 pub(crate) use quorate_core::security::properties_file as properties;
 pub(crate) use server_config::{ListenerConfig, ServerConfig};
+
+/// Reads the configuration again, from the sources of the start.
+pub(crate) type LoadConfig = std::sync::Arc<dyn Fn() -> Result<ServerConfig, String> + Send + Sync>;
 
 #[cfg(test)]
 mod config_test;

@@ -12,10 +12,10 @@ use quorate_core::{
         configs::{AddressLimits, Key, Values, keys},
         image::{Configs, ProcessRoles},
     },
-    security::Secret,
 };
 
 use super::{
+    consensus::ConsensusConfig,
     endpoints::{self, Endpoint, items},
     keys::{BACKEND_PREFIX, find},
     origin::{ConfigError, ConfigErrors},
@@ -67,15 +67,6 @@ pub(crate) struct ListenerConfig {
     /// The address for clients (`advertised.listeners`). Port 0 stands for the bound port.
     pub(crate) advertised: Endpoint,
     pub(crate) purpose: ListenerPurpose,
-}
-
-/// The consensus backend's name and configuration.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ConsensusConfig {
-    /// The value of `consensus`.
-    pub(crate) name: String,
-    /// The configured keys `consensus.*`, by their full names.
-    pub(crate) options: BTreeMap<String, Secret>,
 }
 
 impl ServerConfig {
@@ -349,12 +340,10 @@ impl Reader<'_> {
         })
     }
 
-    fn consensus(&self) -> ConsensusConfig {
-        let options = self.settings.all_set().filter(|(key, _)| key.starts_with(BACKEND_PREFIX));
-        ConsensusConfig {
-            name: self.text(keys::CONSENSUS).unwrap_or_default(),
-            options: options.map(|(key, setting)| (key.to_owned(), Secret::new(&setting.value))).collect(),
-        }
+    fn consensus(&mut self) -> ConsensusConfig {
+        let consensus = ConsensusConfig::read(self.settings);
+        self.errors.extend(consensus.errors(self.settings));
+        consensus
     }
 
     fn file(&self) -> Configs {

@@ -16,6 +16,7 @@ use quorate_core::metadata::{
 };
 
 use super::{
+    consensus_keys,
     endpoints::items,
     former_keys, ignored_keys, keys,
     origin::{Assignment, ConfigError, ConfigErrors, Origin},
@@ -202,13 +203,16 @@ impl Settings {
         }
     }
 
-    /// Warns about the keys of etcd or a plugin beside another backend. A cluster cannot change its backend later.
+    /// Warns about the keys of etcd or a plugin beside another backend. They may be meant for a switch.
     fn note_other_backends(&mut self) {
         let selected = self.get(CONSENSUS.name).map(|setting| setting.value).unwrap_or_default();
-        for backend in ["etcd", "plugin"].into_iter().filter(|backend| !selected.starts_with(backend)) {
+        let definition = self.set.get(&format!("{}{selected}", consensus_keys::NAMED));
+        let kind = definition.map_or(&selected, |setting| &setting.value);
+        for backend in ["etcd", "plugin"].into_iter().filter(|backend| !kind.starts_with(backend)) {
             let prefix = format!("consensus.{backend}.");
             for (key, Setting { origin, .. }) in self.set.iter().filter(|(key, _)| key.starts_with(&prefix)) {
-                self.notes.push(format!("{origin}: {key} has no effect with consensus={selected}"));
+                self.notes
+                    .push(format!("{origin}: {key} has no effect with consensus={selected}, until a switch"));
             }
         }
     }

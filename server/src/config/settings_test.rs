@@ -34,7 +34,7 @@ fn every_mistyped_key_of_a_protection_is_an_error_with_its_line_and_a_suggestion
 fn a_key_that_another_one_makes_ineffective_is_a_warning() {
     let notes = |overrides| gather("broker.id=2\nconsensus.etcd.prefix=/a", &[], overrides).unwrap().notes;
     let expected = [
-        "s.properties:2: consensus.etcd.prefix has no effect with consensus=raftrs",
+        "s.properties:2: consensus.etcd.prefix has no effect with consensus=raftrs, until a switch",
         "s.properties:1: broker.id has no effect: node.id is 1",
     ];
     assert_eq!(notes(&["node.id=1"]), expected);

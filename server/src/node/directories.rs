@@ -10,6 +10,7 @@ use quorate_core::broker::storage::{
 };
 
 use crate::{
+    backend::selection,
     config::ServerConfig,
     process::{exit::Failure, user},
 };
@@ -42,6 +43,18 @@ pub(crate) fn open_any_generation(
 ) -> Result<Vec<MetaProperties>, Failure> {
     let directories = (config.log_dirs.as_slice(), config.metadata_dir.as_path());
     log_dirs::open(runtime, directories, config.node, backend).map_err(log_dir_failure)
+}
+
+/// As [`open_any_generation`], whatever backend the directories have. Those of an empty node get the configured one.
+pub(crate) fn open_recorded(
+    config: &ServerConfig,
+    runtime: &Runtime,
+) -> Result<Vec<MetaProperties>, Failure> {
+    // The library of an earlier backend may have been removed.
+    let kind = selection::configured(config)
+        .map_or_else(|_| config.consensus.name.clone(), |found| found.recorded_name);
+    let directories = (config.log_dirs.as_slice(), config.metadata_dir.as_path());
+    log_dirs::open_any_backend(runtime, directories, config.node, &kind).map_err(log_dir_failure)
 }
 
 /// The failure for a log directory that cannot be used.

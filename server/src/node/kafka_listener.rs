@@ -30,7 +30,7 @@ pub(super) struct KafkaListener {
     pub(super) pending_logins: Option<Arc<PendingLogins>>,
     pub(super) handshakes: Option<Handshakes>,
     /// On the controller listener: receives the connections of the consensus backend's peers.
-    pub(super) backend: Option<(peers::Sender, Arc<PeerIds>)>,
+    pub(super) backend: Option<(peers::Routes, Arc<PeerIds>)>,
 }
 
 impl Serve for Arc<KafkaListener> {
@@ -91,10 +91,10 @@ impl KafkaListener {
             return None;
         }
         peer.complete_login();
-        let Some((sender, ids)) = &self.backend else { return Some(connection) };
+        let Some((routes, ids)) = &self.backend else { return Some(connection) };
         let principal = context.principal()?;
         let admit = || self.admit_to_backend(peer.address, principal, ids);
-        peers::route_connection(connection, peer.address, sender, &self.tasks, admit).await
+        peers::route_connection(connection, peer.address, routes, &self.tasks, admit).await
     }
 
     fn admit_to_backend(&self, peer: SocketAddr, principal: &Principal, ids: &PeerIds) -> bool {

@@ -137,7 +137,7 @@ impl<'a> Listeners<'a> {
         &mut self,
         bound: listener::Bound,
         counter: Arc<ConnectionCounter>,
-        peers: &peers::Sender,
+        peers: &peers::Routes,
     ) -> io::Result<()> {
         info!(target: LOGGER, listener = bound.name, address = %bound.address, advertised = %bound.advertised, "listening");
         let (config, broker, name, purpose) =

@@ -1,6 +1,7 @@
 //! The life cycle of a node: binds listeners, constructs the broker, starts it and shuts it down.
 
 pub(crate) mod directories;
+pub(crate) mod generation;
 mod kafka_listener;
 mod listeners;
 mod network;
@@ -12,10 +13,7 @@ mod status;
 use std::{io, sync::Arc};
 
 use quorate_client::terminal::signals::{ProcessSignal, Signals};
-use quorate_consensus::{
-    ids::DirectoryId,
-    runtime::{Runtime, TaskScope},
-};
+use quorate_consensus::runtime::{Runtime, TaskScope};
 use quorate_core::{
     broker::{
         Broker, StorageState,
@@ -26,20 +24,19 @@ use quorate_core::{
     handler::Handlers,
     log::wal::WalError,
 };
-use tokio::sync::mpsc;
 use tracing::{info, warn};
 
 use self::{
-    directories::{io_failure, lock, open_dirs},
+    directories::{io_failure, lock, open_recorded},
     listeners::{Listeners, Sockets},
     network::Credentials,
-    reload::{LoadConfig, Reloader},
+    reload::Reloader,
     security::{ListenerSecurity, NodeSecurity, open_audit_file},
     status::NodeStatus,
 };
 use crate::{
-    backend::{self, BackendContext},
-    config::ServerConfig,
+    backend::{NodeBackends, selection},
+    config::{LoadConfig, ServerConfig},
     health::{readiness_log, warnings},
     http::StatusSource as _,
     logging::LogFilter,
@@ -47,6 +44,13 @@ use crate::{
     network::{listener::NetworkThreads, peers},
     process::{descriptors, exit::Failure, heap},
 };
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Normal,
+    /// The node starts no backend before the next generation.
+    Recovery,
+}
 
 /// Loads the certificates and constructs the consensus backend, to validate their configuration. Returns the warnings.
 ///
@@ -57,12 +61,7 @@ pub(crate) fn check(config: &ServerConfig) -> Result<Vec<String>, Failure> {
     let tokio_runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
     let _entered = tokio_runtime.enter();
-    let (_peers, peers) = mpsc::channel(peers::PENDING_MAX);
-    let runtime = &Runtime::real();
-    let selected = &backend::find(&config.consensus.name).map_err(Failure::Config)?;
-    let (directory_id, generation) = (DirectoryId::default(), 1);
-    let context = BackendContext { selected, config, runtime, directory_id, generation, peers };
-    backend::select(context).map(|_| warnings).map_err(Failure::Config)
+    Ok([warnings, generation::check(config, &Runtime::real())?].concat())
 }
 
 fn read_security(config: &ServerConfig) -> Result<(NodeSecurity, Vec<String>), Failure> {
@@ -75,12 +74,21 @@ fn read_security(config: &ServerConfig) -> Result<(NodeSecurity, Vec<String>), F
 ///
 /// # Errors
 /// If it cannot start, or has a fatal error.
-pub(crate) fn run(config: &ServerConfig, log_filter: LogFilter, load: LoadConfig) -> Result<(), Failure> {
+pub(crate) fn run(
+    config: &ServerConfig,
+    mode: Mode,
+    log_filter: LogFilter,
+    load: LoadConfig,
+) -> Result<(), Failure> {
     let (security, warnings) = read_security(config)?;
     for warning in warnings {
         warn!("{warning}");
     }
-    let selected = backend::find(&config.consensus.name).map_err(Failure::Config)?;
+    // An unknown backend leaves no directories behind.
+    let backend = match generation::record(config)? {
+        Some(record) => record.backend,
+        None => selection::configured(config).map_err(Failure::Config)?.name,
+    };
     descriptors::raise_limit(config)?;
     let sockets = Sockets::bind(config).map_err(Failure::new)?;
     let tokio_runtime =
@@ -88,26 +96,22 @@ pub(crate) fn run(config: &ServerConfig, log_filter: LogFilter, load: LoadConfig
     let entered = tokio_runtime.enter();
     let runtime = Runtime { network: network::of(config, security.credentials), ..Runtime::real() };
     let _locks = lock(config, &runtime)?;
-    let dirs = open_dirs(config, &runtime, &selected.recorded_name)?;
+    let dirs = match mode {
+        Mode::Normal => generation::open_dirs(config, &runtime)?,
+        Mode::Recovery => open_recorded(config, &runtime)?,
+    };
     let audit = security.listeners.audit.clone();
     open_audit_file(&audit, &config.security.properties).map_err(Failure::config)?;
-    let (sender, peers) = mpsc::channel(peers::PENDING_MAX);
-    let first_dir = dirs.first().map(|dir| (dir.directory, dir.generation));
-    let (mut directory_id, generation) = first_dir.unwrap_or((DirectoryId::default(), 1));
-    if backend::may_store_votes(config) {
-        directory_id = log_dirs::voter_id(&runtime, &config.metadata_dir, directory_id)
-            .map_err(|error| io_failure("metadata.log.dir", &config.metadata_dir.display(), &error))?;
-    }
-    let context =
-        BackendContext { selected: &selected, config, runtime: &runtime, directory_id, generation, peers };
-    let consensus = backend::select(context).map_err(Failure::Config)?;
-    let broker_config = BrokerConfig { backend: selected.recorded_name, ..config.broker_config() };
-    let node = Constructed::with_security(broker_config, security.broker, runtime, consensus)
-        .bound(sockets.advertised(config));
+    let routes = peers::Routes::default();
+    let backends = Arc::new(NodeBackends::new(config, load.clone(), &runtime, routes.clone(), &dirs));
+    let broker_config = BrokerConfig { backend, ..config.broker_config() };
+    let node = Constructed::with_backends(broker_config, security.broker, runtime, backends);
+    let node =
+        if mode == Mode::Recovery { node.for_recovery() } else { node }.bound(sockets.advertised(config));
     let handlers = Handlers::new(node.broker().clone());
     handlers.expose_loggers(log_filter);
     let node_io =
-        NodeIo::open(config, sockets, security.listeners, &handlers, sender, load).map_err(Failure::new)?;
+        NodeIo::open(config, sockets, security.listeners, &handlers, &routes, load).map_err(Failure::new)?;
     drop(entered);
     let outcome = tokio_runtime.block_on(run_broker(node, dirs, node_io));
     audit.flush();
@@ -119,6 +123,12 @@ pub(crate) fn run(config: &ServerConfig, log_filter: LogFilter, load: LoadConfig
 /// The runtime of a command that connects to etcd, and to no node. Must be called on a tokio runtime.
 pub(crate) fn runtime(config: &ServerConfig) -> Runtime {
     Runtime { network: network::of(config, Credentials::default()), ..Runtime::real() }
+}
+
+/// The runtime of a command that connects to other nodes as this one. Must be called on a tokio runtime.
+pub(crate) fn secured_runtime(config: &ServerConfig) -> Result<Runtime, Failure> {
+    let security = NodeSecurity::read(config).map_err(Failure::config)?;
+    Ok(Runtime { network: network::of(config, security.credentials), ..Runtime::real() })
 }
 
 /// The node's threads, listeners, HTTP server and signals around the broker.
@@ -138,7 +148,7 @@ impl NodeIo {
         sockets: Sockets,
         mut security: ListenerSecurity,
         handlers: &Arc<Handlers>,
-        peers: peers::Sender,
+        routes: &peers::Routes,
         load: LoadConfig,
     ) -> io::Result<Self> {
         let (broker, connections) = (handlers.broker(), TaskScope::threaded());
@@ -152,7 +162,7 @@ impl NodeIo {
             Exporter::start(broker, handlers, &listeners.client_limits, &certificates, audit, &connections);
         for bound in sockets.listeners {
             let counter = exporter.connection_counter(&bound.name);
-            listeners.accept_kafka(bound, counter, &peers)?;
+            listeners.accept_kafka(bound, counter, routes)?;
         }
         let status = Arc::new(NodeStatus::new(broker.clone(), exporter, certificates.clone()));
         if let Some(socket) = sockets.http {
@@ -180,7 +190,7 @@ async fn run_broker(node: Bound, dirs: Vec<MetaProperties>, mut node_io: NodeIo)
         }
     };
     let tasks = &broker.runtime.tasks;
-    tasks.spawn_thread("meta", log_dirs::record_cluster(broker.clone(), dirs));
+    tasks.spawn_thread("meta", log_dirs::follow_generations(broker.clone(), dirs));
     if let Some(consensus) = broker.consensus() {
         node_io.status.leader.follow(consensus.leader_events(), tasks);
     }

@@ -8,12 +8,9 @@ use quorate_core::{metadata::configs, security::Properties};
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
-use crate::{config::ServerConfig, network::certificates::Certificates, process::exit::Failure};
+use crate::{config::LoadConfig, network::certificates::Certificates};
 
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
-
-/// Reads the configuration from the sources of the start.
-pub(crate) type LoadConfig = Box<dyn Fn() -> Result<ServerConfig, Failure> + Send>;
 
 /// `None` on a node without TLS.
 pub(super) struct Reloader(Option<mpsc::Sender<()>>);
@@ -31,7 +28,7 @@ impl Reloader {
                     () = tasks.stopping() => return,
                     Some(()) = requests.recv() => match load() {
                         Ok(new) => certificates.update_properties(|old| with_secrets(old, &new.security.properties)),
-                        Err(Failure::Config(error) | Failure::Usage(error) | Failure::Failed(error)) => {
+                        Err(error) => {
                             warn!("the previous secrets of the configuration stay in use: {error}");
                         }
                     },
@@ -45,7 +42,9 @@ impl Reloader {
 
     pub(super) fn handle_hangup(&self) {
         let Some(requests) = &self.0 else {
-            return info!("SIGHUP ignored: the configuration file is only read at startup");
+            return info!(
+                "SIGHUP ignored: the configuration file is only read at startup, and for a switch of the backend"
+            );
         };
         info!("SIGHUP: reloading the certificates; other changes of the configuration need a restart");
         // If the queue is full, a reload is due already.

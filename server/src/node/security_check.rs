@@ -8,12 +8,12 @@ use quorate_core::{
         command::SecurityProtocol,
         configs::{self, keys},
     },
-    security::{Principal, Secret},
+    security::Principal,
 };
 
 use super::security::{NodeSecurity, removed_first_users};
 use crate::{
-    config::{ListenerConfig, ServerConfig, consensus_keys, endpoints::Endpoint, security::HTTP_LISTENER},
+    config::{ListenerConfig, ServerConfig, endpoints::Endpoint, security::HTTP_LISTENER},
     network::tls::TlsMode,
 };
 
@@ -149,18 +149,6 @@ impl Check<'_> {
                 "the HTTP listener receives passwords without TLS: set quorate.http.ssl.enable=true"
                     .to_owned(),
             );
-        }
-        let option = |key: &str| config.consensus.options.get(key).map(Secret::expose);
-        let is_anonymous =
-            option("consensus.etcd.username").or(option("consensus.etcd.tls.cert.file")).is_none();
-        let is_open = is_anonymous
-            || option(consensus_keys::ETCD_ENDPOINTS).is_some_and(|urls| urls.contains("http://"));
-        if config.security.is_secured()
-            && config.roles.controller
-            && config.consensus.name == "etcd"
-            && is_open
-        {
-            warnings.push("etcd holds the users and ACLs, and this node uses it without TLS or without a login: set consensus.etcd.tls.*".to_owned());
         }
         warnings
     }

@@ -1,4 +1,4 @@
-//! `quorate dev --consensus etcd` starts and stops its private etcd.
+//! `quorate dev` starts and stops its private etcd, and restarts after a switch of the backend.
 #![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{
@@ -9,6 +9,7 @@ use std::{
 };
 
 use quorate_tests::{
+    backend::copied_library,
     cluster::{binary, free_ports, run, wait_for},
     etcd::Release,
 };
@@ -24,11 +25,15 @@ struct Dev {
 
 impl Dev {
     fn start(directory: &Path, port: u16) -> Self {
+        let etcd = Release::Current.binary();
+        Self::start_with(directory, port, &["--consensus", "etcd", "--etcd-binary", etcd.to_str().unwrap()])
+    }
+
+    fn start_with(directory: &Path, port: u16, arguments: &[&str]) -> Self {
         let output = directory.join("output");
         let mut command = Command::new(binary());
         command.args(["dev", "--nodes", "2", "--port", &port.to_string(), "--data-dir"]);
-        command.arg(directory.join("data")).args(["--consensus", "etcd", "--etcd-binary"]);
-        command.arg(Release::Current.binary()).stdin(Stdio::null());
+        command.arg(directory.join("data")).args(arguments).stdin(Stdio::null());
         let process = command.stdout(File::create(&output).unwrap()).spawn().unwrap();
         let dev = Self { process, output };
         dev.wait_line("Ctrl-C stops the cluster");
@@ -118,4 +123,40 @@ fn dev_starts_a_private_etcd_reports_its_failure_and_stops_it_last() {
     wait_for("the nodes and etcd to exit", TIMEOUT, || {
         (!pids.iter().any(|pid| is_running(*pid))).then_some(())
     });
+}
+
+/// Switches to each backend in turn, and restarts the cluster on it with the same arguments.
+fn switch_and_restart(directory: &Path, arguments: &[&str], backends: &[&str]) {
+    let port = free_ports(20);
+    let mut dev = Dev::start_with(directory, port, arguments);
+    let export = dev.text().lines().find(|line| line.contains("export ")).unwrap_or_default().to_owned();
+    let hello = format!("{export}\n{}", dev.wait_line("echo hello | "));
+    shell(&hello);
+    for (offset, backend) in (1..).zip(backends) {
+        for command in [&format!("switch --to {backend}"), "finalize"] {
+            shell(&format!("{export}\n'{}' consensus {command} -b 127.0.0.1:{port}", binary().display()));
+        }
+        assert_eq!(dev.stop(Signal::INT), Some(0), "{}", dev.text());
+        dev = Dev::start_with(directory, port, arguments);
+        dev.wait_line(&format!("consensus   {backend}"));
+        assert!(shell(&hello).contains(&format!("at offset {offset}\n")));
+    }
+}
+
+#[test]
+fn dev_switches_to_openraft_and_back_without_preparation() {
+    switch_and_restart(tempfile::tempdir().unwrap().path(), &[], &["openraft", "raftrs"]);
+}
+
+#[test]
+fn a_secured_dev_switches_to_openraft_a_private_etcd_and_a_plugin() {
+    let directory = tempfile::tempdir().unwrap();
+    let library = copied_library(directory.path(), "libraftrs_library.so");
+    let arguments = [
+        "--secure",
+        &format!("--etcd-binary={}", Release::Current.binary().display()),
+        &format!("--override=consensus.backend.mine=plugin:{}", library.display()),
+        "--override=consensus.backend.mine.listener.protected=true",
+    ];
+    switch_and_restart(directory.path(), &arguments, &["openraft", "etcd", "mine"]);
 }

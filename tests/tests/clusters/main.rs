@@ -3,6 +3,7 @@
 //! They are one binary, so that the tests of all files run in parallel: they mostly wait.
 
 mod admin_logging;
+mod backend_names;
 mod clients;
 mod compaction;
 mod configs;

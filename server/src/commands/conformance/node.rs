@@ -9,7 +9,6 @@ use quorate_consensus::{
     runtime::{Listener, Network as _, RealNetwork, Runtime},
 };
 use serde::Deserialize;
-use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use crate::{
@@ -101,20 +100,21 @@ fn built_in_node(name: String, text: &str) -> Result<PreparedBackend, StartError
 }
 
 /// Accepts peers of the backend, as the server's controller listener does.
-fn listen(runtime: &Runtime, address: SocketAddr) -> Result<backend::PeerConnections, StartError> {
+fn listen(runtime: &Runtime, address: SocketAddr) -> Result<peers::PeerConnections, StartError> {
     let listener = RealNetwork.listen(address);
     let listener = listener.map_err(|error| StartError::Config(format!("{address}: {error}")))?;
-    let (sender, incoming) = mpsc::channel(peers::PENDING_MAX);
-    runtime.tasks.spawn(accept(runtime.clone(), listener, sender));
+    let routes = peers::Routes::default();
+    let (incoming, _) = routes.add(None, runtime.network.clone());
+    runtime.tasks.spawn(accept(runtime.clone(), listener, routes));
     Ok(incoming)
 }
 
-async fn accept(runtime: Runtime, mut listener: Listener, sender: peers::Sender) {
+async fn accept(runtime: Runtime, mut listener: Listener, routes: peers::Routes) {
     while let Ok((connection, peer)) = listener.accept().await {
-        let (sender, tasks) = (sender.clone(), runtime.tasks.clone());
+        let (routes, tasks) = (routes.clone(), runtime.tasks.clone());
         runtime.tasks.spawn(async move {
             // There is no broker, so connections of Kafka's protocol are closed.
-            let _ = peers::route_connection(connection, peer, &sender, &tasks, || true).await;
+            let _ = peers::route_connection(connection, peer, &routes, &tasks, || true).await;
         });
     }
 }

@@ -23,7 +23,8 @@ pub(crate) fn started(plan: &Plan, program: &Path, pid: impl Fn(ProcessRole) -> 
     let _ = writeln!(text, "Quorate {}: local cluster of {nodes}, loopback only", env!("CARGO_PKG_VERSION"));
     let _ = writeln!(text, "  bootstrap   {}", plan.bootstrap());
     let _ = writeln!(text, "  data        {}", plan.dir.display());
-    let _ = writeln!(text, "  consensus   {}{}", plan.consensus, etcd_note(plan));
+    let consensus = plan.nodes.first().map_or("", |node| plan.consensus_of(node));
+    let _ = writeln!(text, "  consensus   {consensus}{}", etcd_note(plan, consensus));
     let _ = writeln!(text, "  durability  {}", durability(plan));
     let _ = writeln!(
         text,
@@ -67,8 +68,8 @@ pub(crate) fn restart(program: &Path, node: &NodePlan) -> String {
     format!("{} server {}", quoted(program.display()), quoted(node.properties().display()))
 }
 
-fn etcd_note(plan: &Plan) -> String {
-    if plan.consensus != "etcd" {
+fn etcd_note(plan: &Plan, consensus: &str) -> String {
+    if consensus != "etcd" {
         return String::new();
     }
     let given = plan.extra.iter().find(|(key, _)| key == consensus_keys::ETCD_ENDPOINTS);

@@ -6,9 +6,15 @@ use std::{
 };
 
 use quorate_client::terminal::plural::plural;
+use quorate_consensus::runtime::RealDisk;
+use quorate_core::{
+    broker::storage::generation_file,
+    metadata::generation::{Generation, is_backend_name},
+};
 use rustix::fs::{FlockOperation, flock};
 use thiserror::Error;
 
+use super::plan::{log_dir, node_dir};
 use crate::config::properties;
 
 const DESCRIPTION: &str = "dev.properties";
@@ -19,7 +25,7 @@ const LOCK: &str = "dev.lock";
 pub(crate) struct ClusterSpec {
     /// The number of nodes.
     pub(crate) nodes: u16,
-    /// The value of `consensus`.
+    /// The value of `consensus` at the first start.
     pub(crate) consensus: String,
     /// The first port.
     pub(crate) port: u16,
@@ -84,7 +90,9 @@ impl DataDir {
             Ok(text) => {
                 let existing =
                     parse(&text).ok_or_else(|| DataDirError::Damaged(description.display().to_string()))?;
-                merge(&shown, existing, requested)?
+                let records = (1..=existing.nodes).filter_map(|node| record(&path, node));
+                let latest = records.max_by_key(|record| record.number).map(|record| record.backend);
+                merge(&shown, existing, latest, requested)?
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 check_empty(&path).map_err(system)?.map_or(Ok(()), Err)?;
@@ -111,7 +119,7 @@ impl DataDir {
     pub(crate) fn save(&self) -> io::Result<()> {
         let ClusterSpec { nodes, consensus, port, secure } = &self.spec;
         let text = format!(
-            "# The cluster of 'quorate dev' in this directory. Another number of nodes or another backend needs another directory.\n\
+            "# The cluster of 'quorate dev' in this directory, with its first backend. Another number of nodes needs another directory.\n\
              nodes={nodes}\nconsensus={consensus}\nport={port}\nsecure={secure}\n"
         );
         let new = self.path.join("dev.properties.new");
@@ -120,18 +128,36 @@ impl DataDir {
     }
 }
 
-/// The cluster to run: the existing one, on another port if requested.
-fn merge(path: &str, existing: ClusterSpec, requested: &RequestedSpec) -> Result<ClusterSpec, DataDirError> {
+/// The record of a node that has switched its backend. The node itself reports one that cannot be read.
+pub(crate) fn record(path: &Path, node: u16) -> Option<Generation> {
+    let record = generation_file::load(&RealDisk, &log_dir(&node_dir(path, node))).ok()?;
+    record.filter(|record| is_backend_name(&record.backend))
+}
+
+/// The cluster to run: the existing one, on another port if requested. The command line may name its first backend, or the
+/// one that it has `switched` to.
+fn merge(
+    path: &str,
+    existing: ClusterSpec,
+    switched: Option<String>,
+    requested: &RequestedSpec,
+) -> Result<ClusterSpec, DataDirError> {
     let mismatch =
         |existing, requested| DataDirError::Mismatch { path: path.to_owned(), existing, requested };
     if let Some(nodes) = requested.nodes.filter(|nodes| *nodes != existing.nodes) {
         return Err(mismatch(plural(existing.nodes, "node"), nodes.to_string()));
     }
-    let consensus = requested.consensus.clone().unwrap_or_else(|| existing.consensus.clone());
+    let consensus = requested
+        .consensus
+        .clone()
+        .filter(|name| Some(name) != switched.as_ref())
+        .unwrap_or_else(|| existing.consensus.clone());
     // The plugin's file may have moved. The nodes check the name of the plugin in their log directories.
     let is_plugin = |name: &str| name.starts_with("plugin:");
     if consensus != existing.consensus && !(is_plugin(&consensus) && is_plugin(&existing.consensus)) {
-        return Err(mismatch(format!("a cluster on {}", existing.consensus), format!("on {consensus}")));
+        let requested =
+            format!("on {consensus} ('quorate consensus switch' changes the backend while it runs)");
+        return Err(mismatch(format!("a cluster on {}", switched.unwrap_or(existing.consensus)), requested));
     }
     if requested.secure && !existing.secure {
         return Err(mismatch("an open cluster".to_owned(), "a secured one".to_owned()));

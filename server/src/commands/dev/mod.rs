@@ -25,9 +25,11 @@ use quorate_consensus::runtime::{Clock, Moment};
 
 use super::{args::DevArgs, secure::directory::Directory};
 use crate::{
-    backend,
+    backend::selection,
     config::{
-        self, ServerConfig, consensus_keys,
+        self, ServerConfig,
+        consensus::ConsensusConfig,
+        consensus_keys,
         endpoints::Endpoint,
         settings::{Settings, Sources},
     },
@@ -88,18 +90,34 @@ fn prepare(args: &DevArgs) -> Result<(DataDir, Plan), Failure> {
         .map(|setting| setting.value.clone());
     let consensus = args.consensus.clone().or(configured);
     let requested = RequestedSpec { nodes: args.nodes, consensus, port: args.port, secure: args.secure };
+    let backends = ConsensusConfig::read(&settings);
     if let Some(name) = &requested.consensus {
-        backend::find(name).map(drop).map_err(Failure::Config)?;
+        selection::find(&backends, name).map_err(Failure::Config)?;
     }
     let data_dir = DataDir::open(&args.data_dir, &requested).map_err(Failure::config)?;
     let spec = &data_dir.spec;
-    backend::find(&spec.consensus).map(drop).map_err(Failure::Config)?;
     let mut plan = Plan::new(&data_dir.path, spec.nodes, spec.port, &spec.consensus, &settings)
         .map_err(Failure::Config)?;
-    if plan.consensus == "etcd" && settings.explicit(consensus_keys::ETCD_ENDPOINTS).is_none() {
+    let mut needs_etcd = args.etcd_binary.is_some();
+    for node in &mut plan.nodes {
+        let record = data_dir::record(&data_dir.path, node.node);
+        let selected = match &record {
+            Some(record) => selection::recorded(&backends, record).map_err(|problem| {
+                format!(
+                    "{}; repeat each --override of the last start",
+                    selection::problem_of(Some(record), &problem)
+                )
+            }),
+            None => selection::find(&backends, &spec.consensus),
+        };
+        let backend = backends.resolve(&selected.map_err(Failure::Config)?.name);
+        needs_etcd |= backend.name == "etcd" && backend.option(consensus_keys::ETCD_ENDPOINTS).is_none();
+        node.switched = record.map(|record| record.backend);
+    }
+    if needs_etcd && backends.option(consensus_keys::ETCD_ENDPOINTS).is_none() {
         plan.etcd = Some(etcd::find(args.etcd_binary.as_deref(), path.as_deref()).map_err(Failure::Config)?);
     } else if args.etcd_binary.is_some() {
-        let problem = "--etcd-binary requires --consensus etcd without consensus.etcd.endpoints";
+        let problem = "--etcd-binary starts a private etcd: remove it, or consensus.etcd.endpoints";
         return Err(Failure::config(problem));
     }
     Ok((data_dir, plan))

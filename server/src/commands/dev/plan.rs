@@ -9,11 +9,18 @@ use crate::{
         node_config::{self, Configs, KEY_STORE, NODES_CA},
         topology::MUTUAL_PORT,
     },
-    config::{consensus_keys, endpoints::Endpoint, settings::Settings},
+    config::{
+        consensus::ConsensusConfig,
+        consensus_keys::{self, NAMED, PLUGIN},
+        endpoints::Endpoint,
+        settings::Settings,
+    },
 };
 
 /// The ports reserved for each node.
 const PORTS_PER_NODE: u16 = 10;
+/// The offsets of the ports for the plugins of `consensus.backend.NAME`: enough for the source and the target of a switch.
+const NAMED_PLUGIN_PORTS: [u16; 2] = [7, 8];
 
 /// Configs that `dev` sets for each node, and that cannot be overridden.
 const RESERVED_KEYS: [&str; 13] = [
@@ -37,7 +44,7 @@ const RESERVED_KEYS: [&str; 13] = [
 pub(crate) struct Plan {
     /// The absolute path of the data directory.
     pub(crate) dir: PathBuf,
-    /// The value of `consensus`.
+    /// The value of `consensus` at the first start.
     pub(crate) consensus: String,
     /// The first port.
     pub(crate) port: u16,
@@ -46,6 +53,8 @@ pub(crate) struct Plan {
     pub(crate) etcd: Option<PathBuf>,
     /// Configs for all nodes from the command line and the environment.
     pub(crate) extra: Vec<(String, String)>,
+    /// The keys `consensus.backend.NAME` that define plugins.
+    named_plugins: Vec<String>,
     /// `delegation.token.secret.key`; `None` for an open cluster.
     token_secret: Option<Secret>,
 }
@@ -56,6 +65,16 @@ pub(crate) struct NodePlan {
     pub(crate) node: u16,
     pub(crate) port: u16,
     pub(crate) dir: PathBuf,
+    /// The backend that the node has switched to.
+    pub(crate) switched: Option<String>,
+}
+
+pub(crate) fn node_dir(data_dir: &Path, node: u16) -> PathBuf {
+    data_dir.join(format!("node-{node}"))
+}
+
+pub(crate) fn log_dir(node_dir: &Path) -> PathBuf {
+    node_dir.join("data")
 }
 
 impl NodePlan {
@@ -102,8 +121,16 @@ impl Plan {
                 dir.display()
             ));
         }
+        let backends = ConsensusConfig::read(settings);
+        let named_plugins = backends.defined().filter(|name| backends.resolve(name).name.starts_with(PLUGIN));
+        let named_plugins: Vec<String> = named_plugins.map(|name| format!("{NAMED}{name}")).collect();
+        if let Some(key) = named_plugins.get(NAMED_PLUGIN_PORTS.len()) {
+            return Err(format!("{key}: 'quorate dev' has ports for two named plugins: remove one"));
+        }
+        let has_plugin = consensus.starts_with(PLUGIN) || !named_plugins.is_empty();
+        let highest = if has_plugin { PORTS_PER_NODE - 1 } else { 5 };
         let last = (count - 1).checked_mul(PORTS_PER_NODE).and_then(|offset| port.checked_add(offset));
-        if last.and_then(|last| last.checked_add(5)).is_none() {
+        if last.and_then(|last| last.checked_add(highest)).is_none() {
             return Err(format!(
                 "{count} nodes from port {port} would need ports above 65535: choose a lower --port"
             ));
@@ -111,11 +138,13 @@ impl Plan {
         let nodes = (1..=count).map(|node| NodePlan {
             node,
             port: port + PORTS_PER_NODE * (node - 1),
-            dir: dir.join(format!("node-{node}")),
+            dir: node_dir(dir, node),
+            switched: None,
         });
         let mut extra = Vec::new();
         for (key, setting) in settings.all_set().filter(|(key, _)| *key != keys::CONSENSUS.name) {
-            if RESERVED_KEYS.contains(&key) {
+            let common = consensus_keys::split_named(key).and_then(|(_, common)| common);
+            if RESERVED_KEYS.contains(&common.as_deref().unwrap_or(key)) {
                 return Err(format!(
                     "{}: {key} is set by 'quorate dev'; use 'quorate server' to configure it",
                     setting.origin
@@ -131,6 +160,7 @@ impl Plan {
             nodes: nodes.collect(),
             etcd: None,
             extra,
+            named_plugins,
             token_secret: None,
         })
     }
@@ -165,7 +195,8 @@ impl Plan {
 
     /// The private etcd's ports for clients and peers.
     pub(crate) fn etcd_ports(&self) -> (u16, u16) {
-        (self.port + 4, self.port + 5)
+        // A cluster that began on a plugin has its listener at +4.
+        (self.port + if self.consensus.starts_with(PLUGIN) { 9 } else { 4 }, self.port + 5)
     }
 
     pub(crate) fn etcd_url(&self, port: u16) -> String {
@@ -180,18 +211,33 @@ impl Plan {
         self.dir.join("etcd.log")
     }
 
-    /// Returns true if the backend is a plugin, which binds its own listener.
-    fn is_plugin(&self) -> bool {
-        self.consensus.starts_with("plugin:")
+    /// The value of `consensus` of a node. One that has missed a switch starts on its previous backend.
+    pub(crate) fn consensus_of<'a>(&'a self, node: &'a NodePlan) -> &'a str {
+        node.switched.as_ref().unwrap_or(&self.consensus)
+    }
+
+    /// The prefix of the keys of each plugin, and the offset of the port of its own listener.
+    fn plugins(&self) -> impl Iterator<Item = (String, u16)> {
+        let first = self.consensus.starts_with(PLUGIN).then(|| ("consensus".to_owned(), 4));
+        first.into_iter().chain(self.named_plugins.iter().cloned().zip(NAMED_PLUGIN_PORTS))
+    }
+
+    fn plugin_listeners(&self, node: &NodePlan) -> impl Iterator<Item = (String, String)> {
+        self.plugins().flat_map(move |(prefix, offset)| {
+            let listener = |other: &NodePlan| format!("127.0.0.1:{}", other.port + offset);
+            let peers: Vec<String> =
+                self.nodes.iter().map(|other| format!("{}@{}", other.node, listener(other))).collect();
+            [(format!("{prefix}.listener"), listener(node)), (format!("{prefix}.peers"), peers.join(","))]
+        })
     }
 
     /// All ports of the cluster and their use.
     pub(crate) fn ports(&self) -> Vec<(u16, String)> {
         let mut ports = Vec::new();
         for node in &self.nodes {
-            let purposes = ["clients", "controller", "HTTP", "inter-broker", "consensus"];
-            let count = purposes.len() - usize::from(!self.is_plugin());
-            for (offset, purpose) in (0..).zip(purposes).take(count) {
+            let purposes = ["clients", "controller", "HTTP", "inter-broker"];
+            let plugins = self.plugins().map(|(_, offset)| (offset, "consensus"));
+            for (offset, purpose) in (0..).zip(purposes).chain(plugins) {
                 ports.push((node.port + offset, format!("node {}, {purpose}", node.node)));
             }
             if self.is_secured() {
@@ -227,16 +273,9 @@ impl Plan {
             (keys::INTER_BROKER_LISTENER_NAME.name, "INTERNAL".to_owned()),
             (keys::CONTROLLER_QUORUM_VOTERS.name, voters.join(",")),
             (keys::QUORATE_HTTP_LISTENER.name, node.http()),
-            (keys::LOG_DIRS.name, node.dir.join("data").display().to_string()),
-            (keys::CONSENSUS.name, self.consensus.clone()),
+            (keys::LOG_DIRS.name, log_dir(&node.dir).display().to_string()),
+            (keys::CONSENSUS.name, self.consensus_of(node).to_owned()),
         ];
-        if self.is_plugin() {
-            let listener = |other: &NodePlan| format!("127.0.0.1:{}", other.port + 4);
-            let peers: Vec<String> =
-                self.nodes.iter().map(|other| format!("{}@{}", other.node, listener(other))).collect();
-            lines.push((consensus_keys::LISTENER, listener(node)));
-            lines.push((consensus_keys::PEERS, peers.join(",")));
-        }
         if self.etcd.is_some() {
             lines.push((consensus_keys::ETCD_ENDPOINTS, self.etcd_url(self.etcd_ports().0)));
         }
@@ -252,7 +291,8 @@ impl Plan {
             lines.retain(|(key, _)| secured.iter().all(|(replaced, _)| replaced != key));
             lines.extend(secured);
         }
-        let lines = node_config::lines(&lines, &self.extra);
+        let extra: Vec<_> = self.plugin_listeners(node).chain(self.extra.iter().cloned()).collect();
+        let lines = node_config::lines(&lines, &extra);
         format!("# Node {} of 'quorate dev'. Overwritten at each start.\n{lines}", node.node)
     }
 
@@ -280,6 +320,21 @@ mod tests {
         let overrides: Vec<String> = overrides.iter().map(|text| (*text).to_owned()).collect();
         let settings = Settings::gather(&Sources { overrides: &overrides, ..Sources::default() }).unwrap();
         Plan::new(Path::new("/data"), count, port, "raftrs", &settings)
+    }
+
+    #[test]
+    fn the_targets_of_a_switch_have_ports_of_their_own() {
+        let named = [
+            "consensus.backend.a=plugin:/a",
+            "consensus.backend.b=plugin:/b",
+            "consensus.backend.c=plugin:/c",
+        ];
+        assert!(plan(2, 9092, &named).unwrap_err().contains("two named plugins"));
+        let mut plan = plan(2, 9092, &named[..2]).unwrap();
+        (plan.consensus, plan.etcd) = ("plugin:/x.so".to_owned(), Some(PathBuf::from("etcd")));
+        plan.secure(Secret::new("s")).unwrap();
+        assert_eq!(std::collections::BTreeMap::from_iter(plan.ports()).len(), plan.ports().len());
+        assert!(plan.properties_of(&plan.nodes[1]).contains("consensus.backend.b.listener=127.0.0.1:9110\n"));
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use crate::config::{endpoints::Endpoint, properties};
 
-/// The offsets of a node's ports from the one for clients. `quorate dev` uses 4 and 5 for the consensus backend.
+/// The offsets of a node's ports from the one for clients. `quorate dev` uses 4, 5 and 7 to 9 for consensus backends.
 pub(super) const CONTROLLER_PORT: u16 = 1;
 pub(super) const HTTP_PORT: u16 = 2;
 pub(super) const INTERNAL_PORT: u16 = 3;

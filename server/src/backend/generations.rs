@@ -1,0 +1,114 @@
+//! The backends of a running node, one for each generation of the metadata log.
+
+use std::{io, ops::Range};
+
+use parking_lot::Mutex;
+use quorate_consensus::{Consensus, ids::DirectoryId, runtime::Runtime};
+use quorate_core::{
+    broker::{
+        metadata_log::backends::Backends,
+        storage::{backend_dirs, log_dirs, meta_properties::MetaProperties},
+    },
+    metadata::generation::Generation,
+};
+use tracing::warn;
+
+use super::{construction::BackendContext, selection};
+use crate::{
+    config::{LoadConfig, ServerConfig, consensus::ConsensusConfig},
+    network::peers::Routes,
+};
+
+pub(crate) struct NodeBackends {
+    config: ServerConfig,
+    load: LoadConfig,
+    /// The keys of the backends when the configuration was last valid.
+    latest: Mutex<ConsensusConfig>,
+    runtime: Runtime,
+    routes: Routes,
+    first_directory: DirectoryId,
+    /// The generation of the log directories at the start.
+    first_generation: u64,
+}
+
+impl NodeBackends {
+    pub(crate) fn new(
+        config: &ServerConfig,
+        load: LoadConfig,
+        runtime: &Runtime,
+        routes: Routes,
+        dirs: &[MetaProperties],
+    ) -> Self {
+        Self {
+            config: config.clone(),
+            load,
+            latest: Mutex::new(config.consensus.clone()),
+            runtime: runtime.clone(),
+            routes,
+            first_directory: dirs.first().map(|dir| dir.directory).unwrap_or_default(),
+            first_generation: dirs.first().map_or(1, |dir| dir.generation),
+        }
+    }
+
+    /// Reads the keys of the backends again, so that a switch needs no restart.
+    fn reload(&self) -> Result<ConsensusConfig, String> {
+        let invalid = |error| {
+            // The error may quote the file, which is not for the client that has requested a switch.
+            warn!("the configuration cannot be read again: {error}");
+            format!("the configuration of node {} has become invalid: see its log", self.config.node)
+        };
+        let consensus = (self.load)().map_err(invalid)?.consensus;
+        self.latest.lock().clone_from(&consensus);
+        Ok(consensus)
+    }
+
+    fn construct_controller(&self, context: BackendContext<'_>) -> Result<Box<dyn Consensus>, String> {
+        let selected = match context.record {
+            None => selection::configured(&self.config)?,
+            Some(record) if !record.is_decided() => selection::recorded(&self.reload()?, record)?,
+            Some(record) if record.number == self.first_generation => {
+                selection::recorded(&self.config.consensus, record)?
+            }
+            // An edit of the file must not keep the node from following its cluster.
+            Some(record) => {
+                selection::recorded(&self.reload().unwrap_or_else(|_| self.latest.lock().clone()), record)?
+            }
+        };
+        if let Some(warning) = selected.security_warning(&self.config) {
+            warn!("{warning}");
+        }
+        let (dir, mut directory_id) = (&self.config.metadata_dir, self.first_directory);
+        if selection::may_store_votes(&selected.recorded_name) {
+            directory_id = log_dirs::voter_id(&self.runtime, dir, directory_id)
+                .map_err(|error| format!("metadata.log.dir: {}: {error}", dir.display()))?;
+        }
+        BackendContext { directory_id, ..context }.construct(&selected)
+    }
+}
+
+impl Backends for NodeBackends {
+    fn construct(&self, record: Option<&Generation>, runtime: Runtime) -> Result<Box<dyn Consensus>, String> {
+        let context = BackendContext {
+            directory_id: self.first_directory,
+            unrecorded_generation: self.first_generation,
+            routes: self.routes.clone(),
+            ..BackendContext::new(&self.config, record, &runtime)
+        };
+        if !self.config.roles.controller {
+            return Ok(Box::new(context.observer()));
+        }
+        self.construct_controller(context).map_err(|problem| selection::problem_of(record, &problem))
+    }
+
+    fn kind(&self, name: &str) -> Result<String, String> {
+        Ok(selection::requested(&self.reload()?, name)?.recorded_name)
+    }
+
+    fn remove(&self, numbers: Range<u64>) -> io::Result<()> {
+        backend_dirs::remove(self.runtime.disk.as_ref(), &self.config.metadata_dir, &numbers)
+    }
+
+    fn bootstrap_servers(&self) -> Vec<String> {
+        self.config.bootstrap_servers.iter().map(ToString::to_string).collect()
+    }
+}
