@@ -11,12 +11,12 @@
 //! - There is no check of the quorum. A leader without a response of a quorum for the least election timeout announces that the
 //!   leader is unknown, and accepts no proposals. It may continue in the same epoch.
 //! - There is no transfer of leadership, and a leader cannot step down. `engine::step_down` ends the term instead.
+//! - Each proposal is synced alone. `write_buffer` syncs concurrent ones together.
 //! - A node can be initialized only before it has voted. `storage` writes the first entry itself.
 //! - A leader panics if a follower has lost entries that it had acknowledged. `network` sends a report to the follower, which then
 //!   fails.
 //!
-//! A term has at most one leader (feature `single-term-leader`), so that a term is an epoch. Each proposal is one entry with one
-//! sync: openraft 0.9 does not batch them.
+//! A term has at most one leader (feature `single-term-leader`), so that a term is an epoch.
 #![forbid(unsafe_code)]
 
 mod backend;
@@ -36,6 +36,7 @@ mod storage;
 mod tests;
 mod transport;
 mod types;
+mod write_buffer;
 
 pub use backend::Openraft;
 pub use config::{MAX_ENTRY_BYTES, OpenraftConfig, Timings};

@@ -19,11 +19,15 @@ use crate::{
     peers::Peers,
     transport::{Message, Request, Response, encode_vote},
     types::{Snapshot, TypeConfig, index_or_zero, node_of},
+    write_buffer::WriteBuffer,
 };
 
 type RequestError = RPCError<u64, Member, RaftError<u64>>;
 
-pub(crate) struct Network(pub(crate) Arc<Peers>);
+pub(crate) struct Network {
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) buffer: Arc<WriteBuffer>,
+}
 
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = PeerClient;
@@ -31,13 +35,19 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     async fn new_client(&mut self, target: u64, member: &Member) -> PeerClient {
         // All ids in a membership are those of nodes. Any other would be unreachable.
         let node = node_of(target).unwrap_or(NodeId(-1));
-        PeerClient { peers: self.0.clone(), node, directory_id: member.directory_id }
+        PeerClient {
+            peers: self.peers.clone(),
+            buffer: self.buffer.clone(),
+            node,
+            directory_id: member.directory_id,
+        }
     }
 }
 
 /// Sends openraft's requests to one peer.
 pub(crate) struct PeerClient {
     peers: Arc<Peers>,
+    buffer: Arc<WriteBuffer>,
     node: NodeId,
     directory_id: DirectoryId,
 }
@@ -80,6 +90,9 @@ impl RaftNetwork<TypeConfig> for PeerClient {
                 .unreachable("replication is paused, because this leader has lost its quorum")
                 .into());
         }
+        // This also stops the heartbeats of a leader whose disk hangs.
+        let synced = self.buffer.synced(index_or_zero(request.leader_commit.as_ref())).await;
+        synced.map_err(|error| Unreachable::new(&error))?;
         let term = request.vote.leader_id.term;
         let previous = index_or_zero(request.prev_log_id.as_ref());
         let last = request.entries.last().map_or(previous, |last| index_or_zero(Some(&last.log_id)));

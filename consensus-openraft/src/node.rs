@@ -28,6 +28,7 @@ use crate::{
         EntryId, Snapshot, SnapshotMeta, entry_id_at, index_of, index_or_zero, node_of, snapshot_meta,
         to_kit_membership,
     },
+    write_buffer::WriteBuffer,
 };
 
 /// Requests of peers in progress. Further ones are discarded, and repeated by the peer.
@@ -37,6 +38,7 @@ pub(crate) struct Node {
     pub(crate) shared: Arc<Shared>,
     pub(crate) raft: Raft,
     pub(crate) storage: VoterStorage,
+    pub(crate) buffer: Arc<WriteBuffer>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) election_timer: Mutex<ElectionTimer>,
     tasks: TaskScope,
@@ -80,6 +82,7 @@ impl Node {
     pub(crate) fn new(
         raft: Raft,
         storage: VoterStorage,
+        buffer: Arc<WriteBuffer>,
         peers: Arc<Peers>,
         election_timer: ElectionTimer,
         tasks: TaskScope,
@@ -88,6 +91,7 @@ impl Node {
             shared: peers.shared.clone(),
             raft,
             storage,
+            buffer,
             peers,
             election_timer: Mutex::new(election_timer),
             tasks,
@@ -220,7 +224,9 @@ impl Node {
     /// Returns a commit index that a quorum has confirmed (ReadIndex). Only the leader can.
     pub(crate) async fn read_index(&self) -> Result<LogIndex, String> {
         let (index, _) = self.raft.get_read_log_id().await.map_err(|error| error.to_string())?;
-        Ok(index_or_zero(index.as_ref()))
+        let index = index_or_zero(index.as_ref());
+        self.buffer.synced(index).await.map_err(|error| error.to_string())?;
+        Ok(index)
     }
 
     /// Ends the term because its leader steps down, and campaigns if the leader has chosen this node as its successor.

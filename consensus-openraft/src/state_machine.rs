@@ -14,6 +14,7 @@ use crate::{
         Entry, EntryId, Payload, Snapshot, SnapshotMeta, StorageError, StoredMembership, TypeConfig,
         epoch_of, index_of, index_or_zero, snapshot_meta, to_kit_membership,
     },
+    write_buffer::WriteBuffer,
 };
 
 /// The epoch of the last applied entry, and the first entry of that epoch.
@@ -22,6 +23,7 @@ pub(crate) type EpochStart = Arc<Mutex<Option<(Epoch, LogIndex)>>>;
 pub(crate) struct StateMachine {
     shared: Arc<Shared>,
     storage: VoterStorage,
+    buffer: Arc<WriteBuffer>,
     applied: Option<EntryId>,
     epoch_start: EpochStart,
     log_base: watch::Receiver<LogIndex>,
@@ -32,10 +34,11 @@ impl StateMachine {
     pub(crate) fn new(
         shared: Arc<Shared>,
         storage: VoterStorage,
+        buffer: Arc<WriteBuffer>,
         applied: Option<EntryId>,
         log_base: watch::Receiver<LogIndex>,
     ) -> Self {
-        Self { shared, storage, applied, epoch_start: EpochStart::default(), log_base }
+        Self { shared, storage, buffer, applied, epoch_start: EpochStart::default(), log_base }
     }
 
     pub(crate) fn epoch_start(&self) -> EpochStart {
@@ -70,6 +73,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
+        let entries: Vec<Entry> = entries.into_iter().collect();
+        let synced = self.buffer.synced(index_or_zero(entries.last().map(|last| &last.log_id))).await;
+        synced.map_err(|error| StorageIOError::write_logs(AnyError::error(error)))?;
         let responses = entries.into_iter().map(|entry| self.apply_entry(entry)).collect();
         self.shared.publish(index_or_zero(self.applied.as_ref()));
         Ok(responses)

@@ -1,7 +1,7 @@
 //! The log as openraft writes and reads it, and the membership in it.
 //!
 //! openraft writes votes and entries one after the other from one task. Each call returns, and each callback is called, after the
-//! sync.
+//! sync. Only a leader's proposals are reported before it, see `write_buffer`.
 
 use std::{
     collections::BTreeMap,
@@ -13,7 +13,6 @@ use openraft::{
     AnyError, LeaderId, LogState, OptionalSend, RaftLogReader, StorageIOError, Vote,
     storage::{LogFlushed, RaftLogStorage},
 };
-use parking_lot::Mutex;
 use quorate_consensus::ids::{LogIndex, NodeId};
 use quorate_consensus_kit::{
     config::MESSAGE_ENTRIES_BYTES,
@@ -30,6 +29,7 @@ use crate::{
         Entry, EntryId, Payload, StorageError, StoredMembership, TypeConfig, decode_membership,
         encode_membership, entry_id_at, index_of, index_or_zero, initial_membership, node_of, raft_id,
     },
+    write_buffer::WriteBuffer,
 };
 
 /// Entries that are read from the log at once, in bytes.
@@ -63,16 +63,15 @@ pub(crate) async fn write_first_entry(log: &Log, voters: &BTreeMap<NodeId, Membe
 pub(crate) struct Store {
     shared: Arc<Shared>,
     storage: VoterStorage,
-    /// The commit index. It becomes durable with the next batch.
-    committed: Arc<Mutex<LogIndex>>,
+    buffer: Arc<WriteBuffer>,
     /// The index before the first entry of the log.
     base: Arc<watch::Sender<LogIndex>>,
 }
 
 impl Store {
-    pub(crate) fn new(shared: Arc<Shared>, storage: VoterStorage, committed: LogIndex) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>, storage: VoterStorage, buffer: Arc<WriteBuffer>) -> Self {
         let base = Arc::new(watch::Sender::new(storage.log.base().index));
-        Self { shared, storage, committed: Arc::new(Mutex::new(committed)), base }
+        Self { shared, storage, buffer, base }
     }
 
     pub(crate) fn base(&self) -> watch::Receiver<LogIndex> {
@@ -87,19 +86,19 @@ impl Store {
         StorageIOError::write_logs(AnyError::error(error)).into()
     }
 
-    async fn write(&self, write: LogWrite) -> Result<(), StorageError> {
-        self.storage.log.write(write).await.map_err(|error| self.failed(&error))
+    async fn flush(&self) -> Result<(), StorageError> {
+        self.buffer.flush().await.map_err(|error| self.failed(&error))
     }
 
-    /// Returns the durable vote with the current commit index.
-    fn hard_state(&self) -> HardState {
-        let state = self.storage.log.hard_state();
-        HardState { commit: state.commit.max(*self.committed.lock()), ..state }
+    /// Writes and syncs a change after the buffered entries.
+    async fn write(&self, write: LogWrite) -> Result<(), StorageError> {
+        self.flush().await?;
+        self.storage.log.write(write).await.map_err(|error| self.failed(&error))
     }
 
     #[expect(clippy::result_large_err, reason = "the error is openraft's")]
     fn entries(&self, from: LogIndex, to: LogIndex, max_bytes: u64) -> Result<Vec<Entry>, StorageError> {
-        let entries = self.storage.log.entries(from, to, max_bytes).map_err(|error| self.failed(&error))?;
+        let entries = self.buffer.entries(from, to, max_bytes).map_err(|error| self.failed(&error))?;
         let convert = |entry: quorate_consensus_kit::log::Entry| {
             let index = entry.index;
             let unknown =
@@ -117,7 +116,7 @@ impl Store {
                 "openraft deletes the entries up to {last}, which no snapshot contains"
             ))
         })?;
-        self.storage.log.reset(newest, self.hard_state()).await
+        self.storage.log.reset(newest, self.buffer.hard_state()).await
     }
 }
 
@@ -137,7 +136,7 @@ impl RaftLogReader<TypeConfig> for Store {
             Bound::Excluded(end) => *end,
             Bound::Unbounded => u64::MAX,
         };
-        let to = LogIndex(to).min(self.storage.log.last().index);
+        let to = LogIndex(to);
         let mut next = LogIndex(start).max(self.storage.log.base().index).next();
         let mut entries = Vec::new();
         while next <= to {
@@ -173,7 +172,7 @@ impl RaftLogStorage<TypeConfig> for Store {
     /// more.
     async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<(), StorageError> {
         let LeaderId { term, voted_for } = vote.leader_id;
-        let state = HardState { term, voted_for: voted_for.and_then(node_of), ..self.hard_state() };
+        let state = HardState { term, voted_for: voted_for.and_then(node_of), ..self.buffer.hard_state() };
         self.write(LogWrite { hard_state: Some(state), ..LogWrite::default() }).await
     }
 
@@ -184,13 +183,12 @@ impl RaftLogStorage<TypeConfig> for Store {
     }
 
     async fn save_committed(&mut self, committed: Option<EntryId>) -> Result<(), StorageError> {
-        let mut known = self.committed.lock();
-        *known = (*known).max(index_or_zero(committed.as_ref()));
+        self.buffer.record_commit(index_or_zero(committed.as_ref()));
         Ok(())
     }
 
     async fn read_committed(&mut self) -> Result<Option<EntryId>, StorageError> {
-        let committed = *self.committed.lock();
+        let committed = self.buffer.hard_state().commit;
         Ok(self.storage.log.position(committed).and_then(entry_id_at))
     }
 
@@ -199,8 +197,18 @@ impl RaftLogStorage<TypeConfig> for Store {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let entries = entries.into_iter().map(|entry| entry.to_kit()).collect();
-        self.write(LogWrite { truncate_after: None, entries, hard_state: Some(self.hard_state()) }).await?;
+        let entries: Vec<Entry> = entries.into_iter().collect();
+        if entries.iter().all(Entry::is_own_proposal) {
+            self.buffer.append(entries);
+        } else {
+            let entries = entries.iter().map(Entry::to_kit).collect();
+            self.write(LogWrite {
+                truncate_after: None,
+                entries,
+                hard_state: Some(self.buffer.hard_state()),
+            })
+            .await?;
+        }
         callback.log_io_completed(Ok(()));
         Ok(())
     }
@@ -213,6 +221,7 @@ impl RaftLogStorage<TypeConfig> for Store {
     /// Deletes entries that a durable snapshot contains. If the log does not reach the end of a received snapshot, it is reset to
     /// that snapshot.
     async fn purge(&mut self, last: EntryId) -> Result<(), StorageError> {
+        self.flush().await?;
         let log = &self.storage.log;
         let index = index_of(&last);
         let purged = if log.base().index >= index {

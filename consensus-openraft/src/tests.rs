@@ -2,12 +2,13 @@
 //!
 //! Their runs cannot be replayed from the seed: openraft uses `select!` of tokio, which chooses among ready branches at random.
 
+mod group_commit;
 mod storage_suite;
 
 use bytes::Bytes;
 use openraft::{Vote, raft::VoteRequest};
 use quorate_consensus::ids::{Epoch, LogIndex, NodeId};
-use quorate_consensus_kit::test_cluster::Backend;
+use quorate_consensus_kit::test_cluster::{Backend, SECOND, TestCluster};
 
 use crate::{
     Openraft,
@@ -36,3 +37,22 @@ fn decode_vote_response(body: Bytes, from: NodeId, _: NodeId, term: u64) -> Opti
 }
 
 quorate_consensus_kit::cluster_tests!(BACKEND);
+
+/// Starts a cluster, and waits until its nodes are connected and idle. Returns its leader and epoch too.
+async fn settled(seed: u64, voters: &[i32]) -> (TestCluster, i32, Epoch) {
+    let mut cluster = TestCluster::new(BACKEND, seed, voters);
+    cluster.start_all().await;
+    cluster.commit("before").await;
+    cluster.clock.sleep(SECOND).await;
+    let (leader, epoch) = cluster.elected(SECOND).await;
+    (cluster, leader, epoch)
+}
+
+/// Proposes one entry after the other until one fails.
+async fn propose_in_turn(cluster: &TestCluster, leader: i32, epoch: Epoch, client: u32) {
+    for number in 0.. {
+        let data = format!("entry {number} of client {client}");
+        let Ok(index) = cluster.running(leader).propose(epoch, data.clone().into()).await else { return };
+        cluster.record_acknowledged(index, data);
+    }
+}

@@ -141,6 +141,11 @@ impl FromAppData<Proposal> for Entry {
 }
 
 impl Entry {
+    /// Returns whether this node appends the entry as leader, for a caller of `propose`.
+    pub(crate) fn is_own_proposal(&self) -> bool {
+        matches!(self.payload, Payload::Proposal(_, Some(_)))
+    }
+
     pub(crate) fn to_kit(&self) -> KitEntry {
         let (kind, data) = match &self.payload {
             Payload::Blank => (0, Bytes::new()),

@@ -31,6 +31,7 @@ use crate::{
     state_machine::{EpochStart, StateMachine},
     storage::{Store, write_first_entry},
     types::{entry_id_at, raft_id, to_kit_membership},
+    write_buffer::WriteBuffer,
 };
 
 /// Events that are handled before the engine acts on them.
@@ -68,17 +69,21 @@ impl Engine {
         shared.set_storage(storage.clone(), (at, &to_kit_membership(&membership)), hard_state.commit);
         let now = runtime.clock.now();
         let peers = Arc::new(Peers::new(shared.clone()));
-        let store = Store::new(shared.clone(), storage.clone(), hard_state.commit);
+        let buffer =
+            WriteBuffer::start(shared.clone(), storage.log.clone(), hard_state.commit, &runtime.tasks);
+        let store = Store::new(shared.clone(), storage.clone(), buffer.clone());
         let applied = storage.log.position(hard_state.commit).and_then(entry_id_at);
-        let state_machine = StateMachine::new(shared.clone(), storage.clone(), applied, store.base());
+        let state_machine =
+            StateMachine::new(shared.clone(), storage.clone(), buffer.clone(), applied, store.base());
         let epoch_start = state_machine.epoch_start();
         let config = Arc::new(raft_config(&shared.timings, shared.catch_up_entries)?);
-        let starting = Raft::new(raft_id(shared.me), config, Network(peers.clone()), store, state_machine);
+        let network = Network { peers: peers.clone(), buffer: buffer.clone() };
+        let starting = Raft::new(raft_id(shared.me), config, network, store, state_machine);
         let raft = run_in(&runtime.tasks, starting).await.map_err(|error| error.to_string())?;
         let metrics = raft.metrics();
         let status = RaftStatus::of(&metrics.borrow());
         let election_timer = ElectionTimer::new(shared.timings, runtime.rng.clone(), now);
-        let node = Arc::new(Node::new(raft, storage, peers, election_timer, runtime.tasks.clone()));
+        let node = Arc::new(Node::new(raft, storage, buffer, peers, election_timer, runtime.tasks.clone()));
         Ok(Self {
             me: shared.me,
             directory_id,
@@ -168,9 +173,10 @@ impl Engine {
         self.update_status();
     }
 
-    /// Returns whether openraft has reported its state lately. While it waits for its disk it does not.
+    /// Returns whether the disk makes progress. While openraft waits for it, openraft does not report its state.
     fn is_responsive(&self, now: Moment) -> bool {
-        now.since(self.state.reported) < self.timings.election_min
+        let writing_since = self.node.buffer.writing_since().unwrap_or(now);
+        now.since(self.state.reported.min(writing_since)) < self.timings.election_min
     }
 
     /// Pauses the replication of a leader that has lost its quorum. openraft would remain the leader, and its AppendEntries would keep
@@ -218,13 +224,15 @@ impl Engine {
         self.shared.announcer.announce(epoch, leader);
     }
 
-    /// Returns whether this node may act as the leader of an epoch: it has applied the first entry of the epoch, and a quorum has
-    /// responded within the least election timeout, so that there is no newer leader.
+    /// Returns whether this node may act as the leader of an epoch: it has applied the first entry of the epoch, and its disk and
+    /// a quorum have responded within the least election timeout.
     fn own_leadership(&self, epoch: Epoch, now: Moment) -> Leader {
         let age = self.quorum_contact_age(now);
         let has_quorum = age.is_some_and(|age| age + self.timings.tick() <= self.timings.election_min);
         match *self.epoch_start.lock() {
-            Some((started, opened_at)) if started == epoch && has_quorum => Leader::Me { opened_at },
+            Some((started, opened_at)) if started == epoch && has_quorum && self.is_responsive(now) => {
+                Leader::Me { opened_at }
+            }
             _ => Leader::Unknown,
         }
     }

@@ -35,6 +35,7 @@ use crate::{
         Entry, EntryId, Snapshot, SnapshotMeta, StorageError, StoredMembership, TypeConfig,
         encode_membership, entry_id_at, epoch_of, index_of,
     },
+    write_buffer::WriteBuffer,
 };
 
 struct NewStorage;
@@ -85,8 +86,15 @@ impl StoreBuilder<TypeConfig, SuiteStore, SuiteStateMachine, Handle> for NewStor
         let cluster = InitialCluster { log_id: LogId([7; 16]), voters: Default::default() };
         let recovered = context.recover(cluster, Resume::default(), &CODEC).await.unwrap();
         let Recovered { storage, hard_state, .. } = recovered;
-        let store = Store::new(voter.shared.clone(), storage.clone(), hard_state.commit);
-        let state_machine = StateMachine::new(voter.shared.clone(), storage.clone(), None, store.base());
+        let buffer = WriteBuffer::start(
+            voter.shared.clone(),
+            storage.log.clone(),
+            hard_state.commit,
+            &context.runtime.tasks,
+        );
+        let store = Store::new(voter.shared.clone(), storage.clone(), buffer.clone());
+        let state_machine =
+            StateMachine::new(voter.shared.clone(), storage.clone(), buffer, None, store.base());
         let state_machine =
             SuiteStateMachine { state_machine, store: store.clone(), storage: storage.clone() };
         Ok((voter, SuiteStore { store, storage }, state_machine))
