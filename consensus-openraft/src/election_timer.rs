@@ -14,6 +14,8 @@ pub(crate) struct ElectionTimer {
     /// The last contact with a leader, or with a candidate that has received this node's vote. At first, the start of this node.
     last_contact: Moment,
     has_contact: bool,
+    /// Set if the leader has refused a connection since the last contact.
+    is_leader_refusing: bool,
     deadline: Moment,
     suppressed_until: Moment,
 }
@@ -25,6 +27,7 @@ impl ElectionTimer {
             rng,
             last_contact: now,
             has_contact: false,
+            is_leader_refusing: false,
             deadline: now,
             suppressed_until: now,
         };
@@ -36,7 +39,31 @@ impl ElectionTimer {
     pub(crate) fn record_contact(&mut self, now: Moment) {
         self.last_contact = now;
         self.has_contact = true;
+        self.is_leader_refusing = false;
         self.draw_timeout(now);
+    }
+
+    /// Records that the leader has refused a connection. Unless its next heartbeat arrives, the timer expires early: after
+    /// `candidates_before` other voters, each of which has time for its election, so that they do not split the votes.
+    pub(crate) fn record_refusal(&mut self, now: Moment, candidates_before: usize) {
+        if std::mem::replace(&mut self.is_leader_refusing, true) {
+            return;
+        }
+        let heartbeat = self.timings.heartbeat;
+        let stagger = heartbeat.saturating_mul(u32::try_from(candidates_before).unwrap_or(u32::MAX));
+        // Within a tick the other voters detect the refusal too.
+        let turn = now.max(self.last_contact.plus(heartbeat)).plus(self.timings.tick() + stagger);
+        self.deadline = self.deadline.min(turn);
+    }
+
+    /// Returns whether the leader's process has ended: it refuses connections, and has sent no heartbeat either.
+    pub(crate) fn has_leader_ended(&self, now: Moment) -> bool {
+        self.is_leader_refusing && self.contact_age(now) >= self.timings.heartbeat
+    }
+
+    /// Returns whether the last contact still shows a running leader.
+    pub(crate) fn has_leader(&self, now: Moment) -> bool {
+        self.contact_age(now) <= self.timings.election_max && !self.has_leader_ended(now)
     }
 
     /// Draws a new timeout for the next campaign.
@@ -52,13 +79,31 @@ impl ElectionTimer {
     }
 
     pub(crate) fn has_expired(&self, now: Moment) -> bool {
-        now >= self.deadline && now >= self.suppressed_until
+        now >= self.expiry()
     }
 
-    /// Schedules the next pre-vote after the others have rejected one.
+    pub(crate) fn expiry(&self) -> Moment {
+        self.deadline.max(self.suppressed_until)
+    }
+
+    /// Schedules the next pre-vote after the others have rejected one, or after a split vote.
     pub(crate) fn retry_pre_vote(&mut self, now: Moment) {
         let jitter = Duration::from_millis(self.rng.below(millis(self.timings.heartbeat)));
         self.deadline = now.plus(self.timings.heartbeat + jitter);
+    }
+
+    /// Leaves a node that has received this node's pre-vote a tick to request its vote. If both have requested pre-votes at
+    /// once, only the one with precedence campaigns.
+    pub(crate) fn record_pre_vote(&mut self, now: Moment, has_precedence: bool) {
+        let until = now.plus(self.timings.tick());
+        self.deadline = self.deadline.max(until);
+        if has_precedence {
+            self.suppress_campaign(until);
+        }
+    }
+
+    pub(crate) fn is_suppressed(&self, now: Moment) -> bool {
+        now < self.suppressed_until
     }
 
     /// Does not campaign before `until`.
@@ -66,12 +111,13 @@ impl ElectionTimer {
         self.suppressed_until = self.suppressed_until.max(until);
     }
 
-    /// Returns whether this node may vote for another one: it has had no contact with a leader for an election timeout.
+    /// Returns whether this node may vote for another one: it has had no contact with a leader for an election timeout, or the
+    /// leader has ended.
     pub(crate) fn grants_pre_vote(&self, now: Moment) -> bool {
-        !self.has_contact || self.contact_age(now) >= self.timings.election_min
+        !self.has_contact || self.contact_age(now) >= self.timings.election_min || self.has_leader_ended(now)
     }
 
-    pub(crate) fn contact_age(&self, now: Moment) -> Duration {
+    fn contact_age(&self, now: Moment) -> Duration {
         now.since(self.last_contact)
     }
 }
@@ -100,6 +146,17 @@ mod tests {
         }
         assert!(!timer.has_expired(at(10_499)) && !timer.grants_pre_vote(at(10_499)));
         assert!(timer.grants_pre_vote(at(10_500)) && timer.has_expired(at(11_000)));
+    }
+
+    #[test]
+    fn a_refused_connection_counts_only_without_a_heartbeat() {
+        let mut timer = ElectionTimer::new(Timings::default(), Rng::seeded(1), at(0));
+        timer.record_contact(at(0));
+        timer.record_refusal(at(10), 1);
+        assert!(!timer.grants_pre_vote(at(99)) && timer.grants_pre_vote(at(100)));
+        assert_eq!(timer.expiry(), at(250));
+        timer.record_contact(at(100));
+        assert!(timer.has_leader(at(599)) && !timer.grants_pre_vote(at(599)) && !timer.has_expired(at(599)));
     }
 
     #[test]

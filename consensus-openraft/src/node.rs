@@ -1,9 +1,16 @@
 //! The Raft node of openraft: its state, and its responses to the other nodes.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 
 use bytes::Bytes;
-use openraft::{LeaderId, RaftMetrics, ServerState, Vote, raft::AppendEntriesResponse};
+use openraft::{
+    LeaderId, RaftMetrics, ServerState, Vote,
+    raft::{AppendEntriesResponse, VoteRequest, VoteResponse},
+};
 use parking_lot::Mutex;
 use quorate_consensus::{
     CompactError, Leader, Snapshot as PortSnapshot,
@@ -25,8 +32,8 @@ use crate::{
     storage::CODEC,
     transport::{Message, Request, Response, decode, decode_vote},
     types::{
-        EntryId, Snapshot, SnapshotMeta, entry_id_at, index_of, index_or_zero, node_of, snapshot_meta,
-        to_kit_membership,
+        EntryId, Snapshot, SnapshotMeta, entry_id_at, index_of, index_or_zero, node_of, raft_id,
+        snapshot_meta, to_kit_membership,
     },
     write_buffer::WriteBuffer,
 };
@@ -41,6 +48,8 @@ pub(crate) struct Node {
     pub(crate) buffer: Arc<WriteBuffer>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) election_timer: Mutex<ElectionTimer>,
+    /// True during a transfer of leadership. Proposals are rejected, so that the successor's log becomes complete.
+    pub(crate) is_transferring: AtomicBool,
     tasks: TaskScope,
     requests: Arc<Semaphore>,
     /// One snapshot is saved at a time, whether it comes from this node or from the leader.
@@ -94,6 +103,7 @@ impl Node {
             buffer,
             peers,
             election_timer: Mutex::new(election_timer),
+            is_transferring: AtomicBool::new(false),
             tasks,
             requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
             saving_snapshot: tokio::sync::Mutex::new(()),
@@ -137,7 +147,7 @@ impl Node {
         match event {
             Event::Message { from, body } => self.handle_message(from, body),
             Event::Unreachable(node) => self.peers.pending.fail(node),
-            Event::ConnectionRefused(_) => {}
+            Event::ConnectionRefused(node) => self.handle_refused_connection(node),
             Event::SnapshotSent { to, installed } => {
                 if let Some(sent) = self.peers.snapshots_sent.lock().remove(&to) {
                     // openraft may have cancelled the transfer.
@@ -155,6 +165,16 @@ impl Node {
                     let _gone = installed.send(result.is_ok());
                 });
             }
+        }
+    }
+
+    /// Campaigns before the election timeout if the leader's process has ended. With Pre-Vote, a node that is wrong about it
+    /// disturbs no leader.
+    fn handle_refused_connection(&self, node: NodeId) {
+        if self.status().leader == Some(node) {
+            let voters = self.membership().voters.into_keys();
+            let before = voters.filter(|voter| *voter != node && *voter < self.shared.me).count();
+            self.election_timer.lock().record_refusal(self.shared.clock.now(), before);
         }
     }
 
@@ -190,14 +210,8 @@ impl Node {
                 }
                 Some(Response::AppendEntries(response))
             }
-            Request::Vote(request) => {
-                let response = self.raft.vote(request).await.ok()?;
-                if response.vote_granted {
-                    self.record_contact();
-                }
-                Some(Response::Vote(response))
-            }
-            Request::PreVote(last) => Some(Response::PreVote(self.grants_pre_vote(last))),
+            Request::Vote(request) => self.vote(request).await.map(Response::Vote),
+            Request::PreVote(last) => Some(Response::PreVote(self.pre_vote(from, last))),
             Request::ReadIndex => Some(Response::ReadIndex(self.read_index().await)),
             Request::EndTerm { term, campaign } => {
                 self.handle_end_of_term(from, term, campaign).await?;
@@ -210,15 +224,37 @@ impl Node {
         }
     }
 
+    async fn vote(&self, request: VoteRequest<u64>) -> Option<VoteResponse<u64>> {
+        let (term, status) = (request.vote.leader_id.term, self.status());
+        let has_leader_ended = self.election_timer.lock().has_leader_ended(self.shared.clock.now());
+        // openraft rejects every candidate during the lease of a leader, unless its term ends.
+        if has_leader_ended && status.leader.is_some() && !status.is_leader && term > status.term {
+            self.end_term(status.term).await?;
+        }
+        let response = self.raft.vote(request).await.ok()?;
+        if response.vote_granted {
+            self.record_contact();
+        } else if response.vote == Vote::new(term, raft_id(self.shared.me)) {
+            // Both nodes are candidates in this term.
+            self.election_timer.lock().retry_pre_vote(self.shared.clock.now());
+        }
+        Some(response)
+    }
+
     fn record_contact(&self) {
         self.election_timer.lock().record_contact(self.shared.clock.now());
     }
 
     /// Returns whether this node would vote for a candidate whose last entry is `last` (Raft thesis 9.6).
-    fn grants_pre_vote(&self, last: Option<EntryId>) -> bool {
+    fn pre_vote(&self, from: NodeId, last: Option<EntryId>) -> bool {
         let leads = matches!(self.leader(), Leader::Me { .. });
         let own_last = entry_id_at(self.storage.log.last());
-        !leads && last >= own_last && self.election_timer.lock().grants_pre_vote(self.shared.clock.now())
+        let (mut timer, now) = (self.election_timer.lock(), self.shared.clock.now());
+        let is_granted = !leads && last >= own_last && timer.grants_pre_vote(now);
+        if is_granted {
+            timer.record_pre_vote(now, from < self.shared.me);
+        }
+        is_granted
     }
 
     /// Returns a commit index that a quorum has confirmed (ReadIndex). Only the leader can.
@@ -232,14 +268,15 @@ impl Node {
     /// Ends the term because its leader steps down, and campaigns if the leader has chosen this node as its successor.
     async fn handle_end_of_term(&self, from: NodeId, term: u64, campaign: bool) -> Option<()> {
         let status = self.status();
-        if status.term != term || status.leader != Some(from) || status.is_leader {
+        // The status lags while openraft writes: a follower may hold the lease of a leader that it has not reported yet.
+        if status.term > term || status.term == term && status.leader.is_some_and(|leader| leader != from) {
             return None;
         }
-        self.end_term(term).await?;
         if campaign {
             self.raft.trigger().elect().await.ok()?;
             self.election_timer.lock().draw_timeout(self.shared.clock.now());
         } else {
+            self.end_term(term).await?;
             self.record_contact();
         }
         Some(())

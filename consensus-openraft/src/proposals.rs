@@ -1,5 +1,7 @@
 //! Appends proposals, and waits until they are committed.
 
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
 use openraft::error::ClientWriteError;
 use quorate_consensus::{
@@ -26,6 +28,9 @@ impl Node {
         data: Bytes,
         permit: ProposalPermit,
     ) -> Result<LogIndex, ProposeError> {
+        if self.is_transferring.load(Ordering::Relaxed) {
+            return Err(ProposeError::Busy);
+        }
         let state = ProposalState::new(epoch, permit);
         let proposal = Proposal { data, state: state.clone() };
         let Ok(mut response) = self.raft.client_write_ff(proposal).await else {

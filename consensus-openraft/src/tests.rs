@@ -2,6 +2,7 @@
 //!
 //! Their runs cannot be replayed from the seed: openraft uses `select!` of tokio, which chooses among ready branches at random.
 
+mod failover;
 mod group_commit;
 mod storage_suite;
 

@@ -23,21 +23,13 @@ impl Engine {
         }
     }
 
-    /// Requests pre-votes when the election timer has expired, and campaigns once a quorum has granted them.
+    /// Requests pre-votes when the election timer has expired.
     pub(super) fn advance_campaign(&mut self, now: Moment) {
-        if let Some(pre_vote) = &mut self.state.pre_vote {
-            match pre_vote.try_recv() {
-                Err(oneshot::error::TryRecvError::Empty) => return,
-                Ok(true) => self.campaign(now),
-                Ok(false) | Err(oneshot::error::TryRecvError::Closed) => {
-                    self.node.election_timer.lock().retry_pre_vote(now);
-                }
-            }
-            self.state.pre_vote = None;
+        if self.is_leader() || self.state.pre_vote.is_some() {
             return;
         }
         let membership = self.node.membership();
-        if self.is_leader() || !membership.is_voter(self.me, self.directory_id) || !self.is_responsive(now) {
+        if !membership.is_voter(self.me, self.directory_id) || !self.is_responsive(now) {
             return;
         }
         let is_only_voter = membership.voters.len() == 1;
@@ -56,6 +48,25 @@ impl Engine {
             // The engine may have ended.
             let _gone = done.send(request_pre_votes(node, me, membership, timeout).await);
         });
+    }
+
+    /// Campaigns if a quorum has granted its pre-votes, unless this node has found a leader or voted meanwhile.
+    pub(super) fn complete_pre_vote(&mut self, is_granted: bool, now: Moment) {
+        self.state.pre_vote = None;
+        if !self.node.election_timer.lock().grants_pre_vote(now) {
+            return;
+        }
+        if is_granted && !self.node.election_timer.lock().is_suppressed(now) {
+            self.campaign(now);
+        } else {
+            self.node.election_timer.lock().retry_pre_vote(now);
+        }
+    }
+
+    /// Returns the next tick, or the expiry of the election timer before it: campaigns that are rounded to ticks collide.
+    pub(super) fn next_wake_up(&self, now: Moment) -> Moment {
+        let expiry = self.node.election_timer.lock().expiry();
+        if expiry > now { expiry.min(self.state.next_tick) } else { self.state.next_tick }
     }
 
     fn campaign(&mut self, now: Moment) {

@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::OptionFuture;
 use quorate_consensus::{
     Leader, LogId,
     ids::{DirectoryId, Epoch, LogIndex, NodeId},
@@ -127,10 +128,13 @@ impl Engine {
 
     /// Waits for the next input, and takes all that have arrived with it.
     async fn process_input(&mut self) {
-        let next_tick = self.state.next_tick;
+        let wake_up = self.next_wake_up(self.runtime.clock.now());
         let mut has_changed = self.state.reported == self.state.started;
         tokio::select! { biased;
-            () = self.runtime.clock.sleep_until(next_tick) => {}
+            () = self.runtime.clock.sleep_until(wake_up) => {}
+            Some(granted) = OptionFuture::from(self.state.pre_vote.as_mut()) => {
+                self.complete_pre_vote(granted == Ok(true), self.runtime.clock.now());
+            }
             command = self.commands.recv() => match command {
                 Some(command) => {
                     self.state.commands.add(command, self.runtime.clock.now(), &self.timings);
@@ -180,17 +184,18 @@ impl Engine {
     }
 
     /// Pauses the replication of a leader that has lost its quorum. openraft would remain the leader, and its AppendEntries would keep
-    /// followers that it can reach, but that cannot reach it, from electing another one. After two election timeouts the leader
-    /// resumes for one, in case that the others cannot elect a leader either.
+    /// followers that it can reach, but that cannot reach it, from electing another one. It first retries for most of another
+    /// election timeout, and again after the time for two elections, in case that the others cannot elect a leader either.
     fn check_quorum(&mut self, now: Moment) {
-        let age = self.quorum_contact_age(now);
-        let is_paused = if !self.is_leader() || age.is_some_and(|age| age <= self.timings.election_min) {
+        let has_quorum = self.quorum_contact_age(now).is_some_and(|age| age <= self.timings.election_min);
+        // A leader that waits for its disk sends no requests, and cannot expect responses.
+        let is_paused = if !self.is_leader() || has_quorum || !self.is_responsive(now) {
             self.state.quorum_lost = None;
             false
         } else {
             let lost = now.since(*self.state.quorum_lost.get_or_insert(now));
-            let elections = lost.as_millis() / self.timings.election_max.as_millis().max(1);
-            !elections.is_multiple_of(3)
+            let (retry, pause) = (self.timings.election_min * 3 / 4, self.timings.election_max * 2);
+            lost.as_millis() % (retry + pause).as_millis().max(1) >= retry.as_millis()
         };
         self.node.peers.is_replication_paused.store(is_paused, Ordering::Relaxed);
     }
@@ -213,12 +218,10 @@ impl Engine {
 
     fn announce_leader(&self, now: Moment) {
         let epoch = Epoch(self.state.raft.term);
-        let contact_age = self.node.election_timer.lock().contact_age(now);
+        let has_leader = self.node.election_timer.lock().has_leader(now);
         let leader = match self.state.raft.leader {
             _ if self.is_leader() => self.own_leadership(epoch, now),
-            Some(leader) if leader != self.me && contact_age <= self.timings.election_max => {
-                Leader::Other(leader)
-            }
+            Some(leader) if leader != self.me && has_leader => Leader::Other(leader),
             _ => Leader::Unknown,
         };
         self.shared.announcer.announce(epoch, leader);

@@ -3,9 +3,12 @@
 //! openraft 0.9 can neither step down nor transfer leadership. But as in any Raft library a leader steps down when it receives a
 //! higher term, and a voter that receives one may vote for another candidate at once. The leader therefore sends to itself and to
 //! the others that the next term has begun, in which no node has voted, and then requests that the voter with the longest log
-//! campaigns in the term after it. The votes themselves depend on logs and terms, as always.
+//! campaigns in it. The votes themselves depend on logs and terms, as always.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use quorate_consensus::{
@@ -27,6 +30,7 @@ impl Engine {
         } else if must_step_down || self.state.transfer.is_some() {
             self.transfer_leadership(now);
         }
+        self.node.is_transferring.store(self.state.transfer.is_some(), Ordering::Relaxed);
     }
 
     /// Transfers leadership to the best successor as soon as it has the whole log, or after a limited time.
@@ -97,7 +101,13 @@ async fn end_term(node: Arc<Node>, end: EndOfTerm) {
     let requests = join_all(followers.map(|node| request(node, false)));
     // A follower that is not reached waits for the election timeout, as after a crash.
     let _reached = tokio::join!(requests, node.end_term(term));
-    if let Some(successor) = successor {
-        let _reached = request(successor, true).await;
+    let last = node.storage.log.last().index;
+    if let Some(successor) = successor
+        && request(successor, true).await.is_some()
+    {
+        // The successor may need this node's vote, so a shutdown waits for the first entry of the next epoch.
+        let mut progress = node.shared.progress.subscribe();
+        let opened = progress.wait_for(|progress| progress.committed > last);
+        let _in_time = node.shared.clock.timeout(node.shared.timings.election_min, opened).await.is_ok();
     }
 }
