@@ -93,7 +93,7 @@ pub(crate) fn snapshot(image: Arc<Image>, meta: SnapshotMeta) -> Snapshot {
     Snapshot { meta, chunks: stream::iter(Chunks::of(image).map(Ok)).boxed() }
 }
 
-fn path(dir: &Path, image: &Image) -> PathBuf {
+pub(super) fn path(dir: &Path, image: &Image) -> PathBuf {
     dir.join(format!("{PREFIX}{:020}", image.index.0))
 }
 

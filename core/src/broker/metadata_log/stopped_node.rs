@@ -1,19 +1,96 @@
-//! Access to the directories of a stopped node: reads its metadata image, and renames the partition directories that a
-//! restored metadata log does not contain.
+//! Access to the directories of a stopped node: reads its metadata image, and moves it into the generation that follows a
+//! loss. No step deletes records or the old log.
 
 use std::{
     io,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use super::image_file;
 use crate::{
-    broker::storage::layout::partition_dirs::STRAY,
+    broker::storage::{
+        identity::generation_file, layout::partition_dirs::STRAY, meta_properties::MetaProperties,
+    },
     ids::{NodeId, PartitionId},
     log::{parse_partition_dir_name, read_topic_id, renamed_dir_name},
-    metadata::Image,
-    runtime::Runtime,
+    metadata::{Image, generation::Generation, image::BootstrapMetadata},
+    runtime::{Runtime, create_dir_durably},
 };
+
+/// The generation that a stopped node enters.
+#[derive(Clone, Copy)]
+pub enum NextGeneration<'a> {
+    /// Its log will adopt the image, which this node provides.
+    Begin(&'a Generation, &'a Arc<Image>),
+    /// It runs on other nodes, from which this one reads the metadata.
+    Join(&'a Generation),
+    /// Its log was written with the first image, and it has no record.
+    Restored(BootstrapMetadata),
+}
+
+/// Moves a stopped node into a generation. The change of the record file is the decision: an interrupted call leaves the node in
+/// one generation or the other, and can be repeated.
+///
+/// # Errors
+/// IO errors.
+pub async fn enter_generation(
+    runtime: &Runtime,
+    metadata_dir: &Path,
+    dirs: &mut [MetaProperties],
+    next: NextGeneration<'_>,
+) -> io::Result<()> {
+    let disk = runtime.disk.as_ref();
+    create_dir_durably(disk, metadata_dir)?;
+    let (generation, origin) = match next {
+        NextGeneration::Begin(generation, origin) => (generation, Some(origin)),
+        NextGeneration::Join(generation) => (generation, None),
+        NextGeneration::Restored(bootstrap) => {
+            return enter_without_record(runtime, metadata_dir, dirs, bootstrap);
+        }
+    };
+    set_images_aside(runtime, metadata_dir, origin.map(AsRef::as_ref))?;
+    if let Some(origin) = origin {
+        image_file::store(runtime, metadata_dir, origin).await?;
+    }
+    generation_file::store(disk, metadata_dir, generation)?;
+    dirs.iter_mut()
+        .try_for_each(|dir| dir.enter(disk, generation.cluster, generation.number, &generation.kind))
+}
+
+fn enter_without_record(
+    runtime: &Runtime,
+    metadata_dir: &Path,
+    dirs: &mut [MetaProperties],
+    bootstrap: BootstrapMetadata,
+) -> io::Result<()> {
+    let disk = runtime.disk.as_ref();
+    // A start would return to the generation in the image.
+    if newest_image(runtime, metadata_dir)?.generation.is_some() {
+        set_images_aside(runtime, metadata_dir, None)?;
+    }
+    dirs.iter_mut().try_for_each(|dir| dir.join(disk, bootstrap.cluster, bootstrap.generation))?;
+    set_aside(
+        runtime,
+        metadata_dir,
+        disk.list(metadata_dir)?.iter().filter(|name| *name == generation_file::NAME),
+    )
+}
+
+/// Renames the images that a start would prefer to `kept`; without one, all of them.
+fn set_images_aside(runtime: &Runtime, dir: &Path, kept: Option<&Image>) -> io::Result<()> {
+    let (names, kept) =
+        (image_file::names(runtime.disk.as_ref(), dir)?, kept.map(|image| image_file::path(dir, image)));
+    set_aside(runtime, dir, names.iter().filter(|name| Some(dir.join(name)) > kept))
+}
+
+fn set_aside<'a>(runtime: &Runtime, dir: &Path, names: impl Iterator<Item = &'a String>) -> io::Result<()> {
+    for name in names {
+        let renamed = format!("{name}.{}.replaced", runtime.rng.uuid().simple());
+        runtime.disk.rename(&dir.join(name), &dir.join(renamed))?;
+    }
+    runtime.disk.sync_dir(dir)
+}
 
 /// Reads the newest durable image; the default image if there is none.
 ///
@@ -40,30 +117,50 @@ pub fn rename_strays(
     let disk = runtime.disk.as_ref();
     let mut strays = Vec::new();
     for directory in log_dirs {
-        let before = strays.len();
-        for name in disk.list(directory)? {
-            let path = directory.join(&name);
-            let Some((_, index)) = parse_partition_dir_name(&name) else { continue };
-            let Some(topic) = read_topic_id(disk, &path)? else { continue };
-            let placed = image.partition(PartitionId { topic, index });
-            if placed.is_some_and(|partition| partition.has_replica(node)) {
-                continue;
-            }
+        for name in unknown_replicas(runtime, directory, node, image)? {
             let stray = directory.join(renamed_dir_name(&name, runtime.rng.uuid(), STRAY));
-            disk.rename(&path, &stray)?;
+            disk.rename(&directory.join(name), &stray)?;
             strays.push(stray);
         }
-        if strays.len() > before {
-            disk.sync_dir(directory)?;
-        }
+        disk.sync_dir(directory)?;
     }
     Ok(strays)
+}
+
+/// Returns the names of the partition directories in a log directory that `image` does not place on this node.
+///
+/// # Errors
+/// IO errors.
+pub fn unknown_replicas(
+    runtime: &Runtime,
+    log_dir: &Path,
+    node: NodeId,
+    image: &Image,
+) -> io::Result<Vec<String>> {
+    let disk = runtime.disk.as_ref();
+    let mut unknown = Vec::new();
+    for name in disk.list(log_dir)? {
+        let Some((_, index)) = parse_partition_dir_name(&name) else { continue };
+        let Some(topic) = read_topic_id(disk, &log_dir.join(&name))? else { continue };
+        if !image.partition(PartitionId { topic, index }).is_some_and(|partition| partition.has_replica(node))
+        {
+            unknown.push(name);
+        }
+    }
+    unknown.sort_unstable();
+    Ok(unknown)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{ids::base64_id, metadata::testing::TestMetadata};
+    use crate::{
+        ids::base64_id,
+        metadata::{
+            recovery::{NewLog, plan_restore},
+            testing::TestMetadata,
+        },
+    };
 
     #[tokio::test]
     async fn only_directories_that_the_image_does_not_place_here_become_strays() {
@@ -101,5 +198,24 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let image = newest_image(&Runtime::real(), &root.path().join("none")).unwrap();
         assert_eq!(image, Image::default());
+    }
+
+    #[tokio::test]
+    async fn a_backup_replaces_newer_images_also_in_a_repetition() {
+        let (runtime, root) = (Runtime::real(), tempfile::tempdir().unwrap());
+        let mut metadata = TestMetadata::with_brokers(1, &[]);
+        let backup = metadata.image.clone();
+        metadata.create("later", &[&[1]], &[]);
+        image_file::store(&runtime, root.path(), &metadata.image).await.unwrap();
+        let log = NewLog { backend: "raftrs".into(), kind: "raftrs".into(), ..NewLog::default() };
+        let generation = plan_restore(&backup, log, [].into(), Some(2)).unwrap();
+        for _ in 0..2 {
+            let next = NextGeneration::Begin(&generation, &backup);
+            enter_generation(&runtime, root.path(), &mut [], next).await.unwrap();
+            assert_eq!(newest_image(&runtime, root.path()).unwrap(), *backup);
+        }
+        enter_generation(&runtime, root.path(), &mut [], NextGeneration::Join(&generation)).await.unwrap();
+        assert_eq!(newest_image(&runtime, root.path()).unwrap(), Image::default());
+        assert_eq!(generation_file::load(&*runtime.disk, root.path()).unwrap(), Some(generation));
     }
 }
