@@ -5,19 +5,20 @@
 //! creates it also marks every earlier generation as ended, so that a node of an earlier generation stops instead of
 //! writing to it.
 
+mod comparison;
+
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use quorate_consensus::{Chain, Epoch, LogId, LogIndex, NodeId, Snapshot, SnapshotMeta, runtime::Clock};
-use thiserror::Error;
-use uuid::Uuid;
+use quorate_consensus::{Epoch, LogId, LogIndex, Snapshot, SnapshotMeta, runtime::Clock};
 
+pub use self::comparison::{ContinuedLog, EntriesLost, Generation, LogCheck, RestoreError, StoredState};
 use crate::{
     compaction::Chunker,
     config::EtcdConfig,
     log_state::{KnownTail, LogCheckError, LogState, check_log},
     storage::{
-        Compare, KeyValue, Op, Range, Revision, Store, StoreError, Txn, TxnResponse,
+        Compare, KeyValue, Op, Range, Store, StoreError, Txn, TxnResponse,
         keys::Keys,
         records::{HistoryRecord, SnapshotRecord, Tail, read_entry, write_ended, write_epoch, write_id},
     },
@@ -27,79 +28,8 @@ use crate::{
 /// Attempts of a request that etcd has not responded to.
 const ATTEMPTS_MAX: u32 = 10;
 const RETRY_INTERVAL: Duration = Duration::from_millis(300);
-
-/// The newest state that a node has stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StoredState {
-    pub node: NodeId,
-    /// `None` on a node that has never joined a cluster.
-    pub cluster: Option<Uuid>,
-    /// The generation of the node's directories.
-    pub generation: u64,
-    /// The last entry that the state contains; 0 without a state.
-    pub index: LogIndex,
-    /// The chain at that entry.
-    pub chain: Chain,
-}
-
-/// The log in etcd, compared with the state that a node has stored.
-#[derive(Clone, Debug)]
-pub enum LogCheck {
-    /// The log contains every entry that the node has applied.
-    Complete,
-    /// Entries that the node has applied are lost, and no generation with them has been created.
-    EntriesLost(Box<EntriesLost>),
-    /// A later generation exists.
-    Replaced(Generation),
-}
-
-/// The loss that [`Restore::create_generation`] accepts, provided that the log has not changed since.
-#[derive(Clone, Debug)]
-pub struct EntriesLost {
-    /// The generation to create.
-    pub generation: u64,
-    /// A description for the operator.
-    pub reason: String,
-    /// The highest index and epoch in etcd.
-    pub highest: (LogIndex, Epoch),
-    /// The node whose older state is to be replaced in this generation.
-    pub replaces: Option<NodeId>,
-    /// Nodes whose registration has not expired.
-    pub registered: Vec<(NodeId, String)>,
-    /// The earlier generations, which end.
-    earlier: Vec<(u64, LogState)>,
-    /// The revision of the tail in the generation to create; 0 if it has none.
-    tail_revision: Revision,
-}
-
-/// A generation that was created after a restore.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Generation {
-    pub generation: u64,
-    /// The node whose state it started from.
-    pub node: NodeId,
-    /// The last entry of the previous generation that the state contains.
-    pub index: LogIndex,
-    /// True if it has entries of its own.
-    pub is_used: bool,
-    /// The last entry that the requesting node has applied, if that is more than the state contains.
-    pub discarded: Option<LogIndex>,
-}
-
-#[derive(Clone, Debug, Error, PartialEq, Eq)]
-pub enum RestoreError {
-    #[error("etcd does not respond: {0}")]
-    Unavailable(String),
-    /// The log cannot be restored.
-    #[error("{0}")]
-    Rejected(String),
-}
-
-impl From<LogCheckError> for RestoreError {
-    fn from(error: LogCheckError) -> Self {
-        Self::Rejected(error.to_string())
-    }
-}
+/// Generations without a log in etcd that are marked as ended, for nodes that have missed them.
+const ENDED_MAX: u64 = 32;
 
 /// A connection to the cluster's keys in etcd that neither registers a node nor campaigns.
 pub struct Restore {
@@ -107,6 +37,7 @@ pub struct Restore {
     keys: Keys,
     chunk_bytes: usize,
     clock: Clock,
+    continued: Option<ContinuedLog>,
 }
 
 impl Restore {
@@ -118,7 +49,13 @@ impl Restore {
         config.validate().map_err(|error| error.to_string())?;
         let store = Arc::new(Connection::new(config)?);
         let (keys, clock) = (Keys::new(&config.prefix, 1), config.runtime.clock.clone());
-        Ok(Self { store, keys, chunk_bytes: config.chunk_bytes, clock })
+        Ok(Self { store, keys, chunk_bytes: config.chunk_bytes, clock, continued: None })
+    }
+
+    /// Sets the log of the node's generation. The generation that replaces it has the usual keys and positions.
+    #[must_use]
+    pub fn with_continued_log(self, log: ContinuedLog) -> Self {
+        Self { continued: Some(log), ..self }
     }
 
     /// Compares the log in etcd with a node's state.
@@ -148,7 +85,12 @@ impl Restore {
             // The backup is older than this generation, but contains the previous one.
             Err(Difference::Log(missing @ LogCheckError::Missing { .. }))
                 if earlier.iter().any(|(generation, state)| {
-                    stored.cluster.is_some_and(|cluster| state.id == Some(LogId::of(cluster, *generation)))
+                    let found = state.owner.as_ref().map(|(owner, _)| owner.cluster).or(state.id);
+                    // A backup from before a switch to etcd has no key of the cluster.
+                    (self.continued.is_some() && *generation == 1 && found.is_none())
+                        || stored
+                            .cluster
+                            .is_some_and(|cluster| found == Some(LogId::of(cluster, *generation)))
                 }) =>
             {
                 missing.to_string()
@@ -157,7 +99,7 @@ impl Restore {
             Err(Difference::Unavailable(error)) => return Err(error),
         };
         earlier.push((stored.generation, state));
-        Ok(LogCheck::EntriesLost(Box::new(EntriesLost::new(stored.generation + 1, reason, earlier))))
+        Ok(LogCheck::EntriesLost(Box::new(self.entries_lost(stored.generation + 1, reason, earlier))))
     }
 
     /// Checks a node whose generation was replaced by `next`, or by one after it.
@@ -202,7 +144,7 @@ impl Restore {
                  newer, up to entry {}, and the generation has no entries yet",
                 history.node, history.index, stored.index
             );
-            let lost = EntriesLost::new(generation, reason, earlier);
+            let lost = self.entries_lost(generation, reason, earlier);
             let (replaces, tail_revision) = (Some(history.node), newest.tail_revision);
             // Higher than the replaced state, so that no chunk overwrites one of its chunks.
             let highest = (lost.highest.0.max(newest.tail.index), lost.highest.1.max(newest.epoch));
@@ -216,8 +158,13 @@ impl Restore {
 
     /// Compares a log state with the last entry that the node has applied.
     async fn compare(&self, stored: &StoredState, state: &LogState) -> Result<(), Difference> {
-        let keys = self.keys.of(stored.generation);
-        let log = stored.cluster.map(|cluster| LogId::of(cluster, stored.generation));
+        let keys = self.keys_of(stored.generation);
+        let mut log = stored.cluster.map(|cluster| LogId::of(cluster, stored.generation));
+        let mut stored = *stored;
+        if let Some(ContinuedLog { id, base: (base, _), .. }) = self.continued_log(stored.generation) {
+            log = id.or(state.id).or(log);
+            stored.index = LogIndex(stored.index.0.saturating_sub(base.0));
+        }
         check_log(&keys, &KnownTail { log, index: stored.index, chain: stored.chain }, state)?;
         if stored.index == LogIndex(0) || state.tail.index == stored.index {
             return Ok(());
@@ -290,8 +237,14 @@ impl Restore {
             put(keys.history(), history.write()),
         ];
         success.extend(keys.other_chunks(index, chunks).map(|(from, to)| Op::Delete { from, to }));
-        for (generation, state) in &lost.earlier {
-            let earlier = self.keys.of(*generation);
+        // Most numbers before a continued log have never had these keys, and etcd limits the size of a transaction.
+        let may_be_read = |(generation, state): &&(u64, LogState)| {
+            [1, stored.generation].contains(generation)
+                || state.id.is_some()
+                || lost.generation - generation <= ENDED_MAX
+        };
+        for (generation, state) in lost.earlier.iter().filter(may_be_read) {
+            let earlier = self.keys_of(*generation);
             compare.push(Compare::ModRevision(earlier.tail(), state.tail_revision));
             compare.push(Compare::ModRevision(earlier.leader(), 0));
             success.push(put(earlier.ended(), write_ended(lost.generation)));
@@ -327,8 +280,31 @@ impl Restore {
         Ok(record.meta())
     }
 
+    fn continued_log(&self, generation: u64) -> Option<ContinuedLog> {
+        self.continued.filter(|log| log.continuation.number == generation)
+    }
+
+    fn keys_of(&self, generation: u64) -> Keys {
+        match self.continued_log(generation) {
+            Some(log) => Keys::new(&log.continuation.prefix(self.keys.prefix()), 1),
+            None => self.keys.of(generation),
+        }
+    }
+
+    fn entries_lost(&self, generation: u64, reason: String, earlier: Vec<(u64, LogState)>) -> EntriesLost {
+        let mut lost = EntriesLost::new(generation, reason, earlier);
+        if let Some(ContinuedLog { base: (index, epoch), .. }) = self.continued {
+            let (highest_index, highest_epoch) = lost.highest;
+            lost.highest = (
+                LogIndex(index.0.saturating_add(highest_index.0)),
+                Epoch(epoch.0.saturating_add(highest_epoch.0)),
+            );
+        }
+        lost
+    }
+
     async fn log_state(&self, generation: u64) -> Result<LogState, RestoreError> {
-        let keys = self.keys.of(generation);
+        let keys = self.keys_of(generation);
         let response = self.txn(&LogState::request(&keys)).await?;
         LogState::of(&keys, &response).map_err(|damaged| RestoreError::Rejected(damaged.to_string()))
     }
@@ -353,22 +329,6 @@ impl Restore {
                 Err(error) => return Err(RestoreError::Unavailable(error.to_string())),
             }
         }
-    }
-}
-
-impl EntriesLost {
-    fn new(generation: u64, reason: String, earlier: Vec<(u64, LogState)>) -> Self {
-        let mut highest = (LogIndex(0), Epoch(0));
-        let mut registered = Vec::new();
-        for (_, state) in &earlier {
-            highest = (highest.0.max(state.tail.index), highest.1.max(state.epoch));
-            let candidates = state.candidates.iter();
-            registered.extend(candidates.map(|(node, candidate)| (*node, candidate.endpoint.clone())));
-            registered.extend(state.leader.iter().map(|(leader, _)| (leader.node, leader.endpoint.clone())));
-        }
-        registered.sort();
-        registered.dedup();
-        Self { generation, reason, highest, replaces: None, registered, earlier, tail_revision: 0 }
     }
 }
 
