@@ -3,9 +3,12 @@
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
-use quorate_client::commands::args::{ClientCommand, QuorumCommand};
+use quorate_client::commands::args::ClientCommand;
 
-use super::secure::args::{CertificateCommand, SecureArgs};
+use super::{
+    consensus::args::ConsensusCommand,
+    secure::args::{CertificateCommand, SecureArgs},
+};
 
 #[derive(Debug, Parser)]
 #[command(name = "quorate", version, about = "A Kafka-compatible broker cluster", after_help = crate::process::exit::CODES)]
@@ -111,15 +114,6 @@ impl ServerArgs {
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum ConsensusCommand {
-    /// Recover the metadata after etcd was restored from an old backup: continue with the copy on this node, and accept the
-    /// loss of what it does not contain. Run it on all nodes before starting any; the most recent copy is used.
-    AcceptRestore(AcceptRestoreArgs),
-    #[command(flatten)]
-    Quorum(QuorumCommand),
-}
-
-#[derive(Debug, Subcommand)]
 pub(crate) enum LogDirsCommand {
     /// Accept the loss of missing log directories, or their removal from log.dirs. Their replicas are restored from other
     /// brokers. A partition without another replica restarts empty at offset 0.
@@ -128,16 +122,9 @@ pub(crate) enum LogDirsCommand {
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct AcceptLossArgs {
-    /// The configuration file of this node, which must not be running
-    #[arg(value_name = "FILE")]
-    pub(crate) file: PathBuf,
-    /// A config that overrides the file and the environment; may be repeated
-    #[arg(long = "override", value_name = "KEY=VALUE")]
-    pub(crate) overrides: Vec<String>,
-}
-
-#[derive(Args, Clone, Debug)]
-pub(crate) struct AcceptRestoreArgs {
+    /// Also accept the loss of the only voter's metadata log, before `quorate consensus recover` or `restore`
+    #[arg(long)]
+    pub(crate) recovery: bool,
     /// The configuration file of this node, which must not be running
     #[arg(value_name = "FILE")]
     pub(crate) file: PathBuf,

@@ -44,18 +44,22 @@ fn accept_loss(args: &AcceptLossArgs) -> Result<(), Failure> {
     let lacks_votes = config.roles.controller
         && selection::may_store_votes(&kind)
         && log_dirs::lacks_votes(&runtime, &config.metadata_dir).map_err(Failure::new)?;
-    if lacks_votes && selection::stores_votes(&kind) && config.voters.keys().eq([&config.node]) {
+    let is_only_voter = selection::stores_votes(&kind) && config.voters.keys().eq([&config.node]);
+    if lacks_votes && is_only_voter && !args.recovery {
         return Err(Failure::config(
             "the metadata log of this node is lost, and controller.quorum.voters lists no other voter: the node would \
              bootstrap a new cluster. If the cluster has other voters, list them and repeat this command. Otherwise \
-             run 'quorate consensus recover FILE' (FILE is this node's configuration), \
-             restore all directories of this node from one backup, or empty them to start a new cluster",
+             repeat it with --recovery, then run 'quorate consensus recover' or 'restore': see docs/recovery.md",
         ));
     }
     let directories = (config.log_dirs.as_slice(), config.metadata_dir.as_path());
     let accepted = log_dirs::accept_loss(&runtime, directories, config.node, &kind);
     for meta in accepted.map_err(directories::log_dir_failure)? {
         outputln!("Log directory {}: {}", meta.directory, meta.dir.display());
+    }
+    if args.recovery {
+        outputln!("Run 'quorate consensus recover' or 'restore' before you start the node.");
+        return Ok(());
     }
     report(&config, &runtime, lacks_votes)?;
     outputln!("Start the node now. It will register with these log directories only.");

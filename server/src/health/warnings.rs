@@ -8,6 +8,7 @@ use quorate_core::{
     metadata::{
         Image,
         configs::{ConfigScope, broker_keys, broker_setting},
+        settings,
     },
 };
 
@@ -44,6 +45,15 @@ pub(crate) fn out_of_sync_replicas(image: &Image, node: NodeId) -> Option<String
     let count = own.filter(|partition| !partition.isr.contains(&node)).count();
     (count > 0)
         .then(|| format!("{count} replica(s) of this node are not in the ISR: do not stop another broker"))
+}
+
+/// Describes the pause of retention and compaction that follows a restore.
+pub(crate) fn paused_cleanup(image: &Image) -> Option<String> {
+    settings::is_cleanup_paused(image).then(|| {
+        "retention and compaction are paused, as after the restore of a backup: check the configs of the topics, then run \
+         'kafka-configs.sh --entity-type brokers --entity-default --alter --delete-config quorate.log.cleanup.paused'"
+            .to_owned()
+    })
 }
 
 /// Names the first replicas that are out of service.

@@ -51,7 +51,8 @@ impl NodeStatus {
         let mut described = self.partition_warnings.lock();
         if described.0 != image.index {
             let out_of_sync = warnings::out_of_sync_replicas(&image, self.broker.node());
-            *described = (image.index, offline::summary(&image).into_iter().chain(out_of_sync).collect());
+            let all = [offline::summary(&image), out_of_sync, warnings::paused_cleanup(&image)];
+            *described = (image.index, all.into_iter().flatten().collect());
         }
         described.1.clone()
     }

@@ -8,28 +8,24 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, stream};
-use quorate_consensus::{
-    Snapshot,
-    runtime::{Moment, Runtime},
-};
+use quorate_consensus::{LogIndex, Snapshot, runtime::Moment};
 use quorate_consensus_etcd::restore::{
     EntriesLost, Generation, LogCheck, Restore, RestoreError, StoredState,
 };
 use quorate_core::{
-    broker::{metadata_log::stopped_node, storage::meta_properties::MetaProperties},
+    broker::metadata_log::stopped_node::{self, NextGeneration},
     metadata::{
         Image, restore,
         snapshot::{self, Chunks, Reader},
     },
 };
 
-use crate::{
-    backend,
-    commands::{args::AcceptRestoreArgs, server},
-    config::{self, ServerConfig},
-    node::{self, directories},
-    process::exit::Failure,
+use super::{
+    args::StoppedNodeArgs,
+    etcd_log,
+    local_node::{LocalNode, load_config},
 };
+use crate::{config::ServerConfig, node, process::exit::Failure};
 
 /// Longer than the longest lease, one minute. A node that is registered after this time is running.
 const LEASE_TIMEOUT: Duration = Duration::from_secs(65);
@@ -39,57 +35,28 @@ const POLL_INTERVAL: Duration = Duration::from_millis(300);
 ///
 /// # Errors
 /// If the node is running, no entries were lost, or etcd or a disk fails. The command can be repeated.
-pub(crate) fn run(args: &AcceptRestoreArgs) -> Result<(), Failure> {
-    let (settings, config) = server::load(Some(&args.file), &args.overrides, config::environment())?;
-    for note in &settings.notes {
-        errorln!("quorate: {note}");
-    }
-    let executor =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
-    let entered = executor.enter();
-    let runtime = node::runtime(&config);
-    let restore = backend::restore(&config, &runtime).map_err(Failure::Config)?;
-    let _locks = directories::lock(&config, &runtime)?;
-    let dirs = directories::open_any_generation(&config, &runtime, &config.consensus.name)?;
-    let local_image = stopped_node::newest_image(&runtime, &config.metadata_dir).map_err(Failure::new)?;
-    let acceptance = Acceptance::new(&config, &runtime, restore, dirs, local_image);
-    drop(entered);
-    let outcome = executor.block_on(acceptance.run());
-    // As in `node::run`.
-    executor.shutdown_background();
-    outcome
+pub(crate) fn run(args: &StoppedNodeArgs) -> Result<(), Failure> {
+    let config = load_config(&args.file, &args.overrides)?;
+    // The command connects to no node.
+    LocalNode::run_with(
+        config,
+        |config| Ok(node::runtime(config)),
+        async |local| {
+            let (restore, stored) = (etcd_log::open(&local)?, etcd_log::stored_state(&local, &local.image));
+            Acceptance { local, restore, stored }.run().await
+        },
+    )
 }
 
-struct Acceptance<'a> {
-    config: &'a ServerConfig,
-    runtime: &'a Runtime,
+struct Acceptance {
+    local: LocalNode,
     restore: Restore,
-    dirs: Vec<MetaProperties>,
-    /// The latest metadata image on this node, empty if it is of another generation.
-    local_image: Arc<Image>,
     stored: StoredState,
 }
 
-impl<'a> Acceptance<'a> {
-    fn new(
-        config: &'a ServerConfig,
-        runtime: &'a Runtime,
-        restore: Restore,
-        dirs: Vec<MetaProperties>,
-        local_image: Image,
-    ) -> Self {
-        let cluster = dirs.iter().find_map(|dir| dir.cluster);
-        // An interrupted run may have updated some of the log directories to the next generation: continue with the others.
-        let generation = dirs.iter().map(|dir| dir.generation).min().unwrap_or(1);
-        let is_current = local_image.bootstrap.is_some_and(|bootstrap| bootstrap.generation == generation);
-        let local_image = if is_current { local_image } else { Image::default() };
-        let (node, index, chain) = (config.node, local_image.index, local_image.chain);
-        let stored = StoredState { node, cluster, generation, index, chain };
-        Self { config, runtime, restore, dirs, local_image: Arc::new(local_image), stored }
-    }
-
+impl Acceptance {
     async fn run(mut self) -> Result<(), Failure> {
-        let deadline = self.runtime.clock.now().plus(LEASE_TIMEOUT);
+        let deadline = self.local.runtime.clock.now().plus(LEASE_TIMEOUT);
         let mut is_reported = false;
         loop {
             match self.restore.check(&self.stored).await.map_err(failed)? {
@@ -100,7 +67,7 @@ impl<'a> Acceptance<'a> {
                 }
                 LogCheck::EntriesLost(loss) => {
                     self.wait_for_leases(&loss, deadline, &mut is_reported)?;
-                    self.runtime.clock.sleep(POLL_INTERVAL).await;
+                    self.local.runtime.clock.sleep(POLL_INTERVAL).await;
                 }
             }
         }
@@ -108,7 +75,7 @@ impl<'a> Acceptance<'a> {
 
     fn nothing_to_accept(&self) -> Result<(), Failure> {
         let StoredState { generation, index, .. } = self.stored;
-        if generation > 1 {
+        if generation > 1 && self.local.generation.is_none() {
             outputln!(
                 "Nothing to do: this node is of generation {generation}, and etcd contains all its metadata."
             );
@@ -130,7 +97,7 @@ impl<'a> Acceptance<'a> {
         let alive: Vec<String> =
             loss.registered.iter().map(|(node, endpoint)| format!("node {node} at {endpoint}")).collect();
         let alive = alive.join(", ");
-        if self.runtime.clock.now() >= deadline {
+        if self.local.runtime.clock.now() >= deadline {
             return Err(Failure::new(format!(
                 "still running: {alive}; stop all nodes before running this command"
             )));
@@ -143,8 +110,8 @@ impl<'a> Acceptance<'a> {
 
     /// Writes this node's metadata image to etcd as the first snapshot of the next generation.
     async fn begin_generation(&self, loss: &EntriesLost) -> Result<(), Failure> {
-        let adopted = restore::restored_image(&self.local_image, loss.generation, loss.highest)
-            .map_err(Failure::new)?;
+        let image = if self.stored.index > LogIndex(0) { self.local.image.clone() } else { Arc::default() };
+        let adopted = restore::restored_image(&image, loss.generation, loss.highest).map_err(Failure::new)?;
         let adopted = Arc::new(adopted);
         let chunks = stream::iter(Chunks::of(adopted.clone()).map(Ok)).boxed();
         let state = Snapshot { meta: snapshot::meta(&adopted), chunks };
@@ -154,7 +121,7 @@ impl<'a> Acceptance<'a> {
             .create_generation(&self.stored, loss, adopted.log_id, state)
             .await
             .map_err(failed)?;
-        if begun && let Some(node) = loss.replaces.filter(|node| *node != self.config.node) {
+        if begun && let Some(node) = loss.replaces.filter(|node| *node != self.local.config.node) {
             outputln!(
                 "The metadata of this node is more recent than that of node {node}, and replaces it: run this command on node {node} again."
             );
@@ -175,20 +142,21 @@ impl<'a> Acceptance<'a> {
         let bootstrap =
             bootstrap.ok_or_else(|| Failure::new("the snapshot in etcd is of another generation"))?;
         report(started, &image);
-        let moved =
-            stopped_node::rename_strays(self.runtime, &self.config.log_dirs, self.config.node, &image);
+        let moved = stopped_node::rename_strays(
+            &self.local.runtime,
+            &self.local.config.log_dirs,
+            self.local.config.node,
+            &image,
+        );
         for path in moved.map_err(Failure::new)? {
             outputln!(
                 "Moved {} out of use: the metadata does not assign its partition to this node.",
                 path.display()
             );
         }
-        for meta in &mut self.dirs {
-            let joined = meta.join(self.runtime.disk.as_ref(), bootstrap.cluster, generation);
-            joined.map_err(|error| Failure::new(format!("{}: {error}", meta.dir.display())))?;
-        }
+        self.local.enter(NextGeneration::Restored(bootstrap)).await?;
         outputln!("This node has adopted generation {generation}.");
-        let others = other_nodes(&image, self.config);
+        let others = other_nodes(&image, &self.local.config);
         if !others.is_empty() {
             outputln!(
                 "Run this command on {others} too before starting any node, unless it has run there: more recent \

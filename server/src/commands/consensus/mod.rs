@@ -2,8 +2,17 @@
 
 #[cfg(feature = "etcd")]
 mod accept_restore;
+pub(super) mod args;
+#[cfg(feature = "etcd")]
+mod etcd_log;
+mod local_node;
+mod recover;
+mod rejoin;
+mod restore;
+mod summary;
+mod survey;
 
-use super::args::ConsensusCommand;
+use self::args::ConsensusCommand;
 use crate::process::exit::Failure;
 
 /// Runs the command.
@@ -12,6 +21,9 @@ use crate::process::exit::Failure;
 /// If the command fails. The error contains the remedy.
 pub(crate) fn run(command: &ConsensusCommand) -> Result<(), Failure> {
     match command {
+        ConsensusCommand::Recover(args) => recover::run(args),
+        ConsensusCommand::Restore(args) => restore::run(args),
+        ConsensusCommand::Rejoin(args) => rejoin::run(args),
         ConsensusCommand::Quorum(command) => {
             quorate_client::commands::run_quorum(command).map_err(Failure::Failed)
         }
