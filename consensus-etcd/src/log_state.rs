@@ -114,7 +114,7 @@ pub(crate) enum LogCheckError {
     #[error(
         "the log of this node's cluster ({known}) is not in etcd under {root}: etcd was emptied, or \
          consensus.etcd.endpoints or consensus.etcd.prefix is wrong; correct the configuration, or restore etcd from a \
-         backup"
+         backup, or continue without one by 'quorate consensus recover': see docs/recovery.md"
     )]
     Missing { root: String, known: LogId },
     #[error(
@@ -157,7 +157,8 @@ pub(crate) enum LogCheckError {
     Superseded { root: String, generation: u64 },
     #[error(
         "the log in etcd under {root} is incomplete: entry {index} is missing, and the log should have every entry from \
-         {first} to {tail}; keys were deleted in etcd; restore etcd from a backup"
+         {first} to {tail}; keys were deleted in etcd; restore etcd from a backup, or continue without one by \
+         'quorate consensus recover': see docs/recovery.md"
     )]
     MissingEntry { root: String, index: LogIndex, first: LogIndex, tail: LogIndex },
 }

@@ -14,7 +14,7 @@ macro_rules! replacement_steps {
     () => {
         "run 'quorate log-dirs accept-loss FILE' (FILE is this node's configuration), start the node, and replace the voter: \
          'quorate consensus remove-voter NODE', then 'quorate consensus add-voter NODE HOST:PORT'. This needs a majority \
-         of other voters"
+         of other voters: without one, keep the files and run 'quorate consensus recover FILE' instead"
     };
 }
 /// For the end of an error message: replaces a voter whose disk has damaged or lost what was written.
@@ -30,7 +30,7 @@ pub const REPLACE_VOTER: &str = concat!(
 pub fn replace_voter(node: NodeId) -> String {
     format!(
         "replace the voter: 'quorate consensus remove-voter {node}', then 'quorate consensus add-voter {node} HOST:PORT'. \
-         If half of the voters have lost their disks, restart no other node: see 'Loss of the majority' in docs/raft.md"
+         If half of the voters have lost their disks, use 'quorate consensus recover': see docs/recovery.md"
     )
 }
 
