@@ -271,6 +271,15 @@ impl Node {
 
     /// As [`Node::start`], with the binary of another release.
     pub fn start_binary(&mut self, binary: &Path) {
+        self.spawn(binary, &[]);
+    }
+
+    /// As [`Node::start`], with flags of `quorate server`.
+    pub fn start_with_flags(&mut self, flags: &[&str]) {
+        self.spawn(&binary(), flags);
+    }
+
+    fn spawn(&mut self, binary: &Path, flags: &[&str]) {
         let log = fs::OpenOptions::new().create(true).append(true).open(&self.log).expect("the node's log");
         self.log_start = fs::metadata(&self.log).map_or(0, |log| usize::try_from(log.len()).unwrap_or(0));
         let mut command = match &self.namespace {
@@ -284,6 +293,7 @@ impl Node {
         let child = command
             .envs(self.preloaded.iter().map(|library| ("LD_PRELOAD", library)))
             .arg("server")
+            .args(flags)
             .arg(&self.properties)
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("a second handle"))
