@@ -9,9 +9,9 @@ use crate::{
     log_state::LogState,
     proposal::LeaderTerm,
     storage::{
-        Compare, Lease, Op, Revision, Txn, TxnResponse,
+        Compare, Op, Revision, Txn, TxnResponse,
         keys::Keys,
-        records::{LeaderRecord, Tail, Voters, write_entry, write_epoch, write_id},
+        records::{Heartbeat, LeaderRecord, Tail, Voters, write_entry, write_epoch, write_id},
     },
 };
 
@@ -22,9 +22,17 @@ pub(crate) struct Candidate {
     pub(crate) endpoint: String,
     /// Random, so that it identifies the session even after a restore that repeats revisions.
     pub(crate) token: Uuid,
-    pub(crate) lease: Lease,
+    pub(crate) heartbeat: Heartbeat,
     /// `controller.quorum.voters` of this node.
     pub(crate) voters: Voters,
+}
+
+impl Candidate {
+    /// The record of this candidate as the leader of `epoch`.
+    pub(crate) fn leader_record(&self, epoch: Epoch) -> LeaderRecord {
+        let (endpoint, heartbeat) = (self.endpoint.clone(), Some(self.heartbeat));
+        LeaderRecord { node: self.node, epoch, token: self.token, endpoint, heartbeat }
+    }
 }
 
 /// The transaction of a campaign and the leadership that it establishes.
@@ -48,7 +56,7 @@ pub(crate) enum CampaignResult {
 
 impl Campaign {
     /// A campaign for the epoch after the one in `state`. `None` while another node leads, unless the value of the
-    /// leader key is one of `dead_leaders`: then its process has ended and the lease need not expire first. `new_log`
+    /// leader key is one of `dead_leaders`: then that leader has failed and the lease need not expire first. `new_log`
     /// becomes the id of the log if there is none yet.
     pub(crate) fn new(
         keys: &Keys,
@@ -72,8 +80,7 @@ impl Campaign {
             epoch,
             chain: before.link(epoch, b""),
         };
-        let (node, endpoint) = (me.node, me.endpoint.clone());
-        let leader = LeaderRecord { node, epoch, token: me.token, endpoint }.write();
+        let leader = me.leader_record(epoch).write();
         let put = |key, value, lease| Op::Put { key, value, lease };
         let mut compare = vec![
             is_vacant,
@@ -81,7 +88,7 @@ impl Campaign {
             Compare::ModRevision(keys.tail(), state.tail_revision),
         ];
         let mut success = vec![
-            put(keys.leader(), leader.clone(), Some(me.lease)),
+            put(keys.leader(), leader.clone(), Some(me.heartbeat.lease)),
             put(keys.epoch(), write_epoch(epoch), None),
             put(keys.entry(opening.index), write_entry(epoch, opening.chain, b""), None),
             put(keys.tail(), opening.write(), None),
@@ -131,7 +138,8 @@ mod tests {
 
     fn me() -> Candidate {
         let (endpoint, voters) = ("h:1".to_owned(), Voters([(NodeId(1), "h:1".to_owned())].into()));
-        Candidate { node: NodeId(1), endpoint, token: Uuid::from_u128(7), lease: 5, voters }
+        let heartbeat = Heartbeat::new(5, std::time::Duration::from_secs(6));
+        Candidate { node: NodeId(1), endpoint, token: Uuid::from_u128(7), heartbeat, voters }
     }
 
     #[test]
@@ -171,12 +179,7 @@ mod tests {
     #[test]
     fn a_node_campaigns_against_a_dead_leader_and_not_against_a_live_one() {
         let keys = Keys::new("/q", 1);
-        let held = LeaderRecord {
-            node: NodeId(1),
-            epoch: Epoch(1),
-            token: Uuid::from_u128(6),
-            endpoint: "h:1".to_owned(),
-        };
+        let held = LeaderRecord { token: Uuid::from_u128(6), ..me().leader_record(Epoch(1)) };
         let bytes = held.write();
         let state = LogState { leader: Some((held, bytes.clone())), epoch: Epoch(1), ..LogState::default() };
         assert!(Campaign::new(&keys, &state, &me(), [None; 2], LogId([3; 16])).is_none());

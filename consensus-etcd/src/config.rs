@@ -26,7 +26,8 @@ pub struct EtcdConfig {
     pub directory_id: DirectoryId,
     /// The generation of the log, 1 or more. Each generation has its own keys below the prefix.
     pub generation: u64,
-    /// `consensus.etcd.lease.ttl.s`: the time until an unreachable leader loses its leadership; whole seconds, 2 to 60.
+    /// `consensus.etcd.lease.ttl.s`: whole seconds, 2 to 60. A paused or isolated leader is replaced after about a
+    /// quarter of it, at least 1.5 s.
     pub lease_ttl: Duration,
     /// `consensus.etcd.username` and `consensus.etcd.password`.
     pub credentials: Option<Credentials>,

@@ -2,7 +2,7 @@
 //!
 //! Every decision is one etcd transaction. A campaign writes the leader key, the next epoch and the epoch's opening
 //! entry at one revision. A batch of proposals is written only while the leader key has the random token of this
-//! leadership and the tail has not changed. The lease of the leader key makes a failover fast; safety does not depend
+//! leadership and the tail has not changed. The [`lease`] of the leader key makes a failover fast; safety does not depend
 //! on it. A watch only triggers reads: every entry comes from a range read, and is checked for dense indexes and
 //! against the hash chain. So a node detects a restored backup and stops, and an operator decides how the cluster
 //! continues ([`restore`]).
@@ -17,6 +17,7 @@ mod campaign;
 mod compaction;
 mod config;
 mod leader_probe;
+mod lease;
 mod log_state;
 mod options;
 mod ownership;

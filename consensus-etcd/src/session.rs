@@ -7,11 +7,15 @@ use std::{
 };
 
 use bytes::Bytes;
-use parking_lot::Mutex;
+use futures_util::future::OptionFuture;
 use quorate_consensus::{Epoch, Leader, LogId, ProposeError, runtime::Moment};
 
 use crate::{
     campaign::{Campaign, CampaignResult, Candidate},
+    lease::{
+        holder::{self, LeaseEnd},
+        monitor,
+    },
     log_state::LogState,
     proposal::LeaderTerm,
     proposer::{Proposer, ProposerExit},
@@ -19,7 +23,7 @@ use crate::{
     storage::{
         Compare, Lease, Op, Rejection, StoreError, Txn, TxnResponse,
         keys::Keys,
-        records::{CandidateRecord, LeaderRecord},
+        records::{CandidateRecord, Heartbeat, LeaderRecord},
     },
 };
 
@@ -116,8 +120,8 @@ struct LeaseSession<'a> {
     /// The leader key's value that this node's previous process has left.
     previous_leader: Option<&'a Bytes>,
     resignation: Option<Resignation>,
-    /// The send time of the last acknowledged keep-alive.
-    renewed_at: Mutex<Moment>,
+    /// The send time of the request for the lease.
+    granted_at: Moment,
 }
 
 impl<'a> LeaseSession<'a> {
@@ -133,15 +137,15 @@ impl<'a> LeaseSession<'a> {
         if granted_s > ttl_s && !shared.has_logged_ttl.swap(true, Ordering::Relaxed) {
             tracing::warn!(
                 node = %shared.node,
-                "etcd grants leases of {granted_s} s, consensus.etcd.lease.ttl.s is {ttl_s}: the failover from a dead \
-                 leader takes that long; to shorten it, lower etcd's --election-timeout"
+                "etcd grants leases of {granted_s} s, consensus.etcd.lease.ttl.s is {ttl_s}: a failover may take \
+                 that long; to shorten it, lower etcd's --election-timeout"
             );
         }
         shared.note_contact();
         let (node, endpoint) = (shared.node, shared.candidate.endpoint.clone());
         let (token, voters) = (shared.runtime.rng.uuid(), shared.voters.clone());
-        let me = Candidate { node, endpoint, token, lease, voters };
-        let session = Self { shared, me, previous_leader, resignation, renewed_at: Mutex::new(sent_at) };
+        let me = Candidate { node, endpoint, token, heartbeat: Heartbeat::new(lease, shared.ttl), voters };
+        let session = Self { shared, me, previous_leader, resignation, granted_at: sent_at };
         match session.register().await {
             Ok(None) => {
                 shared.note_duplicate_node(None);
@@ -161,7 +165,7 @@ impl<'a> LeaseSession<'a> {
     /// record that is there if it belongs to another log directory.
     async fn register(&self) -> Result<Option<CandidateRecord>, StoreError> {
         let (shared, key) = (self.shared, self.shared.keys.candidate(self.me.node));
-        let (value, lease) = (shared.candidate.write(), Some(self.me.lease));
+        let (value, lease) = (shared.candidate.write(), Some(self.me.heartbeat.lease));
         let mut is_vacant = Compare::ModRevision(key.clone(), 0);
         for _ in 0..REGISTRATION_ATTEMPTS {
             let put = Op::Put { key: key.clone(), value: value.clone(), lease };
@@ -184,7 +188,10 @@ impl<'a> LeaseSession<'a> {
     async fn run(&self) -> SessionEnd {
         tokio::select! { biased;
             () = self.shared.stopping() => SessionEnd::Shutdown,
-            end = self.keep_alive() => end,
+            end = holder::keep_alive(self.shared, self.me.heartbeat, self.granted_at) => match end {
+                LeaseEnd::Expired => SessionEnd::LeaseExpired,
+                LeaseEnd::Timeout => SessionEnd::KeepAliveTimeout,
+            },
             end = self.campaign() => end,
         }
     }
@@ -200,7 +207,7 @@ impl<'a> LeaseSession<'a> {
             shared.announcer.announce(epoch, Leader::Unknown);
         }
         if end != SessionEnd::LeaseExpired && !self.revoke().await {
-            *abandoned = Some(self.me.lease);
+            *abandoned = Some(self.me.heartbeat.lease);
         }
         shared.fence.send_replace(None);
         shared.refresh.notify_one();
@@ -234,7 +241,7 @@ impl<'a> LeaseSession<'a> {
     async fn revoke(&self) -> bool {
         let attempts = async {
             for _ in 0..2 {
-                if self.shared.store.revoke(self.me.lease).await.is_ok() {
+                if self.shared.store.revoke(self.me.heartbeat.lease).await.is_ok() {
                     return true;
                 }
             }
@@ -247,36 +254,7 @@ impl<'a> LeaseSession<'a> {
         tokio::select! { biased; is_revoked = attempts => is_revoked, () = timeout => false }
     }
 
-    /// Renews the lease every third of its TTL. Returns when the lease is lost, or was not renewed for two thirds of
-    /// the TTL, counted from the **send** time of the last acknowledged request on the monotonic clock.
-    async fn keep_alive(&self) -> SessionEnd {
-        let (clock, shared) = (&self.shared.runtime.clock, self.shared);
-        loop {
-            let renewed_at = *self.renewed_at.lock();
-            clock.sleep_until(renewed_at.plus(shared.ttl / 3)).await;
-            let deadline = renewed_at.plus(shared.step_down_timeout());
-            loop {
-                let sent_at = clock.now();
-                if sent_at >= deadline {
-                    return SessionEnd::KeepAliveTimeout;
-                }
-                match clock.timeout(deadline.since(sent_at), shared.store.keep_alive(self.me.lease)).await {
-                    Ok(Ok(())) => {
-                        shared.note_contact();
-                        *self.renewed_at.lock() = sent_at;
-                        break;
-                    }
-                    Ok(Err(StoreError::Rejected(Rejection::LeaseNotFound, _))) => {
-                        return SessionEnd::LeaseExpired;
-                    }
-                    Ok(Err(_)) => clock.sleep(RETRY_INTERVAL).await,
-                    Err(_) => return SessionEnd::KeepAliveTimeout,
-                }
-            }
-        }
-    }
-
-    /// Campaigns whenever there is no leader, and leads after a campaign is won.
+    /// Campaigns whenever there is no working leader, and leads after a campaign is won.
     async fn campaign(&self) -> SessionEnd {
         let (clock, shared) = (&self.shared.runtime.clock, self.shared);
         let mut log_state = shared.log_state.subscribe();
@@ -286,6 +264,7 @@ impl<'a> LeaseSession<'a> {
             tokio::select! { biased; _ = next_epoch => {} () = clock.sleep_until(until) => {} }
         }
         let new_log = LogId(*shared.runtime.rng.uuid().as_bytes());
+        let mut failed_leader = None;
         loop {
             let state = log_state.borrow_and_update().clone();
             let leader = state.as_ref().and_then(|state| state.leader.as_ref());
@@ -293,12 +272,19 @@ impl<'a> LeaseSession<'a> {
                 // A request of an abandoned campaign, whose repetition was rejected, has been carried out late.
                 return SessionEnd::LeadershipLost;
             }
-            let dead_leader = shared.dead_leader();
-            let dead_leaders = [self.previous_leader, dead_leader.as_ref()];
-            let campaign =
-                state.and_then(|state| Campaign::new(&shared.keys, &state, &self.me, dead_leaders, new_log));
+            // A silent leader may recover, so each detection permits one campaign.
+            let failed = failed_leader.take();
+            let dead_leaders = [self.previous_leader, failed.as_ref()];
+            let campaign = state
+                .as_ref()
+                .and_then(|state| Campaign::new(&shared.keys, state, &self.me, dead_leaders, new_log));
             let Some(campaign) = campaign else {
-                let _ = log_state.changed().await;
+                match leader {
+                    Some((record, held)) if failed.as_ref() != Some(held) => {
+                        failed_leader = self.leader_fails(record, held).await.then(|| held.clone());
+                    }
+                    _ => drop(log_state.changed().await),
+                }
                 continue;
             };
             match self.send(&campaign.txn).await {
@@ -314,6 +300,27 @@ impl<'a> LeaseSession<'a> {
                 },
                 Err(Rejection::LeaseNotFound) => return SessionEnd::LeaseExpired,
                 Err(_) => clock.sleep(REJECTED_RETRY_INTERVAL).await,
+            }
+        }
+    }
+
+    /// Waits while a leader works. Returns true when it has failed, and false when the leader key is no longer `held`.
+    async fn leader_fails(&self, leader: &LeaderRecord, held: &Bytes) -> bool {
+        let (shared, mut log_state) = (self.shared, self.shared.log_state.subscribe());
+        let is_dead = || shared.dead_leader().as_ref() == Some(held);
+        let is_held = |state: &LogState| state.leader.as_ref().is_some_and(|(_, value)| value == held);
+        let silent = OptionFuture::from(
+            leader.heartbeat.map(|heartbeat| monitor::heartbeat_stopped(shared, heartbeat)),
+        );
+        tokio::select! { biased;
+            _ = log_state.wait_for(|state| is_dead() || !state.as_deref().is_some_and(is_held)) => is_dead(),
+            Some(()) = silent => {
+                tracing::warn!(
+                    node = %shared.node,
+                    leader = %leader.node,
+                    "the leader has stopped renewing its lease: it is paused or cut off from etcd; this node campaigns"
+                );
+                true
             }
         }
     }
@@ -338,8 +345,8 @@ impl<'a> LeaseSession<'a> {
     async fn lead(&self, log: LogId, term: LeaderTerm) -> SessionEnd {
         let shared = self.shared;
         let (epoch, opened_at) = (term.epoch, term.opened_at);
-        let Candidate { node, endpoint, token, .. } = self.me.clone();
-        shared.leadership_won(log, &term, LeaderRecord { node, epoch, token, endpoint });
+        let Candidate { token, heartbeat, .. } = self.me;
+        shared.leadership_won(log, &term, self.me.leader_record(epoch));
         shared.queue.open(epoch);
         shared.fence.send_replace(Some(Fence { epoch, compare: term.fence(), token }));
         tracing::info!(node = %shared.node, %epoch, %opened_at, "this node leads the metadata log");
@@ -352,6 +359,7 @@ impl<'a> LeaseSession<'a> {
                 ProposerExit::LeadershipLost => SessionEnd::LeadershipLost,
                 ProposerExit::BatchTimeout => SessionEnd::BatchTimeout,
             },
+            never = holder::announce_contact(shared, heartbeat, epoch, opened_at) => match never {},
         }
     }
 

@@ -112,7 +112,7 @@ impl Shared {
     }
 
     /// Time without contact to etcd after which a leader steps down and a follower no longer announces the leader. It
-    /// is shorter than the lease, so that a leader has stepped down when another one is elected.
+    /// is shorter than the lease, so that a leader has stepped down when its key expires.
     pub(crate) fn step_down_timeout(&self) -> Duration {
         self.ttl * 2 / 3
     }

@@ -69,7 +69,7 @@ pub(super) struct SimulatedCluster {
     pub(super) applied: BTreeMap<NodeId, Arc<Mutex<Applied>>>,
     pub(super) oracle: Arc<Mutex<Oracle>>,
     proposals: u64,
-    chunk_bytes: usize,
+    configure: fn(&mut EtcdConfig),
 }
 
 impl Applied {
@@ -82,11 +82,11 @@ impl Applied {
 
 impl SimulatedCluster {
     pub(super) fn new(seed: u64, planted: PlantedBug) -> Self {
-        Self::with_chunks(seed, planted, CHUNK_BYTES)
+        Self::configured(seed, planted, |_| {})
     }
 
-    /// A cluster whose snapshots have chunks of this size.
-    pub(super) fn with_chunks(seed: u64, planted: PlantedBug, chunk_bytes: usize) -> Self {
+    /// A cluster with a change to the configuration of every node.
+    pub(super) fn configured(seed: u64, planted: PlantedBug, configure: fn(&mut EtcdConfig)) -> Self {
         let (clock, rng, tasks) = (Clock::simulated(0).0, Rng::seeded(seed), TaskScope::single_threaded());
         let model = Model::new(clock.clone(), rng.clone(), tasks.clone(), planted);
         let network = SimulatedNetwork::new(clock.clone(), rng.clone(), tasks.clone());
@@ -98,7 +98,7 @@ impl SimulatedCluster {
             nodes: BTreeMap::new(),
             oracle: Arc::default(),
             proposals: 0,
-            chunk_bytes,
+            configure,
             seed,
             clock,
             rng,
@@ -121,7 +121,8 @@ impl SimulatedCluster {
         };
         let endpoints = vec!["model:1".to_owned()];
         let mut config = EtcdConfig::new(id, format!("node-{id}:1"), endpoints, runtime);
-        (config.lease_ttl, config.catch_up_entries, config.chunk_bytes) = (TTL, 20, self.chunk_bytes);
+        (config.lease_ttl, config.catch_up_entries, config.chunk_bytes) = (TTL, 20, CHUNK_BYTES);
+        (self.configure)(&mut config);
         let applied = self.applied.get(&id).unwrap().clone();
         let from = applied.lock().clone();
         let resume = Resume { log_id: from.log, applied: from.index, chain: from.chain };

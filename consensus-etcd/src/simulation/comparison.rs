@@ -272,6 +272,8 @@ impl Comparison {
 
     async fn keep_alive(&self) -> Result<(), String> {
         let (real, modelled) = self.lease();
+        let ages = (self.real.lease_age(real).await, self.modelled.lease_age(modelled).await);
+        self.same("age", ages.0.map(drop), ages.1.map(drop))?;
         self.same("keep-alive", self.real.keep_alive(real).await, self.modelled.keep_alive(modelled).await)
     }
 
@@ -324,7 +326,7 @@ impl Comparison {
         if as_modelled { Ok(()) } else { Err(format!("{what}: {event:?}")) }
     }
 
-    /// A key exists while its lease is kept alive, and is deleted soon after its expiry.
+    /// A key exists while its lease is kept alive, and is deleted soon after its expiry. The lease ages meanwhile.
     async fn check_lease_expiry(&mut self) -> Result<(), String> {
         let failed = |error: StoreError| error.to_string();
         let (real, ttl_s) = self.real.grant(2).await.map_err(failed)?;
@@ -337,16 +339,23 @@ impl Comparison {
         self.real.txn(&put(real)).await.map_err(failed)?;
         self.modelled.txn(&put(modelled)).await.map_err(failed)?;
         let ttl = Duration::from_secs(ttl_s.unsigned_abs());
+        let sent = self.clock.now();
         for (side, lease) in [(Side::Real, real), (Side::Model, modelled)] {
             self.store(side).keep_alive(lease).await.map_err(failed)?;
         }
         let kept = self.clock.now();
         let range = Range { from: key.clone(), ..Range::default() };
-        for side in [Side::Real, Side::Model] {
+        for (side, lease) in [(Side::Real, real), (Side::Model, modelled)] {
             loop {
                 let elapsed = self.clock.now().since(kept);
                 let gone = self.store(side).range(&range).await.map_err(failed)?.kvs.is_empty();
                 let name = if side == Side::Real { "etcd" } else { "the model" };
+                if let Ok(age) = self.store(side).lease_age(lease).await
+                    && elapsed < ttl
+                    && (age.as_secs() < elapsed.as_secs() || age > self.clock.now().since(sent))
+                {
+                    return Err(format!("{name} reports an age of {age:?} after {elapsed:?}"));
+                }
                 match gone {
                     // etcd counts the TTL from a moment before its response.
                     true if self.clock.now().since(kept) + Duration::from_millis(500) < ttl => {

@@ -137,6 +137,10 @@ impl Store for ModelStore {
         self.request(move |model| model.lease(&LeaseRequest::KeepAlive(lease))).await.map(drop)
     }
 
+    async fn lease_age(&self, lease: Lease) -> Result<Duration, StoreError> {
+        self.request(move |model| model.lease_age(lease)).await
+    }
+
     async fn watch(&self, ranges: &[Range], after: Revision) -> Result<Box<dyn Watch>, StoreError> {
         self.request(|_| Ok(())).await?;
         Ok(Box::new(ModelWatch { store: self.clone(), ranges: ranges.to_vec(), after }))

@@ -5,6 +5,8 @@
 #[cfg(test)]
 mod cluster;
 pub mod comparison;
+#[cfg(test)]
+mod failover;
 mod link;
 #[cfg_attr(not(test), expect(dead_code, reason = "only the simulation injects faults"))]
 mod model;

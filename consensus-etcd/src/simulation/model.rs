@@ -74,6 +74,8 @@ pub(super) struct Model {
     state: Mutex<State>,
     pub(super) changed: watch::Sender<Revision>,
     pub(super) down: AtomicBool,
+    /// The server reports the ages of leases, and fails every request that needs a quorum.
+    pub(super) lacks_quorum: AtomicBool,
     /// The number of transactions that have changed a key.
     pub(super) writes: AtomicU64,
     planted: PlantedBug,
@@ -86,7 +88,8 @@ pub(super) struct Model {
 impl Model {
     pub(super) fn new(clock: Clock, rng: Rng, tasks: TaskScope, planted: PlantedBug) -> Arc<Self> {
         let (state, down, writes) = (Mutex::default(), AtomicBool::new(false), AtomicU64::new(0));
-        Arc::new(Self { state, changed: watch::Sender::new(0), down, writes, planted, clock, rng, tasks })
+        let (changed, lacks_quorum) = (watch::Sender::new(0), AtomicBool::new(false));
+        Arc::new(Self { state, changed, down, lacks_quorum, writes, planted, clock, rng, tasks })
     }
 
     /// Ends the expired leases. Called before every operation.
@@ -199,7 +202,15 @@ impl Model {
         }
     }
 
+    fn check_quorum(&self) -> Result<(), StoreError> {
+        if self.lacks_quorum.load(Ordering::Relaxed) {
+            return Err(StoreError::Unknown("no leader".to_owned()));
+        }
+        Ok(())
+    }
+
     pub(super) fn txn(&self, txn: &Txn) -> Result<TxnResponse, StoreError> {
+        self.check_quorum()?;
         let mut state = self.state.lock();
         self.expire(&mut state);
         // etcd accepts deletions above the quota.
@@ -253,6 +264,7 @@ impl Model {
     }
 
     pub(super) fn range(&self, range: &Range) -> Result<RangeResponse, StoreError> {
+        self.check_quorum()?;
         let mut state = self.state.lock();
         self.expire(&mut state);
         if range.revision != 0 && range.revision < state.compacted {
@@ -269,7 +281,15 @@ impl Model {
         Ok(RangeResponse { kvs: find(&keys, range), revision: state.now.revision })
     }
 
+    pub(super) fn lease_age(&self, lease: Lease) -> Result<Duration, StoreError> {
+        let mut state = self.state.lock();
+        self.expire(&mut state);
+        let granted = state.now.leases.get(&lease).ok_or_else(|| rejected(Rejection::LeaseNotFound))?;
+        Ok(Duration::from_secs(self.clock.now().plus(granted.ttl).since(granted.until).as_secs()))
+    }
+
     pub(super) fn lease(&self, request: &LeaseRequest) -> Result<Lease, StoreError> {
+        self.check_quorum()?;
         let mut state = self.state.lock();
         self.expire(&mut state);
         let now = self.clock.now();

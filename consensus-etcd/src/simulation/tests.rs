@@ -3,7 +3,7 @@
 use super::{cluster::SimulatedCluster, model::PlantedBug, snapshots::LARGE_CHUNK_BYTES};
 
 /// A runtime with simulated time.
-fn engine() -> tokio::runtime::Runtime {
+pub(super) fn engine() -> tokio::runtime::Runtime {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     builder.enable_time().start_paused(true).build().unwrap()
 }
@@ -93,7 +93,9 @@ fn a_reader_behind_a_compaction_installs_the_snapshot_and_reports_no_missing_ent
 #[test]
 fn a_large_snapshot_is_written_and_read_chunk_by_chunk() {
     let result = engine().block_on(async {
-        SimulatedCluster::with_chunks(1, PlantedBug::Nothing, LARGE_CHUNK_BYTES).run_large().await
+        SimulatedCluster::configured(1, PlantedBug::Nothing, |config| config.chunk_bytes = LARGE_CHUNK_BYTES)
+            .run_large()
+            .await
     });
     result.unwrap_or_else(|reason| panic!("{reason}"));
 }

@@ -4,6 +4,8 @@
 pub(crate) mod keys;
 pub(crate) mod records;
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use bytes::Bytes;
 use quorate_consensus::{Peer, StoreSpace};
@@ -132,6 +134,8 @@ pub(crate) trait Store: Send + Sync + 'static {
     async fn revoke(&self, lease: Lease) -> Result<(), StoreError>;
     /// Renews a lease.
     async fn keep_alive(&self, lease: Lease) -> Result<(), StoreError>;
+    /// The time since a lease was renewed, rounded down to seconds. From the memory of etcd's leader: not linearizable.
+    async fn lease_age(&self, lease: Lease) -> Result<Duration, StoreError>;
     /// Watches the ranges for changes after the revision `after`.
     async fn watch(&self, ranges: &[Range], after: Revision) -> Result<Box<dyn Watch>, StoreError>;
     /// The configured endpoints and their health.

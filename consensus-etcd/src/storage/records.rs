@@ -4,6 +4,7 @@
 use std::{
     collections::BTreeMap,
     fmt::{self, Write as _},
+    num::NonZeroU8,
 };
 
 use bytes::{BufMut as _, Bytes, BytesMut};
@@ -14,7 +15,7 @@ use quorate_consensus::{
 use thiserror::Error;
 use uuid::Uuid;
 
-use super::{KeyValue, keys::Keys};
+use super::{KeyValue, Lease, keys::Keys};
 
 /// The format of all keys and values of a log. A node rejects a log with a newer format.
 pub(crate) const FORMAT: u64 = 1;
@@ -42,6 +43,16 @@ pub(crate) struct LeaderRecord {
     pub(crate) epoch: Epoch,
     pub(crate) token: Uuid,
     pub(crate) endpoint: String,
+    /// `None` for a leader of a release that renews its lease only every third of the TTL.
+    pub(crate) heartbeat: Option<Heartbeat>,
+}
+
+/// The lease that a leader renews as its heartbeat.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Heartbeat {
+    pub(crate) lease: Lease,
+    /// The age at which the lease is overdue. The leader sets it, because the nodes may have different TTLs.
+    pub(crate) overdue_s: NonZeroU8,
 }
 
 /// The value of a candidate key.
@@ -143,17 +154,22 @@ impl Tail {
 
 impl LeaderRecord {
     pub(crate) fn write(&self) -> Bytes {
-        let Self { node, epoch, token, endpoint } = self;
-        format!("node={node} epoch={epoch} token={} endpoint={endpoint}", token.simple()).into()
+        let Self { node, epoch, token, endpoint, heartbeat } = self;
+        let heartbeat =
+            heartbeat.map(|Heartbeat { lease, overdue_s }| format!(" lease={lease} overdue.s={overdue_s}"));
+        let (token, heartbeat) = (token.simple(), heartbeat.unwrap_or_default());
+        format!("node={node} epoch={epoch} token={token} endpoint={endpoint}{heartbeat}").into()
     }
 
     pub(crate) fn read(kv: &KeyValue) -> Result<Self, Damaged> {
         let fields = Fields::of(kv)?;
+        let heartbeat = fields.number("lease").ok().zip(fields.number("overdue.s").ok());
         Ok(Self {
             node: NodeId(fields.number("node")?),
             epoch: Epoch(fields.number("epoch")?),
             token: Uuid::from_bytes(fields.hex("token")?),
             endpoint: fields.text("endpoint")?.to_owned(),
+            heartbeat: heartbeat.map(|(lease, overdue_s)| Heartbeat { lease, overdue_s }),
         })
     }
 }
@@ -342,9 +358,11 @@ mod tests {
         let chain = Chain([0xab; 16]);
         let tail = Tail { index: LogIndex(7), epoch: Epoch(3), chain };
         assert_eq!(Tail::read(&kv("/q/1/tail", tail.write())), Ok(tail));
-        let leader =
-            LeaderRecord { node: NodeId(0), epoch: Epoch(3), token: Uuid::max(), endpoint: "h:1".to_owned() };
-        assert_eq!(LeaderRecord::read(&kv("/q/1/leader", leader.write())), Ok(leader));
+        for heartbeat in [None, Some(Heartbeat { lease: Lease::MAX, overdue_s: NonZeroU8::MIN })] {
+            let (token, endpoint) = (Uuid::max(), "h:1".to_owned());
+            let leader = LeaderRecord { node: NodeId(0), epoch: Epoch(3), token, endpoint, heartbeat };
+            assert_eq!(LeaderRecord::read(&kv("/q/1/leader", leader.write())), Ok(leader));
+        }
         let snapshot = SnapshotRecord { index: LogIndex(7), epoch: Epoch(3), chain, bytes: 5, chunks: 1 };
         assert_eq!(SnapshotRecord::read(&kv("/q/1/snap", snapshot.write())), Ok(snapshot));
         let (generation, index, base) = (1, LogIndex(7), LogIndex(900));

@@ -17,7 +17,7 @@ const OUT_OF_RANGE: i32 = 11;
 const UNIMPLEMENTED: i32 = 12;
 const UNAUTHENTICATED: i32 = 16;
 
-const LEASE_EXPIRED: &str = "the lease has expired or was revoked";
+pub(super) const LEASE_EXPIRED: &str = "the lease has expired or was revoked";
 
 /// etcd's response to credentials while authentication is disabled.
 pub(super) const AUTH_NOT_ENABLED: &str = "etcdserver: authentication is not enabled";

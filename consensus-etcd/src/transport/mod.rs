@@ -27,7 +27,7 @@ use crate::{
 };
 use connector::Connector;
 use endpoint::{Access, Endpoint};
-use errors::{Failure, Retry, classify, of_cancelled_watch};
+use errors::{Failure, LEASE_EXPIRED, Retry, classify, of_cancelled_watch};
 pub(crate) use probe::probe;
 
 /// The largest response that the client decodes. A larger page is requested again with fewer entries; one entry always
@@ -163,6 +163,17 @@ impl Store for Connection {
         drop(requests);
         self.finish(responses);
         Ok(())
+    }
+
+    async fn lease_age(&self, lease: Lease) -> Result<Duration, StoreError> {
+        let operation = |mut client: Client| async move { client.lease_time_to_live(lease, None).await };
+        let response = self.call(self.lease_timeout, Access::Lease, operation).await?;
+        if response.ttl() < 0 {
+            return Err(StoreError::Rejected(Rejection::LeaseNotFound, LEASE_EXPIRED.to_owned()));
+        }
+        // etcd rounds the remaining time down. After an election it exceeds the granted time.
+        let remaining_s = response.ttl().unsigned_abs() + 1;
+        Ok(Duration::from_secs(response.granted_ttl().unsigned_abs().saturating_sub(remaining_s)))
     }
 
     async fn watch(&self, ranges: &[Range], after: Revision) -> Result<Box<dyn Watch>, StoreError> {

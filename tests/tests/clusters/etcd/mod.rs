@@ -4,6 +4,7 @@
 mod brokers;
 mod common;
 mod diverged;
+mod failover;
 mod faults;
 mod history;
 mod limits;
