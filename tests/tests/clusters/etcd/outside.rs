@@ -86,29 +86,24 @@ pub(super) async fn enable_users(client: &mut Client) {
     client.auth_enable().await.unwrap();
 }
 
-/// Waits until a new token has expired. Each check needs another token, as each use extends its lifetime.
+/// Waits until a new token has expired, and so all earlier ones.
 async fn wait_for_token_expiry(etcd: &EtcdServer) {
-    let mut tokens = Vec::new();
-    for _ in 0..60 {
-        let options = ConnectOptions::new().with_user("broker", "secret");
-        tokens.push(Client::connect([etcd.address()], Some(options)).await.unwrap());
-    }
+    let options = ConnectOptions::new().with_user("broker", "secret");
+    let mut client = Client::connect([etcd.address()], Some(options)).await.unwrap();
     within("a token to expire", async {
-        for mut client in tokens {
-            if client.get("/q/1/tail", None).await.is_err() {
-                return;
-            }
+        while client.get("/q/1/tail", None).await.is_ok() {
             Clock::system().sleep(Duration::from_millis(100)).await;
         }
-        panic!("no token has expired");
     })
     .await;
 }
 
 #[tokio::test]
 async fn wrong_missing_and_insufficient_credentials_are_reported() {
-    // Tokens with a short lifetime, so that several expire during the test.
-    let etcd = EtcdServer::start_with(Release::Current, &["--auth-token-ttl", "1"]);
+    let authority = Certificates::authority();
+    // Several tokens expire during the test. Simple tokens would not, as each keep-alive extends their lifetime.
+    let jwt = format!("jwt,priv-key={},sign-method=ES256,ttl=3s", authority.sign("tokens").key.display());
+    let etcd = EtcdServer::start_with(Release::Current, &["--auth-token", &jwt, "--bcrypt-cost", "4"]);
     let node = with_user(&etcd, 9, "broker", "secret").await;
     node.leads().await;
     node.running.shutdown().await;
@@ -120,7 +115,6 @@ async fn wrong_missing_and_insufficient_credentials_are_reported() {
     let guest = with_user(&etcd, 3, "guest", "secret").await;
     guest.problem("permission denied").await;
     let mut long_lease = config(4, &etcd.address(), "/q");
-    // With a long lease, a token expires between two requests.
     long_lease.lease_ttl = Duration::from_secs(20);
     long_lease.credentials =
         Some(Credentials { username: "broker".to_owned(), password: "secret".to_owned() });
