@@ -25,9 +25,16 @@ pub enum UpgradeStep {
 pub fn next_upgrade_step(image: &Image, controllers: &BTreeMap<NodeId, u32>) -> UpgradeStep {
     let (finalized, latest) = (version::of(image).level(), MetadataVersion::LATEST.level());
     if finalized >= latest {
-        // UpdateFeatures can raise the metadata version alone.
-        let is_complete = version::has_transactions(image);
-        return if is_complete { UpgradeStep::Complete } else { finalize(&[version::TRANSACTION_VERSION]) };
+        // UpdateFeatures and a recovery raise the metadata version alone.
+        let lacks_groups = !image.features.contains_key(version::GROUP_VERSION.0) && supports_groups(image);
+        let missing: Vec<_> = [
+            (lacks_groups, version::GROUP_VERSION),
+            (!version::has_transactions(image), version::TRANSACTION_VERSION),
+        ]
+        .into_iter()
+        .filter_map(|(is_missing, feature)| is_missing.then_some(feature))
+        .collect();
+        return if missing.is_empty() { UpgradeStep::Complete } else { finalize(&missing) };
     }
     let brokers = image.brokers.values().map(|broker| (broker, version::supported_level(&broker.features)));
     let brokers = brokers
@@ -88,6 +95,14 @@ mod tests {
         metadata.accept(*command);
         assert_eq!(metadata.image.features.get("group.version"), Some(&1), "an upgraded cluster has groups");
         assert_eq!(next_upgrade_step(&metadata.image, &controller(0)), UpgradeStep::Complete);
+    }
+
+    #[test]
+    fn the_other_features_follow_a_version_that_was_raised_alone() {
+        let mut image = Image::clone(&TestMetadata::of_initial_version(0, &[]).image);
+        image.features.insert(version::FEATURE.into(), MetadataVersion::LATEST.level());
+        let both = finalize(&[version::GROUP_VERSION, version::TRANSACTION_VERSION]);
+        assert_eq!(next_upgrade_step(&image, &BTreeMap::new()), both);
     }
 
     #[test]
