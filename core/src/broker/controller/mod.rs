@@ -51,6 +51,8 @@ mod quotas_test;
 #[cfg(test)]
 mod security_test;
 #[cfg(test)]
+mod switch_test;
+#[cfg(test)]
 mod testing;
 
 use std::sync::Arc;
