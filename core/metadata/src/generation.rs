@@ -56,16 +56,6 @@ impl Generation {
         Self { losses: self.losses.max(losses(image)).checked_add(1)?, loss: Some(loss), ..self }
             .decide(image)
     }
-
-    /// Returns whether a node with `image` may enter this generation by itself. If it has applied entries that a loss has
-    /// discarded, or was not considered in the recovery, the decision is the operator's.
-    #[must_use]
-    pub fn admits(&self, node: NodeId, image: &Image) -> bool {
-        let has_survived = |loss: &Loss| loss.survivors.contains(&node) && image.index <= loss.origin;
-        image.bootstrap.is_none()
-            || losses(image) >= self.losses
-            || self.loss.as_ref().is_some_and(has_survived)
-    }
 }
 
 impl Image {

@@ -54,15 +54,10 @@ fn a_second_restore_of_an_image_of_the_oldest_version_skips_the_numbers_of_the_f
 }
 
 #[test]
-fn a_node_with_data_from_before_a_loss_is_admitted_only_as_a_survivor() {
-    let mut metadata = TestMetadata::bootstrapped(&[]);
+fn a_switch_inherits_the_latest_loss() {
     let later = switch_after_loss().target;
     assert!(!later.follows_loss());
-    assert!(later.admits(NodeId(1), &metadata.image) && !later.admits(NodeId(2), &metadata.image));
-    assert!(later.admits(NodeId(2), &Image::default()));
-    assert!(later.admits(NodeId(2), &first_image(&metadata.image, &recovery(&metadata.image)).unwrap()));
-    metadata.next_epoch(1);
-    assert!(!later.admits(NodeId(1), &metadata.image), "it is ahead of the origin");
+    assert_eq!(later.loss.unwrap().survivors, [NodeId(1)].into());
 }
 
 #[test]

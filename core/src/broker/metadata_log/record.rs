@@ -77,3 +77,50 @@ impl Position {
         ))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::generation::Loss;
+
+    /// Generation 3 began after a loss at index 10, which node 1 has survived.
+    fn record(number: u64, losses: u64) -> Generation {
+        let loss = Loss { number: 3, origin: LogIndex(10), survivors: [NodeId(1)].into(), ..Loss::default() };
+        Generation {
+            number,
+            losses,
+            loss: (losses > 0).then_some(loss),
+            origin: Some(Origin::default()),
+            ..Generation::default()
+        }
+    }
+
+    fn position(node: i32, record: Option<Generation>) -> Position {
+        let (number, record) = (record.as_ref().map_or(1, |record| record.number), record.map(Arc::new));
+        Position { node: NodeId(node), cluster: Some(Uuid::nil()), number, record, index: LogIndex(10) }
+    }
+
+    #[test]
+    fn only_a_later_decided_generation_of_the_own_cluster_is_followed() {
+        let own = position(1, Some(record(4, 0)));
+        assert!(own.precedes(&record(5, 0)) && own.precedes(&record(3, 1)));
+        assert!(!own.precedes(&record(4, 0)) && !position(1, Some(record(3, 1))).precedes(&record(5, 0)));
+        assert!(!own.precedes(&Generation { origin: None, ..record(5, 0) }));
+        assert!(!own.precedes(&Generation { cluster: Uuid::max(), ..record(5, 0) }));
+    }
+
+    #[test]
+    fn a_node_with_data_from_before_a_loss_is_admitted_only_as_a_survivor() {
+        let is_admitted = |own: Position| own.check_admission(&record(4, 1)).is_ok();
+        assert!(is_admitted(position(1, None)) && !is_admitted(position(2, None)));
+        assert!(!is_admitted(Position { index: LogIndex(11), ..position(1, None) }));
+        assert!(is_admitted(Position { cluster: None, ..position(2, None) }));
+        assert!(
+            is_admitted(position(2, Some(record(3, 1)))) && !is_admitted(position(2, Some(record(3, 0))))
+        );
+        assert!(
+            is_admitted(Position { number: 3, ..position(2, None) }),
+            "it has lost its metadata directory"
+        );
+    }
+}
