@@ -171,7 +171,9 @@ impl ClientRequest<'_> {
         let RequestContext { server, controller, .. } = self.context;
         let epoch = async {
             let index = server.log.consensus.read_barrier().await.ok()?;
-            Some(server.node.image_at(index, self.deadline).await.ok()?.epoch)
+            let image = server.node.image_at(index, self.deadline).await.ok()?;
+            // After a barrier this node may still lead its log, while another controller is active in the next one.
+            image.barrier().is_none().then_some(image.epoch)
         };
         *self.is_confirmed.get_or_init(|| async { epoch.await == Some(controller.epoch) }).await
     }
