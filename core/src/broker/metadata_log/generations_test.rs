@@ -30,16 +30,20 @@ fn dir() -> &'static Path {
 
 /// Three voters and an observer, with the topic `old` in the images on their disks.
 async fn cluster() -> SimulatedCluster {
-    let mut cluster = SimulatedCluster::of_three().await;
-    cluster.start(4).await;
-    cluster.until("the observer is in", |image| live(image) == 4).await;
+    let mut cluster = SimulatedCluster::new(3);
+    cluster.configure = |config| config.timings.image = Duration::from_secs(1);
+    for node in 1..=4 {
+        cluster.start(node).await;
+    }
+    cluster.until("all brokers run", |image| live(image) == 4).await;
     cluster.create(1, "old").await.unwrap();
     settle(&cluster).await;
     cluster
 }
 
+/// Waits until the images are written.
 async fn settle(cluster: &SimulatedCluster) {
-    cluster.clock.sleep(Duration::from_secs(8)).await;
+    cluster.clock.sleep(Duration::from_secs(2)).await;
 }
 
 async fn eventually<T>(cluster: &SimulatedCluster, what: &str, find: impl Fn() -> Option<T>) -> T {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    broker::metadata_log::image_file,
+    broker::{BrokerState, metadata_log::image_file},
     ids::NodeId,
     metadata::{generation::Generation, report::Stage},
     runtime::{read_file, replace_file},
@@ -105,4 +105,27 @@ async fn a_generation_file_that_is_cut_short_or_has_a_flipped_bit_is_rejected() 
             );
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_survivor_whose_registration_was_lost_registers_again() {
+    let mut cluster = cluster().await;
+    cluster.kill(1);
+    cluster.consensus.elect(NodeId(3));
+    cluster.start(1).await;
+    runs_in(&cluster, 1).await;
+    settle(&cluster).await;
+    // Neither survivor applies the registration that the controller confirms.
+    cluster.consensus.hold(NodeId(1));
+    cluster.kill(2);
+    cluster.start(2).await;
+    cluster.consensus.hold(NodeId(2));
+    eventually(&cluster, "registered", || {
+        (*cluster.broker(2).state().borrow() != BrokerState::Starting).then_some(())
+    })
+    .await;
+    [1, 3, 4].into_iter().for_each(|node| cluster.kill(node));
+    recover(&cluster, &[1], &[1, 2]);
+    cluster.start(1).await;
+    runs_in(&cluster, 2).await;
 }

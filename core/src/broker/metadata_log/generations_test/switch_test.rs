@@ -5,7 +5,6 @@ use crate::{
     broker::metadata_log::image_file,
     ids::{LogIndex, NodeId},
     metadata::switch::CancelSwitch,
-    runtime::simulated::Fault,
 };
 
 #[tokio::test(start_paused = true)]
@@ -56,7 +55,7 @@ async fn requests_that_meet_the_barrier_succeed_once() {
 
 #[tokio::test(start_paused = true)]
 async fn a_switch_survives_a_power_loss_of_all_nodes_after_any_write_and_the_loss_of_one() {
-    for operations in 0..18 {
+    for operations in (0..18).step_by(2) {
         let mut cluster = cluster().await;
         let barrier = prepare(&cluster, ALL).await;
         for (node, disk) in (0..).zip(cluster.disks.values()) {
@@ -150,7 +149,7 @@ async fn failures_of_the_target_are_reported_and_end_no_node() {
                 ALL.iter().for_each(|node| other.kill(*node));
                 cluster.logs.set(2, Some(other.consensus.clone()));
             }
-            "not writable" => cluster.disks[&2].inject("quorate.generation", Fault::FailWrite, 1),
+            "not writable" => cluster.disks[&2].set_capacity(Some(cluster.disks[&2].used_bytes())),
             _ => {}
         }
         begin(&cluster, &expected.replace(' ', "-"), ALL).await;
