@@ -33,7 +33,7 @@ pub struct BrokerConfig {
     pub log_dirs: Vec<PathBuf>,
     /// `metadata.log.dir`, which contains the durable image.
     pub metadata_dir: PathBuf,
-    /// Name of the consensus backend, recorded in `meta.properties`.
+    /// Name of the consensus backend at the start. The record of a generation has precedence.
     pub backend: String,
     /// Metadata of a new cluster, if this node bootstraps it.
     pub bootstrap: ClusterDefaults,

@@ -114,7 +114,10 @@ pub fn voter_id(runtime: &Runtime, metadata_dir: &Path, first: DirectoryId) -> i
         }
     }
     // The directory of the votes exists before the backend starts, so that it is private before it has a file.
-    create_dir_durably(disk, &metadata_dir.join(CONSENSUS_DIR))?;
+    let dir = metadata_dir.join(CONSENSUS_DIR);
+    create_dir_durably(disk, &dir)?;
+    // A volume may have no modes. Each start tries again, and warns.
+    let _ = disk.make_private(&dir);
     replace_file(disk, &path, format!("{first}\n").as_bytes())?;
     Ok(first)
 }

@@ -341,3 +341,12 @@ async fn a_start_completes_an_interrupted_step_into_a_generation() {
     assert!(dirs.iter().all(|dir| dir.generation == 3 && !dir.has_had_backend("openraft")));
     assert!(dirs[1].has_had_backend("raftrs"));
 }
+
+#[tokio::test]
+async fn a_node_that_becomes_a_voter_while_it_runs_has_a_private_directory() {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    let Machine { runtime, root } = Machine::new();
+    voter_id(&runtime, root.path(), DirectoryId::default()).unwrap();
+    assert_eq!(root.path().join(CONSENSUS_DIR).metadata().unwrap().permissions().mode() & 0o077, 0);
+}
