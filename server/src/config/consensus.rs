@@ -101,6 +101,25 @@ mod tests {
     }
 
     #[test]
+    fn a_random_key_of_one_backend_is_rejected_or_leaves_the_others_unchanged() {
+        const PARTS: [&str; 9] =
+            [".", ".", "a", "é", "*", ".backend.b", ".etcd.prefix", ".plugin.", ".peers"];
+        let rng = quorate_consensus::runtime::Rng::seeded(1);
+        for _ in 0..200 {
+            let rest: String =
+                (0..rng.below(4)).map(|_| PARTS[usize::try_from(rng.below(9)).unwrap()]).collect();
+            if let Ok(config) = read(&format!("{NAMED}a=etcd\n{NAMED}b=etcd\n{NAMED}a{rest}=raftrs")) {
+                assert_eq!(
+                    config.resolve("b"),
+                    ConsensusConfig { name: "etcd".into(), options: [].into() },
+                    "{rest}"
+                );
+                assert!(config.resolve("a").options.keys().all(|key| !key.starts_with(NAMED)), "{rest}");
+            }
+        }
+    }
+
+    #[test]
     fn a_named_backend_inherits_overrides_and_removes_options() {
         let text = "consensus.etcd.endpoints=a:1\nconsensus.etcd.prefix=/p\nconsensus.etcd.username=u\n\
             consensus.backend.b=etcd\nconsensus.backend.b.etcd.endpoints=b:1\nconsensus.backend.b.etcd.username=\n\

@@ -73,6 +73,10 @@ impl Exporter {
             image: broker.image_arc(),
             leader,
             status: broker.consensus().map(|consensus| consensus.status()),
+            base_index: broker
+                .generation_report()
+                .and_then(|report| report.generation)
+                .map_or(0, |record| record.base.index),
             log_cleaner: broker.log_cleaner_status(),
             replicas: broker.partitions.metrics(),
             disks: broker.disk_space(),

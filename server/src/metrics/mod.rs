@@ -56,6 +56,8 @@ struct Sample {
     leader: LeaderStatus,
     /// The status of the consensus backend; `None` before its start.
     status: Option<Status>,
+    /// The index after which the log of the node's generation begins. Until the adoption, the image is far before it.
+    base_index: u64,
     log_cleaner: CleanerStatus,
     replicas: ReplicaMetrics,
     /// The log directories with free and total bytes.
@@ -286,7 +288,7 @@ impl Page {
             (
                 "apply_lag",
                 "Committed entries that are not applied yet",
-                wide(committed.saturating_sub(image.index.0)),
+                wide(committed.saturating_sub(image.index.0.max(self.sample.base_index))),
             ),
             (
                 "silent_peers",
@@ -367,6 +369,14 @@ mod tests {
         let replicas = ReplicaMetrics { topics: vec![("t".into(), traffic)], ..ReplicaMetrics::default() };
         let disks = vec![("/data".into(), Some((5, 10)))];
         Sample { node: NodeId(1), image: Arc::new(image), leader, replicas, disks, ..Sample::default() }
+    }
+
+    #[test]
+    fn the_gap_between_generations_is_no_lag() {
+        let status = Some(Status { committed: LogIndex(1003), ..Status::default() });
+        let sample = Sample { status, base_index: 1000, ..sample(1) };
+        let page = render(&PartitionCounter::default(), sample, Format::OpenMetrics).unwrap();
+        assert!(page.contains("quorate_consensus_apply_lag 3\n"), "{page}");
     }
 
     #[test]
