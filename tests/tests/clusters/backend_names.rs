@@ -42,7 +42,9 @@ fn nodes_follow_the_recorded_backend_and_start_no_second_cluster() {
     wait_page(&mut cluster, 1, "/metrics", r#"quorate_consensus_switch_step{step="adopted"} 1"#);
     let meta = cluster.node(1).data().join("meta.properties");
     wait_for("meta.properties", TIMEOUT, || fs::read_to_string(&meta).ok()?.find("quorate.consensus=etcd"));
-    cluster.ids().into_iter().for_each(|id| cluster.node(id).kill());
+    // Node 2 leaves the ISR, so that it may return without its records.
+    assert_eq!(cluster.node(2).terminate(), Some(0));
+    cluster.node(1).kill();
 
     assert_rejected(&mut cluster, |text| text.replace(&east, ""), "set consensus.backend.east=etcd");
     assert_rejected(&mut cluster, |text| text.replace("=raftrs", "=openraft"), "quorate consensus switch");
