@@ -4,6 +4,7 @@ use super::*;
 use crate::{
     broker::metadata_log::image_file,
     ids::{LogIndex, NodeId},
+    log::parse_partition_dir_name,
     metadata::switch::CancelSwitch,
 };
 
@@ -30,6 +31,9 @@ async fn a_switch_waits_for_no_timer_fences_no_broker_and_leaves_no_task() {
                 (vec![number], Some(number))
             );
         }
+        let mut files = cluster.broker(4).runtime.disk.list(dir()).unwrap();
+        files.retain(|name| name.contains("observer"));
+        assert!(files.len() == 1 && parse_partition_dir_name(&files[0]).is_none(), "{files:?}");
         counts.push(tasks());
     }
     // A node that becomes the controller keeps its last connections.

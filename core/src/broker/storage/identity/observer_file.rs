@@ -1,6 +1,6 @@
 //! The file `quorate.observer`, which lists the last known voters. It exists while this node observes: the image
 //! beside it may then be ahead of the log of the node's own backend. A generation with a record has its own file,
-//! `quorate.observer-NUMBER`.
+//! `quorate.observer.NUMBER`: with a hyphen, it would have the name of a partition's directory.
 
 use std::{
     collections::BTreeMap,
@@ -24,7 +24,7 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 pub(crate) type Voters = BTreeMap<NodeId, String>;
 
 pub(crate) fn path(dir: &Path, generation: Option<&Generation>) -> PathBuf {
-    dir.join(generation.map_or(NAME.to_owned(), |generation| format!("{NAME}-{}", generation.number)))
+    dir.join(generation.map_or(NAME.to_owned(), |generation| format!("{NAME}.{}", generation.number)))
 }
 
 /// Reads the voters in the file; `None` if it does not exist.
@@ -77,7 +77,7 @@ pub(super) fn record_observing(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
 pub(crate) fn remove(disk: &dyn Disk, dir: &Path, numbers: &Range<u64>) -> io::Result<()> {
     let number = |name: &str| match name.strip_prefix(NAME)? {
         "" => Some(1),
-        suffix => suffix.strip_prefix('-')?.parse().ok(),
+        suffix => suffix.strip_prefix('.')?.parse().ok(),
     };
     let mut names = disk.list(dir)?;
     names.retain(|name| number(name).is_some_and(|number| numbers.contains(&number)));
