@@ -76,11 +76,14 @@ async fn announce_leaders<T>(log: &MetadataLog) -> T {
 
 /// Reads the log of the current generation to its end. Cancel safe.
 async fn read(log: &MetadataLog, store: &mpsc::Sender<ToStore>) -> LogEnd {
-    let Some((backend, _)) = log.current.backend() else { return pending().await };
-    let Some(record) = log.current.record().filter(|_| !log.has_adopted()) else {
+    let record = log.current.record();
+    let Some(backend) = log.current.backends.find(record.as_ref().map(|record| record.id)) else {
+        return pending().await;
+    };
+    let Some(record) = record.filter(|_| !log.has_adopted()) else {
         return applier::run(log, store).await;
     };
-    let new_log = NewLog { log, record: &record, backend: &*backend, progress: &log.adoption };
+    let new_log = NewLog { log, record: &record, backend: &backend, progress: &log.adoption };
     let Adopted { image, is_first } = match new_log.adopt().await {
         Ok(adopted) => adopted,
         Err(end) => return end,

@@ -4,12 +4,13 @@
 use std::{future::pending, sync::Arc, time::Duration};
 
 use futures_util::StreamExt as _;
-use quorate_consensus::{Committed, ConsensusHandle, Leader, LeaderEvent};
+use quorate_consensus::{Committed, Leader, LeaderEvent, LogId};
 
 use super::{
     MetadataLog,
     applier::{self, LogEnd},
     discovery, propose, record,
+    running_backends::Backend,
 };
 use crate::{
     ids::{Epoch, LogIndex},
@@ -29,7 +30,7 @@ const COPY_RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
 pub(super) struct NewLog<'a> {
     pub(super) log: &'a MetadataLog,
     pub(super) record: &'a Generation,
-    pub(super) backend: &'a dyn ConsensusHandle,
+    pub(super) backend: &'a Backend,
     pub(super) progress: &'a watch::Sender<CopyProgress>,
 }
 
@@ -52,53 +53,60 @@ impl NewLog<'_> {
     /// Returns once the log has its first image. Cancel safe.
     pub(super) async fn adopt(&self) -> Result<Adopted, LogEnd> {
         self.progress.send_replace(CopyProgress::default());
-        tokio::select! { biased;
-            adopted = self.read() => adopted,
-            () = self.follow_leaders() => Err(LogEnd::of(self.backend)),
-        }
+        let mut reader = self.backend.reader.lock().await;
+        let adopted = tokio::select! { biased;
+            adopted = self.read(&mut reader) => adopted,
+            () = self.follow_leaders() => Err(LogEnd::of(&*self.backend.handle)),
+        };
+        *reader = None;
+        adopted
     }
 
-    async fn read(&self) -> Result<Adopted, LogEnd> {
-        let (mut committed, mut reader) = (self.backend.committed(LogIndex(0)), None);
+    async fn read(&self, reader: &mut Option<Reader>) -> Result<Adopted, LogEnd> {
+        if let Some(reader) = reader {
+            self.checked_log_id().map_err(LogEnd::Failed)?;
+            self.record_progress(reader);
+        }
+        let mut committed = self.backend.handle.committed(reader.as_ref().map_or(LogIndex(0), Reader::index));
         while let Some(item) = committed.next().await {
-            let reader = match &mut reader {
-                Some(reader) => reader,
-                None => reader.insert(self.reader().map_err(LogEnd::Failed)?),
-            };
+            let log_id = self.checked_log_id().map_err(LogEnd::Failed)?;
+            let reader = reader.get_or_insert_with(|| Reader::new(self.record, log_id));
             let (state, is_first) = match item {
                 Committed::Entry { index, epoch, data } => (reader.push(index, epoch, &data), true),
                 Committed::Snapshot(snapshot) => {
                     let Some(image) =
                         applier::read_snapshot(&self.log.node, snapshot).await.map_err(LogEnd::Failed)?
                     else {
-                        committed = self.backend.committed(reader.index());
+                        committed = self.backend.handle.committed(reader.index());
                         continue;
                     };
                     (reader.push_snapshot(image), false)
                 }
             };
-            let is_rehearsed = match state {
-                LogState::Empty | LogState::Claimed => false,
-                LogState::Rehearsed => true,
+            match state {
+                LogState::Empty | LogState::Claimed | LogState::Rehearsed => self.record_progress(reader),
                 LogState::Adopted(image) => return Ok(Adopted { image: image.clone(), is_first }),
                 LogState::Unusable(reason) => return Err(LogEnd::Failed(reason.to_string())),
-            };
-            self.progress.send_modify(|progress| {
-                progress.read = reader.index();
-                progress.is_rehearsed = is_rehearsed;
-            });
+            }
             // The entries are large, and the engines on this thread must not miss their heartbeats.
             tokio::task::yield_now().await;
         }
-        Err(LogEnd::of(self.backend))
+        Err(LogEnd::of(&*self.backend.handle))
+    }
+
+    fn record_progress(&self, reader: &Reader) {
+        self.progress.send_modify(|progress| {
+            progress.read = reader.index();
+            progress.is_rehearsed = matches!(reader.state(), LogState::Rehearsed);
+        });
     }
 
     /// Rejects a log that has replaced the generation's own: a copy into it would start a second history.
-    fn reader(&self) -> Result<Reader, String> {
-        let found = self.backend.status().log_id.ok_or(applier::NO_LOG_ID)?;
+    fn checked_log_id(&self) -> Result<LogId, String> {
+        let found = self.backend.handle.status().log_id.ok_or(applier::NO_LOG_ID)?;
         let Generation { number, backend, log_id, .. } = self.record;
         match log_id.filter(|recorded| *recorded != found) {
-            None => Ok(Reader::new(self.record, found)),
+            None => Ok(found),
             Some(recorded) => Err(format!(
                 "generation {number} has the metadata log {recorded}, but {backend} has the log {found}: correct the backend's \
                  configuration, or, if its data is lost, run 'quorate consensus recover FILE' (FILE is a controller's configuration)"
@@ -108,7 +116,7 @@ impl NewLog<'_> {
 
     /// Copies whenever this node leads, until the backend stops.
     async fn follow_leaders(&self) {
-        let mut events = self.backend.leader_events();
+        let mut events = self.backend.handle.leader_events();
         let mut next = events.next().await;
         while let Some(LeaderEvent { epoch, leader, .. }) = next {
             let lead = async {
@@ -141,8 +149,9 @@ impl NewLog<'_> {
 
     async fn copy(&self, epoch: Epoch) -> Result<(), String> {
         let (image, mut last) = (self.image().await?, LogIndex(0));
-        for entry in adoption::entries(self.record, image, self.backend.status().max_entry_bytes) {
-            let appended = propose::append(self.backend, &self.log.node.runtime.clock, epoch, entry).await;
+        for entry in adoption::entries(self.record, image, self.backend.handle.status().max_entry_bytes) {
+            let appended =
+                propose::append(&*self.backend.handle, &self.log.node.runtime.clock, epoch, entry).await;
             last = appended.map_err(|error| {
                 format!("the metadata was not copied to {}: {error}", self.record.backend)
             })?;

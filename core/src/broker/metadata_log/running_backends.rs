@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{backends::Backends, snapshot_chunks::SnapshotChunks};
 use crate::{
-    metadata::generation::Generation,
+    metadata::{adoption::Reader, generation::Generation},
     runtime::{Runtime, TaskScope},
 };
 
@@ -25,6 +25,8 @@ pub(super) struct Backend {
     pub(super) handle: Arc<dyn ConsensusHandle>,
     /// The snapshot that observers are fetching.
     pub(super) observer_snapshot: Mutex<Option<Arc<SnapshotChunks>>>,
+    /// Outlives the preparation of a switch, so that the rehearsal is not read again within its pause.
+    pub(super) reader: tokio::sync::Mutex<Option<Reader>>,
     tasks: TaskScope,
 }
 
@@ -98,7 +100,13 @@ impl RunningBackends {
             Err(message) => Err(StartError::Config(message)),
         };
         let handle = started.inspect_err(|_| tasks.kill())?;
-        let backend = Arc::new(Backend { record, handle, observer_snapshot: Mutex::default(), tasks });
+        let backend = Arc::new(Backend {
+            record,
+            handle,
+            observer_snapshot: Mutex::default(),
+            reader: None.into(),
+            tasks,
+        });
         self.running.lock().push(backend.clone());
         Ok(backend)
     }

@@ -134,8 +134,7 @@ async fn rehearse(log: &MetadataLog, target: &Target, backend: &Backend) {
     if let Err(error) = log.in_directory(move |disk, dir| generation_file::probe(disk, dir, &record)).await {
         return target.fail(format!("{} is not writable: {error}", log.node.config.metadata_dir.display()));
     }
-    let new_log =
-        NewLog { log, record: &target.record, backend: &*backend.handle, progress: &target.progress };
+    let new_log = NewLog { log, record: &target.record, backend, progress: &target.progress };
     // An adoption means that this node has yet to read the barrier.
     if let Err(LogEnd::Failed(reason)) = new_log.adopt().await {
         target.fail(reason);
