@@ -9,7 +9,7 @@ use quorate_consensus::{
 use uuid::Uuid;
 
 use super::{
-    link::ModelStore,
+    link::{Link, ModelStore},
     model::{Model, PlantedBug},
 };
 use crate::{
@@ -35,7 +35,8 @@ impl Prefix {
         let runtime = Runtime { tasks: self.runtime.tasks.child(), ..self.runtime.clone() };
         let mut config = EtcdConfig::new(NodeId(1), endpoint.to_owned(), Vec::new(), runtime);
         config.voters.insert(NodeId(1), endpoint.to_owned());
-        let store = ModelStore { model: self.model.clone(), link: Arc::default() };
+        let link = Arc::new(Link { delay_ms: 4.into(), ..Link::default() });
+        let store = ModelStore { model: self.model.clone(), link };
         start(&config, continuation, Resume::default(), Arc::new(store))
     }
 
@@ -99,11 +100,13 @@ async fn a_new_node_reads_the_first_log_until_the_cluster_has_given_up_a_log() {
 async fn one_of_a_bootstrap_and_a_concurrent_claim_gets_the_prefix() {
     for seed in 0..40 {
         let prefix = Prefix::new(seed);
-        let new = prefix.start("b:1", None);
-        prefix.runtime.clock.sleep(Duration::from_millis(seed)).await;
-        let continued = prefix.run(Some(generation(Uuid::max(), 2))).await;
+        let start = async |endpoint, continuation, delay_ms| {
+            prefix.runtime.clock.sleep(Duration::from_millis(delay_ms)).await;
+            prefix.outcome(prefix.start(endpoint, continuation)).await
+        };
+        let (_, continued) =
+            tokio::join!(start("b:1", None, 20), start("a:1", Some(generation(Uuid::max(), 2)), seed));
         let is_bootstrapped = prefix.model.mod_revision("/quorate/default/1/id") > 0;
         assert_ne!(continued.log_id.is_some(), is_bootstrapped, "seed {seed}");
-        new.shutdown().await;
     }
 }
