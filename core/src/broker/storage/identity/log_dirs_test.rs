@@ -327,6 +327,7 @@ async fn a_start_completes_an_interrupted_step_into_a_generation() {
 
     let (machine, cluster) = (Machine::new(), Uuid::from_u128(7));
     let mut dirs = machine.open(&["a", "b"], 1, "raftrs").unwrap();
+    dirs.iter_mut().for_each(|dir| dir.join(&RealDisk, cluster, 1).unwrap());
     dirs[0].enter(&RealDisk, cluster, 3, "etcd").unwrap();
     let paths = ["a", "b", "c"].map(|name| machine.root.path().join(name));
     let mut dirs = open_any_backend(&machine.runtime, (&paths, &paths[0]), NodeId(1), "openraft").unwrap();
