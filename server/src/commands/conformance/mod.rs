@@ -85,8 +85,8 @@ fn parallel(args: &ConformanceArgs) -> usize {
 
 fn finish(args: &ConformanceArgs, report: &SuiteReport, work_dir: WorkDir) -> Result<(), Failure> {
     quorate_client::terminal::output::write_unescaped(report.text(std::io::stdout().is_terminal()));
-    if let Some(path) = &args.json {
-        let text = format!("{:#}\n", report.json());
+    let json = args.json.iter().map(|path| (path, format!("{:#}\n", report.json())));
+    for (path, text) in json.chain(args.junit.iter().map(|path| (path, report.junit()))) {
         fs::write(path, text).map_err(|error| Failure::Failed(format!("{}: {error}", path.display())))?;
     }
     match report.counts().failed {

@@ -1,4 +1,6 @@
-//! The report of a run, as text and as JSON.
+//! The report of a run, as text, JSON and JUnit XML.
+
+mod junit;
 
 use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
 
@@ -170,14 +172,15 @@ impl SuiteReport {
                          \"lacks\": {{\"{capability}\": \"why\"}}"
                     )?;
                 }
-                writeln!(
-                    to,
-                    "  again: {} --case {name} --nodes {nodes} --seed {}\n",
-                    self.command_line, self.seed
-                )?;
+                writeln!(to, "  again: {}\n", self.command_line_of(case_report))?;
             }
         }
         Ok(())
+    }
+
+    /// The command line that repeats one case.
+    fn command_line_of(&self, CaseReport { name, nodes, .. }: &CaseReport) -> String {
+        format!("{} --case {name} --nodes {nodes} --seed {}", self.command_line, self.seed)
     }
 
     /// The report in JSON.
@@ -252,7 +255,7 @@ mod tests {
         CaseReport { group, name, nodes, result, used_capabilities, took: Duration::from_millis(1500) }
     }
 
-    fn report() -> SuiteReport {
+    pub(super) fn report() -> SuiteReport {
         SuiteReport {
             backend: "toy".to_owned(),
             full: false,
