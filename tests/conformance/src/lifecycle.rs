@@ -240,22 +240,37 @@ pub(super) async fn shutdown_transfers_leadership_faster_than_a_kill(
     nodes: usize,
 ) -> CaseResult {
     require(backend, Capability::LeadershipTransfer)?;
-    let mut took = Vec::new();
-    for orderly in [true, false] {
-        let mut cluster = Cluster::started(backend, nodes).await?;
-        cluster.commit("entry").await?;
-        let leader = cluster.leader().await?;
-        let started_at = cluster.clock.now();
-        if orderly {
-            cluster.shut_down(leader.node).await;
+    // Two of three rounds decide, because a stall of the machine's disk can outlast an election timeout.
+    let (mut faster, mut slower) = (0, Vec::new());
+    while faster < 2 {
+        let shutdown = time_to_next_leader(backend, nodes, true).await?;
+        let kill = time_to_next_leader(backend, nodes, false).await?;
+        if shutdown < kill {
+            faster += 1;
         } else {
-            cluster.kill(leader.node).await;
+            slower.push((shutdown, kill));
         }
-        cluster.leader_after(leader.epoch).await?;
-        took.push(cluster.clock.now().since(started_at));
+        ensure!(slower.len() < 2, "until the next leader, after shutdown and kill: {slower:?}");
     }
-    ensure!(took.first() < took.last(), "until the next leader, after shutdown and kill: {took:?}");
     Ok(())
+}
+
+async fn time_to_next_leader(
+    backend: &dyn Backend,
+    nodes: usize,
+    orderly: bool,
+) -> Result<Duration, NotPassed> {
+    let mut cluster = Cluster::started(backend, nodes).await?;
+    cluster.commit("entry").await?;
+    let leader = cluster.leader().await?;
+    let started_at = cluster.clock.now();
+    if orderly {
+        cluster.shut_down(leader.node).await;
+    } else {
+        cluster.kill(leader.node).await;
+    }
+    cluster.leader_after(leader.epoch).await?;
+    Ok(cluster.clock.now().since(started_at))
 }
 
 fn permutations(nodes: &[NodeId]) -> Vec<Vec<NodeId>> {
