@@ -68,11 +68,17 @@ mod mutants {
         compacts_once: CompactsOnce => compact_behind_newer_is_idempotent, compact_keeps_entries_after_the_snapshot;
         leads_alone: LeadsAlone => no_leader_before_a_quorum_has_started, initialisation_waits_for_leader_event, new_nodes_start_in_every_order_with_any_one_missing, one_leader_per_epoch;
         falling_epoch: FallingEpoch => epoch_never_decreases_along_the_log;
-        alters_data: AltersData => committed_is_dense_ordered_identical_everywhere, proposed_then_read_everywhere, unknown_is_resolved_by_reading, acked_survives_kill_of_all, resume_after_applied_repeats_nothing, restarted_node_gets_snapshot, add_learner_then_promote, change_during_partition, flapping_link, kill_during_snapshot_install_is_all_or_nothing, random_faults_then_heal, snapshot_survives_kill_of_all;
-        alters_snapshot: AltersSnapshot => late_reader_gets_snapshot_then_tail, restarted_node_gets_snapshot, kill_during_snapshot_install_is_all_or_nothing, snapshot_survives_kill_of_all;
+        alters_data: AltersData => committed_is_dense_ordered_identical_everywhere, proposed_then_read_everywhere, unknown_is_resolved_by_reading, acked_survives_kill_of_all, resume_after_applied_repeats_nothing, restarted_node_gets_snapshot, add_learner_then_promote, change_during_partition, flapping_link, kill_during_snapshot_install_is_all_or_nothing, random_faults_then_heal, snapshot_survives_kill_of_all, burst_of_largest_entries_is_read_everywhere, first_snapshot_reaches_a_late_node, new_log_is_empty_and_has_its_own_id, two_logs_run_and_end_independently;
+        alters_snapshot: AltersSnapshot => late_reader_gets_snapshot_then_tail, restarted_node_gets_snapshot, kill_during_snapshot_install_is_all_or_nothing, snapshot_survives_kill_of_all, first_snapshot_reaches_a_late_node;
         ignores_changes: IgnoresChanges => add_learner_then_promote, removed_leader_is_replaced, same_change_twice_is_one, change_during_partition;
         removed_disturbs: RemovedDisturbs => removed_node_does_not_disrupt_the_leader;
         silence_holds_up: SilenceHoldsUp => silent_peer_does_not_block_commits;
+        mixes_logs: MixesLogs => two_logs_run_and_end_independently, new_log_is_empty_and_has_its_own_id;
+        log_id_of_node: LogIdOfNode => new_log_is_empty_and_has_its_own_id, first_snapshot_reaches_a_late_node, new_nodes_start_in_every_order_with_any_one_missing;
+        shutdown_stops_all: ShutdownStopsAll => two_logs_run_and_end_independently;
+        shutdown_awaits_leader: ShutdownAwaitsLeader => shutdown_of_a_new_log_needs_no_quorum;
+        limits_batch: LimitsBatch => burst_of_largest_entries_is_read_everywhere, first_snapshot_reaches_a_late_node;
+        snapshot_awaits_entry: SnapshotAwaitsEntry => first_snapshot_reaches_a_late_node;
     }
 
     fn found_out_by(mutation: Mutation, cases: &[&str]) {
@@ -95,6 +101,14 @@ mod mutants {
             let result = run(name, &Mutant::new(Mutation::NeverAnnounces));
             assert!(matches!(result, Err(NotPassed::Failed(_))), "{name}");
         }
+    }
+
+    /// All logs of the memory backend have the same id, which only a simulated backend may do.
+    #[test]
+    fn constant_log_id() {
+        let backend = MemoryBackend { simulated: false, ..MemoryBackend::instant() };
+        let result = run("new_log_is_empty_and_has_its_own_id", &backend);
+        assert!(result.unwrap_err().to_string().contains("two logs have the id"));
     }
 
     #[test]

@@ -75,7 +75,9 @@ const WITHOUT_EXTERNAL: [&str; 3] = [
 const WITH_MEMBERSHIP: &str = "external_voters_do_not_change";
 
 /// Skipped by built-in backends.
-const OF_LIBRARIES: [&str; 4] = [
+const OF_LIBRARIES: [&str; 6] = [
+    "two_logs_share_a_process",
+    "ended_node_releases_its_files_and_ports",
     "destroy_without_shutdown_is_a_crash",
     "process_survives_the_end_of_its_nodes",
     "nodes_share_a_process",
@@ -238,6 +240,12 @@ fn the_report_names_the_rule_that_a_plugin_violates() {
             "completed shutdown before next_leader",
         ),
         ("be alone", "nodes_share_a_process", "there is a node already"),
+        ("be alone", "two_logs_share_a_process", "there is a node already"),
+        (
+            "leak socket",
+            "ended_node_releases_its_files_and_ports",
+            "still open after shutdown and destroy: {\"socket:",
+        ),
         ("trip", "options_hold_any_text", "panicked in create"),
         ("refuse silently", "options_hold_any_text", "rejected its configuration without a reason"),
         ("nothing", "bad_config_fails_in_construct", "panicked in create"),
@@ -250,12 +258,32 @@ fn the_report_names_the_rule_that_a_plugin_violates() {
         assert!(text.contains(expected), "'{does}' in {case}:\n{text}");
     }
     for case in [
+        "ended_node_releases_its_files_and_ports",
         "process_survives_the_end_of_its_nodes",
         "options_hold_any_text",
         "shutdown_ends_streams_and_is_idempotent",
     ] {
         assert_eq!(failure(&library, "nothing", case), None);
     }
+}
+
+#[test]
+fn a_failed_run_writes_junit_xml_that_a_parser_reads() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let library = build_fixture(folder.path(), "hostile", &[]);
+    let config = json!({ "options": { "does": "be alone" }, "lacks": { "cut": "<\"&\u{1}]]>" } });
+    let (config, xml) = (write_config(folder.path(), &config), folder.path().join("report.xml"));
+    let mut suite = Command::new(binary());
+    suite.args(["conformance", "--config", &config, "--nodes", "3", "--plugin"]).arg(library);
+    suite.args(["--case", "nodes_share_a_process", "--case", "deposed_leader_is_fenced"]);
+    let out = suite.arg("--keep").arg(folder.path()).arg("--junit").arg(&xml).output().expect("quorate runs");
+    assert_eq!(out.status.code(), Some(1));
+    let script = "import sys, xml.etree.ElementTree as tree\n\
+                  for result in tree.parse(sys.argv[1]).findall('*/testcase/*'): print(result.tag, result.get('message'))";
+    let parsed = Command::new("python3").args(["-c", script]).arg(&xml).output().expect("Python runs");
+    let text = String::from_utf8_lossy(&parsed.stdout);
+    assert!(text.starts_with("skipped cut: <\"&\\u{1}]]>\nfailure "), "{parsed:?}");
+    assert!(text.contains("there is a node already"), "{text}");
 }
 
 #[test]

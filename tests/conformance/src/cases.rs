@@ -7,7 +7,7 @@ use quorate_consensus::runtime::Clock;
 
 use crate::{
     Backend, CaseResult, NotPassed, compaction, durability, external, leadership, lifecycle, log, membership,
-    partitions, plugin, time,
+    partitions, plugin, switch, time,
 };
 
 /// A case of the suite.
@@ -188,6 +188,20 @@ macro_rules! conformance_cases {
                 "Without the external quorum there is no leader and calls fail in bounded time; later it commits again.";
             external two_clusters_share_one_external_store [3] []
                 "Two clusters in one external store do not affect each other.";
+            switch new_log_is_empty_and_has_its_own_id [3] [1]
+                "A new log begins at index 1 without data; all its nodes report one log id, which no other log has.";
+            switch two_logs_run_and_end_independently [3] [1]
+                "Two logs with the same node ids do not mix, and one continues after the shutdown of the other.";
+            switch shutdown_of_a_new_log_needs_no_quorum [3] []
+                "shutdown() returns on a node whose new log has never had a quorum.";
+            switch burst_of_largest_entries_is_read_everywhere [3] [1 5] heavy
+                "Concurrent entries of `max_entry_bytes` may be Busy, but not TooLarge; all nodes read them unchanged.";
+            switch first_snapshot_reaches_a_late_node [3] [5] heavy
+                "A node that has missed all proposals catches up from a snapshot that no entry follows.";
+            plugin two_logs_share_a_process [1] [3]
+                "A library serves nodes of two logs with the same node id in one process, and ends them independently.";
+            plugin ended_node_releases_its_files_and_ports [1] [3]
+                "After shutdown and destroy no file and no socket of a node is open.";
             plugin destroy_without_shutdown_is_a_crash [1] [3]
                 "A node that is destroyed without a shutdown ends as in a crash, and its process continues.";
             plugin process_survives_the_end_of_its_nodes [1] [3]

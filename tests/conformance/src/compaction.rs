@@ -36,6 +36,15 @@ fn chunked((meta, state): (SnapshotMeta, Bytes)) -> Snapshot {
 /// Compacts the leader's log up to `index`.
 async fn compact(cluster: &mut Cluster, index: LogIndex) -> Result<(SnapshotMeta, Bytes), NotPassed> {
     let node = cluster.leader().await?.node;
+    compact_node(cluster, node, index).await
+}
+
+/// Compacts the log of `node` up to `index`.
+pub(super) async fn compact_node(
+    cluster: &Cluster,
+    node: NodeId,
+    index: LogIndex,
+) -> Result<(SnapshotMeta, Bytes), NotPassed> {
     let (meta, state) = snapshot(cluster, node, index).await?;
     let kept = cluster.node(node)?.compact(chunked((meta, state.clone())));
     let kept = cluster.in_time("compact()", kept).await?;

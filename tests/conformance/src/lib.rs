@@ -28,6 +28,7 @@ pub mod process;
 pub mod proxy;
 pub mod report;
 pub mod runner;
+mod switch;
 mod time;
 
 use std::{fmt, io, time::Duration};

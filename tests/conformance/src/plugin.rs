@@ -1,14 +1,17 @@
 //! Effects of a shared library on the process that has loaded it. Each scenario runs in a child process that has
 //! all nodes of the cluster.
 
+use std::{collections::BTreeSet, fs, path::PathBuf};
+
 use quorate_consensus::{NodeId, StartError};
 use serde::{Deserialize, Serialize};
 
 use super::{
     Backend, CaseResult, NotPassed,
     cluster::{Cluster, construct},
-    lifecycle, log,
+    ensure, lifecycle, log,
     process::SharedProcess,
+    switch,
 };
 
 /// A scenario for all nodes of a cluster in one process.
@@ -22,6 +25,10 @@ pub enum Scenario {
     Work,
     /// The options of the nodes hold texts that are hard to parse.
     AnyText,
+    /// The nodes of two logs run side by side, and those of one end.
+    TwoLogs,
+    /// The nodes end, and must have closed their descriptors.
+    Release,
 }
 
 pub(super) async fn destroy_without_shutdown_is_a_crash(backend: &dyn Backend, nodes: usize) -> CaseResult {
@@ -40,6 +47,17 @@ pub(super) async fn options_hold_any_text(backend: &dyn Backend, nodes: usize) -
     backend.run_in_shared_process(Scenario::AnyText, nodes).await
 }
 
+pub(super) async fn two_logs_share_a_process(backend: &dyn Backend, nodes: usize) -> CaseResult {
+    backend.run_in_shared_process(Scenario::TwoLogs, nodes).await
+}
+
+pub(super) async fn ended_node_releases_its_files_and_ports(
+    backend: &dyn Backend,
+    nodes: usize,
+) -> CaseResult {
+    backend.run_in_shared_process(Scenario::Release, nodes).await
+}
+
 impl Scenario {
     /// Runs the scenario in this process.
     pub(super) async fn run(self, backend: &SharedProcess, nodes: usize) -> CaseResult {
@@ -49,19 +67,45 @@ impl Scenario {
             Self::End => end(backend, nodes).await,
             Self::Work => log::committed_is_dense_ordered_identical_everywhere(backend, nodes).await,
             Self::AnyText => any_text(backend, nodes).await,
+            Self::TwoLogs => switch::two_logs_run_and_end_independently(backend, nodes).await,
+            Self::Release => release(backend, nodes).await,
         }
     }
 }
 
-async fn end(backend: &SharedProcess, nodes: usize) -> CaseResult {
+/// Starts a cluster, commits an entry, and ends all nodes.
+async fn ended_cluster(backend: &SharedProcess, nodes: usize) -> Result<Cluster, NotPassed> {
     let mut cluster = Cluster::started(backend, nodes).await?;
     cluster.commit("entry").await?;
     for node in cluster.running_nodes() {
         cluster.shut_down(node).await;
     }
+    Ok(cluster)
+}
+
+async fn end(backend: &SharedProcess, nodes: usize) -> CaseResult {
+    let cluster = ended_cluster(backend, nodes).await?;
     // Leaves time for threads that outlive their node.
     cluster.clock.sleep(cluster.nodes.quiet_period()).await;
     Ok(())
+}
+
+async fn release(backend: &SharedProcess, nodes: usize) -> CaseResult {
+    // A library may keep descriptors that it opens once for the process.
+    ended_cluster(backend, nodes).await?;
+    let before = open_files()?;
+    let cluster = ended_cluster(backend, nodes).await?;
+    let closed = || open_files().ok().filter(|open| open.is_subset(&before));
+    let closed = cluster.wait(cluster.nodes.quiet_period(), closed).await;
+    ensure!(closed.is_some(), "still open after shutdown and destroy: {:?}", &open_files()? - &before);
+    Ok(())
+}
+
+/// The files and sockets that this process has open.
+fn open_files() -> Result<BTreeSet<PathBuf>, NotPassed> {
+    let unlisted = |error| NotPassed::Skipped(format!("plugin: cannot list /proc/self/fd: {error}"));
+    let descriptors = fs::read_dir("/proc/self/fd").map_err(unlisted)?;
+    Ok(descriptors.filter_map(|descriptor| fs::read_link(descriptor.ok()?.path()).ok()).collect())
 }
 
 /// Texts that break a careless JSON parser.

@@ -3,15 +3,18 @@
 mod running;
 
 use std::{
+    collections::BTreeMap,
     io,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicBool, AtomicI32, AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
 
 use async_trait::async_trait;
+use bytes::Bytes;
+use parking_lot::Mutex;
 use quorate_conformance::{Backend, Capability, Constructor, TestCluster};
 use quorate_consensus::{
     Consensus, ConsensusHandle, Epoch, Leader, LeaderAnnouncer, LogIndex, NodeId, Resume, StartError,
@@ -112,13 +115,26 @@ pub enum Mutation {
     IgnoresChanges,
     /// Steps down when a removed node restarts.
     RemovedDisturbs,
+    /// Reads the entries of all logs through one cache, by index.
+    MixesLogs,
+    /// Reports another log id on node 3.
+    LogIdOfNode,
+    /// Stops the other logs on shutdown.
+    ShutdownStopsAll,
+    /// Waits for a first leader in `shutdown()`.
+    ShutdownAwaitsLeader,
+    /// Applies `max_entry_bytes` to a batch of largest entries.
+    LimitsBatch,
+    /// Yields a snapshot only together with the next entry.
+    SnapshotAwaitsEntry,
 }
 
 /// The memory backend with one violation.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub struct Mutant {
     pub mutation: Mutation,
     memory: MemoryBackend,
+    globals: Mutex<Weak<Globals>>,
 }
 
 impl Mutant {
@@ -129,13 +145,13 @@ impl Mutant {
             Mutation::UnknownIsRefused => MemoryBackend::delayed(),
             _ => MemoryBackend::instant(),
         };
-        Self { mutation, memory }
+        Self { mutation, memory, globals: Mutex::default() }
     }
 
     /// On real time.
     #[must_use]
     pub fn in_real_time(mutation: Mutation) -> Self {
-        Self { mutation, memory: MemoryBackend { simulated: false, ..MemoryBackend::instant() } }
+        Self { memory: MemoryBackend { simulated: false, ..MemoryBackend::instant() }, ..Self::new(mutation) }
     }
 }
 
@@ -169,9 +185,19 @@ impl Backend for Mutant {
                 config.max_waiting = usize::MAX;
             }
         });
-        let shared = Arc::new(SharedState::default());
+        let globals = self.globals.lock().upgrade().unwrap_or_default();
+        *self.globals.lock() = Arc::downgrade(&globals);
+        let shared = Arc::new(SharedState { globals, ..SharedState::default() });
         Box::new(MutantTestCluster { mutation: self.mutation, inner, nodes, shared })
     }
+}
+
+/// The state that concurrent test clusters share, like the global variables of a library.
+#[derive(Default)]
+struct Globals {
+    entries: Mutex<BTreeMap<LogIndex, Bytes>>,
+    /// True if a node of any cluster was shut down.
+    shut_down: AtomicBool,
 }
 
 /// The state that the nodes of a test cluster share.
@@ -187,6 +213,9 @@ struct SharedState {
     silenced: AtomicBool,
     /// The node that was removed last.
     removed: AtomicI32,
+    /// True if a node of this cluster was shut down.
+    shut_down: AtomicBool,
+    globals: Arc<Globals>,
 }
 
 struct MutantTestCluster {

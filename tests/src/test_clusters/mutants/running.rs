@@ -14,7 +14,7 @@ use futures_util::{
 };
 use parking_lot::Mutex;
 use quorate_consensus::{
-    Committed, CompactError, ConsensusHandle, Epoch, Leader, LeaderEvents, LogIndex, MembershipChange,
+    Committed, CompactError, ConsensusHandle, Epoch, Leader, LeaderEvents, LogId, LogIndex, MembershipChange,
     MembershipError, NodeId, ProposeError, Resume, Snapshot, Status, Unavailable, runtime::TaskScope,
 };
 
@@ -35,6 +35,7 @@ pub(super) struct MutantHandle {
     seen: Mutex<BTreeMap<Bytes, LogIndex>>,
     compacted: Mutex<Option<LogIndex>>,
     first: tokio::sync::Mutex<bool>,
+    batch: tokio::sync::Mutex<()>,
 }
 
 impl MutantHandle {
@@ -59,6 +60,7 @@ impl MutantHandle {
             seen,
             compacted: Mutex::new(None),
             first: tokio::sync::Mutex::new(true),
+            batch: tokio::sync::Mutex::new(()),
         }
     }
 
@@ -150,6 +152,11 @@ fn mutate_log(
                 held = Some(item);
                 vec![]
             }
+            Mutation::SnapshotAwaitsEntry if after_snapshot => {
+                held = Some(item);
+                vec![]
+            }
+            Mutation::SnapshotAwaitsEntry => held.take().into_iter().chain([item]).collect(),
             _ => std::iter::once(item).chain(held.take()).collect(),
         };
         stream::iter(items)
@@ -192,6 +199,16 @@ impl ConsensusHandle for MutantHandle {
         let stream = self.inner.committed(if repeats { LogIndex(0) } else { after });
         match self.mutation() {
             Mutation::StreamsOutliveShutdown => stream.chain(stream::pending()).boxed(),
+            Mutation::MixesLogs => {
+                let globals = self.mutant.shared.globals.clone();
+                let cached = move |mut item| {
+                    if let Committed::Entry { index, data, .. } = &mut item {
+                        *data = globals.entries.lock().entry(*index).or_insert_with(|| data.clone()).clone();
+                    }
+                    item
+                };
+                stream.map(cached).boxed()
+            }
             mutation => mutate_log(mutation, self.mutant.node, stream),
         }
     }
@@ -217,6 +234,17 @@ impl ConsensusHandle for MutantHandle {
             }
             Mutation::SilenceHoldsUp if self.mutant.shared.silenced.load(Ordering::SeqCst) => {
                 self.mutant.cluster.clock().sleep(Duration::from_millis(200)).await;
+            }
+            Mutation::LimitsBatch if entry.len() == limit => {
+                let _alone = self.batch.try_lock().map_err(|_| ProposeError::TooLarge)?;
+                self.mutant.cluster.clock().sleep(Duration::from_millis(1)).await;
+            }
+            Mutation::ShutdownStopsAll => {
+                let shared = &self.mutant.shared;
+                if shared.globals.shut_down.load(Ordering::SeqCst) && !shared.shut_down.load(Ordering::SeqCst)
+                {
+                    return Err(ProposeError::Stopped);
+                }
             }
             Mutation::NeedsEveryone => {
                 let missing = self.inner.status().peers.iter().filter(|peer| peer.problem.is_some()).count();
@@ -281,6 +309,9 @@ impl ConsensusHandle for MutantHandle {
             status.peers.iter_mut().for_each(|peer| peer.problem = None);
             status.bootstrap.iter_mut().for_each(|bootstrap| bootstrap.missing.clear());
         }
+        if self.mutation() == Mutation::LogIdOfNode && self.mutant.node == NodeId(3) {
+            status.log_id = Some(LogId([3; 16]));
+        }
         status
     }
 
@@ -288,6 +319,11 @@ impl ConsensusHandle for MutantHandle {
         if self.mutation() == Mutation::NoLeadershipTransfer {
             self.mutant.cluster.kill(self.mutant.node);
         }
+        if self.mutation() == Mutation::ShutdownAwaitsLeader {
+            self.inner.leader_events().next().await;
+        }
+        self.mutant.shared.shut_down.store(true, Ordering::SeqCst);
+        self.mutant.shared.globals.shut_down.store(true, Ordering::SeqCst);
         self.inner.shutdown().await;
     }
 }
