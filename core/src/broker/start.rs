@@ -164,7 +164,7 @@ impl Bound {
         broker.publish(Arc::new(image));
 
         let storage = Storage::new(broker.node.clone(), run, &opened, broker.partitions.clone());
-        let metadata_log = MetadataLog::new(&storage, backends);
+        let metadata_log = MetadataLog::new(&storage, backends, is_recovery);
         if !is_recovery {
             generations::start(&metadata_log).await?;
         }

@@ -9,7 +9,11 @@ use super::{MetadataLog, record, remote_node::RemoteNode};
 use crate::{
     broker::node::ControllerLocation,
     ids::NodeId,
-    metadata::{Image, generation::Generation, report::NodeReport},
+    metadata::{
+        Image,
+        generation::Generation,
+        report::{NodeReport, Stage},
+    },
     runtime::NodeListener,
 };
 
@@ -93,6 +97,12 @@ async fn round(log: &MetadataLog, endpoints: BTreeSet<String>, timeout: Duration
             }
             continue;
         };
+        // The other survivors report the lost generation, whose backend must not start.
+        let is_alive =
+            report.controller.is_some() || (report.stage == Stage::Adopting && record.follows_loss());
+        if log.stage() == Stage::Recovery && !is_alive {
+            continue;
+        }
         // A controller stops reading the source only with the origin, so that the loss of one node cannot block the adoption.
         let needs_origin =
             log.node.config.roles.controller && !record.follows_loss() && has_origin(&report, &record);

@@ -127,7 +127,7 @@ async fn enter(log: &MetadataLog, Successor { record, origin }: Successor) -> Re
 }
 
 async fn start_backend(log: &MetadataLog) -> Result<(), StartError> {
-    log.has_started_backend.store(true, Ordering::Relaxed);
+    log.is_in_recovery.store(false, Ordering::Relaxed);
     let resume = if log.has_adopted() { resume(log) } else { Resume::default() };
     log.current.backends.start(log.current.record(), resume).await.map(drop)
 }

@@ -71,8 +71,8 @@ pub struct MetadataLog {
     generation_file_lock: tokio::sync::Mutex<()>,
     /// The reason why the generation file is not written yet.
     record_problem: Mutex<Option<String>>,
-    /// False in recovery.
-    has_started_backend: AtomicBool,
+    /// The node has started without its backend, and has not entered another generation since.
+    is_in_recovery: AtomicBool,
     /// The first round of [`discovery`] is over.
     has_discovered: watch::Sender<bool>,
     adoption: watch::Sender<CopyProgress>,
@@ -81,7 +81,7 @@ pub struct MetadataLog {
 
 impl MetadataLog {
     /// The node has loaded its image and its generation file. [`generations::start`] starts the backend.
-    pub(super) fn new(storage: &Storage, backends: RunningBackends) -> Arc<Self> {
+    pub(super) fn new(storage: &Storage, backends: RunningBackends, is_recovery: bool) -> Arc<Self> {
         let (node, request_ids) = (storage.node.clone(), RequestIds::default());
         request_ids.skip_to(node.image().index);
         let has_discovered = watch::Sender::new(backends.source().is_none());
@@ -97,7 +97,7 @@ impl MetadataLog {
             image_file_lock: tokio::sync::Mutex::default(),
             generation_file_lock: tokio::sync::Mutex::default(),
             record_problem: Mutex::default(),
-            has_started_backend: AtomicBool::new(false),
+            is_in_recovery: AtomicBool::new(is_recovery),
             has_discovered,
             adoption: watch::Sender::default(),
             target: Mutex::default(),
@@ -138,9 +138,9 @@ impl MetadataLog {
         let current = self.current.record();
         let record =
             if record::contains(current.as_deref(), &image) { image.generation.clone() } else { current };
-        let recorded = record.as_ref().map(|record| (record.cluster, record.number));
-        let (cluster, number) = recorded.or(image.bootstrap.map(|own| (own.cluster, own.generation))).unzip();
-        let (cluster, number) = (cluster.or(storage.cluster), number.unwrap_or(storage.generation));
+        let (cluster, number) = image.bootstrap.map(|own| (own.cluster, own.generation)).unzip();
+        let number = record.as_ref().map(|record| record.number).or(number).unwrap_or(storage.generation);
+        let cluster = cluster.or(storage.cluster);
         Position { node: self.node.id(), cluster, number, record, index: image.index }
     }
 

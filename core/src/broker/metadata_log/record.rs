@@ -34,7 +34,7 @@ pub(super) fn continues(record: &Generation, image: &Image) -> bool {
 /// The place of a node's data in the history of its cluster.
 pub(super) struct Position {
     pub(super) node: NodeId,
-    /// `None` on an empty node.
+    /// `None` on a node without data, even if it has found a generation: that one may be lost.
     pub(super) cluster: Option<Uuid>,
     pub(super) number: u64,
     pub(super) record: Option<Arc<Generation>>,
@@ -48,12 +48,14 @@ impl Position {
         // A node that has lost its metadata directory has the number of its generation, but not the record.
         let is_later =
             self.record.as_ref().map_or(next.number >= self.number, |own| next.rank() > own.rank());
-        is_later && next.is_decided() && self.cluster.is_none_or(|cluster| cluster == next.cluster)
+        let cluster = self.cluster.or(self.record.as_ref().map(|own| own.cluster));
+        is_later && next.is_decided() && cluster.is_none_or(|cluster| cluster == next.cluster)
     }
 
-    /// Whether a log was lost between the node's generation and `next`.
+    /// Whether the node has data, and a log was lost between its generation and `next`.
     pub(super) fn precedes_loss(&self, next: &Generation) -> bool {
         match &self.record {
+            _ if self.cluster.is_none() => false,
             Some(own) => next.losses > own.losses,
             None => next.loss.as_ref().is_some_and(|loss| loss.number > self.number),
         }
@@ -61,7 +63,7 @@ impl Position {
 
     /// Rejects a node that may have acted on lost entries.
     pub(super) fn check_admission(&self, next: &Generation) -> Result<(), String> {
-        let loss = next.loss.as_ref().filter(|_| self.cluster.is_some() && self.precedes_loss(next));
+        let loss = next.loss.as_ref().filter(|_| self.precedes_loss(next));
         let Some(loss) = loss else { return Ok(()) };
         let reason = if !loss.survivors.contains(&self.node) {
             "without this node".to_owned()

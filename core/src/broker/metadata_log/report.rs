@@ -69,8 +69,8 @@ impl MetadataLog {
         backend.handle.read_barrier().await.map(drop).map_err(|error| error.to_string())
     }
 
-    fn stage(&self) -> Stage {
-        if !self.has_started_backend.load(Ordering::Relaxed) {
+    pub(super) fn stage(&self) -> Stage {
+        if self.is_in_recovery.load(Ordering::Relaxed) {
             Stage::Recovery
         } else if !*self.has_discovered.borrow() {
             Stage::Discovering

@@ -129,3 +129,24 @@ async fn a_survivor_whose_registration_was_lost_registers_again() {
     cluster.start(1).await;
     runs_in(&cluster, 2).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn emptied_nodes_that_find_the_lost_generation_stay_empty_and_follow_the_recovery() {
+    let mut cluster = cluster().await;
+    propose(&cluster, &prepare(&cluster, ALL).await).await;
+    finalize(&cluster, 2).await;
+    (1..=4).for_each(|node| cluster.kill(node));
+    cluster.logs.set(2, None);
+    cluster.disks.retain(|node, _| *node == 1);
+    for node in 1..=3 {
+        cluster.in_recovery = (node < 3).then_some(node);
+        cluster.start(node).await;
+    }
+    settle(&cluster).await;
+    let [waiting, entered] = [2, 3].map(|node| cluster.broker(node).generation_report().unwrap());
+    assert_eq!((waiting.stage, entered.number, entered.cluster.len()), (Stage::Recovery, 2, 0));
+    cluster.kill(1);
+    recover(&cluster, ALL, &[1]);
+    cluster.start(1).await;
+    runs_in(&cluster, 3).await;
+}
