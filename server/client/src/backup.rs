@@ -82,3 +82,7 @@ impl BackupFile {
 pub(crate) fn cluster_id(backup: &Backup) -> String {
     backup.image.bootstrap.map(|bootstrap| base64_id(bootstrap.cluster)).unwrap_or_default()
 }
+
+#[cfg(test)]
+#[path = "backup_test.rs"]
+mod tests;
