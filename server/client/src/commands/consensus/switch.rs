@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_consensus::ids::NodeId;
-use quorate_metadata::{report::NodeReport, switch::SwitchStep};
+use quorate_metadata::report::NodeReport;
 use quorate_protocol::generations::{SwitchAction, SwitchBackendRequest};
 
 use super::progress::{Outcome, Progress};
@@ -17,6 +17,8 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A short timeout for the target must not end the command during an election.
 const WATCH_TIMEOUT_MIN: Duration = Duration::from_secs(15);
+/// Running nodes follow a new log within this time, so `finalize` names a missing one only after it.
+const SILENT_WAIT_MAX: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(args: &SwitchArgs, mut cluster: ClusterClient) -> Result<(), String> {
     let request = SwitchBackendRequest {
@@ -42,10 +44,9 @@ pub(super) async fn run(args: &SwitchArgs, mut cluster: ClusterClient) -> Result
             outputln!("Then run: quorate consensus finalize{flags}");
         }
         Outcome::Prepared => {
-            let without: String = args.without.iter().map(|node| format!(" --without {node}")).collect();
             outputln!("prepared: generation {number} on {backend} is ready");
             outputln!(
-                "To complete the switch, run: quorate consensus switch --to {}{without}{flags}",
+                "To complete the switch, run: quorate consensus switch --to {}{flags}",
                 quoted(backend)
             );
         }
@@ -57,19 +58,9 @@ pub(super) async fn run(args: &SwitchArgs, mut cluster: ClusterClient) -> Result
 
 pub(super) async fn cancel(mut cluster: ClusterClient) -> Result<(), String> {
     let request = SwitchBackendRequest { action: SwitchAction::Cancel, ..SwitchBackendRequest::default() };
-    let before = connect(&mut cluster).await?.switch;
-    let cancelled = cluster.retry(async |cluster| {
-        let report = switch::report(cluster).await?;
-        // An attempt without a response may have succeeded.
-        let is_done = report.switch != before
-            && report.switch.as_ref().is_some_and(|switch| switch.step == SwitchStep::Cancelled);
-        if !is_done {
-            switch::request(cluster, &request).await?;
-        }
-        let latest = switch::report(cluster).await?.switch;
-        latest.ok_or_else(|| AttemptError::Retriable("the broker reports no switch".to_owned()))
-    });
-    let cancelled = cancelled.await?;
+    connect(&mut cluster).await?;
+    cluster.retry(async |cluster| switch::request(cluster, &request).await).await?;
+    let cancelled = cluster.retry(switch::report).await?.switch.ok_or("the controller reports no switch")?;
     let (target, source) = (cancelled.target.backend, cancelled.source_backend);
     outputln!("cancelled the switch to {target}: the cluster continues on {source}");
     Ok(())
@@ -80,7 +71,19 @@ pub(super) async fn finalize(args: &FinalizeArgs, mut cluster: ClusterClient) ->
     let request =
         SwitchBackendRequest { action: SwitchAction::Finalize, nodes, ..SwitchBackendRequest::default() };
     connect(&mut cluster).await?;
-    let number = cluster.retry(async |cluster| switch::request(cluster, &request).await).await?;
+    let (begun, mut printed) = (cluster.runtime.clock.now(), String::new());
+    let finalized = cluster.retry(async |cluster| {
+        let result = switch::request(cluster, &request).await;
+        if let Err(AttemptError::Retriable(reason)) = &result
+            && *reason != printed
+            && cluster.runtime.clock.now().since(begun) > SILENT_WAIT_MAX
+        {
+            outputln!("{reason}");
+            printed.clone_from(reason);
+        }
+        result
+    });
+    let number = finalized.await?;
     outputln!("finalized generation {number} on {}", cluster.retry(switch::report).await?.backend);
     Ok(())
 }
