@@ -7,6 +7,7 @@ mod backend_names;
 mod clients;
 mod compaction;
 mod configs;
+mod consensus_commands;
 mod controller_tools;
 mod dev;
 mod disks;

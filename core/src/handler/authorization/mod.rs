@@ -2,6 +2,7 @@
 
 mod disclosure_test;
 mod every_api_test;
+mod images_test;
 mod nodes_test;
 mod revocation_test;
 pub(super) mod testing;
