@@ -42,7 +42,8 @@ pub(super) struct SimulatedCluster {
 }
 
 impl SimulatedCluster {
-    pub(super) fn new(Options { seed, has_transactions, .. }: Options) -> Self {
+    pub(super) fn new(options: Options) -> Self {
+        let Options { seed, has_transactions, .. } = options;
         let clock = Clock::simulated(WALL_MS).0;
         let tasks = TaskScope::single_threaded();
         let network = SimulatedNetwork::new(clock.clone(), Rng::seeded(seed ^ 0x0E70), tasks.clone());
@@ -58,7 +59,7 @@ impl SimulatedCluster {
         let shared = Shared { clock, network, consensus, seed, has_transactions, voters, tasks };
         let machines = shared.voters.keys().map(|&node| (node, Machine::new(&shared, node))).collect();
         let disk: Arc<dyn Disk> = Arc::new(SimulatedDisk::new(shared.clock.clone(), Rng::seeded(0)));
-        let history = client::start(&shared, &disk, &topics::for_seed(seed, has_transactions));
+        let history = client::start(&shared, &disk, &topics::of_run(options));
         Self {
             shared,
             machines,
@@ -98,9 +99,11 @@ impl SimulatedCluster {
     }
 
     pub(super) fn any_node(&self) -> NodeId {
-        let nodes = self.nodes();
-        let chosen = usize::try_from(self.rng.below(nodes.len() as u64)).unwrap_or(0);
-        nodes.get(chosen).copied().unwrap_or(NodeId(1))
+        self.any_of(&self.nodes()).unwrap_or(NodeId(1))
+    }
+
+    pub(super) fn any_of<T: Copy>(&self, choices: &[T]) -> Option<T> {
+        choices.get(usize::try_from(self.rng.below(choices.len() as u64)).ok()?).copied()
     }
 
     pub(super) async fn start(&mut self, node: NodeId) -> Result<(), String> {

@@ -11,7 +11,7 @@ use super::{
     cluster::SimulatedCluster,
     invariants, machine_faults,
     node::{SYNC_DELAY, name},
-    replication_cut,
+    scenarios::replication_cut,
 };
 
 /// Interval at which invariants are checked.
@@ -32,7 +32,10 @@ pub(super) async fn run(cluster: &mut SimulatedCluster, options: Options) -> Res
         let pause = cluster.random_duration(20, 800);
         advance(cluster, pause).await?;
         cluster.counts.faults += 1;
-        inject(cluster).await?;
+        match options.scenario.filter(|_| cluster.counts.faults % 2 == 1) {
+            Some(scenario) => scenario.play(cluster).await?,
+            None => inject(cluster).await?,
+        }
         restart_nodes(cluster).await?;
     }
     heal(cluster).await?;

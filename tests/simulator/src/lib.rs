@@ -11,13 +11,14 @@ mod faults;
 pub mod invariants;
 mod machine_faults;
 mod node;
-mod replication_cut;
+mod scenarios;
 mod topics;
 
 use std::fmt;
 
 pub use invariants::Violation;
 pub use quorate_core::planted::{BUGS, Bug};
+pub use scenarios::Scenario;
 
 /// Options of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +29,8 @@ pub struct Options {
     pub faulty_ms: u64,
     /// Adds transactional producers, and consumers with `read_committed`.
     pub has_transactions: bool,
+    /// Sequence of faults that alternates with the random ones.
+    pub scenario: Option<Scenario>,
     /// Bug to activate, which the run must find.
     pub planted: Option<Bug>,
     /// Asserts one invariant only.
@@ -38,7 +41,9 @@ impl Options {
     #[must_use]
     pub fn of(seed: u64) -> Self {
         // No other choice has this modulus, so transactions meet all of them.
-        Self { seed, faulty_ms: 10_000, has_transactions: seed % 7 < 3, planted: None, only: None }
+        let has_transactions = seed % 7 < 3;
+        let scenario = Scenario::of_seed(seed);
+        Self { seed, faulty_ms: 10_000, has_transactions, scenario, planted: None, only: None }
     }
 
     /// Options of a default run with a planted bug. It has transactions if the bug violates one of their invariants.
@@ -46,7 +51,7 @@ impl Options {
     pub fn with(seed: u64, bug: Bug) -> Self {
         let has_transactions =
             invariants::OF_TRANSACTIONS.into_iter().any(|number| BUGS.contains(&(bug, number)));
-        Self { planted: Some(bug), has_transactions, ..Self::of(seed) }
+        Self { planted: Some(bug), has_transactions, scenario: Scenario::revealing(bug), ..Self::of(seed) }
     }
 }
 

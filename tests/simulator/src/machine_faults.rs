@@ -21,7 +21,7 @@ use super::{
     Violation,
     cluster::SimulatedCluster,
     expected::partitions,
-    faults::start_node,
+    faults::{STEP, advance, heal, start_node},
     invariants::{self, ensure},
     node::DataLoss,
 };
@@ -37,6 +37,13 @@ const UNCHECKED_BYTES: [Range<usize>; 2] = [0..8, 12..16];
 /// Maximum step of a wall clock in milliseconds. A timestamp may be an hour ahead of the broker's clock.
 const STEP_MS: u64 = 600_000;
 
+/// Minimum and maximum duration of a slow sync. The replica stays in the ISR.
+pub(super) const SLOW_SYNC_DELAY: (Duration, Duration) =
+    (Duration::from_millis(20), Duration::from_millis(300));
+
+/// Time in which most healed clusters are fully replicated again.
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(4);
+
 /// Injects a fault of a disk or a clock.
 pub(super) async fn inject(cluster: &mut SimulatedCluster, node: NodeId) -> Result<(), Violation> {
     let chosen = cluster.rng.below(10);
@@ -44,7 +51,7 @@ pub(super) async fn inject(cluster: &mut SimulatedCluster, node: NodeId) -> Resu
     let disk = machine.disk.clone();
     let what = match chosen {
         0 | 1 => {
-            disk.set_sync_delay(Duration::from_millis(20), Duration::from_millis(300));
+            disk.set_sync_delay(SLOW_SYNC_DELAY.0, SLOW_SYNC_DELAY.1);
             "syncs are slow".to_owned()
         }
         2 => {
@@ -68,20 +75,41 @@ pub(super) async fn inject(cluster: &mut SimulatedCluster, node: NodeId) -> Resu
             format!("the wall clock steps by {by} ms")
         }
         6 if is_fully_replicated(cluster)? => {
-            disk.inject(if cluster.rng.below(2) == 0 { ".log" } else { ".wal" }, Fault::FailSync, 1);
-            "the next sync of records fails".to_owned()
+            fail_next_sync(cluster, node);
+            return Ok(());
         }
+        7 if is_fully_replicated(cluster)? => return replace_disk(cluster, node).await,
         8 if is_fully_replicated(cluster)? => return corrupt_log(cluster, node, &disk).await,
-        7 if is_fully_replicated(cluster)? => {
-            cluster.crash(node, Crash::Process).await;
-            cluster.replace_disk(node);
-            return start_node(cluster, node).await;
-        }
         9 if is_fully_replicated(cluster)? => return corrupt_wal(cluster, node, &disk).await,
         _ => return Ok(()),
     };
     cluster.note(format!("node {node}: {what}"));
     Ok(())
+}
+
+pub(super) fn fail_next_sync(cluster: &mut SimulatedCluster, node: NodeId) {
+    let Some(machine) = cluster.machines.get(&node) else { return };
+    machine.disk.inject(if cluster.rng.below(2) == 0 { ".log" } else { ".wal" }, Fault::FailSync, 1);
+    cluster.note(format!("node {node}: the next sync of records fails"));
+}
+
+pub(super) async fn replace_disk(cluster: &mut SimulatedCluster, node: NodeId) -> Result<(), Violation> {
+    cluster.crash(node, Crash::Process).await;
+    cluster.replace_disk(node);
+    start_node(cluster, node).await
+}
+
+/// Heals all faults. Returns whether the cluster has records and is fully replicated soon after.
+pub(super) async fn restore_replication(cluster: &mut SimulatedCluster) -> Result<bool, Violation> {
+    heal(cluster).await?;
+    let deadline = cluster.shared.clock.now().plus(REPLICATION_TIMEOUT);
+    while cluster.shared.clock.now() < deadline {
+        advance(cluster, STEP * 10).await?;
+        if cluster.history.lock().acked() > 0 && is_fully_replicated(cluster)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Returns whether every replica of every partition is in the ISR, runs, and is readable from start to end.
@@ -145,7 +173,7 @@ async fn corrupt_wal(
 }
 
 /// Cuts the power of a node, or of all nodes.
-async fn cut_power(cluster: &mut SimulatedCluster, node: NodeId) {
+pub(super) async fn cut_power(cluster: &mut SimulatedCluster, node: NodeId) {
     match cluster.rng.below(3) {
         0 => cluster.crash(node, Crash::PowerLoss).await,
         _ => cluster.crash_all(Crash::PowerLoss).await,

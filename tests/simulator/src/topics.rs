@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use quorate_consensus::{ids::TopicId, runtime::Rng};
 
+use crate::{Options, Scenario};
+
 /// A topic, which is created again after a deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Topic {
@@ -78,12 +80,17 @@ pub(super) fn record<'a>(topic: &Topic, value: &'a str) -> (Option<String>, Opti
     (Some(key), (!number.is_multiple_of(4)).then_some(value))
 }
 
-/// Returns the topics of a seed.
-pub(super) fn for_seed(seed: u64, has_transactions: bool) -> Vec<Topic> {
+pub(super) fn of_run(Options { seed, has_transactions, scenario, .. }: Options) -> Vec<Topic> {
     let rng = Rng::seeded(seed ^ 0x70_91C5);
     let others = [FAST, LOOSE, BRIEF, AGAIN, LATEST, SPARSE];
     let mut topics = vec![ORDERS];
-    topics.extend(others.into_iter().filter(|_| rng.below(5) < 2));
+    match scenario {
+        // Retention and the log cleaner would release the entries of the WAL.
+        Some(Scenario::IsolatedLeader | Scenario::FailedSync) => {}
+        Some(Scenario::StalledReplication) => topics.extend([BRIEF, LATEST]),
+        Some(Scenario::ReplicationCut) => topics.push(LOOSE),
+        _ => topics.extend(others.into_iter().filter(|_| rng.below(5) < 2)),
+    }
     topics.extend(has_transactions.then_some(LEDGER));
     topics
 }

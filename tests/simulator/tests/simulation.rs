@@ -1,6 +1,8 @@
 //! Runs the simulator with many seeds.
 #![expect(clippy::disallowed_methods, reason = "environment variables choose the seeds")]
 
+mod parallel;
+
 use quorate_simulator::{Options, run};
 
 /// Returns the seeds of `SIMULATION_SEEDS=FIRST+COUNT`; `17+1` is seed 17 alone. With `SIMULATION_LOG`, the log lines
@@ -21,14 +23,12 @@ fn no_invariant_is_violated_in_a_hundred_seeds() {
             .with_ansi(false)
             .init();
     }
-    let mut broken = Vec::new();
-    for seed in seeds() {
+    let reports = parallel::map(seeds(), |seed| {
         let report = run(Options::of(seed));
         println!("{report}");
-        if report.violation.is_some() {
-            broken.push(seed);
-        }
-    }
+        report
+    });
+    let broken: Vec<u64> = reports.iter().filter(|one| one.violation.is_some()).map(|one| one.seed).collect();
     assert_eq!(broken, [0; 0], "REPRODUCE: SIMULATION_SEEDS=<seed>+1");
 }
 

@@ -32,6 +32,8 @@ pub(crate) struct History {
     /// Topics with a partition that no complete replica can lead, and for which the admin client enables unclean
     /// elections.
     pub(crate) unclean_topics: Vec<String>,
+    /// The topic to which the idempotent producers send all new batches.
+    pub(crate) hot_topic: Option<Topic>,
     /// Batches without an outcome.
     pub(crate) in_flight: u64,
     pub(crate) creating: bool,
@@ -61,6 +63,8 @@ pub(crate) struct TransactionHistory {
     pub(crate) zombie_commits: Vec<String>,
     /// Transactions whose offsets OffsetFetch has returned.
     pub(crate) published: BTreeSet<String>,
+    /// Transactions whose group had a stable position between their TxnOffsetCommit and their EndTxn.
+    pub(crate) not_pending: BTreeSet<String>,
     /// The values that consumers have read, with their offsets.
     pub(crate) observed: BTreeSet<(PartitionId, i64, String)>,
     /// The highest position of each consumer.

@@ -109,11 +109,11 @@ impl Producer {
         }
     }
 
-    /// Half of all batches go to the first topic.
+    /// Half of all batches go to the first topic, unless one is hot.
     fn any_topic(&self) -> Topic {
         let chosen = self.client.rng.below(2 * self.topics.len() as u64);
         let chosen = usize::try_from(chosen).unwrap_or(0);
-        self.topics.get(chosen).copied().unwrap_or(ORDERS)
+        self.history.lock().hot_topic.or(self.topics.get(chosen).copied()).unwrap_or(ORDERS)
     }
 
     async fn identity(&mut self) -> Option<Identity> {

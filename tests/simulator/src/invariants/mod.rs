@@ -36,7 +36,7 @@
 //! | 28 | batches of an old producer epoch are rejected | producers, `scan` | `TakesOldEpochs` |
 //! | 29 | `read_committed` returns all records of a committed transaction, and none of an aborted one | `transactions`, `transaction_scan` | `TakesLateMarkers`, `TakesLateEnds`, `ListsEarlierAborts` |
 //! | 30 | last stable offset and aborted transactions agree with the batches; no transaction hangs | `transaction_scan`, `transactions`, `convergence` | `ForgetsTransactions`, `StableTooEarly`, `TrustsSnapshot` |
-//! | 31 | the offsets of a transaction take effect if and only if it commits | `transactions` | `PublishesAbortedOffsets`, `HidesPendingOffsets` |
+//! | 31 | the offsets of a transaction are pending until it ends, and take effect if and only if it commits | `transactions` | `PublishesAbortedOffsets`, `HidesPendingOffsets` |
 //! | 32 | a transaction coordinator responds and sends markers only after its records are committed | `transactions`, producers | `EndsUncommitted`, `MarksUncommitted` |
 //! | 33 | a partition has one owner in a generation of a group; an acknowledged commit is never lost | group members | `RespondsToUncommitted`, `KeepsGeneration`, `SkipsLoading` |
 //! | 34 | retention deletes visible records only | `records` | `DeletesInvisible` |

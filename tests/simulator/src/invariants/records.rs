@@ -206,12 +206,15 @@ fn check_partition(
         check_completeness(cluster, (id, partition), leader, &find)?;
     }
     let Some(leader) = leader else { return Ok(()) };
-    for one in partition.isr.iter().filter_map(|node| find(*node)) {
+    let is_complete =
+        |one: &&RunningReplica| !one.replica.may_lack_records() && !cluster.expected.is_unclean(id);
+    let eligible = partition.elr.iter().filter_map(|node| find(*node)).filter(is_complete);
+    for one in partition.isr.iter().filter_map(|node| find(*node)).chain(eligible) {
         let (start, end) = (leader.progress.log_start, one.progress.log_end);
         ensure!(
             34,
             start <= end,
-            "{id}: the log of leader {} starts at {start}, and that of {}, in the ISR, ends at {end}: deleted records were not visible",
+            "{id}: the log of leader {} starts at {start}, and that of {}, in ISR or ELR, ends at {end}: deleted records were not visible",
             leader.node,
             one.node
         );

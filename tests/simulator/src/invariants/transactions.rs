@@ -92,6 +92,13 @@ pub(crate) fn check_history(cluster: &SimulatedCluster) -> Result<(), Violation>
             ensure!(31, one.outcome != Outcome::Aborted, "the offset of {one:?} was fetched");
             one.outcome = Outcome::Committed;
         }
+        // Only an abort ends a transaction before its EndTxn.
+        let is_aborted = has_offsets && history.not_pending.contains(&one.name);
+        ensure!(
+            31,
+            !is_aborted || one.outcome != Outcome::Committed,
+            "a fetch ignored the pending offset of {one:?}"
+        );
     }
     for anomaly in transaction_anomalies(&transactions, &observations) {
         let invariant = match anomaly {

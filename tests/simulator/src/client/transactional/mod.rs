@@ -206,7 +206,11 @@ impl TransactionalProducer {
         }
         let partition = (self.session.topic_ref(&LEDGER, id.topic), id.index);
         self.send(Request::CommitOffsets(offsets::commit(&self.name, partition, next, &transaction.name)))
-            .await
+            .await?;
+        if self.below(4) == 0 && offsets::fetch(&mut self.sender, &self.name).await.is_some() {
+            self.sender.history.lock().transactions.not_pending.insert(transaction.name.clone());
+        }
+        Some(())
     }
 
     async fn send(&mut self, request: Request) -> Option<()> {

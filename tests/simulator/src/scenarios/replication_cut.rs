@@ -9,7 +9,7 @@ use quorate_consensus::{
 };
 use quorate_core::metadata::settings;
 
-use super::{
+use crate::{
     Violation,
     cluster::SimulatedCluster,
     expected::{partitions, topic_of},
@@ -35,13 +35,10 @@ struct PartitionLeader {
 }
 
 /// Cuts the connections of all followers to the inter-broker listener of one node, after other faults have been healed.
-pub(super) async fn inject(cluster: &mut SimulatedCluster, node: NodeId) -> Result<(), Violation> {
+pub(crate) async fn inject(cluster: &mut SimulatedCluster, node: NodeId) -> Result<(), Violation> {
     heal(cluster).await?;
     let leader = partition_leaders(cluster).first().map_or(node, |led| led.leader);
-    for other in cluster.nodes().into_iter().filter(|other| *other != leader) {
-        cluster.shared.network.cut_port(&name(other), &name(leader), INTER_BROKER_PORT);
-    }
-    cluster.note(format!("followers cannot connect to node {leader}"));
+    cut_followers(cluster, leader);
     advance(cluster, APPEND_TIME).await?;
     let start = cluster.shared.clock.now();
     let leaders = partition_leaders(cluster).into_iter().filter(|led| led.leader == leader);
@@ -65,6 +62,13 @@ pub(super) async fn inject(cluster: &mut SimulatedCluster, node: NodeId) -> Resu
         }
     }
     Ok(())
+}
+
+pub(super) fn cut_followers(cluster: &mut SimulatedCluster, leader: NodeId) {
+    for other in cluster.nodes().into_iter().filter(|other| *other != leader) {
+        cluster.shared.network.cut_port(&name(other), &name(leader), INTER_BROKER_PORT);
+    }
+    cluster.note(format!("followers cannot connect to node {leader}"));
 }
 
 fn partition_leaders(cluster: &SimulatedCluster) -> Vec<PartitionLeader> {

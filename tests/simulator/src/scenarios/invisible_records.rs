@@ -1,0 +1,53 @@
+//! Leaders append records that do not become visible. Retention and the log cleaner must ignore them, and no recovery may
+//! bring them back after their truncation.
+
+use quorate_consensus::{NodeId, runtime::simulated::Crash};
+
+use super::replication_cut::cut_followers;
+use crate::{
+    Violation,
+    cluster::SimulatedCluster,
+    faults::{advance, heal},
+    machine_faults::{SLOW_SYNC_DELAY, cut_power, restore_replication},
+    topics::{BRIEF, LATEST, ORDERS, Topic},
+};
+
+pub(super) async fn isolate_leader(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
+    restore_replication(cluster).await?;
+    let leader = first_leader(cluster, ORDERS);
+    cluster.cut_off(leader);
+    // Longer than an election and a broker's session.
+    advance(cluster, cluster.random_duration(2500, 3500)).await?;
+    heal(cluster).await?;
+    advance(cluster, cluster.random_duration(700, 1500)).await?;
+    cut_power(cluster, leader).await;
+    Ok(())
+}
+
+pub(super) async fn stall_replication(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
+    let topic = if cluster.rng.below(2) == 0 { BRIEF } else { LATEST };
+    cluster.history.lock().hot_topic = Some(topic);
+    restore_replication(cluster).await?;
+    let leader = first_leader(cluster, topic);
+    // The high watermark then advances after the followers' last fetch.
+    if let Some(machine) = cluster.machines.get(&leader) {
+        machine.disk.set_sync_delay(SLOW_SYNC_DELAY.0, SLOW_SYNC_DELAY.1);
+    }
+    advance(cluster, cluster.random_duration(200, 700)).await?;
+    for node in cluster.nodes() {
+        cut_followers(cluster, node);
+    }
+    // Longer than the retention, which also waits until the image on the disk has its settings.
+    advance(cluster, cluster.random_duration(5500, 6500)).await?;
+    cluster.history.lock().hot_topic = None;
+    cluster.crash(leader, Crash::Process).await;
+    advance(cluster, cluster.random_duration(1000, 2000)).await?;
+    heal(cluster).await
+}
+
+/// Returns the leader of a topic's first partition, or else any node.
+fn first_leader(cluster: &SimulatedCluster, topic: Topic) -> NodeId {
+    let image = cluster.expected.newest();
+    let partition = image.topic(topic.name).and_then(|topic| topic.partitions.iter().next());
+    partition.filter(|partition| partition.has_leader()).map_or_else(|| cluster.any_node(), |led| led.leader)
+}

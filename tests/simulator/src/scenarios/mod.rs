@@ -1,0 +1,63 @@
+//! Sequences of faults that independent random choices rarely produce. A run with a scenario alternates between it and a
+//! random fault.
+
+mod disks;
+mod invisible_records;
+pub(crate) mod replication_cut;
+
+use crate::{Bug, Violation, cluster::SimulatedCluster};
+
+/// A sequence of faults that a run repeats.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scenario {
+    /// A leader is cut off until it is replaced. It returns, truncates its logs, and loses power.
+    IsolatedLeader,
+    /// No follower can fetch for longer than the retention, and then a leader crashes.
+    StalledReplication,
+    /// Followers cannot connect to one leader, which continues without them.
+    ReplicationCut,
+    /// A sync fails, and the machine loses power soon after.
+    FailedSync,
+    /// A node restarts at once with an empty disk.
+    ReplacedDisk,
+}
+
+impl Scenario {
+    pub(crate) fn of_seed(seed: u64) -> Option<Self> {
+        // No other choice has this modulus, so each scenario meets all of them.
+        match seed % 17 {
+            2 => Some(Self::IsolatedLeader),
+            6 => Some(Self::FailedSync),
+            10 => Some(Self::ReplacedDisk),
+            14 => Some(Self::StalledReplication),
+            _ => None,
+        }
+    }
+
+    /// Returns the scenario of a bug that random faults take many seeds to reveal.
+    pub(crate) fn revealing(bug: Bug) -> Option<Self> {
+        match bug {
+            Bug::HidesLastEpoch | Bug::BelievesOffsets | Bug::ReplaysTruncated | Bug::EpochsSurviveCut => {
+                Some(Self::IsolatedLeader)
+            }
+            Bug::FollowerCutsToHighWatermark | Bug::DeletesInvisible | Bug::CleansInvisible => {
+                Some(Self::StalledReplication)
+            }
+            Bug::SilentRejoins => Some(Self::ReplicationCut),
+            Bug::IgnoresFailedSyncs => Some(Self::FailedSync),
+            Bug::ReplacesAtOnce => Some(Self::ReplacedDisk),
+            _ => None,
+        }
+    }
+
+    pub(crate) async fn play(self, cluster: &mut SimulatedCluster) -> Result<(), Violation> {
+        let node = cluster.any_node();
+        match self {
+            Self::IsolatedLeader => invisible_records::isolate_leader(cluster).await,
+            Self::StalledReplication => invisible_records::stall_replication(cluster).await,
+            Self::ReplicationCut => replication_cut::inject(cluster, node).await,
+            Self::FailedSync => disks::fail_sync(cluster, node).await,
+            Self::ReplacedDisk => disks::replace(cluster, node).await,
+        }
+    }
+}
