@@ -1,28 +1,23 @@
-//! The simulated cluster: machines, the network between them, the metadata log, and the time.
+//! The simulated cluster: machines, the network between them, the metadata logs, and the time.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use quorate_consensus::{
     NodeId,
     ids::PartitionId,
-    memory::{Elections, MemoryCluster, MemoryConfig},
+    memory::MemoryCluster,
     runtime::{
-        Clock, Disk, Moment, Rng, TaskScope,
-        simulated::{Crash, SimulatedDisk, SimulatedNetwork},
+        Clock, Moment, Rng, TaskScope,
+        simulated::{Crash, SimulatedNetwork},
     },
 };
 
-use quorate_core::planted::{Bug, is_planted};
-
 use super::{
-    Counts, Options,
+    Aim, Counts, Options,
     client::{self, SharedHistory},
     expected::ExpectedMetadata,
     invariants::{self, CheckerState},
+    logs::MetadataLogs,
     node::{Machine, Shared, WALL_MS, name},
     topics,
 };
@@ -38,7 +33,7 @@ pub(super) struct SimulatedCluster {
     pub(super) counts: Counts,
     /// Injected faults with their simulated time in milliseconds.
     pub(super) faults: Vec<(u64, String)>,
-    pub(super) cut_off: BTreeSet<NodeId>,
+    pub(super) hits: Vec<Aim>,
 }
 
 impl SimulatedCluster {
@@ -48,18 +43,12 @@ impl SimulatedCluster {
         let tasks = TaskScope::single_threaded();
         let network = SimulatedNetwork::new(clock.clone(), Rng::seeded(seed ^ 0x0E70), tasks.clone());
         network.set_delay(Duration::ZERO..Duration::from_millis(3));
-        let mut config = MemoryConfig::driven(3);
-        config.bootstrapped = false;
-        config.elections = Elections::Timed(Duration::from_millis(500));
-        config.delay = Duration::from_micros(500)..Duration::from_millis(4);
-        config.voters = (1..=3).map(NodeId).map(|node| (node, format!("{}:9093", name(node)))).collect();
-        config.yields_uncommitted = is_planted(Bug::YieldsUncommitted);
-        let voters = config.voters.clone();
-        let consensus = MemoryCluster::new(config, clock.clone(), Rng::seeded(seed ^ 0x3E3));
-        let shared = Shared { clock, network, consensus, seed, has_transactions, voters, tasks };
+        let voters: BTreeMap<_, _> =
+            (1..=3).map(NodeId).map(|node| (node, format!("{}:9093", name(node)))).collect();
+        let logs = Arc::new(MetadataLogs::new(clock.clone(), tasks.clone(), seed, voters.clone()));
+        let shared = Shared { clock, network, logs, seed, has_transactions, voters, tasks };
         let machines = shared.voters.keys().map(|&node| (node, Machine::new(&shared, node))).collect();
-        let disk: Arc<dyn Disk> = Arc::new(SimulatedDisk::new(shared.clock.clone(), Rng::seeded(0)));
-        let history = client::start(&shared, &disk, &topics::of_run(options));
+        let history = client::start(&shared, options.scenario, &topics::of_run(options));
         Self {
             shared,
             machines,
@@ -69,8 +58,13 @@ impl SimulatedCluster {
             rng: Rng::seeded(seed),
             counts: Counts::default(),
             faults: Vec::new(),
-            cut_off: BTreeSet::new(),
+            hits: Vec::new(),
         }
+    }
+
+    /// Returns the log in which the cluster runs, or continues after a barrier.
+    pub(super) fn consensus(&self) -> MemoryCluster {
+        self.shared.logs.of(self.expected.generation())
     }
 
     /// Records a fault and its time.
@@ -121,7 +115,11 @@ impl SimulatedCluster {
 
     /// As [`SimulatedCluster::crash`], for all nodes at the same time.
     pub(super) async fn crash_all(&mut self, crash: Crash) {
-        for node in self.nodes() {
+        self.crash_together(&self.nodes(), crash).await;
+    }
+
+    pub(super) async fn crash_together(&mut self, nodes: &[NodeId], crash: Crash) {
+        for &node in nodes {
             self.kill(node, crash);
         }
         self.drop_killed_tasks().await;
@@ -169,18 +167,15 @@ impl SimulatedCluster {
             self.shared.network.cut(&name(other), &name(node));
         }
         self.note(format!("node {node} is cut off"));
-        self.shared.consensus.cut(node);
-        self.cut_off.insert(node);
+        self.shared.logs.cut(node);
     }
 
     /// Heals the network, and the delivery of entries.
     pub(super) fn heal_links(&mut self) {
         self.shared.network.heal_all();
         for node in self.nodes() {
-            self.shared.consensus.heal(node);
-            self.shared.consensus.release(node);
+            self.shared.logs.heal(node);
         }
-        self.cut_off.clear();
     }
 
     pub(super) fn trace(&self) -> u64 {
@@ -191,9 +186,10 @@ impl SimulatedCluster {
     pub(super) fn counts(&self) -> Counts {
         let history = self.history.lock();
         let acked = history.acked() as u64;
+        let logs = self.shared.logs.all();
         Counts {
-            controllers: self.shared.consensus.newest_epoch().0,
-            entries: self.shared.consensus.committed().0,
+            controllers: logs.iter().map(|log| log.consensus.newest_epoch().0).sum(),
+            entries: logs.iter().map(|log| log.consensus.committed().0).sum(),
             acked,
             unknown: history.all().count() as u64 - acked,
             commits: history.commits,

@@ -1,4 +1,4 @@
-//! Expected metadata: the simulator applies the metadata log itself, and the image of every node must be equal to one
+//! Expected metadata: the simulator applies the metadata logs itself, and the image of every node must be equal to one
 //! of its images.
 
 use std::{
@@ -7,22 +7,32 @@ use std::{
 };
 
 use quorate_consensus::{
-    LogIndex, NodeId,
+    Epoch, LogIndex, NodeId,
     ids::{LeaderEpoch, PartitionId},
-    memory::MemoryCluster,
 };
 use quorate_core::metadata::{
-    Image, apply,
+    ApplyResult, Image,
+    adoption::{LogState, Reader},
+    apply,
+    generation::Generation,
     image::{DurabilityLevel, Partition, Topic},
     settings,
 };
+use uuid::Uuid;
 
-use super::Violation;
+use super::{
+    Violation,
+    logs::{Log, MetadataLogs},
+};
 
 /// All images since the start.
 #[derive(Default)]
 pub(super) struct ExpectedMetadata {
     images: BTreeMap<LogIndex, Arc<Image>>,
+    /// The generations after the first, in their order.
+    decided: Vec<Generation>,
+    /// Readers of the first entries of each later log, by the id of its generation.
+    new_logs: BTreeMap<Uuid, Reader>,
     /// Leader of each partition by leader epoch.
     pub(super) leaders: BTreeMap<(PartitionId, LeaderEpoch), NodeId>,
     /// Partitions with an unclean election for which [`may_lose_records`] holds: records that clients know of may be lost.
@@ -47,32 +57,82 @@ impl ExpectedMetadata {
         self.unclean.contains(&id)
     }
 
-    /// Applies new committed entries, and returns the images before and after each.
-    pub(super) fn follow(&mut self, cluster: &MemoryCluster) -> Result<Vec<Step>, Violation> {
+    /// Returns the record of the last decided generation.
+    pub(super) fn generation(&self) -> Option<&Generation> {
+        self.decided.last()
+    }
+
+    /// Returns whether the cluster has run in a generation, or continues in it.
+    pub(super) fn is_decided(&self, generation: &Generation) -> bool {
+        generation.id.is_nil() || self.decided.iter().any(|decided| decided.id == generation.id)
+    }
+
+    /// Returns the progress of the copies in a generation's log.
+    pub(super) fn state_of(&self, generation: &Generation) -> &LogState {
+        self.new_logs.get(&generation.id).map_or(&LogState::Empty, Reader::state)
+    }
+
+    /// Applies new committed entries, and returns the images before and after each. An adoption is one step.
+    pub(super) fn follow(&mut self, logs: &MetadataLogs) -> Result<Vec<Step>, Violation> {
         if self.images.is_empty() {
-            self.images.insert(LogIndex(0), Arc::new(Image::new(cluster.log_id())));
+            self.images.insert(LogIndex(0), Arc::new(Image::new(logs.of(None).log_id())));
         }
-        let mut steps = Vec::new();
-        let mut image = self.newest();
-        for (index, epoch, data) in cluster.entries(image.index) {
-            let applied = apply(&image, index, epoch, &data);
-            let (next, _) = applied.map_err(|error| Violation::new(35, format!("entry {index}: {error}")))?;
-            let next = Arc::new(next);
-            for (id, partition) in partitions(&next).filter(|(_, partition)| partition.has_leader()) {
-                self.leaders.entry((id, partition.leader_epoch)).or_insert(partition.leader);
-                let before = image.partition(id);
-                if before.is_some_and(|before| {
-                    is_unclean_election(before, partition) && may_lose_records(&next, id, before)
-                }) {
-                    self.unclean.insert(id);
-                }
-            }
+        logs.all().iter().filter(|log| !log.record.id.is_nil()).for_each(|log| self.read_copies(log));
+        let (mut steps, mut image) = (Vec::new(), self.newest());
+        while let Some(next) = self.successor(&image, logs)? {
+            self.add(&image, &next);
             steps.push((image, next.clone()));
             image = next;
-            self.images.insert(index, image.clone());
         }
         Ok(steps)
     }
+
+    fn read_copies(&mut self, Log { record, consensus, .. }: &Log) {
+        let reader =
+            self.new_logs.entry(record.id).or_insert_with(|| Reader::new(record, consensus.log_id()));
+        if !matches!(reader.state(), LogState::Adopted(_)) {
+            for (index, epoch, data) in consensus.entries(reader.index()) {
+                reader.push(index, epoch, &data);
+            }
+        }
+    }
+
+    fn successor(&self, image: &Image, logs: &MetadataLogs) -> Result<Option<Arc<Image>>, Violation> {
+        let own = image.generation.as_deref();
+        if let Some(next) = self.generation().filter(|next| own.is_none_or(|own| own.id != next.id)) {
+            let LogState::Adopted(first) = self.state_of(next) else { return Ok(None) };
+            return Ok(Some(first.clone()));
+        }
+        let entries = logs.of(own).entries(image.base().backend_index(image.index).unwrap_or_default());
+        let Some((index, epoch, data)) = entries.first() else { return Ok(None) };
+        Ok(Some(apply_entry(image, *index, *epoch, data)?.0))
+    }
+
+    fn add(&mut self, image: &Image, next: &Arc<Image>) {
+        for (id, partition) in partitions(next).filter(|(_, partition)| partition.has_leader()) {
+            self.leaders.entry((id, partition.leader_epoch)).or_insert(partition.leader);
+            let before = image.partition(id);
+            if before.is_some_and(|before| {
+                is_unclean_election(before, partition) && may_lose_records(next, id, before)
+            }) {
+                self.unclean.insert(id);
+            }
+        }
+        self.decided.extend(next.barrier().cloned());
+        self.images.insert(next.index, next.clone());
+    }
+}
+
+/// Applies an entry with the index and the epoch of its backend.
+pub(super) fn apply_entry(
+    image: &Image,
+    index: LogIndex,
+    epoch: Epoch,
+    data: &[u8],
+) -> Result<(Arc<Image>, ApplyResult), Violation> {
+    let applied = apply(image, image.base().index(index), image.base().epoch(epoch), data);
+    let (next, result) = applied.map_err(|error| Violation::new(35, format!("entry {index}: {error}")))?;
+    Ok((Arc::new(next), result))
 }
 
 /// Returns whether the leader is new and was neither in the ISR nor in the ELR, or whether it leads on with the

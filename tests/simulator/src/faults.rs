@@ -83,6 +83,27 @@ pub(super) async fn advance(cluster: &mut SimulatedCluster, time: Duration) -> R
     Ok(())
 }
 
+/// As [`advance`], until a condition on the metadata holds. It is evaluated every millisecond. Returns false after `timeout`.
+pub(super) async fn advance_until(
+    cluster: &mut SimulatedCluster,
+    timeout: Duration,
+    condition: impl Fn(&SimulatedCluster) -> bool,
+) -> Result<bool, Violation> {
+    for elapsed_ms in 1..=timeout.as_millis() {
+        cluster.sleep(Duration::from_millis(1)).await;
+        invariants::metadata::follow(cluster)?;
+        let holds = condition(cluster);
+        if holds || elapsed_ms.is_multiple_of(STEP.as_millis()) {
+            invariants::check(cluster)?;
+            machine_faults::kill_failed(cluster).await?;
+        }
+        if holds {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 async fn inject(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
     let node = cluster.any_node();
     match cluster.rng.below(23) {
@@ -90,10 +111,10 @@ async fn inject(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
         1 => cluster.crash(node, Crash::PowerLossDuringWriteback).await,
         2 => cluster.crash(node, Crash::PowerLoss).await,
         3 => {
-            let leader = cluster.shared.consensus.leader().map_or(node, |(leader, _)| leader);
+            let leader = cluster.consensus().leader().map_or(node, |(leader, _)| leader);
             cluster.crash(leader, Crash::PowerLossDuringWriteback).await;
         }
-        4 if cluster.cut_off.is_empty() => cluster.cut_off(node),
+        4 if !cluster.shared.logs.has_cut() => cluster.cut_off(node),
         5 => {
             let other = cluster.any_node();
             cluster.shared.network.cut(&name(node), &name(other));
@@ -101,15 +122,15 @@ async fn inject(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
         }
         6 => {
             interrupt_creation(cluster).await?;
-            cluster.shared.consensus.depose();
+            cluster.consensus().depose();
         }
         7 => {
             interrupt_creation(cluster).await?;
-            let elected = cluster.shared.consensus.elect(node);
+            let elected = cluster.consensus().elect(node);
             cluster.note(format!("node {node} is elected: {elected:?}"));
         }
         8 => {
-            cluster.shared.consensus.hold(node);
+            cluster.consensus().hold(node);
             cluster.note(format!("node {node} receives no more entries"));
         }
         9 if cluster.rng.below(4) == 0 => cluster.crash_all(Crash::PowerLossDuringWriteback).await,

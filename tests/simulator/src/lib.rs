@@ -9,6 +9,7 @@ mod cluster;
 mod expected;
 mod faults;
 pub mod invariants;
+mod logs;
 mod machine_faults;
 mod node;
 mod scenarios;
@@ -18,7 +19,7 @@ use std::fmt;
 
 pub use invariants::Violation;
 pub use quorate_core::planted::{BUGS, Bug};
-pub use scenarios::Scenario;
+pub use scenarios::{Aim, Scenario};
 
 /// Options of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +67,8 @@ pub struct Report {
     pub counts: Counts,
     /// Injected faults with their simulated time in milliseconds.
     pub faults: Vec<(u64, String)>,
+    /// The faults that have occurred at their steps of a switch.
+    pub hits: Vec<Aim>,
 }
 
 /// Number of events in a run.
@@ -86,6 +89,12 @@ pub struct Counts {
     pub transactions: u64,
     /// Replicas that reassignments have removed.
     pub removed_replicas: u64,
+    /// Metadata logs that have adopted an image.
+    pub generations: u64,
+    /// Acknowledged changes of configs in a run with switches.
+    pub changes: u64,
+    /// Commands that were committed after a barrier.
+    pub late_commands: u64,
 }
 
 impl fmt::Display for Report {
@@ -100,12 +109,14 @@ impl fmt::Display for Report {
             commits,
             transactions,
             removed_replicas,
+            generations,
+            ..
         } = self.counts;
         write!(f, "seed {}: {faults} faults, {crashes} crashes, {controllers} controllers, ", self.seed)?;
         write!(
             f,
             "{entries} entries, {acked} acked, {unknown} unknown, {commits} commits, {transactions} transactions, \
-             {removed_replicas} replicas removed, trace {:016x}",
+             {removed_replicas} replicas removed, {generations} new generations, trace {:016x}",
             self.trace
         )?;
         if let Some(violation) = &self.violation {
@@ -132,7 +143,7 @@ pub fn run(options: Options) -> Report {
         let mut cluster = cluster::SimulatedCluster::new(options);
         let violation = faults::run(&mut cluster, options).await.err();
         let (trace, counts) = (cluster.trace(), cluster.counts());
-        Report { seed: options.seed, trace, violation, counts, faults: std::mem::take(&mut cluster.faults) }
+        Report { seed: options.seed, trace, violation, counts, faults: cluster.faults, hits: cluster.hits }
     });
     quorate_core::planted::plant(None);
     invariants::assert_only(None);

@@ -37,10 +37,6 @@ const UNCHECKED_BYTES: [Range<usize>; 2] = [0..8, 12..16];
 /// Maximum step of a wall clock in milliseconds. A timestamp may be an hour ahead of the broker's clock.
 const STEP_MS: u64 = 600_000;
 
-/// Minimum and maximum duration of a slow sync. The replica stays in the ISR.
-pub(super) const SLOW_SYNC_DELAY: (Duration, Duration) =
-    (Duration::from_millis(20), Duration::from_millis(300));
-
 /// Time in which most healed clusters are fully replicated again.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(4);
 
@@ -51,8 +47,8 @@ pub(super) async fn inject(cluster: &mut SimulatedCluster, node: NodeId) -> Resu
     let disk = machine.disk.clone();
     let what = match chosen {
         0 | 1 => {
-            disk.set_sync_delay(SLOW_SYNC_DELAY.0, SLOW_SYNC_DELAY.1);
-            "syncs are slow".to_owned()
+            slow_down_syncs(cluster, node);
+            return Ok(());
         }
         2 => {
             // Up to more than `replica.lag.time.max.ms`, so that replicas leave the ISR.
@@ -85,6 +81,13 @@ pub(super) async fn inject(cluster: &mut SimulatedCluster, node: NodeId) -> Resu
     };
     cluster.note(format!("node {node}: {what}"));
     Ok(())
+}
+
+/// The node's replicas stay in the ISR.
+pub(super) fn slow_down_syncs(cluster: &mut SimulatedCluster, node: NodeId) {
+    let Some(machine) = cluster.machines.get(&node) else { return };
+    machine.disk.set_sync_delay(Duration::from_millis(20), Duration::from_millis(300));
+    cluster.note(format!("node {node}: syncs are slow"));
 }
 
 pub(super) fn fail_next_sync(cluster: &mut SimulatedCluster, node: NodeId) {

@@ -14,7 +14,6 @@ use std::{
 use quorate_consensus::{
     NodeId,
     ids::DirectoryId,
-    memory::{Memory, MemoryCluster},
     runtime::{
         Clock, Listener, Rng, Runtime, TaskScope,
         simulated::{Crash, SimulatedDisk, SimulatedNetwork},
@@ -24,6 +23,7 @@ use quorate_core::{
     broker::{
         BoundListeners, Broker, BrokerConfig, StorageState,
         config::{ClusterDefaults, ListenerConfig, ListenerPurpose, Timings},
+        security::Security,
         start::{Constructed, Started},
     },
     controller::MissingDirectories,
@@ -35,6 +35,8 @@ use quorate_core::{
 };
 use tokio::sync::oneshot;
 use uuid::Uuid;
+
+use crate::logs::{MetadataLogs, NodeBackends};
 
 /// Port of the inter-broker listener on every machine.
 pub(super) const INTER_BROKER_PORT: u16 = 9094;
@@ -99,7 +101,7 @@ pub(super) struct Process {
 pub(super) struct Shared {
     pub(super) clock: Clock,
     pub(super) network: SimulatedNetwork,
-    pub(super) consensus: MemoryCluster,
+    pub(super) logs: Arc<MetadataLogs>,
     pub(super) seed: u64,
     pub(super) has_transactions: bool,
     pub(super) voters: BTreeMap<NodeId, String>,
@@ -148,6 +150,7 @@ impl Machine {
         self.disk_number += 1;
         self.disk = new_disk(shared, self.node, self.disk_number);
         self.directory = directory(self.node, self.disk_number);
+        shared.logs.forget_files(self.node);
         self.failed_syncs = 0;
         self.lost.any_record = true;
     }
@@ -179,8 +182,13 @@ impl Machine {
             tasks: tasks.clone(),
         };
         self.disk.mount(&PathBuf::from("/data")).map_err(|error| error.to_string())?;
-        let consensus = Box::new(Memory::new(&shared.consensus, self.node));
-        let constructed = Constructed::new(config(self.node, shared), runtime.clone(), consensus);
+        let backends = Arc::new(NodeBackends { logs: shared.logs.clone(), node: self.node });
+        let constructed = Constructed::with_backends(
+            config(self.node, shared),
+            Security::default(),
+            runtime.clone(),
+            backends,
+        );
         let broker = constructed.broker().clone();
         self.incarnation = broker.incarnation;
         let handlers = Handlers::new(broker.clone());
@@ -215,7 +223,7 @@ impl Machine {
         process.tasks.kill();
         process.shutdown_tasks.kill();
         shared.network.kill(&name(self.node));
-        shared.consensus.kill(self.node);
+        shared.logs.kill(self.node);
         drop(process.started);
     }
 

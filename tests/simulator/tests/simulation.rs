@@ -3,7 +3,7 @@
 
 mod parallel;
 
-use quorate_simulator::{Options, run};
+use quorate_simulator::{Aim, Options, Scenario, run};
 
 /// Returns the seeds of `SIMULATION_SEEDS=FIRST+COUNT`; `17+1` is seed 17 alone. With `SIMULATION_LOG`, the log lines
 /// of all nodes are printed.
@@ -46,4 +46,19 @@ fn transactions_commit_during_faults() {
     let committed = |seed| run(Options { has_transactions: true, ..Options::of(seed) }).counts.transactions;
     let counts: Vec<u64> = (2000..2010).map(committed).collect();
     assert!(counts.iter().sum::<u64>() >= 200, "{counts:?}");
+}
+
+/// A run ends after its first aimed fault. The outcome of a race, or the role of a node, may take another seed.
+#[test]
+fn each_fault_occurs_at_its_step_of_a_switch() {
+    let counts = parallel::map((30..).zip(Aim::all()), |(number, aim)| {
+        let scenario = Some(Scenario::Switch(Some(aim)));
+        let reports = (number * 101..).take(100).map(|seed| {
+            run(Options { faulty_ms: 1, has_transactions: false, scenario, ..Options::of(seed) })
+        });
+        let mut reports = reports.inspect(|report| assert!(report.violation.is_none(), "{report}"));
+        reports.find(|report| report.hits == [aim]).unwrap_or_else(|| panic!("{aim:?} never occurs")).counts
+    });
+    assert!(counts.iter().any(|counts| counts.late_commands > 0), "no command has met a barrier");
+    assert!(counts.iter().map(|counts| counts.changes).sum::<u64>() >= 1000, "{counts:?}");
 }

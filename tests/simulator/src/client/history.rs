@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_checker::{Outcome, ProduceResult, Transaction};
-use quorate_consensus::ids::{LeaderEpoch, Offset, PartitionId, ProducerId, TopicId};
+use quorate_consensus::ids::{LeaderEpoch, NodeId, Offset, PartitionId, ProducerId, TopicId};
 
 use crate::{
     Violation,
@@ -46,6 +46,20 @@ pub(crate) struct History {
     /// Position of each consumer.
     pub(crate) consumed: BTreeMap<PartitionId, i64>,
     pub(crate) transactions: TransactionHistory,
+    /// Groups whose configs were acknowledged since the last check.
+    pub(crate) configured_groups: Vec<String>,
+    pub(crate) switches: SwitchHistory,
+}
+
+/// History of the operator who switches the consensus backend.
+#[derive(Default)]
+pub(crate) struct SwitchHistory {
+    /// The last switch is not finalized yet.
+    pub(crate) is_running: bool,
+    /// A node for which the operator does not wait.
+    pub(crate) absent: Option<NodeId>,
+    /// Generations whose cancellation was acknowledged.
+    pub(crate) cancelled: BTreeSet<u64>,
 }
 
 /// History of the transactional producers, and of the consumers with `read_committed`.

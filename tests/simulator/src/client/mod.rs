@@ -2,10 +2,12 @@
 //! responses.
 
 mod admin;
+mod configurer;
 mod consumer;
 mod creator;
 mod group_member;
 mod history;
+mod operator;
 mod producer;
 mod read_committed;
 mod reassigner;
@@ -17,7 +19,7 @@ pub(super) use history::{History, SuspectedViolation};
 use parking_lot::Mutex;
 use quorate_consensus::{
     ids::{LeaderEpoch, ProducerId, TopicId},
-    runtime::{Clock, Moment, Rng, Runtime},
+    runtime::{Clock, Moment, Rng, Runtime, simulated::SimulatedDisk},
 };
 use quorate_core::protocol::{
     bodies::{
@@ -31,8 +33,9 @@ use quorate_core::protocol::{
     transaction::TransactionVersion,
 };
 
-use self::{consumer::Mode, transactional::TransactionalProducer};
+use self::{consumer::Mode, operator::Operator, transactional::TransactionalProducer};
 use super::{
+    Scenario,
     node::{Shared, name},
     topics::{OFFSETS, SPARSE, SPARSE_INTERVAL, TRANSACTIONS, Topic},
 };
@@ -58,14 +61,10 @@ type Identity = (ProducerId, i16);
 pub(super) type SharedHistory = Arc<Mutex<History>>;
 
 /// Starts the clients, each on its own machine.
-pub(super) fn start(
-    shared: &Shared,
-    disk: &Arc<dyn quorate_consensus::runtime::Disk>,
-    topics: &[Topic],
-) -> SharedHistory {
+pub(super) fn start(shared: &Shared, scenario: Option<Scenario>, topics: &[Topic]) -> SharedHistory {
     let history = SharedHistory::default();
     for number in 0..3 {
-        let client = ClusterClient::new(shared, disk, &format!("producer{number}"), u64::from(number));
+        let client = ClusterClient::new(shared, &format!("producer{number}"), u64::from(number));
         let producer = producer::Producer::new(number, topics.to_vec(), client, history.clone());
         shared.tasks.spawn(producer.run());
     }
@@ -76,7 +75,7 @@ pub(super) fn start(
             let committed = shared.has_transactions.then_some(Mode::Committed);
             for mode in [Some(Mode::Once), rereading, committed].into_iter().flatten() {
                 number += 1;
-                let client = ClusterClient::new(shared, disk, &format!("consumer{number}"), number);
+                let client = ClusterClient::new(shared, &format!("consumer{number}"), number);
                 let consumer = consumer::Consumer::new(*topic, index, mode, client, history.clone());
                 shared.tasks.spawn(consumer.run());
             }
@@ -86,26 +85,26 @@ pub(super) fn start(
     if shared.has_transactions {
         administered.extend([TRANSACTIONS, OFFSETS]);
         for (number, version) in (0..).zip(TRANSACTIONAL_PRODUCERS) {
-            let client = ClusterClient::new(shared, disk, &format!("transactional{number}"), 80 + number);
+            let client = ClusterClient::new(shared, &format!("transactional{number}"), 80 + number);
             let producer =
                 TransactionalProducer::new(number, version, topics.to_vec(), client, history.clone());
             shared.tasks.spawn(producer.run());
         }
     }
-    let client = ClusterClient::new(shared, disk, "admin", 99);
+    let client = ClusterClient::new(shared, "admin", 99);
     shared.tasks.spawn(admin::Admin::new(administered.clone(), client, history.clone()).run());
     if shared.seed.is_multiple_of(SEEDS_PER_CREATOR) {
-        let client = ClusterClient::new(shared, disk, "creator", 98);
+        let client = ClusterClient::new(shared, "creator", 98);
         shared.tasks.spawn(creator::Creator::new(client, history.clone()).run());
     }
     if shared.seed.is_multiple_of(SEEDS_PER_REASSIGNER) {
-        let client = ClusterClient::new(shared, disk, "reassigner", 97);
+        let client = ClusterClient::new(shared, "reassigner", 97);
         shared.tasks.spawn(reassigner::run(administered, client, history.clone()));
     }
     let is_classic = shared.seed.is_multiple_of(SEEDS_PER_GROUP);
     if is_classic || shared.seed % (2 * SEEDS_PER_GROUP) == 1 {
         for number in 0..GROUP_MEMBERS {
-            let client = ClusterClient::new(shared, disk, &format!("member{number}"), 90 + number);
+            let client = ClusterClient::new(shared, &format!("member{number}"), 90 + number);
             let member = group_member::GroupMember::new(number, client, history.clone());
             match is_classic {
                 true => shared.tasks.spawn(member.run_classic()),
@@ -113,7 +112,17 @@ pub(super) fn start(
             }
         }
     }
+    if matches!(scenario, Some(Scenario::Switch(_))) {
+        history.lock().switches.is_running = true;
+        shared.tasks.spawn(operator(shared, &history, 96).run());
+        shared.tasks.spawn(configurer::run(ClusterClient::new(shared, "configurer", 95), history.clone()));
+    }
     history
+}
+
+/// Returns an operator whose random choices depend on `number`.
+pub(super) fn operator(shared: &Shared, history: &SharedHistory, number: u64) -> Operator {
+    Operator { client: ClusterClient::new(shared, "operator", number), history: history.clone() }
 }
 
 /// Connections and metadata of a client.
@@ -136,17 +145,12 @@ pub(super) struct TopicMetadata {
 }
 
 impl ClusterClient {
-    fn new(
-        shared: &Shared,
-        disk: &Arc<dyn quorate_consensus::runtime::Disk>,
-        machine: &str,
-        number: u64,
-    ) -> Self {
+    fn new(shared: &Shared, machine: &str, number: u64) -> Self {
         let rng = Rng::seeded(shared.seed ^ (number << 8) ^ 0xC1_1E47);
         let runtime = Runtime {
             clock: shared.clock.clone(),
             rng: rng.clone(),
-            disk: disk.clone(),
+            disk: Arc::new(SimulatedDisk::new(shared.clock.clone(), rng.clone())),
             network: shared.network.machine(machine),
             tasks: shared.tasks.clone(),
         };

@@ -13,7 +13,7 @@ use quorate_core::{
 };
 
 use super::{
-    Violation, ensure,
+    Violation, ensure, generations,
     records::{leader_of, running},
 };
 use crate::{
@@ -27,6 +27,7 @@ use crate::{
 /// Returns the reason why the cluster has not converged; `None` if it has.
 pub(crate) fn not_converged(cluster: &SimulatedCluster) -> Option<Violation> {
     nodes_not_converged(cluster)
+        .or_else(|| generations::not_converged(cluster))
         .or_else(|| partitions_not_converged(cluster))
         .or_else(|| clients_not_converged(cluster))
         .map(|reason| Violation::new(40, reason))
@@ -34,10 +35,11 @@ pub(crate) fn not_converged(cluster: &SimulatedCluster) -> Option<Violation> {
 }
 
 fn nodes_not_converged(cluster: &SimulatedCluster) -> Option<String> {
-    let Some((leader, epoch)) = cluster.shared.consensus.leader() else {
+    let Some((leader, epoch)) = cluster.consensus().leader() else {
         return Some("no active controller".to_owned());
     };
-    let committed = cluster.shared.consensus.committed();
+    let newest = cluster.expected.newest();
+    let (committed, epoch) = (newest.index, newest.base().epoch(epoch));
     for machine in cluster.machines.values() {
         let node = machine.node;
         let Some(process) = &machine.process else { return Some(format!("node {node} is down")) };

@@ -8,7 +8,7 @@ use quorate_consensus::{
 };
 use quorate_core::metadata::{Image, image::Partition};
 
-use super::{Violation, ensure, reassignment, restarts};
+use super::{Violation, ensure, generations, reassignment, restarts};
 use crate::{
     cluster::SimulatedCluster,
     expected::{is_unclean_election, partitions, permits_unclean_election},
@@ -23,8 +23,10 @@ pub(crate) struct Observed {
     applied: BTreeMap<NodeId, (u64, u64)>,
 }
 
-pub(super) fn check(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
-    for (before, after) in cluster.expected.follow(&cluster.shared.consensus)? {
+/// Checks the new entries of the metadata logs.
+pub(crate) fn follow(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
+    for (before, after) in cluster.expected.follow(&cluster.shared.logs)? {
+        generations::step(cluster, &before, &after)?;
         check_image(&after)?;
         check_epochs(&before, &after)?;
         check_elections(&before, &after)?;
@@ -33,7 +35,12 @@ pub(super) fn check(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
         reassignment::step(cluster, &before, &after)?;
         restarts::step(cluster, &before, &after)?;
     }
-    let committed = cluster.shared.consensus.committed();
+    Ok(())
+}
+
+/// Compares the image of each node with the logs.
+pub(super) fn check_nodes(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
+    let committed = cluster.expected.newest().index;
     for machine in cluster.machines.values() {
         let (node, Some(process)) = (machine.node, &machine.process) else { continue };
         let image = process.broker.image_arc();

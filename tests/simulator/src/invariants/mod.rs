@@ -48,9 +48,14 @@
 //! | 39 | a reopened log has all synced records | `restarts` | `OpensShort`, `IgnoresFailedSyncs` |
 //! | 40 | after faults end, the cluster converges; writes continue without followers that are cut off | `convergence`, `machine_faults`, `replication_cut` | `UnfencedStaysOut`, `EpochsSurviveCut`, `SilentRejoins` |
 //! | 41 | a change of metadata is applied once, however often brokers forward it to controllers | clients | |
+//! | 42 | one metadata log accepts commands at a time: the source until its barrier, the target after it | `generations` | `SourceContinues`, `AdoptsRehearsal` |
+//! | 43 | a switch loses no acknowledged change of metadata, and an acknowledged cancellation is final | `generations` | `AcksPastBarrier` |
+//! | 44 | indexes, controller epochs and producer ids grow across generations | `generations` | `EpochRestarts` |
+//! | 45 | a node keeps the source's files until the switch is finalized, and never starts a removed backend | `generations` | `RemovesSourceEarly` |
 
 mod compaction;
 pub(super) mod convergence;
+mod generations;
 pub(super) mod metadata;
 mod reassignment;
 pub(super) mod records;
@@ -114,6 +119,7 @@ pub(super) use ensure;
 #[derive(Default)]
 pub(super) struct CheckerState {
     compaction: compaction::Observed,
+    generations: generations::Observed,
     pub(super) metadata: metadata::Observed,
     pub(super) records: records::Observed,
     pub(super) restarts: restarts::Observed,
@@ -126,7 +132,9 @@ const CHECKS_PER_SCAN: u64 = 25;
 
 pub(super) fn check(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
     reassignment::forget_removed_logs(&mut cluster.checker);
-    metadata::check(cluster)?;
+    metadata::follow(cluster)?;
+    generations::check(cluster)?;
+    metadata::check_nodes(cluster)?;
     let suspected = std::mem::take(&mut cluster.history.lock().suspected);
     let confirmed = suspected.into_iter().find(|suspected| is_confirmed(cluster, suspected));
     if let Some(suspected) = confirmed {

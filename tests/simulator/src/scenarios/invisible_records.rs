@@ -8,7 +8,7 @@ use crate::{
     Violation,
     cluster::SimulatedCluster,
     faults::{advance, heal},
-    machine_faults::{SLOW_SYNC_DELAY, cut_power, restore_replication},
+    machine_faults::{cut_power, restore_replication, slow_down_syncs},
     topics::{BRIEF, LATEST, ORDERS, Topic},
 };
 
@@ -30,9 +30,7 @@ pub(super) async fn stall_replication(cluster: &mut SimulatedCluster) -> Result<
     restore_replication(cluster).await?;
     let leader = first_leader(cluster, topic);
     // The high watermark then advances after the followers' last fetch.
-    if let Some(machine) = cluster.machines.get(&leader) {
-        machine.disk.set_sync_delay(SLOW_SYNC_DELAY.0, SLOW_SYNC_DELAY.1);
-    }
+    slow_down_syncs(cluster, leader);
     advance(cluster, cluster.random_duration(200, 700)).await?;
     for node in cluster.nodes() {
         cut_followers(cluster, node);

@@ -4,6 +4,9 @@
 mod disks;
 mod invisible_records;
 pub(crate) mod replication_cut;
+mod switch;
+
+pub use switch::Aim;
 
 use crate::{Bug, Violation, cluster::SimulatedCluster};
 
@@ -20,12 +23,15 @@ pub enum Scenario {
     FailedSync,
     /// A node restarts at once with an empty disk.
     ReplacedDisk,
+    /// An operator switches the consensus backend repeatedly, with this fault or with any.
+    Switch(Option<Aim>),
 }
 
 impl Scenario {
     pub(crate) fn of_seed(seed: u64) -> Option<Self> {
         // No other choice has this modulus, so each scenario meets all of them.
         match seed % 17 {
+            1 | 4 | 8 | 12 | 15 => Some(Self::Switch(None)),
             2 => Some(Self::IsolatedLeader),
             6 => Some(Self::FailedSync),
             10 => Some(Self::ReplacedDisk),
@@ -43,6 +49,11 @@ impl Scenario {
             Bug::FollowerCutsToHighWatermark | Bug::DeletesInvisible | Bug::CleansInvisible => {
                 Some(Self::StalledReplication)
             }
+            Bug::SourceContinues
+            | Bug::AdoptsRehearsal
+            | Bug::AcksPastBarrier
+            | Bug::EpochRestarts
+            | Bug::RemovesSourceEarly => Some(Self::Switch(None)),
             Bug::SilentRejoins => Some(Self::ReplicationCut),
             Bug::IgnoresFailedSyncs => Some(Self::FailedSync),
             Bug::ReplacesAtOnce => Some(Self::ReplacedDisk),
@@ -57,6 +68,7 @@ impl Scenario {
             Self::StalledReplication => invisible_records::stall_replication(cluster).await,
             Self::ReplicationCut => replication_cut::inject(cluster, node).await,
             Self::FailedSync => disks::fail_sync(cluster, node).await,
+            Self::Switch(aim) => switch::play(cluster, aim).await,
             Self::ReplacedDisk => disks::replace(cluster, node).await,
         }
     }
