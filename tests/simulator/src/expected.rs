@@ -62,6 +62,11 @@ impl ExpectedMetadata {
         self.decided.last()
     }
 
+    /// Continues in a generation that an operator has begun after a loss.
+    pub(super) fn recover(&mut self, generation: Generation) {
+        self.decided.push(generation);
+    }
+
     /// Returns whether the cluster has run in a generation, or continues in it.
     pub(super) fn is_decided(&self, generation: &Generation) -> bool {
         generation.id.is_nil() || self.decided.iter().any(|decided| decided.id == generation.id)
@@ -119,6 +124,8 @@ impl ExpectedMetadata {
             }
         }
         self.decided.extend(next.barrier().cloned());
+        // A lost switch that has left no trace on the survivors may have used the same indexes.
+        self.images.split_off(&next.index);
         self.images.insert(next.index, next.clone());
     }
 }
@@ -167,8 +174,11 @@ fn may_lose_records(after: &Image, id: PartitionId, before: &Partition) -> bool 
     })
 }
 
+/// After a loss of the metadata log, any replica may be a former member.
 fn has_only_former_members(partition: &Partition) -> bool {
-    partition.isr.is_empty() && partition.elr.is_empty() && !partition.last_known_elr.is_empty()
+    partition.isr.is_empty()
+        && partition.elr.is_empty()
+        && (partition.is_isr_unknown || !partition.last_known_elr.is_empty())
 }
 
 pub(super) fn partitions(image: &Image) -> impl Iterator<Item = (PartitionId, &Partition)> {

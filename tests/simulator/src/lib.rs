@@ -95,6 +95,10 @@ pub struct Counts {
     pub changes: u64,
     /// Commands that were committed after a barrier.
     pub late_commands: u64,
+    /// Recoveries from a loss of the metadata log.
+    pub recoveries: u64,
+    /// Nodes that have rejoined after one.
+    pub rejoins: u64,
 }
 
 impl fmt::Display for Report {

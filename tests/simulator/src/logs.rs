@@ -44,6 +44,8 @@ pub(super) struct Log {
     pub(super) consensus: MemoryCluster,
     /// The state of each node that has started the backend on its current disk.
     pub(super) files: BTreeMap<NodeId, Files>,
+    /// No node reaches the log any more.
+    is_lost: bool,
 }
 
 /// The state of a backend's files on a node.
@@ -66,8 +68,9 @@ impl MetadataLogs {
         self.with_log(generation, |log| log.consensus.clone())
     }
 
+    /// Returns the logs that are not lost.
     pub(super) fn all(&self) -> Vec<Log> {
-        self.logs.lock().values().cloned().collect()
+        self.logs.lock().values().filter(|log| !log.is_lost).cloned().collect()
     }
 
     pub(super) fn kill(&self, node: NodeId) {
@@ -80,13 +83,20 @@ impl MetadataLogs {
         self.logs.lock().values().for_each(|log| log.consensus.cut(node));
     }
 
+    pub(super) fn lose_all(&self) {
+        for log in self.logs.lock().values_mut() {
+            log.is_lost = true;
+            self.first.voters.keys().for_each(|node| log.consensus.cut(*node));
+        }
+    }
+
     pub(super) fn has_cut(&self) -> bool {
         !self.cut_off.lock().is_empty()
     }
 
     pub(super) fn heal(&self, node: NodeId) {
         self.cut_off.lock().remove(&node);
-        for log in self.logs.lock().values() {
+        for log in self.all() {
             log.consensus.heal(node);
             log.consensus.release(node);
         }
@@ -105,7 +115,7 @@ impl MetadataLogs {
     }
 
     fn create(&self, record: &Generation) -> Log {
-        let rng = Rng::seeded(self.seed ^ 0x3E3 ^ ((record.number - 1) << 32));
+        let rng = Rng::seeded(self.seed ^ 0x3E3 ^ record.id.as_u64_pair().0);
         let timed = |timeout_ms| MemoryConfig {
             voters: record.voters.clone(),
             delay: Duration::from_micros(500)..Duration::from_millis(4),
@@ -126,7 +136,7 @@ impl MetadataLogs {
         self.cut_off.lock().iter().for_each(|node| consensus.cut(*node));
         let archive = Box::new(Memory::new(&consensus, ARCHIVE));
         self.tasks.spawn(async move { drop(archive.start(Resume::default()).await) });
-        Log { record: Arc::new(record.clone()), consensus, files: BTreeMap::new() }
+        Log { record: Arc::new(record.clone()), consensus, files: BTreeMap::new(), is_lost: false }
     }
 }
 

@@ -223,8 +223,7 @@ fn any_position(cluster: &SimulatedCluster, disk: &SimulatedDisk, dir: &Path) ->
 pub(super) async fn kill_failed(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
     for node in cluster.nodes() {
         let Some(machine) = cluster.machines.get_mut(&node) else { continue };
-        let fatal = machine.process.as_ref().and_then(|process| process.broker.fatal().borrow().clone());
-        let Some(fatal) = fatal else { continue };
+        let Some(fatal) = machine.fatal() else { continue };
         let failed = machine.disk.failed_syncs();
         machine.lost.any_record |= failed > machine.failed_syncs;
         ensure!(40, failed > machine.failed_syncs, "node {node} has failed without a failed sync: {fatal}");

@@ -48,6 +48,9 @@ const PORTS: [(&str, ListenerPurpose, u16); 3] = [
     ("CONTROLLER", ListenerPurpose::Controller, 9093),
 ];
 
+/// Metadata directory of every node.
+pub(super) const METADATA: &str = "/data/metadata";
+
 /// Unix time at which every run starts.
 pub(super) const WALL_MS: i64 = 1_790_000_000_000;
 
@@ -66,6 +69,10 @@ pub(super) struct Machine {
     wall: Arc<AtomicI64>,
     directory: DirectoryId,
     disk_number: u64,
+    /// The cluster id that the server records in `meta.properties`.
+    cluster: Option<Uuid>,
+    /// The next process starts with `--recovery`.
+    pub(super) starts_for_recovery: bool,
     /// The last process has shut down cleanly.
     clean_shutdown: bool,
     /// Data lost since the last registration.
@@ -126,6 +133,8 @@ impl Machine {
             wall,
             directory,
             disk_number: 0,
+            cluster: None,
+            starts_for_recovery: false,
             clean_shutdown: false,
             lost: DataLoss::default(),
             incarnation: Uuid::nil(),
@@ -151,6 +160,7 @@ impl Machine {
         self.disk = new_disk(shared, self.node, self.disk_number);
         self.directory = directory(self.node, self.disk_number);
         shared.logs.forget_files(self.node);
+        self.cluster = None;
         self.failed_syncs = 0;
         self.lost.any_record = true;
     }
@@ -167,28 +177,41 @@ impl Machine {
         self.clean_shutdown = is_clean;
     }
 
+    /// Returns the runtime of a process or a command on this machine.
+    pub(super) fn runtime(&self, shared: &Shared) -> Runtime {
+        let number = u64::try_from(self.node.0).unwrap_or(0);
+        Runtime {
+            clock: self.clock.clone(),
+            rng: Rng::seeded(shared.seed ^ (number << 40) ^ (self.process_number << 48)),
+            disk: Arc::new(self.disk.clone()),
+            network: shared.network.machine(&name(self.node)),
+            tasks: TaskScope::single_threaded(),
+        }
+    }
+
+    /// Returns the reason why the process has failed.
+    pub(super) fn fatal(&self) -> Option<String> {
+        self.process.as_ref()?.broker.fatal().borrow().clone()
+    }
+
     /// Starts a process. The error is the one that a server would print before it exits.
     pub(super) async fn start(&mut self, shared: &Shared) -> Result<(), String> {
         self.process_number += 1;
         self.clean_shutdown = false;
         let name = name(self.node);
-        let tasks = TaskScope::single_threaded();
-        let number = u64::try_from(self.node.0).unwrap_or(0);
-        let runtime = Runtime {
-            clock: self.clock.clone(),
-            rng: Rng::seeded(shared.seed ^ (number << 40) ^ (self.process_number << 48)),
-            disk: Arc::new(self.disk.clone()),
-            network: shared.network.machine(&name),
-            tasks: tasks.clone(),
-        };
+        let runtime = self.runtime(shared);
+        let tasks = runtime.tasks.clone();
         self.disk.mount(&PathBuf::from("/data")).map_err(|error| error.to_string())?;
         let backends = Arc::new(NodeBackends { logs: shared.logs.clone(), node: self.node });
-        let constructed = Constructed::with_backends(
+        let mut constructed = Constructed::with_backends(
             config(self.node, shared),
             Security::default(),
             runtime.clone(),
             backends,
         );
+        if std::mem::take(&mut self.starts_for_recovery) {
+            constructed = constructed.for_recovery();
+        }
         let broker = constructed.broker().clone();
         self.incarnation = broker.incarnation;
         let handlers = Handlers::new(broker.clone());
@@ -197,7 +220,11 @@ impl Machine {
             let bound = runtime.network.listen(address).map_err(|error| error.to_string())?;
             tasks.spawn(accept(bound, listener.clone(), handlers.clone(), tasks.clone()));
         }
-        let mut storage_state = StorageState { directories: vec![self.directory], ..StorageState::default() };
+        let mut storage_state = StorageState {
+            cluster: self.cluster,
+            directories: vec![self.directory],
+            ..StorageState::default()
+        };
         if self.disk_number > 0 {
             // The operator confirms the loss.
             storage_state.missing_directories = MissingDirectories::Lost { intact: Vec::new() };
@@ -220,6 +247,7 @@ impl Machine {
     /// Kills the process.
     pub(super) fn kill(&mut self, shared: &Shared) {
         let Some(process) = self.process.take() else { return };
+        self.cluster = self.cluster.or(process.broker.image().bootstrap.map(|bootstrap| bootstrap.cluster));
         process.tasks.kill();
         process.shutdown_tasks.kill();
         shared.network.kill(&name(self.node));
@@ -315,7 +343,7 @@ fn config(node: NodeId, shared: &Shared) -> BrokerConfig {
         voters: shared.voters.clone(),
         rack: None,
         log_dirs: vec![PathBuf::from("/data/records")],
-        metadata_dir: PathBuf::from("/data/metadata"),
+        metadata_dir: PathBuf::from(METADATA),
         backend: "memory".to_owned(),
         bootstrap: ClusterDefaults { durability: DurabilityLevel::Synced, defaults: Configs::new() },
         file: file.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),

@@ -91,6 +91,8 @@ pub(super) fn of_run(Options { seed, has_transactions, scenario, .. }: Options) 
         Some(Scenario::ReplicationCut) => topics.push(LOOSE),
         _ => topics.extend(others.into_iter().filter(|_| rng.below(5) < 2)),
     }
+    // A recovery may undo a deletion.
+    topics.retain(|topic| *topic != AGAIN || scenario != Some(Scenario::Recovery));
     topics.extend(has_transactions.then_some(LEDGER));
     topics
 }

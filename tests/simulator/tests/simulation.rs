@@ -62,3 +62,14 @@ fn each_fault_occurs_at_its_step_of_a_switch() {
     assert!(counts.iter().any(|counts| counts.late_commands > 0), "no command has met a barrier");
     assert!(counts.iter().map(|counts| counts.changes).sum::<u64>() >= 1000, "{counts:?}");
 }
+
+/// A run loses its log only if its replicas become complete between the other faults.
+#[test]
+fn logs_are_recovered_and_old_voters_rejoin() {
+    let scenario = Some(Scenario::Recovery);
+    let reports = parallel::map(2100..2110, |seed| run(Options { scenario, ..Options::of(seed) }));
+    reports.iter().for_each(|report| assert!(report.violation.is_none(), "{report}"));
+    let counts: Vec<_> = reports.iter().map(|report| report.counts).collect();
+    assert!(counts.iter().map(|counts| counts.recoveries).sum::<u64>() >= 5, "{counts:?}");
+    assert!(counts.iter().any(|counts| counts.rejoins > 0), "{counts:?}");
+}

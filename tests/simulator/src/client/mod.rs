@@ -93,11 +93,13 @@ pub(super) fn start(shared: &Shared, scenario: Option<Scenario>, topics: &[Topic
     }
     let client = ClusterClient::new(shared, "admin", 99);
     shared.tasks.spawn(admin::Admin::new(administered.clone(), client, history.clone()).run());
-    if shared.seed.is_multiple_of(SEEDS_PER_CREATOR) {
+    // A recovery may undo the changes of these two clients.
+    let has_losses = scenario == Some(Scenario::Recovery);
+    if !has_losses && shared.seed.is_multiple_of(SEEDS_PER_CREATOR) {
         let client = ClusterClient::new(shared, "creator", 98);
         shared.tasks.spawn(creator::Creator::new(client, history.clone()).run());
     }
-    if shared.seed.is_multiple_of(SEEDS_PER_REASSIGNER) {
+    if !has_losses && shared.seed.is_multiple_of(SEEDS_PER_REASSIGNER) {
         let client = ClusterClient::new(shared, "reassigner", 97);
         shared.tasks.spawn(reassigner::run(administered, client, history.clone()));
     }
@@ -112,7 +114,7 @@ pub(super) fn start(shared: &Shared, scenario: Option<Scenario>, topics: &[Topic
             }
         }
     }
-    if matches!(scenario, Some(Scenario::Switch(_))) {
+    if matches!(scenario, Some(Scenario::Switch(_))) || (has_losses && shared.seed % 2 == 1) {
         history.lock().switches.is_running = true;
         shared.tasks.spawn(operator(shared, &history, 96).run());
         shared.tasks.spawn(configurer::run(ClusterClient::new(shared, "configurer", 95), history.clone()));

@@ -1,15 +1,20 @@
 //! Invariants of the generations of the metadata log: one log accepts commands at a time, and each continues the last.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
+use quorate_consensus::{NodeId, runtime::Disk as _};
 use quorate_core::metadata::{ApplyResult, Image, adoption::LogState, switch::SwitchStep};
 use uuid::Uuid;
 
 use super::{Violation, ensure};
 use crate::{
     cluster::SimulatedCluster,
-    expected::apply_entry,
+    expected::{apply_entry, partitions, topic_of},
     logs::{Files, Log},
+    machine_faults::RECORDS,
 };
 
 /// State of the checks.
@@ -19,6 +24,10 @@ pub(crate) struct Observed {
     ended: BTreeMap<Uuid, Arc<Image>>,
     /// The last generation that was finalized.
     finalized: u64,
+    /// The last image of the latest lost log.
+    lost: Option<Image>,
+    /// The directories that nodes have set aside since then.
+    strays: BTreeSet<(NodeId, String)>,
 }
 
 /// Checks two successive images.
@@ -59,6 +68,34 @@ pub(super) fn step(
     Ok(())
 }
 
+/// Compares the first image after a recovery with the last one of the lost log, which no survivor may have had.
+pub(super) fn step_over_loss(
+    cluster: &mut SimulatedCluster,
+    lost: &Image,
+    first: &Image,
+) -> Result<(), Violation> {
+    cluster.counts.generations += 1;
+    // The numbers of lost attempts may be used again.
+    cluster.history.lock().switches.cancelled.clear();
+    cluster.checker.generations = Observed { lost: Some(lost.clone()), ..Observed::default() };
+    let position = |image: &Image| (image.index, image.epoch, image.next_producer_id);
+    ensure!(
+        44,
+        first.index > lost.index
+            && first.epoch > lost.epoch
+            && first.next_producer_id >= lost.next_producer_id,
+        "index, epoch and next producer id are {:?} after the loss of {:?}",
+        position(first),
+        position(lost)
+    );
+    for (id, old) in partitions(lost) {
+        let Some(new) = first.partition(id) else { continue };
+        let grows = new.leader_epoch >= old.leader_epoch && new.partition_epoch >= old.partition_epoch;
+        ensure!(44, grows, "{id}: {new:?} follows the loss of {old:?}");
+    }
+    Ok(())
+}
+
 /// Returns an image without the fields that belong to its log.
 fn content(image: &Image) -> Image {
     let Image { log_id, index, epoch, chain, .. } = Image::default();
@@ -88,7 +125,7 @@ pub(super) fn check(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
             let is_cancelled = cluster.history.lock().switches.cancelled.contains(&number);
             ensure!(
                 43,
-                !is_cancelled,
+                !is_cancelled || log.record.follows_loss(),
                 "generation {number} has begun, although its cancellation was acknowledged"
             );
         } else {
@@ -103,13 +140,37 @@ pub(super) fn check(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
     let image = cluster.expected.newest();
     for group in std::mem::take(&mut cluster.history.lock().configured_groups) {
         cluster.counts.changes += 1;
+        // The response to a change of a lost log may arrive after the recovery.
+        let mut images = cluster.checker.generations.lost.iter().chain([&*image]);
         ensure!(
             43,
-            image.group_configs.contains_key(&*group),
+            images.any(|image| image.group_configs.contains_key(&*group)),
             "the acknowledged config of group {group} is lost"
         );
     }
     Ok(())
+}
+
+/// After a loss, a follower sets a diverging log aside and copies the leader's. Other checks must not compare the two.
+pub(super) fn forget_stray_logs(cluster: &mut SimulatedCluster) {
+    if cluster.checker.generations.lost.is_none() {
+        return;
+    }
+    let image = cluster.expected.newest();
+    for (&node, machine) in &cluster.machines {
+        let names = machine.disk.list(RECORDS.as_ref()).unwrap_or_default();
+        let strays = names.iter().filter(|name| name.ends_with("-stray"));
+        for name in strays.filter(|name| cluster.checker.generations.strays.insert((node, (*name).clone()))) {
+            let mut ids = partitions(&image).map(|(id, _)| id);
+            let id = ids.find(|id| {
+                topic_of(&image, *id)
+                    .is_some_and(|topic| name.starts_with(&format!("{}-{}.", topic.name, id.index)))
+            });
+            let Some(id) = id else { continue };
+            cluster.checker.records.forget_replica(&(node, id));
+            cluster.checker.restarts.forget_replica(&(node, id));
+        }
+    }
 }
 
 /// A log rejects every command after its barrier.

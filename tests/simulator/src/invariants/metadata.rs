@@ -6,7 +6,7 @@ use quorate_consensus::{
     Epoch, NodeId,
     ids::{BrokerEpoch, LeaderEpoch, PartitionId},
 };
-use quorate_core::metadata::{Image, image::Partition};
+use quorate_core::metadata::{Image, generation::losses, image::Partition};
 
 use super::{Violation, ensure, generations, reassignment, restarts};
 use crate::{
@@ -26,8 +26,12 @@ pub(crate) struct Observed {
 /// Checks the new entries of the metadata logs.
 pub(crate) fn follow(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
     for (before, after) in cluster.expected.follow(&cluster.shared.logs)? {
-        generations::step(cluster, &before, &after)?;
         check_image(&after)?;
+        if losses(&before) < losses(&after) {
+            generations::step_over_loss(cluster, &before, &after)?;
+            continue;
+        }
+        generations::step(cluster, &before, &after)?;
         check_epochs(&before, &after)?;
         check_elections(&before, &after)?;
         check_replacements(&before, &after)?;

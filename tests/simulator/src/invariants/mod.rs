@@ -50,8 +50,9 @@
 //! | 41 | a change of metadata is applied once, however often brokers forward it to controllers | clients | |
 //! | 42 | one metadata log accepts commands at a time: the source until its barrier, the target after it | `generations` | `SourceContinues`, `AdoptsRehearsal` |
 //! | 43 | a switch loses no acknowledged change of metadata, and an acknowledged cancellation is final | `generations` | `AcksPastBarrier` |
-//! | 44 | indexes, controller epochs and producer ids grow across generations | `generations` | `EpochRestarts` |
+//! | 44 | indexes, epochs and producer ids grow across generations, also beyond lost ones | `generations` | `EpochRestarts`, `ReusesLostEpochs` |
 //! | 45 | a node keeps the source's files until the switch is finalized, and never starts a removed backend | `generations` | `RemovesSourceEarly` |
+//! | 46 | a node that has missed a recovery is rejected until it rejoins | `recovery` | `AdmitsOldVoters` |
 
 mod compaction;
 pub(super) mod convergence;
@@ -132,6 +133,7 @@ const CHECKS_PER_SCAN: u64 = 25;
 
 pub(super) fn check(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
     reassignment::forget_removed_logs(&mut cluster.checker);
+    generations::forget_stray_logs(cluster);
     metadata::follow(cluster)?;
     generations::check(cluster)?;
     metadata::check_nodes(cluster)?;

@@ -3,6 +3,7 @@
 
 mod disks;
 mod invisible_records;
+mod recovery;
 pub(crate) mod replication_cut;
 mod switch;
 
@@ -25,6 +26,8 @@ pub enum Scenario {
     ReplacedDisk,
     /// An operator switches the consensus backend repeatedly, with this fault or with any.
     Switch(Option<Aim>),
+    /// The metadata log is lost and recovered, in every other seed amid switches.
+    Recovery,
 }
 
 impl Scenario {
@@ -32,6 +35,7 @@ impl Scenario {
         // No other choice has this modulus, so each scenario meets all of them.
         match seed % 17 {
             1 | 4 | 8 | 12 | 15 => Some(Self::Switch(None)),
+            5 | 13 => Some(Self::Recovery),
             2 => Some(Self::IsolatedLeader),
             6 => Some(Self::FailedSync),
             10 => Some(Self::ReplacedDisk),
@@ -54,6 +58,7 @@ impl Scenario {
             | Bug::AcksPastBarrier
             | Bug::EpochRestarts
             | Bug::RemovesSourceEarly => Some(Self::Switch(None)),
+            Bug::ReusesLostEpochs | Bug::AdmitsOldVoters => Some(Self::Recovery),
             Bug::SilentRejoins => Some(Self::ReplicationCut),
             Bug::IgnoresFailedSyncs => Some(Self::FailedSync),
             Bug::ReplacesAtOnce => Some(Self::ReplacedDisk),
@@ -68,6 +73,7 @@ impl Scenario {
             Self::StalledReplication => invisible_records::stall_replication(cluster).await,
             Self::ReplicationCut => replication_cut::inject(cluster, node).await,
             Self::FailedSync => disks::fail_sync(cluster, node).await,
+            Self::Recovery => recovery::play(cluster, node).await,
             Self::Switch(aim) => switch::play(cluster, aim).await,
             Self::ReplacedDisk => disks::replace(cluster, node).await,
         }
