@@ -1,8 +1,9 @@
 //! Deterministic simulation of a cluster in one thread, repeatable by its seed.
 //!
 //! Three nodes run the production code of log, partition, broker, controller and handlers with a simulated clock, disk
-//! and network, and with the `memory` consensus backend. The seed chooses faults while clients produce and consume. The
-//! [`invariants`] are checked continuously, and once more after all faults have been healed.
+//! and network, and with a `memory` consensus backend for each generation of the metadata log. The seed chooses faults,
+//! and sometimes a [`Scenario`], while clients produce and consume. The [`invariants`] are checked continuously,
+//! and once more after all faults have been healed.
 
 mod client;
 mod cluster;

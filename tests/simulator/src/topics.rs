@@ -27,8 +27,11 @@ pub(super) const LOOSE: Topic = Topic {
     configs: &[("unclean.leader.election.enable", "true"), ("min.insync.replicas", "1")],
 };
 /// Segments of less than a second, which are retained for less than three. The admin client changes the retention.
-pub(super) const BRIEF: Topic =
-    Topic { name: "brief", partitions: 1, configs: &[("segment.ms", "600"), ("retention.ms", "2500")] };
+pub(super) const BRIEF: Topic = Topic {
+    name: "brief",
+    partitions: 1,
+    configs: &[("segment.ms", "600"), ("retention.ms", "2500"), ("min.insync.replicas", "2")],
+};
 /// Deleted and created again by the admin client.
 pub(super) const AGAIN: Topic = Topic { name: "again", partitions: 1, configs: &[] };
 

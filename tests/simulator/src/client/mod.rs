@@ -99,7 +99,9 @@ pub(super) fn start(shared: &Shared, scenario: Option<Scenario>, topics: &[Topic
         let client = ClusterClient::new(shared, "creator", 98);
         shared.tasks.spawn(creator::Creator::new(client, history.clone()).run());
     }
-    if !has_losses && shared.seed.is_multiple_of(SEEDS_PER_REASSIGNER) {
+    let reassigns =
+        scenario == Some(Scenario::SlowReassignments) || shared.seed.is_multiple_of(SEEDS_PER_REASSIGNER);
+    if !has_losses && reassigns {
         let client = ClusterClient::new(shared, "reassigner", 97);
         shared.tasks.spawn(reassigner::run(administered, client, history.clone()));
     }

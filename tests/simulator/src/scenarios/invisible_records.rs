@@ -35,8 +35,8 @@ pub(super) async fn stall_replication(cluster: &mut SimulatedCluster) -> Result<
     for node in cluster.nodes() {
         cut_followers(cluster, node);
     }
-    // Longer than the retention, which also waits until the image on the disk has its settings.
-    advance(cluster, cluster.random_duration(5500, 6500)).await?;
+    // Longer than the retention of records and tombstones.
+    advance(cluster, cluster.random_duration(3500, 4500)).await?;
     cluster.history.lock().hot_topic = None;
     cluster.crash(leader, Crash::Process).await;
     advance(cluster, cluster.random_duration(1000, 2000)).await?;

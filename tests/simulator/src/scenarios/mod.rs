@@ -9,7 +9,7 @@ mod switch;
 
 pub use switch::Aim;
 
-use crate::{Bug, Violation, cluster::SimulatedCluster};
+use crate::{Bug, Violation, cluster::SimulatedCluster, faults::heal, machine_faults::slow_down_syncs};
 
 /// A sequence of faults that a run repeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +24,8 @@ pub enum Scenario {
     FailedSync,
     /// A node restarts at once with an empty disk.
     ReplacedDisk,
+    /// Reassignments move leaders and coordinators, while a slow disk keeps their requests in flight.
+    SlowReassignments,
     /// An operator switches the consensus backend repeatedly, with this fault or with any.
     Switch(Option<Aim>),
     /// The metadata log is lost and recovered, in every other seed amid switches.
@@ -59,6 +61,7 @@ impl Scenario {
             | Bug::EpochRestarts
             | Bug::RemovesSourceEarly => Some(Self::Switch(None)),
             Bug::ReusesLostEpochs | Bug::AdmitsOldVoters => Some(Self::Recovery),
+            Bug::TakesLateMarkers => Some(Self::SlowReassignments),
             Bug::SilentRejoins => Some(Self::ReplicationCut),
             Bug::IgnoresFailedSyncs => Some(Self::FailedSync),
             Bug::ReplacesAtOnce => Some(Self::ReplacedDisk),
@@ -73,6 +76,11 @@ impl Scenario {
             Self::StalledReplication => invisible_records::stall_replication(cluster).await,
             Self::ReplicationCut => replication_cut::inject(cluster, node).await,
             Self::FailedSync => disks::fail_sync(cluster, node).await,
+            Self::SlowReassignments => {
+                heal(cluster).await?;
+                slow_down_syncs(cluster, node);
+                Ok(())
+            }
             Self::Recovery => recovery::play(cluster, node).await,
             Self::Switch(aim) => switch::play(cluster, aim).await,
             Self::ReplacedDisk => disks::replace(cluster, node).await,
