@@ -94,8 +94,7 @@ async fn inject(cluster: &mut SimulatedCluster, switch: &Switch, fault: Fault) -
         }
         Fault::Absence(_) => return stay_absent(cluster, node).await,
         Fault::Cancel { wins } => {
-            let mut operator = client::operator(&cluster.shared, &cluster.history, cluster.rng.below(1000));
-            cluster.shared.tasks.spawn(async move { operator.cancel().await });
+            race_with_barrier(cluster).await?;
             let expected = if wins { SwitchStep::Cancelled } else { SwitchStep::Barrier };
             return Ok(outcome(cluster).await? == Some(expected) && switch.mode == SwitchMode::Normal);
         }
@@ -129,6 +128,18 @@ fn victims(cluster: &SimulatedCluster, switch: &Switch, fault: Fault) -> Vec<Nod
         }
         Role::All => running.collect(),
     }
+}
+
+/// Delays the commits of the source, so that a cancellation and the barrier are in flight together, in either order.
+async fn race_with_barrier(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
+    let (source, nodes) = (cluster.consensus(), cluster.nodes());
+    nodes.iter().for_each(|node| source.hold(*node));
+    advance(cluster, cluster.random_duration(0, 300)).await?;
+    let mut operator = client::operator(&cluster.shared, &cluster.history, cluster.rng.below(1000));
+    cluster.shared.tasks.spawn(async move { operator.cancel().await });
+    advance(cluster, cluster.random_duration(200, 300)).await?;
+    nodes.iter().for_each(|node| source.release(*node));
+    Ok(())
 }
 
 /// Waits for the step that ends the preparation.
