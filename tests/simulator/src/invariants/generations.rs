@@ -6,10 +6,13 @@ use std::{
 };
 
 use quorate_consensus::{NodeId, runtime::Disk as _};
-use quorate_core::metadata::{ApplyResult, Image, adoption::LogState, switch::SwitchStep};
+use quorate_core::{
+    log::Unusable,
+    metadata::{ApplyResult, Image, adoption::LogState, switch::SwitchStep},
+};
 use uuid::Uuid;
 
-use super::{Violation, ensure};
+use super::{Violation, ensure, records::running};
 use crate::{
     cluster::SimulatedCluster,
     expected::{apply_entry, partitions, topic_of},
@@ -155,6 +158,11 @@ pub(super) fn check(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
 pub(super) fn forget_stray_logs(cluster: &mut SimulatedCluster) {
     if cluster.checker.generations.lost.is_none() {
         return;
+    }
+    for one in running(cluster) {
+        if one.replica.with_log(|log, _| matches!(log.unusable(), Some(Unusable::Diverged(_)))) {
+            cluster.checker.restarts.forget_replica(&(one.node, one.replica.partition));
+        }
     }
     let image = cluster.expected.newest();
     for (&node, machine) in &cluster.machines {
