@@ -18,7 +18,7 @@ use super::{
     expected::ExpectedMetadata,
     invariants::{self, CheckerState},
     logs::MetadataLogs,
-    node::{Machine, Shared, WALL_MS, name},
+    node::{CONTROLLER_PORT, Machine, Shared, WALL_MS, name},
     topics,
 };
 
@@ -44,7 +44,7 @@ impl SimulatedCluster {
         let network = SimulatedNetwork::new(clock.clone(), Rng::seeded(seed ^ 0x0E70), tasks.clone());
         network.set_delay(Duration::ZERO..Duration::from_millis(3));
         let voters: BTreeMap<_, _> =
-            (1..=3).map(NodeId).map(|node| (node, format!("{}:9093", name(node)))).collect();
+            (1..=3).map(NodeId).map(|node| (node, format!("{}:{CONTROLLER_PORT}", name(node)))).collect();
         let logs = Arc::new(MetadataLogs::new(clock.clone(), tasks.clone(), seed, voters.clone()));
         let shared = Shared { clock, network, logs, seed, has_transactions, voters, tasks };
         let machines = shared.voters.keys().map(|&node| (node, Machine::new(&shared, node))).collect();

@@ -40,12 +40,13 @@ use crate::logs::{MetadataLogs, NodeBackends};
 
 /// Port of the inter-broker listener on every machine.
 pub(super) const INTER_BROKER_PORT: u16 = 9094;
+pub(super) const CONTROLLER_PORT: u16 = 9093;
 
 /// Listeners for clients, brokers and controllers, the same on every machine.
 const PORTS: [(&str, ListenerPurpose, u16); 3] = [
     ("PLAINTEXT", ListenerPurpose::Client, 9092),
     ("INTERNAL", ListenerPurpose::InterBroker, INTER_BROKER_PORT),
-    ("CONTROLLER", ListenerPurpose::Controller, 9093),
+    ("CONTROLLER", ListenerPurpose::Controller, CONTROLLER_PORT),
 ];
 
 /// Metadata directory of every node.

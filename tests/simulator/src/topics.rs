@@ -91,6 +91,8 @@ pub(super) fn of_run(Options { seed, has_transactions, scenario, .. }: Options) 
         // Retention and the log cleaner would release the entries of the WAL.
         Some(Scenario::IsolatedLeader | Scenario::FailedSync) => {}
         Some(Scenario::StalledReplication) => topics.extend([BRIEF, LATEST]),
+        Some(Scenario::AbsentFollower) => topics.push(LATEST),
+        Some(Scenario::LostHeartbeats) => topics.push(SPARSE),
         Some(Scenario::ReplicationCut) => topics.push(LOOSE),
         _ => topics.extend(others.into_iter().filter(|_| rng.below(5) < 2)),
     }

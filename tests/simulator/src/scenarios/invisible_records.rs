@@ -9,12 +9,13 @@ use crate::{
     cluster::SimulatedCluster,
     faults::{advance, heal},
     machine_faults::{cut_power, restore_replication, slow_down_syncs},
-    topics::{BRIEF, LATEST, ORDERS, Topic},
+    topics::{BRIEF, LATEST, OFFSETS, ORDERS, Topic},
 };
 
 pub(super) async fn isolate_leader(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
     restore_replication(cluster).await?;
-    let leader = first_leader(cluster, ORDERS);
+    let has_groups = cluster.expected.newest().topic(OFFSETS.name).is_some();
+    let leader = first_leader(cluster, if has_groups { OFFSETS } else { ORDERS });
     cluster.cut_off(leader);
     // Longer than an election and a broker's session.
     advance(cluster, cluster.random_duration(2500, 3500)).await?;

@@ -2,11 +2,13 @@
 //! random fault.
 
 mod disks;
+mod followers;
 mod invisible_records;
 mod recovery;
 pub(crate) mod replication_cut;
 mod switch;
 
+use quorate_consensus::runtime::Rng;
 pub use switch::Aim;
 
 use crate::{Bug, Violation, cluster::SimulatedCluster, faults::heal, machine_faults::slow_down_syncs};
@@ -20,6 +22,10 @@ pub enum Scenario {
     StalledReplication,
     /// Followers cannot connect to one leader, which continues without them.
     ReplicationCut,
+    /// A follower is down for longer than the retention of tombstones.
+    AbsentFollower,
+    /// A broker reaches its leaders, but not the controller.
+    LostHeartbeats,
     /// A sync fails, and the machine loses power soon after.
     FailedSync,
     /// A node restarts at once with an empty disk.
@@ -32,16 +38,24 @@ pub enum Scenario {
     Recovery,
 }
 
+/// The scenarios that share an eighth of the seeds.
+const OTHERS: [Scenario; 7] = [
+    Scenario::IsolatedLeader,
+    Scenario::StalledReplication,
+    Scenario::AbsentFollower,
+    Scenario::LostHeartbeats,
+    Scenario::FailedSync,
+    Scenario::ReplacedDisk,
+    Scenario::SlowReassignments,
+];
+
 impl Scenario {
     pub(crate) fn of_seed(seed: u64) -> Option<Self> {
         // No other choice has this modulus, so each scenario meets all of them.
         match seed % 17 {
-            1 | 4 | 8 | 12 | 15 => Some(Self::Switch(None)),
+            1 | 4 | 8 | 12 => Some(Self::Switch(None)),
             5 | 13 => Some(Self::Recovery),
-            2 => Some(Self::IsolatedLeader),
-            6 => Some(Self::FailedSync),
-            10 => Some(Self::ReplacedDisk),
-            14 => Some(Self::StalledReplication),
+            2 | 10 => OTHERS.get(Rng::seeded(seed ^ 0x5CE7).below(OTHERS.len() as u64) as usize).copied(),
             _ => None,
         }
     }
@@ -49,9 +63,13 @@ impl Scenario {
     /// Returns the scenario of a bug that random faults take many seeds to reveal.
     pub(crate) fn revealing(bug: Bug) -> Option<Self> {
         match bug {
-            Bug::HidesLastEpoch | Bug::BelievesOffsets | Bug::ReplaysTruncated | Bug::EpochsSurviveCut => {
-                Some(Self::IsolatedLeader)
-            }
+            Bug::CallsAllVisible
+            | Bug::RespondsToUncommitted
+            | Bug::TakesLateEnds
+            | Bug::HidesLastEpoch
+            | Bug::BelievesOffsets
+            | Bug::ReplaysTruncated
+            | Bug::EpochsSurviveCut => Some(Self::IsolatedLeader),
             Bug::FollowerCutsToHighWatermark | Bug::DeletesInvisible | Bug::CleansInvisible => {
                 Some(Self::StalledReplication)
             }
@@ -62,6 +80,8 @@ impl Scenario {
             | Bug::RemovesSourceEarly => Some(Self::Switch(None)),
             Bug::ReusesLostEpochs | Bug::AdmitsOldVoters => Some(Self::Recovery),
             Bug::TakesLateMarkers => Some(Self::SlowReassignments),
+            Bug::BringsDeletedBack => Some(Self::AbsentFollower),
+            Bug::UnfencedStaysOut => Some(Self::LostHeartbeats),
             Bug::SilentRejoins => Some(Self::ReplicationCut),
             Bug::IgnoresFailedSyncs => Some(Self::FailedSync),
             Bug::ReplacesAtOnce => Some(Self::ReplacedDisk),
@@ -81,6 +101,8 @@ impl Scenario {
                 slow_down_syncs(cluster, node);
                 Ok(())
             }
+            Self::AbsentFollower => followers::miss_tombstones(cluster, node).await,
+            Self::LostHeartbeats => followers::lose_heartbeats(cluster, node).await,
             Self::Recovery => recovery::play(cluster, node).await,
             Self::Switch(aim) => switch::play(cluster, aim).await,
             Self::ReplacedDisk => disks::replace(cluster, node).await,
