@@ -126,7 +126,10 @@ pub fn plan_restore(
     let next = Generation { number, losses: first.losses.saturating_add(skipped), ..first };
     log.controllers.retain(|node, _| !absent.contains(node));
     let decided = decide(next, image, log, Loss { absent, is_from_backup: true, ..Loss::default() })?;
-    let id = Sha256::digest(decided.encode()).first_chunk().copied().unwrap_or_default();
+    // Controllers whose configurations differ must not start two logs in one etcd.
+    let shared =
+        Generation { cluster: decided.cluster, number, origin: decided.origin, ..Generation::default() };
+    let id = Sha256::digest(shared.encode()).first_chunk().copied().unwrap_or_default();
     Ok(Generation { id: Uuid::from_bytes(id), ..decided })
 }
 

@@ -183,7 +183,8 @@ fn a_restore_is_deterministic_and_continues_beyond_later_recoveries() {
     let restore = |number| plan_restore(&backup, new_log(), [].into(), number);
     let restored = restore(None).unwrap();
     assert_eq!(restore(Some(11)).unwrap(), restored);
-    assert_ne!(plan_restore(&backup, new_log(), [NodeId(3)].into(), None).unwrap().id, restored.id);
+    assert_ne!(restore(Some(12)).unwrap().id, restored.id);
+    assert_eq!(plan_restore(&backup, new_log(), [NodeId(3)].into(), None).unwrap().id, restored.id);
     (0..9).for_each(|_| recover(&mut metadata, &[1], &[]));
     assert_eq!(check_replaces(&restored, &survivor(&metadata, 1)), Ok(()));
     let (lost, first) = (&metadata.image, first_image(&backup, &restored).unwrap());

@@ -106,5 +106,5 @@ async fn check_replaces(
 }
 
 fn is_in(report: &NodeReport, generation: &Generation) -> bool {
-    report.generation.as_ref().is_some_and(|own| own.id == generation.id)
+    report.generation.as_ref().is_some_and(|own| Generation { log_id: None, ..own.clone() } == *generation)
 }
