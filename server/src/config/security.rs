@@ -36,6 +36,8 @@ pub(crate) struct SecurityConfig {
     has_authorizer: bool,
     /// The protocols of the node's own listeners and of `controller_listener`.
     protocols: BTreeMap<String, SecurityProtocol>,
+    /// `listener.security.protocol.map`, which may also have the listeners of other nodes.
+    map: BTreeMap<String, SecurityProtocol>,
 }
 
 impl SecurityConfig {
@@ -58,6 +60,7 @@ impl SecurityConfig {
             has_https: text(keys::QUORATE_HTTP_SSL_ENABLE) == "true",
             has_authorizer: !text(keys::AUTHORIZER_CLASS_NAME).is_empty(),
             protocols: names.map(|name| (name.clone(), mapped(&name).unwrap_or_default())).collect(),
+            map: map.clone(),
         };
         if config.uses(|protocol| protocol != SecurityProtocol::Plaintext) {
             let unmapped = config.protocols.keys().filter(|name| mapped(name).is_none());
@@ -86,7 +89,7 @@ impl SecurityConfig {
     }
 
     pub(crate) fn protocol(&self, listener: &str) -> SecurityProtocol {
-        self.protocols.get(listener).copied().unwrap_or_default()
+        self.map.get(listener).copied().or_else(|| SecurityProtocol::from_name(listener)).unwrap_or_default()
     }
 
     /// Returns true if the node encrypts, authenticates or authorizes any connection of Kafka's protocol.

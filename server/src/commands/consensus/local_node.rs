@@ -15,6 +15,7 @@ use quorate_core::{
     },
     metadata::{
         Image,
+        configs::keys::INTER_BROKER_LISTENER_NAME,
         generation::Generation,
         recovery::NewLog,
         report::{NodeReport, Stage},
@@ -44,9 +45,13 @@ pub(super) struct LocalNode {
 
 /// Reads a node's configuration as `quorate server` does.
 pub(super) fn load_config(file: &Path, overrides: &[String]) -> Result<ServerConfig, Failure> {
-    let (settings, config) = server::load(Some(file), overrides, config::environment())?;
+    let (settings, mut config) = server::load(Some(file), overrides, config::environment())?;
     for note in &settings.notes {
         errorln!("quorate: {note}");
+    }
+    // A running dedicated controller connects to no broker, and ignores the key.
+    if let Some(name) = config.file.get(INTER_BROKER_LISTENER_NAME.name).filter(|_| !config.roles.broker) {
+        config.inter_broker_listener = name.to_uppercase();
     }
     Ok(config)
 }

@@ -10,7 +10,7 @@ use futures_util::{StreamExt as _, stream};
 use quorate_consensus::{NodeId, runtime::NodeListener};
 use quorate_core::{
     broker::RemoteNode,
-    metadata::{Image, configs::keys::INTER_BROKER_LISTENER_NAME, report::NodeReport},
+    metadata::{Image, report::NodeReport},
 };
 
 use super::local_node::{LocalNode, configured_voters};
@@ -66,9 +66,8 @@ impl<'a> Survey<'a> {
     /// Adds the brokers of an image. A dedicated controller may not have the name of their listener, and then tries all.
     pub(super) fn add_brokers(&mut self, image: &Image) {
         let config = &self.local.config;
-        let has_name = config.roles.broker || config.file.contains_key(INTER_BROKER_LISTENER_NAME.name);
         for broker in image.brokers.values() {
-            let named = broker.endpoint(&config.inter_broker_listener).filter(|_| has_name);
+            let named = broker.endpoint(&config.inter_broker_listener);
             for endpoint in named.map_or(broker.endpoints.as_slice(), std::slice::from_ref) {
                 let endpoint = Endpoint { host: endpoint.host.clone(), port: endpoint.port };
                 self.add(Some(broker.node), NodeListener::InterBroker, endpoint.to_string());
