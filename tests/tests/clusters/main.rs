@@ -31,6 +31,7 @@ mod procedures;
 mod quickstart;
 mod rack_awareness;
 mod reassignment;
+mod recovery;
 mod roles;
 mod security;
 mod silence;

@@ -1,0 +1,69 @@
+//! Losses of etcd.
+
+use quorate_tests::{
+    cluster::{Backend, Cluster},
+    etcd::EtcdServer,
+};
+
+use super::{runbook::*, steps::*};
+
+fn switched_to(etcd: &EtcdServer) -> Cluster {
+    let keys = format!("consensus.etcd.endpoints=http://{}\nconsensus.etcd.lease.ttl.s=2\n", etcd.address());
+    let cluster = start(&Backend::Raftrs, &keys);
+    client(&cluster, "consensus switch --to etcd");
+    cluster
+}
+
+#[tokio::test]
+async fn a_cluster_survives_an_emptied_etcd() {
+    let mut etcd = EtcdServer::start();
+    let empty = etcd.back_up().await;
+    let mut cluster = start(&Backend::etcd(&etcd.address()), "");
+    cluster.node(1).terminate();
+    assert_refused(
+        &cluster,
+        1,
+        "recover server.properties --yes --without 2 --without 3",
+        "etcd still has it",
+    );
+    cluster.create_topic("later", 1, 2);
+    produce(&cluster, "later", "b");
+    produce(&cluster, "orders", "c");
+    etcd.restore(&empty);
+    (2..=3).for_each(|id| assert_exits(&mut cluster, id, "quorate consensus recover"));
+    follow(&mut cluster, "Loss of etcd");
+    assert_continues(&cluster, "ac");
+    assert_records(&cluster, "later", "b");
+}
+
+#[test]
+fn a_cluster_returns_to_raft_if_the_target_of_its_switch_is_lost() {
+    let mut etcd = EtcdServer::start();
+    let mut cluster = switched_to(&etcd);
+    etcd.kill();
+    follow(&mut cluster, "Loss of a switch's target");
+    assert_continues(&cluster, "a");
+}
+
+#[tokio::test]
+async fn the_restore_of_an_etcd_is_accepted_after_a_switch_to_it() {
+    for is_backup_before_switch in [false, true] {
+        let mut etcd = EtcdServer::start();
+        let empty = etcd.back_up().await;
+        let mut cluster = switched_to(&etcd);
+        let backup = if is_backup_before_switch { empty } else { etcd.back_up().await };
+        cluster.create_topic("later", 1, 3);
+        produce(&cluster, "later", "b");
+        etcd.restore(&backup);
+        (1..=3).for_each(|id| assert_exits(&mut cluster, id, "quorate consensus"));
+        assert_refused(&cluster, 1, "accept-restore server.properties", "set consensus=etcd");
+        for id in 1..=3 {
+            cluster.node(id).set("consensus", "etcd");
+            assert_prints(&cluster, id, "accept-restore server.properties", "adopted generation 3");
+        }
+        start_all(&mut cluster);
+        assert_continues(&cluster, "a");
+        client(&cluster, "consensus switch --to openraft");
+        assert_records(&cluster, "later", "b");
+    }
+}

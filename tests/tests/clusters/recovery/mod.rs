@@ -1,0 +1,8 @@
+//! The runbooks of `docs/recovery.md`, and mistakes in them.
+#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
+
+mod backups;
+mod etcd;
+mod raft;
+mod runbook;
+mod steps;
