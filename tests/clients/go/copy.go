@@ -43,21 +43,34 @@ func transactional(id string, version int) []kgo.Opt {
 }
 
 // copyJob copies the topic to TOPIC-copy as a member of a group, and appends the name of the transaction to each
-// value. After an error it continues with a new client, as a restarted application would.
-func copyJob(bootstrap, topic, id string, version int) {
+// value. After an error it continues with a new client, as a restarted application would. Unless it is
+// patient, its timeouts are a few seconds.
+func copyJob(bootstrap, topic, id string, version int, patient bool) {
 	options := append(transactional(id, version), kgo.SeedBrokers(strings.Split(bootstrap, ",")...),
 		kgo.DefaultProduceTopic(topic+"-copy"), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()),
 		kgo.ConsumerGroup(copyGroup), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
-		kgo.TransactionTimeout(4*time.Second), kgo.SessionTimeout(2*time.Second), kgo.RebalanceTimeout(5*time.Second),
 		kgo.HeartbeatInterval(200*time.Millisecond), kgo.FetchMaxWait(200*time.Millisecond))
+	if !patient {
+		options = append(options,
+			kgo.TransactionTimeout(4*time.Second), kgo.SessionTimeout(2*time.Second), kgo.RebalanceTimeout(5*time.Second))
+	}
+	if file := os.Getenv("CLIENT_CONFIG"); file != "" {
+		options = append(options, security(file)...)
+	}
 	for number := 0; ; {
 		session, err := kgo.NewGroupTransactSession(options...)
 		check(err)
 		for ; err == nil; number++ {
 			err = copyRecords(session, fmt.Sprintf("%s/%d/%d", id, os.Getpid(), number), number%abortInterval != 1)
 		}
-		fmt.Fprintln(os.Stderr, time.Now().Format(time.StampMilli), err)
+		printError(err)
 		session.Close()
+	}
+}
+
+func printError(err error) {
+	if err != nil {
+		fmt.Fprintln(os.Stderr, time.Now().Format(time.StampMilli), err)
 	}
 }
 
@@ -66,7 +79,9 @@ func copyRecords(session *kgo.GroupTransactSession, name string, commits bool) e
 	ctx := context.Background()
 	event := copyEvent{Name: name, Outcome: "unknown", Group: copyGroup}
 	var copies []*kgo.Record
-	session.PollRecords(ctx, 200).EachRecord(func(r *kgo.Record) {
+	fetches := session.PollRecords(ctx, 200)
+	printError(fetches.Err())
+	fetches.EachRecord(func(r *kgo.Record) {
 		value := string(r.Value) + " " + name
 		event.Reads = append(event.Reads, string(r.Value))
 		event.Writes = append(event.Writes, value)
@@ -80,8 +95,9 @@ func copyRecords(session *kgo.GroupTransactSession, name string, commits bool) e
 	if err := session.Begin(); err != nil {
 		return err
 	}
-	written := session.ProduceSync(ctx, copies...).FirstErr() == nil
-	committed, err := session.End(ctx, kgo.TransactionEndTry(commits && written))
+	err := session.ProduceSync(ctx, copies...).FirstErr()
+	printError(err)
+	committed, err := session.End(ctx, kgo.TransactionEndTry(commits && err == nil))
 	if err != nil {
 		return err
 	}
@@ -96,7 +112,9 @@ func copyRecords(session *kgo.GroupTransactSession, name string, commits bool) e
 func readCommitted(bootstrap, topic string) {
 	c := client(bootstrap, append(quickRetries(), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))...)
 	for {
-		c.PollFetches(context.Background()).EachRecord(func(r *kgo.Record) {
+		fetches := c.PollFetches(context.Background())
+		printError(fetches.Err())
+		fetches.EachRecord(func(r *kgo.Record) {
 			fmt.Printf(`{"topic": %q, "partition": %d, "offset": %d, "value": %q}`+"\n", r.Topic, r.Partition, r.Offset, r.Value)
 		})
 	}

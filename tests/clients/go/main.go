@@ -24,7 +24,7 @@
 //
 // With transactions, in VERSION 1 or 2 of their protocol:
 //
-//	quorate-go-client copy              BOOTSTRAP TOPIC ID VERSION            copies a topic, and prints its transactions
+//	quorate-go-client copy              BOOTSTRAP TOPIC ID VERSION [patient]  copies a topic, and prints its transactions
 //	quorate-go-client read-committed    BOOTSTRAP TOPIC                       prints the committed records until it is killed
 //	quorate-go-client transaction-rate  BOOTSTRAP TOPIC VERSION PARTITIONS PRODUCERS SECONDS  prints the commits per second
 //	quorate-go-client transaction-gap   BOOTSTRAP TOPIC PARTITIONS SECONDS    as commit-gap
@@ -113,7 +113,7 @@ func main() {
 	case "fill-keys":
 		fillKeys(bootstrap, topic, number(4), number(5))
 	case "copy":
-		copyJob(bootstrap, topic, args[4], number(5))
+		copyJob(bootstrap, topic, args[4], number(5), slices.Contains(args[6:], "patient"))
 	case "transaction-rate":
 		transactionRate(bootstrap, topic, number(4), number(5), number(6), time.Duration(number(7))*time.Second)
 	case "transaction-gap":

@@ -2,6 +2,7 @@
 
 mod bad_input;
 mod commands;
+pub(crate) mod copy_clients;
 mod copy_job;
 mod index_files;
 mod offsets;
