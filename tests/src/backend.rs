@@ -9,7 +9,7 @@ use std::{
 use quorate_consensus::runtime::Rng;
 
 use crate::{
-    cluster::{Cluster, binary},
+    cluster::{Cluster, Node, binary},
     test_clusters::library::build_c_example,
 };
 
@@ -85,6 +85,21 @@ impl Backend {
             }
         }
         text
+    }
+}
+
+impl Node {
+    /// Defines a name for `quorate consensus switch --to` in the node's file.
+    ///
+    /// # Panics
+    /// If the file cannot be read or written.
+    pub fn define_backend(&self, name: &str, backend: &Backend) {
+        let text = fs::read_to_string(self.properties()).expect("the properties");
+        let voters = text.lines().find_map(|line| line.strip_prefix("controller.quorum.voters="));
+        let lines = backend.properties(self.port() + 1, voters.expect("voters"));
+        for (key, value) in lines.lines().filter_map(|line| line.strip_prefix("consensus")?.split_once('=')) {
+            self.set(&format!("consensus.backend.{name}{key}"), value);
+        }
     }
 }
 

@@ -37,6 +37,7 @@ mod security;
 mod silence;
 mod slow_lookups;
 mod startup;
+mod switch;
 mod topic_commands;
 mod transactions;
 mod upgrade;
