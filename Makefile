@@ -121,8 +121,8 @@ bench: ## measures against Apache Kafka from its jars (STEPS="groups commits" se
 	$(MAKE) build
 	$(CARGO) run --release --locked -p quorate-tests --bin measure -- $(STEPS)
 
-backends: ## measures the consensus backends and writes docs/choosing-a-backend.md; keep the machine otherwise idle
-	tests/install.sh
+backends: ## measures the consensus backends and writes docs/choosing-a-backend.md (ARGS=load selects a part); keep the machine otherwise idle
+	tests/install.sh bench
 	$(CARGO) build --release --locked --workspace --examples --lib
 	$(MAKE) build
-	$(CARGO) run --release --locked -p quorate-tests --bin backends
+	$(CARGO) run --release --locked -p quorate-tests --bin backends -- $(ARGS)

@@ -1,66 +1,71 @@
-//! `make backends`: measures the consensus backends on this machine and writes the table of `docs/choosing-a-backend.md`. Each
+//! `make backends`: measures the consensus backends on this machine and writes the tables of `docs/choosing-a-backend.md`. Each
 //! cluster has three nodes. Times are those that a client waits for a change of the metadata.
 #![expect(clippy::disallowed_methods, reason = "benchmarks measure real time")]
 
 mod links;
+mod load;
 mod measures;
+mod options;
 mod prober;
+mod switch;
 mod table;
 
-use quorate_tests::{
-    backend::{Backend, built_library},
-    etcd::EtcdServer,
-};
+use std::{path::Path, process::ExitCode};
 
-use measures::Measured;
+use quorate_tests::{backend::Backend, etcd::EtcdServer};
+
+use options::{Options, USAGE};
 
 /// A backend to measure.
 pub(crate) struct Candidate {
-    /// The value of `--consensus`.
+    /// The value of `--consensus`, or `plugin` for raft-rs as a library.
     pub(crate) name: &'static str,
     /// Creates the configuration of a new cluster.
-    pub(crate) new_cluster: Box<dyn Fn() -> Backend>,
+    pub(crate) new_cluster: Box<dyn Fn() -> Backend + Sync>,
     /// The plugin with this backend, for its size.
-    pub(crate) library: &'static str,
+    pub(crate) library: String,
 }
 
-fn main() {
+impl Candidate {
+    fn new(name: &'static str, etcd: String, directory: &Path) -> Self {
+        let library = format!("lib{}_library.so", if name == "plugin" { "raftrs" } else { name });
+        let new_cluster: Box<dyn Fn() -> Backend + Sync> = match name {
+            "raftrs" => Box::new(|| Backend::Raftrs),
+            "openraft" => Box::new(|| Backend::Openraft),
+            "etcd" => Box::new(move || Backend::etcd(&etcd)),
+            _ => {
+                let backend = Backend::library(directory, &library);
+                Box::new(move || backend.clone())
+            }
+        };
+        Self { name, new_cluster, library }
+    }
+}
+
+fn main() -> ExitCode {
+    let Some(options) = Options::parse(std::env::args().skip(1)) else {
+        eprintln!("{USAGE}");
+        return ExitCode::FAILURE;
+    };
     let directory = tempfile::tempdir().expect("a temporary directory");
     let etcd = EtcdServer::start();
-    let address = etcd.address();
-    let library = Backend::library(directory.path(), "libraftrs_library.so");
-    let candidates = [
-        Candidate {
-            name: "raftrs",
-            new_cluster: Box::new(|| Backend::Raftrs),
-            library: "libraftrs_library.so",
-        },
-        Candidate {
-            name: "openraft",
-            new_cluster: Box::new(|| Backend::Openraft),
-            library: "libopenraft_library.so",
-        },
-        Candidate {
-            name: "etcd",
-            new_cluster: Box::new(move || Backend::etcd(&address)),
-            library: "libetcd_library.so",
-        },
-        Candidate {
-            name: "plugin (raft-rs as a library)",
-            new_cluster: Box::new(move || library.clone()),
-            library: "libraftrs_library.so",
-        },
-    ];
-    let selected: Vec<String> = std::env::args().skip(1).collect();
-    let mut rows = Vec::new();
-    for candidate in &candidates {
-        if selected.is_empty() || selected.iter().any(|name| name == candidate.name) {
-            let measured = Measured::of(candidate, &etcd.address());
-            println!("{}", table::row(candidate.name, &measured, &built_library(candidate.library)));
-            rows.push(table::row(candidate.name, &measured, &built_library(candidate.library)));
+    let candidates: Vec<Candidate> =
+        options.backends.iter().map(|name| Candidate::new(name, etcd.address(), directory.path())).collect();
+    let report = |part: &str, table: table::Table| {
+        println!("{table}");
+        if options.writes_tables {
+            table.write(part);
         }
+    };
+    if options.includes("faults") {
+        report("faults", measures::table(&candidates, &etcd.address()));
     }
-    if selected.is_empty() {
-        table::write(&rows);
+    if options.includes("switch") && candidates.len() > 1 {
+        report("switch", switch::table(&candidates, &options.partitions));
     }
+    // Last, because the write-back of its records would disturb the other parts.
+    if options.includes("load") {
+        report("load", load::table(&candidates, options.load_time, options.is_together));
+    }
+    ExitCode::SUCCESS
 }

@@ -1,12 +1,16 @@
-//! The measurements of one backend.
+//! The faults of a leader, and the speed and size of a backend.
 
 use std::{
     fs,
+    path::Path,
     process::Command,
     time::{Duration, Instant},
 };
 
-use quorate_tests::cluster::{Backend, Cluster, binary, run};
+use quorate_tests::{
+    backend::built_library,
+    cluster::{Backend, Cluster, binary, run},
+};
 use rustix::process::Signal;
 use tokio::runtime::Runtime;
 
@@ -14,6 +18,7 @@ use super::{
     Candidate,
     links::Links,
     prober::{CLUSTER_TIMEOUT, TOPIC, next_change, rate},
+    table::Table,
 };
 
 const REPEATS: usize = 3;
@@ -23,25 +28,35 @@ const RATE_SECONDS: u64 = 5;
 /// Runs of the conformance cases with partitions and random faults, each with another seed.
 const FAULT_RUNS: u64 = 5;
 
+const HEAD: &str = "backend | first leader | leader killed | leader paused | and resumed | leader isolated | \
+                    leader receives nothing | changes/s | memory, MiB | library, MiB | fault runs passed";
+
+pub(crate) fn table(candidates: &[Candidate], etcd: &str) -> Table {
+    let measure = |candidate: &Candidate| {
+        row(candidate.name, &Measured::of(candidate, etcd), &built_library(&candidate.library))
+    };
+    Table { head: HEAD, rows: candidates.iter().map(measure).collect() }
+}
+
 /// The results for one backend. Samples are in milliseconds.
-pub(crate) struct Measured {
-    pub(crate) first_leader: Sample,
-    pub(crate) leader_killed: Sample,
-    pub(crate) leader_paused: Sample,
-    pub(crate) resumed: Sample,
-    pub(crate) leader_cut: Sample,
-    pub(crate) incoming_cut: Sample,
+struct Measured {
+    first_leader: Sample,
+    leader_killed: Sample,
+    leader_paused: Sample,
+    resumed: Sample,
+    leader_cut: Sample,
+    incoming_cut: Sample,
     /// Metadata changes per second.
-    pub(crate) rate: f64,
+    rate: f64,
     /// The memory of the active controller after the changes, in MiB.
-    pub(crate) memory: f64,
+    memory: f64,
     /// Passed runs and all runs.
-    pub(crate) faults: (u64, u64),
+    faults: (u64, u64),
 }
 
 /// The sorted results of [`REPEATS`] runs.
 #[derive(Clone)]
-pub(crate) struct Sample(Vec<f64>);
+struct Sample(Vec<f64>);
 
 impl Sample {
     fn of(mut measure: impl FnMut() -> f64) -> Self {
@@ -50,11 +65,11 @@ impl Sample {
         Self(all)
     }
 
-    pub(crate) fn median(&self) -> f64 {
+    fn median(&self) -> f64 {
         self.0.get(self.0.len() / 2).copied().unwrap_or(f64::NAN)
     }
 
-    pub(crate) fn largest(&self) -> f64 {
+    fn largest(&self) -> f64 {
         self.0.last().copied().unwrap_or(f64::NAN)
     }
 }
@@ -100,7 +115,7 @@ fn first_leader(candidate: &Candidate) -> f64 {
 }
 
 impl Measured {
-    pub(crate) fn of(candidate: &Candidate, etcd: &str) -> Self {
+    fn of(candidate: &Candidate, etcd: &str) -> Self {
         let runtime = Runtime::new().expect("a runtime");
         let after = |name: &str, inject: &dyn Fn(&mut ProxiedCluster)| {
             let sample = Sample::of(|| {
@@ -204,7 +219,7 @@ fn faults(candidate: &Candidate, etcd: &str) -> (u64, u64) {
 }
 
 /// Formats median and maximum for the table.
-pub(crate) fn millis(sample: &Sample) -> String {
+fn millis(sample: &Sample) -> String {
     let number = |ms: f64| {
         if ms.is_finite() {
             format!("{ms:.0}")
@@ -213,4 +228,28 @@ pub(crate) fn millis(sample: &Sample) -> String {
         }
     };
     format!("{} ({})", number(sample.median()), number(sample.largest()))
+}
+
+/// Formats the line of one backend.
+fn row(name: &str, measured: &Measured, library: &Path) -> String {
+    let Measured { first_leader, leader_killed, leader_paused, resumed, leader_cut, incoming_cut, .. } =
+        measured;
+    let times = [first_leader, leader_killed, leader_paused, resumed, leader_cut, incoming_cut].map(millis);
+    let (passed, runs) = measured.faults;
+    format!(
+        "{name} | {} | {:.0} | {:.0} | {:.1} | {passed} of {runs}",
+        times.join(" | "),
+        measured.rate,
+        measured.memory,
+        size(library)
+    )
+}
+
+/// The size of a library without debug symbols, in MiB.
+fn size(library: &Path) -> f64 {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let stripped = directory.path().join("library");
+    let done = Command::new("strip").arg("-o").arg(&stripped).arg(library).status();
+    assert!(done.is_ok_and(|status| status.success()), "strip failed for {}", library.display());
+    fs::metadata(&stripped).expect("the stripped library").len() as f64 / f64::from(1 << 20)
 }

@@ -1,6 +1,9 @@
 //! A client that changes the metadata: it repeatedly sets a topic config.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::{Duration, Instant},
+};
 
 use quorate_consensus::runtime::Runtime;
 use quorate_core::protocol::{
@@ -14,6 +17,9 @@ pub(crate) const TOPIC: &str = "probed";
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(400);
 /// The time without a successful change after which the measurement fails.
 pub(crate) const CLUSTER_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Between the changes that measure a pause.
+const CHANGE_INTERVAL: Duration = Duration::from_millis(5);
 
 const TOPIC_RESOURCE: i8 = 2;
 
@@ -50,6 +56,25 @@ pub(crate) async fn next_change(brokers: &[String]) -> f64 {
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
     f64::INFINITY
+}
+
+/// Sends changes to one broker until `stop` is set, with values from `first_value` on. Returns the longest time without a
+/// successful change, and the number of failed ones.
+pub(crate) async fn longest_pause(broker: &str, first_value: u64, stop: &AtomicBool) -> (Duration, u64) {
+    let runtime = Runtime::real();
+    let (mut changed_at, mut longest, mut failed) = (Instant::now(), Duration::ZERO, 0);
+    let client = Client::connect(&runtime, broker, "prober", CLUSTER_TIMEOUT).await.expect("a connection");
+    for value in (first_value..).take_while(|_| !stop.load(Ordering::Relaxed)) {
+        let has_changed = changed(&client, value, CLUSTER_TIMEOUT).await;
+        longest = longest.max(changed_at.elapsed());
+        if has_changed {
+            changed_at = Instant::now();
+        } else {
+            failed += 1;
+        }
+        tokio::time::sleep(CHANGE_INTERVAL).await;
+    }
+    (longest, failed)
 }
 
 /// Measures changes per second with concurrent clients of one broker, each with one request in flight.

@@ -1,0 +1,102 @@
+//! False failovers: the elections in a cluster without faults, under the loads of `make bench`.
+
+use std::{
+    process::{Command, Stdio},
+    thread,
+    time::{Duration, Instant},
+};
+
+use quorate_tests::{
+    clients::python,
+    cluster::{Cluster, http_get, installed, run, wait_for},
+    command::Background,
+};
+
+use super::{Candidate, prober::CLUSTER_TIMEOUT, table::Table};
+
+/// Ten minutes at full speed would fill the disk.
+const RETENTION: &str =
+    "log.segment.bytes=134217728\nlog.retention.bytes=268435456\nlog.retention.check.interval.ms=1000\n";
+/// The modes of `load.py`, each with a topic of its name, and their partitions.
+const SMALL_RECORDS: [(&str, u32); 2] = [("requests", 12), ("rounds", 1000)];
+const CLIENT_TIMEOUT: Duration = Duration::from_mins(5);
+
+pub(crate) fn table(candidates: &[Candidate], time: Duration, is_together: bool) -> Table {
+    let at_once = if is_together { candidates.len() } else { 1 };
+    let mut rows = Vec::new();
+    for group in candidates.chunks(at_once) {
+        let mut clusters: Vec<Cluster> = group.iter().map(start).collect();
+        thread::scope(|threads| {
+            let loads: Vec<_> =
+                clusters.iter_mut().map(|cluster| threads.spawn(move || measure(cluster, time))).collect();
+            for (candidate, load) in group.iter().zip(loads) {
+                let Outcome { failovers, runs, passed } = load.join().expect("a measurement");
+                let (name, seconds) = (candidate.name, time.as_secs());
+                rows.push(format!("{name} | {failovers} | {seconds} | {at_once} | {passed} of {runs}"));
+            }
+        });
+    }
+    Table { head: "backend | false failovers | seconds | clusters at once | producer runs passed", rows }
+}
+
+fn start(candidate: &Candidate) -> Cluster {
+    let mut cluster = Cluster::start_with(3, &(candidate.new_cluster)(), RETENTION);
+    cluster.wait_ready();
+    cluster.create_topic("speed", 1, 3);
+    for (topic, partitions) in SMALL_RECORDS {
+        cluster.create_topic(topic, partitions, 3);
+    }
+    cluster
+}
+
+struct Outcome {
+    failovers: u64,
+    runs: u32,
+    passed: u32,
+}
+
+/// Runs the producers in turn, beside a consumer, for at least `time`.
+fn measure(cluster: &mut Cluster, time: Duration) -> Outcome {
+    let bootstrap = cluster.bootstrap();
+    let rdkafka = |args: &str| {
+        let mut command = Command::new(installed("bin/rdkafka_performance"));
+        command.args(args.split(' ')).args(["-t", "speed", "-p", "0", "-q", "-b", &bootstrap]);
+        command
+    };
+    let mut producers = vec![rdkafka("-P -s 1000 -c 1000000 -a -1")];
+    producers.extend(SMALL_RECORDS.map(|(mode, partitions)| {
+        let mut command = python("load.py");
+        command.args([mode, &bootstrap, mode, &partitions.to_string(), "5"]);
+        command
+    }));
+    let _consumer = Background(
+        rdkafka("-C -o beginning").stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("the consumer"),
+    );
+    let (first_epoch, begun) = (epoch(cluster), Instant::now());
+    let (mut runs, mut passed) = (0, 0);
+    while begun.elapsed() < time {
+        for producer in producers.iter_mut().take_while(|_| begun.elapsed() < time) {
+            let out = run(producer, "", CLIENT_TIMEOUT);
+            (runs, passed) = (runs + 1, passed + u32::from(out.ok));
+            if !out.ok {
+                eprintln!("{producer:?}: {}", out.stderr);
+            }
+        }
+    }
+    let failovers = epoch(cluster) - first_epoch;
+    if failovers > 0 {
+        eprintln!("{}", cluster.logs());
+    }
+    Outcome { failovers, runs, passed }
+}
+
+/// The highest epoch on any node. It also counts the elections that the same node has won, or none.
+fn epoch(cluster: &mut Cluster) -> u64 {
+    let epochs = cluster.ids().into_iter().map(|id| {
+        wait_for("the epoch of a node", CLUSTER_TIMEOUT, || {
+            let (_, metrics) = http_get(cluster.node(id).http_port(), "/metrics").ok()?;
+            metrics.lines().find_map(|line| line.strip_prefix("quorate_consensus_epoch ")?.parse().ok())
+        })
+    });
+    epochs.max().expect("a node")
+}
