@@ -1,13 +1,13 @@
 //! Switches that must fail, and leave the cluster on its log.
 
-use std::{fs, path::PathBuf, process::Command};
+use std::{fs, net::TcpListener, path::PathBuf, process::Command};
 
 use quorate_tests::{
-    cluster::{Backend, Cluster, free_ports, run},
+    cluster::{Backend, Cluster, run, wait_for},
     etcd::EtcdServer,
 };
 
-use super::{TIMEOUT, assert_runs_on, begins, define, fails, succeeds, wait_for_status};
+use super::{TIMEOUT, assert_runs_on, begins, define, fails, succeeds};
 
 #[test]
 fn a_target_that_cannot_be_used_is_rejected() {
@@ -59,8 +59,10 @@ fn a_switch_excludes_another_one_and_changes_of_the_voters() {
     fails(&cluster, "finalize", "switch");
     succeeds(&cluster, "cancel");
 
-    let _change = begins(&cluster, &format!("add-voter 4 127.0.0.1:{}", free_ports(1)));
-    wait_for_status(&cluster, "node 4");
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    silent.set_nonblocking(true).unwrap();
+    let _change = begins(&cluster, &format!("add-voter 4 {}", silent.local_addr().unwrap()));
+    let _connection = wait_for("the leader's connection to the new voter", TIMEOUT, || silent.accept().ok());
     fails(&cluster, "switch --to openraft", "voters");
     assert_runs_on(&cluster, "raftrs");
 }

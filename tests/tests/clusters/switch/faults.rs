@@ -17,7 +17,7 @@ use rustix::process::Signal;
 use super::{TIMEOUT, arguments, assert_runs_on, begins, define, fails, restart, succeeds, wait_for_status};
 
 /// The log line of a node that has applied a barrier.
-const BARRIER: &str = "barrier";
+const BARRIER: &str = "entering a new generation";
 
 #[derive(Clone, Copy, Debug)]
 enum Victim {
