@@ -35,7 +35,7 @@ use std::{fmt, io, time::Duration};
 
 use async_trait::async_trait;
 pub use cases::{CASES, Case, check, run, run_case};
-pub use plugin::Scenario;
+pub use plugin::{Scenario, SwitchScenario};
 use quorate_consensus::{Consensus, NodeId, StartError, runtime::Clock};
 use serde::{Deserialize, Serialize};
 
@@ -187,6 +187,10 @@ pub trait Backend: Send + Sync {
     async fn test_cluster(&self, nodes: usize) -> Box<dyn TestCluster>;
     /// Runs a scenario with all nodes in one child process, which has loaded the backend as a shared library.
     async fn run_in_shared_process(&self, _scenario: Scenario, _nodes: usize) -> CaseResult {
+        Err(NotPassed::Skipped("plugin: the test cluster does not load it as a shared library".to_owned()))
+    }
+    /// Like [`Backend::run_in_shared_process`], for the scenarios of a switch.
+    async fn run_switch_scenario(&self, _scenario: SwitchScenario, _nodes: usize) -> CaseResult {
         Err(NotPassed::Skipped("plugin: the test cluster does not load it as a shared library".to_owned()))
     }
     /// Violations that no call of the port reports: broken rules of the plugin interface, processes that exited. Any of

@@ -25,10 +25,24 @@ pub enum Scenario {
     Work,
     /// The options of the nodes hold texts that are hard to parse.
     AnyText,
+}
+
+/// Like [`Scenario`], for the use of a library in a switch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum SwitchScenario {
     /// The nodes of two logs run side by side, and those of one end.
     TwoLogs,
     /// The nodes end, and must have closed their descriptors.
     Release,
+}
+
+/// A scenario as the child process receives it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum AnyScenario {
+    Basic(Scenario),
+    Switch(SwitchScenario),
 }
 
 pub(super) async fn destroy_without_shutdown_is_a_crash(backend: &dyn Backend, nodes: usize) -> CaseResult {
@@ -48,27 +62,33 @@ pub(super) async fn options_hold_any_text(backend: &dyn Backend, nodes: usize) -
 }
 
 pub(super) async fn two_logs_share_a_process(backend: &dyn Backend, nodes: usize) -> CaseResult {
-    backend.run_in_shared_process(Scenario::TwoLogs, nodes).await
+    backend.run_switch_scenario(SwitchScenario::TwoLogs, nodes).await
 }
 
 pub(super) async fn ended_node_releases_its_files_and_ports(
     backend: &dyn Backend,
     nodes: usize,
 ) -> CaseResult {
-    backend.run_in_shared_process(Scenario::Release, nodes).await
+    backend.run_switch_scenario(SwitchScenario::Release, nodes).await
 }
 
-impl Scenario {
+impl AnyScenario {
     /// Runs the scenario in this process.
     pub(super) async fn run(self, backend: &SharedProcess, nodes: usize) -> CaseResult {
         match self {
             // Dropping the handle of a running node destroys it.
-            Self::Crash => lifecycle::drop_without_shutdown_is_a_crash_and_recovers(backend, nodes).await,
-            Self::End => end(backend, nodes).await,
-            Self::Work => log::committed_is_dense_ordered_identical_everywhere(backend, nodes).await,
-            Self::AnyText => any_text(backend, nodes).await,
-            Self::TwoLogs => switch::two_logs_run_and_end_independently(backend, nodes).await,
-            Self::Release => release(backend, nodes).await,
+            Self::Basic(Scenario::Crash) => {
+                lifecycle::drop_without_shutdown_is_a_crash_and_recovers(backend, nodes).await
+            }
+            Self::Basic(Scenario::End) => end(backend, nodes).await,
+            Self::Basic(Scenario::Work) => {
+                log::committed_is_dense_ordered_identical_everywhere(backend, nodes).await
+            }
+            Self::Basic(Scenario::AnyText) => any_text(backend, nodes).await,
+            Self::Switch(SwitchScenario::TwoLogs) => {
+                switch::two_logs_run_and_end_independently(backend, nodes).await
+            }
+            Self::Switch(SwitchScenario::Release) => release(backend, nodes).await,
         }
     }
 }
@@ -140,4 +160,30 @@ async fn any_text(backend: &SharedProcess, nodes: usize) -> CaseResult {
     // A library that accepts an unknown option must ignore it.
     let mut cluster = Cluster::started(&taken, nodes).await?;
     cluster.commit("entry").await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Authors of backends have such matches, so [`Scenario`] cannot gain a variant.
+    fn released_name(scenario: Scenario) -> &'static str {
+        match scenario {
+            Scenario::Crash => "Crash",
+            Scenario::End => "End",
+            Scenario::Work => "Work",
+            Scenario::AnyText => "AnyText",
+        }
+    }
+
+    #[test]
+    fn a_scenario_reaches_the_child_process_by_its_name() {
+        for (scenario, name) in [
+            (AnyScenario::Basic(Scenario::End), released_name(Scenario::End)),
+            (AnyScenario::Switch(SwitchScenario::Release), "Release"),
+        ] {
+            assert_eq!(serde_json::to_value(scenario).unwrap(), name);
+            assert_eq!(serde_json::from_value::<AnyScenario>(name.into()).unwrap(), scenario);
+        }
+    }
 }

@@ -13,7 +13,9 @@ use parking_lot::Mutex;
 use quorate_consensus::runtime::Clock;
 use tokio::runtime::Runtime;
 
-use crate::{Backend, CASES, Capability, Case, CaseResult, NotPassed, Scenario, TestCluster, run_case};
+use crate::{
+    Backend, CASES, Capability, Case, CaseResult, NotPassed, Scenario, SwitchScenario, TestCluster, run_case,
+};
 
 /// Selects cases and cluster sizes.
 #[derive(Clone, Debug, Default)]
@@ -162,6 +164,10 @@ impl Backend for CapabilityRecorder<'_> {
 
     async fn run_in_shared_process(&self, scenario: Scenario, nodes: usize) -> CaseResult {
         self.backend.run_in_shared_process(scenario, nodes).await
+    }
+
+    async fn run_switch_scenario(&self, scenario: SwitchScenario, nodes: usize) -> CaseResult {
+        self.backend.run_switch_scenario(scenario, nodes).await
     }
 
     fn violations(&self) -> Vec<String> {

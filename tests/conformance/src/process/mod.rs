@@ -25,7 +25,7 @@ pub use node_server::{BackendLoader, PreparedBackend, serve_node};
 pub(crate) use shared_process::SharedProcess;
 pub use violations::Violations;
 
-use crate::{Backend, Capability, CaseResult, NotPassed, Scenario, TestCluster};
+use crate::{Backend, Capability, CaseResult, Scenario, SwitchScenario, TestCluster, plugin::AnyScenario};
 
 /// A backend that a program constructs.
 #[derive(Clone, Debug)]
@@ -113,12 +113,11 @@ impl Backend for ProcessBackend {
     }
 
     async fn run_in_shared_process(&self, scenario: Scenario, nodes: usize) -> CaseResult {
-        if !self.is_library {
-            return Err(NotPassed::Skipped(
-                "plugin: the backend is built into the program, not a shared library".to_owned(),
-            ));
-        }
-        shared_process::run_scenario(self, scenario, nodes).await
+        shared_process::run_scenario(self, AnyScenario::Basic(scenario), nodes).await
+    }
+
+    async fn run_switch_scenario(&self, scenario: SwitchScenario, nodes: usize) -> CaseResult {
+        shared_process::run_scenario(self, AnyScenario::Switch(scenario), nodes).await
     }
 
     fn violations(&self) -> Vec<String> {

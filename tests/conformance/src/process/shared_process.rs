@@ -18,7 +18,7 @@ use super::{
     node_server::BackendLoader,
     wire::{Call, Response},
 };
-use crate::{Backend, Capability, CaseResult, Constructor, NotPassed, Scenario, TestCluster};
+use crate::{Backend, Capability, CaseResult, Constructor, NotPassed, TestCluster, plugin::AnyScenario};
 
 /// The interval between checks of the exit status.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -26,14 +26,23 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// A scenario with its parameters, as the child process receives it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct ScenarioRun {
-    scenario: Scenario,
+    scenario: AnyScenario,
     nodes: usize,
     folder: PathBuf,
     config: ProcessConfig,
 }
 
 /// Runs a scenario in a child process, and then requests an orderly exit.
-pub(super) async fn run_scenario(backend: &ProcessBackend, scenario: Scenario, nodes: usize) -> CaseResult {
+pub(super) async fn run_scenario(
+    backend: &ProcessBackend,
+    scenario: AnyScenario,
+    nodes: usize,
+) -> CaseResult {
+    if !backend.is_library {
+        return Err(NotPassed::Skipped(
+            "plugin: the backend is built into the program, not a shared library".to_owned(),
+        ));
+    }
     let broken = |error: io::Error| NotPassed::Failed(format!("{}: {error}", backend.folder.display()));
     let folder = backend.folder.join("shared-process");
     fs::create_dir_all(&folder).map_err(broken)?;
