@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 pub(crate) const USAGE: &str = "\
-usage: make backends ARGS='[PART]... [OPTION]...'
-parts: faults, load, switch; by default all
+usage: make backends ARGS='[PART]... [BACKEND]... [OPTION]...'
+parts: faults, load, switch; by default all, or faults with a BACKEND
   --backends A,B,…    of raftrs, etcd, openraft, plugin; also the order of the switches
   --seconds N         the duration of the load, by default 600
   --together          loads the clusters of all backends at the same time
   --partitions A,B,…  the sizes of the clusters that switch, by default 10000,100000
-Without --backends, each part writes its table to docs/choosing-a-backend.md.";
+Unless backends are selected, each part writes its table to docs/choosing-a-backend.md.";
 
 const PARTS: [&str; 3] = ["faults", "load", "switch"];
 const BACKENDS: [&str; 4] = ["raftrs", "etcd", "openraft", "plugin"];
@@ -34,18 +34,24 @@ impl Options {
             is_together: false,
             partitions: vec![10_000, 100_000],
         };
+        let mut named = Vec::new();
         while let Some(arg) = args.next() {
             match arg.as_str() {
                 "--backends" => {
-                    options.backends =
-                        list(&args.next()?, |name| BACKENDS.into_iter().find(|known| *known == name))?;
+                    options.backends = list(&args.next()?, backend)?;
                     options.writes_tables = false;
                 }
                 "--seconds" => options.load_time = Duration::from_secs(args.next()?.parse().ok()?),
                 "--together" => options.is_together = true,
                 "--partitions" => options.partitions = list(&args.next()?, |count| count.parse().ok())?,
                 part if PARTS.contains(&part) => options.parts.push(arg),
-                _ => return None,
+                name => named.push(backend(name)?),
+            }
+        }
+        if !named.is_empty() {
+            (options.backends, options.writes_tables) = (named, false);
+            if options.parts.is_empty() {
+                options.parts.push("faults".to_owned());
             }
         }
         Some(options)
@@ -56,6 +62,27 @@ impl Options {
     }
 }
 
+/// Also accepts the name that release 17e99db has for `plugin`.
+fn backend(name: &str) -> Option<&'static str> {
+    let name = if name == "plugin (raft-rs as a library)" { "plugin" } else { name };
+    BACKENDS.into_iter().find(|known| *known == name)
+}
+
 fn list<T>(text: &str, item: impl Fn(&str) -> Option<T>) -> Option<Vec<T>> {
     text.split(',').map(item).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_of_backends_select_their_faults_and_write_no_table() {
+        let parse = |args: &[&str]| Options::parse(args.iter().copied().map(str::to_owned));
+        let options = parse(&["etcd", "plugin (raft-rs as a library)"]).unwrap();
+        assert_eq!(options.backends, ["etcd", "plugin"]);
+        assert!(options.includes("faults") && !options.includes("load") && !options.writes_tables);
+        assert!(!parse(&["etcd", "load"]).unwrap().includes("faults"));
+        assert!(parse(&["zookeeper"]).is_none());
+    }
 }
