@@ -29,6 +29,8 @@ pub(crate) struct NodeBackends {
     first_directory: DirectoryId,
     /// The generation of the log directories at the start.
     first_generation: u64,
+    /// Why that generation must not start. The node then enters a later one that a controller reports, or exits.
+    conflict: Option<String>,
 }
 
 impl NodeBackends {
@@ -38,6 +40,7 @@ impl NodeBackends {
         runtime: &Runtime,
         routes: Routes,
         dirs: &[MetaProperties],
+        conflict: Option<String>,
     ) -> Self {
         Self {
             config: config.clone(),
@@ -47,6 +50,7 @@ impl NodeBackends {
             routes,
             first_directory: dirs.first().map(|dir| dir.directory).unwrap_or_default(),
             first_generation: dirs.first().map_or(1, |dir| dir.generation),
+            conflict,
         }
     }
 
@@ -88,6 +92,11 @@ impl NodeBackends {
 
 impl Backends for NodeBackends {
     fn construct(&self, record: Option<&Generation>, runtime: Runtime) -> Result<Box<dyn Consensus>, String> {
+        if let Some(conflict) = &self.conflict
+            && record.is_none_or(|record| record.number == self.first_generation)
+        {
+            return Err(conflict.clone());
+        }
         let context = BackendContext {
             directory_id: self.first_directory,
             unrecorded_generation: self.first_generation,

@@ -24,28 +24,8 @@ pub(crate) fn lock(config: &ServerConfig, runtime: &Runtime) -> Result<Directory
     })
 }
 
-/// Opens the log directories, and creates missing ones. Fails for directories of another node or of different generations.
-pub(super) fn open_dirs(
-    config: &ServerConfig,
-    runtime: &Runtime,
-    backend: &str,
-) -> Result<Vec<MetaProperties>, Failure> {
-    let dirs = open_any_generation(config, runtime, backend)?;
-    log_dirs::check_generations(&dirs).map_err(Failure::config)?;
-    Ok(dirs)
-}
-
-/// As [`open_dirs`], but permits directories of different generations, as an interrupted `accept-restore` leaves them.
-pub(crate) fn open_any_generation(
-    config: &ServerConfig,
-    runtime: &Runtime,
-    backend: &str,
-) -> Result<Vec<MetaProperties>, Failure> {
-    let directories = (config.log_dirs.as_slice(), config.metadata_dir.as_path());
-    log_dirs::open(runtime, directories, config.node, backend).map_err(log_dir_failure)
-}
-
-/// As [`open_any_generation`], whatever backend the directories have. Those of an empty node get the configured one.
+/// Opens the log directories, whatever backend and generations they have, and creates missing ones. Those of an empty node get
+/// the configured backend.
 pub(crate) fn open_recorded(
     config: &ServerConfig,
     runtime: &Runtime,

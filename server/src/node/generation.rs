@@ -38,12 +38,14 @@ pub(crate) fn kind(config: &ServerConfig) -> Result<String, Failure> {
     }
 }
 
-/// Opens the log directories for the start of the backend. Fails if `consensus` selects one that this node has never had.
+/// Opens the log directories for the start of the backend.
 pub(super) fn open_dirs(config: &ServerConfig, runtime: &Runtime) -> Result<Vec<MetaProperties>, Failure> {
-    let dirs = match record(config)? {
-        None => directories::open_dirs(config, runtime, &kind(config)?)?,
-        Some(record) => open_dirs_of(&record, config, runtime)?,
-    };
+    let mut dirs = directories::open_recorded(config, runtime)?;
+    match record(config)? {
+        None => log_dirs::check_generations(&dirs),
+        Some(record) => log_dirs::repair(runtime, &mut dirs, &config.metadata_dir, &record),
+    }
+    .map_err(directories::log_dir_failure)?;
     // The construction of the backend repeats this, and cannot distinguish the exit codes.
     if let Some(first) =
         dirs.first().filter(|dir| config.roles.controller && selection::may_store_votes(dir.backend()))
@@ -54,23 +56,23 @@ pub(super) fn open_dirs(config: &ServerConfig, runtime: &Runtime) -> Result<Vec<
     Ok(dirs)
 }
 
-fn open_dirs_of(
-    record: &Generation,
-    config: &ServerConfig,
-    runtime: &Runtime,
-) -> Result<Vec<MetaProperties>, Failure> {
-    let mut dirs = directories::open_recorded(config, runtime)?;
-    log_dirs::repair(runtime, &mut dirs, &config.metadata_dir, record)
-        .map_err(directories::log_dir_failure)?;
-    let Some(warning) = outdated_line(config, record) else { return Ok(dirs) };
+/// Returns why the generation of `dirs` must not start: `consensus` selects a backend that this node has never had. That is a
+/// mistake unless the node has missed a switch, which only the other controllers know.
+pub(super) fn conflict(config: &ServerConfig, dirs: &[MetaProperties]) -> Result<Option<String>, Failure> {
+    let Some(record) = record(config)? else {
+        let kind = kind(config)?;
+        return Ok(dirs.iter().find_map(|dir| dir.check_backend(&kind).err()).map(|error| error.to_string()));
+    };
+    let Some(warning) = outdated_line(config, &record) else { return Ok(None) };
     let is_new = |kind: &str| !dirs.iter().any(|dir| dir.has_had_backend(kind));
     if selection::configured(config).is_ok_and(|configured| is_new(&configured.recorded_name)) {
-        return Err(Failure::Config(format!(
-            "{warning}. Only 'quorate consensus switch --to BACKEND' changes the backend"
+        return Ok(Some(format!(
+            "{warning}. Only 'quorate consensus switch --to BACKEND' changes the backend; if this node has missed a \
+             switch, start it after the other controllers"
         )));
     }
-    warn!("{warning}");
-    Ok(dirs)
+    warn!("{warning}, unless this node has missed a later switch");
+    Ok(None)
 }
 
 fn outdated_line(config: &ServerConfig, record: &Generation) -> Option<String> {

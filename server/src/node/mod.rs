@@ -103,7 +103,9 @@ pub(crate) fn run(
     let audit = security.listeners.audit.clone();
     open_audit_file(&audit, &config.security.properties).map_err(Failure::config)?;
     let routes = peers::Routes::default();
-    let backends = Arc::new(NodeBackends::new(config, load.clone(), &runtime, routes.clone(), &dirs));
+    let conflict = if mode == Mode::Normal { generation::conflict(config, &dirs)? } else { None };
+    let backends =
+        Arc::new(NodeBackends::new(config, load.clone(), &runtime, routes.clone(), &dirs, conflict));
     let broker_config = BrokerConfig { backend, ..config.broker_config() };
     let node = Constructed::with_backends(broker_config, security.broker, runtime, backends);
     let node =

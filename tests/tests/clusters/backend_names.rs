@@ -60,3 +60,19 @@ fn nodes_follow_the_recorded_backend_and_start_no_second_cluster() {
     wait_page(&mut cluster, 2, "/metrics", "quorate_consensus_generation 2");
     assert_eq!(cluster.leaders("before").len(), 1);
 }
+
+#[test]
+fn a_node_that_has_missed_a_switch_starts_with_the_new_line() {
+    let mut cluster = Cluster::start(3, &Backend::Raftrs);
+    cluster.wait_ready();
+    assert_eq!(cluster.node(3).terminate(), Some(0));
+    cluster.node(3).set("consensus", "openraft");
+    cluster.node(3).start();
+    assert_eq!(cluster.node(3).wait_exit(TIMEOUT), Some(78), "the cluster has not switched yet");
+
+    let switched = cluster.quorate(&["consensus", "switch", "--to", "openraft", "--without", "3"], "");
+    assert!(switched.ok, "{switched:?}\n{}", cluster.logs());
+    cluster.node(3).start();
+    wait_page(&mut cluster, 3, "/metrics", "quorate_consensus_generation 2");
+    cluster.wait_ready();
+}

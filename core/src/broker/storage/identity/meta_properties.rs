@@ -73,7 +73,7 @@ pub enum MetaError {
     #[error(
         "{dir} belongs to a cluster with consensus={found}, but consensus={backend} is configured: set consensus={found}, \
          or use an empty directory for a new cluster. Only 'quorate consensus switch --to BACKEND' changes the backend; \
-         a node that has missed a switch follows it when it starts with its previous backend"
+         if this node has missed a switch, start it after the other controllers"
     )]
     Backend { dir: String, found: String, backend: String },
     #[error("{first} and {second} belong to different clusters: configure the node's own log.dirs")]
@@ -208,7 +208,11 @@ impl MetaProperties {
         Ok(())
     }
 
-    pub(crate) fn check_backend(&self, backend: &str) -> Result<(), MetaError> {
+    /// Compares the kind of the backend.
+    ///
+    /// # Errors
+    /// [`MetaError::Backend`].
+    pub fn check_backend(&self, backend: &str) -> Result<(), MetaError> {
         if self.backend() != backend {
             let (dir, found) = (self.dir.display().to_string(), self.backend().to_owned());
             return Err(MetaError::Backend { dir, found, backend: backend.to_owned() });
