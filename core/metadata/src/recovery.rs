@@ -8,7 +8,7 @@ use thiserror::Error;
 use uuid::Uuid;
 
 use super::{
-    generation::{Generation, Loss},
+    generation::{self, Generation, Loss, Origin},
     image::Image,
     report::{NodeReport, Stage},
     restore::{self, RestoreError},
@@ -51,6 +51,12 @@ pub enum RecoveryError {
          controller. To restore again, add --generation {} on all of them", seen.saturating_add(1)
     )]
     NumberInUse { node: i32, seen: u64 },
+    #[error(
+        "this node has run in generation {own} of another recovery or restore, so its logs may have other records under the \
+         cluster's leader epochs. If the controllers have restored a backup again, stop all nodes, restore it with --generation \
+         {unused}, and repeat this command. Otherwise copy the records that you need, and start this node with empty directories"
+    )]
+    OtherHistory { own: u64, unused: u64 },
     #[error(transparent)]
     Image(#[from] RestoreError),
 }
@@ -105,7 +111,12 @@ pub fn plan_recovery(
     let survivors =
         reports.iter().filter(|one| !one.cluster.is_empty()).map(|one| NodeId(one.node)).collect();
     log.controllers.retain(|node, _| report_of(node).is_some_and(|report| report.is_controller));
-    decide(next, image, log, Loss { survivors, absent, ..Loss::default() })
+    // A restore that has never started has left its backup as the image.
+    let records = reports.iter().filter_map(|report| report.generation.as_ref());
+    let is_from_backup = records
+        .filter(|record| record.follows_loss() && record.origin == Some(Origin::of(image)))
+        .any(|record| record.loss.as_ref().is_some_and(|loss| loss.is_from_backup));
+    decide(next, image, log, Loss { survivors, absent, is_from_backup, ..Loss::default() })
 }
 
 /// Returns the generation that continues the image of a backup. Each controller computes it alone, so it depends on no
@@ -121,9 +132,12 @@ pub fn plan_restore(
 ) -> Result<Generation, RecoveryError> {
     let first = Generation::after(image).ok_or(RestoreError::NotBootstrapped)?;
     let number = number.unwrap_or(first.number.saturating_add(GENERATIONS_SINCE_BACKUP));
-    // Each skipped generation may have followed a loss.
-    let skipped = number.checked_sub(first.number).ok_or(RestoreError::Generation(first.number - 1))?;
-    let next = Generation { number, losses: first.losses.saturating_add(skipped), ..first };
+    if number < first.number {
+        return Err(RestoreError::Generation(first.number - 1).into());
+    }
+    // Every number between the first and this one counts as a loss, also those of the backup's switches: the restore of an
+    // older backup has counted them. So a higher number always has higher epochs and producer ids.
+    let next = Generation { number, losses: number.saturating_sub(2), ..first };
     log.controllers.retain(|node, _| !absent.contains(node));
     let decided = decide(next, image, log, Loss { absent, is_from_backup: true, ..Loss::default() })?;
     // Controllers whose configurations differ must not start two logs in one etcd.
@@ -143,6 +157,29 @@ pub fn check_replaces(restored: &Generation, report: &NodeReport) -> Result<(), 
         seen if seen >= restored.number => Err(RecoveryError::NumberInUse { node: report.node, seen }),
         _ => check_no_controller(report),
     }
+}
+
+/// Returns whether a stopped node must give up its `image` to enter `running`, the generation of the cluster.
+///
+/// # Errors
+/// [`RecoveryError::OtherCluster`], [`RecoveryError::OtherHistory`].
+pub fn has_to_rejoin(own: &NodeReport, image: &Image, running: &Generation) -> Result<bool, RecoveryError> {
+    check_cluster(own, running.cluster)?;
+    if losses(own) < running.losses {
+        return Ok(true);
+    }
+    // Two restores of one backup differ only in their logs.
+    let is_other_log =
+        own.image_generation == running.number && running.log_id.is_some_and(|id| id != image.log_id);
+    if !is_other_log && own.generation.as_ref().and_then(|own| own.loss.as_ref()) == running.loss.as_ref() {
+        return Ok(false);
+    }
+    // A recovery that has never run has left no records.
+    if own.image_generation < own.number && generation::losses(image) < running.losses {
+        return Ok(true);
+    }
+    let unused = highest_number(own).max(running.number).saturating_add(1);
+    Err(RecoveryError::OtherHistory { own: own.number, unused })
 }
 
 fn decide(next: Generation, image: &Image, log: NewLog, loss: Loss) -> Result<Generation, RecoveryError> {
@@ -170,7 +207,7 @@ fn highest_number(report: &NodeReport) -> u64 {
     prepared.chain(report.switch.iter().map(|switch| switch.target.number)).fold(report.number, u64::max)
 }
 
-/// As [`super::generation::losses`], for the generation that a node is in.
+/// As [`generation::losses`], for the generation that a node is in.
 #[must_use]
 pub fn losses(report: &NodeReport) -> u64 {
     report.generation.as_ref().map_or(report.number.saturating_sub(1), |generation| generation.losses)

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use quorate_consensus::ids::{DirectoryId, NodeId};
+use quorate_consensus::{
+    LogId,
+    ids::{DirectoryId, NodeId},
+};
 use uuid::Uuid;
 
 use super::{
@@ -198,4 +201,41 @@ fn a_restore_is_deterministic_and_continues_beyond_later_recoveries() {
     assert_eq!(check_replaces(&restored, &survivor(&metadata, 1)), Err(in_use));
     assert_eq!(restore(Some(1)), Err(RestoreError::Generation(1).into()));
     assert_eq!(restore(Some(u64::MAX)), Err(RestoreError::Exhausted.into()));
+}
+
+#[test]
+fn a_backup_from_after_a_switch_continues_beyond_the_restore_of_an_older_one() {
+    let older = cluster(&[1], &[]).image;
+    let switch = Generation::after(&older).unwrap().decide(&older).unwrap();
+    let newer = first_image(&older, &switch).unwrap();
+    let [first, second] = [&*older, &newer].map(|backup| {
+        let image = first_image(backup, &plan_restore(backup, new_log(), [].into(), None).unwrap()).unwrap();
+        (image.next_producer_id, image.topic("t").unwrap().partition(0).unwrap().leader_epoch)
+    });
+    assert!(second.0 > first.0 && second.1 > first.1, "{first:?}, {second:?}");
+}
+
+#[test]
+fn the_recovery_of_a_restore_that_has_never_started_pauses_retention() {
+    let mut metadata = cluster(&[1], &[]);
+    let restored = plan_restore(&metadata.image, new_log(), [].into(), None).unwrap();
+    let own = NodeReport { number: restored.number, generation: Some(restored), ..survivor(&metadata, 1) };
+    let recovered = plan(&metadata, &[own]).unwrap();
+    begin(&mut metadata, &recovered);
+    assert!(settings::is_cleanup_paused(&metadata.image));
+    assert!(!plan(&metadata, &[survivor(&metadata, 1)]).unwrap().loss.unwrap().is_from_backup);
+}
+
+#[test]
+fn a_broker_rejoins_a_second_restore_of_a_backup_only_under_a_higher_number() {
+    let backup = cluster(&[1], &[]).image;
+    let restore = |number, log| Generation {
+        log_id: Some(LogId([log; 16])),
+        ..plan_restore(&backup, new_log(), [].into(), Some(number)).unwrap()
+    };
+    let image = first_image(&backup, &restore(11, 1)).unwrap();
+    let rejoins = |running| has_to_rejoin(&NodeReport::of(NodeId(1), &image), &image, &running);
+    assert_eq!(rejoins(restore(11, 1)), Ok(false));
+    assert_eq!(rejoins(restore(11, 2)), Err(RecoveryError::OtherHistory { own: 11, unused: 12 }));
+    assert_eq!(rejoins(restore(12, 2)), Ok(true));
 }

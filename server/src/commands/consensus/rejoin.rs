@@ -3,10 +3,7 @@
 use quorate_client::terminal::shell::quoted;
 use quorate_core::{
     broker::metadata_log::stopped_node::NextGeneration,
-    metadata::{
-        generation::{self, Generation},
-        recovery::{self, RecoveryError},
-    },
+    metadata::{generation::Generation, recovery},
 };
 
 use super::{
@@ -53,22 +50,7 @@ pub(super) fn run(args: &StoppedNodeArgs) -> Result<(), Failure> {
 }
 
 fn has_to_rejoin(local: &LocalNode, generation: &Generation) -> Result<bool, Failure> {
-    let own = local.report();
-    if !own.cluster.is_empty() && own.cluster != generation.cluster.as_bytes() {
-        return Err(Failure::new(RecoveryError::OtherCluster(own.node)));
-    }
-    let losses = recovery::losses(&own);
-    let is_same_loss = own.generation.as_ref().and_then(|own| own.loss.as_ref()) == generation.loss.as_ref();
-    if losses < generation.losses || is_same_loss {
-        return Ok(losses < generation.losses || local.is_record_damaged);
-    }
-    // A recovery that has never run has left no records.
-    if own.image_generation < own.number && generation::losses(&local.image) < generation.losses {
-        return Ok(true);
-    }
-    Err(Failure::new(format!(
-        "this node has run in generation {} of another recovery, so its logs may have other records under the cluster's leader \
-         epochs: copy the records that you need, and start it with empty directories",
-        own.number
-    )))
+    let is_behind =
+        recovery::has_to_rejoin(&local.report(), &local.image, generation).map_err(Failure::new)?;
+    Ok(is_behind || local.is_record_damaged)
 }
