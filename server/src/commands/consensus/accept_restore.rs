@@ -42,7 +42,8 @@ pub(crate) fn run(args: &StoppedNodeArgs) -> Result<(), Failure> {
         config,
         |config| Ok(node::runtime(config)),
         async |local| {
-            let (restore, stored) = (etcd_log::open(&local)?, etcd_log::stored_state(&local, &local.image));
+            let restore = etcd_log::open(&local, local.generation.as_ref())?;
+            let stored = etcd_log::stored_state(&local, &local.image);
             Acceptance { local, restore, stored }.run().await
         },
     )

@@ -18,10 +18,11 @@ use crate::{
 /// After this time without a response, a recovery counts etcd as lost.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Returns the connection to the node's log. The configuration must select its backend.
-pub(super) fn open(local: &LocalNode) -> Result<Restore, Failure> {
-    let (configured, kind) = (&local.config.consensus.name, local.backend_kind());
-    if let Some(record) = local.generation.as_ref().filter(|record| record.backend != *configured) {
+/// Returns the connection to the log of `record`, or to the node's own without one. The configuration must select its backend.
+pub(super) fn open(local: &LocalNode, record: Option<&Generation>) -> Result<Restore, Failure> {
+    let configured = &local.config.consensus.name;
+    let kind = record.map_or(local.backend_kind(), |record| record.kind.as_str());
+    if let Some(record) = record.filter(|record| record.backend != *configured) {
         let remedy = format!("set {}", selection::consensus_line(record));
         return Err(Failure::Config(selection::problem_of(Some(record), &remedy)));
     }
@@ -31,8 +32,7 @@ pub(super) fn open(local: &LocalNode) -> Result<Restore, Failure> {
             "the log directories belong to a cluster with consensus={kind}"
         )));
     }
-    let Some(&Generation { cluster, number, id, base, log_id, ref loss, .. }) = local.generation.as_ref()
-    else {
+    let Some(&Generation { cluster, number, id, base, log_id, ref loss, .. }) = record else {
         return Ok(restore);
     };
     Ok(restore.with_continued_log(ContinuedLog {
@@ -55,9 +55,17 @@ pub(super) fn stored_state(local: &LocalNode, image: &Image) -> StoredState {
 
 /// Fails if etcd has all entries of `newest`: controllers that this node does not reach may still use them.
 pub(super) async fn check_lost(local: &LocalNode, newest: &Image) -> Result<(), Failure> {
-    let (Ok(restore), stored) = (open(local), stored_state(local, newest)) else { return Ok(()) };
+    let (Ok(restore), Some(bootstrap)) = (open(local, newest.generation.as_deref()), newest.bootstrap) else {
+        return Ok(());
+    };
+    // The image names the log, because this node may be empty or behind. A log that it has left is of no use.
+    if newest.barrier().is_some() || stored_state(local, newest).generation > bootstrap.generation {
+        return Ok(());
+    }
+    let (node, cluster, generation) = (local.config.node, Some(bootstrap.cluster), bootstrap.generation);
+    let stored = StoredState { node, cluster, generation, index: newest.index, chain: newest.chain };
     match local.runtime.clock.timeout(CHECK_TIMEOUT, restore.check(&stored)).await {
-        Ok(Ok(LogCheck::Complete)) if stored.index > LogIndex(0) => Err(Failure::new(
+        Ok(Ok(LogCheck::Complete)) => Err(Failure::new(
             "the metadata log is not lost: etcd still has it. Start the nodes. If they report that it is damaged, give all \
              controllers a new consensus.etcd.prefix, and repeat this command",
         )),

@@ -1,7 +1,9 @@
 //! Losses of etcd.
 
+use std::time::Duration;
+
 use quorate_tests::{
-    cluster::{Backend, Cluster},
+    cluster::{Backend, Cluster, http_get, wait_for},
     etcd::EtcdServer,
 };
 
@@ -34,6 +36,22 @@ async fn a_cluster_survives_an_emptied_etcd() {
     follow(&mut cluster, "Loss of etcd");
     assert_continues(&cluster, "ac");
     assert_records(&cluster, "later", "b");
+}
+
+#[test]
+fn an_emptied_controller_does_not_recover_a_log_that_etcd_has() {
+    let etcd = EtcdServer::start();
+    let mut cluster = switched_to(&etcd);
+    client(&cluster, "consensus finalize");
+    cluster.node(2).terminate();
+    wipe(&mut cluster, &[1, 3]);
+    cluster.node(1).set("consensus", "etcd");
+    cluster.node(2).start_with_flags(&["--recovery"]);
+    let port = cluster.node(2).http_port();
+    wait_for("node 2", Duration::from_secs(60), || {
+        http_get(port, "/readyz").ok().filter(|(_, body)| body.contains("recovery"))
+    });
+    assert_refused(&cluster, 1, "recover server.properties --yes --without 3", "etcd still has it");
 }
 
 #[test]
