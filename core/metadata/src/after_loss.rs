@@ -99,6 +99,8 @@ impl Loss {
     /// Returns whether a node is present, and not known to be empty.
     #[must_use]
     pub fn may_have_records(&self, node: NodeId) -> bool {
-        self.survivors.contains(&node) || (self.is_from_backup && !self.absent.contains(&node))
+        // A restore asks no node, so it lists no survivors.
+        let is_unknown = self.is_from_backup && self.survivors.is_empty();
+        self.survivors.contains(&node) || (is_unknown && !self.absent.contains(&node))
     }
 }

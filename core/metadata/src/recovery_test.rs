@@ -220,7 +220,8 @@ fn the_recovery_of_a_restore_that_has_never_started_pauses_retention() {
     let mut metadata = cluster(&[1], &[]);
     let restored = plan_restore(&metadata.image, new_log(), [].into(), None).unwrap();
     let own = NodeReport { number: restored.number, generation: Some(restored), ..survivor(&metadata, 1) };
-    let recovered = plan(&metadata, &[own]).unwrap();
+    let recovered = plan(&metadata, &[own, emptied(2)]).unwrap();
+    assert!(!recovered.loss.as_ref().unwrap().may_have_records(NodeId(2)));
     begin(&mut metadata, &recovered);
     assert!(settings::is_cleanup_paused(&metadata.image));
     assert!(!plan(&metadata, &[survivor(&metadata, 1)]).unwrap().loss.unwrap().is_from_backup);
