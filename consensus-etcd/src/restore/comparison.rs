@@ -45,7 +45,7 @@ pub enum LogCheck {
     Replaced(Generation),
 }
 
-/// The loss that [`Restore::create_generation`] accepts, provided that the log has not changed since.
+/// The loss that `Restore::create_generation` accepts, provided that the log has not changed since.
 #[derive(Clone, Debug)]
 pub struct EntriesLost {
     /// The generation to create.
