@@ -63,7 +63,8 @@ fn measure(cluster: &mut Cluster, time: Duration) -> Outcome {
         command.args(args.split(' ')).args(["-t", "speed", "-p", "0", "-q", "-b", &bootstrap]);
         command
     };
-    let mut producers = vec![rdkafka("-P -s 1000 -c 1000000 -a -1")];
+    // Without `-T 0`, the tool takes a pending event of its statistics for an undelivered record, and fails.
+    let mut producers = vec![rdkafka("-P -s 1000 -c 1000000 -a -1 -T 0")];
     producers.extend(SMALL_RECORDS.map(|(mode, partitions)| {
         let mut command = python("load.py");
         command.args([mode, &bootstrap, mode, &partitions.to_string(), "5"]);
@@ -79,12 +80,12 @@ fn measure(cluster: &mut Cluster, time: Duration) -> Outcome {
             let out = run(producer, "", CLIENT_TIMEOUT);
             (runs, passed) = (runs + 1, passed + u32::from(out.ok));
             if !out.ok {
-                eprintln!("{producer:?}: {}", out.stderr);
+                eprintln!("{producer:?}: {}{}", out.stdout, out.stderr);
             }
         }
     }
     let failovers = epoch(cluster) - first_epoch;
-    if failovers > 0 {
+    if failovers > 0 || passed < runs {
         eprintln!("{}", cluster.logs());
     }
     Outcome { failovers, runs, passed }
