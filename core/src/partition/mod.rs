@@ -24,4 +24,5 @@ pub mod settings;
 pub mod traffic;
 pub mod transactions;
 pub mod unknown_producers;
+pub(crate) mod wakeups;
 pub mod work_queue;

@@ -1,21 +1,32 @@
 //! Queue of work for long-running tasks.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, sync::Arc, task::Wake};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+
+use super::wakeups;
 
 /// An unbounded queue, which one task empties or several tasks take items from. Callers limit its size: they add an
 /// item only if it is not in the queue.
 #[derive(Debug)]
 pub struct WorkQueue<T> {
     items: Mutex<VecDeque<T>>,
-    filled: Notify,
+    filled: Arc<Filled>,
+}
+
+#[derive(Debug, Default)]
+struct Filled(Notify);
+
+impl Wake for Filled {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_last();
+    }
 }
 
 impl<T> Default for WorkQueue<T> {
     fn default() -> Self {
-        Self { items: Mutex::new(VecDeque::new()), filled: Notify::new() }
+        Self { items: Mutex::new(VecDeque::new()), filled: Arc::default() }
     }
 }
 
@@ -23,20 +34,20 @@ impl<T> WorkQueue<T> {
     /// Adds an item, and wakes the task that started to wait last, because its thread's caches are warm.
     pub fn push(&self, item: T) {
         self.items.lock().push_back(item);
-        self.filled.notify_last();
+        wakeups::wake(self.filled.clone().into());
     }
 
     /// Waits for an item and removes it. Several tasks may call this. Cancel safe.
     pub async fn next(&self) -> T {
         loop {
-            let filled = self.filled.notified();
+            let filled = self.filled.0.notified();
             let (item, is_more) = {
                 let mut items = self.items.lock();
                 (items.pop_front(), !items.is_empty())
             };
             if is_more {
                 // Two pushes wake one task only if no task was waiting.
-                self.filled.notify_last();
+                self.filled.0.notify_last();
             }
             if let Some(item) = item {
                 return item;
@@ -48,7 +59,7 @@ impl<T> WorkQueue<T> {
     /// Waits until the queue is not empty, and removes all items in order. Only one task may call this. Cancel safe.
     pub async fn take(&self) -> Vec<T> {
         loop {
-            let filled = self.filled.notified();
+            let filled = self.filled.0.notified();
             let items = self.take_now();
             if !items.is_empty() {
                 return items;
@@ -66,8 +77,6 @@ impl<T> WorkQueue<T> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
 
     #[tokio::test]

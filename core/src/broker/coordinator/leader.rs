@@ -15,6 +15,7 @@ use crate::{
     coordinator::{Context, Output, RequestId, Shard},
     ids::{LeaderEpoch, LogIndex, Offset},
     metadata::{Image, diff},
+    partition::replica::Interest,
     protocol::errors::ErrorCode,
     runtime::Moment,
 };
@@ -48,7 +49,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
     /// Serves requests until the leader epoch ends, or the sessions have to begin again.
     pub(super) async fn lead(&mut self, epoch: LeaderEpoch) {
         let tasks = self.node.runtime.tasks.clone();
-        let mut progress = self.replica.watch();
+        let mut seen = self.replica.progress();
         let mut applied = self.node.applied();
         self.image = self.node.image_arc();
         self.decide(epoch, S::become_leader);
@@ -80,7 +81,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
             };
             tokio::select! { biased;
                 () = tasks.stopping() => break,
-                changed = progress.changed() => if changed.is_err() { break },
+                now = self.replica.wait_for(Interest::Committed, move |now| *now != seen) => seen = now,
                 changed = applied.changed() => {
                     if changed.is_err() {
                         break;

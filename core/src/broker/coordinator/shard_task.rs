@@ -22,7 +22,7 @@ use crate::{
     coordinator::{RequestId, Shard},
     ids::{LeaderEpoch, Offset},
     metadata::{Image, configs::keys},
-    partition::replica::{LocalRead, Progress, Replica},
+    partition::replica::{Interest, LocalRead, Progress, Replica},
     protocol::errors::ErrorCode,
     runtime::{Moment, watch},
 };
@@ -120,7 +120,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
     pub(super) async fn run(mut self) {
         let tasks = self.node.runtime.tasks.clone();
         let runtime_clock = self.node.runtime.clock.clone();
-        let mut progress = self.replica.watch();
+        let replica = self.replica.clone();
         while !self.replica.is_stopped() && !tasks.is_stopping() {
             let now = self.replica.progress();
             if now.leads {
@@ -138,14 +138,14 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
             let applied = self.position.map(|position| position.next);
             let changed = async {
                 // Of several changes in an interval, only a new role is handled at once.
-                let leads = progress.wait_for(|progress| progress.leads);
+                let leads = replica.wait_for(Interest::Role, |progress| progress.leads);
                 if runtime_clock.timeout(pause, leads).await.is_err() {
                     let is_behind = |now: &Progress| {
                         now.leads
                             || now.leader_epoch == LeaderEpoch::NONE
                             || applied.is_none_or(|applied| applied < now.high_watermark)
                     };
-                    let _ = progress.wait_for(is_behind).await;
+                    replica.wait_for(Interest::Committed, is_behind).await;
                 }
             };
             tokio::select! { biased;

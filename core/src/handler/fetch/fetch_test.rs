@@ -168,7 +168,7 @@ async fn a_replica_reads_to_the_end_and_moves_the_high_watermark() {
     let first = peer.fetch(&requested, VERSION).await;
     assert!(first.session_id != 0 && !records(&first).is_empty());
     assert_eq!(first.partitions[0].high_watermark, Offset(0));
-    // Its next fetch acknowledges them; the response has the new high watermark at once.
+    // Its next fetch acknowledges them; the response has the new high watermark long before `max_wait_ms`.
     requested =
         FetchRequest { max_wait_ms: 60_000, session_id: first.session_id, session_epoch: 1, ..requested };
     requested.partitions = vec![FetchPartition { high_watermark: Some(Offset(0)), ..from(&bench, 3) }];

@@ -28,7 +28,8 @@ use super::{
 };
 use crate::{
     broker::ColdRead,
-    partition::replica::Isolation,
+    metadata::configs::keys,
+    partition::{replica::Isolation, wakeups},
     protocol::{
         apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         errors::ErrorCode,
@@ -58,6 +59,9 @@ pub(super) const API: Declaration<Handler> = Declaration {
 /// Limits the records of a response besides its first batch, whatever the request and the configs permit, because
 /// clients reject very large frames.
 const BYTES_MAX: usize = 128 << 20;
+
+/// A follower's new high watermark waits this long for records, which saves a busy partition a round trip for each append.
+const HIGH_WATERMARK_DELAY: Duration = Duration::from_millis(5);
 
 fn begin(
     handlers: &Arc<Handlers>,
@@ -198,20 +202,28 @@ impl Fetching {
 
     /// Reads the due partitions. True if the response is sent without waiting for more records.
     fn read_enough(&mut self) -> bool {
-        let progress =
-            self.session.get().read_due_partitions(&self.handlers.broker, self.fetcher, self.bytes_max);
-        progress.bytes >= self.bytes_min || progress.is_limited || progress.is_urgent || progress.is_empty
+        let (broker, _wakeups) = (&self.handlers.broker, wakeups::defer());
+        let progress = self.session.get().read_due_partitions(broker, self.fetcher, self.bytes_max);
+        if progress.bytes >= self.bytes_min || progress.is_limited || progress.is_urgent || progress.is_empty
+        {
+            return true;
+        }
+        if !progress.raises_high_watermark {
+            return false;
+        }
+        self.deadline = self.deadline.min(broker.runtime.clock.now().plus(HIGH_WATERMARK_DELAY));
+        // Consumers of the follower wait for its high watermark.
+        broker.settings(|values| values.text(keys::REPLICA_SELECTOR_CLASS).is_some())
     }
 
     /// Waits until there are enough records, the time has expired, or the same replica has sent a newer request.
     async fn wait(&mut self, mut completed_early: oneshot::Receiver<()>) {
         let clock = self.handlers.broker.runtime.clock.clone();
-        let mut deadline = Box::pin(clock.sleep_until(self.deadline));
         loop {
             tokio::select! { biased;
                 _ = &mut completed_early => return,
                 () = self.session.get().changed() => {}
-                () = &mut deadline => return,
+                () = clock.sleep_until(self.deadline) => return,
             }
             if self.read_enough() {
                 return;

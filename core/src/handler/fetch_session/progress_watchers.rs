@@ -6,7 +6,7 @@ use futures_util::{
     stream::FuturesUnordered,
 };
 
-use crate::{partition::replica::Progress, runtime::watch};
+use crate::partition::replica::{Interest, Progress, Replica};
 
 /// Waits for progress in many replicas at once.
 pub(super) struct ProgressWatchers {
@@ -30,9 +30,9 @@ impl ProgressWatchers {
     }
 
     /// Watches a replica for the slot at `place`, starting with its current progress.
-    pub(super) fn add(&mut self, place: usize, progress: watch::Receiver<Progress>) -> Watch {
+    pub(super) fn add(&mut self, place: usize, replica: &Replica) -> Watch {
         let (handle, registration) = AbortHandle::new_pair();
-        self.waits.push(Abortable::new(wait(place, progress, self.is_replica), registration));
+        self.waits.push(Abortable::new(wait(place, replica, self.is_replica), registration));
         Watch(handle)
     }
 
@@ -58,24 +58,18 @@ impl ProgressWatchers {
     }
 }
 
-fn wait(
-    place: usize,
-    mut progress: watch::Receiver<Progress>,
-    is_replica: bool,
-) -> BoxFuture<'static, usize> {
-    let seen = *progress.borrow_and_update();
-    Box::pin(async move {
-        let is_move = |now: &Progress| {
-            now.leads != seen.leads
-                || now.leader_epoch != seen.leader_epoch
-                || now.high_watermark != seen.high_watermark
-                || now.last_stable != seen.last_stable
-                || now.log_start != seen.log_start
-                || (is_replica && now.log_end != seen.log_end)
-                || (is_replica && now.position_checks != seen.position_checks)
-        };
-        // A removed replica counts as progress, because the next read returns an error.
-        let _ = progress.wait_for(is_move).await;
-        place
-    })
+fn wait(place: usize, replica: &Replica, is_replica: bool) -> BoxFuture<'static, usize> {
+    let seen = replica.progress();
+    let is_move = move |now: &Progress| {
+        now.leads != seen.leads
+            || now.leader_epoch != seen.leader_epoch
+            || now.high_watermark != seen.high_watermark
+            || now.last_stable != seen.last_stable
+            || now.log_start != seen.log_start
+            || (is_replica && now.log_end != seen.log_end)
+            || (is_replica && now.position_checks != seen.position_checks)
+    };
+    let interest = if is_replica { Interest::Appended } else { Interest::Committed };
+    // A removed replica counts as progress, because the next read returns an error.
+    Box::pin(replica.wait_for(interest, is_move).map(move |_| place))
 }

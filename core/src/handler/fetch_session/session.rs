@@ -52,6 +52,8 @@ pub(crate) struct ReadProgress {
     pub(crate) is_limited: bool,
     /// The response has an error, or anything else that is sent without waiting for more bytes.
     pub(crate) is_urgent: bool,
+    /// The response has a higher high watermark for a follower.
+    pub(crate) raises_high_watermark: bool,
     /// The fetch has no partitions, and does not wait for announcements.
     pub(crate) is_empty: bool,
 }
@@ -292,7 +294,7 @@ impl FetchSession {
             // The watch starts before the read, so that no progress after it is missed.
             if !slot.is_watching(&replica) {
                 slot.replica = Some(replica.clone());
-                slot.watch = Some(self.watchers.add(place, replica.watch()));
+                slot.watch = Some(self.watchers.add(place, &replica));
             }
             slot.route = self.selector.route(broker, &image, &replica, slot.wanted.offset);
             let is_excluded = is_in_flight || unloaded.contains(&place);
@@ -306,8 +308,8 @@ impl FetchSession {
             progress.is_limited |= !is_in_flight && slot.has_more();
         }
         let mut read = self.read.iter().filter_map(|(_, place)| self.slots.get(*place));
-        progress.is_urgent =
-            !self.announcements.pending.is_empty() || read.any(|slot| slot.is_urgent(self.is_replica));
+        progress.is_urgent = !self.announcements.pending.is_empty() || read.clone().any(Slot::is_urgent);
+        progress.raises_high_watermark = self.is_replica && read.any(Slot::raises_high_watermark);
         progress
     }
 

@@ -241,15 +241,18 @@ impl Slot {
         outcome.needs_action() || !outcome.fetched.records.is_empty() || self.known != outcome.offsets()
     }
 
-    /// True if the response is sent before `min_bytes` are available: because the client has to act, or for
-    /// a follower a higher high watermark, which its own consumers wait for.
-    pub(super) fn is_urgent(&self, is_replica: bool) -> bool {
+    /// True if the response is sent before `min_bytes` are available, because the client has to act.
+    pub(super) fn is_urgent(&self) -> bool {
+        self.outcome.as_ref().is_some_and(ReadResult::needs_action)
+    }
+
+    /// True if the result raises the high watermark of a follower.
+    pub(super) fn raises_high_watermark(&self) -> bool {
         let Some(outcome) = &self.outcome else { return false };
         let known = self.known.map(|known| known.high_watermark).or(self.wanted.high_watermark);
         // A follower's high watermark is limited by its log end offset.
         let reached = outcome.fetched.high_watermark.min(self.wanted.offset);
-        let is_ahead = is_replica && known.is_some_and(|known| reached > known);
-        outcome.needs_action() || is_ahead
+        known.is_some_and(|known| reached > known)
     }
 }
 

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     metadata::Image,
-    partition::{replica::Acks, unknown_producers::ProducingSince},
+    partition::{replica::Acks, unknown_producers::ProducingSince, wakeups},
     protocol::{
         apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
         errors::ErrorCode,
@@ -56,6 +56,7 @@ fn begin(
         *context.producing_since.get_or_init(|| ProducingSince(handlers.broker.runtime.clock.now())),
         handlers.deadline(requested.timeout_ms),
     );
+    let _wakeups = wakeups::defer();
     for ProducePartition { topic, index, records } in requested.partitions {
         let records = records.unwrap_or_default();
         let Some(target) = appended.add_partition(handlers, &image, &request, (topic, index), &records)

@@ -20,6 +20,7 @@ mod retention;
 mod sync;
 mod transactions;
 mod truncate;
+mod waiters;
 
 use std::sync::{
     Arc,
@@ -50,6 +51,8 @@ pub use read::{FetchError, FetchQuery, LogReadResult, NotServed, Reader};
 pub use sync::FullSync;
 use sync::SyncBacklog;
 pub use transactions::AppendedMarkers;
+pub(crate) use waiters::Interest;
+use waiters::Waiters;
 
 pub use super::transactions::{TransactionError, VerificationGuard};
 pub use crate::log::producer_states::OpenTransaction;
@@ -60,6 +63,7 @@ use super::{
     leader::LeaderState,
     settings::Settings,
     traffic::Traffic,
+    wakeups,
     work_queue::WorkQueue,
 };
 
@@ -73,6 +77,7 @@ pub struct Replica {
     pub traffic: Traffic,
     state: Mutex<State>,
     progress: watch::Sender<Progress>,
+    waiters: Arc<Waiters>,
     /// Set from the request of a sync to its end, so that one sync runs at a time.
     is_syncing: AtomicBool,
     /// Set while a follower waits for the disk with its lock held, see [`Replica::lock_unless_truncating`].
@@ -214,6 +219,7 @@ impl Replica {
             traffic: Traffic::default(),
             state: Mutex::new(state),
             progress,
+            waiters: Arc::default(),
             is_syncing: AtomicBool::new(false),
             is_truncating: AtomicBool::new(false),
             in_alter_partition: AtomicBool::new(false),
@@ -441,17 +447,18 @@ impl Replica {
     /// Completes each change under the lock: advances the high watermark, enqueues the replica for requests and syncs,
     /// and wakes watchers.
     fn advance_and_notify(self: &Arc<Self>, mut guard: MutexGuard<'_, State>, now: Moment) {
-        let settings = self.settings.load();
+        let (settings, _wakeups) = (self.settings.load(), wakeups::defer());
         guard.tolerate_failed_read(now);
         guard.advance(&settings, now);
         let has_alter_partition = matches!(&guard.role, Role::Leader(leader) if leader.has_alter_partition());
         if has_alter_partition || guard.has_report(&settings) {
             self.enqueue(&self.in_alter_partition, &self.queues.alter_partition);
         }
-        self.request_sync(&guard, &settings);
         if self.publish(&guard) && guard.log.has_dir() {
             self.enqueue(&self.in_checkpoint, &self.queues.checkpoint);
         }
+        self.request_sync(&guard, &settings);
+        drop(guard); // Before the wake-ups.
     }
 
     /// Adds the replica to a queue, unless it is in it.
@@ -464,10 +471,13 @@ impl Replica {
     /// Returns whether the progress has changed.
     fn publish(&self, state: &State) -> bool {
         state.validate();
-        let now = state.progress();
+        let (now, _wakeups) = (state.progress(), wakeups::defer());
         self.progress.send_if_modified(|before| {
             if before.has_first_records() != now.has_first_records() {
                 self.queues.first_records.set(self.partition, now.has_first_records());
+            }
+            if *before != now {
+                self.waiters.notify(before, &now);
             }
             std::mem::replace(before, now) != now
         })

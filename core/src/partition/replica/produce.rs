@@ -24,7 +24,7 @@ use crate::{
     runtime::Moment,
 };
 
-use super::{Progress, Replica, Role, State};
+use super::{Interest, Progress, Replica, Role, State};
 
 /// Replicas that must have a batch before it is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -311,10 +311,10 @@ impl Replica {
             Acks::Leader => progress.synced_end >= written.end || !self.settings.load().is_synced(),
             Acks::All => progress.high_watermark >= written.end,
         };
-        let mut watch = self.watch();
-        // The sender is a field of `self`, so that the channel stays open.
-        let progress = watch.wait_for(|progress| !leads(progress) || has_arrived(progress)).await;
-        if !progress.is_ok_and(|progress| leads(&progress)) {
+        let interest =
+            if acks == Acks::All && !written.is_throttled { Interest::Committed } else { Interest::Synced };
+        let progress = self.wait_for(interest, |progress| !leads(progress) || has_arrived(progress)).await;
+        if !leads(&progress) {
             return Err(AckError::NotLeader);
         }
         if acks == Acks::All && !self.has_min_isr() {

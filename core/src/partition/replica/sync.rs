@@ -18,7 +18,7 @@ use crate::{
         DiskFailure, SyncJob, SyncPoint, SyncScope,
         wal::{WalAppend, WalNumber},
     },
-    partition::{settings::Settings, work_queue::WorkQueue},
+    partition::{settings::Settings, wakeups, work_queue::WorkQueue},
     runtime::Moment,
 };
 
@@ -90,6 +90,12 @@ impl Replica {
                 || now.is_out_of_service
         };
         let _ = self.watch().wait_for(is_done).await;
+    }
+
+    /// Returns the log end offset if its acknowledgement waits for a commit of the WAL.
+    pub(crate) fn pending_wal_end(&self) -> Option<Offset> {
+        let state = self.state.lock();
+        (self.settings.load().is_synced() && state.log.fits_wal_entry()).then(|| state.log.end_offset())
     }
 
     /// Returns the unsynced batches for the WAL file `number`; `None` if they have to be synced in their segments.
@@ -167,6 +173,7 @@ impl Replica {
     }
 
     fn notify_synced(self: &Arc<Self>, guard: MutexGuard<'_, State>, before: Offset) {
+        let _wakeups = wakeups::defer();
         if guard.log.synced_end() > before && matches!(guard.role, Role::Follower(_)) {
             self.enqueue(&self.in_fetch_updates, &self.queues.fetch_updates);
         }
@@ -176,6 +183,7 @@ impl Replica {
     /// Allows the next sync. It is never called after a failed sync, because a further one would not show which writes
     /// are lost.
     pub fn end_sync(self: &Arc<Self>) {
+        let _wakeups = wakeups::defer();
         let state = self.state.lock();
         self.is_syncing.store(false, Ordering::Release);
         self.request_sync(&state, &self.settings.load());

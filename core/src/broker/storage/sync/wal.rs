@@ -9,7 +9,7 @@ use crate::{
     },
     log::wal::{CommitError, WriteBack},
     metadata::version::{self, MetadataVersion},
-    partition::replica::Replica,
+    partition::{replica::Replica, wakeups},
     runtime::{is_out_of_descriptors, watch},
 };
 
@@ -67,6 +67,7 @@ async fn commit_block(
     let committed = writer.commit().await;
     drop(writer);
     directory.sync_latency.record(node.runtime.clock.now().since(begun));
+    let _wakeups = wakeups::defer();
     match committed {
         Ok(()) => added.iter().for_each(|(replica, point)| replica.finish_wal_append(*point)),
         Err(CommitError::NoSpace) => {
