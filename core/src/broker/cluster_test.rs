@@ -66,6 +66,7 @@ pub(crate) struct SimulatedCluster {
 
 pub(crate) struct Node {
     pub(crate) started: Started,
+    pub(crate) handlers: Arc<Handlers>,
     pub(crate) machine: String,
     pub(crate) tasks: TaskScope,
     pub(crate) connections: TaskScope,
@@ -144,9 +145,10 @@ impl SimulatedCluster {
             constructed = constructed.for_recovery();
         }
         let connections = TaskScope::single_threaded();
-        let bound = bind(constructed.broker(), &machine, &connections);
+        let handlers = Handlers::new(constructed.broker().clone());
+        let bound = bind(constructed.broker(), &handlers, &machine, &connections);
         let started = constructed.bound(bound).start(storage_state).await.unwrap();
-        self.nodes.insert(node, Node { started, machine, tasks, connections });
+        self.nodes.insert(node, Node { started, handlers, machine, tasks, connections });
     }
 
     pub(crate) fn broker(&self, node: i32) -> &Arc<Broker> {
@@ -259,8 +261,7 @@ pub(super) fn config(node: i32) -> BrokerConfig {
 }
 
 /// Binds a broker's listeners and serves what connects.
-fn bind(broker: &Arc<Broker>, machine: &str, connections: &TaskScope) -> BoundListeners {
-    let handlers = Handlers::new(broker.clone());
+fn bind(broker: &Broker, handlers: &Arc<Handlers>, machine: &str, connections: &TaskScope) -> BoundListeners {
     let mut bound = BoundListeners::default();
     for (port, listener) in (9092u16..).zip(broker.config.listeners.clone()) {
         let address = SocketAddr::from(([127, 0, 0, 1], port));

@@ -3,6 +3,7 @@
 //! of their own, because they write logs.
 
 mod session;
+mod sync_wait;
 mod task;
 mod throttle;
 mod truncation;

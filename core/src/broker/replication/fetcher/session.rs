@@ -149,6 +149,10 @@ impl FetchSessionHandler {
         self.updated.remove(&partition);
     }
 
+    pub(super) fn replica(&self, partition: PartitionId) -> Option<Arc<Replica>> {
+        self.slots.get(&partition).map(|slot| slot.replica.clone())
+    }
+
     /// True if no partition follows this leader.
     pub(super) fn is_empty(&self) -> bool {
         self.slots.is_empty()

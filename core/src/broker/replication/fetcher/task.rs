@@ -4,16 +4,20 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesOrdered};
 
-use super::{Updates, may_announce, session::FetchSessionHandler, throttle::FollowerThrottle, truncation};
+use super::{
+    Updates, may_announce, session::FetchSessionHandler, sync_wait::SyncWait, throttle::FollowerThrottle,
+    truncation,
+};
 use crate::{
     broker::{node::NodeContext, replication::Replication, settings::FetcherSettings},
     ids::{BrokerEpoch, NodeId, PartitionId},
     metadata::configs::keys,
-    partition::replica::Position,
+    partition::{replica::Position, wakeups},
     protocol::{
         client::{Client, ClientError},
         fetch_response::FetchResponse,
         internal::ConnectionPurpose,
+        topics::TopicRef,
     },
     runtime::{Backoff, Clock, Moment, NodeListener, Runtime},
 };
@@ -146,13 +150,16 @@ impl Fetcher {
         let timeout = Duration::from_millis(limits.wait_ms.unsigned_abs().into()) + limits.timeout;
         let mut in_flight: FuturesOrdered<BoxFuture<'static, Response>> = FuturesOrdered::new();
         let mut applied = self.node.applied();
+        let mut sync_wait = SyncWait::default();
         let leader_process = self.node.image().broker_epoch(self.leader);
         loop {
             if self.is_unused() {
                 return "no partitions to fetch".to_owned();
             }
             let now = clock.now();
+            let sync_deadline = sync_wait.deadline(now);
             let may_send = match in_flight.len() {
+                _ if sync_deadline.is_some() => false,
                 0 => true,
                 IN_FLIGHT_MAX.. => false,
                 _ => self.session.is_open() && self.session.has_updates(now),
@@ -173,29 +180,34 @@ impl Fetcher {
                         self.session.update(replica);
                     }
                 }
-                Some((positions, response)) = in_flight.next() => {
-                    let response = match response {
-                        Ok(response) => response,
-                        Err(error) => return error.to_string(),
-                    };
-                    self.throttle.update(&self.replication, &mut self.session, &response);
-                    for partition in &response.announced {
-                        self.replication.activate_announced(*partition);
+                Some(response) = in_flight.next() => {
+                    if let Err(reason) = self.apply(response, &mut sync_wait) {
+                        return reason;
                     }
-                    if let Err(lost) = self.session.handle_response(positions, response, clock.now()) {
-                        return lost.0.to_string();
-                    }
-                    self.failures = 0;
-                    self.replication.partitions.fetch_responses.lock().insert(self.leader, clock.now());
                     self.truncate().await;
                 }
-                () = sleep_until(&clock, retry) => {}
+                () = sleep_until(&clock, sync_deadline.or(retry)) => {}
                 // After a power cut of the leader's machine, the connection would last until the timeout.
                 Ok(()) = applied.changed() => if self.node.image().broker_epoch(self.leader) != leader_process {
                     return "the leader has restarted".to_owned();
                 },
             }
         }
+    }
+
+    /// Appends the records of a response. An error is the reason to close the connection.
+    fn apply(&mut self, (positions, response): Response, sync_wait: &mut SyncWait) -> Result<(), String> {
+        let (response, clock) = (response.map_err(|error| error.to_string())?, &self.node.runtime.clock);
+        self.throttle.update(&self.replication, &mut self.session, &response);
+        for partition in &response.announced {
+            self.replication.activate_announced(*partition);
+        }
+        let (appended, _wakeups) = (partitions_with_records(&response), wakeups::defer());
+        self.session.handle_response(positions, response, clock.now()).map_err(|lost| lost.0.to_string())?;
+        sync_wait.appended(appended.into_iter().filter_map(|id| self.session.replica(id)), clock.now());
+        self.failures = 0;
+        self.replication.partitions.fetch_responses.lock().insert(self.leader, clock.now());
+        Ok(())
     }
 
     async fn truncate(&mut self) {
@@ -212,6 +224,16 @@ impl Fetcher {
             }
         }
     }
+}
+
+fn partitions_with_records(response: &FetchResponse) -> Vec<PartitionId> {
+    let ids = response.partitions.iter().filter_map(|fetched| match fetched.topic {
+        TopicRef::Id(topic) if !fetched.records.is_empty() => {
+            Some(PartitionId { topic, index: fetched.index })
+        }
+        _ => None,
+    });
+    ids.collect()
 }
 
 async fn sleep_until(clock: &Clock, moment: Option<Moment>) {
