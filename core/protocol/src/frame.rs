@@ -237,8 +237,9 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             }
             self.buffer.reserve(capacity - received);
         }
-        let goal = end.min(self.buffer.capacity()).min(received + MemoryPool::part_bytes(end));
-        let part = pin!(read_to(&mut self.input, &mut self.buffer, goal));
+        let limit = end.min(self.buffer.capacity());
+        let goal = limit.min(received + MemoryPool::part_bytes(end));
+        let part = pin!(read_to(&mut self.input, &mut self.buffer, goal, limit));
         match &self.pool {
             Some(pool) => pool.await_part(part).await.map_err(|_| FrameError::Stalled)?,
             None => part.await,
@@ -246,15 +247,17 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 }
 
-/// Reads until `buffer` has exactly `goal` bytes.
+/// Reads until `buffer` has `goal` bytes. A read takes all that has arrived, up to `limit`, because each one costs a
+/// system call and often a window update.
 async fn read_to(
     input: &mut (impl AsyncRead + Unpin),
     buffer: &mut BytesMut,
     goal: usize,
+    limit: usize,
 ) -> Result<(), FrameError> {
     while buffer.len() < goal {
-        let missing = goal - buffer.len();
-        if input.read_buf(&mut (&mut *buffer).limit(missing)).await? == 0 {
+        let room = limit - buffer.len();
+        if input.read_buf(&mut (&mut *buffer).limit(room)).await? == 0 {
             return Err(FrameError::Truncated);
         }
     }

@@ -71,6 +71,15 @@ async fn a_connection_that_ends_inside_a_frame_is_an_error() {
     }
 }
 
+#[tokio::test]
+async fn one_read_takes_all_that_has_arrived_of_a_large_frame() {
+    let bytes = framed(&[&vec![7; 1_000_000], b"next"]);
+    let mut reader = FrameReader::new(&bytes[..], LARGE, Some(short_memory()));
+    assert!(reader.readable().await.unwrap());
+    reader.grow(PREFIX_BYTES + 1_000_000).await.unwrap();
+    assert_eq!(reader.received().len(), 1_000_000);
+}
+
 const LARGE: usize = 3 * GROWTH_MIN_BYTES;
 
 /// Memory for one large frame, and a third of it for small ones.
