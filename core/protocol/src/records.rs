@@ -6,6 +6,8 @@
 //! key length varint, key | value length varint, value | header count varint, headers: (name, value)…
 //! ```
 //! Lengths are zigzag varints; −1 is null. Varints that are longer than their type or overflow it are rejected.
+//!
+//! The readers of fields are always inlined: a call returns its result through memory, which takes longer than the decoding.
 
 use thiserror::Error;
 
@@ -119,6 +121,7 @@ impl<'a> Records<'a> {
         Some(record.map(|record| (record, rest.get(..bytes).unwrap_or_default())))
     }
 
+    #[inline(always)]
     fn read(&mut self) -> Result<Record<'a>, MalformedRecord> {
         let length = length_of(self.cursor.varint()?)?;
         let (body, rest) = self.cursor.0.split_at_checked(length).ok_or(MalformedRecord::Truncated)?;
@@ -145,6 +148,7 @@ impl<'a> Records<'a> {
 impl<'a> Iterator for Records<'a> {
     type Item = Result<Record<'a>, MalformedRecord>;
 
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         if self.left <= 0 {
             return None;
@@ -227,17 +231,20 @@ trait Source {
 
     fn skip(&mut self, count: usize) -> Result<(), MalformedRecord>;
 
+    #[inline(always)]
     fn varint(&mut self) -> Result<i32, MalformedRecord> {
         let raw = self.unsigned(5)?;
         let raw = u32::try_from(raw).map_err(|_| MalformedRecord::Overflow)?;
         Ok((raw >> 1).cast_signed() ^ -(raw & 1).cast_signed())
     }
 
+    #[inline(always)]
     fn varlong(&mut self) -> Result<i64, MalformedRecord> {
         let raw = self.unsigned(10)?;
         Ok((raw >> 1).cast_signed() ^ -(raw & 1).cast_signed())
     }
 
+    #[inline(always)]
     fn unsigned(&mut self, bytes_max: u32) -> Result<u64, MalformedRecord> {
         let mut value = 0_u64;
         for place in 0..bytes_max {
@@ -261,6 +268,7 @@ trait Source {
         Ok(length)
     }
 
+    #[inline(always)]
     fn skip_headers(&mut self, count: usize) -> Result<(), MalformedRecord> {
         for _ in 0..count {
             let name = length_of(self.varint()?)?;
@@ -275,6 +283,7 @@ trait Source {
 struct Cursor<'a>(&'a [u8]);
 
 impl<'a> Cursor<'a> {
+    #[inline(always)]
     fn nullable_bytes(&mut self) -> Result<Option<&'a [u8]>, MalformedRecord> {
         let Some(length) = nullable_length_of(self.varint()?)? else { return Ok(None) };
         let (bytes, rest) = self.0.split_at_checked(length).ok_or(MalformedRecord::Truncated)?;

@@ -302,6 +302,7 @@ struct RecordCheck<'a> {
 }
 
 impl RecordCheck<'_> {
+    #[inline]
     fn record(&mut self, summary: RecordSummary) -> Result<(), InvalidBatch> {
         let index = self.index;
         if summary.offset_delta != index {
