@@ -254,6 +254,11 @@ impl DiskFile for MonitoredFile {
         self.inner.start_write_back(len);
     }
 
+    fn preallocate(&self, offset: u64, len: u64) {
+        let _call = self.health.begin_call(CallKind::Foreground);
+        self.inner.preallocate(offset, len);
+    }
+
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {
         self.inner.descriptor()
     }

@@ -85,6 +85,7 @@ impl Log {
         let file = self.open_active();
         let file = file.map_err(|error| self.handle_scan_error(self.segments.len() - 1, error.into()))?;
         let position = self.active().0.size();
+        self.preallocate(&*file, position, extent.size);
         self.write_batches(&*file, position, pieces)?;
         let bytes = u64::from(extent.size);
         self.durability.appended(bytes);

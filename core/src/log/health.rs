@@ -18,6 +18,7 @@ use crate::runtime::ErrorClass;
 pub struct DiskHealth {
     full: AtomicBool,
     full_for_internal_topics: AtomicBool,
+    spare_bytes: AtomicU64,
     /// True if the failure may have been a failed sync.
     in_doubt: AtomicBool,
     failure: OnceLock<String>,
@@ -94,6 +95,19 @@ impl DiskHealth {
     /// Sets [`DiskHealth::is_full_for_internal_topics`]; returns true if it changed.
     pub fn set_full_for_internal_topics(&self, full: bool) -> bool {
         self.full_for_internal_topics.swap(full, Ordering::Relaxed) != full
+    }
+
+    /// Sets the space that segments may preallocate until the next call. Partitions that grow at the same rate take their
+    /// steps at the same time, and must not fill the disk between two checks.
+    pub(crate) fn set_spare_bytes(&self, bytes: u64) {
+        self.spare_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Takes `bytes` of the spare space; returns false if less is left.
+    pub(super) fn take_spare_bytes(&self, bytes: u64) -> bool {
+        self.spare_bytes
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |spare| spare.checked_sub(bytes))
+            .is_ok()
     }
 
     pub(crate) fn begin_call(&self, kind: CallKind) -> Call<'_> {

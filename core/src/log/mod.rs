@@ -45,6 +45,7 @@ mod log_test;
 mod model_test;
 mod offset_file;
 mod partition_dir;
+mod preallocation;
 mod prefetch;
 mod producer_snapshots;
 pub mod producer_states;

@@ -207,7 +207,7 @@ fn a_kafka_key_without_effect_is_accepted_with_a_warning() {
 fn log_preallocate_is_accepted_with_a_warning() {
     let settings = gather("log.preallocate=true", &[], &[]).unwrap();
     assert!(
-        settings.notes[0].contains("log.preallocate has no effect: segments are not preallocated"),
+        settings.notes[0].contains("log.preallocate has no effect: a segment has the length of its batches"),
         "{:?}",
         settings.notes
     );

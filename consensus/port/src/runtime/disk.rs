@@ -245,6 +245,9 @@ pub trait DiskFile: Send + Sync + 'static {
     /// Starts to write the first `len` bytes to the disk, so that a later sync has less to do. It makes nothing durable, and
     /// leaves errors to that sync. Blocks while the disk's queue is full.
     fn start_write_back(&self, len: u32);
+    /// Allocates the space for later writes to a range, where that makes them cheaper. Length and content of the file do not
+    /// change, and a truncation frees the space. It leaves errors to those writes. The default does nothing.
+    fn preallocate(&self, _offset: u64, _len: u64) {}
     /// The file descriptor, for `sendfile`; `None` on a simulated disk.
     fn descriptor(&self) -> Option<BorrowedFd<'_>>;
 }
@@ -349,14 +352,23 @@ impl Disk for RealDisk {
 
 struct RealFile(fs::File);
 
+impl RealFile {
+    /// The magic number of the file system.
+    fn file_system(&self) -> Option<u32> {
+        rustix::fs::fstatfs(&self.0).ok().and_then(|stat| u32::try_from(stat.f_type).ok())
+    }
+}
+
 /// The most slices in one system call (`IOV_MAX`).
 const SLICES_MAX: usize = 1024;
 
 /// The first version of Linux whose `syncfs` reports errors of both the write-back and the file system.
 const SYNCFS_KERNEL_MIN: (u32, u32) = (5, 17);
 
+const EXT4: u32 = 0xEF53;
+
 /// The magic numbers of ext4, XFS and Btrfs. Network and user-space file systems may ignore `syncfs`.
-const SYNCFS_FILE_SYSTEMS: [u32; 3] = [0xEF53, 0x5846_5342, 0x9123_683E];
+const SYNCFS_FILE_SYSTEMS: [u32; 3] = [EXT4, 0x5846_5342, 0x9123_683E];
 
 #[async_trait]
 impl DiskFile for RealFile {
@@ -414,9 +426,8 @@ impl DiskFile for RealFile {
         let uname = rustix::system::uname();
         let release = uname.release().to_string_lossy();
         let mut numbers = release.split(['.', '-']).map(|number| number.parse().unwrap_or(0));
-        let kind = rustix::fs::fstatfs(&self.0).ok().and_then(|stat| u32::try_from(stat.f_type).ok());
         numbers.next().zip(numbers.next()) >= Some(SYNCFS_KERNEL_MIN)
-            && kind.is_some_and(|kind| SYNCFS_FILE_SYSTEMS.contains(&kind))
+            && self.file_system().is_some_and(|kind| SYNCFS_FILE_SYSTEMS.contains(&kind))
     }
 
     async fn sync_file_system(&self) -> io::Result<()> {
@@ -435,6 +446,13 @@ impl DiskFile for RealFile {
     fn start_write_back(&self, len: u32) {
         if let Some(len) = std::num::NonZeroU32::new(len) {
             quorate_os::start_write_back(self.0.as_fd(), len);
+        }
+    }
+
+    fn preallocate(&self, offset: u64, len: u64) {
+        // XFS allocates ahead by itself, Btrfs would stop compressing the file, and a network file system needs a round trip.
+        if self.file_system() == Some(EXT4) {
+            let _ = rustix::fs::fallocate(&self.0, rustix::fs::FallocateFlags::KEEP_SIZE, offset, len);
         }
     }
 

@@ -24,6 +24,8 @@ pub(super) struct Content {
     flushed: u64,
     /// The length in the last request for a write-back, which changes nothing else.
     pub(super) write_back_len: u32,
+    /// The end of the preallocated space, which a power loss keeps.
+    allocated: usize,
     /// A sector that cannot be read until it is truncated.
     unreadable: Option<usize>,
 }
@@ -40,6 +42,14 @@ pub(super) struct Flush {
 impl Content {
     pub(super) fn len(&self) -> usize {
         self.cached.len()
+    }
+
+    pub(super) fn used_bytes(&self) -> usize {
+        self.len().max(self.allocated)
+    }
+
+    pub(super) fn preallocate(&mut self, end: usize) {
+        self.allocated = self.allocated.max(end);
     }
 
     pub(super) fn read(&self, buffer: &mut [u8], offset: usize) -> usize {
@@ -78,6 +88,7 @@ impl Content {
         self.cached.resize(len, 0);
         self.unreadable = self.unreadable.filter(|sector| sector * SECTOR < len);
         if len < old_len {
+            self.allocated = 0;
             self.writes += 1;
             self.cuts.push((self.writes, len));
             self.dirty.retain(|sector, _| sector * SECTOR < len);

@@ -298,7 +298,7 @@ impl State {
     }
 
     fn used_bytes(&self) -> u64 {
-        self.names.files().iter().map(|file| file.lock().len() as u64).sum()
+        self.names.files().iter().map(|file| file.lock().used_bytes() as u64).sum()
     }
 }
 
@@ -472,7 +472,7 @@ impl DiskFile for SimulatedFile {
             content.write(bytes.get(..bytes.len() / 2).unwrap_or_default(), offset);
             return Err(eio());
         }
-        let more = (offset + bytes.len()).saturating_sub(content.len()) as u64;
+        let more = (offset + bytes.len()).saturating_sub(content.used_bytes()) as u64;
         drop(content);
         let free = state.free_bytes();
         let mut content = self.content.lock();
@@ -564,6 +564,16 @@ impl DiskFile for SimulatedFile {
 
     fn start_write_back(&self, len: u32) {
         self.content.lock().write_back_len = len;
+    }
+
+    fn preallocate(&self, offset: u64, len: u64) {
+        let state = self.disk.0.state.lock();
+        let free = state.free_bytes();
+        let mut content = self.content.lock();
+        let end = offset.saturating_add(len).min(free.saturating_add(content.used_bytes() as u64));
+        if let (Ok(()), Ok(end)) = (self.check_boot(&state), index(end)) {
+            content.preallocate(end);
+        }
     }
 
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {

@@ -16,7 +16,7 @@ const DELETION: &str = "deleted segments are removed at once; reads in progress 
 const FLUSHING: &str = "quorate.durability and a topic's flush.messages control fsync";
 const JAVA: &str = "Java classes are not loaded";
 const LZ4: &str = "the LZ4 encoder has one level";
-const PREALLOCATION: &str = "segments are not preallocated";
+const PREALLOCATION: &str = "a segment has the length of its batches";
 const SHARE: &str = "share groups are not supported yet";
 const TIERS: &str = "tiered storage is not supported yet";
 

@@ -347,6 +347,7 @@ pub(crate) async fn monitor_disk(node: Arc<NodeContext>, directory: Arc<LogDirec
 /// records that must be deleted.
 fn compare_with_reserve(directory: &LogDirectory, free: u64, reserve: u64) {
     let (path, health) = (directory.path.display(), &directory.shared.health);
+    health.set_spare_bytes(free.saturating_sub(reserve).saturating_sub(NEARLY_FULL_BYTES));
     if health.set_full(free < reserve) {
         if free < reserve {
             tracing::error!(
