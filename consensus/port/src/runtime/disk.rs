@@ -269,7 +269,9 @@ impl Disk for RealDisk {
                 options.write(true).create_new(true);
             }
         }
-        Ok(Arc::new(RealFile(options.open(path)?)))
+        // A refused attempt may have created the file, so `CreateNew` could not be repeated.
+        let file = if open == Open::Write { open_without_atime(&options, path) } else { options.open(path) };
+        Ok(Arc::new(RealFile(file?)))
     }
 
     fn create_private(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
@@ -348,6 +350,16 @@ impl Disk for RealDisk {
         let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
         limit.and_then(|count| usize::try_from(count).ok()).unwrap_or(usize::MAX)
     }
+}
+
+/// With `relatime`, the first read after each append would write the inode. Only the owner of a file may prevent that.
+fn open_without_atime(options: &fs::OpenOptions, path: &Path) -> io::Result<fs::File> {
+    #[cfg(target_os = "linux")]
+    match options.clone().custom_flags(rustix::fs::OFlags::NOATIME.bits().cast_signed()).open(path) {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
+        opened => return opened,
+    }
+    options.open(path)
 }
 
 struct RealFile(fs::File);
@@ -458,5 +470,22 @@ impl DiskFile for RealFile {
 
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {
         Some(self.0.as_fd())
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reading_an_appended_file_leaves_its_access_time() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("segment");
+        let file = RealDisk.open(&path, Open::Write).unwrap();
+        file.write_at(&mut [IoSlice::new(b"batch")], 0).unwrap();
+        let (other, long_ago) = (fs::File::open(&path).unwrap(), std::time::UNIX_EPOCH);
+        other.set_times(fs::FileTimes::new().set_accessed(long_ago)).unwrap();
+        assert_eq!(file.read_at(&mut [0; 5], 0).unwrap(), 5);
+        assert_eq!(other.metadata().unwrap().accessed().unwrap(), long_ago);
     }
 }
