@@ -1,27 +1,25 @@
-//! Outgoing frames: encoded bytes together with record batches that stay in their buffer or file, so that no record is
-//! copied.
+//! Outgoing frames: encoded bytes together with record batches that stay in their buffer or file until they are written.
 
-use std::{
-    fmt,
-    io::{self, IoSlice},
-    sync::Arc,
-};
+use std::{fmt, io, sync::Arc};
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use quorate_consensus::runtime::{DiskFile, WriteHalf};
 use smallvec::SmallVec;
 use tokio::io::AsyncWriteExt as _;
 
-/// Smaller file regions are read and written together with the surrounding bytes. Larger ones are sent by `sendfile`,
-/// which saves the copy.
-const SEND_FILE_MIN_BYTES: usize = 64 << 10;
+/// Smaller parts are copied, and written together with the surrounding bytes. Larger ones are sent from their buffer, or
+/// by `sendfile`.
+const LARGE_PART_BYTES: usize = 64 << 10;
 
-/// After so many bytes of files, the other connections of the thread have a turn. A fast consumer never fills its socket.
-/// This also limits the copies of small regions for a consumer that does not read.
+/// After so many copied or encrypted bytes, the other connections of the thread have a turn. A fast consumer never fills its
+/// socket. This also limits the copies of small regions for a consumer that does not read.
 const TURN_BYTES: usize = 256 << 10;
 
-/// Buffers per vectored write.
-const SLICES_MAX: usize = 16;
+/// `sendfile` copies nothing, and sends so many times the bytes in a turn.
+const SEND_FILE_FACTOR: usize = 4;
+
+/// The initial capacity of a frame, which fits a Produce or Fetch response for one partition.
+const FRAME_BYTES: usize = 128;
 
 /// A region of a file, whose bytes must not change.
 #[derive(Clone)]
@@ -45,10 +43,15 @@ impl FileRegion {
     /// An error of the disk; [`io::ErrorKind::UnexpectedEof`] if the file is too short.
     pub fn read(&self) -> io::Result<Bytes> {
         let mut bytes = vec![0; self.length];
-        if self.file.read_at(&mut bytes, self.position)? < self.length {
+        self.read_into(&mut bytes)?;
+        Ok(bytes.into())
+    }
+
+    fn read_into(&self, buffer: &mut [u8]) -> io::Result<()> {
+        if self.file.read_at(buffer, self.position)? < self.length {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        Ok(bytes.into())
+        Ok(())
     }
 }
 
@@ -122,7 +125,7 @@ pub struct OutgoingFrame {
 impl OutgoingFrame {
     #[must_use]
     pub fn new() -> Self {
-        Self::default()
+        Self { tail: BytesMut::with_capacity(FRAME_BYTES), ..Self::default() }
     }
 
     /// The buffer at the end of the frame.
@@ -207,80 +210,86 @@ pub async fn write_frames(
     frames: impl IntoIterator<Item = OutgoingFrame>,
     output: &mut WriteHalf,
 ) -> io::Result<()> {
-    let (mut ready, mut turn_left) = (SmallVec::new(), TURN_BYTES);
-    for mut frame in frames {
-        let length = i32::try_from(frame.len()).map_err(|_| io::ErrorKind::InvalidData)?;
-        frame.seal();
-        ready.push(Bytes::copy_from_slice(&length.to_be_bytes()));
+    let mut writer = FrameWriter { output, buffer: Vec::new(), turn_left: TURN_BYTES };
+    for frame in frames {
+        let prefix = i32::try_from(frame.len()).map_err(|_| io::ErrorKind::InvalidData)?.to_be_bytes();
+        let lengths = frame.parts.iter().map(FramePart::len).chain([prefix.len(), frame.tail.len()]);
+        let copied: usize = lengths.filter(|length| *length < LARGE_PART_BYTES).sum();
+        writer.buffer.reserve(copied.min(writer.turn_left));
+        writer.buffer.extend_from_slice(&prefix);
         for part in frame.parts {
             match part {
-                FramePart::Bytes(bytes) => ready.push(bytes),
-                FramePart::File(region) if region.length < SEND_FILE_MIN_BYTES => {
-                    if turn_left < region.length {
-                        write_all(output, &mut ready).await?;
-                        turn_left = next_turn().await;
-                    }
-                    turn_left -= region.length;
-                    ready.push(region.read()?);
-                }
-                FramePart::File(region) => {
-                    write_all(output, &mut ready).await?;
-                    send_region(output, &region, &mut turn_left).await?;
-                }
+                FramePart::Bytes(bytes) => writer.write(&bytes).await?,
+                FramePart::File(region) if region.length < LARGE_PART_BYTES => writer.copy(&region).await?,
+                FramePart::File(region) => writer.send(&region).await?,
             }
         }
+        writer.write(&frame.tail).await?;
     }
-    write_all(output, &mut ready).await
+    writer.flush(&[]).await
 }
 
-/// Sends a region, and yields whenever the `turn_left` bytes of this turn are used up.
-async fn send_region(output: &mut WriteHalf, region: &FileRegion, turn_left: &mut usize) -> io::Result<()> {
-    let mut sent = 0;
-    while sent < region.length {
-        if *turn_left == 0 {
-            *turn_left = next_turn().await;
-        }
-        let length = (region.length - sent).min(*turn_left);
-        output.send_file(region.file.as_ref(), region.position + sent as u64, length).await?;
-        (sent, *turn_left) = (sent + length, *turn_left - length);
-    }
-    Ok(())
+/// Collects small parts for one write, and shares its thread with other connections.
+struct FrameWriter<'a> {
+    output: &'a mut WriteHalf,
+    buffer: Vec<u8>,
+    turn_left: usize,
 }
 
-/// Yields, and returns the bytes of the next turn.
-async fn next_turn() -> usize {
-    tokio::task::yield_now().await;
-    TURN_BYTES
-}
-
-/// Writes all of `ready` in as few system calls as possible, and clears it.
-async fn write_all(output: &mut WriteHalf, ready: &mut SmallVec<[Bytes; 4]>) -> io::Result<()> {
-    let mut first = 0;
-    while let Some(rest) = ready.get_mut(first..).filter(|rest| !rest.is_empty()) {
-        let mut written = {
-            let slices: SmallVec<[IoSlice<'_>; SLICES_MAX]> =
-                rest.iter().take(SLICES_MAX).map(|bytes| IoSlice::new(bytes)).collect();
-            output.write_vectored(&slices).await?
-        };
-        if written == 0 && rest.iter().take(SLICES_MAX).any(|bytes| !bytes.is_empty()) {
-            return Err(io::ErrorKind::WriteZero.into());
+impl FrameWriter<'_> {
+    async fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if bytes.len() >= LARGE_PART_BYTES || self.buffer.len() + bytes.len() > TURN_BYTES {
+            return self.flush(bytes).await;
         }
-        for bytes in rest {
-            let step = written.min(bytes.len());
-            bytes.advance(step);
-            written -= step;
-            if !bytes.is_empty() {
-                break;
-            }
-            first += 1;
-        }
+        self.buffer.extend_from_slice(bytes);
+        Ok(())
     }
-    ready.clear();
-    Ok(())
+
+    async fn copy(&mut self, region: &FileRegion) -> io::Result<()> {
+        self.spend(region.length).await?;
+        let start = self.buffer.len();
+        self.buffer.resize(start + region.length, 0);
+        region.read_into(self.buffer.split_at_mut(start).1)
+    }
+
+    async fn send(&mut self, region: &FileRegion) -> io::Result<()> {
+        self.flush(&[]).await?;
+        let factor = if matches!(self.output, WriteHalf::Tcp(_)) { SEND_FILE_FACTOR } else { 1 };
+        for sent in (0..region.length).step_by(TURN_BYTES * factor) {
+            let length = (region.length - sent).min(TURN_BYTES * factor);
+            self.spend(length / factor).await?;
+            self.output.send_file(region.file.as_ref(), region.position + sent as u64, length).await?;
+        }
+        Ok(())
+    }
+
+    /// Takes `bytes` from this turn, or yields and takes them from the next.
+    async fn spend(&mut self, bytes: usize) -> io::Result<()> {
+        if self.turn_left < bytes {
+            self.flush(&[]).await?;
+            tokio::task::yield_now().await;
+            self.turn_left = TURN_BYTES;
+        }
+        self.turn_left -= bytes;
+        Ok(())
+    }
+
+    /// Writes the collected bytes, followed by `last`.
+    async fn flush(&mut self, last: &[u8]) -> io::Result<()> {
+        if last.is_empty() {
+            self.output.write_all(&self.buffer).await?;
+        } else {
+            self.output.write_all_buf(&mut self.buffer.as_slice().chain(last)).await?;
+        }
+        self.buffer.clear();
+        Ok(())
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io::IoSlice;
+
     use quorate_consensus::runtime::{Connection, Disk as _, Network as _, Open, RealDisk, RealNetwork};
     use tokio::io::AsyncReadExt as _;
 
@@ -291,7 +300,7 @@ mod tests {
     async fn sent_over(near: Connection, mut far: Connection) -> (Vec<u8>, Vec<u8>) {
         let dir = tempfile::tempdir().unwrap();
         let file = RealDisk.open(&dir.path().join("file"), Open::Write).unwrap();
-        let content: Vec<u8> = (0..700_000u32).map(|i| u8::try_from(i % 251).unwrap()).collect();
+        let content: Vec<u8> = (0..1_700_000u32).map(|i| u8::try_from(i % 251).unwrap()).collect();
         file.write_at(&mut [IoSlice::new(&content)], 0).unwrap();
         let region = |position: usize, length| {
             let region = FileRegion { file: file.clone(), position: position as u64, length };
@@ -300,10 +309,14 @@ mod tests {
         let mut frame = OutgoingFrame::new();
         frame.buffer().extend_from_slice(b"head");
         frame.push(region(5, 100));
-        frame.push(region(1000, 600_000));
+        frame.push(region(1000, 1_600_000));
         frame.push(Bytes::from_static(b"middle").into());
+        for bytes in content[..400_000].chunks(50_000).chain([&content[400_000..]]) {
+            frame.push(Bytes::copy_from_slice(bytes).into());
+        }
         frame.buffer().extend_from_slice(b"tail");
-        let body = [b"head", &content[5..105], &content[1000..601_000], b"middle", b"tail"].concat();
+        let body =
+            [b"head", &content[5..105], &content[1000..1_601_000], b"middle", &content, b"tail"].concat();
         assert_eq!(frame.len(), body.len());
         let (_read, mut write) = near.into_split();
         let mut received = vec![0; 4 + body.len()];
@@ -342,6 +355,23 @@ mod tests {
         let (sent, copied_early) = tokio::join!(frame.write(&mut write), receive);
         sent.unwrap();
         assert!(copied_early <= TURN_BYTES, "{copied_early}");
+    }
+
+    #[tokio::test]
+    async fn a_large_region_yields_although_the_peer_has_room() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = RealDisk.open(&dir.path().join("file"), Open::Write).unwrap();
+        file.set_len(1 << 20).unwrap();
+        let region = FramePart::File(FileRegion { file, position: 0, length: 1 << 20 });
+        let mut frame = OutgoingFrame::new();
+        frame.push(TransferableRecords(SmallVec::from_elem(region, 1)));
+        let (near, mut far) = tokio::io::duplex(2 << 20);
+        let (_read, mut write) = Connection::Memory(near).into_split();
+        let mut received = vec![0; 2 << 20];
+        tokio::select! { biased;
+            _ = frame.write(&mut write) => panic!("written in one turn"),
+            first_turn = far.read(&mut received) => assert_eq!(first_turn.unwrap(), 4 + TURN_BYTES),
+        }
     }
 
     #[tokio::test]
