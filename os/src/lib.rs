@@ -1,8 +1,12 @@
 //! Safe wrappers of the calls to the kernel and the C library that no crate provides.
 
 #[cfg(target_os = "linux")]
+mod page_cache;
+#[cfg(target_os = "linux")]
 mod time_slice;
 
+#[cfg(target_os = "linux")]
+pub use page_cache::cached_pages;
 #[cfg(target_os = "linux")]
 pub use time_slice::set_time_slice;
 

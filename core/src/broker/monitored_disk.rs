@@ -244,6 +244,10 @@ impl DiskFile for MonitoredFile {
         self.synced(self.inner.sync_file_system().await)
     }
 
+    fn is_cached(&self, offset: u64, len: u64) -> bool {
+        self.inner.is_cached(offset, len)
+    }
+
     fn read_ahead(&self, offset: u64, len: u64) {
         let _call = self.health.begin_call(CallKind::Background);
         self.inner.read_ahead(offset, len);

@@ -70,6 +70,11 @@ impl Files {
         })
     }
 
+    /// Returns a file only if it is open: opening one may wait for the disk.
+    pub(super) fn get_open(&self, base: Offset, kind: FileKind) -> Option<Arc<dyn DiskFile>> {
+        self.file_cache.get(self.key(base, kind), || Err(io::ErrorKind::WouldBlock.into())).ok()
+    }
+
     /// Creates an empty file. An old file of that name, left by an unsynced deletion, is truncated.
     pub(super) fn create(&self, base: Offset, kind: FileKind) -> io::Result<Arc<dyn DiskFile>> {
         if self.mode == Open::Read {

@@ -227,6 +227,18 @@ impl Indexes {
         }
     }
 
+    /// Returns [`Indexes::position_before`] and the next two positions, or `size` after the last. `None` if the lookup may wait
+    /// for the disk, or fails.
+    pub(super) fn cached_positions(&self, files: &Files, offset: u32, size: u32) -> Option<[u32; 3]> {
+        if !self.offsets.is_cached(files, self.base) {
+            return None;
+        }
+        let is_before = |entry: &_| OffsetEntry::decode(*entry).offset <= offset;
+        let count = self.offsets.count_while(files, self.base, is_before).ok()?;
+        let position = |at| Some(self.offset_entry(files, at).ok()?.map_or(size, |entry| entry.position));
+        Some([count.checked_sub(1).map_or(Some(0), position)?, position(count)?, position(count + 1)?])
+    }
+
     /// Returns the last indexed batch that begins before `position`.
     pub(super) fn entry_before(&self, files: &Files, position: u32) -> io::Result<Option<OffsetEntry>> {
         let is_before = |entry: &_| OffsetEntry::decode(*entry).position < position;

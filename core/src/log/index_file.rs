@@ -16,7 +16,7 @@ const UNWRITTEN_ENTRIES_MAX: usize = 32;
 const SCAN_ENTRIES: u32 = 1024;
 
 /// Entries that one read loads at the end of a binary search.
-const SEARCH_ENTRIES: u32 = 128;
+const SEARCH_ENTRIES: u32 = 512;
 
 /// A sorted file of entries of `N` bytes. The newest entries are buffered in memory.
 #[derive(Clone, Debug)]
@@ -108,6 +108,12 @@ impl<const N: usize> IndexFile<N> {
             }
         }
         if count == self.written { Ok(()) } else { self.truncate(files, base, count) }
+    }
+
+    /// Returns true if no lookup waits for the disk.
+    pub(super) fn is_cached(&self, files: &Files, base: Offset) -> bool {
+        let len = self.position(self.written);
+        len == 0 || files.get_open(base, self.kind).is_some_and(|file| file.is_cached(0, len))
     }
 
     /// Returns the entry at `at`; `None` past the end.

@@ -19,6 +19,7 @@
 
 mod aborts;
 mod append;
+mod cached_read;
 pub mod cleaner;
 mod config;
 mod damage_marker;

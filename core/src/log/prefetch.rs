@@ -6,12 +6,13 @@ use std::{io, ops::Range};
 use super::{
     LeaderEpochCache, Log, LogConfig,
     files::Files,
+    read::length_to_send,
     scan::{SCAN_BYTES, ScanError},
     segment::Segment,
     transactions::AbortedReader,
     verified_ranges::VerifiedRanges,
 };
-use crate::{ids::Offset, runtime::Moment};
+use crate::{ids::Offset, protocol::outgoing::FileRegion, runtime::Moment};
 
 /// One byte is read at this distance, to wait for the read-ahead without copying the batches.
 const PROBE_BYTES: u64 = 64 << 10;
@@ -65,7 +66,8 @@ pub struct Prefetch {
 type SegmentsVersion = (u64, u64, Moment);
 
 impl Log {
-    /// Batches from this offset on are expected in the page cache. Reads below need a [`Prefetch`].
+    /// Batches from this offset on are expected in the page cache. Reads below need a [`Prefetch`], except for
+    /// [`Log::cached_bytes`].
     #[must_use]
     pub fn cached_start(&self) -> Offset {
         self.cache.tail_start().min(self.end)
@@ -179,6 +181,12 @@ impl Prefetch {
             let range = first.position..first.position + bytes;
             load_range(segment, files, &range, pace)?;
             segment.verify(files, range, *limit, epochs)?;
+            let region = FileRegion {
+                file: segment.file(files)?,
+                position: first.position.into(),
+                length: bytes as usize,
+            };
+            let bytes = length_to_send(&region, first.header.size_bytes) as u32;
             if let Some(aborted) = aborted
                 && let Some(end) = segment.end_offset_at(files, config, first.position + bytes)?
             {
@@ -214,6 +222,9 @@ impl Prefetch {
 /// Waits until `range` of a segment is in the page cache.
 fn load_range(segment: &mut Segment, files: &Files, range: &Range<u32>, pace: ReadPace) -> io::Result<()> {
     let (file, start, length) = (segment.file(files)?, u64::from(range.start), range.len() as u64);
+    if file.is_cached(start, (2 * length).min(u64::from(segment.size()) - start)) {
+        return Ok(());
+    }
     let (step, end) = match pace {
         ReadPace::Full => {
             file.read_ahead(start, 2 * length);

@@ -22,6 +22,12 @@ use crate::{
 /// Limits the time for which one read skips emptied batches: about 17,000 of them, as many as a response of Kafka has.
 const SKIPPED_BYTES_MAX: usize = 1 << 20;
 
+/// After a smaller batch, finding the end of the last whole one costs more than sending a part of the next.
+const LARGE_BATCH_BYTES: usize = 32 << 10;
+
+/// Limits the headers that are read to find that end.
+const LARGE_BATCHES_MAX: usize = 8;
+
 /// A read from one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadRequest {
@@ -30,7 +36,7 @@ pub struct ReadRequest {
     /// Batches that start here or later are not returned: the high watermark for a consumer, the log end offset for a
     /// replica.
     pub below: Offset,
-    /// The size limit. It may cut the last batch, as in Kafka, but never the first (KIP-74).
+    /// The size limit. It may cut the last of small batches, as in Kafka, but never the first (KIP-74).
     pub max_bytes: u32,
     /// Returns the first batch even if it is larger than `max_bytes`.
     pub at_least_one: bool,
@@ -119,7 +125,11 @@ impl Log {
         let len = available.min(request.max_bytes.max(first_bytes));
         let next_segment = self.segments.get(at + 1).map(super::segment::Segment::base);
         let has_more = len < available || next_segment.is_some_and(|base| base < below.min(self.end));
-        Ok(FetchDataInfo { region: Some(self.region(at, position, len)?), has_more })
+        let mut region = self.region(at, position, len)?;
+        if len < available {
+            region.length = length_to_send(&region, first_bytes as usize);
+        }
+        Ok(FetchDataInfo { region: Some(region), has_more })
     }
 
     /// As [`Log::read`], but begins after the batches that the log cleaner has emptied, if records follow. kafkajs and other
@@ -318,4 +328,25 @@ impl Log {
         let file = file.map_err(|error| self.handle_lookup_error(at, error))?;
         Ok(FileRegion { file, position: u64::from(position), length: len as usize })
     }
+}
+
+/// Returns the length of a region without a cut batch at its end, if its batches are large. The reader would discard that part,
+/// up to half of the response, and fetch it again.
+pub(super) fn length_to_send(region: &FileRegion, first_bytes: usize) -> usize {
+    let large = LARGE_BATCH_BYTES.max(region.length / LARGE_BATCHES_MAX);
+    let (mut end, mut last_bytes) = (first_bytes, first_bytes);
+    while last_bytes >= large {
+        if end + HEADER_BYTES > region.length {
+            return end.min(region.length);
+        }
+        let mut header = [0; HEADER_BYTES];
+        let read = region.file.read_at(&mut header, region.position + end as u64);
+        // Sending the region meets the same error.
+        let (Ok(HEADER_BYTES), Ok(next)) = (read, BatchHeader::parse(&header)) else { break };
+        if end + next.size_bytes > region.length {
+            return end;
+        }
+        (end, last_bytes) = (end + next.size_bytes, next.size_bytes);
+    }
+    region.length
 }

@@ -1,6 +1,6 @@
 //! Iterates over the batches in a segment's file.
 
-use std::io;
+use std::{io, ops::Range};
 
 use thiserror::Error;
 
@@ -15,6 +15,9 @@ pub(super) const LOOKUP_BYTES: usize = 4096;
 
 /// The read size of recovery and index rebuilds.
 pub(super) const SCAN_BYTES: usize = 256 * 1024;
+
+/// The read size of the verification for a fetch, which reads up to this much beyond its batches.
+pub(super) const VERIFY_BYTES: usize = 64 * 1024;
 
 /// The position of the first checksummed byte in a batch.
 const CHECKED_FROM: u64 = 21;
@@ -157,16 +160,22 @@ impl<'a> BatchScanner<'a> {
         let mut at = u64::from(position) + CHECKED_FROM;
         let end = u64::from(position) + header.size_bytes as u64;
         while at < end {
-            let piece = (end - at).min(self.buffer_bytes as u64) as usize;
+            let have = self.buffered();
+            let piece_max = if have.contains(&at) { have.end - at } else { self.buffer_bytes as u64 };
+            let piece = (end - at).min(piece_max) as usize;
             digest.update(self.bytes(at, piece)?);
             at += piece as u64;
         }
         Ok((digest.finalize() & u64::from(u32::MAX)) as u32)
     }
 
+    fn buffered(&self) -> Range<u64> {
+        self.buffer_at..self.buffer_at + self.buffer.len() as u64
+    }
+
     /// Returns `len` bytes at position `at`, which must be in the file.
     fn bytes(&mut self, at: u64, len: usize) -> io::Result<&[u8]> {
-        let have = self.buffer_at..self.buffer_at + self.buffer.len() as u64;
+        let have = self.buffered();
         if !(have.contains(&at) && at + len as u64 <= have.end) {
             let wanted = u64::from(self.end).saturating_sub(at).min(self.buffer_bytes.max(len) as u64);
             self.buffer.resize(wanted as usize, 0);

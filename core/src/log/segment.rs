@@ -9,7 +9,7 @@ use super::{
     files::Files,
     index::{Indexes, OffsetEntry, TimeEntry},
     leader_epoch_cache::LeaderEpochCache,
-    scan::{BatchScanner, LOOKUP_BYTES, SCAN_BYTES, ScanError},
+    scan::{BatchScanner, LOOKUP_BYTES, SCAN_BYTES, ScanError, VERIFY_BYTES},
     verified_ranges::VerifiedRanges,
     wal::WalNumber,
 };
@@ -181,6 +181,10 @@ impl Segment {
                 Err(ScanError::Io(error)) => return Err(error),
             }
         }
+    }
+
+    pub(super) fn open_indexes(&self) -> Option<&Indexes> {
+        self.indexes.as_ref()
     }
 
     pub(super) fn set_indexes(&mut self, indexes: Indexes) {
@@ -450,7 +454,7 @@ impl Segment {
             return Ok(());
         }
         let file = self.file(files)?;
-        let mut scan = BatchScanner::new(&*file, from, self.size, SCAN_BYTES);
+        let mut scan = BatchScanner::new(&*file, from, self.size, VERIFY_BYTES);
         let (mut end, mut expected) = (from, self.base);
         // The batch after the range validates the offsets of the last one in it.
         while let Some((position, header)) = scan.next()? {

@@ -240,6 +240,10 @@ pub trait DiskFile: Send + Sync + 'static {
     /// # Errors
     /// The write-back of any file has failed since this file was opened, or since the last call.
     async fn sync_file_system(&self) -> io::Result<()>;
+    /// Returns true if a range is in the page cache, false if it is not or that is unknown. It never waits for the disk.
+    fn is_cached(&self, _offset: u64, _len: u64) -> bool {
+        false
+    }
     /// Starts to read `len` bytes into the page cache, and does not wait for them.
     fn read_ahead(&self, offset: u64, len: u64);
     /// Starts to write the first `len` bytes to the disk, so that a later sync has less to do. It makes nothing durable, and
@@ -446,6 +450,16 @@ impl DiskFile for RealFile {
         rustix::fs::syncfs(&self.0)?;
         // ext4 without a journal writes its metadata after it has flushed the disk's cache.
         self.0.sync_data()
+    }
+
+    #[cfg(target_os = "linux")]
+    fn is_cached(&self, offset: u64, len: u64) -> bool {
+        use rustix::io::{ReadWriteFlags, preadv2};
+        let Some(len) = std::num::NonZeroU64::new(len) else { return true };
+        let (page, last) = (rustix::param::page_size() as u64, offset.saturating_add(len.get() - 1));
+        // The count includes the pages of a read-ahead in progress, which reaches the last byte last.
+        quorate_os::cached_pages(self.0.as_fd(), offset, len) == Some(last / page - offset / page + 1)
+            && preadv2(&self.0, &mut [io::IoSliceMut::new(&mut [0])], last, ReadWriteFlags::NOWAIT) == Ok(1)
     }
 
     fn read_ahead(&self, offset: u64, len: u64) {

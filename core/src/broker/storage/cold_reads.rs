@@ -26,6 +26,9 @@ impl Storage {
     /// Waits until the batches of a client's `reads` are in the page cache, or the first `bytes_max` of them and at least one.
     /// Returns the number of reads at the end that the limit has excluded. Cancel safe.
     pub(crate) async fn prefetch(&self, reads: Vec<ColdRead>, bytes_max: usize) -> usize {
+        if let Some(excluded) = excluded_if_cached(&reads, bytes_max) {
+            return excluded;
+        }
         let mut bytes_left = bytes_max.max(1);
         let mut reads = reads.into_iter().peekable();
         // One disk at a time, so that a slow one does not hold the permits of another.
@@ -56,10 +59,28 @@ pub(crate) fn prefetch_for_follower(
     reads: Vec<ColdRead>,
     bytes_max: usize,
 ) -> BoxFuture<'static, usize> {
+    if let Some(excluded) = excluded_if_cached(&reads, bytes_max) {
+        return Box::pin(std::future::ready(excluded));
+    }
     let tasks = node.runtime.tasks.clone();
     Box::pin(async move {
         tasks.run_blocking(move || load(reads, bytes_max, ReadPace::Full).1).await.unwrap_or(0)
     })
+}
+
+/// Returns the result of a prefetch that has nothing to load or verify, and so needs no other thread.
+fn excluded_if_cached(reads: &[ColdRead], bytes_max: usize) -> Option<usize> {
+    let (mut reads, mut bytes) = (reads.iter(), 0);
+    for (replica, target) in reads.by_ref() {
+        let PrefetchTarget::Batches { from, max_bytes } = *target else { return None };
+        // The sizes are estimates, so any read may get the whole response.
+        let max_bytes = max_bytes.min(u32::try_from(bytes_max).unwrap_or(u32::MAX));
+        bytes += replica.inspect_log(|log, _| log.cached_bytes(from, max_bytes)).ok()?? as usize;
+        if bytes >= bytes_max {
+            break;
+        }
+    }
+    Some(reads.len())
 }
 
 /// Clients read in small steps while producers of small appends wait for the fsyncs of the same disk.

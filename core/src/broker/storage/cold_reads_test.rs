@@ -10,6 +10,8 @@ async fn a_prefetch_loads_no_more_than_the_response_can_hold() {
     let (node, leader) = cluster.leader().await;
     for (bytes_max, excluded) in [(0, 2), (1500, 1), (5000, 0)] {
         let reads = vec![(leader.clone(), FROM_THE_START); 3];
+        assert_eq!(excluded_if_cached(&reads, bytes_max), Some(excluded));
+        assert_eq!(load(reads.clone(), bytes_max, ReadPace::Full).1, excluded);
         assert_eq!(cluster.broker(node).prefetch(reads, bytes_max).await, excluded, "{bytes_max} bytes");
     }
 }

@@ -283,14 +283,18 @@ impl State {
 
     /// Returns true if an injected fault applies to this operation, which uses it up once.
     fn take_fault(&mut self, path: &Path, fault: Fault) -> bool {
+        let Some(injection) = self.injection(path, fault) else { return false };
+        injection.times -= 1;
+        self.failed_syncs += u64::from(fault == Fault::FailSync);
+        true
+    }
+
+    fn injection(&mut self, path: &Path, fault: Fault) -> Option<&mut Injection> {
         let path = path.to_string_lossy();
         let hit = |one: &&mut Injection| {
             one.fault == fault && one.times > 0 && path.contains(one.path_part.as_str())
         };
-        let Some(injection) = self.injections.iter_mut().find(hit) else { return false };
-        injection.times -= 1;
-        self.failed_syncs += u64::from(fault == Fault::FailSync);
-        true
+        self.injections.iter_mut().find(hit)
     }
 
     fn free_bytes(&self) -> u64 {
@@ -558,6 +562,16 @@ impl DiskFile for SimulatedFile {
             content.finish_flush(&flush);
         }
         Ok(())
+    }
+
+    /// Only a read from the disk can fail, so the bytes with a fault are those outside of the page cache.
+    fn is_cached(&self, offset: u64, len: u64) -> bool {
+        let (Ok(offset), Ok(len)) = (index(offset), index(len)) else { return false };
+        let mut state = self.disk.0.state.lock();
+        let content = self.content.lock();
+        state.injection(&self.path, Fault::FailRead).is_none()
+            && offset + len <= content.len()
+            && content.is_readable(offset, len)
     }
 
     fn read_ahead(&self, _offset: u64, _len: u64) {}
