@@ -32,6 +32,7 @@ mod quickstart;
 mod rack_awareness;
 mod reassignment;
 mod recovery;
+mod request_costs;
 mod roles;
 mod security;
 mod silence;
