@@ -22,7 +22,25 @@ pub struct Kafka {
     ports: Vec<u16>,
     /// `None` in an open cluster.
     credentials: Option<Credentials>,
+    jvm_options: &'static [&'static str],
 }
+
+/// The options of `kafka-server-start.sh`.
+const JVM_OPTIONS: &[&str] = &[
+    "-server",
+    "-Xms1g",
+    "-Xmx1g",
+    "-XX:+UseG1GC",
+    "-XX:MaxGCPauseMillis=20",
+    "-XX:InitiatingHeapOccupancyPercent=35",
+    "-XX:+ExplicitGCInvokesConcurrent",
+];
+
+/// Kafka's jars contain no logger. Debian installs this one with Maven, and the JVM ignores files that are missing.
+const LOG_OPTIONS: &[&str] = &[
+    "-Xbootclasspath/a:/usr/share/java/slf4j-api.jar:/usr/share/java/slf4j-simple.jar",
+    "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
+];
 
 /// All nodes must be formatted with the same id.
 const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qg";
@@ -62,6 +80,13 @@ impl Kafka {
         Self::format(count, extra, None)
     }
 
+    /// Replaces the options of the JVM for the next starts.
+    #[must_use]
+    pub fn with_jvm_options(mut self, options: &'static [&'static str]) -> Self {
+        self.jvm_options = options;
+        self
+    }
+
     fn format(count: u16, extra: &str, credentials: Option<Credentials>) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let base = free_ports(count * 10);
@@ -69,7 +94,7 @@ impl Kafka {
         let voters: Vec<String> = (1..=count).map(|id| format!("{id}@127.0.0.1:{}", port(id) + 1)).collect();
         let (voters, replication) = (voters.join(","), count.min(3));
         let ports = (1..=count).map(port).collect();
-        let cluster = Self { directory, nodes: Vec::new(), ports, credentials };
+        let cluster = Self { directory, nodes: Vec::new(), ports, credentials, jvm_options: JVM_OPTIONS };
         for id in 1..=count {
             let (client, controller) = (port(id), port(id) + 1);
             let data = cluster.data(id);
@@ -105,18 +130,8 @@ impl Kafka {
     /// # Panics
     /// If Java is not installed.
     pub fn run(&mut self, id: u16) {
-        let log = fs::File::create(self.directory.path().join(format!("kafka-{id}.log"))).expect("a log");
-        // The options of `kafka-server-start.sh`.
-        let options = [
-            "-server",
-            "-Xms1g",
-            "-Xmx1g",
-            "-XX:+UseG1GC",
-            "-XX:MaxGCPauseMillis=20",
-            "-XX:InitiatingHeapOccupancyPercent=35",
-            "-XX:+ExplicitGCInvokesConcurrent",
-        ];
-        let mut broker = jvm(&options, "kafka.Kafka");
+        let log = fs::File::create(self.log(id)).expect("a log");
+        let mut broker = jvm(&[self.jvm_options, LOG_OPTIONS].concat(), "kafka.Kafka");
         broker.arg(self.properties(id));
         broker.stdin(Stdio::null()).stdout(log.try_clone().expect("a second handle")).stderr(log);
         let process = broker.spawn().expect("java");
@@ -157,7 +172,19 @@ impl Kafka {
         fs::write(self.properties(id), format!("{text}\n{key}={value}\n")).expect("the properties");
     }
 
-    fn properties(&self, id: u16) -> PathBuf {
+    /// The output of all nodes since their last starts.
+    #[must_use]
+    pub fn logs(&self) -> String {
+        (1..).take(self.nodes.len()).flat_map(|id| fs::read_to_string(self.log(id))).collect()
+    }
+
+    fn log(&self, id: u16) -> PathBuf {
+        self.directory.path().join(format!("kafka-{id}.log"))
+    }
+
+    /// The path of a node's `server.properties`.
+    #[must_use]
+    pub fn properties(&self, id: u16) -> PathBuf {
         self.directory.path().join(format!("kafka-{id}.properties"))
     }
 
