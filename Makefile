@@ -1,7 +1,7 @@
 # `make test` installs the test dependencies and runs the tests; `make verify` runs every check and writes only build
 # output; `make fix` applies automatic fixes.
 .DEFAULT_GOAL := help
-.PHONY: help build deps test verify check format lint docs tidy fix simulate conformance sanitize bench backends \
+.PHONY: help build deps test verify check format lint docs tidy fix simulate conformance sanitize bench soak backends \
 	compare corpus clients librdkafka tools
 
 CARGO ?= cargo
@@ -116,10 +116,16 @@ compare: deps build ## compares every version of every API with Apache Kafka fro
 corpus: deps build ## records the requests of real clients as seeds for the fuzz test
 	$(CARGO) run --release --locked -p quorate-tests --bin corpus
 
-bench: ## measures against Apache Kafka from its jars (STEPS="groups commits" selects steps); keep the machine otherwise idle
+# One build, so that the three programs share their dependencies.
+MEASURE = $(CARGO) build --release --locked --workspace --bin quorate --bin quorate-load --bin measure && \
+	$(or $(CARGO_TARGET_DIR),target)/release/measure
+
+bench: ## compares with Apache Kafka on an idle machine and writes docs/performance.md (STEPS=quick selects steps)
 	tests/install.sh bench
-	$(MAKE) build
-	$(CARGO) run --release --locked -p quorate-tests --bin measure -- $(STEPS)
+	$(MEASURE) $(STEPS)
+
+soak: ## checks that memory, descriptors and latency stay flat under load for 30 minutes (ARGS=--minutes=5)
+	$(MEASURE) soak $(ARGS)
 
 backends: ## measures the consensus backends and writes docs/choosing-a-backend.md (ARGS=load selects a part); keep the machine otherwise idle
 	tests/install.sh bench

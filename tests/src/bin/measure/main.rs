@@ -1,23 +1,30 @@
-//! `make bench`: measures Quorate and Apache Kafka on this machine and prints a table. With names of steps as arguments, only
-//! these run. `QUORATE_BINARY` selects another build of Quorate.
+//! `make bench` and `make soak`: measure Quorate and Apache Kafka on this machine. `docs/performance.md` lists the steps.
+//! `QUORATE_BINARY` selects another build of Quorate.
 //!
 //! Clients and brokers share the cores of a small machine, so the ratios are meaningful, and the absolute numbers are not.
 #![expect(clippy::disallowed_methods, reason = "benchmarks measure real time")]
 #![expect(clippy::indexing_slicing, reason = "a panic here is a failed measurement")]
 
 mod compaction;
+mod comparison;
 mod coordinator_failover;
 mod durability;
+mod generator;
 mod groups;
+mod machine;
+mod options;
+mod report;
 mod security;
 mod single_node;
+mod soak;
+mod steps;
 mod storage;
 mod transactions;
 
 use std::{
     fs,
     io::{self, BufRead as _, BufReader},
-    process::{Child, Command, Stdio},
+    process::{Child, Command, ExitCode, Stdio},
     thread::JoinHandle,
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
@@ -32,7 +39,10 @@ use quorate_tests::{
 
 const REPEATS: usize = 5;
 
-/// The steps by name.
+/// Without `-T 0`, `rdkafka_performance` fails if a statistics event is queued at its end.
+const RDKAFKA_FLAGS: [&str; 3] = ["-q", "-T", "0"];
+
+/// The steps that only print their figures.
 const STEPS: [(&str, fn()); 21] = [
     ("start", start),
     ("dev", dev),
@@ -57,16 +67,10 @@ const STEPS: [(&str, fn()); 21] = [
     ("transaction-state", transactions::reads_and_memory),
 ];
 
-fn main() {
-    let chosen: Vec<String> = std::env::args().skip(1).collect();
-    for name in &chosen {
-        assert!(STEPS.iter().any(|(step, _)| step == name), "unknown step {name}");
-    }
-    for (name, step) in STEPS {
-        if chosen.is_empty() || chosen.iter().any(|one| one == name) {
-            step();
-        }
-    }
+fn main() -> ExitCode {
+    let Err(error) = steps::run(std::env::args().skip(1)) else { return ExitCode::SUCCESS };
+    eprintln!("{error}");
+    ExitCode::FAILURE
 }
 
 fn start() {
@@ -225,10 +229,15 @@ struct Rate {
 fn rdkafka(bootstrap: &str, pids: &[u32], args: &[&str]) -> Rate {
     let before: f64 = pids.iter().map(|pid| cpu_seconds(*pid)).sum();
     let mut command = Command::new(installed("bin/rdkafka_performance"));
-    let out = run(command.args(args).args(["-b", bootstrap, "-q"]), "", Duration::from_secs(180));
+    let out =
+        run(command.args(args).args(["-b", bootstrap]).args(RDKAFKA_FLAGS), "", Duration::from_secs(180));
     assert!(out.ok, "{}{}", out.stdout, out.stderr);
-    let text = out.stdout + &out.stderr;
-    let mb_per_second = text
+    let mb_per_second = rdkafka_megabytes_per_second(&out.stdout);
+    Rate { mb_per_second, broker_seconds: pids.iter().map(|pid| cpu_seconds(*pid)).sum::<f64>() - before }
+}
+
+fn rdkafka_megabytes_per_second(report: &str) -> f64 {
+    report
         .lines()
         .filter_map(|line| {
             let before = line.split(" MB/s").next().filter(|_| line.contains(" MB/s"))?;
@@ -237,8 +246,7 @@ fn rdkafka(bootstrap: &str, pids: &[u32], args: &[&str]) -> Rate {
             number.parse().ok()
         })
         .next_back()
-        .unwrap_or(f64::NAN);
-    Rate { mb_per_second, broker_seconds: pids.iter().map(|pid| cpu_seconds(*pid)).sum::<f64>() - before }
+        .unwrap_or(f64::NAN)
 }
 
 /// Measures producing and consuming records of 1,000 bytes: on one node with acks=1, and on three with acks=all.

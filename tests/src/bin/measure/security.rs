@@ -18,7 +18,6 @@ use quorate_tests::{
     kafka::Kafka,
     security::{ADMIN, ClientFiles, Credentials, Login},
 };
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::{cpu_seconds, go_client, median, output, resident, samples};
 
@@ -45,8 +44,6 @@ struct Broker {
 
 pub(super) fn table() {
     permission_checks();
-    let limit = getrlimit(Resource::Nofile);
-    setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).expect("more descriptors");
     let [synced, replicated] = ["synced", "replicated"].map(|durability| {
         let configs = format!("{CONFIGS}quorate.durability={durability}\n");
         let mut cluster = Cluster::start_secured(1, &Backend::Raftrs, &configs);

@@ -142,7 +142,7 @@ fn cold_reads_at(level: &str) {
 }
 
 /// Runs `consume`, and evicts what the node `pid` has read for it, as a full page cache does.
-fn evict_behind(dir: &Path, pid: u32, consume: impl FnOnce() + Send) {
+pub(super) fn evict_behind(dir: &Path, pid: u32, consume: impl FnOnce() + Send) {
     let read_bytes = || -> u64 {
         let counters = fs::read_to_string(format!("/proc/{pid}/io")).expect("the counters of the node");
         let count = counters.lines().find_map(|line| line.strip_prefix("read_bytes: ")?.parse().ok());
@@ -160,7 +160,7 @@ fn evict_behind(dir: &Path, pid: u32, consume: impl FnOnce() + Send) {
 }
 
 /// Removes the first `bytes` of a partition's segments from the page cache.
-fn evict(dir: &Path, mut bytes: u64) {
+pub(super) fn evict(dir: &Path, mut bytes: u64) {
     let paths = fs::read_dir(dir).expect("the partition").flatten().map(|entry| entry.path());
     let segments: BTreeSet<_> = paths.filter(|path| path.extension() == Some("log".as_ref())).collect();
     for file in segments.iter().flat_map(fs::File::open) {

@@ -1,0 +1,74 @@
+//! The servers that are compared, and their settings.
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Contender {
+    Synced,
+    Replicated,
+    KafkaDefault,
+    KafkaTuned,
+    /// The physical limits: `quorate-load limit` with each of its ways to write.
+    BareSynced,
+    BareDirect,
+    BareUnsynced,
+}
+
+/// For all brokers, except in a failover. The timeouts let a cluster be suspended, and the delays let Kafka delete a topic
+/// within its own turn. The backlog admits 10,000 connections.
+pub(crate) const HARNESS_CONFIGS: &str = "\
+    broker.session.timeout.ms=3600000\n\
+    controller.quorum.fetch.timeout.ms=3600000\n\
+    replica.lag.time.max.ms=3600000\n\
+    replica.socket.timeout.ms=3600000\n\
+    request.timeout.ms=3600000\n\
+    log.initial.task.delay.ms=100\n\
+    log.segment.delete.delay.ms=100\n\
+    socket.listen.backlog.size=4096\n";
+
+/// Fewer threads compete for few cores, the kernel sizes the socket buffers, and followers need fewer requests.
+pub(crate) const TUNED_CONFIGS: &str = "\
+    num.network.threads=2\n\
+    num.io.threads=4\n\
+    socket.receive.buffer.bytes=-1\n\
+    socket.send.buffer.bytes=-1\n\
+    replica.socket.receive.buffer.bytes=-1\n\
+    replica.fetch.max.bytes=4194304\n\
+    add.partitions.to.txn.retry.backoff.ms=2\n";
+
+/// Quorate's default timeouts.
+pub(crate) const TUNED_FAILOVER_CONFIGS: &str = "\
+    broker.session.timeout.ms=1500\n\
+    broker.heartbeat.interval.ms=250\n\
+    controller.quorum.election.timeout.ms=500\n";
+
+/// With the default heap, G1 treats each request of 1 MB as a humongous object. The parallel collector has no such case.
+pub(crate) const TUNED_JVM: [&str; 5] =
+    ["-Xms2g", "-Xmx2g", "-XX:+UseParallelGC", "-XX:+AlwaysPreTouch", "-XX:+UseTransparentHugePages"];
+
+impl Contender {
+    pub(crate) const BROKERS: [Self; 4] =
+        [Self::Synced, Self::Replicated, Self::KafkaDefault, Self::KafkaTuned];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Synced => "Quorate synced",
+            Self::Replicated => "Quorate replicated",
+            Self::KafkaDefault => "Kafka default",
+            Self::KafkaTuned => "Kafka tuned",
+            Self::BareSynced => "bare loop, synced",
+            Self::BareDirect => "bare loop, direct",
+            Self::BareUnsynced => "bare loop, unsynced",
+        }
+    }
+
+    pub(crate) fn is_kafka(self) -> bool {
+        matches!(self, Self::KafkaDefault | Self::KafkaTuned)
+    }
+
+    /// The value of `--writes`, for a physical limit.
+    pub(crate) fn bare_writes(self) -> Option<&'static str> {
+        self.name().strip_prefix("bare loop, ")
+    }
+}

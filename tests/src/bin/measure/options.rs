@@ -1,0 +1,39 @@
+//! The command line.
+
+use std::time::Duration;
+
+#[derive(Default)]
+pub(crate) struct Options {
+    pub(crate) steps: Vec<String>,
+    /// `--smoke`: tiny rounds, which test the benchmark itself and leave `docs` unchanged.
+    pub(crate) is_smoke: bool,
+    /// `--minutes=N`: the time after which the comparison starts no round, or the length of the soak.
+    pub(crate) time: Option<Duration>,
+}
+
+impl Options {
+    pub(crate) fn parse(args: impl Iterator<Item = String>, steps: &[&str]) -> Result<Self, String> {
+        let mut options = Self::default();
+        for arg in args {
+            if let Some(minutes) = arg.strip_prefix("--minutes=") {
+                let minutes = minutes.parse::<u16>().ok().filter(|minutes| *minutes > 0);
+                let minutes = minutes.ok_or(format!("{arg:?}: expected a whole number from 1"))?;
+                options.time = Some(Duration::from_mins(minutes.into()));
+            } else if arg == "--smoke" {
+                options.is_smoke = true;
+            } else if steps.contains(&arg.as_str()) {
+                options.steps.push(arg);
+            } else {
+                return Err(format!(
+                    "unknown step {arg:?}; expected --smoke, --minutes=N or one of: {}",
+                    steps.join(" ")
+                ));
+            }
+        }
+        Ok(options)
+    }
+
+    pub(crate) fn has(&self, step: &str) -> bool {
+        self.steps.iter().any(|chosen| chosen == step)
+    }
+}

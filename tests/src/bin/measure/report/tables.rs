@@ -1,0 +1,231 @@
+//! The generated Markdown.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Measured;
+use crate::{
+    comparison::{
+        contender::{self, Contender},
+        loads::{JIT, SECONDS},
+        rounds::{Measurement, Rounds, advantage},
+        workloads::{Goal, Row, Setup},
+    },
+    generator::{MEGABYTES, UNDELIVERED},
+    soak::{CHECKS, Soak},
+};
+
+/// The goal for the share of a physical limit.
+const LIMIT_PERCENT: f64 = 85.0;
+const ABSENT: &str = "–";
+
+pub(crate) fn comparison(measured: &[Measured]) -> String {
+    let (mut lines, mut failures) = (Vec::new(), String::new());
+    for &(workload, measurement) in measured {
+        for (at, row) in workload.rows.iter().enumerate() {
+            let mut cells =
+                vec![if at == 0 { workload.title.clone() } else { String::new() }, row.unit().to_owned()];
+            cells.extend(
+                Contender::BROKERS.map(|contender| cell((workload, measurement), contender, row.figure)),
+            );
+            cells.extend(
+                [Contender::Synced, Contender::Replicated]
+                    .map(|ours| optional(measurement.ratio(ours, row.figure))),
+            );
+            cells.push(goal(measurement, *row));
+            lines.push(cells);
+        }
+        for (contender, rounds) in &measurement.contenders {
+            if let Some(failure) = &rounds.failure {
+                let output: Vec<_> = failure.trim().lines().take(2).collect();
+                failures += &format!(
+                    "{} failed in \"{}\":\n\n    {}\n\n",
+                    contender.name(),
+                    workload.title,
+                    output.join("\n    ")
+                );
+            }
+        }
+    }
+    let heading = "workload | figure | `synced` | `replicated` | Kafka default | Kafka tuned | \
+        ratio, `synced` | ratio, `replicated` | goal";
+    table(heading, 2, &lines) + &failures
+}
+
+fn cell((workload, measurement): Measured, contender: Contender, figure: &str) -> String {
+    let Some(rounds) = measurement.contenders.get(&contender) else { return ABSENT.to_owned() };
+    let Some(value) = measurement.value(contender, figure) else { return "failed".to_owned() };
+    let is_lower_bound = rounds.warm_up.iter().chain(&rounds.measured).any(|round| {
+        round.get(figure) == Some(&value) && round.get(UNDELIVERED).is_some_and(|records| *records > 0.0)
+    });
+    let is_improving =
+        contender.is_kafka() && workload.setup != Setup::Failover && rounds.is_improving(figure);
+    format!(
+        "{}{}{}",
+        if is_lower_bound { "≥ " } else { "" },
+        number(value),
+        if is_improving { " †" } else { "" }
+    )
+}
+
+fn goal(measurement: &Measurement, Row { figure, goal }: Row) -> String {
+    match goal {
+        Some(Goal::TimesKafka(goal)) => verdict(
+            &format!("{goal}×"),
+            measurement.ratio(Contender::Synced, figure).is_some_and(|ratio| ratio >= goal),
+        ),
+        Some(Goal::AtMost(goal)) => verdict(
+            &format!("≤ {goal}"),
+            measurement.value(Contender::Synced, figure).is_some_and(|value| value <= goal),
+        ),
+        None => String::new(),
+    }
+}
+
+fn verdict(goal: &str, is_met: bool) -> String {
+    format!("{goal}: {}", if is_met { "met" } else { "**missed**" })
+}
+
+pub(super) fn limits(measured: &[Measured]) -> String {
+    let mut lines = Vec::new();
+    for (workload, measurement) in measured.iter().filter(|(workload, _)| !workload.limits.is_empty()) {
+        let unsynced = &[Contender::BareUnsynced][..];
+        let synced = if workload.limits == unsynced {
+            unsynced
+        } else {
+            &[Contender::BareSynced, Contender::BareDirect]
+        };
+        for (ours, loops) in [(Contender::Synced, synced), (Contender::Replicated, unsynced)] {
+            for row in &workload.rows {
+                let (value, limit) =
+                    (measurement.value(ours, row.figure), measurement.best_of(loops, row.figure));
+                let percent =
+                    value.zip(limit).map(|(value, limit)| advantage(row.figure, value, limit) * 100.0);
+                let goal = (row.figure == MEGABYTES)
+                    .then(|| verdict(&format!("{LIMIT_PERCENT} %"), percent >= Some(LIMIT_PERCENT)));
+                let names = [&workload.title, ours.name(), row.unit()].map(str::to_owned);
+                lines.push(
+                    [&names[..], &[value, limit, percent].map(optional), &[goal.unwrap_or_default()]]
+                        .concat(),
+                );
+            }
+        }
+    }
+    table("workload | broker | figure | value | bare loop | % of the limit | goal", 3, &lines)
+}
+
+pub(crate) fn soak(soak: &Soak) -> String {
+    let lines = CHECKS.iter().filter_map(|check| {
+        let trend = soak.trend(check)?;
+        Some(vec![check.title.to_owned(), number(trend.start), number(trend.end), number(trend.allowed)])
+    });
+    format!(
+        "The soak {}. It ran for {:.0} minutes at {} records/s, with at most {:.1} GB on disk ({}).\n\n{}",
+        soak.verdict().map_or_else(|reason| format!("**failed**: {reason}"), |()| "passed".to_owned()),
+        soak.samples.last().map_or(0.0, |sample| sample[crate::soak::ELAPSED] / 60.0),
+        number(soak.records_per_second),
+        soak.disk_bytes_max as f64 / 1e9,
+        soak.machine,
+        table("median | first third | last third | allowed", 1, &lines.collect::<Vec<_>>()),
+    )
+}
+
+pub(super) fn hardware(measured: &[Measured]) -> String {
+    let mut runs: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for (workload, measurement) in measured {
+        runs.entry(&measurement.machine).or_default().insert(workload.step);
+    }
+    let line = |(machine, steps)| format!("- {machine}. Steps: {}.\n", code(steps));
+    runs.into_iter().map(line).collect()
+}
+
+pub(super) fn settings() -> String {
+    let lines = [
+        ("all, except in the failover", code(contender::HARNESS_CONFIGS.lines())),
+        ("Kafka tuned", code(contender::TUNED_CONFIGS.lines())),
+        ("Kafka tuned, in the failover", code(contender::TUNED_FAILOVER_CONFIGS.lines())),
+        ("Kafka tuned, JVM", code(contender::TUNED_JVM)),
+    ];
+    table("contender | settings", 2, &lines.map(|(contender, settings)| vec![contender.to_owned(), settings]))
+}
+
+pub(super) fn commands(measured: &[Measured]) -> String {
+    let line = |(workload, measurement): &Measured| {
+        let of_kafka = |figure: fn(&Rounds) -> Option<f64>| {
+            let values = [Contender::KafkaDefault, Contender::KafkaTuned]
+                .map(|kafka| measurement.contenders.get(&kafka).and_then(figure));
+            values.map(|value| value.map_or(ABSENT.to_owned(), |value| format!("{value:.0}"))).join(" / ")
+        };
+        vec![
+            workload.title.clone(),
+            code([workload.step]),
+            code([measurement.command.as_str()]),
+            of_kafka(|rounds| Some(rounds.earlier_load_seconds)),
+            of_kafka(|rounds| Some((rounds.warm_up.len() + rounds.measured.len()) as f64)),
+            of_kafka(|rounds| Some(rounds.values(JIT).last()? / rounds.values(SECONDS).last()? * 100.0)),
+        ]
+    };
+    table(
+        "workload | step | client | earlier load, s | rounds | JIT, %",
+        3,
+        &measured.iter().map(line).collect::<Vec<_>>(),
+    )
+}
+
+/// The columns after the first `text_columns` are aligned to the right.
+fn table(heading: &str, text_columns: usize, lines: &[Vec<String>]) -> String {
+    let Some(first) = lines.first() else { return String::new() };
+    let rule = "---|".repeat(text_columns) + &"--:|".repeat(first.len() - text_columns);
+    let lines: Vec<String> = lines.iter().map(|cells| format!("| {} |", cells.join(" | "))).collect();
+    format!("| {heading} |\n|{rule}\n{}\n\n", lines.join("\n"))
+}
+
+fn code<'a>(items: impl IntoIterator<Item = &'a str>) -> String {
+    items.into_iter().map(|item| format!("`{item}`")).collect::<Vec<_>>().join(", ")
+}
+
+fn optional(value: Option<f64>) -> String {
+    value.map_or(ABSENT.to_owned(), number)
+}
+
+pub(super) fn number(value: f64) -> String {
+    let mut text = format!("{value:.0$}", if value < 10.0 { 2 } else { usize::from(value < 100.0) });
+    if value >= 100.0 {
+        for at in (1..text.len()).rev().skip(2).step_by(3) {
+            text.insert(at, ',');
+        }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::comparison::workloads;
+
+    #[test]
+    fn numbers_have_three_digits_and_separators() {
+        assert_eq!(
+            [0.351, 12.34, 520.4, 999.6, 1_234_567.0].map(number),
+            ["0.35", "12.3", "520", "1,000", "1,234,567"]
+        );
+    }
+
+    #[test]
+    fn a_lost_row_and_a_failed_contender_stay_in_the_table() {
+        let rounds =
+            |rate| Rounds { measured: vec![[(MEGABYTES.to_owned(), rate)].into(); 3], ..Rounds::default() };
+        let failed = Rounds { failure: Some("killed after a timeout".to_owned()), ..Rounds::default() };
+        let contenders = [
+            (Contender::Synced, rounds(100.0)),
+            (Contender::KafkaDefault, failed),
+            (Contender::KafkaTuned, rounds(200.0)),
+        ];
+        let workload = workloads::all().into_iter().find(|workload| workload.step == "produce").unwrap();
+        let text = comparison(&[(
+            &workload,
+            &Measurement { contenders: contenders.into(), ..Measurement::default() },
+        )]);
+        assert!(text.contains("| MB/s | 100 | – | failed | 200 | 0.50 | – | 2×: **missed** |"), "{text}");
+        assert!(text.contains("    killed after a timeout"), "{text}");
+    }
+}

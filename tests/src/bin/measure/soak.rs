@@ -1,0 +1,176 @@
+//! `make soak`: checks that memory, descriptors and latency of three nodes stay flat at half their maximum rate.
+
+use std::{
+    fs,
+    io::{BufRead as _, BufReader},
+    process::Stdio,
+    time::Duration,
+};
+
+use quorate_tests::{
+    cluster::{Backend, Cluster},
+    command::Background,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    generator::{self, Figures, P50, P99, RECORDS, UNDELIVERED},
+    machine, median,
+    options::Options,
+    output, resident,
+};
+
+const DURATION: Duration = Duration::from_mins(30);
+const SAMPLE_SECONDS: f64 = 10.0;
+const DISK_BYTES_MAX: u64 = 10_000_000_000;
+/// Each of 18 replicas keeps 256 MiB and a segment: 6 GB.
+const CONFIGS: &str =
+    "log.retention.bytes=268435456\nlog.segment.bytes=67108864\nlog.retention.check.interval.ms=1000\n";
+const TOPIC_ARGS: &str = "--topic soak --partitions 6 --replicas 3 --record-bytes 1000";
+
+pub(crate) const ELAPSED: &str = "elapsed_seconds";
+const MEMORY: &str = "memory_mib";
+const DESCRIPTORS: &str = "descriptors";
+
+/// A figure is flat if it ends below `factor` times its start, plus `margin`.
+pub(crate) struct Check {
+    pub(crate) figure: &'static str,
+    pub(crate) title: &'static str,
+    factor: f64,
+    margin: f64,
+}
+
+pub(crate) const CHECKS: [Check; 4] = [
+    Check { figure: MEMORY, title: "memory of the largest node, MiB", factor: 1.1, margin: 2.0 },
+    Check { figure: DESCRIPTORS, title: "most descriptors of a node", factor: 1.05, margin: 4.0 },
+    Check { figure: P50, title: "p50 ms", factor: 1.5, margin: 0.0 },
+    Check { figure: P99, title: "p99 ms", factor: 1.5, margin: 0.0 },
+];
+
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Soak {
+    pub(crate) machine: String,
+    pub(crate) records_per_second: f64,
+    pub(crate) disk_bytes_max: u64,
+    pub(crate) samples: Vec<Figures>,
+    pub(crate) failure: Option<String>,
+}
+
+/// The medians of the first and the last third of the samples.
+pub(crate) struct Trend {
+    pub(crate) start: f64,
+    pub(crate) end: f64,
+    pub(crate) allowed: f64,
+}
+
+pub(crate) fn run(options: &Options) -> Soak {
+    let (duration, probe_seconds) =
+        if options.is_smoke { (Duration::from_secs(8), 1) } else { (DURATION, 20) };
+    let seconds = options.time.unwrap_or(duration).as_secs_f64();
+    let mut cluster = Cluster::start_with(3, &Backend::Raftrs, CONFIGS);
+    cluster.wait_ready();
+    let probe = format!("produce {TOPIC_ARGS} --seconds {probe_seconds} --max-bytes 3000000000");
+    let maximum = generator::figures(&output(&mut generator::command(&probe, &cluster.bootstrap())))[RECORDS];
+    let mut soak =
+        Soak { machine: machine::describe(), records_per_second: (maximum / 2.0).round(), ..Soak::default() };
+    println!("soak: {seconds} s at half of {maximum:.0} records/s");
+    soak.failure = soak.sample(&mut cluster, seconds).err();
+    if soak.failure.is_some() {
+        eprintln!("{}", cluster.logs());
+    }
+    soak
+}
+
+impl Soak {
+    pub(crate) fn verdict(&self) -> Result<(), String> {
+        self.failure.clone().map_or(Ok(()), Err)?;
+        for check in &CHECKS {
+            let Trend { start, end, allowed } = self.trend(check).ok_or("too few samples")?;
+            if end > allowed {
+                return Err(format!("{} grew from {start:.1} to {end:.1}", check.title));
+            }
+        }
+        Ok(())
+    }
+
+    /// The first tenth does not count: the logs grow to their retention then.
+    pub(crate) fn trend(&self, check: &Check) -> Option<Trend> {
+        let samples = &self.samples[self.samples.len() / 10..];
+        let third = Some(samples.len() / 3).filter(|third| *third >= 3)?;
+        let [start, end] = [&samples[..third], &samples[samples.len() - third..]].map(|part| {
+            let mut values: Vec<f64> = part.iter().map(|sample| sample[check.figure]).collect();
+            values.sort_by(f64::total_cmp);
+            median(&values)
+        });
+        Some(Trend { start, end, allowed: start * check.factor + check.margin })
+    }
+
+    fn sample(&mut self, cluster: &mut Cluster, seconds: f64) -> Result<(), String> {
+        let (rate, interval) = (self.records_per_second, SAMPLE_SECONDS.min(seconds / 16.0));
+        let bytes = rate * seconds * 2000.0;
+        let args = format!(
+            "latency {TOPIC_ARGS} --rate {rate} --seconds {seconds} --interval {interval} --max-bytes {bytes}"
+        );
+        let mut command = generator::command(&args, &cluster.bootstrap());
+        let mut client = Background(command.stdout(Stdio::piped()).spawn().expect("quorate-load"));
+        let pids = [1, 2, 3].map(|id| cluster.node(id).pid());
+        let largest = |of: fn(u32) -> f64| pids.map(of).into_iter().fold(0.0, f64::max);
+        for line in BufReader::new(client.0.stdout.take().expect("a pipe")).lines().map_while(Result::ok) {
+            let mut sample = generator::figures(&line);
+            match sample.get(UNDELIVERED) {
+                Some(0.0) => return Ok(()),
+                Some(records) => return Err(format!("{records} records were not delivered")),
+                None => sample.retain(|name, _| [ELAPSED, P50, P99].contains(&name.as_str())),
+            }
+            sample.insert(MEMORY.to_owned(), largest(|pid| resident(pid).0));
+            sample.insert(
+                DESCRIPTORS.to_owned(),
+                largest(|pid| fs::read_dir(format!("/proc/{pid}/fd")).map_or(0, Iterator::count) as f64),
+            );
+            println!("  {sample:.1?}");
+            self.samples.push(sample);
+            self.disk_bytes_max = self.disk_bytes_max.max(machine::disk_bytes(cluster.directory()));
+            if self.disk_bytes_max > DISK_BYTES_MAX {
+                return Err(format!("the logs take {} bytes despite their retention", self.disk_bytes_max));
+            }
+        }
+        Err("the generator ended with an error".to_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// All other figures are constant.
+    fn soak(figure: &str, value: fn(u32) -> u32) -> Soak {
+        let sample = |at| {
+            CHECKS
+                .map(|check| {
+                    (check.figure.to_owned(), if check.figure == figure { value(at).into() } else { 50.0 })
+                })
+                .into()
+        };
+        Soak { samples: (0..180).map(sample).collect(), ..Soak::default() }
+    }
+
+    #[test]
+    fn steady_growth_of_any_figure_fails() {
+        for check in CHECKS {
+            assert!(soak(check.figure, |at| 50 + at).verdict().unwrap_err().contains(check.title));
+        }
+        assert!(soak(MEMORY, |at| 50 + at / 10).verdict().is_err());
+    }
+
+    #[test]
+    fn growth_at_the_start_and_single_peaks_pass() {
+        assert_eq!(soak(MEMORY, |at| at.min(45)).verdict(), Ok(()));
+        assert_eq!(soak(P99, |at| if at > 175 { 900 } else { 50 }).verdict(), Ok(()));
+    }
+
+    #[test]
+    fn a_soak_that_ends_early_fails() {
+        assert!(Soak::default().verdict().is_err());
+        assert!(Soak { failure: Some("error".to_owned()), ..soak(P50, |_| 50) }.verdict().is_err());
+    }
+}

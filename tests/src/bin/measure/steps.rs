@@ -1,0 +1,47 @@
+//! Selects and runs the steps of the command line.
+
+use std::error::Error;
+
+use crate::{
+    STEPS,
+    comparison::{self, workloads},
+    machine,
+    options::Options,
+    report::{Report, tables},
+    soak,
+};
+
+pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Box<dyn Error>> {
+    let mut names = vec!["quick", "render", "soak", "details"];
+    names.extend(workloads::all().iter().map(|workload| workload.step).chain(STEPS.map(|(name, _)| name)));
+    names.sort_unstable();
+    names.dedup();
+    let options = Options::parse(args, &names)?;
+    let mut report =
+        Report::open(options.is_smoke).map_err(|error| format!("cannot read results.json: {error}"))?;
+    if !options.is_smoke && options.steps != ["render"] {
+        machine::check_idle()?;
+    }
+    machine::raise_open_files();
+    let compared = comparison::run(&options, |workload, measurement| {
+        print!("{}", tables::comparison(&[(workload, &measurement)]));
+        report.workloads.insert(workload.title.clone(), measurement);
+        report.save().expect("the report");
+    });
+    for (name, step) in STEPS {
+        if options.has(name) || options.has("details") {
+            step();
+        }
+    }
+    if options.has("render") {
+        report.save()?;
+    }
+    if options.has("soak") {
+        let soak = soak::run(&options);
+        print!("{}", tables::soak(&soak));
+        let verdict = report.soak.insert(soak).verdict();
+        report.save()?;
+        verdict?;
+    }
+    Ok(compared?)
+}
