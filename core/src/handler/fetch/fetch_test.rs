@@ -455,7 +455,7 @@ async fn a_partition_that_leaves_a_session_and_returns_takes_up_no_more_memory()
         session.begin(0, crate::runtime::Moment::default());
         session.update(from(&bench, 0), true);
         session.read_due_partitions(&bench.handlers.broker, Fetcher::Consumer, 1 << 20);
-        assert_eq!(session.watchers(), 1);
+        assert_eq!(bench.replica.fetch_watch_count(false), 1);
         session.take_response(Fetcher::Consumer);
         session.forget(&bench.named(true), 0);
     }

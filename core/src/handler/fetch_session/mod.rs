@@ -2,7 +2,6 @@
 
 mod announcements;
 pub(super) mod fetcher;
-mod progress_watchers;
 pub(super) mod replica_selector;
 pub(super) mod session;
 pub(super) mod sessions;

@@ -22,7 +22,6 @@ use slab::Slab;
 use super::{
     announcements::Announcements,
     fetcher::Fetcher,
-    progress_watchers::ProgressWatchers,
     replica_selector::{ReplicaSelector, Route},
     slot::{ByteLimit, ReadResult, Slot},
     throttle::Withheld,
@@ -34,6 +33,7 @@ use crate::{
     partition::{
         last_request::LastRequest,
         replica::{Isolation, Replica},
+        work_queue::WorkQueue,
     },
     protocol::{bodies::StrBytes, fetch::FetchPartition, fetch_response::FetchedPartition, topics::TopicRef},
     runtime::Moment,
@@ -67,13 +67,16 @@ pub(crate) struct FetchSession {
     due: BTreeSet<(u64, usize)>,
     /// Slots that the current request has read.
     read: BTreeSet<(u64, usize)>,
+    /// The sum of those reads, so that a waiting request does not visit them again.
+    progress: ReadProgress,
     withheld: Withheld,
     caller: Caller,
     isolation: Isolation,
     selector: ReplicaSelector,
     next_follower_check: Moment,
     turns: u64,
-    watchers: ProgressWatchers,
+    /// The places whose watches have fired.
+    progressed: Arc<WorkQueue<usize>>,
     announcements: Announcements,
     is_replica: bool,
     /// The places whose old batches are being loaded for a follower.
@@ -99,13 +102,14 @@ impl FetchSession {
             places: BTreeMap::new(),
             due: BTreeSet::new(),
             read: BTreeSet::new(),
+            progress: ReadProgress::default(),
             withheld: Withheld::default(),
             caller: Caller::default(),
             isolation: Isolation::default(),
             selector: ReplicaSelector::LeaderOnly,
             next_follower_check: Moment::default(),
             turns: 0,
-            watchers: ProgressWatchers::new(is_replica),
+            progressed: Arc::default(),
             is_replica,
             announcements: Announcements::default(),
             prefetch: None,
@@ -266,9 +270,7 @@ impl FetchSession {
         }
         // A follower cannot add partitions before it has the id of its session.
         let is_empty = self.slots.is_empty() && (!self.is_replica || self.request == 1);
-        let mut progress = ReadProgress { is_empty, ..ReadProgress::default() };
-        let read = self.read.iter().filter_map(|(_, place)| self.slots.get(*place));
-        progress.bytes = read.map(Slot::bytes).sum();
+        let mut progress = ReadProgress { is_empty, ..self.progress };
         for (turn, place) in std::mem::take(&mut self.due) {
             if loading.contains(&place) {
                 self.due.insert((turn, place));
@@ -288,13 +290,14 @@ impl FetchSession {
                 Ok(replica) => replica,
                 Err(error) => {
                     slot.fail(error);
+                    progress.is_urgent = true;
                     continue;
                 }
             };
             // The watch starts before the read, so that no progress after it is missed.
             if !slot.is_watching(&replica) {
                 slot.replica = Some(replica.clone());
-                slot.watch = Some(self.watchers.add(place, &replica));
+                slot.watch = Some(replica.watch_for_fetch(self.is_replica, &self.progressed, place));
             }
             slot.route = self.selector.route(broker, &image, &replica, slot.wanted.offset);
             let is_excluded = is_in_flight || unloaded.contains(&place);
@@ -306,10 +309,11 @@ impl FetchSession {
             });
             progress.bytes += slot.bytes();
             progress.is_limited |= !is_in_flight && slot.has_more();
+            progress.is_urgent |= slot.is_urgent();
+            progress.raises_high_watermark |= self.is_replica && slot.raises_high_watermark();
         }
-        let mut read = self.read.iter().filter_map(|(_, place)| self.slots.get(*place));
-        progress.is_urgent = !self.announcements.pending.is_empty() || read.clone().any(Slot::is_urgent);
-        progress.raises_high_watermark = self.is_replica && read.any(Slot::raises_high_watermark);
+        progress.is_urgent |= !self.announcements.pending.is_empty();
+        self.progress = progress;
         progress
     }
 
@@ -334,7 +338,7 @@ impl FetchSession {
     pub(crate) async fn changed(&mut self) {
         let loaded = OptionFuture::from(self.prefetch.as_ref().map(|(_, prefetch)| prefetch.clone()));
         tokio::select! { biased;
-            place = self.watchers.next() => self.progressed(place),
+            place = self.progressed.next() => self.set_due(place),
             Some(_) = loaded => {}
             Some(()) = self.announcements.changed() => {}
         }
@@ -344,7 +348,7 @@ impl FetchSession {
     pub(crate) fn take_response(&mut self, fetcher: Fetcher) -> Vec<FetchedPartition> {
         let is_first = self.request == 1;
         let mut response = Vec::new();
-        for (turn, place) in std::mem::take(&mut self.read) {
+        for (turn, place) in self.take_read() {
             let Some(slot) = self.slots.get_mut(place) else { continue };
             let outcome = slot.outcome.take();
             if !outcome.as_ref().is_some_and(ReadResult::is_idle) {
@@ -371,36 +375,33 @@ impl FetchSession {
 
     /// The bytes of records that [`FetchSession::take_response`] would return.
     pub(crate) fn response_bytes(&self) -> usize {
-        self.read.iter().filter_map(|(_, place)| self.slots.get(*place)).map(Slot::bytes).sum()
+        self.progress.bytes
     }
 
     /// Leaves the partitions that were read to the next request.
     pub(crate) fn discard_response(&mut self) {
-        for (turn, place) in std::mem::take(&mut self.read) {
+        for (turn, place) in self.take_read() {
             let Some(slot) = self.slots.get_mut(place) else { continue };
             slot.outcome = None;
             self.due.insert((turn, place));
         }
     }
 
+    fn take_read(&mut self) -> BTreeSet<(u64, usize)> {
+        self.progress = ReadProgress::default();
+        std::mem::take(&mut self.read)
+    }
+
     fn poll_watchers(&mut self) {
-        while let Some(place) = self.watchers.poll() {
-            self.progressed(place);
-        }
+        self.progressed.take_now().into_iter().for_each(|place| self.set_due(place));
     }
 
     /// Adds the partition of a replica that has made progress to `due`.
-    fn progressed(&mut self, place: usize) {
+    fn set_due(&mut self, place: usize) {
         if let Some(slot) = self.slots.get_mut(place) {
             slot.watch = None;
             self.due.insert((slot.turn, place));
         }
-    }
-
-    /// The number of watched replicas.
-    #[cfg(test)]
-    pub(crate) fn watchers(&self) -> usize {
-        self.watchers.len()
     }
 }
 
@@ -411,3 +412,7 @@ fn detached(topic: &TopicRef) -> TopicRef {
         TopicRef::Id(id) => TopicRef::Id(*id),
     }
 }
+
+#[cfg(test)]
+#[path = "session_test.rs"]
+mod tests;

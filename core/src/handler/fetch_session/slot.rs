@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{fetcher::Fetcher, progress_watchers::Watch, replica_selector::Route};
+use super::{fetcher::Fetcher, replica_selector::Route};
 use crate::{
     broker::Broker,
     handler::partitions::{find_replica, find_topic},
@@ -10,7 +10,7 @@ use crate::{
     metadata::Image,
     partition::{
         last_request::LastRequest,
-        replica::{FetchError, FetchQuery, Isolation, LogReadResult, Reader, Replica},
+        replica::{FetchError, FetchQuery, FetchWatch, Isolation, LogReadResult, Reader, Replica},
     },
     protocol::{
         errors::ErrorCode,
@@ -36,7 +36,7 @@ pub(super) struct Slot {
     /// Selected before each read.
     pub(super) route: Route,
     /// Watches the replica's progress; `None` once it has made some.
-    pub(super) watch: Option<Watch>,
+    pub(super) watch: Option<FetchWatch>,
     /// The result of the last read for the current request.
     pub(super) outcome: Option<ReadResult>,
     /// The offsets that the client has received; `None` if it may have none.

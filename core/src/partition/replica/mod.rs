@@ -7,6 +7,7 @@ mod committed;
 mod damage;
 mod delete_records;
 mod evict;
+mod fetch_watchers;
 mod follow;
 mod future_log;
 mod isolation;
@@ -41,6 +42,8 @@ use crate::{
 
 use damage::DamageRecovery;
 pub use delete_records::DeleteRecordsError;
+pub(crate) use fetch_watchers::FetchWatch;
+use fetch_watchers::FetchWatchers;
 pub use follow::{FetchedData, FollowError, Position};
 pub use future_log::{CopiedChunk, CopyError, FutureLog};
 pub use isolation::Isolation;
@@ -78,6 +81,7 @@ pub struct Replica {
     state: Mutex<State>,
     progress: watch::Sender<Progress>,
     waiters: Arc<Waiters>,
+    fetch_watchers: FetchWatchers,
     /// Set from the request of a sync to its end, so that one sync runs at a time.
     is_syncing: AtomicBool,
     /// Set while a follower waits for the disk with its lock held, see [`Replica::lock_unless_truncating`].
@@ -220,6 +224,7 @@ impl Replica {
             state: Mutex::new(state),
             progress,
             waiters: Arc::default(),
+            fetch_watchers: FetchWatchers::default(),
             is_syncing: AtomicBool::new(false),
             is_truncating: AtomicBool::new(false),
             in_alter_partition: AtomicBool::new(false),
@@ -478,6 +483,7 @@ impl Replica {
             }
             if *before != now {
                 self.waiters.notify(before, &now);
+                self.fetch_watchers.notify(before, &now);
             }
             std::mem::replace(before, now) != now
         })
