@@ -34,6 +34,8 @@ pub(super) struct FetchSessionHandler {
     slots: BTreeMap<PartitionId, PartitionState>,
     /// Partitions whose position may have to be sent.
     updated: BTreeSet<PartitionId>,
+    /// The partitions with a [`PartitionState::not_before`], by that time. They cost a request nothing until then.
+    delayed: BTreeSet<(Moment, PartitionId)>,
     /// Partitions to be removed from the session.
     forgotten: BTreeSet<PartitionId>,
     truncations: Vec<Truncation>,
@@ -77,6 +79,7 @@ impl FetchSessionHandler {
             in_flight: 0,
             slots: BTreeMap::new(),
             updated: BTreeSet::new(),
+            delayed: BTreeSet::new(),
             forgotten: BTreeSet::new(),
             truncations: Vec::new(),
         }
@@ -86,6 +89,7 @@ impl FetchSessionHandler {
     pub(super) fn reset(&mut self) {
         self.close();
         self.in_flight = 0;
+        self.delayed.clear();
         for slot in self.slots.values_mut() {
             slot.not_before = None;
         }
@@ -145,12 +149,21 @@ impl FetchSessionHandler {
         if slot.sent.is_some() {
             self.forgotten.insert(partition);
         }
+        self.set_delay(partition, None);
         self.slots.remove(&partition);
         self.updated.remove(&partition);
     }
 
     pub(super) fn replica(&self, partition: PartitionId) -> Option<Arc<Replica>> {
         self.slots.get(&partition).map(|slot| slot.replica.clone())
+    }
+
+    fn set_delay(&mut self, partition: PartitionId, not_before: Option<Moment>) {
+        let Some(slot) = self.slots.get_mut(&partition) else { return };
+        if let Some(previous) = std::mem::replace(&mut slot.not_before, not_before) {
+            self.delayed.remove(&(previous, partition));
+        }
+        self.delayed.extend(not_before.map(|moment| (moment, partition)));
     }
 
     /// True if no partition follows this leader.
@@ -165,15 +178,16 @@ impl FetchSessionHandler {
 
     /// True if a new position or a removal has to be sent now.
     pub(super) fn has_updates(&self, now: Moment) -> bool {
-        let is_new = |partition: &PartitionId| {
-            self.slots.get(partition).is_some_and(|slot| slot.is_new(self.leader, now))
-        };
-        !self.forgotten.is_empty() || self.updated.iter().any(is_new)
+        let is_new =
+            |partition: &PartitionId| self.slots.get(partition).is_some_and(|slot| slot.is_new(self.leader));
+        !self.forgotten.is_empty()
+            || self.next_retry().is_some_and(|moment| moment <= now)
+            || self.updated.iter().any(is_new)
     }
 
     /// The time of the first retry of a delayed partition.
     pub(super) fn next_retry(&self) -> Option<Moment> {
-        self.updated.iter().filter_map(|partition| self.slots.get(partition)?.not_before).min()
+        self.delayed.first().map(|(moment, _)| *moment)
     }
 
     /// Returns the next request: changed partitions, or all of them if it opens the session.
@@ -184,13 +198,14 @@ impl FetchSessionHandler {
         now: Moment,
     ) -> SentRequest {
         let mut requested = SentRequest { request: FetchRequest::default(), positions: Vec::new() };
+        while let Some(&(_, partition)) = self.delayed.first().filter(|(moment, _)| *moment <= now) {
+            self.set_delay(partition, None);
+            self.updated.insert(partition);
+        }
         for partition in std::mem::take(&mut self.updated) {
-            let Some(slot) = self.slots.get_mut(&partition) else { continue };
-            if slot.not_before.is_some_and(|moment| moment > now) {
-                self.updated.insert(partition);
+            let Some(slot) = self.slots.get_mut(&partition).filter(|slot| slot.not_before.is_none()) else {
                 continue;
-            }
-            slot.not_before = None;
+            };
             if slot.check_disk_full() {
                 // The leader sends nothing that would update this partition.
                 self.updated.insert(partition);
@@ -302,10 +317,12 @@ impl FetchSessionHandler {
                 if slot.failures > 0 {
                     tracing::info!("topic {topic}: fetch from node {} delayed: {reason}", self.leader);
                 }
-                slot.delay(&self.backoff, now);
+                let pause = self.backoff.after(slot.failures);
+                slot.failures = slot.failures.saturating_add(1);
                 if slot.sent.take().is_some() {
                     self.forgotten.insert(partition);
                 }
+                self.set_delay(partition, Some(now.plus(pause)));
             }
         }
         self.remove_if_moved(partition);
@@ -318,9 +335,8 @@ impl PartitionState {
         self.replica.position().filter(|position| position.leader == leader)
     }
 
-    fn is_new(&self, leader: NodeId, now: Moment) -> bool {
-        self.not_before.is_none_or(|moment| moment <= now)
-            && self.position(leader).is_some_and(|position| !self.is_sent(&position))
+    fn is_new(&self, leader: NodeId) -> bool {
+        self.not_before.is_none() && self.position(leader).is_some_and(|position| !self.is_sent(&position))
     }
 
     /// True if the leader has this position. The high watermark alone is not sent, because it comes from the leader.
@@ -336,11 +352,6 @@ impl PartitionState {
             (self.is_disk_full, self.must_resend) = (false, true);
         }
         self.is_disk_full
-    }
-
-    fn delay(&mut self, backoff: &Backoff, now: Moment) {
-        self.not_before = Some(now.plus(backoff.after(self.failures)));
-        self.failures = self.failures.saturating_add(1);
     }
 
     fn apply(&mut self, requested: &Position, fetched: &FetchedPartition) -> Result<(), String> {

@@ -222,3 +222,23 @@ async fn a_log_that_starts_inside_of_a_batch_is_truncated_on_another_thread() {
     assert!(matches!(results[..], [(_, Ok(()))]));
     assert_eq!((replica.progress().log_start, replica.progress().log_end), (Offset(1), Offset(2)));
 }
+
+#[tokio::test]
+async fn a_request_visits_neither_idle_nor_delayed_partitions() {
+    let replicas: Vec<_> = (0..100).map(|index| follower(index, LEADER)).collect();
+    let mut session = session(&replicas.iter().collect::<Vec<_>>());
+    let first = session.next_request(OWN, &LIMITS, NOW);
+    let errors = replicas[50..].iter().map(|replica| failed(replica, ErrorCode::UNKNOWN_LEADER_EPOCH));
+    session.handle_response(first.positions, response(9, errors.collect()), NOW).unwrap();
+    let second = session.next_request(OWN, &LIMITS, NOW);
+    session.handle_response(second.positions, response(9, vec![with_records(&replicas[0], 0)]), NOW).unwrap();
+    assert_eq!(session.updated.len(), 1);
+    assert_eq!(positions(&session.next_request(OWN, &LIMITS, NOW)), [(0, 1)]);
+
+    follow(&replicas[99], NodeId(3), 2);
+    session.update(replicas[99].clone());
+    let later = NOW.plus(Duration::from_secs(1));
+    assert!(!session.has_updates(NOW) && session.has_updates(later));
+    assert_eq!(session.next_request(OWN, &LIMITS, later).positions.len(), 49);
+    assert_eq!(session.next_retry(), None);
+}
