@@ -1,6 +1,9 @@
 //! Raises the process's limit of open files, which also limits connections.
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::{
+    io::fcntl_dupfd_cloexec,
+    process::{Resource, Rlimit, getrlimit, setrlimit},
+};
 use tracing::{info, warn};
 
 use super::exit::Failure;
@@ -17,6 +20,9 @@ const NODE_DESCRIPTORS: usize = 128;
 const LOG_DIR_DESCRIPTORS: usize = 16;
 /// Descriptors for each event loop.
 const THREAD_DESCRIPTORS: usize = 4;
+
+/// The descriptors for which the kernel's table has space from the start, at 8 bytes each.
+const TABLE_DESCRIPTORS: u64 = 32_768;
 
 /// Raises the soft limit of open files to the hard limit, as the JVM does.
 ///
@@ -45,7 +51,16 @@ pub(crate) fn raise_limit(config: &ServerConfig) -> Result<(), Failure> {
         ),
         descriptors => info!(target: LOGGER, descriptors, "limit of open files"),
     }
+    grow_table();
     Ok(())
+}
+
+/// Grows the kernel's table of descriptors, which never shrinks. In a process with threads, each doubling blocks the
+/// thread that opens a file or accepts a connection for an RCU grace period, tens of milliseconds.
+fn grow_table() {
+    let size = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX).min(TABLE_DESCRIPTORS);
+    // After an error the table grows on demand.
+    let _ = fcntl_dupfd_cloexec(std::io::stderr(), size as i32 - 1);
 }
 
 fn needed(log_dirs: usize, threads: usize) -> u64 {
