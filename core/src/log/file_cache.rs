@@ -1,5 +1,7 @@
 //! A cache of open files with a limit. A partition opens its files on first use; the least recently used are closed
 //! first.
+//!
+//! The cache of a node borrows descriptors from the share of connections, and returns one for each open connection.
 
 use std::{
     io,
@@ -15,8 +17,11 @@ use parking_lot::Mutex;
 use super::file_names::FileKind;
 use crate::{
     ids::Offset,
-    runtime::{DiskFile, is_out_of_descriptors},
+    runtime::{Descriptors, DiskFile, is_out_of_descriptors},
 };
+
+/// Limits the kernel's memory for open files under a very high limit of descriptors.
+const BORROWED_MAX: usize = 65_536;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct FileKey {
@@ -31,6 +36,8 @@ pub(super) struct FileKey {
 /// it. The limit covers the cached files and must leave descriptors for those in use.
 pub struct FileCache {
     budget: usize,
+    /// Further files that are cached while no connection is open.
+    borrowed_max: usize,
     next_log: AtomicU64,
     ring: Mutex<Ring>,
     /// Each [`PinnedFile`] has a reference.
@@ -44,6 +51,17 @@ pub(super) struct PinnedFile {
     _permit: Arc<()>,
 }
 
+/// The descriptor of a connection, which the cache may borrow again when this is dropped.
+pub(crate) struct ReservedDescriptor(Arc<FileCache>);
+
+impl Drop for ReservedDescriptor {
+    fn drop(&mut self) {
+        if let Some(connections) = &mut self.0.ring.lock().connections {
+            *connections -= 1;
+        }
+    }
+}
+
 /// The CLOCK algorithm: the hand skips files that were used since its last round and evicts the first that was not.
 #[derive(Default)]
 struct Ring {
@@ -51,6 +69,8 @@ struct Ring {
     places: HashMap<FileKey, usize>,
     free: Vec<usize>,
     hand: usize,
+    /// `None` before the first reservation: the cache borrows nothing from a server that does not count its connections.
+    connections: Option<usize>,
     /// Evicted files that were in use, for example by a response that its client has not read yet.
     in_use: HashMap<FileKey, Weak<dyn DiskFile>>,
 }
@@ -65,8 +85,15 @@ impl FileCache {
     /// Creates a cache of at most `budget` open files; at least one.
     #[must_use]
     pub fn new(budget: usize) -> Arc<Self> {
+        Self::sharing(Descriptors { files: budget, connections: 0 })
+    }
+
+    /// Creates the cache of a node. It never borrows the last quarter of the share of connections, because they are accepted
+    /// before they [reserve](Self::reserve_descriptor) their descriptors.
+    pub(crate) fn sharing(descriptors: Descriptors) -> Arc<Self> {
         Arc::new(Self {
-            budget: budget.max(1),
+            budget: descriptors.files.max(1),
+            borrowed_max: (descriptors.connections / 4 * 3).min(BORROWED_MAX),
             next_log: AtomicU64::new(1),
             ring: Mutex::default(),
             pins: Arc::default(),
@@ -77,6 +104,19 @@ impl FileCache {
     #[must_use]
     pub fn open_files(&self) -> usize {
         self.ring.lock().places.len()
+    }
+
+    /// Counts a connection, and closes a file if the cache has borrowed its descriptor.
+    pub(crate) fn reserve_descriptor(self: &Arc<Self>) -> ReservedDescriptor {
+        let mut ring = self.ring.lock();
+        *ring.connections.get_or_insert(0) += 1;
+        let evicted = (ring.places.len() > self.capacity(&ring)).then(|| ring.evict());
+        drop((ring, evicted)); // Closes the file outside the lock.
+        ReservedDescriptor(self.clone())
+    }
+
+    fn capacity(&self, ring: &Ring) -> usize {
+        self.budget + ring.connections.map_or(0, |connections| self.borrowed_max.saturating_sub(connections))
     }
 
     /// Returns a unique number for an open log. A recreated directory never gets a cached file of the deleted one.
@@ -101,12 +141,14 @@ impl FileCache {
             }
             opened => opened?,
         };
-        let evicted = self.ring.lock().insert(key, file.clone(), self.budget);
-        drop(evicted); // Closes the file outside the lock.
+        let mut ring = self.ring.lock();
+        let capacity = self.capacity(&ring);
+        let evicted = ring.insert(key, file.clone(), capacity);
+        drop((ring, evicted)); // Closes the file outside the lock.
         Ok(file)
     }
 
-    /// Keeps a file open; `None` if half as many are pinned as the cache holds.
+    /// Keeps a file open; `None` if half as many are pinned as the cache holds without borrowing.
     pub(super) fn pin(&self, file: Arc<dyn DiskFile>) -> Option<PinnedFile> {
         (Arc::strong_count(&self.pins) <= self.budget.div_ceil(2))
             .then(|| PinnedFile { file, _permit: self.pins.clone() })
@@ -119,9 +161,8 @@ impl FileCache {
     }
 
     /// Removes a file from the cache.
-    pub(super) fn remove(&self, key: FileKey) {
-        let taken = self.ring.lock().remove(key);
-        drop(taken);
+    pub(super) fn remove(&self, key: FileKey) -> Option<Arc<dyn DiskFile>> {
+        self.ring.lock().remove(key).map(|slot| slot.file)
     }
 }
 
@@ -244,6 +285,26 @@ mod tests {
         assert!((0..).zip(&in_use).all(|(base, file)| Arc::ptr_eq(file, &get(base))));
         file_cache.remove(key(0));
         assert!(!Arc::ptr_eq(&in_use[0], &get(0)));
+    }
+
+    #[test]
+    fn the_cache_borrows_the_descriptors_that_connections_do_not_use() {
+        let dir = tempfile::tempdir().unwrap();
+        let file_cache = FileCache::sharing(Descriptors::share(16));
+        let fill = || {
+            (0..20).for_each(|base| drop(file_cache.get(key(base), || open(dir.path(), base)).unwrap()));
+            file_cache.open_files()
+        };
+        assert_eq!(fill(), 4);
+        drop(file_cache.reserve_descriptor());
+        assert_eq!(fill(), 10);
+        let mut connections = Vec::new();
+        for files in [9, 8, 7, 6, 5, 4, 4, 4] {
+            connections.push(file_cache.reserve_descriptor());
+            assert_eq!((file_cache.open_files(), fill()), (files, files));
+        }
+        drop(connections);
+        assert_eq!(fill(), 10);
     }
 
     #[test]

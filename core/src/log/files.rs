@@ -119,6 +119,11 @@ impl Files {
         FileKind::SEGMENT.iter().for_each(|kind| self.close(base, *kind));
     }
 
+    /// Removes a file from the cache, and returns it.
+    pub(super) fn take_cached(&self, base: Offset, kind: FileKind) -> Option<Arc<dyn DiskFile>> {
+        self.file_cache.remove(self.key(base, kind))
+    }
+
     /// Removes a file from the cache.
     pub(super) fn close(&self, base: Offset, kind: FileKind) {
         self.file_cache.remove(self.key(base, kind));

@@ -230,6 +230,16 @@ async fn unsynced_segments_and_their_sync_hold_a_bounded_number_of_descriptors()
     assert_eq!(log.finish_sync(job), Offset(450));
 }
 
+#[tokio::test]
+async fn a_full_sync_leaves_the_file_cache_to_the_batches() {
+    for batches in [1, 8] {
+        let (_dir, mut log) = real(small());
+        fill(&mut log, batches, 1);
+        sync(&mut log, SyncScope::Full).await;
+        assert_eq!(log.files.file_cache.open_files(), 1);
+    }
+}
+
 #[test]
 fn a_failed_roll_leaves_no_segment_behind() {
     let (_dir, mut log) = real(small());

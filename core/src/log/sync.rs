@@ -37,7 +37,11 @@ impl UnsyncedFiles {
         match kind {
             _ if self.open.len() >= OPEN_FILES_MAX => self.closed.push(files.path(segment.base(), kind)),
             FileKind::Log => self.open.push(segment.file(files)?),
-            _ => self.open.push(files.open(segment.base(), kind)?),
+            // The indexes of thousands of logs would evict the files of their batches from the cache.
+            _ => match files.take_cached(segment.base(), kind) {
+                Some(file) => self.open.push(file),
+                None => self.closed.push(files.path(segment.base(), kind)),
+            },
         }
         Ok(())
     }

@@ -38,6 +38,8 @@ impl Serve for Arc<KafkaListener> {
         let listener = self.clone();
         Box::pin(async move {
             let KafkaListener { config, handlers, tasks, counter, .. } = &*listener;
+            // Closing a file may wait for a hanging disk, which the threads of a controller listener must not.
+            let _descriptor = listener.backend.is_none().then(|| handlers.broker().reserve_descriptor());
             let context = peer.context.get_or_init(|| Arc::new(ConnectionContext::new(config, peer.address)));
             let connection = tokio::select! { biased;
                 () = tasks.stopping() => None,

@@ -102,7 +102,12 @@ impl Storage {
         replicas: Arc<dyn Replicas>,
     ) -> Arc<Self> {
         let directories = opened.0.iter().map(|opened| opened.directory.clone()).collect();
-        let dirs = Arc::new(PartitionDirs::new(&node.runtime, directories, run.previous.clone()));
+        let dirs = Arc::new(PartitionDirs::new(
+            &node.runtime,
+            node.file_cache.clone(),
+            directories,
+            run.previous.clone(),
+        ));
         let log_cleaner = LogCleaner::new(&node.runtime);
         Arc::new(Self { log_cleaner, node, run, dirs, replicas, reconciled_losses: 0.into() })
     }

@@ -19,7 +19,7 @@ use crate::{
         read_topic_id, renamed_dir_name, wal::Replayed,
     },
     metadata::Image,
-    runtime::{Descriptors, Disk, Open, Runtime, is_path_error},
+    runtime::{Disk, Open, Runtime, is_path_error},
 };
 
 const LOGGER: &str = "quorate_core::broker::storage::partition_dirs";
@@ -58,8 +58,12 @@ pub(crate) enum Disposal {
 }
 
 impl PartitionDirs {
-    pub(crate) fn new(runtime: &Runtime, directories: Vec<Arc<LogDirectory>>, previous: PreviousRun) -> Self {
-        let file_cache = FileCache::new(Descriptors::share(runtime.disk.descriptors_max()).files);
+    pub(crate) fn new(
+        runtime: &Runtime,
+        file_cache: Arc<FileCache>,
+        directories: Vec<Arc<LogDirectory>>,
+        previous: PreviousRun,
+    ) -> Self {
         Self { previous, directories, runtime: runtime.clone(), file_cache }
     }
 

@@ -22,7 +22,8 @@ fn open(runtime: &Runtime, paths: &[impl AsRef<Path>], page_cache: PageCache) ->
     let open = |path: &Path| {
         LogDirectory::open(runtime, path, DirectoryId::default(), &previous, 0, Arc::default()).unwrap()
     };
-    PartitionDirs::new(runtime, paths.iter().map(|path| open(path.as_ref()).directory).collect(), previous)
+    let directories = paths.iter().map(|path| open(path.as_ref()).directory).collect();
+    PartitionDirs::new(runtime, FileCache::new(16), directories, previous)
 }
 
 fn partition(topic: u128, index: i32) -> PartitionId {
