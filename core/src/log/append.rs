@@ -91,6 +91,7 @@ impl Log {
         self.durability.appended(bytes);
         self.snapshot.appended(bytes);
         self.cache.appended(bytes, extent.last_offset.plus(1));
+        self.recent.copy_append(position, pieces);
         self.add_batches(batches, file, position)?;
         debug_assert_eq!(self.active().0.size(), position + extent.size);
         self.validate();

@@ -258,6 +258,7 @@ impl Log {
     /// Closes the files of a log that is about to be deleted, without a sync. An open file would keep its disk space for as
     /// long as the log is referenced, for example by an abandoned fetch session.
     pub fn close_files(&mut self) {
+        self.recent.free_copy();
         for segment in &mut self.segments {
             segment.close(&self.files);
             if let Some(unsynced) = &mut segment.unsynced {

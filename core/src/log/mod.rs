@@ -37,6 +37,7 @@ mod health;
 mod index;
 mod index_file;
 mod index_recovery;
+mod last_append;
 mod leader_epoch_cache;
 #[expect(clippy::module_inception, reason = "the file holds the module's main type")]
 mod log;

@@ -320,10 +320,14 @@ impl Log {
     fn region(&mut self, at: usize, position: u32, len: u32) -> Result<FileRegion, ReadError> {
         let range = position..position.saturating_add(len);
         let limit = self.segments.get(at + 1).map_or(self.end, super::segment::Segment::base);
+        let copied = self.recent.copied_region(position, len).filter(|_| at + 1 == self.segments.len());
         let Some(segment) = self.segments.get_mut(at) else {
             return Err(self.failure(io::Error::other("no such segment")).into());
         };
         let verified = segment.verify(&self.files, range, limit, &self.epochs);
+        if let (Ok(()), Some(region)) = (&verified, copied) {
+            return Ok(region);
+        }
         let file = verified.and_then(|()| Ok(segment.file(&self.files)?));
         let file = file.map_err(|error| self.handle_lookup_error(at, error))?;
         Ok(FileRegion { file, position: u64::from(position), length: len as usize })

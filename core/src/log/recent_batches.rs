@@ -1,35 +1,55 @@
 //! Positions of the newest batches. Reads near the log end need no index lookup.
 
-use crate::ids::Offset;
+use std::sync::Arc;
+
+use super::last_append::LastAppend;
+use crate::{ids::Offset, protocol::outgoing::FileRegion};
 
 /// Covers a few appends, the usual distance of followers and tailing consumers from the log end.
 const RECENT_MAX: usize = 16;
 
-/// Base offsets and positions of the newest batches in the active segment, oldest first.
+/// The newest batches in the active segment.
 #[derive(Debug, Default)]
-pub(super) struct RecentBatches(Vec<(Offset, u32)>);
+pub(super) struct RecentBatches {
+    /// Base offsets and positions, oldest first.
+    positions: Vec<(Offset, u32)>,
+    last_append: Option<Arc<LastAppend>>,
+}
 
 impl RecentBatches {
     pub(super) fn push(&mut self, base: Offset, position: u32) {
-        if self.0.len() == RECENT_MAX {
-            self.0.remove(0);
+        if self.positions.len() == RECENT_MAX {
+            self.positions.remove(0);
         }
-        self.0.push((base, position));
+        self.positions.push((base, position));
     }
 
     /// The position of the batch with this base offset.
     pub(super) fn position(&self, base: Offset) -> Option<u32> {
-        let at = self.0.binary_search_by_key(&base, |(known, _)| *known).ok()?;
-        self.0.get(at).map(|(_, position)| *position)
+        let at = self.positions.binary_search_by_key(&base, |(known, _)| *known).ok()?;
+        self.positions.get(at).map(|(_, position)| *position)
     }
 
     /// The position of the batch after the one at `position`, if both are known.
     pub(super) fn next_position(&self, position: u32) -> Option<u32> {
-        let above = self.0.partition_point(|(_, known)| *known <= position);
-        self.0.get(above).map(|(_, next)| *next)
+        let above = self.positions.partition_point(|(_, known)| *known <= position);
+        self.positions.get(above).map(|(_, next)| *next)
+    }
+
+    pub(super) fn copy_append(&mut self, position: u32, pieces: &[&[u8]]) {
+        self.last_append = LastAppend::copy(position, pieces);
+    }
+
+    /// Returns a region of the active segment, if it is in memory.
+    pub(super) fn copied_region(&self, position: u32, length: u32) -> Option<FileRegion> {
+        self.last_append.as_ref()?.region(position, length)
+    }
+
+    pub(super) fn free_copy(&mut self) {
+        self.last_append = None;
     }
 
     pub(super) fn clear(&mut self) {
-        self.0 = Vec::new();
+        *self = Self::default();
     }
 }

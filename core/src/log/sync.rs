@@ -254,6 +254,9 @@ impl Log {
             return self.synced_end();
         }
         let is_full = job.scope == SyncScope::Full;
+        if is_full {
+            self.recent.free_copy();
+        }
         for segment in &mut self.segments {
             if segment.unsynced.as_ref().is_some_and(|unsynced| job.point.covers(unsynced.write)) {
                 segment.unsynced = None;

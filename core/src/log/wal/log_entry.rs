@@ -1,6 +1,6 @@
 //! The part of a log in a group commit: its unsynced bytes become an entry of the WAL.
 
-use super::{WalEntries, WalNumber, format::Location};
+use super::{WalEntries, WalNumber, format::Location, writer::EARLY_WRITE_BACK_BYTES};
 use crate::{
     ids::Offset,
     log::{DiskFailure, Log, state::SyncPoint},
@@ -50,13 +50,15 @@ impl Log {
         let position = self.unsynced_position()?;
         let point = self.durability.sync_point(self.end);
         let is_new_dir = !self.is_dir_synced();
+        let end = self.active().0.size();
+        let starts_write_back = position / EARLY_WRITE_BACK_BYTES < end / EARLY_WRITE_BACK_BYTES;
+        let copied = self.recent.copied_region(position, end - position).filter(|_| !starts_write_back);
         let (active, files, _) = self.active();
         // The sync of the segment reports the error.
-        let file = active.file(files).ok()?;
+        let file = copied.map(|copied| copied.file).or_else(|| active.file(files).ok())?;
         active.wal_number = number;
         let is_pinned = active.unsynced.as_ref().is_none_or(|unsynced| unsynced.file.is_some());
-        let region =
-            FileRegion { file, position: u64::from(position), length: (active.size() - position) as usize };
+        let region = FileRegion { file, position: u64::from(position), length: (end - position) as usize };
         let base = active.base();
         let location = Location { epoch: self.wal.add_entry(number), base, position, end: self.end };
         Some(WalAppend { location, region, is_new_dir, is_pinned, point })

@@ -273,13 +273,16 @@ async fn replicated_topics_are_acknowledged_from_page_caches() {
 
 #[tokio::test(start_paused = true)]
 async fn a_removed_replica_has_no_open_files_although_a_fetch_session_keeps_it() {
-    let bench = Bench::new(DurabilityLevel::Replicated);
-    bench.leader().append_as_leader(&batch("a"), Acks::All).unwrap();
-    let request =
-        crate::log::ReadRequest { from: Offset(0), below: Offset(1), max_bytes: 0, at_least_one: true };
-    let region = bench.leader().with_log(|log, _| log.read(request).unwrap().region.unwrap());
-    bench.leader().mark_removed();
-    assert_eq!(Arc::strong_count(&region.file), 1);
+    // The small batch is read from memory.
+    for value in ["a", &"a".repeat(2000)] {
+        let bench = Bench::new(DurabilityLevel::Replicated);
+        bench.leader().append_as_leader(&batch(value), Acks::All).unwrap();
+        let request =
+            crate::log::ReadRequest { from: Offset(0), below: Offset(1), max_bytes: 0, at_least_one: true };
+        let region = bench.leader().with_log(|log, _| log.read(request).unwrap().region.unwrap());
+        bench.leader().mark_removed();
+        assert_eq!(Arc::strong_count(&region.file), 1);
+    }
 }
 
 #[tokio::test(start_paused = true)]
