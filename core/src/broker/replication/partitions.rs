@@ -16,7 +16,8 @@ use crate::{
     ids::{LogIndex, NodeId, PartitionId, TopicId},
     metadata::image::Partition,
     partition::{
-        first_records::FirstRecords, replica::Replica, traffic::TrafficCounts, work_queue::WorkQueue,
+        first_records::FirstRecords, outages::Outages, replica::Replica, traffic::TrafficCounts,
+        work_queue::WorkQueue,
     },
     runtime::{Moment, watch},
 };
@@ -32,6 +33,7 @@ pub struct Partitions {
     /// Replicas that the reconciler evicts if they are unwritten and unused.
     pub(crate) evictions: WorkQueue<Vec<PartitionId>>,
     pub(crate) first_records: Arc<FirstRecords>,
+    outages: Arc<Outages>,
     pub(crate) moves: Moves,
     /// Leader replicas with an AlterPartition request to send.
     pub(crate) alter_partition: Arc<WorkQueue<Arc<Replica>>>,
@@ -125,13 +127,17 @@ impl Partitions {
     /// Adds a replica and returns the one that it replaces.
     pub fn insert(&self, replica: Arc<Replica>) -> Option<Arc<Replica>> {
         let mut running = self.running.write();
+        replica.report_to(&self.outages);
         running.insert(replica.partition, replica).inspect(|replaced| self.keep_traffic(&running, replaced))
     }
 
     /// The replicas whose logs are damaged or not accessible. Waits for no disk.
     #[must_use]
     pub fn out_of_service(&self) -> Vec<Arc<Replica>> {
-        self.running.read().values().filter(|replica| replica.progress().is_out_of_service).cloned().collect()
+        self.outages.find(|| {
+            let running = self.running.read();
+            running.values().filter(|replica| replica.progress().is_out_of_service).cloned().collect()
+        })
     }
 
     /// Reads the metrics of all running replicas in one pass. Waits for no disk.

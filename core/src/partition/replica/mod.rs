@@ -24,7 +24,7 @@ mod truncate;
 mod waiters;
 
 use std::sync::{
-    Arc,
+    Arc, OnceLock,
     atomic::{AtomicBool, Ordering},
 };
 
@@ -64,6 +64,7 @@ use super::{
     first_records::FirstRecords,
     isr::{AlterPartition, AlterPartitionResult, FollowUp},
     leader::LeaderState,
+    outages::Outages,
     settings::Settings,
     traffic::Traffic,
     wakeups,
@@ -82,6 +83,7 @@ pub struct Replica {
     progress: watch::Sender<Progress>,
     waiters: Arc<Waiters>,
     fetch_watchers: FetchWatchers,
+    outages: OnceLock<Arc<Outages>>,
     /// Set from the request of a sync to its end, so that one sync runs at a time.
     is_syncing: AtomicBool,
     /// Set while a follower waits for the disk with its lock held, see [`Replica::lock_unless_truncating`].
@@ -225,6 +227,7 @@ impl Replica {
             progress,
             waiters: Arc::default(),
             fetch_watchers: FetchWatchers::default(),
+            outages: OnceLock::new(),
             is_syncing: AtomicBool::new(false),
             is_truncating: AtomicBool::new(false),
             in_alter_partition: AtomicBool::new(false),
@@ -255,6 +258,14 @@ impl Replica {
     #[must_use]
     pub fn settings(&self) -> Arc<Settings> {
         self.settings.load_full()
+    }
+
+    /// Records in `outages` whenever this replica is out of service, from now on.
+    pub(crate) fn report_to(&self, outages: &Arc<Outages>) {
+        let outages = self.outages.get_or_init(|| outages.clone());
+        if self.progress().is_out_of_service {
+            outages.record();
+        }
     }
 
     /// True if this replica takes no records for lack of disk space.
@@ -480,6 +491,12 @@ impl Replica {
         self.progress.send_if_modified(|before| {
             if before.has_first_records() != now.has_first_records() {
                 self.queues.first_records.set(self.partition, now.has_first_records());
+            }
+            if now.is_out_of_service
+                && !before.is_out_of_service
+                && let Some(outages) = self.outages.get()
+            {
+                outages.record();
             }
             if *before != now {
                 self.waiters.notify(before, &now);
