@@ -15,16 +15,26 @@ use crate::{protocol::outgoing::FileRegion, runtime::DiskFile};
 const BYTES_MAX: usize = 1280;
 
 /// Reads as the active segment does from `position` on.
-#[derive(Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct LastAppend {
     position: u64,
     bytes: Vec<u8>,
 }
 
 impl LastAppend {
-    pub(super) fn copy(position: u32, pieces: &[&[u8]]) -> Option<Arc<Self>> {
-        let is_small = pieces.iter().map(|piece| piece.len()).sum::<usize>() <= BYTES_MAX;
-        is_small.then(|| Arc::new(Self { position: position.into(), bytes: pieces.concat() }))
+    /// Copies a small append. It reuses the memory of `previous`, unless a reader still has that.
+    pub(super) fn copy(previous: Option<Arc<Self>>, position: u32, pieces: &[&[u8]]) -> Option<Arc<Self>> {
+        let length: usize = pieces.iter().map(|piece| piece.len()).sum();
+        if length > BYTES_MAX {
+            return None;
+        }
+        let mut shared = previous.unwrap_or_default();
+        let copy = Arc::make_mut(&mut shared);
+        copy.position = position.into();
+        copy.bytes.clear();
+        copy.bytes.reserve_exact(length);
+        pieces.iter().for_each(|piece| copy.bytes.extend_from_slice(piece));
+        Some(shared)
     }
 
     /// Returns a region of the active segment, if the copy has all of it.
@@ -107,6 +117,17 @@ mod tests {
         active.close(files);
         work(log);
         log.files.file_cache.open_files() > 0
+    }
+
+    #[test]
+    fn a_region_keeps_its_bytes_after_further_appends() {
+        let first = super::LastAppend::copy(None, 0, &[b"ab", b"c"]).unwrap();
+        let region = first.region(1, 2).unwrap();
+        let second = super::LastAppend::copy(Some(first), 3, &[b"def"]);
+        let third = super::LastAppend::copy(second, 6, &[b"g"]).unwrap();
+        assert_eq!(region.read().unwrap(), "bc");
+        assert_eq!(third.region(6, 1).unwrap().read().unwrap(), "g");
+        assert!(third.region(5, 1).is_none() && third.region(6, 2).is_none());
     }
 
     #[tokio::test]

@@ -37,7 +37,7 @@ impl RecentBatches {
     }
 
     pub(super) fn copy_append(&mut self, position: u32, pieces: &[&[u8]]) {
-        self.last_append = LastAppend::copy(position, pieces);
+        self.last_append = LastAppend::copy(self.last_append.take(), position, pieces);
     }
 
     /// Returns a region of the active segment, if it is in memory.
