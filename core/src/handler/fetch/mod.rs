@@ -11,6 +11,8 @@ mod fetch_test;
 mod model_test;
 #[cfg(test)]
 mod read_committed_test;
+#[cfg(test)]
+mod wait_test;
 
 use std::{sync::Arc, time::Duration};
 
@@ -225,7 +227,8 @@ impl Fetching {
                 () = self.session.get().changed() => {}
                 () = clock.sleep_until(self.deadline) => return,
             }
-            if self.read_enough() {
+            // A new timer fires at the next tick at the earliest, and a busy partition changes before that.
+            if self.read_enough() || clock.now() >= self.deadline {
                 return;
             }
         }
