@@ -10,7 +10,7 @@ use super::{
     Options, Violation,
     cluster::SimulatedCluster,
     invariants, machine_faults,
-    node::{SYNC_DELAY, name},
+    node::{name, reset_sync_delay},
     scenarios::replication_cut,
 };
 
@@ -190,7 +190,7 @@ pub(super) async fn heal(cluster: &mut SimulatedCluster) -> Result<(), Violation
     cluster.note("all faults are healed");
     for machine in cluster.machines.values() {
         machine.disk.heal();
-        machine.disk.set_sync_delay(SYNC_DELAY.0, SYNC_DELAY.1);
+        reset_sync_delay(&machine.disk, cluster.shared.seed);
         machine.reset_wall_clock();
     }
     for node in cluster.nodes() {

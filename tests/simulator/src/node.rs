@@ -56,7 +56,10 @@ pub(super) const METADATA: &str = "/data/metadata";
 pub(super) const WALL_MS: i64 = 1_790_000_000_000;
 
 /// Minimum and maximum duration of a sync without faults.
-pub(super) const SYNC_DELAY: (Duration, Duration) = (Duration::from_micros(200), Duration::from_millis(4));
+const SYNC_DELAY: (Duration, Duration) = (Duration::from_micros(200), Duration::from_millis(4));
+
+/// The same for a disk whose syncs a follower waits for. Timers round up, so half take no time and half a millisecond.
+const FAST_SYNC_DELAY: (Duration, Duration) = (Duration::ZERO, Duration::from_nanos(2));
 
 /// `transaction.max.timeout.ms`. It is longer than any faults delay the end of a transaction.
 pub(super) const TRANSACTION_AGE_MAX: Duration = Duration::from_secs(35);
@@ -273,9 +276,15 @@ fn new_disk(shared: &Shared, node: NodeId, folder: u64) -> SimulatedDisk {
     let number = u64::try_from(node.0).unwrap_or(0);
     let rng = Rng::seeded(shared.seed ^ (number << 32) ^ (folder << 24));
     let disk = SimulatedDisk::new(shared.clock.clone(), rng);
-    let (least, most) = SYNC_DELAY;
-    disk.set_sync_delay(least, most);
+    reset_sync_delay(&disk, shared.seed);
     disk
+}
+
+/// Gives a disk the speed that it has without faults.
+pub(super) fn reset_sync_delay(disk: &SimulatedDisk, seed: u64) {
+    // No other choice has this modulus, so fast disks meet all of them.
+    let (least, most) = if seed % 11 >= 9 { FAST_SYNC_DELAY } else { SYNC_DELAY };
+    disk.set_sync_delay(least, most);
 }
 
 fn directory(node: NodeId, folder: u64) -> DirectoryId {
