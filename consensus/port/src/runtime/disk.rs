@@ -456,9 +456,11 @@ impl DiskFile for RealFile {
     fn is_cached(&self, offset: u64, len: u64) -> bool {
         use rustix::io::{ReadWriteFlags, preadv2};
         let Some(len) = std::num::NonZeroU64::new(len) else { return true };
+        let Some(cached) = quorate_os::cached_pages(self.0.as_fd(), offset, len) else { return false };
+        // On kernels older than that call, `page_size` opens a file in `/proc`, and panics if it cannot.
         let (page, last) = (rustix::param::page_size() as u64, offset.saturating_add(len.get() - 1));
         // The count includes the pages of a read-ahead in progress, which reaches the last byte last.
-        quorate_os::cached_pages(self.0.as_fd(), offset, len) == Some(last / page - offset / page + 1)
+        cached == last / page - offset / page + 1
             && preadv2(&self.0, &mut [io::IoSliceMut::new(&mut [0])], last, ReadWriteFlags::NOWAIT) == Ok(1)
     }
 
