@@ -30,17 +30,17 @@ struct Budget {
 }
 
 const SMALL_PRODUCE: Budget =
-    Budget { request: "small produce", calls: 6, allocations: 20, allocated_kib: 16 };
+    Budget { request: "small produce", calls: 5, allocations: 20, allocated_kib: 16 };
 const BULK_PRODUCE: Budget =
     Budget { request: "bulk produce", calls: 7, allocations: 22, allocated_kib: 1300 };
 const WIDE_PRODUCE: Budget =
-    Budget { request: "wide produce", calls: 44, allocations: 84, allocated_kib: 120 };
+    Budget { request: "wide produce", calls: 24, allocations: 84, allocated_kib: 120 };
 /// Of all three nodes, with the three round trips of followers whose syncs are slow.
 const REPLICATED_PRODUCE: Budget =
-    Budget { request: "replicated produce", calls: 40, allocations: 280, allocated_kib: 110 };
-const SMALL_FETCH: Budget = Budget { request: "small fetch", calls: 3, allocations: 21, allocated_kib: 12 };
+    Budget { request: "replicated produce", calls: 35, allocations: 280, allocated_kib: 110 };
+const SMALL_FETCH: Budget = Budget { request: "small fetch", calls: 2, allocations: 21, allocated_kib: 12 };
 const BULK_FETCH: Budget = Budget { request: "bulk fetch", calls: 4, allocations: 21, allocated_kib: 48 };
-const WIDE_FETCH: Budget = Budget { request: "wide fetch", calls: 22, allocations: 160, allocated_kib: 120 };
+const WIDE_FETCH: Budget = Budget { request: "wide fetch", calls: 2, allocations: 160, allocated_kib: 120 };
 const OLD_FETCH: Budget = Budget { request: "old fetch", calls: 18, allocations: 30, allocated_kib: 24 };
 /// The same request on a system that does not report the content of its page cache.
 const PREFETCHED_FETCH: Budget =
