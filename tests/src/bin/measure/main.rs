@@ -19,6 +19,7 @@ mod single_node;
 mod soak;
 mod steps;
 mod storage;
+mod supervisor;
 mod transactions;
 
 use std::{
@@ -68,6 +69,9 @@ const STEPS: [(&str, fn()); 21] = [
 ];
 
 fn main() -> ExitCode {
+    if !supervisor::is_worker() {
+        return supervisor::run().expect("a second process with a directory in $TMPDIR");
+    }
     let Err(error) = steps::run(std::env::args().skip(1)) else { return ExitCode::SUCCESS };
     eprintln!("{error}");
     ExitCode::FAILURE
