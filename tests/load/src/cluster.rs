@@ -11,7 +11,9 @@ use anyhow::{Context as _, Result, ensure};
 use quorate_consensus::ids::{ProducerId, TopicId};
 use quorate_protocol::{
     bodies::{
-        BrokerId, CreateTopicsRequest, InitProducerIdRequest, ListOffsetsRequest, MetadataRequest,
+        BrokerId, CreatePartitionsRequest, CreateTopicsRequest, InitProducerIdRequest, ListOffsetsRequest,
+        MetadataRequest,
+        create_partitions_request::CreatePartitionsTopic,
         create_topics_request::{CreatableTopic, CreatableTopicConfig},
         list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
         metadata_request::MetadataRequestTopic,
@@ -29,6 +31,9 @@ use crate::{
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
+/// Kafka refuses a request that needs more than 10,000 metadata records. The topic and each config take one too.
+const NEW_PARTITIONS_MAX: usize = 9000;
+
 /// The special timestamps of ListOffsets.
 pub(crate) const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
@@ -37,6 +42,7 @@ pub(crate) struct Cluster<'a> {
     options: &'a Common,
     tls: Option<Arc<ClientConfig>>,
     deadline: Instant,
+    has_created_topic: bool,
     leaders: Vec<Leader>,
 }
 
@@ -64,12 +70,17 @@ impl<'a> Cluster<'a> {
     pub(crate) fn discover(options: &'a Common) -> Result<Self> {
         let tls = options.tls_ca.as_deref().map(tls::trusting).transpose().context("cannot read --tls-ca")?;
         let deadline = Instant::now() + options.setup_timeout;
-        let mut cluster = Self { options, tls, deadline, leaders: Vec::new() };
+        let mut cluster = Self { options, tls, deadline, has_created_topic: false, leaders: Vec::new() };
         let mut bootstrap = cluster.open(&options.address)?;
         if let Some(replicas) = options.replicas {
-            cluster
+            cluster.has_created_topic = cluster
                 .retry(|| cluster.create_topic(&mut bootstrap, replicas))
                 .context("cannot create the topic")?;
+        }
+        let mut count = NEW_PARTITIONS_MAX;
+        while cluster.has_created_topic && count < options.partitions {
+            count = options.partitions.min(count + NEW_PARTITIONS_MAX);
+            cluster.retry(|| cluster.grow_topic(&mut bootstrap, count)).context("cannot add partitions")?;
         }
         cluster.leaders =
             cluster.retry(|| cluster.find_leaders(&mut bootstrap)).context("the topic is not available")?;
@@ -121,10 +132,11 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    fn create_topic(&self, bootstrap: &mut Connection, replicas: i16) -> Result<()> {
+    /// Returns false if the topic exists.
+    fn create_topic(&self, bootstrap: &mut Connection, replicas: i16) -> Result<bool> {
         let mut topic = CreatableTopic::default()
             .with_name(topic_name(&self.options.topic))
-            .with_num_partitions(self.options.partitions.try_into()?)
+            .with_num_partitions(self.options.partitions.min(NEW_PARTITIONS_MAX).try_into()?)
             .with_replication_factor(replicas);
         for config in &self.options.config {
             let (key, value) = config.split_once('=').context("--config needs KEY=VALUE")?;
@@ -135,10 +147,23 @@ impl<'a> Cluster<'a> {
         let response = bootstrap.call(&CreateTopicsRequest::default().with_topics(vec![topic]), 7)?;
         let topic = response.topics.first().context("the response has no topic")?;
         match ErrorCode(topic.error_code) {
-            ErrorCode::TOPIC_ALREADY_EXISTS => Ok(()),
+            ErrorCode::TOPIC_ALREADY_EXISTS => Ok(false),
             code => check(code)
+                .map(|()| true)
                 .with_context(|| format!("{:?}", topic.error_message.as_deref().unwrap_or_default())),
         }
+    }
+
+    fn grow_topic(&self, bootstrap: &mut Connection, count: usize) -> Result<()> {
+        let topic = CreatePartitionsTopic::default()
+            .with_name(topic_name(&self.options.topic))
+            .with_count(count.try_into()?)
+            .with_assignments(None);
+        let request = CreatePartitionsRequest::default()
+            .with_topics(vec![topic])
+            .with_timeout_ms(self.options.setup_timeout.as_millis().try_into()?);
+        let result = bootstrap.call(&request, 3)?.results.pop().context("the response has no topic")?;
+        check(ErrorCode(result.error_code))
     }
 
     fn find_leaders(&self, bootstrap: &mut Connection) -> Result<Vec<Leader>> {
@@ -149,7 +174,11 @@ impl<'a> Cluster<'a> {
         let topic = metadata.topics.first().context("the response has no topic")?;
         check(ErrorCode(topic.error_code))?;
         let existing = topic.partitions.len();
-        ensure!(existing >= self.options.partitions, "it has only {existing} partitions");
+        // Added partitions reach the metadata of a broker later.
+        ensure!(
+            self.has_created_topic || existing >= self.options.partitions,
+            "it has only {existing} partitions"
+        );
         let mut leader_ids = vec![BrokerId(-1); self.options.partitions];
         for partition in &topic.partitions {
             if let Some(id) = leader_ids.get_mut(usize::try_from(partition.partition_index)?) {

@@ -175,8 +175,8 @@ impl Run {
                     let (found, expected) = (batch.base_sequence, sequence(self.delivered.passed_in(stream)));
                     ensure!(found == expected, "partition {partition} lost or repeated records: sequence {found} instead of {expected}");
                     let (count, sent) = (batch.count.try_into()?, self.streams.get(stream).map_or(0, |stream| stream.sent));
-ensure!(self.delivered.passed_in(stream) + count <= sent, "partition {partition} has records that were not sent");
-self.delivered.pass(stream, count, now);
+                    ensure!(self.delivered.passed_in(stream) + count <= sent, "partition {partition} has records that were not sent");
+                    self.delivered.pass(stream, count, now);
                 }
                 Ok(batch.next_offset())
             })?;
