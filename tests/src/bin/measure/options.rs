@@ -9,6 +9,8 @@ pub(crate) struct Options {
     pub(crate) is_smoke: bool,
     /// `--minutes=N`: the time after which the comparison starts no round, or the length of the soak.
     pub(crate) time: Option<Duration>,
+    /// `--warm-up=N`: the multiple of the usual time for which a new cluster runs its mixed load.
+    pub(crate) warm_up_factor: Option<u8>,
 }
 
 impl Options {
@@ -19,13 +21,18 @@ impl Options {
                 let minutes = minutes.parse::<u16>().ok().filter(|minutes| *minutes > 0);
                 let minutes = minutes.ok_or(format!("{arg:?}: expected a whole number from 1"))?;
                 options.time = Some(Duration::from_mins(minutes.into()));
+            } else if let Some(factor) = arg.strip_prefix("--warm-up=") {
+                // The clients of a longer load would exceed their timeout.
+                let factor = factor.parse::<u8>().ok().filter(|factor| (1..=10).contains(factor));
+                options.warm_up_factor =
+                    Some(factor.ok_or(format!("{arg:?}: expected a factor from 1 to 10"))?);
             } else if arg == "--smoke" {
                 options.is_smoke = true;
             } else if steps.contains(&arg.as_str()) {
                 options.steps.push(arg);
             } else {
                 return Err(format!(
-                    "unknown step {arg:?}; expected --smoke, --minutes=N or one of: {}",
+                    "unknown step {arg:?}; expected --smoke, --minutes=N, --warm-up=N or one of: {}",
                     steps.join(" ")
                 ));
             }

@@ -131,7 +131,9 @@ impl Schedule<'_> {
 
     fn take_turn(&self, workload: &Workload, phases: &[Phase], runner: &mut Runner, rounds: &mut Rounds) {
         let is_kafka = runner.contender.is_kafka();
-        let seconds = workload.setup.warm_up_seconds() * if is_kafka { 1.0 } else { QUORATE_WARM_UP_SHARE };
+        let seconds = workload.setup.warm_up_seconds()
+            * f64::from(self.options.warm_up_factor.unwrap_or(1))
+            * if is_kafka { 1.0 } else { QUORATE_WARM_UP_SHARE };
         self.check_time();
         runner.start(if self.options.is_smoke { seconds.min(0.1) } else { seconds });
         // Timeouts determine a failover, not compiled code.

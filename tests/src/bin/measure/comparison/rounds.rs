@@ -4,11 +4,17 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{contender::Contender, loads::SECONDS};
+use super::{
+    contender::Contender,
+    loads::{JIT, SECONDS},
+};
 use crate::{generator::Figures, median};
 
 /// A round that is better by this factor shows that the JVM still warms up.
 const IMPROVEMENT: f64 = 1.1;
+
+/// The cores that the compilers of warm JVMs use at most.
+const JIT_CORES_MAX: f64 = 0.2;
 
 /// The result of a workload.
 #[derive(Default, Serialize, Deserialize)]
@@ -37,6 +43,11 @@ pub(crate) fn advantage(figure: &str, value: f64, other: f64) -> f64 {
 
 fn best(figure: &str, values: impl IntoIterator<Item = f64>) -> Option<f64> {
     values.into_iter().reduce(|best, value| if advantage(figure, value, best) > 1.0 { value } else { best })
+}
+
+/// Returns true if the compilers took a notable part of the machine in this round.
+pub(crate) fn is_compiling(round: &Figures) -> bool {
+    round.get(JIT).zip(round.get(SECONDS)).is_some_and(|(jit, seconds)| jit / seconds > JIT_CORES_MAX)
 }
 
 impl Rounds {

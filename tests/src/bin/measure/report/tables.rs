@@ -7,7 +7,7 @@ use crate::{
     comparison::{
         contender::{self, Contender},
         loads::{JIT, SECONDS},
-        rounds::{Measurement, Rounds, advantage},
+        rounds::{Measurement, Rounds, advantage, is_compiling},
         workloads::{Goal, Row, Setup},
     },
     generator::{MEGABYTES, UNDELIVERED},
@@ -54,16 +54,18 @@ pub(crate) fn comparison(measured: &[Measured]) -> String {
 fn cell((workload, measurement): Measured, contender: Contender, figure: &str) -> String {
     let Some(rounds) = measurement.contenders.get(&contender) else { return ABSENT.to_owned() };
     let Some(value) = measurement.value(contender, figure) else { return "failed".to_owned() };
-    let is_lower_bound = rounds.warm_up.iter().chain(&rounds.measured).any(|round| {
-        round.get(figure) == Some(&value) && round.get(UNDELIVERED).is_some_and(|records| *records > 0.0)
-    });
+    let counted =
+        rounds.warm_up.iter().chain(&rounds.measured).find(|round| round.get(figure) == Some(&value));
+    let is_lower_bound =
+        counted.and_then(|round| round.get(UNDELIVERED)).is_some_and(|records| *records > 0.0);
     let is_improving =
         contender.is_kafka() && workload.setup != Setup::Failover && rounds.is_improving(figure);
     format!(
-        "{}{}{}",
+        "{}{}{}{}",
         if is_lower_bound { "≥ " } else { "" },
         number(value),
-        if is_improving { " †" } else { "" }
+        if is_improving { " †" } else { "" },
+        if counted.is_some_and(is_compiling) { " ‡" } else { "" }
     )
 }
 
@@ -208,6 +210,23 @@ mod tests {
             [0.351, 12.34, 520.4, 999.6, 1_234_567.0].map(number),
             ["0.35", "12.3", "520", "1,000", "1,234,567"]
         );
+    }
+
+    #[test]
+    fn a_best_round_beside_busy_compilers_is_marked() {
+        for (jit, expected) in [(0.2, "200"), (1.0, "200 ‡")] {
+            let round = [(MEGABYTES, 200.0), (JIT, jit), (SECONDS, 2.0)]
+                .map(|(name, value)| (name.to_owned(), value));
+            let rounds = Rounds { measured: vec![round.into(); 3], ..Rounds::default() };
+            let measurement = Measurement {
+                contenders: [(Contender::KafkaTuned, rounds)].into(),
+                ..Measurement::default()
+            };
+            assert_eq!(
+                cell((&workloads::all()[0], &measurement), Contender::KafkaTuned, MEGABYTES),
+                expected
+            );
+        }
     }
 
     #[test]
