@@ -7,7 +7,7 @@ pub(crate) struct Options {
     pub(crate) steps: Vec<String>,
     /// `--smoke`: tiny rounds, which test the benchmark itself and leave `docs` unchanged.
     pub(crate) is_smoke: bool,
-    /// `--minutes=N`: the time after which the comparison starts no round, or the length of the soak.
+    /// `--minutes=N`: the time after which the comparison starts no workload, or the length of the soak.
     pub(crate) time: Option<Duration>,
     /// `--warm-up=N`: the multiple of the usual time for which a new cluster runs its mixed load.
     pub(crate) warm_up_factor: Option<u8>,

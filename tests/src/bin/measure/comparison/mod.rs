@@ -134,7 +134,6 @@ impl Schedule<'_> {
         let seconds = workload.setup.warm_up_seconds()
             * f64::from(self.options.warm_up_factor.unwrap_or(1))
             * if is_kafka { 1.0 } else { QUORATE_WARM_UP_SHARE };
-        self.check_time();
         runner.start(if self.options.is_smoke { seconds.min(0.1) } else { seconds });
         // Timeouts determine a failover, not compiled code.
         let warms_up = is_kafka && workload.setup != Setup::Failover && !self.options.is_smoke;
@@ -163,7 +162,6 @@ impl Schedule<'_> {
     }
 
     fn round(&self, workload: &Workload, runner: &mut Runner, rounds: &Rounds) -> Figures {
-        self.check_time();
         let figures = runner.round(self.job(workload), rounds.measured.last().or(rounds.warm_up.last()));
         let names = workload.rows.iter().map(|row| row.figure).chain([SECONDS, JIT]);
         let shown: Vec<_> =
@@ -187,9 +185,5 @@ impl Schedule<'_> {
 
     fn is_over(&self) -> bool {
         self.options.time.is_some_and(|time| self.begun.elapsed() > time)
-    }
-
-    fn check_time(&self) {
-        assert!(!self.is_over(), "not the contender's fault: the run has reached its limit of --minutes");
     }
 }
