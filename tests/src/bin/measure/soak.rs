@@ -65,11 +65,12 @@ pub(crate) struct Trend {
 
 pub(crate) fn run(options: &Options) -> Soak {
     let (duration, probe_seconds) =
-        if options.is_smoke { (Duration::from_secs(8), 1) } else { (DURATION, 20) };
+        if options.is_smoke { (Duration::from_secs(8), 1) } else { (DURATION, 40) };
     let seconds = options.time.unwrap_or(duration).as_secs_f64();
     let mut cluster = Cluster::start_with(3, &Backend::Raftrs, CONFIGS);
     cluster.wait_ready();
-    let probe = format!("produce {TOPIC_ARGS} --seconds {probe_seconds} --max-bytes 3000000000");
+    // Retention starts after 2 GB. Most of the probe must follow, because deletions slow the disk.
+    let probe = format!("produce {TOPIC_ARGS} --seconds {probe_seconds} --max-bytes 6000000000");
     let maximum = generator::figures(&output(&mut generator::command(&probe, &cluster.bootstrap())))[RECORDS];
     let mut soak =
         Soak { machine: machine::describe(), records_per_second: (maximum / 2.0).round(), ..Soak::default() };
