@@ -21,6 +21,7 @@ const BUSY_CORES_MAX: f64 = 0.15;
 const BUSY_SAMPLE_TIME: Duration = Duration::from_secs(2);
 const QUIET_SAMPLE_TIME: Duration = Duration::from_millis(40);
 const QUIET_DISK_TIMEOUT: Duration = Duration::from_secs(2);
+const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
 
 /// The seconds of all cores since the start of the machine.
 #[derive(Clone, Copy)]
@@ -68,6 +69,16 @@ pub(crate) fn check_idle() -> Result<(), String> {
         MachineCpu::now().check_idle_since(before, BUSY_SAMPLE_TIME)
     };
     sample().or_else(|_| sample()).or_else(|_| sample())
+}
+
+/// Refuses a directory in memory, as `/tmp` is in many distributions.
+pub(crate) fn check_on_disk(directory: &Path) -> Result<(), String> {
+    if rustix::fs::statfs(directory).is_ok_and(|file_system| file_system.f_type == TMPFS_MAGIC) {
+        return Err(
+            "the logs would be on a tmpfs, where an fsync does nothing: set TMPDIR=/var/tmp".to_owned()
+        );
+    }
+    Ok(())
 }
 
 /// The CPU times of some processes at one moment.
@@ -192,6 +203,11 @@ fn tick_seconds() -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_directory_in_memory_is_refused() {
+        assert!(check_on_disk(Path::new("/dev/shm")).is_err());
+    }
 
     #[test]
     fn every_state_but_idle_makes_the_machine_busy() {

@@ -20,6 +20,7 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Box<dyn Erro
     let mut report =
         Report::open(options.is_smoke).map_err(|error| format!("cannot read results.json: {error}"))?;
     if !options.is_smoke && options.steps != ["render"] {
+        machine::check_on_disk(&std::env::temp_dir())?;
         machine::check_idle()?;
     }
     machine::raise_open_files();
