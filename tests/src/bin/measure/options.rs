@@ -22,7 +22,7 @@ impl Options {
                 let minutes = minutes.ok_or(format!("{arg:?}: expected a whole number from 1"))?;
                 options.time = Some(Duration::from_mins(minutes.into()));
             } else if let Some(factor) = arg.strip_prefix("--warm-up=") {
-                // The clients of a longer load would exceed their timeout.
+                // The limit bounds the disk space of that load.
                 let factor = factor.parse::<u8>().ok().filter(|factor| (1..=10).contains(factor));
                 options.warm_up_factor =
                     Some(factor.ok_or(format!("{arg:?}: expected a factor from 1 to 10"))?);

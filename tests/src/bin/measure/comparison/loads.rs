@@ -25,7 +25,7 @@ pub(crate) const SECONDS: &str = "seconds";
 pub(crate) const JIT: &str = "jit_cpu_seconds";
 
 /// Above the generator's own timeouts, whose messages are more precise.
-const CLIENT_TIMEOUT: Duration = Duration::from_secs(90);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(330);
 /// The batches of 1 MB that fill a topic for its readers.
 const FILL: Load = Load::Frames { record_bytes: 1000 };
 
@@ -134,7 +134,7 @@ impl Job {
             target,
             &format!(
                 "quorate-load latency --partitions {partitions} --replicas {replicas} --rate {rate} \
-                 --seconds 0.05 --timeout 25"
+                 --seconds 0.05 --setup-timeout 240 --timeout 60"
             ),
         );
     }
