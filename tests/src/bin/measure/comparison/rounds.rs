@@ -55,11 +55,13 @@ impl Rounds {
         self.warm_up.iter().chain(&self.measured).filter_map(|round| round.get(figure).copied()).collect()
     }
 
-    /// Returns true after `floor_seconds` of load, if the last round is less than 10 % better than the one before.
+    /// Returns true after `floor_seconds` of load, if the last round is less than 10 % better than the one before, and the
+    /// compilers rest. While they take the cores, rounds are equally slow.
     pub(super) fn is_warm(&self, figure: &str, floor_seconds: f64) -> bool {
         let [.., before, last] = self.values(figure)[..] else { return false };
         self.values(SECONDS).iter().sum::<f64>() >= floor_seconds
             && advantage(figure, last, before) < IMPROVEMENT
+            && !self.warm_up.last().is_some_and(is_compiling)
     }
 
     /// Returns true if one of the last two rounds is 10 % better than all before them. This catches a warm-up that one slow
@@ -127,6 +129,14 @@ mod tests {
         assert!(rounds(&[50.0, 100.0, 109.0]).is_warm(MEGABYTES, 0.0));
         assert!(!rounds(&[100.0, 80.0]).is_warm(P99, 0.0));
         assert!(rounds(&[100.0, 120.0]).is_warm(P99, 0.0));
+    }
+
+    #[test]
+    fn the_warm_up_lasts_while_the_compilers_work() {
+        for (jit, is_warm) in [(0.9, false), (0.1, true)] {
+            let warm_up = vec![named([(MEGABYTES, 100.0), (SECONDS, 1.0), (JIT, jit)]); 2];
+            assert_eq!(Rounds { warm_up, ..Rounds::default() }.is_warm(MEGABYTES, 0.0), is_warm);
+        }
     }
 
     #[test]

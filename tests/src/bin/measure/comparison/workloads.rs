@@ -158,7 +158,7 @@ impl Setup {
     pub(super) fn warm_up_seconds(self) -> f64 {
         match self {
             Self::OneNode => 30.0,
-            Self::ThreeNodes => 100.0,
+            Self::ThreeNodes => 200.0,
             Self::Failover => 0.0,
         }
     }
