@@ -18,7 +18,7 @@ use crate::{
 };
 
 pub(super) const CPU: &str = "broker_cpu_seconds_per_gigabyte";
-pub(super) const MEMORY: &str = "peak_memory_mib";
+pub(crate) const MEMORY: &str = "peak_memory_mib";
 pub(super) const COMMITS: &str = "commits_per_second";
 pub(super) const GAP: &str = "gap_ms";
 pub(crate) const SECONDS: &str = "seconds";

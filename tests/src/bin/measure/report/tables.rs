@@ -6,7 +6,7 @@ use super::Measured;
 use crate::{
     comparison::{
         contender::{self, Contender},
-        loads::{JIT, SECONDS},
+        loads::{JIT, MEMORY, SECONDS},
         rounds::{Measurement, Rounds, advantage, is_compiling},
         workloads::{Goal, Row, Setup},
     },
@@ -65,7 +65,7 @@ fn cell((workload, measurement): Measured, contender: Contender, figure: &str) -
         if is_lower_bound { "≥ " } else { "" },
         number(value),
         if is_improving { " †" } else { "" },
-        if counted.is_some_and(is_compiling) { " ‡" } else { "" }
+        if figure != MEMORY && counted.is_some_and(is_compiling) { " ‡" } else { "" }
     )
 }
 
