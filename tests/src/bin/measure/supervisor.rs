@@ -28,6 +28,7 @@ pub(crate) fn is_worker() -> bool {
 pub(crate) async fn run() -> io::Result<ExitCode> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
+    let mut quit = signal(SignalKind::quit())?;
     let mut hangup = signal(SignalKind::hangup())?;
     // A run under `nohup` outlasts its terminal.
     let has_terminal = io::stdout().is_terminal();
@@ -36,6 +37,7 @@ pub(crate) async fn run() -> io::Result<ExitCode> {
             biased;
             _ = interrupt.recv() => {}
             _ = terminate.recv() => {}
+            _ = quit.recv() => {}
             _ = hangup.recv(), if has_terminal => {}
         }
     };
