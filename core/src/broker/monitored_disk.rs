@@ -15,8 +15,8 @@ use std::{
 use async_trait::async_trait;
 
 use crate::{
-    log::{CallKind, DiskHealth},
-    runtime::{Disk, DiskFile, ErrorClass, Open},
+    log::{CallKind, DiskHealth, FileCache},
+    runtime::{Descriptors, Disk, DiskFile, ErrorClass, Open, is_out_of_descriptors},
 };
 
 /// The suffix of a segment that is being deleted.
@@ -36,6 +36,8 @@ pub(crate) struct MonitoredDisk {
     inner: Arc<dyn Disk>,
     /// The longest path first, so that a directory inside of another one has its own calls.
     directories: Vec<(PathBuf, Arc<DiskHealth>)>,
+    /// Gives up its descriptors when any call lacks one, so that the retry of that call succeeds.
+    pub(super) file_cache: Arc<FileCache>,
 }
 
 impl MonitoredDisk {
@@ -43,7 +45,12 @@ impl MonitoredDisk {
         let mut paths: Vec<&PathBuf> = directories.into_iter().collect();
         paths.sort_by_key(|path| (std::cmp::Reverse(path.components().count()), *path));
         paths.dedup();
-        Self { inner, directories: paths.into_iter().map(|path| (path.clone(), Arc::default())).collect() }
+        let file_cache = FileCache::sharing(Descriptors::share(inner.descriptors_max()));
+        Self {
+            inner,
+            file_cache,
+            directories: paths.into_iter().map(|path| (path.clone(), Arc::default())).collect(),
+        }
     }
 
     /// The monitored directories.
@@ -71,6 +78,9 @@ impl MonitoredDisk {
     }
 
     fn record<T>(&self, path: &Path, result: io::Result<T>) -> io::Result<T> {
+        if result.as_ref().is_err_and(is_out_of_descriptors) {
+            self.file_cache.clear();
+        }
         if let Err(error) = &result
             && let Some(health) = self.health_of(path)
         {

@@ -21,7 +21,6 @@ use super::{
 };
 use crate::{
     ids::{BrokerEpoch, Epoch, LogIndex, NodeId},
-    log::FileCache,
     metadata::{
         Image,
         configs::{TypedKey, Value, Values, broker_key, broker_setting},
@@ -30,7 +29,7 @@ use crate::{
     },
     partition::durable_metadata::DurableMetadata,
     protocol::apis::ApiKey,
-    runtime::{Descriptors, Elapsed, Moment, Runtime, watch},
+    runtime::{Elapsed, Moment, Runtime, watch},
     security::{
         Principal,
         authorizer::Caller,
@@ -61,7 +60,6 @@ pub struct NodeContext {
     pub(super) controller_location: watch::Sender<ControllerLocation>,
     /// The disk of `runtime`.
     pub(super) disk: Arc<MonitoredDisk>,
-    pub(super) file_cache: Arc<FileCache>,
     pub(super) hanging_disk: watch::Sender<Option<PathBuf>>,
     pub(super) fatal: watch::Sender<Option<String>>,
 }
@@ -146,7 +144,6 @@ impl NodeContext {
             config,
             security,
             incarnation: runtime.rng.uuid(),
-            file_cache: FileCache::sharing(Descriptors::share(runtime.disk.descriptors_max())),
             runtime,
             image: PublishedImage::default(),
             has_caught_up: watch::Sender::default(),
@@ -166,7 +163,7 @@ impl NodeContext {
     /// Takes the descriptor of an accepted connection from the cache of open files, until the result is dropped.
     #[must_use]
     pub fn reserve_descriptor(&self) -> impl Send + use<> {
-        self.file_cache.reserve_descriptor()
+        self.disk.file_cache.reserve_descriptor()
     }
 
     /// The current metadata image, for a short read. Use [`Self::image_arc`] to hold it across an await.

@@ -155,7 +155,7 @@ impl FileCache {
     }
 
     /// Removes all files from the cache. Files in use are closed by their last user.
-    fn clear(&self) {
+    pub(crate) fn clear(&self) {
         let all = self.ring.lock().take();
         drop(all);
     }

@@ -104,7 +104,7 @@ impl Storage {
         let directories = opened.0.iter().map(|opened| opened.directory.clone()).collect();
         let dirs = Arc::new(PartitionDirs::new(
             &node.runtime,
-            node.file_cache.clone(),
+            node.disk.file_cache.clone(),
             directories,
             run.previous.clone(),
         ));
