@@ -71,6 +71,7 @@ mod tests {
     }
 
     #[test]
+    #[expect(clippy::disallowed_methods, reason = "a filter lasts as long as its thread")]
     fn a_filter_that_kills_makes_the_call_unavailable() {
         let filtered = std::thread::spawn(|| {
             set_filter(libc::SECCOMP_RET_ALLOW);
