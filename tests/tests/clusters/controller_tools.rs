@@ -57,6 +57,7 @@ fn a_killed_voter_of_an_idle_log_is_not_described_as_caught_up() {
 #[test]
 fn a_log_level_changes_without_a_restart() {
     let mut cluster = Cluster::start(1, &Backend::Raftrs);
+    cluster.wait_ready();
     let mut is_logged_after = |change: &str, topic: &str| {
         let arguments =
             format!("--bootstrap-server {} --broker-logger 1 --alter {change}", cluster.bootstrap());

@@ -46,6 +46,7 @@ const RETRIABLE: [ErrorCode; 8] = [
 #[test]
 fn invalid_and_delayed_requests_change_nothing() {
     let mut cluster = Cluster::start_with(3, &Backend::Raftrs, "transaction.state.log.num.partitions=1\n");
+    cluster.wait_ready();
     invalid_batches(&Producer::start(&cluster, "invalid"));
     delayed_requests(&Producer::start(&cluster, "delayed"));
     older_clients(&Producer::start(&cluster, "older"));
