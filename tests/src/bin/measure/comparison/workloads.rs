@@ -105,7 +105,7 @@ fn one_node() -> Vec<Workload> {
 
 fn three_nodes() -> Vec<Workload> {
     let nodes = Setup::ThreeNodes;
-    let bulk = |load| Job { bytes: 150_000_000, ..Job::new(load, 6) };
+    let bulk = |load| Job { bytes: 300_000_000, ..Job::new(load, 6) };
     let steady = |rate, record_bytes, partitions| Job {
         seconds: 2.0,
         ..Job::new(Load::Steady { rate, record_bytes }, partitions)
