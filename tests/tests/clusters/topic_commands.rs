@@ -1,4 +1,4 @@
-//! `quorate topic create` and `quorate topic delete` if a response is lost.
+//! The changes of `quorate topic`, also if a response is lost.
 
 use std::{
     io::{self, Read as _, Write as _},
@@ -81,4 +81,46 @@ fn a_retry_does_not_delete_a_topic_that_was_created_again() {
     let deleted = run_losing(&cluster, "topic delete orders", (ApiKey::DELETE_TOPICS, 1), create);
     assert_eq!(deleted.stdout, "deleted topic 'orders'\n", "{deleted:?}");
     assert_eq!(quorate(&["topic", "list", "-b", &bootstrap], "").stdout, "orders\n");
+}
+
+#[test]
+fn a_retry_reports_partitions_as_added_only_if_they_are_new() {
+    let cluster = cluster();
+    cluster.create_topic("orders", 1, 1);
+    // The first request only validates.
+    let more =
+        run_losing(&cluster, "topic alter orders --partitions 3", (ApiKey::CREATE_PARTITIONS, 2), || ());
+    assert_eq!(more.stdout, "topic 'orders' has 3 partitions\n", "{more:?}");
+    let fewer =
+        run_losing(&cluster, "topic alter orders --partitions 2", (ApiKey::CREATE_PARTITIONS, 1), || ());
+    assert!(!fewer.ok && fewer.stderr.contains("2 would not be an increase"), "{fewer:?}");
+}
+
+#[test]
+fn configs_are_altered_together_and_listed_with_their_sources() {
+    let cluster = cluster();
+    // A command that retried would be killed before it prints its error.
+    let run =
+        |line: &str| cluster.quorate(&Vec::from_iter(format!("topic {line} --timeout 600").split(' ')), "");
+    assert!(run("create t --partitions 1 --config retention.bytes=5").ok);
+    let altered = run("alter t --config cleanup.policy=compact,delete --delete-config retention.bytes");
+    assert_eq!(altered.stdout, "altered 2 configs of topic 't'\n", "{altered:?}");
+    for (line, problem) in [
+        ("alter t", "required arguments"),
+        ("alter t --config retention.ms", "--config 'retention.ms' is not key=value"),
+        ("alter t --partitions 2 --config retention.bytes=7 --config retention.ms=soon", "soon"),
+        ("alter none --config retention.ms=1", "unknown topic 'none'"),
+        ("alter none --partitions 2", "unknown topic 'none'"),
+        ("configs none", "unknown topic 'none'"),
+    ] {
+        let output = run(line);
+        assert!(!output.ok && output.stderr.contains(problem), "{line}: {output:?}");
+    }
+    assert!(run("describe t").stdout.contains(" 1 partition "));
+    let listed = Vec::from_iter(run("configs t").stdout.split_whitespace()).join(" ");
+    assert!(
+        listed.starts_with("KEY VALUE SOURCE BROKER KEY cleanup.policy compact,delete topic "),
+        "{listed}"
+    );
+    assert!(listed.contains(" retention.bytes -1 default log.retention.bytes "), "{listed}");
 }

@@ -47,6 +47,12 @@ impl<'a> Access<'a> {
             C::Topic(TopicCommand::Describe(args)) => {
                 Self::to(&args.cluster).on("Describe", Topic, &args.topics)
             }
+            C::Topic(TopicCommand::Configs { topic, cluster }) => {
+                Self::to(cluster).on("Describe,DescribeConfigs", Topic, [topic])
+            }
+            C::Topic(TopicCommand::Alter(args)) => Self::to(&args.cluster)
+                .on("AlterConfigs", Topic, args.changes_configs().then_some(&args.topic))
+                .on("Alter", Topic, args.partitions.and(Some(&args.topic))),
             C::Topic(TopicCommand::Delete(args)) => {
                 Self::to(&args.cluster).on("Delete", Topic, [&args.topic])
             }

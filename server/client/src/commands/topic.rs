@@ -1,15 +1,15 @@
-//! `quorate topic`: creates, lists, describes and deletes topics.
+//! `quorate topic`: creates, lists, describes, alters and deletes topics.
 
-use quorate_protocol::{
-    bodies::{create_topics_request, text, topic_name},
-    errors::ErrorCode,
-};
+use quorate_protocol::errors::ErrorCode;
 
-use super::args::{TopicCommand, TopicCreateArgs, TopicDescribeArgs};
+use super::args::{TopicAlterArgs, TopicCommand, TopicCreateArgs, TopicDescribeArgs};
 use crate::{
     cluster::{ClusterClient, TopicDescription},
     reassign::adding_replicas,
-    terminal::{plural::plural, table::list},
+    terminal::{
+        plural::plural,
+        table::{list, table},
+    },
     topics,
 };
 
@@ -33,22 +33,14 @@ pub(crate) async fn run(command: &TopicCommand, mut cluster: ClusterClient) -> R
             Ok(())
         }
         TopicCommand::Describe(args) => describe(args, cluster).await,
+        TopicCommand::Configs { topic, .. } => list_configs(topic, cluster).await,
+        TopicCommand::Alter(args) => alter(args, cluster).await,
     }
 }
 
 async fn create(args: &TopicCreateArgs, mut cluster: ClusterClient) -> Result<(), String> {
-    let mut configs = Vec::new();
-    for assignment in &args.configs {
-        let (key, value) =
-            assignment.split_once('=').ok_or_else(|| format!("--config '{assignment}' is not key=value"))?;
-        let config = create_topics_request::CreatableTopicConfig::default();
-        configs.push(config.with_name(text(key)).with_value(Some(text(value))));
-    }
-    let topic = create_topics_request::CreatableTopic::default()
-        .with_name(topic_name(args.topic.clone()))
-        .with_num_partitions(args.partitions.unwrap_or(-1))
-        .with_replication_factor(args.replication_factor.unwrap_or(-1))
-        .with_configs(configs);
+    let configs = parse_configs(&args.configs)?;
+    let topic = topics::new_topic(&args.topic, args.partitions, args.replication_factor, &configs);
     let subject = format!("topic '{}'", args.topic);
     match topics::create(&mut cluster, topic).await? {
         Some((partitions, replication)) => {
@@ -57,6 +49,38 @@ async fn create(args: &TopicCreateArgs, mut cluster: ClusterClient) -> Result<()
         }
         None => outputln!("created {subject}"),
     }
+    Ok(())
+}
+
+/// Begins with the configs, because new partitions cannot be removed if those are rejected.
+async fn alter(args: &TopicAlterArgs, mut cluster: ClusterClient) -> Result<(), String> {
+    if args.changes_configs() {
+        let set = parse_configs(&args.configs)?.into_iter().map(|(key, value)| (key, Some(value)));
+        let changes = Vec::from_iter(set.chain(args.deleted_configs.iter().map(|key| (key.as_str(), None))));
+        topics::alter_configs(&mut cluster, &args.topic, &changes).await?;
+        outputln!("altered {} of topic '{}'", plural(changes.len(), "config"), args.topic);
+    }
+    if let Some(total) = args.partitions {
+        topics::add_partitions(&mut cluster, &args.topic, total).await?;
+        outputln!("topic '{}' has {total} partitions", args.topic);
+    }
+    Ok(())
+}
+
+fn parse_configs(assignments: &[String]) -> Result<Vec<(&str, &str)>, String> {
+    assignments
+        .iter()
+        .map(|one| topics::parse_config(one).map_err(|problem| format!("--config {problem}")))
+        .collect()
+}
+
+async fn list_configs(topic: &str, mut cluster: ClusterClient) -> Result<(), String> {
+    let configs = cluster.retry(async |cluster| topics::describe_configs(cluster, topic).await).await?;
+    let rows = configs.into_iter().map(|config| {
+        let source = config.source().to_owned();
+        [config.key, config.value, source, config.broker_key.unwrap_or_default()]
+    });
+    output!("{}", table(["KEY", "VALUE", "SOURCE", "BROKER KEY"], &Vec::from_iter(rows)));
     Ok(())
 }
 

@@ -16,6 +16,8 @@ fn the_commands_in_a_denial_are_enough_to_succeed() {
     let commands = [
         "topic create t",
         "topic describe t",
+        "topic configs t",
+        "topic alter t --partitions 7 --config retention.ms=-1",
         "produce t --value v",
         "consume t --group='-it'\\''s $(exit 1)'",
         "group reset-offsets g --topic t --to-earliest --execute",

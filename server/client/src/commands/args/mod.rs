@@ -7,6 +7,7 @@ mod group;
 mod names;
 mod quota;
 mod reassign;
+mod topic;
 mod transaction;
 mod user;
 
@@ -25,6 +26,7 @@ pub use self::{
     },
     quota::{EntityArgs, QuotaCommand},
     reassign::{BrokerCommand, ReassignArgs, RebalanceArgs},
+    topic::{TopicAlterArgs, TopicCommand, TopicCreateArgs, TopicDeleteArgs, TopicDescribeArgs},
     transaction::{TransactionArgs, TransactionCommand},
     user::{PasswordArgs, UserCommand},
 };
@@ -32,7 +34,7 @@ use crate::offsets::Isolation;
 
 #[derive(Debug, Subcommand)]
 pub enum ClientCommand {
-    /// Create, list, describe and delete topics.
+    /// Create, list, describe, alter and delete topics.
     #[command(subcommand)]
     Topic(TopicCommand),
     /// Write records: one for each line of standard input, or the one of --value.
@@ -120,51 +122,6 @@ impl DoctorArgs {
         let bootstrap_server = self.broker.as_ref().map(Endpoint::to_string);
         ClusterArgs { bootstrap_server, timeout: self.timeout, config: self.config.clone() }
     }
-}
-
-#[derive(Debug, Subcommand)]
-pub enum TopicCommand {
-    /// Create a topic.
-    Create(TopicCreateArgs),
-    /// List all topics.
-    List(ClusterArgs),
-    /// Describe topics: partitions, leaders, replicas and ISR.
-    Describe(TopicDescribeArgs),
-    /// Delete a topic with all its records.
-    Delete(TopicDeleteArgs),
-}
-
-#[derive(Args, Debug)]
-pub struct TopicDeleteArgs {
-    /// The name of the topic
-    pub(crate) topic: String,
-    #[command(flatten)]
-    pub(crate) cluster: ClusterArgs,
-}
-
-#[derive(Args, Debug)]
-pub struct TopicCreateArgs {
-    /// The name of the topic
-    pub(crate) topic: String,
-    /// The number of partitions [default: num.partitions]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
-    pub(crate) partitions: Option<i32>,
-    /// The number of replicas of each partition [default: default.replication.factor]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
-    pub(crate) replication_factor: Option<i16>,
-    /// A topic config; may be repeated
-    #[arg(long = "config", value_name = "KEY=VALUE")]
-    pub(crate) configs: Vec<String>,
-    #[command(flatten)]
-    pub(crate) cluster: ClusterArgs,
-}
-
-#[derive(Args, Debug)]
-pub struct TopicDescribeArgs {
-    /// The topics [default: all]
-    pub(crate) topics: Vec<String>,
-    #[command(flatten)]
-    pub(crate) cluster: ClusterArgs,
 }
 
 #[derive(Args, Debug)]

@@ -1,14 +1,34 @@
-//! Creates and deletes topics. [`ClusterClient::topics`] describes them.
+//! Creates topics, adds partitions to them, and deletes them.
 
 use quorate_protocol::{
     bodies::{
-        CreateTopicsRequest, DeleteTopicsRequest, create_topics_request::CreatableTopic,
+        CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, DeleteTopicsRequest,
+        create_partitions_request::CreatePartitionsTopic,
+        create_topics_request::{CreatableTopic, CreatableTopicConfig},
         delete_topics_request::DeleteTopicState,
+        text, topic_name,
     },
     errors::ErrorCode,
 };
 
 use crate::cluster::{AttemptError, CONTROLLER_TIMEOUT_MS, Change, ClusterClient};
+
+/// A topic for [`create`]. `None` stands for the default of the cluster.
+pub fn new_topic(
+    name: &str,
+    partitions: Option<i32>,
+    replication_factor: Option<i16>,
+    configs: &[(&str, &str)],
+) -> CreatableTopic {
+    let configs = configs.iter().map(|&(key, value)| {
+        CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value)))
+    });
+    CreatableTopic::default()
+        .with_name(topic_name(name))
+        .with_num_partitions(partitions.unwrap_or(-1))
+        .with_replication_factor(replication_factor.unwrap_or(-1))
+        .with_configs(configs.collect())
+}
 
 /// Creates a topic.
 ///
@@ -44,6 +64,25 @@ async fn send_creation(
         }
     });
     created.await
+}
+
+/// Raises the number of partitions of a topic to `total`.
+pub async fn add_partitions(cluster: &mut ClusterClient, name: &str, total: i32) -> Result<(), String> {
+    // The request for an unknown topic would be retried.
+    cluster.retry(async |cluster| cluster.topic(name, false).await).await?;
+    let topic =
+        CreatePartitionsTopic::default().with_name(topic_name(name)).with_count(total).with_assignments(None);
+    let request =
+        CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(CONTROLLER_TIMEOUT_MS);
+    let result = |mut response: CreatePartitionsResponse| match response.results.pop() {
+        Some(result) => (result.error_code, result.error_message),
+        None => (ErrorCode::UNKNOWN_SERVER_ERROR.0, None),
+    };
+    let subject = format!("topic '{name}'");
+    // Without this, a count that is rejected after a timeout might have been invalid from the start.
+    let validation = request.clone().with_validate_only(true);
+    Change::new(cluster, subject.clone(), ErrorCode::NONE).send(cluster, &validation, result).await?;
+    Change::new(cluster, subject, ErrorCode::INVALID_PARTITIONS).send(cluster, &request, result).await
 }
 
 /// Deletes a topic by its id, so that a retry cannot delete a topic that was created again.

@@ -1,0 +1,83 @@
+//! The arguments of `quorate topic`.
+
+use clap::{ArgGroup, Args, Subcommand};
+
+use super::cluster::ClusterArgs;
+
+#[derive(Debug, Subcommand)]
+pub enum TopicCommand {
+    /// Create a topic.
+    Create(TopicCreateArgs),
+    /// List all topics.
+    List(ClusterArgs),
+    /// Describe topics: partitions, leaders, replicas and ISR.
+    Describe(TopicDescribeArgs),
+    /// List the configs of a topic with their values and sources.
+    Configs {
+        /// The name of the topic
+        topic: String,
+        #[command(flatten)]
+        cluster: ClusterArgs,
+    },
+    /// Change the configs of a topic, or add partitions.
+    Alter(TopicAlterArgs),
+    /// Delete a topic with all its records.
+    Delete(TopicDeleteArgs),
+}
+
+#[derive(Args, Debug)]
+pub struct TopicDeleteArgs {
+    /// The name of the topic
+    pub(crate) topic: String,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
+}
+
+#[derive(Args, Debug)]
+pub struct TopicCreateArgs {
+    /// The name of the topic
+    pub(crate) topic: String,
+    /// The number of partitions [default: num.partitions]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
+    pub(crate) partitions: Option<i32>,
+    /// The number of replicas of each partition [default: default.replication.factor]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
+    pub(crate) replication_factor: Option<i16>,
+    /// A topic config; may be repeated
+    #[arg(long = "config", value_name = "KEY=VALUE")]
+    pub(crate) configs: Vec<String>,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
+}
+
+#[derive(Args, Debug)]
+pub struct TopicDescribeArgs {
+    /// The topics [default: all]
+    pub(crate) topics: Vec<String>,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
+}
+
+#[derive(Args, Debug)]
+#[command(group = ArgGroup::new("change").required(true).multiple(true))]
+pub struct TopicAlterArgs {
+    /// The name of the topic
+    pub(crate) topic: String,
+    /// The new number of partitions. It cannot be lowered again, and keys then map to other partitions
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..), group = "change")]
+    pub(crate) partitions: Option<i32>,
+    /// A topic config to set; may be repeated
+    #[arg(long = "config", value_name = "KEY=VALUE", group = "change")]
+    pub(crate) configs: Vec<String>,
+    /// A topic config to delete, so that the value of the brokers applies; may be repeated
+    #[arg(long = "delete-config", value_name = "KEY", group = "change")]
+    pub(crate) deleted_configs: Vec<String>,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
+}
+
+impl TopicAlterArgs {
+    pub(crate) fn changes_configs(&self) -> bool {
+        !self.configs.is_empty() || !self.deleted_configs.is_empty()
+    }
+}
