@@ -77,7 +77,8 @@ pub(crate) async fn has_hidden_topics(cluster: &mut ClusterClient) -> Result<boo
     Ok(response.unknown_tagged_fields.contains_key(&TAG_HIDDEN_TOPICS))
 }
 
-pub(crate) async fn require_all_topics(cluster: &mut ClusterClient) -> Result<(), AttemptError> {
+/// Fails if the client may not describe all topics.
+pub async fn require_all_topics(cluster: &mut ClusterClient) -> Result<(), AttemptError> {
     if has_hidden_topics(cluster).await? {
         let problem = "this user may not describe some topics, whose replicas and throttles would stay";
         return Err(AttemptError::Denied(problem.to_owned()));
@@ -177,7 +178,7 @@ pub(crate) async fn start(cluster: &mut ClusterClient, moves: &[Move]) -> Result
 }
 
 /// Cancels as many of the moves as the controller permits, and fails with the first refusal.
-pub(crate) async fn cancel(cluster: &mut ClusterClient, moves: &[Move]) -> Result<(), String> {
+pub async fn cancel(cluster: &mut ClusterClient, moves: &[Move]) -> Result<(), String> {
     let mut first_refusal = None;
     for request in reassignment_requests(moves, |_| None) {
         let refusal = cluster.retry(async |cluster| match send_reassignments(cluster, &request).await {

@@ -1,23 +1,21 @@
 //! Sets and removes the same configs as `kafka-reassign-partitions --throttle`.
 
-use quorate_metadata::{
-    command::ConfigOperation,
-    configs::{
-        keys,
-        resource_type::{BROKER, TOPIC},
-    },
+use quorate_metadata::configs::{
+    keys,
+    resource_type::{BROKER, TOPIC},
 };
 use quorate_protocol::bodies::{
-    IncrementalAlterConfigsRequest,
-    incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
-    text,
+    IncrementalAlterConfigsRequest, incremental_alter_configs_request::AlterConfigsResource,
 };
 
 use super::{
     planner::Brokers,
-    requests::{Move, by_topic, check, topic_configs},
+    requests::{self, Move, by_topic, check, topic_configs},
 };
-use crate::cluster::{AttemptError, ClusterClient};
+use crate::{
+    cluster::{AttemptError, ClusterClient},
+    topics::config_changes,
+};
 
 /// Each resource is an entry of the metadata log.
 const RESOURCES_PER_REQUEST: usize = 100;
@@ -56,6 +54,15 @@ pub(crate) async fn remove(cluster: &mut ClusterClient, brokers: &Brokers) -> Re
     alter(cluster, rates(brokers, None).chain(replicas).collect()).await
 }
 
+/// Removes the throttle from all brokers and topics. Returns false, and changes nothing, if no topic has one.
+pub async fn remove_throttle(cluster: &mut ClusterClient) -> Result<bool, String> {
+    if cluster.retry(throttled_topics).await?.is_empty() {
+        return Ok(false);
+    }
+    let brokers = cluster.retry(requests::brokers).await?;
+    remove(cluster, &brokers).await.map(|()| true)
+}
+
 pub(crate) async fn throttled_topics(cluster: &mut ClusterClient) -> Result<Vec<String>, AttemptError> {
     let mut lists = topic_configs(cluster, &REPLICAS).await?;
     lists.retain(|_, lists| lists.iter().any(|list| !list.is_empty()));
@@ -89,15 +96,5 @@ fn list<'a, I: Iterator<Item = &'a i32>>(moves: &'a [Move], nodes: impl Fn(&'a M
 
 /// `values` are those of the leader's and of the follower's key; `None` deletes it.
 fn resource(kind: i8, name: &str, sides: Sides, values: [Option<String>; 2]) -> AlterConfigsResource {
-    let configs = sides.into_iter().zip(values).map(|(key, value)| {
-        let operation = if value.is_some() { ConfigOperation::Set } else { ConfigOperation::Delete };
-        AlterableConfig::default()
-            .with_name(text(key))
-            .with_config_operation(operation as i8)
-            .with_value(value.map(text))
-    });
-    AlterConfigsResource::default()
-        .with_resource_type(kind)
-        .with_resource_name(text(name))
-        .with_configs(configs.collect())
+    config_changes(kind, name, &Vec::from_iter(sides.into_iter().zip(values.iter().map(Option::as_deref))))
 }

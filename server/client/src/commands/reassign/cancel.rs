@@ -19,9 +19,7 @@ pub(crate) async fn run(args: &ReassignArgs, mut cluster: ClusterClient) -> Resu
     if !moves.is_empty() {
         outputln!("no reassignment is in progress; completed ones stay");
     }
-    if !cluster.retry(throttle::throttled_topics).await?.is_empty() {
-        let brokers = cluster.retry(requests::brokers).await?;
-        throttle::remove(&mut cluster, &brokers).await?;
+    if throttle::remove_throttle(&mut cluster).await? {
         outputln!("removed the throttle");
     }
     cluster.retry(requests::require_all_topics).await

@@ -6,9 +6,12 @@ use std::{
 };
 
 use crate::{
-    cluster::{AttemptError, ClusterClient, PartitionDescription},
+    cluster::{AttemptError, ClusterClient},
     disks::{FREE_SPACE, full_directories},
-    reassign::{Move, requests},
+    reassign::{
+        obstacles::{awaited, missing_leader, missing_target, stopped_brokers},
+        requests,
+    },
     terminal::{plural::plural, table::list},
 };
 
@@ -36,8 +39,7 @@ async fn progress(cluster: &mut ClusterClient) -> Result<Option<String>, Attempt
         return Ok(None);
     }
     let running = requests::running_brokers(cluster).await?;
-    let involved = ongoing.iter().flat_map(|one| one.from.iter().chain(&one.to));
-    let stopped: BTreeSet<i32> = involved.copied().filter(|node| !running.contains(node)).collect();
+    let stopped = stopped_brokers(&ongoing, &running);
     let mut progress = format!("{} in progress", plural(ongoing.len(), "reassignment"));
     if !stopped.is_empty() {
         progress += &format!("; not running: broker {}", list(&stopped));
@@ -65,67 +67,4 @@ async fn progress(cluster: &mut ClusterClient) -> Result<Option<String>, Attempt
         );
     }
     Ok(Some(progress))
-}
-
-fn missing_leader(one: &Move, partition: &PartitionDescription, stopped: &BTreeSet<i32>) -> Option<String> {
-    let Move { topic, index, .. } = one;
-    // A replica that is being added may have led already.
-    let sources: Vec<_> = partition.replicas.iter().filter(|node| stopped.contains(node)).collect();
-    (partition.leader < 0 && !partition.lacks_listener).then(|| {
-        let start = if sources.is_empty() {
-            String::new()
-        } else {
-            format!("start its stopped brokers ({}), or, if they are lost, ", list(sources))
-        };
-        format!(
-            "{topic}-{index} has no leader to copy from: {start}accept the loss of records with \
-             'kafka-leader-election.sh --bootstrap-server HOST:PORT --election-type unclean --topic {topic} --partition {index}'; a \
-             removed replica is deleted when its broker returns"
-        )
-    })
-}
-
-/// Returns the replicas that a move waits for. Once the new ones are in the ISR, it waits for the others only if
-/// `min.insync.replicas` needs them.
-fn awaited<'a>(one: &'a Move, partition: &'a PartitionDescription) -> impl Iterator<Item = &'a i32> {
-    let is_copied = one.adding().all(|node| partition.isr.contains(node));
-    one.to.iter().filter(move |node| !partition.isr.contains(node) && (is_copied || !one.from.contains(node)))
-}
-
-fn missing_target(one: &Move, partition: &PartitionDescription, stopped: &BTreeSet<i32>) -> Option<String> {
-    let Move { topic, index, .. } = one;
-    let target = awaited(one, partition).find(|node| stopped.contains(node))?;
-    Some(format!(
-        "{topic}-{index} waits for broker {target}: start it, or include it in 'quorate broker drain'"
-    ))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_remedy_follows_the_state_of_the_partition() {
-        let one = Move { topic: "t".to_owned(), index: 0, from: vec![4, 5], to: vec![1, 5] };
-        let remedy = |leader, isr: &[i32], stopped: &[i32]| {
-            let (replicas, offline) = (vec![1, 5, 4], stopped.to_vec());
-            let partition = PartitionDescription {
-                index: 0,
-                leader,
-                lacks_listener: false,
-                epoch: 0,
-                replicas,
-                isr: isr.to_vec(),
-                offline,
-            };
-            let stopped = stopped.iter().copied().collect();
-            missing_leader(&one, &partition, &stopped).or_else(|| missing_target(&one, &partition, &stopped))
-        };
-        assert!(remedy(-1, &[], &[4]).unwrap().contains("start its stopped brokers (4), or"));
-        assert!(remedy(-1, &[], &[1]).unwrap().contains("start its stopped brokers (1), or"));
-        assert!(remedy(-1, &[], &[]).unwrap().contains("to copy from: accept the loss"));
-        assert!(remedy(1, &[1], &[4, 5]).unwrap().contains("waits for broker 5"));
-        assert!(remedy(4, &[4], &[1]).unwrap().contains("waits for broker 1"));
-        assert_eq!(remedy(4, &[4], &[5]), None);
-    }
 }
