@@ -30,7 +30,7 @@ pub struct PartitionDescription {
 
 impl TopicDescription {
     /// Returns all partitions, or the one of `--partition`.
-    pub(crate) fn select(&self, only: Option<i32>) -> Result<&[PartitionDescription], String> {
+    pub fn select(&self, only: Option<i32>) -> Result<&[PartitionDescription], String> {
         let Some(index) = only else { return Ok(&self.partitions) };
         let found = self.partitions.iter().find(|partition| partition.index == index);
         let (name, count) = (&self.name, self.partitions.len());

@@ -1,19 +1,11 @@
 //! `quorate transaction`: lists, describes and aborts transactions.
 
-use quorate_metadata::internal_topics::TRANSACTION_STATE;
-use quorate_protocol::bodies::{ListTransactionsRequest, text};
-
 use super::args::{TransactionCommand, TransactionTarget};
 use crate::{
-    cluster::{AttemptError, ClusterClient},
-    terminal::{
-        shell::quoted,
-        table::{self, table},
-    },
-    transactions::{self, Owner},
+    cluster::ClusterClient,
+    terminal::table::{self, table},
+    transactions::{self, OPEN_STATES, OpenTransaction, Owner, missing_coordinator},
 };
-
-const OPEN_STATES: [&str; 3] = ["Ongoing", "PrepareCommit", "PrepareAbort"];
 
 /// Runs the command.
 ///
@@ -31,17 +23,13 @@ pub(crate) async fn run(command: &TransactionCommand, mut cluster: ClusterClient
             TransactionTarget::Id(id) => transactions::abort(cluster, id)
                 .await
                 .map(|()| outputln!("aborted the transaction of '{id}'")),
-            TransactionTarget::Topic(topic, partition) => {
-                cluster.retry(async |cluster| abort_hanging(cluster, topic, partition).await).await
-            }
+            TransactionTarget::Topic(topic, partition) => abort_hanging(cluster, topic, partition).await,
         },
     }
 }
 
 async fn list(cluster: &mut ClusterClient, states: &[&str]) -> Result<(), String> {
-    let request =
-        ListTransactionsRequest::default().with_state_filters(states.iter().copied().map(text).collect());
-    let listed = cluster.retry(async |cluster| transactions::list(cluster, &request).await).await?;
+    let listed = cluster.retry(async |cluster| transactions::list_in_states(cluster, states).await).await?;
     if !listed.is_complete {
         errorln!("quorate: transactional ids may be missing: {}", missing_coordinator());
     }
@@ -102,49 +90,21 @@ async fn describe_topic(
     Ok(())
 }
 
-/// Each attempt reads the open transactions again, because a repeated marker could end a later one.
 async fn abort_hanging(
     cluster: &mut ClusterClient,
     topic: &str,
     partition: Option<i32>,
-) -> Result<(), AttemptError> {
-    let (mut has_aborted, mut first_owner) = (false, None);
-    for (open, owner) in transactions::open_in(cluster, topic, partition).await? {
-        match owner {
-            Owner::Id { .. } | Owner::Hidden => first_owner = first_owner.or(Some(owner)),
-            Owner::Unknown => return Err(AttemptError::Retriable(missing_coordinator())),
-            Owner::Hanging => {
-                transactions::abort_hanging(cluster, topic, &open).await?;
-                has_aborted = true;
-                outputln!(
-                    "aborted the hanging transaction of producer {} at offset {} of partition {}",
-                    open.producer_id,
-                    open.first_offset,
-                    open.partition
-                );
-            }
-        }
-    }
-    match first_owner {
-        _ if has_aborted => {}
-        None => outputln!("no transaction is open"),
-        Some(Owner::Id { id, .. }) => {
-            return Err(AttemptError::Fatal(format!(
-                "no transaction is hanging; to abort the first open one in all its partitions: quorate transaction abort {}{}",
-                if id.starts_with('-') { "-- " } else { "" },
-                quoted(&id)
-            )));
-        }
-        Some(_) => {
-            return Err(AttemptError::Fatal(
-                "no transaction is hanging; the first open one has an id that this user may not describe"
-                    .to_owned(),
-            ));
-        }
+) -> Result<(), String> {
+    let print = |open: &OpenTransaction| {
+        outputln!(
+            "aborted the hanging transaction of producer {} at offset {} of partition {}",
+            open.producer_id,
+            open.first_offset,
+            open.partition
+        );
+    };
+    if transactions::abort_all_hanging(cluster, topic, partition, print).await? == 0 {
+        outputln!("no transaction is open");
     }
     Ok(())
-}
-
-fn missing_coordinator() -> String {
-    format!("a partition of {TRANSACTION_STATE} has no leader; run 'quorate doctor'")
 }

@@ -1,11 +1,20 @@
 //! Lists the transactional ids of all coordinators.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_metadata::internal_topics::TRANSACTION_STATE;
-use quorate_protocol::{bodies::ListTransactionsRequest, errors::ErrorCode};
+use quorate_protocol::{
+    bodies::{
+        DescribeTransactionsRequest, ListTransactionsRequest, TransactionalId,
+        describe_transactions_response::TransactionState, text,
+    },
+    errors::ErrorCode,
+};
 
 use crate::cluster::{AttemptError, ClusterClient};
+
+/// The states of a transaction that is ongoing or waits for its markers.
+pub const OPEN_STATES: [&str; 3] = ["Ongoing", "PrepareCommit", "PrepareAbort"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedTransaction {
@@ -47,6 +56,36 @@ pub async fn list(
         }));
     }
     Ok(TransactionList { ids, is_complete })
+}
+
+/// As [`list`], for the ids in one of `states`, or for all ids if that is empty.
+pub async fn list_in_states(
+    cluster: &mut ClusterClient,
+    states: &[&str],
+) -> Result<TransactionList, AttemptError> {
+    let states = states.iter().copied().map(text).collect();
+    list(cluster, &ListTransactionsRequest::default().with_state_filters(states)).await
+}
+
+/// Describes ids with one request to each coordinator. Omits those that have expired or moved since they were listed.
+pub async fn describe_listed(
+    cluster: &mut ClusterClient,
+    listed: &[(String, ListedTransaction)],
+) -> Result<Vec<TransactionState>, AttemptError> {
+    let mut described = Vec::new();
+    for node in BTreeSet::from_iter(listed.iter().map(|(_, listed)| listed.coordinator)) {
+        let ids = listed.iter().filter(|(_, listed)| listed.coordinator == node);
+        let ids = ids.map(|(id, _)| TransactionalId(text(id))).collect();
+        let request = DescribeTransactionsRequest::default().with_transactional_ids(ids);
+        described.extend(cluster.send_to(node, &request).await?.transaction_states);
+    }
+    described.retain(|state| ErrorCode(state.error_code).is_none());
+    Ok(described)
+}
+
+/// Explains a list that is not complete, and an owner that is unknown.
+pub fn missing_coordinator() -> String {
+    format!("a partition of {TRANSACTION_STATE} has no leader; run 'quorate doctor'")
 }
 
 /// The partitions of `__transaction_state` with their reachable leaders.

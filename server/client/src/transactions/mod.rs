@@ -1,11 +1,17 @@
 //! Transactions: their state at the coordinators and in partitions, and their abort.
 
 mod coordinator;
+mod hanging;
 mod list;
 mod partitions;
 
+pub(crate) use self::partitions::describe_producers;
 pub use self::{
     coordinator::{abort, describe},
-    list::{ListedTransaction, TransactionList, list},
+    hanging::abort_all_hanging,
+    list::{
+        ListedTransaction, OPEN_STATES, TransactionList, describe_listed, list, list_in_states,
+        missing_coordinator,
+    },
     partitions::{OpenTransaction, Owner, abort_hanging, open_in},
 };

@@ -150,7 +150,7 @@ async fn add_hidden_owners(
     Ok(coordinators.iter().all(|(_, leader)| leader.is_some()))
 }
 
-async fn describe_producers(
+pub(crate) async fn describe_producers(
     cluster: &mut ClusterClient,
     topic: &str,
     only: Option<i32>,
