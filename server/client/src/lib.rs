@@ -37,6 +37,7 @@ pub mod config;
 pub mod dial;
 pub mod disks;
 pub mod groups;
+pub mod names;
 pub mod offsets;
 pub mod quorum;
 pub mod quotas;

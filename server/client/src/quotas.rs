@@ -16,6 +16,11 @@ const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
 const IP: &str = "ip";
 
+pub fn parse_value(text: &str) -> Result<f64, String> {
+    let value = text.parse().ok().filter(|value: &f64| value.is_finite() && *value > 0.0);
+    value.ok_or_else(|| "the value must be a number above 0, without a unit".to_owned())
+}
+
 /// Returns all quotas, ordered by their entities.
 pub async fn list(cluster: &mut ClusterClient) -> Result<Vec<(QuotaEntity, QuotaKey, f64)>, AttemptError> {
     let response = cluster.send(&DescribeClientQuotasRequest::default()).await?;
@@ -69,4 +74,19 @@ pub async fn alter(
         })
     });
     altered.await
+}
+
+/// Deletes the quotas of `keys`, or all of the entity if there is no key. Returns those that existed, at least one.
+pub async fn delete(
+    cluster: &mut ClusterClient,
+    entity: &QuotaEntity,
+    keys: &[QuotaKey],
+) -> Result<Vec<(QuotaKey, f64)>, String> {
+    let mut found = cluster.retry(list).await?;
+    found.retain(|(owner, key, _)| owner == entity && (keys.is_empty() || keys.contains(key)));
+    if found.is_empty() {
+        return Err(format!("{entity} has no such quota; 'quorate quota list' lists all quotas"));
+    }
+    alter(cluster, entity, found.iter().map(|(_, key, _)| (*key, None))).await?;
+    Ok(found.into_iter().map(|(_, key, value)| (key, value)).collect())
 }

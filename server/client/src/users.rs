@@ -19,6 +19,20 @@ use crate::cluster::{AttemptError, Change, ClusterClient};
 
 /// Twice the minimum of RFC 7677. A client computes them for every connection.
 const ITERATIONS: u16 = 8192;
+/// More than any password.
+pub(crate) const PASSWORD_BYTES_MAX: usize = 4096;
+
+/// Accepts a password that a client file can hold. The error does not repeat it.
+pub fn parse_password(text: &str) -> Result<Secret, String> {
+    let fault = match text {
+        "" => "is empty",
+        _ if text.len() > PASSWORD_BYTES_MAX => "is too long",
+        _ if text.contains(char::is_control) => "must be one line without control characters",
+        _ if text.trim() != text => "begins or ends with a blank, which client files lose",
+        _ => return Ok(Secret::new(text)),
+    };
+    Err(format!("the password {fault}"))
+}
 
 /// Returns 128 random bits as text that no shell or file format needs to quote.
 pub fn generate_password(rng: &Rng) -> Secret {

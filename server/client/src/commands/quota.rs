@@ -1,6 +1,6 @@
 //! `quorate quota`: sets, deletes and lists the quotas of clients.
 
-use quorate_metadata::security::{EntityName, QuotaEntity, QuotaKey};
+use quorate_metadata::security::EntityName;
 
 use super::args::QuotaCommand;
 use crate::{cluster::ClusterClient, quotas, terminal::table::table};
@@ -13,7 +13,12 @@ pub(super) async fn run(command: &QuotaCommand, mut cluster: ClusterClient) -> R
                 .await?;
             quotas.iter().for_each(|(key, value)| outputln!("set {key}={value} for {entity}"));
         }
-        QuotaCommand::Delete { entity, keys, .. } => delete(&mut cluster, &entity.entity(), keys).await?,
+        QuotaCommand::Delete { entity, keys, .. } => {
+            let entity = entity.entity();
+            for (key, value) in quotas::delete(&mut cluster, &entity, keys).await? {
+                outputln!("deleted {key}={value} of {entity}");
+            }
+        }
         QuotaCommand::List(_) => {
             let rows = cluster.retry(quotas::list).await?.into_iter().map(|(entity, key, value)| {
                 [
@@ -27,17 +32,6 @@ pub(super) async fn run(command: &QuotaCommand, mut cluster: ClusterClient) -> R
             output!("{}", table(["USER", "CLIENT-ID", "IP", "QUOTA", "VALUE"], &rows.collect::<Vec<_>>()));
         }
     }
-    Ok(())
-}
-
-async fn delete(cluster: &mut ClusterClient, entity: &QuotaEntity, keys: &[QuotaKey]) -> Result<(), String> {
-    let mut found = cluster.retry(quotas::list).await?;
-    found.retain(|(owner, key, _)| owner == entity && (keys.is_empty() || keys.contains(key)));
-    if found.is_empty() {
-        return Err(format!("{entity} has no such quota; 'quorate quota list' lists all quotas"));
-    }
-    quotas::alter(cluster, entity, found.iter().map(|(_, key, _)| (*key, None))).await?;
-    found.iter().for_each(|(_, key, value)| outputln!("deleted {key}={value} of {entity}"));
     Ok(())
 }
 

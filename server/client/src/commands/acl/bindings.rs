@@ -3,9 +3,9 @@
 use quorate_metadata::security::{
     Acl, CLUSTER_NAME,
     Operation::{self, Create, Describe, Read, Write},
-    PatternType, PermissionType, ResourceType, WILDCARD,
+    PatternType, PermissionType, ResourceType,
 };
-use quorate_security::{Principal, authorizer::supported_operations};
+use quorate_security::Principal;
 
 use crate::commands::args::AclArgs;
 
@@ -33,30 +33,6 @@ pub(super) fn of(args: &AclArgs) -> Result<Vec<Acl>, String> {
     } else {
         Ok(acls)
     }
-}
-
-/// Rejects an ACL that applies to no request. A broker would store it, and a denial would only seem to protect.
-pub(super) fn check_effective(acl: &Acl) -> Result<(), String> {
-    acl.validate().map_err(|error| error.to_string())?;
-    let is_wildcard = acl.name == WILDCARD && acl.pattern_type == PatternType::Literal;
-    if acl.resource_type == ResourceType::Topic && !is_wildcard && acl.name.contains(['*', ',', ' ']) {
-        return Err(format!(
-            "no topic can be named '{}': repeat --topic for several topics, and use --prefixed without '*' for a prefix",
-            acl.name
-        ));
-    }
-    if acl.operation == Operation::All { Ok(()) } else { check_operation(acl.operation, acl.resource_type) }
-}
-
-/// Rejects an operation that no request performs on resources of this type.
-pub(super) fn check_operation(operation: Operation, kind: ResourceType) -> Result<(), String> {
-    let supported = supported_operations(kind);
-    // DeleteTopics accepts Delete on the cluster, although Kafka does not list it.
-    if supported.contains(&operation) || (operation, kind) == (Operation::Delete, ResourceType::Cluster) {
-        return Ok(());
-    }
-    let names: Vec<_> = supported.iter().map(ToString::to_string).collect();
-    Err(format!("a {kind} has no operation {operation}: use one of {}", names.join(", ")))
 }
 
 fn resources(args: &AclArgs) -> impl Iterator<Item = (ResourceType, &str)> {
@@ -95,6 +71,7 @@ mod tests {
     use clap::{Args as _, FromArgMatches as _};
 
     use super::*;
+    use crate::acls::check_effective;
 
     fn added(line: &str) -> Result<Vec<String>, String> {
         let command = AclArgs::augment_args(clap::Command::new("add").no_binary_name(true));

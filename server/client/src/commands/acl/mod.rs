@@ -13,7 +13,7 @@ pub(super) async fn run(command: &AclCommand, mut cluster: ClusterClient) -> Res
     match command {
         AclCommand::Add(args) => {
             let added = bindings::of(args)?;
-            added.iter().try_for_each(bindings::check_effective)?;
+            added.iter().try_for_each(acls::check_effective)?;
             acls::add(&mut cluster, &added).await?;
             added.iter().for_each(|acl| outputln!("added: {acl}"));
             Ok(())
@@ -43,7 +43,7 @@ async fn list(cluster: &mut ClusterClient, only: Option<Principal>) -> Result<()
     if let Some(only) = only {
         acls.retain(|acl| acl.principal == only.as_str() || acl.principal == WILDCARD_PRINCIPAL);
     }
-    acls.sort_by(|one, other| (&one.principal, one).cmp(&(&other.principal, other)));
+    acls::sort_by_principal(&mut acls);
     let rows = acls.iter().map(|acl| {
         let (kind, pattern) = (acl.resource_type.name(), acl.pattern_type.name());
         [

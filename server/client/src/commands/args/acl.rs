@@ -3,9 +3,13 @@
 use std::net::IpAddr;
 
 use clap::{ArgGroup, Args, Subcommand};
-use quorate_metadata::security::{CLUSTER_NAME, Host, Operation, ResourceType};
+use quorate_metadata::security::{Host, Operation, ResourceType};
 
-use super::{cluster::ClusterArgs, names};
+use super::cluster::ClusterArgs;
+use crate::{
+    acls::{parse_host, parse_resource},
+    names,
+};
 
 #[derive(Debug, Subcommand)]
 pub enum AclCommand {
@@ -52,7 +56,7 @@ pub struct AclArgs {
     #[arg(long)]
     pub(crate) deny: bool,
     /// The IP address or CIDR range of the clients; may be repeated
-    #[arg(long = "host", value_name = "ADDRESS", default_value = "*", value_parser = host)]
+    #[arg(long = "host", value_name = "ADDRESS", default_value = "*", value_parser = parse_host)]
     pub(crate) hosts: Vec<Host>,
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
@@ -92,7 +96,7 @@ pub struct WhyArgs {
     #[arg(value_parser = operation)]
     pub(crate) operation: Operation,
     /// `cluster`, the name of a topic, or TYPE:NAME with the type topic, group, transactional-id, delegation-token or user
-    #[arg(value_parser = resource)]
+    #[arg(value_parser = parse_resource)]
     pub(crate) resource: (ResourceType, String),
     /// The IP address of the client [default: one that no ACL names]
     #[arg(long, value_name = "ADDRESS")]
@@ -103,23 +107,4 @@ pub struct WhyArgs {
 
 fn operation(text: &str) -> Result<Operation, String> {
     names::one_of(text, &Operation::VALUES)
-}
-
-/// A broker stores a host name, and compares it with no client.
-fn host(text: &str) -> Result<Host, String> {
-    let address = text.split_once('/').map_or(text, |(address, _)| address);
-    if text != "*" && address.parse::<IpAddr>().is_err() {
-        return Err("use an IP address, a CIDR range or '*'".to_owned());
-    }
-    Host::parse(text).map_err(|error| error.to_string())
-}
-
-fn resource(text: &str) -> Result<(ResourceType, String), String> {
-    let bare = if text.eq_ignore_ascii_case("cluster") { text } else { "topic" };
-    let (kind, name) = text.split_once(':').unwrap_or((bare, text));
-    Ok(match names::one_of(kind, &ResourceType::VALUES)? {
-        ResourceType::Cluster => (ResourceType::Cluster, CLUSTER_NAME.to_owned()),
-        ResourceType::User => (ResourceType::User, format!("User:{}", names::user(name)?)),
-        kind => (kind, name.to_owned()),
-    })
 }

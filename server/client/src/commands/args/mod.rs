@@ -4,7 +4,6 @@ mod acl;
 mod cluster;
 mod consensus;
 mod group;
-mod names;
 mod quota;
 mod reassign;
 mod topic;

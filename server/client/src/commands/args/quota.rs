@@ -5,7 +5,8 @@ use std::net::IpAddr;
 use clap::{Args, Subcommand};
 use quorate_metadata::security::{EntityName, QuotaEntity, QuotaKey};
 
-use super::{cluster::ClusterArgs, names};
+use super::cluster::ClusterArgs;
+use crate::{names, quotas};
 
 #[derive(Debug, Subcommand)]
 pub enum QuotaCommand {
@@ -77,6 +78,5 @@ fn key(text: &str) -> Result<QuotaKey, String> {
 
 fn assignment(text: &str) -> Result<(QuotaKey, f64), String> {
     let (name, value) = text.split_once('=').ok_or("use KEY=VALUE, such as producer_byte_rate=1000000")?;
-    let value = value.parse().ok().filter(|value: &f64| value.is_finite() && *value > 0.0);
-    Ok((key(name)?, value.ok_or("the value must be a number above 0, without a unit")?))
+    Ok((key(name)?, quotas::parse_value(value)?))
 }

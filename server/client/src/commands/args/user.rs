@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use quorate_metadata::security::ScramMechanism;
 
-use super::{cluster::ClusterArgs, names};
+use super::cluster::ClusterArgs;
+use crate::names;
 
 #[derive(Debug, Subcommand)]
 pub enum UserCommand {

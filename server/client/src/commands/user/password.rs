@@ -9,10 +9,10 @@ use std::{
 
 use quorate_security::{Secret, properties_file::decode};
 
-use crate::terminal::signals::Signals;
-
-/// More than any password; a wrong file is not read to its end.
-const BYTES_MAX: usize = 4096;
+use crate::{
+    terminal::signals::Signals,
+    users::{PASSWORD_BYTES_MAX, parse_password},
+};
 
 pub(super) fn from_file(path: &Path) -> Result<Secret, String> {
     let password = File::open(path).map_err(|error| error.to_string()).and_then(read);
@@ -54,16 +54,14 @@ fn prompt(text: &str) -> Result<Secret, String> {
 
 fn read(input: impl Read) -> Result<Secret, String> {
     let mut bytes = Vec::new();
-    input.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+    input.take(PASSWORD_BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
     let text = Secret::new(decode(&bytes));
-    let fault = match text.expose().trim_end_matches(['\r', '\n']) {
-        _ if bytes.len() > BYTES_MAX => "is too long",
-        "" => "is empty: enter one, or use --generate",
-        line if line.contains(char::is_control) => "must be one line without control characters",
-        line if line.trim() != line => "begins or ends with a blank, which client files lose",
-        line => return Ok(Secret::new(line)),
-    };
-    Err(format!("the password {fault}"))
+    match text.expose().trim_end_matches(['\r', '\n']) {
+        // A wrong file is not read to its end.
+        _ if bytes.len() > PASSWORD_BYTES_MAX => Err("the password is too long".to_owned()),
+        "" => Err("the password is empty: enter one, or use --generate".to_owned()),
+        line => parse_password(line),
+    }
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 /// Accepts `NAME` and `User:NAME`, and returns the name.
-pub(super) fn user(text: &str) -> Result<String, String> {
+pub fn user(text: &str) -> Result<String, String> {
     let typed = text.split_once(':').filter(|(kind, _)| kind.eq_ignore_ascii_case("User"));
     match typed.map_or(text, |(_, name)| name) {
         "" => Err("the name is empty".to_owned()),
@@ -11,8 +11,13 @@ pub(super) fn user(text: &str) -> Result<String, String> {
     }
 }
 
+/// Returns the shortest text that [`user`] reads as `name`.
+pub fn user_argument(name: &str) -> String {
+    if user(name).is_ok_and(|read| read == name) { name.to_owned() } else { format!("User:{name}") }
+}
+
 /// Finds a value by its name. Kafka's tools write `DescribeConfigs` and `DESCRIBE_CONFIGS`, so case and separators are ignored.
-pub(super) fn one_of<T: Copy + Display>(text: &str, values: &[T]) -> Result<T, String> {
+pub fn one_of<T: Copy + Display>(text: &str, values: &[T]) -> Result<T, String> {
     let letters = |name: &str| name.to_lowercase().replace(['-', '_'], "");
     values.iter().copied().find(|value| letters(&value.to_string()) == letters(text)).ok_or_else(|| {
         format!("use one of {}", values.iter().map(T::to_string).collect::<Vec<_>>().join(", "))

@@ -1,6 +1,6 @@
 //! Lists, adds and removes ACLs.
 
-use quorate_metadata::security::{Acl, Host, Operation, PatternType, PermissionType, ResourceType, WILDCARD};
+use quorate_metadata::security::{Acl, Host, Operation, PatternType, PermissionType, ResourceType};
 use quorate_protocol::{
     bodies::{
         CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest,
@@ -12,10 +12,7 @@ use quorate_protocol::{
     errors::ErrorCode,
 };
 
-use crate::{
-    cluster::{AttemptError, ClusterClient},
-    terminal::shell::quoted,
-};
+use crate::cluster::{AttemptError, ClusterClient};
 
 const SUBJECT: &str = "ACLs";
 /// The code of a filter for all values.
@@ -23,9 +20,21 @@ const ANY: i8 = 1;
 /// The code of a filter for all patterns that cover a name.
 const MATCH: i8 = 2;
 
+/// Returns whether a broker has an authorizer, without which the other requests fail. Needs no permission.
+pub async fn has_authorizer(cluster: &mut ClusterClient) -> Result<bool, AttemptError> {
+    // No ACL has an empty principal.
+    let response = cluster.send(&unfiltered().with_principal_filter(Some(text("")))).await?;
+    Ok(ErrorCode(response.error_code) != ErrorCode::SECURITY_DISABLED)
+}
+
 /// Returns the ACLs that name `principal`, or all ACLs.
 pub async fn list(cluster: &mut ClusterClient, principal: Option<&str>) -> Result<Vec<Acl>, AttemptError> {
     describe(cluster, &unfiltered().with_principal_filter(principal.map(text))).await
+}
+
+/// Orders ACLs for a table.
+pub fn sort_by_principal(acls: &mut [Acl]) {
+    acls.sort_by(|one, other| (&one.principal, one).cmp(&(&other.principal, other)));
 }
 
 /// Returns the ACLs of all principals whose patterns cover a resource.
@@ -79,34 +88,6 @@ pub async fn remove(cluster: &mut ClusterClient, acls: &[Acl]) -> Result<(), Str
     removed.await
 }
 
-/// Returns the command line that allows an operation on one resource. `principal` is `User:NAME`. `operation` and
-/// `resource_type` are in the words of `kafka-acls`.
-pub fn add_command(principal: &str, operation: &str, resource_type: &str, name: &str) -> String {
-    // The literal name `*` would stand for all resources.
-    let pattern = if name == WILDCARD { " --prefixed" } else { "" };
-    add_pattern_command(principal, operation, resource_type, name) + pattern
-}
-
-/// As [`add_command`], but the name `*` stands for all resources.
-pub(crate) fn add_pattern_command(
-    principal: &str,
-    operation: &str,
-    resource_type: &str,
-    name: &str,
-) -> String {
-    let command = format!("quorate acl add {} --operation {}", quoted(principal), quoted(operation));
-    let flag = match ResourceType::from_name(resource_type) {
-        Some(ResourceType::Cluster) => return format!("{command} --cluster"),
-        Some(ResourceType::Topic) | None => "topic",
-        Some(ResourceType::Group) => "group",
-        Some(ResourceType::TransactionalId) => "transactional-id",
-        Some(ResourceType::DelegationToken) => "delegation-token",
-        Some(ResourceType::User) => "user-principal",
-    };
-    let separator = if name.starts_with('-') { '=' } else { ' ' };
-    format!("{command} --{flag}{separator}{}", quoted(name))
-}
-
 fn unfiltered() -> DescribeAclsRequest {
     DescribeAclsRequest::default()
         .with_resource_type_filter(ANY)
@@ -143,17 +124,4 @@ fn decode(resource: &DescribeAclsResource, entry: &AclDescription) -> Option<Acl
         operation: Operation::from_code(entry.operation)?,
         permission: PermissionType::from_code(entry.permission_type)?,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_name_is_neither_shell_code_nor_a_flag_nor_the_wildcard() {
-        for (name, end) in [("a;b", " 'a;b'"), ("--cluster", "=--cluster"), ("*", " '*' --prefixed")] {
-            let expected = format!("quorate acl add 'User:CN=a b' --operation Read --group{end}");
-            assert_eq!(add_command("User:CN=a b", "Read", "Group", name), expected);
-        }
-    }
 }
