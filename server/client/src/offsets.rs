@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chrono::{DateTime, NaiveDateTime};
 use quorate_protocol::{
     bodies::{ListOffsetsRequest, list_offsets_request, topic_name},
     errors::ErrorCode,
@@ -87,6 +88,15 @@ pub fn leaders(topics: &[TopicDescription]) -> BTreeMap<TopicPartition, Result<i
     partitions.collect()
 }
 
+/// Parses a time of ISO 8601, in UTC unless it has an offset, and returns it in ms since the Unix epoch.
+pub fn parse_datetime(text: &str) -> Result<i64, String> {
+    let time = DateTime::parse_from_rfc3339(text).map(|time| time.timestamp_millis());
+    let time = time.or_else(|_| text.parse::<NaiveDateTime>().map(|time| time.and_utc().timestamp_millis()));
+    time.map_err(|_| {
+        "use the format 2026-01-31T12:00:00, with an optional offset such as Z or +02:00".to_owned()
+    })
+}
+
 fn request(topics: &BTreeMap<&str, Vec<i32>>, timestamp: i64) -> ListOffsetsRequest {
     let topics = topics.iter().map(|(name, partitions)| {
         let partitions = partitions.iter().map(|index| {
@@ -104,4 +114,17 @@ fn request(topics: &BTreeMap<&str, Vec<i32>>, timestamp: i64) -> ListOffsetsRequ
 
 fn failed((topic, index): &TopicPartition, error: ErrorCode) -> AttemptError {
     AttemptError::new(error, &format!("partition {index} of topic '{topic}'"), None)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_without_an_offset_are_in_utc() {
+        assert_eq!(parse_datetime("1970-01-02T00:00:01"), Ok(86_401_000));
+        assert_eq!(parse_datetime("1970-01-02T00:00:01.5Z"), Ok(86_401_500));
+        assert_eq!(parse_datetime("1970-01-02T02:00:01+02:00"), Ok(86_401_000));
+        assert!(parse_datetime("yesterday").is_err());
+    }
 }

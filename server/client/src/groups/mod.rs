@@ -5,6 +5,7 @@ mod describe;
 mod lag;
 pub(crate) mod member;
 mod offsets;
+pub mod reset;
 
 use std::collections::BTreeMap;
 

@@ -1,11 +1,10 @@
 //! Arguments of `quorate group`.
 
-use std::str::FromStr;
-
-use chrono::{DateTime, NaiveDateTime};
 use clap::{Args, Subcommand};
 
 use super::cluster::ClusterArgs;
+pub use crate::groups::reset::TopicPartitions;
+use crate::{groups::reset::Target, offsets::parse_datetime};
 
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
@@ -99,66 +98,21 @@ pub struct ResetTarget {
     pub(crate) shift_by: Option<i64>,
 }
 
-/// A topic with some of its partitions, or all if there are none.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TopicPartitions {
-    pub(crate) topic: String,
-    pub(crate) partitions: Vec<i32>,
-}
-
-impl FromStr for TopicPartitions {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let (topic, partitions) = match text.split_once(':') {
-            Some((topic, list)) => (topic, list.split(',').map(parse_partition).collect::<Result<_, _>>()?),
-            None => (text, Vec::new()),
-        };
-        if topic.is_empty() {
-            return Err("the topic is missing".to_owned());
+impl ResetTarget {
+    pub(crate) fn target(self) -> Target {
+        match self {
+            Self { to_offset: Some(offset), .. } => Target::Offset(offset),
+            Self { to_datetime: Some(time_ms), .. } => Target::Time(time_ms),
+            Self { shift_by: Some(difference), .. } => Target::Shift(difference),
+            Self { to_latest: true, .. } => Target::Latest,
+            _ => Target::Earliest,
         }
-        Ok(Self { topic: topic.to_owned(), partitions })
     }
-}
-
-fn parse_partition(text: &str) -> Result<i32, String> {
-    let partition = text.trim().parse().ok().filter(|partition| *partition >= 0);
-    partition.ok_or_else(|| format!("'{text}' is not a partition; use TOPIC:0,1"))
-}
-
-/// Parses a time of ISO 8601, in UTC unless it has an offset, and returns it in ms since the Unix epoch.
-fn parse_datetime(text: &str) -> Result<i64, String> {
-    let time = DateTime::parse_from_rfc3339(text).map(|time| time.timestamp_millis());
-    let time = time.or_else(|_| text.parse::<NaiveDateTime>().map(|time| time.and_utc().timestamp_millis()));
-    time.map_err(|_| {
-        "use the format 2026-01-31T12:00:00, with an optional offset such as Z or +02:00".to_owned()
-    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_topic_may_have_partitions() {
-        let parse = |text: &str| text.parse::<TopicPartitions>();
-        let parsed = |topic: &str, partitions: &[i32]| {
-            Ok(TopicPartitions { topic: topic.to_owned(), partitions: partitions.to_vec() })
-        };
-        assert_eq!(parse("orders"), parsed("orders", &[]));
-        assert_eq!(parse("orders:0,12"), parsed("orders", &[0, 12]));
-        for invalid in ["", ":1", "orders:", "orders:x", "orders:-1"] {
-            assert!(parse(invalid).is_err(), "{invalid}");
-        }
-    }
-
-    #[test]
-    fn times_without_an_offset_are_in_utc() {
-        assert_eq!(parse_datetime("1970-01-02T00:00:01"), Ok(86_401_000));
-        assert_eq!(parse_datetime("1970-01-02T00:00:01.5Z"), Ok(86_401_500));
-        assert_eq!(parse_datetime("1970-01-02T02:00:01+02:00"), Ok(86_401_000));
-        assert!(parse_datetime("yesterday").is_err());
-    }
 
     #[test]
     fn a_reset_needs_one_target_and_a_topic() {
