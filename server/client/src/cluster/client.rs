@@ -339,7 +339,7 @@ impl ClusterClient {
     }
 
     /// Requests metadata. Returns the description or the error of each topic, with its name.
-    async fn metadata(
+    pub(crate) async fn metadata(
         &mut self,
         request: &MetadataRequest,
     ) -> Result<Vec<(String, Result<TopicDescription, ErrorCode>)>, AttemptError> {

@@ -1,5 +1,7 @@
 //! The state and the members of a group, of either protocol.
 
+use std::collections::BTreeMap;
+
 use quorate_protocol::{
     bodies::{
         ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, consumer_group_describe_response,
@@ -43,43 +45,56 @@ pub struct Member {
 /// [`AttemptError`].
 pub async fn describe_group(cluster: &mut ClusterClient, name: &str) -> Result<Option<Group>, AttemptError> {
     let coordinator = coordinator(cluster, name).await?;
-    let request = DescribeGroupsRequest::default().with_groups(vec![GroupId(text(name))]);
-    let response = coordinator.client.call(&request, REQUEST_TIMEOUT).await;
-    let response = cluster.check_result(&coordinator.client, response)?;
     let subject = format!("group '{name}'");
-    let found = response.groups.into_iter().next();
-    let found = found.ok_or_else(|| AttemptError::Fatal(format!("{subject}: missing in the response")))?;
-    match ErrorCode(found.error_code) {
-        ErrorCode::NONE => {
-            let endpoint = coordinator.client.endpoint().to_owned();
-            Ok(Some(group(found, (coordinator.node, endpoint))))
-        }
-        ErrorCode::GROUP_ID_NOT_FOUND => describe_consumer_group(cluster, name, &coordinator).await,
-        error => Err(AttemptError::new(error, &subject, None)),
+    match describe_at(cluster, &coordinator, &[name.to_owned()]).await?.remove(name) {
+        Some(Description { group: Ok(group), .. }) => Ok(Some(group)),
+        Some(Description { group: Err(ErrorCode::GROUP_ID_NOT_FOUND), .. }) => Ok(None),
+        Some(Description { group: Err(error), .. }) => Err(AttemptError::new(error, &subject, None)),
+        None => Err(AttemptError::Fatal(format!("{subject}: missing in the response"))),
     }
 }
 
-/// As [`describe_group`], for a group of the consumer protocol (KIP-848).
-async fn describe_consumer_group(
+pub(super) struct Description {
+    /// The value of `group.protocol` whose API has responded.
+    pub(super) protocol: &'static str,
+    pub(super) group: Result<Group, ErrorCode>,
+}
+
+/// Describes groups of one coordinator. DescribeGroups does not find those of the consumer protocol (KIP-848).
+pub(super) async fn describe_at(
     cluster: &mut ClusterClient,
-    name: &str,
-    coordinator: &Coordinator,
-) -> Result<Option<Group>, AttemptError> {
-    let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![GroupId(text(name))]);
-    let response = coordinator.client.call(&request, REQUEST_TIMEOUT).await;
-    let response = cluster.check_result(&coordinator.client, response)?;
-    let Some(found) = response.groups.into_iter().next() else { return Ok(None) };
-    match ErrorCode(found.error_code) {
-        ErrorCode::NONE => Ok(Some(Group {
-            name: found.group_id.to_string(),
+    Coordinator { node, client }: &Coordinator,
+    names: &[String],
+) -> Result<BTreeMap<String, Description>, AttemptError> {
+    let coordinator = || (*node, client.endpoint().to_owned());
+    let check = |code| if ErrorCode(code).is_none() { Ok(()) } else { Err(ErrorCode(code)) };
+    let (mut described, mut others) = (BTreeMap::new(), Vec::new());
+    let ids = names.iter().map(|name| GroupId(text(name)));
+    let request = DescribeGroupsRequest::default().with_groups(ids.collect());
+    for found in cluster.check_result(client, client.call(&request, REQUEST_TIMEOUT).await)?.groups {
+        if found.error_code == ErrorCode::GROUP_ID_NOT_FOUND.0 {
+            others.push(found.group_id.clone());
+        }
+        let name = found.group_id.to_string();
+        let group = check(found.error_code).map(|()| group(found, coordinator()));
+        described.insert(name, Description { protocol: "classic", group });
+    }
+    if others.is_empty() {
+        return Ok(described);
+    }
+    let request = ConsumerGroupDescribeRequest::default().with_group_ids(others);
+    for found in cluster.check_result(client, client.call(&request, REQUEST_TIMEOUT).await)?.groups {
+        let name = found.group_id.to_string();
+        let group = check(found.error_code).map(|()| Group {
+            name: name.clone(),
             state: found.group_state.to_string(),
             assignor: found.assignor_name.to_string(),
-            coordinator: (coordinator.node, coordinator.client.endpoint().to_owned()),
+            coordinator: coordinator(),
             members: found.members.into_iter().map(consumer_member).collect(),
-        })),
-        ErrorCode::GROUP_ID_NOT_FOUND => Ok(None),
-        error => Err(AttemptError::new(error, &format!("group '{name}'"), None)),
+        });
+        described.insert(name, Description { protocol: "consumer", group });
     }
+    Ok(described)
 }
 
 fn consumer_member(member: consumer_group_describe_response::Member) -> Member {

@@ -2,9 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{describe::Group, offsets::committed_offsets};
+use super::{
+    describe::{Group, Member},
+    offsets::{Offsets, committed_offsets},
+};
 use crate::{
-    cluster::{AttemptError, ClusterClient},
+    cluster::{AttemptError, ClusterClient, TopicDescription},
     offsets::{LATEST, TopicPartition, leaders, list_offsets},
 };
 
@@ -36,6 +39,26 @@ impl PartitionLag {
     }
 }
 
+/// The lag of several partitions, with the numbers of those that the sum lacks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TotalLag {
+    /// `None` if no partition has a known lag.
+    pub known: Option<i64>,
+    pub never_committed: usize,
+    pub leaderless: usize,
+}
+
+impl TotalLag {
+    pub fn of(partitions: &[PartitionLag]) -> Self {
+        let committed = || partitions.iter().filter(|partition| partition.committed.is_some());
+        Self {
+            known: partitions.iter().filter_map(PartitionLag::lag).reduce(i64::saturating_add),
+            never_committed: partitions.len() - committed().count(),
+            leaderless: committed().filter(|partition| partition.log_end == LogEnd::NoLeader).count(),
+        }
+    }
+}
+
 /// Requests the lag of all partitions of the topics that a group consumes: those with committed offsets, and those that are
 /// assigned to members.
 ///
@@ -46,23 +69,71 @@ pub(super) async fn partitions(
     group: &Group,
 ) -> Result<Vec<PartitionLag>, AttemptError> {
     let committed = committed_offsets(cluster, &group.name).await?;
-    let assigned = group.members.iter().filter_map(|member| member.assignment.as_ref());
-    let names: BTreeSet<&String> =
-        committed.keys().map(|(topic, _)| topic).chain(assigned.flat_map(BTreeMap::keys)).collect();
-    let topics = cluster.existing_topics(names).await?;
-    let leaders = leaders(&topics);
-    let led = leaders.iter().filter(|(_, leader)| leader.is_ok()).map(|(partition, _)| partition.clone());
-    let ends = list_offsets(cluster, &topics, &led.collect(), LATEST).await?;
-    let all: BTreeSet<&TopicPartition> = committed.keys().chain(leaders.keys()).collect();
-    let partitions = all.into_iter().map(|partition| PartitionLag {
-        topic: partition.0.clone(),
-        index: partition.1,
-        committed: committed.get(partition).copied(),
-        log_end: match ends.get(partition) {
-            Some(end) => LogEnd::Offset(*end),
-            None if leaders.contains_key(partition) => LogEnd::NoLeader,
-            None => LogEnd::Deleted,
-        },
-    });
-    Ok(partitions.collect())
+    let names = consumed_topics(&group.members, &committed);
+    let topics = cluster.existing_topics(names.iter().copied()).await?;
+    Ok(LogEnds::request(cluster, &topics).await?.lags(&names, &committed))
+}
+
+pub(super) fn consumed_topics<'a>(members: &'a [Member], committed: &'a Offsets) -> BTreeSet<&'a String> {
+    let assigned = members.iter().filter_map(|member| member.assignment.as_ref());
+    committed.keys().map(|(topic, _)| topic).chain(assigned.flat_map(BTreeMap::keys)).collect()
+}
+
+/// The ends of all partitions of some topics.
+pub(super) struct LogEnds(BTreeMap<TopicPartition, LogEnd>);
+
+impl LogEnds {
+    pub(super) async fn request(
+        cluster: &mut ClusterClient,
+        topics: &[TopicDescription],
+    ) -> Result<Self, AttemptError> {
+        let leaders = leaders(topics);
+        let led = leaders.iter().filter(|(_, leader)| leader.is_ok()).map(|(partition, _)| partition.clone());
+        let offsets = list_offsets(cluster, topics, &led.collect(), LATEST).await?;
+        let ends = leaders.into_keys().map(|partition| {
+            let end = offsets.get(&partition).copied().map_or(LogEnd::NoLeader, LogEnd::Offset);
+            (partition, end)
+        });
+        Ok(Self(ends.collect()))
+    }
+
+    /// Returns all partitions of `topics`, and the deleted ones that have a committed offset.
+    pub(super) fn lags(&self, topics: &BTreeSet<&String>, committed: &Offsets) -> Vec<PartitionLag> {
+        let existing =
+            topics.iter().flat_map(|&topic| self.0.range((topic.clone(), 0)..=(topic.clone(), i32::MAX)));
+        let all: BTreeSet<&TopicPartition> =
+            committed.keys().chain(existing.map(|(partition, _)| partition)).collect();
+        let partitions = all.into_iter().map(|partition| PartitionLag {
+            topic: partition.0.clone(),
+            index: partition.1,
+            committed: committed.get(partition).copied(),
+            log_end: self.0.get(partition).copied().unwrap_or(LogEnd::Deleted),
+        });
+        partitions.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn total(committed: &[(i32, i64)]) -> TotalLag {
+        let ends = [("t", 0, LogEnd::Offset(7)), ("t", 1, LogEnd::NoLeader), ("t2", 0, LogEnd::Offset(9))];
+        let ends = LogEnds(ends.map(|(topic, index, end)| ((topic.to_owned(), index), end)).into());
+        let topic = "t".to_owned();
+        let committed = committed.iter().map(|&(index, offset)| ((topic.clone(), index), offset)).collect();
+        TotalLag::of(&ends.lags(&[&topic].into(), &committed))
+    }
+
+    #[test]
+    fn an_unknown_lag_is_not_zero_in_a_total() {
+        assert_eq!(total(&[]), TotalLag { known: None, never_committed: 2, leaderless: 0 });
+        assert_eq!(total(&[(0, 7)]), TotalLag { known: Some(0), never_committed: 1, leaderless: 0 });
+        assert_eq!(total(&[(0, 4), (1, 1)]), TotalLag { known: Some(3), never_committed: 0, leaderless: 1 });
+    }
+
+    #[test]
+    fn a_deleted_partition_does_not_change_a_total() {
+        assert_eq!(total(&[(0, 4), (5, 1)]), total(&[(0, 4)]));
+    }
 }

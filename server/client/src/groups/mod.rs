@@ -5,6 +5,7 @@ mod describe;
 mod lag;
 pub(crate) mod member;
 mod offsets;
+mod report;
 pub mod reset;
 
 use std::collections::BTreeMap;
@@ -23,8 +24,9 @@ pub(crate) use self::{
 };
 pub use self::{
     describe::{Group, Member, describe_group},
-    lag::{LogEnd, PartitionLag},
+    lag::{LogEnd, PartitionLag, TotalLag},
     offsets::{Membership, commit_offsets, committed_offsets},
+    report::{Report, reports},
 };
 
 /// The groups of a cluster.

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use quorate_protocol::{
     bodies::text,
+    client::Client,
     errors::ErrorCode,
     offset_commit::{OffsetCommitPartition, OffsetCommitRequest},
-    offset_fetch::{OffsetFetchGroup, OffsetFetchRequest},
+    offset_fetch::{FetchedGroup, OffsetFetchGroup, OffsetFetchRequest},
     topics::TopicRef,
 };
 
@@ -15,6 +16,8 @@ use crate::{
     cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, TopicDescription, is_denial},
     offsets::{Isolation, TopicPartition},
 };
+
+pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
 
 /// The membership of a client that commits offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,27 +50,43 @@ pub(crate) async fn fetch_offsets(
     group: &str,
     isolation: Isolation,
 ) -> Result<BTreeMap<TopicPartition, i64>, AttemptError> {
-    let requested = OffsetFetchGroup { group: text(group), member: None, member_epoch: -1, topics: None };
-    let request =
-        OffsetFetchRequest { groups: vec![requested], require_stable: isolation == Isolation::ReadCommitted };
     let client = coordinator(cluster, group).await?.client;
-    let response = client.fetch_offsets(&request, REQUEST_TIMEOUT).await;
-    let response = cluster.check_result(&client, response)?;
+    let fetched = fetch_at(cluster, &client, &[group.to_owned()], isolation).await?.remove(group);
+    let fetched =
+        fetched.transpose().map_err(|error| AttemptError::new(error, &format!("group '{group}'"), None));
+    Ok(fetched?.unwrap_or_default())
+}
+
+/// Requests the committed offsets of groups of one coordinator.
+pub(super) async fn fetch_at(
+    cluster: &mut ClusterClient,
+    coordinator: &Client,
+    groups: &[String],
+    isolation: Isolation,
+) -> Result<BTreeMap<String, Result<Offsets, ErrorCode>>, AttemptError> {
+    let requested =
+        |group| OffsetFetchGroup { group: text(group), member: None, member_epoch: -1, topics: None };
+    let request = OffsetFetchRequest {
+        groups: groups.iter().map(requested).collect(),
+        require_stable: isolation == Isolation::ReadCommitted,
+    };
+    let response = coordinator.fetch_offsets(&request, REQUEST_TIMEOUT).await;
+    let response = cluster.check_result(coordinator, response)?;
+    Ok(response.groups.into_iter().map(|found| (found.group.to_string(), offsets_of(found))).collect())
+}
+
+fn offsets_of(group: FetchedGroup) -> Result<Offsets, ErrorCode> {
+    if !group.error.is_none() {
+        return Err(group.error);
+    }
     let mut committed = BTreeMap::new();
-    for found in response.groups {
-        if !found.error.is_none() {
-            return Err(AttemptError::new(found.error, &format!("group '{group}'"), None));
+    for (topic, partitions) in group.topics {
+        let TopicRef::Name(topic) = topic else { continue };
+        if partitions.iter().any(|found| found.error == ErrorCode::UNSTABLE_OFFSET_COMMIT) {
+            return Err(ErrorCode::UNSTABLE_OFFSET_COMMIT);
         }
-        for (topic, partitions) in found.topics {
-            let TopicRef::Name(topic) = topic else { continue };
-            if let Some(unstable) =
-                partitions.iter().find(|found| found.error == ErrorCode::UNSTABLE_OFFSET_COMMIT)
-            {
-                return Err(AttemptError::new(unstable.error, &format!("group '{group}'"), None));
-            }
-            let partitions = partitions.into_iter().filter(|partition| partition.offset >= 0);
-            committed.extend(partitions.map(|found| ((topic.to_string(), found.index), found.offset)));
-        }
+        let partitions = partitions.into_iter().filter(|partition| partition.offset >= 0);
+        committed.extend(partitions.map(|found| ((topic.to_string(), found.index), found.offset)));
     }
     Ok(committed)
 }
