@@ -58,7 +58,13 @@ impl Acceptor {
     ) -> Result<(Self, Connector), InvalidProperty> {
         let host = advertised_host.filter(|host| !host.is_empty()).map(str::to_owned);
         let context = Reloadable::read(properties, Role::Peer { authentication, host })?;
-        Ok((Self { context: context.clone() }, Connector { context }))
+        Ok((Self { context: context.clone() }, Connector { context, is_anonymous: false }))
+    }
+
+    /// Returns a connector to this listener of all nodes that presents no certificate. It shares the reloads.
+    #[must_use]
+    pub fn anonymous_connector(&self) -> Connector {
+        Connector { context: self.context.clone(), is_anonymous: true }
     }
 
     /// Runs the handshake on a non-blocking socket. Its cryptography occupies the calling thread.

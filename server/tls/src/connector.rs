@@ -16,6 +16,8 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct Connector {
     pub(crate) context: Arc<Reloadable>,
+    /// The key store of `context` is that of a listener, and is not presented.
+    pub(crate) is_anonymous: bool,
 }
 
 impl Connector {
@@ -24,7 +26,7 @@ impl Connector {
     /// # Errors
     /// If a key cannot be honoured, or servers would refuse the certificate.
     pub fn read(properties: &Properties) -> Result<Self, InvalidProperty> {
-        Ok(Self { context: Reloadable::read(properties, Role::Client)? })
+        Ok(Self { context: Reloadable::read(properties, Role::Client)?, is_anonymous: false })
     }
 
     /// Runs the handshake on a TCP connection to `endpoint`, which is `host:port`.
@@ -52,7 +54,8 @@ impl Connector {
             return Err(io::Error::new(io::ErrorKind::Unsupported, "TLS needs a TCP connection").into());
         };
         let host = endpoint.rsplit_once(':').map_or(endpoint, |(host, _)| host);
-        let config = self.context.current().client()?;
+        let context = self.context.current();
+        let config = if self.is_anonymous { context.anonymous_client() } else { context.client() }?;
         let session = handshake::as_client(&mut socket, config, host).await?;
         let certificate = handshake::peer_certificate(&session)?.ok_or(HandshakeError::UnknownAuthority)?;
         Ok((stream::connection(socket, session), certificate))

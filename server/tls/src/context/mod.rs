@@ -5,7 +5,10 @@ mod server;
 mod settings;
 mod verifier;
 
-use std::{fmt, io, sync::Arc};
+use std::{
+    fmt, io,
+    sync::{Arc, OnceLock},
+};
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -55,8 +58,10 @@ pub(crate) struct Context {
     sources: Sources,
     settings: Settings,
     key_store: Option<KeyStore>,
+    trust_store: Option<TrustStore>,
     server: Option<Server>,
     client: Option<Arc<ClientConfig>>,
+    anonymous_client: OnceLock<Result<Arc<ClientConfig>, InvalidProperty>>,
 }
 
 impl Reloadable {
@@ -106,6 +111,19 @@ impl Context {
         self.client.clone().ok_or_else(|| io::ErrorKind::Unsupported.into())
     }
 
+    /// Also trusts the listener's own chain: its trust store may be missing, or have only the CA of clients.
+    pub(crate) fn anonymous_client(&self) -> io::Result<Arc<ClientConfig>> {
+        let build = || {
+            let trusted = self.trust_store.clone().or_else(|| TrustStore::of_system(&self.properties).ok());
+            let chain = self.key_store.as_ref().map(|store| store.key.cert.as_slice());
+            let trusted = trusted
+                .unwrap_or_else(TrustStore::empty)
+                .with(chain.unwrap_or_default(), Clock::system().wall_ms());
+            client::config(&self.properties, &self.settings, None, Some(&trusted))
+        };
+        self.anonymous_client.get_or_init(build).clone().map_err(io::Error::other)
+    }
+
     fn new(properties: &Properties, sources: Sources, role: &Role) -> Result<Self, InvalidProperty> {
         let (settings, now_ms) = (Settings::read(properties)?, Clock::system().wall_ms());
         let key_store = sources.key_store.as_ref().map(|source| KeyStore::parse(source, properties, now_ms));
@@ -124,8 +142,17 @@ impl Context {
             key_store_ms: keys.map(|store| store.expiry_ms),
             trust_store_ms: trusted.map(|store| store.expiry_ms),
         };
-        let context =
-            Self { expiry, properties: properties.clone(), sources, settings, key_store, server, client };
+        let context = Self {
+            expiry,
+            properties: properties.clone(),
+            sources,
+            settings,
+            key_store,
+            trust_store,
+            server,
+            client,
+            anonymous_client: OnceLock::new(),
+        };
         context.check_as_client(role)?;
         Ok(context)
     }

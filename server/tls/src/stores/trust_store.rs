@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use quorate_security::{InvalidProperty, Properties};
-use rustls::{DistinguishedName, RootCertStore};
+use rustls::{DistinguishedName, RootCertStore, pki_types::CertificateDer};
 
 use super::{
     pkcs12,
@@ -73,11 +73,23 @@ impl TrustStore {
                 "the system has no CA certificates; set this key, or install the package ca-certificates";
             return Err(properties.invalid(TRUST_STORE_LOCATION, reason));
         }
-        Ok(Self {
-            roots: Arc::new(roots),
-            subjects: Vec::new(),
-            listed: BTreeMap::new(),
-            expiry_ms: i64::MAX,
-        })
+        Ok(Self { roots: Arc::new(roots), ..Self::empty() })
+    }
+
+    pub(crate) fn empty() -> Self {
+        let roots = Arc::new(RootCertStore::empty());
+        Self { roots, subjects: Vec::new(), listed: BTreeMap::new(), expiry_ms: i64::MAX }
+    }
+
+    /// Adds the certificates of a chain, for verifying servers.
+    pub(crate) fn with(mut self, chain: &[CertificateDer<'static>], now_ms: i64) -> Self {
+        for der in chain {
+            let Ok(certificate) = Certificate::from_der(der) else { continue };
+            if certificate.may_sign && certificate.validity.not_after_ms >= now_ms {
+                Arc::make_mut(&mut self.roots).add_parsable_certificates([der.clone()]);
+            }
+            self.listed.insert(der.to_vec(), certificate);
+        }
+        self
     }
 }

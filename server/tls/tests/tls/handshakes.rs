@@ -32,6 +32,17 @@ async fn the_principal_is_the_mapped_subject_of_a_requested_certificate() {
 }
 
 #[tokio::test]
+async fn the_anonymous_connector_verifies_the_listener_and_presents_no_certificate() {
+    let (fixture, other) = (Fixture::new(), Fixture::new());
+    let acceptor = fixture.peer("client.auth=requested").unwrap().0;
+    assert_eq!(connect(&acceptor.anonymous_connector(), &acceptor).await.server.unwrap().0, None);
+    assert!(connect(&acceptor.anonymous_connector(), &other.acceptor("")).await.client.is_err());
+    fixture.write("ca.crt", other.read("ca.crt"));
+    let without_own_authority = fixture.acceptor("");
+    assert!(connect(&without_own_authority.anonymous_connector(), &acceptor).await.client.is_ok());
+}
+
+#[tokio::test]
 async fn with_sasl_only_the_prefixed_client_auth_counts_and_gives_no_principal() {
     let fixture = Fixture::new();
     let acceptor = |pairs| Acceptor::read(&fixture.node(pairs), Authentication::Sasl).unwrap();
