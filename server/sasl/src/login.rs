@@ -27,6 +27,7 @@ enum Credentials {
     Plain(Account),
     Scram(ScramMechanism, Account),
     OAuth(Box<TokenSource>),
+    Bearer(Secret),
 }
 
 #[derive(Debug)]
@@ -63,12 +64,23 @@ impl Login {
         Self::read(mechanism, &listener.of_mechanism(mechanism.name()), &module)
     }
 
+    /// The login of a person. For OAUTHBEARER, `secret` is an access token, which names the user itself.
+    #[must_use]
+    pub fn of_user(mechanism: Mechanism, user: &str, secret: Secret) -> Self {
+        let account = |password| Account { user: user.to_owned(), password, is_token: false };
+        Self(match mechanism {
+            Mechanism::Plain => Credentials::Plain(account(secret)),
+            Mechanism::Scram(mechanism) => Credentials::Scram(mechanism, account(secret)),
+            Mechanism::OAuthBearer => Credentials::Bearer(Secret::new(secret.expose().trim())),
+        })
+    }
+
     #[must_use]
     pub fn mechanism(&self) -> Mechanism {
         match self.0 {
             Credentials::Plain(_) => Mechanism::Plain,
             Credentials::Scram(mechanism, _) => Mechanism::Scram(mechanism),
-            Credentials::OAuth(_) => Mechanism::OAuthBearer,
+            Credentials::OAuth(_) | Credentials::Bearer(_) => Mechanism::OAuthBearer,
         }
     }
 
@@ -93,6 +105,7 @@ impl Login {
             }
             Credentials::Scram(mechanism, account) => exchange_scram(connection, *mechanism, account).await,
             Credentials::OAuth(source) => Box::pin(exchange_oauth(connection, source)).await,
+            Credentials::Bearer(token) => Box::pin(exchange_token(connection, token, None)).await,
         };
         Ok(last?.session_lifetime)
     }
@@ -153,12 +166,22 @@ async fn exchange_oauth(
     source: &TokenSource,
 ) -> Result<ServerMessage, LoginError> {
     let token = source.token().await.map_err(LoginError::Token)?;
-    let last = requests::authenticate(connection, oauth::client_message(&token, &source.extensions).expose())
-        .await?;
+    exchange_token(connection, &token, Some(source)).await
+}
+
+async fn exchange_token(
+    connection: &mut Connection,
+    token: &Secret,
+    source: Option<&TokenSource>,
+) -> Result<ServerMessage, LoginError> {
+    let extensions = source.map(|source| source.extensions.as_slice()).unwrap_or_default();
+    let last = requests::authenticate(connection, oauth::client_message(token, extensions).expose()).await?;
     if last.text.is_empty() {
         return Ok(last);
     }
-    source.discard().await;
+    if let Some(source) = source {
+        source.discard().await;
+    }
     // The server sends its error code after this acknowledgement.
     requests::authenticate(connection, "\x01").await?;
     Err(LoginError::Rejected(printable(&last.text)))
