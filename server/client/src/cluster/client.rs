@@ -74,6 +74,11 @@ impl ClusterClient {
         Self { pool: Pool::new(self.runtime.clone(), config, self.timeout), selected: None, ..self }
     }
 
+    /// Replaces the limit of each [`ClusterClient::retry`], and keeps the connections.
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
     /// Repeats `attempt` until it succeeds, fails with a fatal error, or the timeout has passed. Each attempt starts with
     /// another broker, as the previous one may be cut off from the cluster.
     ///

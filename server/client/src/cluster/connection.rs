@@ -28,6 +28,7 @@ impl BrokerConnection {
         runtime: &Runtime,
         dialer: &Dialer,
         endpoint: &str,
+        client_id: &str,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
         let elapsed = |_| ClientError::Timeout(endpoint.to_owned());
@@ -41,7 +42,7 @@ impl BrokerConnection {
                 session.connection,
                 &runtime.tasks,
                 runtime.clock.clone(),
-                (endpoint, CLIENT_ID),
+                (endpoint, client_id),
             ),
             certificate: session.certificate,
             replace_at: session.lifetime.map(|lifetime| runtime.clock.now().plus(lifetime / 2)),

@@ -8,7 +8,7 @@ use quorate_metadata::security::Operation;
 use quorate_protocol::client::{Client, ClientError};
 
 use super::{
-    connection::{BrokerConnection, is_allowed},
+    connection::{BrokerConnection, CLIENT_ID, is_allowed},
     describe_quorum,
     error::AttemptError,
     metadata::topics_request,
@@ -91,7 +91,9 @@ impl Pool {
         endpoint: &str,
         timeout: Duration,
     ) -> Result<BrokerConnection, ClientError> {
-        BrokerConnection::open(&self.runtime, &self.config.dialer, endpoint, timeout).await
+        let client_id = self.config.client_id.unwrap_or(CLIENT_ID);
+        let opened = BrokerConnection::open(&self.runtime, &self.config.dialer, endpoint, client_id, timeout);
+        opened.await.inspect_err(|error| self.config.record_failed_connection(error))
     }
 
     /// See [`Rejection::of`].

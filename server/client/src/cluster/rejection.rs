@@ -114,8 +114,9 @@ impl Listener<'_> {
     }
 
     async fn responds_to(&self, dialer: &Dialer) -> Option<BrokerConnection> {
-        let connection =
-            BrokerConnection::open(self.runtime, dialer, self.endpoint, TEST_TIMEOUT).await.ok()?;
+        let connection = BrokerConnection::open(self.runtime, dialer, self.endpoint, CLIENT_ID, TEST_TIMEOUT)
+            .await
+            .ok()?;
         let request = ApiVersionsRequest::default()
             .with_client_software_name(text(CLIENT_ID))
             .with_client_software_version(text(env!("CARGO_PKG_VERSION")));

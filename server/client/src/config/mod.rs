@@ -3,9 +3,19 @@
 mod file;
 mod providers;
 
-use std::{fs::File, io::Read as _, path::Path};
+use std::{
+    fs::File,
+    io::Read as _,
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use quorate_metadata::security::ScramMechanism;
+use quorate_protocol::client::ClientError;
+use quorate_sasl::LoginError;
 use quorate_security::{Principal, Properties, Secret};
 
 pub use self::{
@@ -24,9 +34,12 @@ const FILE_BYTES_MAX: usize = 4 << 20;
 const TRUST_KEYS: [&str; 4] = ["ssl.truststore.", "ssl.ca.", "ssl.endpoint.", "enable.ssl."];
 
 /// The default is `PLAINTEXT`. Keys for other purposes than connecting are ignored, so that the file of an application serves.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct ClientConfig {
-    pub(crate) dialer: Dialer,
+    pub(crate) dialer: Arc<Dialer>,
+    /// `None` for that of the command line.
+    pub(crate) client_id: Option<&'static str>,
+    was_login_rejected: Arc<AtomicBool>,
     file: ClientFile,
     properties: Properties,
 }
@@ -54,10 +67,29 @@ impl ClientConfig {
             return Err(format!("it has security settings, but no line such as {PROTOCOL}=SASL_SSL"));
         }
         Ok(Self {
-            dialer: Dialer::of_client(&properties).map_err(|error| error.to_string())?,
+            dialer: Arc::new(Dialer::of_client(&properties).map_err(|error| error.to_string())?),
             file,
             properties,
+            ..Self::default()
         })
+    }
+
+    /// The settings of a program that has its credentials from another source than a file.
+    pub fn of_dialer(dialer: Dialer, client_id: &'static str) -> Self {
+        Self { dialer: Arc::new(dialer), client_id: Some(client_id), ..Self::default() }
+    }
+
+    /// Returns true once a broker has rejected the credentials of this config or of a clone.
+    pub fn was_login_rejected(&self) -> bool {
+        self.was_login_rejected.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn record_failed_connection(&self, error: &ClientError) {
+        if let ClientError::Connect { reason, .. } = error
+            && let Some(LoginError::Rejected(_)) = reason.get_ref().and_then(|cause| cause.downcast_ref())
+        {
+            self.was_login_rejected.store(true, Ordering::Relaxed);
+        }
     }
 
     pub fn bootstrap_servers(&self) -> Option<String> {
