@@ -42,6 +42,7 @@ pub mod offsets;
 pub mod quorum;
 pub mod quotas;
 pub mod reassign;
+pub mod records;
 pub mod switch;
 pub mod topics;
 pub mod transactions;

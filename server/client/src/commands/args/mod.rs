@@ -130,6 +130,9 @@ pub struct ProduceArgs {
     /// The value of a single record, instead of the lines of standard input
     #[arg(long, value_name = "TEXT")]
     pub(crate) value: Option<String>,
+    /// Write a single record without a value, which deletes its key from a compacted topic
+    #[arg(long, conflicts_with = "value")]
+    pub(crate) tombstone: bool,
     /// The key of each record
     #[arg(long, value_name = "TEXT")]
     pub(crate) key: Option<String>,

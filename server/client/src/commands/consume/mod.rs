@@ -1,6 +1,5 @@
 //! `quorate consume`: reads records and prints their values.
 
-mod aborted;
 mod group;
 mod output;
 mod reader;

@@ -8,23 +8,23 @@ use std::{
 use bytes::Bytes;
 use quorate_consensus::ids::Offset;
 use quorate_protocol::{
-    batch::{Batch, BatchError},
-    compression::{Codec, Decompressor, STORED_BYTES_MAX},
+    batch::Batch,
+    compression::STORED_BYTES_MAX,
     errors::ErrorCode,
     fetch::{FetchPartition, FetchRequest},
     fetch_response::FetchedPartition,
-    records::Records,
     topics::TopicRef,
 };
 
-use super::{
-    aborted::BatchFilter,
-    output::{line, plain_line},
-};
+use super::output::{line, plain_line};
 use crate::{
-    cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, TopicDescription},
+    cluster::{AttemptError, ClusterClient, TopicDescription},
     commands::args::ConsumeArgs,
     offsets::Isolation,
+    records::{
+        AbortedTransactions, Outcome, StoredRecord, decompress, describe_again, fetch, records_of,
+        whole_batches,
+    },
     terminal::output::record_error,
 };
 
@@ -101,13 +101,7 @@ impl Reader {
 
     /// Fetches from the next leader all selected partitions that it leads.
     async fn fetch_from_next_leader(&mut self, cluster: &mut ClusterClient) -> Result<(), AttemptError> {
-        let description = cluster.topic(&self.topic.name, false).await?;
-        if description.id != self.topic.id {
-            return Err(AttemptError::Fatal(format!(
-                "topic '{}' was deleted and created again",
-                description.name
-            )));
-        }
+        let description = describe_again(cluster, &self.topic).await?;
         self.partition_count = self.partition_count.max(description.partitions.len());
         let mut led: BTreeMap<i32, Vec<FetchPartition>> = BTreeMap::new();
         for partition in description.partitions.iter().filter(|partition| partition.leader >= 0) {
@@ -135,7 +129,6 @@ impl Reader {
         // The first partition may fill the response, so each round starts with another one.
         let first = round.checked_rem(partitions.len()).unwrap_or(0);
         partitions.rotate_left(first);
-        let client = cluster.broker(leader).await?;
         // Without `--follow` all records exist already. With it, the leaders share the wait, as they are read in turn.
         let max_wait_ms =
             if self.follow { MAX_WAIT_MS.checked_div(leaders).unwrap_or(MAX_WAIT_MS) } else { 0 };
@@ -147,18 +140,13 @@ impl Reader {
             partitions,
             ..FetchRequest::default()
         };
-        let response = client.fetch(&request, REQUEST_TIMEOUT).await;
-        let response = cluster.check_result(&client, response)?;
-        if !response.error.is_none() {
-            return Err(AttemptError::new(response.error, &format!("topic '{}'", self.topic.name), None));
-        }
-        for partition in response.partitions {
-            self.print_partition(partition)?;
+        for partition in fetch(cluster, leader, &self.topic.name, &request).await? {
+            self.print_partition(partition).await?;
         }
         Ok(())
     }
 
-    fn print_partition(&mut self, partition: FetchedPartition) -> Result<(), AttemptError> {
+    async fn print_partition(&mut self, partition: FetchedPartition) -> Result<(), AttemptError> {
         let subject = format!("partition {} of topic '{}'", partition.index, self.topic.name);
         if partition.error == ErrorCode::OFFSET_OUT_OF_RANGE {
             let at = self.positions.get(&partition.index).copied().unwrap_or_default();
@@ -172,31 +160,27 @@ impl Reader {
         let bytes =
             partition.records.to_bytes().map_err(|error| AttemptError::Retriable(error.to_string()))?;
         let damaged = |error: String| AttemptError::Fatal(format!("{subject}: invalid records: {error}"));
-        let filter = BatchFilter::new(partition.aborted.unwrap_or_default());
-        self.print_batches(partition.index, &bytes, filter).map_err(|error| match error {
+        let aborted = AbortedTransactions::new(partition.aborted.unwrap_or_default());
+        self.print_batches(partition.index, &bytes, aborted).await.map_err(|error| match error {
             PrintError::Output => AttemptError::Fatal(String::new()),
             PrintError::Records(problem) => damaged(problem),
         })
     }
 
-    fn print_batches(
+    async fn print_batches(
         &mut self,
         partition: i32,
         bytes: &Bytes,
-        mut filter: BatchFilter,
+        mut aborted: AbortedTransactions,
     ) -> Result<(), PrintError> {
-        let mut rest: &[u8] = bytes;
-        while !rest.is_empty() && self.remaining > 0 {
-            let (batch, after) = match Batch::split_first(rest) {
-                Ok(split) => split,
-                // The last batch may be truncated, and is fetched again.
-                Err(BatchError::Incomplete { .. }) => return Ok(()),
-                Err(error) => return Err(PrintError::Records(error.to_string())),
-            };
-            rest = after;
+        for batch in whole_batches(bytes) {
+            if self.remaining == 0 {
+                break;
+            }
+            let batch = batch.map_err(PrintError::records)?;
             batch.check_crc().map_err(PrintError::records)?;
-            if filter.admit(&batch) {
-                self.print_batch(partition, &batch)?;
+            if aborted.outcome(&batch) == Outcome::Committed && !batch.header().attributes.is_control() {
+                self.print_batch(partition, &batch).await?;
             }
             if self.remaining > 0 {
                 // Records beyond the end are not printed.
@@ -208,33 +192,16 @@ impl Reader {
         Ok(())
     }
 
-    fn print_batch(&mut self, partition: i32, batch: &Batch<'_>) -> Result<(), PrintError> {
-        let header = batch.header();
-        let codec =
-            header.codec().ok_or_else(|| PrintError::Records("unknown compression codec".to_owned()))?;
-        let mut plain = Vec::new();
-        let payload = if codec == Codec::None {
-            batch.payload()
-        } else {
-            let mut stream =
-                Decompressor::new(codec, batch.payload(), STORED_BYTES_MAX).map_err(PrintError::records)?;
-            stream.read_to_end(&mut plain).map_err(PrintError::records)?;
-            &plain
-        };
+    async fn print_batch(&mut self, partition: i32, batch: &Batch<'_>) -> Result<(), PrintError> {
+        let payload = decompress(batch, STORED_BYTES_MAX).await.map_err(PrintError::Records)?;
         let at = self.positions.get(&partition).copied().unwrap_or_default();
         let end = self.ends.get(&partition).copied().unwrap_or(i64::MAX);
-        for record in Records::of(payload, header.count) {
-            let record = record.map_err(PrintError::records)?;
-            let offset = header.base_offset.0.saturating_add(i64::from(record.offset_delta));
+        for stored in records_of(batch.header(), &payload) {
+            let StoredRecord { offset, timestamp, record } = stored.map_err(PrintError::records)?;
             if offset < at || offset >= end || self.remaining == 0 {
                 continue;
             }
             self.remaining -= 1;
-            let timestamp = if header.attributes.is_log_append_time() {
-                header.max_timestamp
-            } else {
-                header.base_timestamp.saturating_add(record.timestamp_delta)
-            };
             let line = if self.details {
                 line(partition, offset, timestamp, &record)
             } else {

@@ -1,0 +1,278 @@
+//! Writes records to one topic. As in Kafka, the producer is idempotent only with `acks=all`.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quorate_consensus::ids::ProducerId;
+use quorate_metadata::{configs::keys, security::Operation};
+use quorate_protocol::{
+    batch::sequence_plus,
+    bodies::InitProducerIdRequest,
+    builder::{BatchBuilder, NewRecord},
+    client::Client,
+    compression::Compression,
+    errors::ErrorCode,
+    produce::{ProducePartition, ProduceRequest},
+    topics::TopicRef,
+};
+
+use super::partitioner::partition_of;
+use crate::{
+    brokers::broker_configs,
+    cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, error_text},
+};
+
+/// A broker closes the connection of a larger request.
+pub(crate) const REQUEST_LIMIT: &str = keys::SOCKET_REQUEST_MAX_BYTES.key.name;
+/// An upper bound of the size of a request without its batch.
+const REQUEST_OVERHEAD_BYTES: u64 = 128;
+
+/// The name and the value of a record header.
+pub type Header = (Vec<u8>, Option<Vec<u8>>);
+
+/// The result of sending a batch.
+enum Appended {
+    /// With the offset of the first record.
+    At(i64),
+    /// With the message for the user.
+    TooLarge(String),
+}
+
+/// Parses `name=value`.
+pub fn parse_header(text: &str) -> Option<Header> {
+    let (name, value) = text.split_once('=')?;
+    Some((name.as_bytes().to_vec(), Some(value.as_bytes().to_vec())))
+}
+
+/// The acknowledged records of a partition.
+pub struct Written {
+    pub first_offset: i64,
+    pub last_offset: i64,
+    pub count: u64,
+}
+
+/// Sends one batch at a time.
+pub struct Producer<'a> {
+    pub(crate) cluster: &'a mut ClusterClient,
+    topic: String,
+    partition: Option<i32>,
+    pub(crate) acks: i16,
+    pub(crate) compression: Compression,
+    /// Lets the broker create a missing topic.
+    pub(crate) auto_create: bool,
+    /// Producer id and epoch, so that a batch that is sent again is not appended twice.
+    producer: Option<(ProducerId, i16)>,
+    sequences: BTreeMap<i32, i32>,
+    /// The number of writes, which selects the partition of records without a key.
+    writes: usize,
+    /// [`REQUEST_LIMIT`] by broker.
+    request_limits: BTreeMap<i32, u64>,
+    written: BTreeMap<i32, Written>,
+}
+
+impl<'a> Producer<'a> {
+    /// A producer for an existing topic, with `acks=all`. Without `partition`, the hash of the key selects it.
+    pub fn new(cluster: &'a mut ClusterClient, topic: &str, partition: Option<i32>) -> Self {
+        Self {
+            cluster,
+            topic: topic.to_owned(),
+            partition,
+            acks: -1,
+            compression: Compression::default(),
+            auto_create: false,
+            producer: None,
+            sequences: BTreeMap::new(),
+            writes: 0,
+            request_limits: BTreeMap::new(),
+            written: BTreeMap::new(),
+        }
+    }
+
+    /// The results of all writes, by partition.
+    pub fn written(&self) -> &BTreeMap<i32, Written> {
+        &self.written
+    }
+
+    /// [`REQUEST_LIMIT`] of any broker. Retriable errors are left to the first write.
+    pub(crate) async fn any_request_limit(&mut self) -> Result<u64, String> {
+        let mut bytes = default_request_limit();
+        let nodes = match self.cluster.brokers().await {
+            Err(AttemptError::Fatal(problem)) => return Err(problem),
+            nodes => nodes.unwrap_or_default(),
+        };
+        if let Some(node) = nodes.first().copied()
+            && let Ok(client) = self.cluster.broker(node).await
+        {
+            bytes = request_limit(self.cluster, &mut self.request_limits, &client, node).await;
+        }
+        Ok(bytes)
+    }
+
+    /// Writes records, which all have the same key, to one partition.
+    ///
+    /// # Errors
+    /// The message for the user. Some of the records may have been written.
+    pub async fn write(&mut self, records: Vec<NewRecord>) -> Result<(), String> {
+        let name = self.topic.clone();
+        let topic = self.cluster.retry(async |cluster| cluster.topic(&name, self.auto_create).await).await?;
+        // After Metadata, so that a retry can ask brokers that are no bootstrap servers.
+        if self.producer.is_none() && self.acks == -1 {
+            self.producer = Some(self.allocate_producer_id().await?);
+        }
+        let count = topic.partitions.len();
+        topic.select(self.partition)?;
+        let partition = match (self.partition, records.first().and_then(|record| record.key.as_ref())) {
+            (Some(partition), _) => partition,
+            (None, Some(key)) => i32::try_from(partition_of(key, count)).unwrap_or(0),
+            (None, None) => i32::try_from(self.writes.checked_rem(count).unwrap_or(0)).unwrap_or(0),
+        };
+        self.writes = self.writes.wrapping_add(1);
+        // The next batch is the last element.
+        let mut batches = vec![records.as_slice()];
+        while let Some(batch) = batches.pop() {
+            match self.write_batch(partition, batch).await? {
+                Appended::At(_) => {}
+                Appended::TooLarge(problem) if batch.len() == 1 => {
+                    let values = batch.iter().filter_map(|record| record.value.as_ref());
+                    return Err(format!(
+                        "{problem}; the value has {} bytes",
+                        values.map(Vec::len).sum::<usize>()
+                    ));
+                }
+                Appended::TooLarge(_) => {
+                    let (first, second) = batch.split_at(batch.len() / 2);
+                    batches.extend([second, first]);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn allocate_producer_id(&mut self) -> Result<(ProducerId, i16), String> {
+        let request = InitProducerIdRequest::default()
+            .with_transactional_id(None)
+            .with_transaction_timeout_ms(i32::MAX);
+        let request = request.with_producer_id((-1).into()).with_producer_epoch(-1);
+        let allocated = self.cluster.retry(async |cluster| {
+            let response = cluster.send(&request).await?;
+            match ErrorCode(response.error_code) {
+                ErrorCode::NONE => Ok((ProducerId(response.producer_id.0), response.producer_epoch)),
+                ErrorCode::COORDINATOR_LOAD_IN_PROGRESS => Err(AttemptError::Retriable(
+                    "the broker has no producer ids: check that a majority of the controllers is running"
+                        .to_owned(),
+                )),
+                error => Err(AttemptError::new(error, "a producer id", None)),
+            }
+        });
+        allocated.await
+    }
+
+    async fn write_batch(&mut self, partition: i32, records: &[NewRecord]) -> Result<Appended, String> {
+        let sequence = self.sequences.get(&partition).copied().unwrap_or(0);
+        let mut builder = BatchBuilder::new(self.compression);
+        if let Some((id, epoch)) = self.producer {
+            builder = builder.producer(id, epoch, sequence);
+        }
+        let batch = records.iter().fold(builder, |batch, record| batch.record(record));
+        let batch = Bytes::from(batch.build().map_err(|error| error.to_string())?);
+        let (name, acks) = (self.topic.clone(), self.acks);
+        let mut is_in_doubt = false;
+        let limits = &mut self.request_limits;
+        let appended = self.cluster.retry(async |cluster| {
+            append(cluster, limits, (&name, partition), acks, &batch, &mut is_in_doubt).await
+        });
+        let appended = match appended.await {
+            Err(problem) if is_in_doubt => {
+                return Err(format!("{problem}; unacknowledged records may have been written"));
+            }
+            other => other?,
+        };
+        let Appended::At(base) = appended else { return Ok(appended) };
+        let count = i32::try_from(records.len()).unwrap_or(i32::MAX);
+        self.sequences.insert(partition, sequence_plus(sequence, count));
+        let last = base.saturating_add(i64::from(count) - 1);
+        let written = self.written.entry(partition).or_insert(Written {
+            first_offset: base,
+            last_offset: last,
+            count: 0,
+        });
+        written.last_offset = last;
+        written.count += u64::from(count.unsigned_abs());
+        Ok(appended)
+    }
+}
+
+/// Returns [`REQUEST_LIMIT`] of a broker, which is requested once.
+async fn request_limit(
+    cluster: &ClusterClient,
+    known: &mut BTreeMap<i32, u64>,
+    client: &Client,
+    node: i32,
+) -> u64 {
+    if let Some(limit) = known.get(&node) {
+        return *limit;
+    }
+    let configs = match cluster.pool.may_try(client, Operation::DescribeConfigs).await {
+        Ok(true) => broker_configs(client, node, [REQUEST_LIMIT]).await.unwrap_or_default(),
+        _ => BTreeMap::new(),
+    };
+    let limit = keys::SOCKET_REQUEST_MAX_BYTES.set_in(&configs).and_then(|bytes| bytes.try_into().ok());
+    *known.entry(node).or_insert(limit.unwrap_or_else(default_request_limit))
+}
+
+/// The limit that is assumed if a broker does not describe its configs.
+pub(crate) fn default_request_limit() -> u64 {
+    keys::SOCKET_REQUEST_MAX_BYTES.default_value().unsigned_abs()
+}
+
+/// Sends one batch to the partition's leader. Sets `is_in_doubt` if the leader may have appended it despite an error.
+async fn append(
+    cluster: &mut ClusterClient,
+    request_limits: &mut BTreeMap<i32, u64>,
+    (name, partition): (&str, i32),
+    acks: i16,
+    batch: &Bytes,
+    is_in_doubt: &mut bool,
+) -> Result<Appended, AttemptError> {
+    let topic = cluster.topic(name, false).await?;
+    let subject = format!("partition {partition} of topic '{name}'");
+    let found = topic.partitions.iter().find(|found| found.index == partition);
+    let found = found.ok_or_else(|| AttemptError::Fatal(format!("{subject} was deleted")))?;
+    let node = found.reachable_leader().map_err(|error| AttemptError::new(error, &subject, None))?;
+    let leader = cluster.broker(node).await?;
+    let limit = request_limit(cluster, request_limits, &leader, node).await;
+    if batch.len() as u64 + REQUEST_OVERHEAD_BYTES > limit {
+        return Ok(Appended::TooLarge(format!(
+            "{subject}: a record exceeds {REQUEST_LIMIT}, which is {limit}"
+        )));
+    }
+    let timeout_ms = i32::try_from(REQUEST_TIMEOUT.as_millis()).unwrap_or(i32::MAX);
+    let records = Some(batch.clone());
+    let partitions = [ProducePartition { topic: TopicRef::Id(topic.id), index: partition, records }];
+    let request = ProduceRequest {
+        transactional_id: None,
+        acks,
+        timeout_ms,
+        partitions: partitions.into_iter().collect(),
+    };
+    let response = leader.produce(&request, REQUEST_TIMEOUT).await;
+    let response = cluster.check_result(&leader, response).inspect_err(|_| *is_in_doubt = true)?;
+    let produced = response
+        .partitions
+        .first()
+        .ok_or_else(|| AttemptError::Fatal(format!("{subject}: missing in the response")))?;
+    let invalid = produced.record_errors.first().and_then(|record| record.message.as_deref());
+    let message = invalid.or(produced.message.as_deref());
+    match produced.error {
+        ErrorCode::NONE => Ok(Appended::At(produced.base_offset.0)),
+        error @ (ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE) => {
+            Ok(Appended::TooLarge(error_text(error, &subject, message)))
+        }
+        error => {
+            let failed = AttemptError::new(error, &subject, message);
+            *is_in_doubt |=
+                matches!(failed, AttemptError::Retriable(_)) && error != ErrorCode::NOT_ENOUGH_REPLICAS;
+            Err(failed)
+        }
+    }
+}
