@@ -23,7 +23,7 @@ the responses that differ. The APIs of [missing features](differences.md#missing
 ";
 
 const INTERNAL: &str = "\
-## For nodes and `quorate consensus`
+## For nodes, `quorate consensus` and the console
 
 These are not advertised. Nodes of Quorate and of Kafka cannot form one cluster.
 ";

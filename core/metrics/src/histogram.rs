@@ -39,7 +39,27 @@ impl Histogram {
     }
 }
 
+impl Default for HistogramSnapshot {
+    fn default() -> Self {
+        Self(vec![0; BUCKETS])
+    }
+}
+
 impl HistogramSnapshot {
+    /// The count of each bucket, without the empty ones at the end. Nodes send them to clients, so the buckets never change.
+    #[must_use]
+    pub fn into_buckets(mut self) -> Vec<u64> {
+        self.0.truncate(self.0.iter().rposition(|count| *count > 0).map_or(0, |last| last + 1));
+        self.0
+    }
+
+    /// Adds the result of [`HistogramSnapshot::into_buckets`].
+    pub fn add_buckets(&mut self, buckets: &[u64]) {
+        for (count, added) in self.0.iter_mut().zip(buckets) {
+            *count = count.saturating_add(*added);
+        }
+    }
+
     #[must_use]
     pub fn count(&self) -> u64 {
         self.0.iter().sum()

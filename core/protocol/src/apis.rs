@@ -6,7 +6,7 @@ use std::{fmt, ops::RangeInclusive};
 pub struct ApiKey(pub i16);
 
 impl ApiKey {
-    /// False for Quorate's own APIs. ApiVersions omits them, so that Kafka's clients and tools see no unknown key.
+    /// False for Quorate's own APIs. ApiVersions omits them by default, so that Kafka's clients and tools see no unknown key.
     #[must_use]
     pub const fn is_of_kafka(self) -> bool {
         self.0 < Self::HELLO.0

@@ -93,35 +93,11 @@ impl Field for SwitchAction {
 
 #[cfg(test)]
 mod tests {
-    use std::fmt::Debug;
-
-    use quorate_consensus::runtime::Rng;
-
     use super::*;
-    use crate::bodies::{Body, decode_request, decode_response};
-
-    type Decode<M> = fn(Bytes, i16) -> Result<M, Malformed>;
-
-    /// `fields` is the encoding that other releases expect, without the tagged fields.
-    fn assert_codec<M: Body + Debug + PartialEq>(message: &M, decode: Decode<M>, fields: &[u8]) {
-        let mut encoded = BytesMut::new();
-        message.encode(&mut encoded, 0).unwrap();
-        assert_eq!(encoded, [fields, &[0]].concat());
-        assert_eq!(message.compute_size(0).unwrap(), encoded.len());
-        for tags in [&[0][..], &[1, 9, 1, 7]] {
-            let body = Bytes::from([fields, tags].concat());
-            assert_eq!(decode(body.clone(), 0).as_ref(), Ok(message));
-            assert!((0..body.len()).all(|cut| decode(body.slice(..cut), 0).is_err()));
-        }
-        let rng = Rng::seeded(1);
-        for _ in 0..2000 {
-            let ([at, value, ..], mut mutated) = (rng.uuid().into_bytes(), encoded.clone());
-            *mutated.get_mut(usize::from(at) % encoded.len()).unwrap() = value;
-            let Ok(decoded) = decode(mutated.split().freeze(), 0) else { continue };
-            decoded.encode(&mut mutated, 0).unwrap();
-            assert_eq!(decode(mutated.freeze(), 0), Ok(decoded));
-        }
-    }
+    use crate::{
+        bodies::{decode_request, decode_response},
+        own_bodies::tests::assert_codec,
+    };
 
     #[test]
     fn requests_keep_their_encoding() {

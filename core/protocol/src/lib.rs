@@ -39,6 +39,7 @@ pub mod records;
 pub mod response_errors;
 pub mod schema;
 pub mod schemas;
+pub mod status;
 pub mod tags;
 pub mod throttle_time;
 pub mod topics;

@@ -22,7 +22,8 @@ pub(crate) trait Field: Sized {
     fn read(reader: &mut Reader<'_>, body: &Bytes) -> Result<Self, Malformed>;
 }
 
-/// Defines a `request` with its key and response, or a `response`, which begins with an error code and a message.
+/// Defines a `request` with its key and response, a `response`, which begins with an error code and a message, or a `struct`
+/// within them.
 macro_rules! message {
     ($(#[$doc:meta])* request $name:ident($key:ident) -> $response:ty { $($fields:tt)* }) => {
         message!(@body $(#[$doc])* $name, header 2, $($fields)*);
@@ -44,12 +45,29 @@ macro_rules! message {
 
         error_paths! { $name, [error] }
     };
-    (@body $(#[$doc:meta])* $name:ident, header $header:literal, $($(#[$about:meta])* $field:ident: $type:ty,)*) => {
+    ($(#[$doc:meta])* struct $name:ident { $($(#[$about:meta])* $field:ident: $type:ty,)* }) => {
         $(#[$doc])*
         #[derive(Clone, Debug, Default, PartialEq, Eq)]
         pub struct $name {
             $($(#[$about])* pub $field: $type,)*
         }
+
+        impl $crate::own_bodies::Field for $name {
+            fn write(&self, buffer: &mut BytesMut) {
+                $($crate::own_bodies::Field::write(&self.$field, buffer);)*
+                // The number of tagged fields.
+                buffer.put_u8(0);
+            }
+
+            fn read(reader: &mut Reader<'_>, _body: &Bytes) -> Result<Self, Malformed> {
+                let fields = Self { $($field: $crate::own_bodies::Field::read(reader, _body)?,)* };
+                reader.skip_tags(true)?;
+                Ok(fields)
+            }
+        }
+    };
+    (@body $(#[$doc:meta])* $name:ident, header $header:literal, $($fields:tt)*) => {
+        message!($(#[$doc])* struct $name { $($fields)* });
 
         const _: () = {
             use $crate::own_bodies::*;
@@ -68,9 +86,7 @@ macro_rules! message {
             impl Encodable for $name {
                 fn encode<B: ByteBufMut>(&self, buffer: &mut B, _: i16) -> anyhow::Result<()> {
                     let mut body = BytesMut::new();
-                    $(Field::write(&self.$field, &mut body);)*
-                    // The number of tagged fields.
-                    body.put_u8(0);
+                    Field::write(self, &mut body);
                     buffer.put_slice(&body);
                     Ok(())
                 }
@@ -84,10 +100,7 @@ macro_rules! message {
             impl Decodable for $name {
                 fn decode<B: ByteBuf>(buffer: &mut B, _: i16) -> anyhow::Result<Self> {
                     let body = buffer.copy_to_bytes(buffer.remaining());
-                    let mut reader = Reader::new(&body);
-                    let message = Self { $($field: Field::read(&mut reader, &body)?,)* };
-                    reader.skip_tags(true)?;
-                    Ok(message)
+                    Ok(<Self as Field>::read(&mut Reader::new(&body), &body)?)
                 }
             }
         };
@@ -95,6 +108,16 @@ macro_rules! message {
 }
 
 pub(crate) use message;
+
+impl Field for bool {
+    fn write(&self, buffer: &mut BytesMut) {
+        buffer.bool(*self);
+    }
+
+    fn read(reader: &mut Reader<'_>, _: &Bytes) -> Result<Self, Malformed> {
+        reader.bool()
+    }
+}
 
 impl Field for i32 {
     fn write(&self, buffer: &mut BytesMut) {
@@ -156,13 +179,57 @@ impl Field for Bytes {
     }
 }
 
-impl Field for Vec<NodeId> {
+impl Field for NodeId {
     fn write(&self, buffer: &mut BytesMut) {
-        buffer.count(true, Some(self.len()));
-        self.iter().for_each(|node| buffer.put_i32(node.0));
+        buffer.put_i32(self.0);
     }
 
     fn read(reader: &mut Reader<'_>, _: &Bytes) -> Result<Self, Malformed> {
-        (0..reader.count(true, size_of::<i32>())?).map(|_| reader.i32().map(NodeId)).collect()
+        reader.i32().map(Self)
+    }
+}
+
+/// The check against the schema has limited the number of elements.
+impl<T: Field> Field for Vec<T> {
+    fn write(&self, buffer: &mut BytesMut) {
+        buffer.count(true, Some(self.len()));
+        self.iter().for_each(|element| element.write(buffer));
+    }
+
+    fn read(reader: &mut Reader<'_>, body: &Bytes) -> Result<Self, Malformed> {
+        (0..reader.count(true, 1)?).map(|_| T::read(reader, body)).collect()
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::fmt::Debug;
+
+    use bytes::{Bytes, BytesMut};
+    use quorate_consensus::runtime::Rng;
+
+    use crate::{bodies::Body, primitives::Malformed};
+
+    type Decode<M> = fn(Bytes, i16) -> Result<M, Malformed>;
+
+    /// `fields` is the encoding that other releases expect, without the tagged fields.
+    pub(crate) fn assert_codec<M: Body + Debug + PartialEq>(message: &M, decode: Decode<M>, fields: &[u8]) {
+        let mut encoded = BytesMut::new();
+        message.encode(&mut encoded, 0).unwrap();
+        assert_eq!(encoded, [fields, &[0]].concat());
+        assert_eq!(message.compute_size(0).unwrap(), encoded.len());
+        for tags in [&[0][..], &[1, 9, 1, 7]] {
+            let body = Bytes::from([fields, tags].concat());
+            assert_eq!(decode(body.clone(), 0).as_ref(), Ok(message));
+            assert!((0..body.len()).all(|cut| decode(body.slice(..cut), 0).is_err()));
+        }
+        let rng = Rng::seeded(1);
+        for _ in 0..2000 {
+            let ([at, value, ..], mut mutated) = (rng.uuid().into_bytes(), encoded.clone());
+            *mutated.get_mut(usize::from(at) % encoded.len()).unwrap() = value;
+            let Ok(decoded) = decode(mutated.split().freeze(), 0) else { continue };
+            decoded.encode(&mut mutated, 0).unwrap();
+            assert_eq!(decode(mutated.freeze(), 0), Ok(decoded));
+        }
     }
 }

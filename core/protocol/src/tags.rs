@@ -1,4 +1,4 @@
-//! The tagged fields that Quorate adds to Kafka's responses. Kafka's tools ignore them.
+//! The tagged fields that Quorate adds to Kafka's messages. Kafka's tools ignore them.
 
 /// In the response to DescribeQuorum: the change of the voters that is in progress, as text.
 pub const TAG_CHANGE: i32 = 10_000;
@@ -14,3 +14,6 @@ pub const TAG_SHUTTING_DOWN: i32 = 10_000;
 /// In the response to DescribeCluster, without content: Metadata omits topics that the client may not describe. Sent only
 /// to clients that request fenced brokers and may describe the cluster, for which DescribeLogDirs lists all topics.
 pub const TAG_HIDDEN_TOPICS: i32 = 10_000;
+/// In the request ApiVersions, without content: the response also lists Quorate's own APIs. A node that ignores the tag lacks
+/// those from DescribeStatus on.
+pub const TAG_OWN_APIS: i32 = 10_000;

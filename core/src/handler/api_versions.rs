@@ -14,6 +14,7 @@ use crate::{
         header::{self, InternalFields},
         outgoing::OutgoingFrame,
         primitives::{Malformed, Reader},
+        tags::TAG_OWN_APIS,
     },
 };
 
@@ -55,7 +56,7 @@ fn handle(
     let requested = DecodedRequest::read(request)?;
     let response = match requested.problem(handlers, request.version) {
         Some(error) => ApiVersionsResponse::default().with_error_code(error.0),
-        None => response(handlers, context, request.version),
+        None => response(handlers, context, request.version, requested.includes_own_apis),
     };
     if let Some(mut software) = requested.software.filter(|_| response.error_code == ErrorCode::NONE.0) {
         // Valid names are ASCII.
@@ -74,6 +75,7 @@ struct DecodedRequest {
     software: Option<(String, String)>,
     cluster: Option<String>,
     node: NodeId,
+    includes_own_apis: bool,
 }
 
 impl DecodedRequest {
@@ -87,7 +89,10 @@ impl DecodedRequest {
             requested.cluster = reader.nullable_string(true)?.map(str::to_owned);
             requested.node = NodeId(reader.i32()?);
         }
-        reader.skip_tags(request.version >= 3)?;
+        reader.tags(request.version >= 3, |tag, _| {
+            requested.includes_own_apis |= tag == TAG_OWN_APIS.cast_unsigned();
+            Ok(())
+        })?;
         Ok(requested)
     }
 
@@ -122,9 +127,16 @@ fn is_software_name(name: &str) -> bool {
         && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '.')
 }
 
-fn response(handlers: &Handlers, context: &ConnectionContext, version: i16) -> ApiVersionsResponse {
+fn response(
+    handlers: &Handlers,
+    context: &ConnectionContext,
+    version: i16,
+    includes_own_apis: bool,
+) -> ApiVersionsResponse {
     let is_served = |api: &&Api| {
-        api.advertised && api.listeners.intersects(context.purposes) && !handlers.telemetry.hides(api.key)
+        (api.advertised || (includes_own_apis && !api.key.is_of_kafka()))
+            && api.listeners.intersects(context.purposes)
+            && !handlers.telemetry.hides(api.key)
     };
     let served = handlers.routes.iter().map(|route| &route.api).filter(is_served);
     let mut response = ApiVersionsResponse::default().with_api_keys(served.map(range).collect());

@@ -151,6 +151,7 @@ async fn an_unsupported_request_closes_the_connection() {
         ("PLAINTEXT", 32003, 0),
         ("PLAINTEXT", 32004, 1),
         ("PLAINTEXT", 32005, 1),
+        ("PLAINTEXT", 32006, 1),
         ("CONTROLLER", 3, 1),
     ] {
         let mut peer = Peer::connect(&handlers, listener);

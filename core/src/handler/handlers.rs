@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::{
@@ -55,7 +56,10 @@ pub struct Handlers {
     pub(super) telemetry: Telemetry,
     loggers: OnceLock<Box<dyn Loggers>>,
     pub(super) key_stores: OnceLock<Arc<dyn KeyStores>>,
+    pub(super) node_status: OnceLock<EncodeStatus>,
 }
+
+type EncodeStatus = Box<dyn Fn() -> Option<Bytes> + Send + Sync>;
 
 /// Limits on connections, fixed when the node starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,6 +134,7 @@ impl Handlers {
             telemetry: Telemetry::new(&broker),
             loggers: OnceLock::new(),
             key_stores: OnceLock::new(),
+            node_status: OnceLock::new(),
             broker,
         })
     }
@@ -148,6 +153,11 @@ impl Handlers {
     /// Lets clients describe and alter these loggers. Only the first call has an effect.
     pub fn expose_loggers(&self, loggers: impl Loggers + 'static) {
         self.loggers.get_or_init(|| Box::new(loggers));
+    }
+
+    /// Lets clients read the result of `encode` by DescribeStatus. It may block. Only the first call has an effect.
+    pub fn expose_node_status(&self, encode: impl Fn() -> Option<Bytes> + Send + Sync + 'static) {
+        self.node_status.get_or_init(|| Box::new(encode));
     }
 
     /// Returns the loggers of the broker with this id, which must be this one.

@@ -25,6 +25,7 @@ mod describe_generation;
 mod describe_log_dirs;
 mod describe_producers;
 mod describe_quorum;
+mod describe_status;
 #[cfg(test)]
 mod describe_test;
 mod describe_topic_partitions;
@@ -97,6 +98,7 @@ const LOCAL_APIS: &[Declaration<Handler>] = &[
     describe_log_dirs::API,
     describe_producers::API,
     describe_quorum::API,
+    describe_status::API,
     describe_topic_partitions::API,
     describe_user_scram_credentials::API,
     fetch::API,

@@ -83,6 +83,16 @@ pub(super) fn find_replica(
     broker.replica(id).filter(is_current).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)
 }
 
+/// Returns the size of a replica without activating it; `None` also while its log is loaded or truncated.
+pub(super) fn replica_size(broker: &Broker, topic: Allowed<&Topic>, index: i32) -> Option<u64> {
+    topic.partition(index)?;
+    let id = PartitionId { topic: topic.id, index };
+    match broker.partitions.get(id) {
+        Some(replica) => replica.inspect_log(|log, _| log.size_bytes()).ok(),
+        None => broker.partitions.is_dormant(id).then_some(0),
+    }
+}
+
 /// The current leaders and their endpoints for one response (KIP-951).
 pub(super) struct CurrentLeaders<'a> {
     image: &'a Image,

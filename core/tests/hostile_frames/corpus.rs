@@ -9,6 +9,7 @@ use quorate_core::protocol::{
     header,
     observe::ObserveRequest,
     primitives::Reader,
+    status::{DescribeStatusRequest, PartitionName, TopicSearch},
 };
 
 use super::node::{Node, framed, hello};
@@ -88,6 +89,13 @@ fn between_nodes(node: &Node, key: ApiKey, version: i16) -> Option<BytesMut> {
         ApiKey::SWITCH_BACKEND => {
             let (backend, nodes) = ("other".to_owned(), vec![NodeId(2)]);
             body = encoded(&SwitchBackendRequest { backend, nodes, ..Default::default() }, version);
+        }
+        ApiKey::DESCRIBE_STATUS => {
+            let search = TopicSearch { text: "t".to_owned(), limit: 9, ..Default::default() };
+            let usage_of = vec!["topic".to_owned()];
+            let sizes_of = vec![PartitionName { topic: "topic".to_owned(), index: 0 }];
+            body =
+                encoded(&DescribeStatusRequest { include_node: false, search, usage_of, sizes_of }, version);
         }
         _ => return None,
     }

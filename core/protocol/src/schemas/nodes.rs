@@ -87,4 +87,27 @@ schemas! {
     SWITCH_BACKEND = 32005, versions 0..=0, flexible 0..,
     request { action: int8, backend: string, nodes: [int32], timeout_ms: int32 }
     response { error_code: int16, error_message: string, generation: int64 };
+
+    DESCRIBE_STATUS = 32006, versions 0..=0, flexible 0..,
+    request {
+        include_node: bool,
+        search: { text: string, include_internal: bool, skip: int64, limit: int64 },
+        usage_of: [string],
+        sizes_of: [{ topic: string, index: int32 }],
+    }
+    response {
+        error_code: int16, error_message: string, node: bytes,
+        found: {
+            matches: int64,
+            topics: [{
+                name: string, partitions: int64, replication_factor: int64, offline: int64,
+                under_replicated: int64,
+            }],
+        },
+        usage: [{
+            name: string, leader_bytes: int64, replica_bytes: int64, produced_records: int64,
+            produced_bytes: int64, fetched_bytes: int64,
+        }],
+        sizes: [{ partition: { topic: string, index: int32 }, bytes: int64 }],
+    };
 }

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    ops::RangeInclusive,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -165,6 +166,18 @@ impl Partitions {
         metrics
     }
 
+    /// Returns the running replicas of a topic, and its traffic as in [`Partitions::metrics`].
+    pub(crate) fn of_topic(&self, topic: TopicId) -> (Vec<Arc<Replica>>, TrafficCounts) {
+        let running = self.running.read();
+        let replicas: Vec<_> =
+            running.range(partitions_of(topic)).map(|(_, replica)| replica.clone()).collect();
+        let mut traffic = self.removed_traffic.lock().get(&topic).copied().unwrap_or_default();
+        for replica in &replicas {
+            traffic += replica.traffic.counts();
+        }
+        (replicas, traffic)
+    }
+
     /// Takes a replica out of the map. Its files are not affected.
     pub fn remove(&self, partition: PartitionId) -> Option<Arc<Replica>> {
         let mut running = self.running.write();
@@ -175,8 +188,7 @@ impl Partitions {
     /// restart, and its whole value for new traffic.
     fn keep_traffic(&self, running: &BTreeMap<PartitionId, Arc<Replica>>, removed: &Replica) {
         let topic = removed.partition.topic;
-        let mut others =
-            running.range(PartitionId { topic, index: 0 }..=PartitionId { topic, index: i32::MAX });
+        let mut others = running.range(partitions_of(topic));
         let mut kept = self.removed_traffic.lock();
         if others.next().is_some() {
             *kept.entry(topic).or_default() += removed.traffic.counts();
@@ -184,6 +196,10 @@ impl Partitions {
             kept.remove(&topic);
         }
     }
+}
+
+fn partitions_of(topic: TopicId) -> RangeInclusive<PartitionId> {
+    PartitionId { topic, index: 0 }..=PartitionId { topic, index: i32::MAX }
 }
 
 impl Replicas for Partitions {

@@ -31,6 +31,7 @@ use crate::{
         offset_fetch::OffsetFetchResponse,
         produce::ProduceResponse,
         response_errors::ResponseErrors,
+        status::{DescribeStatusRequest, PartitionName},
         transaction::{Marker, TransactionResult, TransactionVersion},
         txn_offset_commit::{TxnOffsetCommitRequest, TxnOffsetCommitResponse},
         write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse},
@@ -84,6 +85,7 @@ async fn every_api_needs_its_rights_and_no_others() {
         security_cases(),
         node_cases(&secured),
         generation_cases(),
+        status_cases("orders"),
         topic_cases("orders"),
     ];
     let cases: Vec<Case> = lists.into_iter().flatten().collect();
@@ -120,7 +122,7 @@ async fn a_denial_is_the_same_before_and_after_the_creation_of_its_topic() {
     let secured = Secured::start().await;
     let responses = async || {
         let mut responses = Vec::new();
-        for case in own_codecs("later").into_iter().chain(topic_cases("later")) {
+        for case in own_codecs("later").into_iter().chain(topic_cases("later")).chain(status_cases("later")) {
             for (version, body) in &case.bodies {
                 let mut peer = secured.client("stranger");
                 responses
@@ -378,4 +380,13 @@ fn generation_cases() -> Vec<Case> {
         Case::of(&BackupImageRequest {}, &[cluster(Alter)]),
         Case::of(&SwitchBackendRequest::default(), &[cluster(Alter)]),
     ]
+}
+
+fn status_cases(topic: &'static str) -> Vec<Case> {
+    let node = DescribeStatusRequest { include_node: true, ..Default::default() };
+    let usage = DescribeStatusRequest { usage_of: vec![topic.to_owned()], ..Default::default() };
+    let sizes_of = vec![PartitionName { topic: topic.to_owned(), index: 0 }];
+    let sizes = DescribeStatusRequest { sizes_of, ..Default::default() };
+    let needs = [(Describe, ResourceType::Topic, topic)];
+    vec![Case::of(&node, &[cluster(Describe)]), Case::of(&usage, &needs), Case::of(&sizes, &needs)]
 }

@@ -5,5 +5,6 @@ mod every_api_test;
 mod images_test;
 mod nodes_test;
 mod revocation_test;
+mod status_test;
 pub(super) mod testing;
 mod transactions_test;
