@@ -1,4 +1,4 @@
-//! A client of a running cluster. It links no broker, and uses only Kafka's APIs except in [`backup`] and [`switch`].
+//! A client of a running cluster. It links no broker, and uses only Kafka's APIs except in [`backup`], [`status`] and [`switch`].
 //!
 //! A [`ClusterClient`] holds the connections, describes topics, and sends any typed request of `quorate-protocol`. The
 //! functions in [`topics`], [`offsets`], [`groups`], [`transactions`], [`brokers`], [`disks`], [`reassign`], [`quorum`],
@@ -43,6 +43,7 @@ pub mod quorum;
 pub mod quotas;
 pub mod reassign;
 pub mod records;
+pub mod status;
 pub mod switch;
 pub mod topics;
 pub mod transactions;

@@ -1,6 +1,10 @@
 //! A connection to one broker, after its TLS handshake and its login.
 
-use std::{io, time::Duration};
+use std::{
+    io,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use quorate_consensus::runtime::{Moment, Runtime};
 use quorate_metadata::security::Operation;
@@ -18,6 +22,8 @@ pub(super) const CLIENT_ID: &str = "quorate-cli";
 pub(crate) struct BrokerConnection {
     pub(crate) client: Client,
     pub(crate) certificate: Option<Certificate>,
+    /// Set before the first DescribeStatus.
+    pub(super) serves_status: Arc<OnceLock<bool>>,
     /// Before the end of the SASL session, so that no request has an unknown outcome because of it.
     replace_at: Option<Moment>,
 }
@@ -45,6 +51,7 @@ impl BrokerConnection {
                 (endpoint, client_id),
             ),
             certificate: session.certificate,
+            serves_status: Arc::default(),
             replace_at: session.lifetime.map(|lifetime| runtime.clock.now().plus(lifetime / 2)),
         })
     }

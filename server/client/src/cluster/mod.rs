@@ -5,6 +5,7 @@ mod client;
 mod connection;
 mod coordinator;
 pub(crate) mod describe_quorum;
+pub(crate) mod describe_status;
 mod error;
 mod metadata;
 mod own_apis;

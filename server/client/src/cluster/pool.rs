@@ -22,7 +22,7 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const REASON_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Debug, thiserror::Error)]
-enum OpenError {
+pub(super) enum OpenError {
     #[error(transparent)]
     Connect(#[from] ClientError),
     /// The broker has accepted the connection, but has not confirmed the cluster id.
@@ -109,7 +109,7 @@ impl Pool {
     }
 
     /// Checks the cluster id of a new connection, as an advertised address such as `localhost` may lead to another cluster.
-    async fn open(&self, endpoint: &str) -> Result<BrokerConnection, OpenError> {
+    pub(super) async fn open(&self, endpoint: &str) -> Result<BrokerConnection, OpenError> {
         if let Some(open) = self.connections.get(endpoint).filter(|open| open.is_usable(&self.runtime)) {
             return Ok(open.clone());
         }

@@ -1,0 +1,169 @@
+//! Sends DescribeStatus to brokers, of which some may be down or of an earlier release.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use quorate_protocol::{
+    apis::ApiKey,
+    bodies::{
+        ApiVersionsRequest, DescribeClusterRequest, DescribeClusterResponse,
+        describe_cluster_response::DescribeClusterBroker, text,
+    },
+    client::ClientError,
+    errors::ErrorCode,
+    status::{DescribeStatusRequest, DescribeStatusResponse},
+    tags::TAG_OWN_APIS,
+};
+
+use super::{
+    client::{ClusterClient, REQUEST_TIMEOUT, endpoint},
+    connection::BrokerConnection,
+    error::AttemptError,
+    pool::CONNECT_TIMEOUT,
+};
+
+/// The reason why a broker has reported nothing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Absence {
+    /// It is fenced, or the client lacks the permission.
+    NotRequested,
+    EarlierRelease,
+    /// It has not responded in time.
+    Late,
+    Failed(String),
+}
+
+pub(crate) type Responses = BTreeMap<i32, Result<DescribeStatusResponse, Absence>>;
+
+pub(crate) async fn describe_cluster(
+    cluster: &mut ClusterClient,
+    request: &DescribeClusterRequest,
+) -> Result<DescribeClusterResponse, AttemptError> {
+    cluster.identify_cluster().await?;
+    let response = cluster.send(request).await?;
+    AttemptError::check(ErrorCode(response.error_code), "the brokers", response.error_message.as_deref())?;
+    Ok(response)
+}
+
+/// Returns `None` if the selected broker is of an earlier release.
+pub(crate) async fn send_to_any(
+    cluster: &mut ClusterClient,
+    request: &DescribeStatusRequest,
+) -> Result<Option<DescribeStatusResponse>, AttemptError> {
+    let connection = cluster.select_broker().await?.connection;
+    let response = send(&connection, request).await;
+    cluster.check_result(&connection.client, response)
+}
+
+/// Returns when all brokers have responded or failed, or `wait` after the first response.
+pub(crate) async fn send_to_each(
+    cluster: &mut ClusterClient,
+    brokers: &[&DescribeClusterBroker],
+    request: &DescribeStatusRequest,
+    wait: Duration,
+) -> Responses {
+    let (pool, clock) = (&cluster.pool, &cluster.runtime.clock);
+    let call = async |broker: &DescribeClusterBroker| {
+        let connection =
+            pool.open(&endpoint(&broker.host, broker.port)).await.map_err(|error| error.to_string())?;
+        let response = send(&connection, request).await.map_err(|error| error.to_string())?;
+        Ok((connection, response))
+    };
+    let mut calls: FuturesUnordered<_> =
+        brokers.iter().map(async |broker| (broker.broker_id.0, call(broker).await)).collect();
+    let (mut results, mut deadline) =
+        (BTreeMap::<_, Result<_, String>>::new(), clock.now().plus(CONNECT_TIMEOUT));
+    while let Ok(Some((node, result))) = clock.timeout(deadline.since(clock.now()), calls.next()).await {
+        if result.is_ok() {
+            deadline = deadline.min(clock.now().plus(wait));
+        }
+        results.insert(node, result);
+    }
+    drop(calls);
+    let mut responses = Responses::new();
+    for broker in brokers {
+        let (node, endpoint) = (broker.broker_id.0, endpoint(&broker.host, broker.port));
+        // A request without a response would block the later ones on its connection.
+        cluster.pool.connections.remove(&endpoint);
+        let response = match results.remove(&node) {
+            Some(Ok((connection, response))) => {
+                cluster.pool.connections.insert(endpoint, connection);
+                response.ok_or(Absence::EarlierRelease)
+            }
+            Some(Err(problem)) => Err(Absence::Failed(problem)),
+            None => Err(Absence::Late),
+        };
+        responses.insert(node, response);
+    }
+    responses
+}
+
+/// Returns `None` if the broker lacks the API. It would close the connection, and give no reason.
+async fn send(
+    connection: &BrokerConnection,
+    request: &DescribeStatusRequest,
+) -> Result<Option<DescribeStatusResponse>, ClientError> {
+    let BrokerConnection { client, serves_status, .. } = connection;
+    if serves_status.get().is_none() {
+        let versions = ApiVersionsRequest::default()
+            .with_client_software_name(text("quorate"))
+            .with_client_software_version(text(env!("CARGO_PKG_VERSION")))
+            .with_unknown_tagged_field(TAG_OWN_APIS, Bytes::new());
+        let apis = client.call(&versions, REQUEST_TIMEOUT).await?.api_keys;
+        serves_status.get_or_init(|| apis.iter().any(|api| api.api_key == ApiKey::DESCRIBE_STATUS.0));
+    }
+    if serves_status.get() == Some(&false) {
+        return Ok(None);
+    }
+    client.call(request, REQUEST_TIMEOUT).await.map(Some)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_consensus::runtime::Runtime;
+    use tokio::{
+        io::{AsyncReadExt as _, AsyncWriteExt as _},
+        net::TcpListener,
+    };
+
+    use super::*;
+
+    /// Responds to one ApiVersions request with no APIs, and returns at the next request.
+    async fn serve_as_earlier_release(listener: &TcpListener) {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        let mut request = vec![0; stream.read_u32().await.unwrap() as usize];
+        stream.read_exact(&mut request).await.unwrap();
+        stream
+            .write_all(&[&[0, 0, 0, 12], &request[4..8], &[0, 0, 1, 0, 0, 0, 0, 0]].concat())
+            .await
+            .unwrap();
+        drop(stream.read_u8().await);
+    }
+
+    #[tokio::test]
+    async fn an_earlier_release_gets_no_request_and_a_silent_broker_is_left_out() {
+        let bind = async || TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (earlier, silent) = (bind().await, bind().await);
+        let brokers = [(1, &earlier), (2, &silent)].map(|(node, listener)| {
+            let port = listener.local_addr().unwrap().port().into();
+            DescribeClusterBroker::default()
+                .with_broker_id(node.into())
+                .with_host(text("127.0.0.1"))
+                .with_port(port)
+        });
+        let mut cluster = ClusterClient::new("", REQUEST_TIMEOUT, Runtime::real());
+        let twice = async {
+            for _ in 0..2 {
+                let responses =
+                    send_to_each(&mut cluster, &brokers.each_ref(), &Default::default(), Duration::ZERO)
+                        .await;
+                assert_eq!(responses, [(1, Err(Absence::EarlierRelease)), (2, Err(Absence::Late))].into());
+            }
+        };
+        tokio::select! { biased;
+            () = serve_as_earlier_release(&earlier) => panic!("a second request, or a closed connection"),
+            () = twice => {}
+        }
+    }
+}
