@@ -65,6 +65,7 @@ pub(crate) fn load(
     overrides: &[String],
     environment: Vec<(String, String)>,
 ) -> Result<(Settings, ServerConfig), Failure> {
+    let path = path.or(config::container::default_file(&environment));
     let read = |path: &Path| fs::read(path).map_err(|error| format!("{}: {error}", path.display()));
     let text = path.map(read).transpose().map_err(Failure::Config)?.map(|bytes| properties::decode(&bytes));
     let sources = Sources { file: path.zip(text.as_deref()), environment, overrides };

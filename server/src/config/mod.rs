@@ -4,6 +4,7 @@ mod broker;
 pub(crate) mod check;
 pub(crate) mod consensus;
 pub(crate) mod consensus_keys;
+pub(crate) mod container;
 pub(crate) mod endpoints;
 mod former_keys;
 mod ignored_keys;
@@ -27,6 +28,8 @@ pub(crate) type LoadConfig = std::sync::Arc<dyn Fn() -> Result<ServerConfig, Str
 
 #[cfg(test)]
 mod config_test;
+#[cfg(test)]
+mod container_test;
 #[cfg(test)]
 mod kafka_test;
 #[cfg(test)]

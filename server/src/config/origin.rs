@@ -8,6 +8,8 @@ use thiserror::Error;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Origin {
     Default,
+    /// A default of the container image.
+    Container,
     /// The configuration file and the line.
     File(String, usize),
     /// An environment variable.
@@ -20,6 +22,7 @@ impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Default => f.write_str("default"),
+            Self::Container => f.write_str("default of the image"),
             Self::File(name, line) => write!(f, "{name}:{line}"),
             Self::Environment(name) => write!(f, "environment {name}"),
             Self::Flag => f.write_str("command line"),

@@ -16,7 +16,7 @@ use quorate_core::metadata::{
 };
 
 use super::{
-    consensus_keys,
+    consensus_keys, container,
     endpoints::items,
     former_keys, ignored_keys, keys,
     origin::{Assignment, ConfigError, ConfigErrors, Origin},
@@ -115,6 +115,9 @@ impl Settings {
             errors.extend(
                 outcome.err().map(|problem| ConfigError { origin: assignment.origin.clone(), problem }),
             );
+        }
+        if container::is_active(&sources.environment) {
+            gathered.set_container_defaults();
         }
         gathered.set_default_listeners();
         gathered.set_default_session_timeout();
@@ -260,6 +263,12 @@ impl Settings {
         let file = self.set.iter().map(|(key, setting)| (key.clone(), setting.value.clone())).collect();
         if let Some(problem) = configs::flush_conflict(&file, DurabilityLevel::Synced) {
             self.notes.push(self.error(QUORATE_DURABILITY.name, problem).to_string());
+        }
+    }
+
+    fn set_container_defaults(&mut self) {
+        for (key, value) in container::defaults(&|key| Some(self.explicit(key.name)?.value.clone())) {
+            self.set.insert(key.to_owned(), Setting { value, origin: Origin::Container });
         }
     }
 

@@ -1,6 +1,7 @@
 //! Configs in environment variables, named as in Kafka's container image.
 
 use super::{
+    container,
     endpoints::{self, Endpoint},
     ignored_keys, keys,
     origin::{Assignment, Origin},
@@ -25,6 +26,7 @@ pub(super) fn read(environment: &[(String, String)], notes: &mut Vec<String>) ->
             match [key_of(name), key_of(variable)].into_iter().find(|key| keys::find(key).is_some()) {
                 Some(key) => assignments.push(Assignment { key, value: value.clone(), origin }),
                 None if is_service_variable(name) || variable == "QUORATE_COMMAND_CONFIG" => {}
+                None if variable == container::VARIABLE => {}
                 None if secret_files::key_of(variable).is_some() => {}
                 None if variable == JVM_OPTIONS && jaas_file(environment).is_some() => {}
                 None if keys::misspells_protection(&key_of(name), |_| false)
