@@ -19,7 +19,7 @@ impl<W: fmt::Write> fmt::Write for Escaping<W> {
 
 /// Includes Unicode's separators of lines and paragraphs, and the characters that reorder the rest of a line.
 #[inline]
-fn is_control(c: char) -> bool {
+pub fn is_control(c: char) -> bool {
     c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 

@@ -1,0 +1,132 @@
+// The stream of server-sent events of a page, and the banner that reports its failure.
+// It uses fetch, because EventSource neither exposes an HTTP error nor reconnects after one.
+
+/** The node sends an event at least every 8 s. */
+const SILENCE_TIMEOUT_MS = 12_000;
+const RETRY_MIN_MS = 500;
+const RETRY_MAX_MS = 4_000;
+
+/** @typedef {(event: string, data: string) => void} Listener */
+
+/**
+ * Passes events to `listener`, and reconnects until the returned function is called.
+ * A hidden tab has no stream, because all tabs share six connections to a host.
+ * @param {() => string} url Called for each connection.
+ * @param {Listener} listener
+ * @returns {() => void}
+ */
+export function subscribe(url, listener) {
+  let visible = new AbortController();
+  const restart = () => {
+    visible.abort();
+    visible = new AbortController();
+    showState("");
+    if (!document.hidden) follow(url, listener, visible.signal);
+  };
+  document.addEventListener("visibilitychange", restart);
+  restart();
+  return () => {
+    document.removeEventListener("visibilitychange", restart);
+    visible.abort();
+    showState("");
+  };
+}
+
+/**
+ * @param {() => string} url
+ * @param {Listener} listener
+ * @param {AbortSignal} signal
+ */
+async function follow(url, listener, signal) {
+  let retryMs = RETRY_MIN_MS;
+  while (!signal.aborted) {
+    for await (const { event, data } of connect(url(), signal)) {
+      if (signal.aborted) return;
+      if (event === "reload") return location.reload();
+      if (event === "problem") {
+        showState("Stale", `${data.replace(/\.?\s*$/, ".")} This page may be out of date. Retrying…`);
+      } else if (event !== "ping") {
+        retryMs = RETRY_MIN_MS;
+        showState("Live");
+        if (event !== "tick") listener(event, data);
+      }
+    }
+    await new Promise((resolve) => setTimeout(resolve, retryMs));
+    retryMs = Math.min(2 * retryMs, RETRY_MAX_MS);
+  }
+}
+
+/**
+ * Yields the events of one connection. The last one is the reason for its end.
+ * @param {string} url
+ * @param {AbortSignal} signal
+ * @returns {AsyncGenerator<{ event: string, data: string }>}
+ */
+async function* connect(url, signal) {
+  const lost = { event: "problem", data: "The connection to the node is lost." };
+  const silence = new AbortController();
+  const startTimer = () => setTimeout(() => silence.abort(), SILENCE_TIMEOUT_MS);
+  let timer = startTimer();
+  try {
+    const response = await fetch(url, {
+      headers: { Accept: "text/event-stream" },
+      cache: "no-store",
+      signal: AbortSignal.any([signal, silence.signal]),
+    });
+    if (!response.ok || !response.body) {
+      yield { event: response.status === 401 ? "reload" : "problem", data: await reason(response) };
+      return;
+    }
+    const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+    let incomplete = "";
+    let last;
+    for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+      clearTimeout(timer);
+      timer = startTimer();
+      const blocks = (incomplete + chunk.value).split("\n\n");
+      incomplete = blocks.pop() ?? "";
+      for (last of blocks.map(parse)) yield last;
+    }
+    if (last?.event !== "problem") yield lost;
+  } catch {
+    yield silence.signal.aborted ? { event: "problem", data: "The node does not respond." } : lost;
+  } finally {
+    clearTimeout(timer);
+    silence.abort();
+  }
+}
+
+/**
+ * The node explains an error in plain text. A proxy responds with a page of its own.
+ * @param {Response} response
+ */
+async function reason(response) {
+  const isText = response.headers.get("Content-Type")?.startsWith("text/plain");
+  return (isText && (await response.text())) || `The update failed with HTTP status ${response.status}.`;
+}
+
+/** @param {string} block The lines of one event. */
+function parse(block) {
+  /** @param {string} prefix */
+  const field = (prefix) =>
+    block
+      .split("\n")
+      .filter((line) => line.startsWith(prefix))
+      .map((line) => line.slice(prefix.length).replace(/^ /, ""))
+      .join("\n");
+  return { event: field("event:") || "ping", data: field("data:") };
+}
+
+/**
+ * @param {"Live" | "Stale" | ""} state
+ * @param {string} problem
+ */
+function showState(state, problem = "") {
+  const indicator = document.getElementById("connection");
+  const banner = document.getElementById("banner");
+  if (!indicator || !banner) return;
+  indicator.textContent = state;
+  indicator.className = state && (problem ? "warning" : "good");
+  // Screen readers announce every assignment.
+  if (banner.textContent !== problem) banner.textContent = problem;
+}
