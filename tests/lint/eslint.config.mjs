@@ -2,8 +2,12 @@
 import js from "@eslint/js";
 import globals from "globals";
 
+const assets = "server/console/assets/*.js";
+
 export default [
   js.configs.recommended,
-  { languageOptions: { globals: globals.node } },
-  { files: ["**/*.js"], languageOptions: { sourceType: "commonjs" } },
+  { ignores: [assets], languageOptions: { globals: globals.node } },
+  { files: ["**/*.js"], ignores: [assets], languageOptions: { sourceType: "commonjs" } },
+  // Playwright runs functions of the flows in the page.
+  { files: [assets, "tests/console/**/*.js"], languageOptions: { globals: globals.browser } },
 ];

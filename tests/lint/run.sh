@@ -74,6 +74,10 @@ eslint() {
     "$tools/node_modules/.bin/eslint" --max-warnings 0 --config "$tools/eslint.config.mjs" "$@"
 }
 
+tsc() {
+    "$tools/node_modules/.bin/tsc" --project "$1"
+}
+
 # lint LINTER FILE…
 lint() {
     echo "$1: $(($# - 1)) files"
@@ -87,4 +91,5 @@ lint mypy "${typed[@]}"
 lint vet "${go[@]}"
 lint shellcheck "${shell[@]}"
 lint eslint "${javascript[@]}"
+lint tsc server/console/tsconfig.json
 exit "$status"
