@@ -7,7 +7,7 @@ use super::{
     is_test, tracked,
 };
 
-const FOLDERS: [&str; 11] = [
+const FOLDERS: [&str; 15] = [
     "consensus-openraft/src/",
     "core/coordinator/src/group/",
     "core/coordinator/src/transaction/",
@@ -18,6 +18,10 @@ const FOLDERS: [&str; 11] = [
     "core/src/handler/fetch_session/",
     "core/src/handler/group/",
     "server/client/src/",
+    "server/console/src/",
+    "server/console/src/pages/",
+    "server/console/src/server/",
+    "server/console/src/ui/",
     "server/src/",
 ];
 

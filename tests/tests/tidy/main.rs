@@ -206,6 +206,14 @@ fn backends_and_plugins_do_not_depend_on_the_broker() {
     }
 }
 
+/// So they have no permissions but those of their user.
+#[test]
+fn the_client_and_the_console_do_not_depend_on_the_broker() {
+    for (name, text) in tracked(&["server/client/Cargo.toml", "server/console/Cargo.toml"]) {
+        assert!(!text.contains("quorate-core"), "{name} depends on the broker");
+    }
+}
+
 #[test]
 fn configuration_and_construction_of_a_backend_are_synchronous() {
     let (_, backend) = tracked(&["server/src/backend/mod.rs"]).pop().expect("server/src/backend/mod.rs");

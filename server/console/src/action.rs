@@ -1,0 +1,53 @@
+//! A change of the cluster, with its form and its command line.
+
+use futures_util::future::LocalBoxFuture;
+use quorate_client::terminal::escape::escaped;
+
+use crate::{
+    command::Command,
+    context::Context,
+    error::Error,
+    params::Params,
+    ui::{Form, Page},
+};
+
+/// The length of the longest topic name. A longer id is confirmed by its beginning.
+const CONFIRMATION_CHARS_MAX: usize = 249;
+
+pub(crate) struct Action {
+    /// Renders the form. A submission with the field `preview` only calls this again.
+    pub(crate) form: fn(&mut Context, Form) -> LocalBoxFuture<'_, Result<Page, Error>>,
+    /// Returns the equivalent command line, also for incomplete input.
+    pub(crate) command: fn(&Params, Command) -> String,
+    /// Returns the name that the user must type before a destructive action.
+    pub(crate) confirmation: Option<fn(&Params) -> String>,
+    /// Makes the change. It continues if the tab closes.
+    pub(crate) run: fn(&mut Context) -> LocalBoxFuture<'_, Result<Done, Error>>,
+}
+
+/// The next page after a successful action.
+pub(crate) struct Done {
+    pub(crate) location: String,
+    pub(crate) notice: String,
+}
+
+impl Action {
+    /// The text of the confirmation, in a form that a keyboard can produce.
+    pub(crate) fn name_to_type(&self, params: &Params) -> Option<String> {
+        Some(typable(&self.confirmation?(params)))
+    }
+
+    pub(crate) fn check_confirmation(&self, params: &Params) -> Result<(), Error> {
+        match self.name_to_type(params) {
+            Some(name) if typable(params.text("confirm")) != name => {
+                Err(Error::invalid(format!("nothing was changed: type '{name}' to confirm")))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+fn typable(name: &str) -> String {
+    let beginning: String = escaped(name).trim().chars().take(CONFIRMATION_CHARS_MAX).collect();
+    beginning.split_whitespace().collect::<Vec<_>>().join(" ")
+}

@@ -1,0 +1,26 @@
+//! The web console. It is a client of the cluster, and has exactly the permissions of the logged-in user.
+//!
+//! `pages` exports a table of routes. Each is an async function of a `Context`, and renders with [`ui`]:
+//!
+//! | route | function | requests |
+//! |---|---|---|
+//! | view | returns a page | `GET PATH`; `GET /live/PATH` repeats it and sends the regions that change |
+//! | action | a form, its command line, and the change | `GET PATH`, `POST /command/PATH`, `POST PATH` |
+//! | stream | sends events of its own | `GET PATH` |
+//!
+//! `server` has all that concerns HTTP: guards, logins, limits and event streams.
+#![forbid(unsafe_code)]
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
+mod action;
+mod command;
+mod context;
+mod error;
+mod events;
+mod pages;
+mod params;
+mod route;
+mod server;
+pub mod ui;
+
+pub use server::{Console, Settings};

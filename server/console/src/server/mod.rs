@@ -1,0 +1,18 @@
+//! Serves the routes over HTTP. A request passes `thread`, `guard` and `router`, and becomes a `Visit` of a `Session`.
+
+mod clients;
+mod cookies;
+mod documents;
+mod guard;
+mod login;
+mod request;
+mod response;
+mod router;
+mod session;
+mod settings;
+mod streams;
+mod thread;
+mod visit;
+
+pub use settings::Settings;
+pub use thread::Console;

@@ -1,0 +1,177 @@
+//! Tests the limits and the life cycle of requests, with paused time and pages that need no cluster.
+
+use std::{cell::Cell, convert::Infallible};
+
+use axum::body::{Body, to_bytes};
+use futures_util::{FutureExt as _, StreamExt as _, future::join_all, stream};
+use quorate_security::sasl::Mechanism;
+use tokio::task::LocalSet;
+
+use super::*;
+use crate::{
+    action::{Action, Done},
+    context::Context,
+    pages,
+    ui::{Page, Section},
+};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+const ROUTES: &[Route] = &[
+    Route::view("/count", |context| Box::pin(count(context))),
+    Route::view("/hang", |_| Box::pin(std::future::pending())),
+    Route::action(
+        "/delete",
+        Action {
+            form: |_, _| Box::pin(async { Ok(Page::new(Section::Topics, "form")) }),
+            command: |_, quorate| quorate.to_string(),
+            confirmation: Some(|params| params.text("name").to_owned()),
+            run: |context| Box::pin(delete(context)),
+        },
+    ),
+];
+
+thread_local! {
+    static RUNS: Cell<usize> = const { Cell::new(0) };
+}
+
+/// Fails in its second run.
+async fn count(context: &mut Context) -> Result<Page, Error> {
+    RUNS.set(RUNS.get() + 1);
+    let count = context.memory.get::<u32>();
+    *count += 1;
+    if RUNS.get() == 2 {
+        return Err("no controller\n\nevent: forged".to_owned().into());
+    }
+    Ok(Page::new(Section::Topics, "count").live("count", *count).live("constant", 0))
+}
+
+async fn delete(context: &mut Context) -> Result<Done, Error> {
+    context.clock.sleep(2 * SECOND).await;
+    RUNS.set(RUNS.get() + 1);
+    Ok(Done { location: "/".to_owned(), notice: "deleted".to_owned() })
+}
+
+/// The router has no broker to connect to, and permits two streams.
+fn with_router(routes: &'static [&[Route]], mechanisms: &[Mechanism], test: impl AsyncFnOnce(Router)) {
+    let settings = Settings { connections_max: 4, mechanisms: mechanisms.to_vec(), ..Settings::default() };
+    let tokio =
+        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+    RUNS.set(0);
+    let test = async {
+        test(Router::new(routes, settings, Runtime { clock: Clock::simulated(0).0, ..Runtime::real() }))
+            .await;
+    };
+    LocalSet::new().block_on(&tokio, test.boxed_local());
+}
+
+impl Router {
+    async fn send(&self, method: &str, url: &str, body: Body, peer: u8) -> Response {
+        let request = axum::http::Request::builder().method(method).uri(url).header("host", "localhost");
+        self.respond(request.body(body).unwrap(), [127, 0, 0, peer].into()).await
+    }
+
+    async fn get(&self, url: &str) -> Response {
+        self.send("GET", url, Body::empty(), 1).await
+    }
+
+    async fn post(&self, url: &str, body: &str) -> StatusCode {
+        self.send("POST", url, body.to_owned().into(), 1).await.status()
+    }
+
+    /// The text of a stream's first seconds.
+    async fn events(&self, url: &str, seconds: u32) -> String {
+        let chunks = self.get(url).await.into_body().into_data_stream();
+        let chunks = chunks.take_until(self.clock.sleep(seconds * SECOND));
+        String::from_utf8(chunks.map(Result::unwrap).collect::<Vec<_>>().await.concat()).unwrap()
+    }
+}
+
+fn names(events: &str) -> Vec<&str> {
+    events.lines().filter_map(|line| line.strip_prefix("event: ")).filter(|name| *name != "ping").collect()
+}
+
+#[test]
+fn a_live_view_sends_changes_survives_an_error_and_ends_with_its_tab() {
+    with_router(&[ROUTES], &[], async |router| {
+        let events = router.events("/live/count", 5).await;
+        assert_eq!(names(&events), ["region", "region", "region", "tick", "problem", "region", "tick"]);
+        assert!(events.contains(r#""html":"3""#), "{events}");
+        router.clock.sleep(60 * SECOND).await;
+        assert_eq!(RUNS.get(), 3);
+        assert_eq!(names(&router.events("/live/hang", 7).await), ["problem"]);
+    });
+}
+
+#[test]
+fn an_error_page_reloads_when_its_view_succeeds() {
+    with_router(&[ROUTES], &[], async |router| {
+        RUNS.set(1);
+        let page = to_bytes(router.get("/count?a=b").await.into_body(), usize::MAX).await.unwrap();
+        assert!(String::from_utf8_lossy(&page).contains("/retry/count?a=b"));
+        RUNS.set(1);
+        assert_eq!(names(&router.events("/retry/count", 60).await), ["tick", "tick", "reload"]);
+    });
+}
+
+#[test]
+fn streams_and_requests_are_limited_separately() {
+    with_router(&[ROUTES], &[], async |router| {
+        let streams = join_all((0..3).map(|_| router.get("/live/hang"))).await;
+        assert_eq!(streams.iter().map(Response::status).collect::<Vec<_>>(), [200, 200, 503]);
+        let pages = join_all((0..=REQUESTS_MAX).map(|_| router.get("/hang"))).await;
+        assert_eq!(pages.iter().filter(|page| page.status() == 503).count(), 1);
+        drop(streams);
+        router.clock.sleep(SECOND).await;
+        assert_eq!(router.get("/live/hang").await.status(), 200);
+    });
+}
+
+#[test]
+fn an_action_runs_only_for_a_complete_and_confirmed_form_and_outlasts_its_tab() {
+    with_router(&[ROUTES], &[], async |router| {
+        let large = "confirm=a&b=".to_owned() + &"x".repeat(documents::FORM_BYTES_MAX);
+        for (body, status) in [("", 400), ("confirm=b", 400), ("confirm=a&preview=", 200), (&large, 413)] {
+            assert_eq!(router.post("/delete?name=a", body).await, status);
+        }
+        let stalled = Body::from_stream(stream::pending::<Result<String, Infallible>>());
+        assert_eq!(router.send("POST", "/delete", stalled, 1).await.status(), 408);
+        assert_eq!(router.get("/delete?name=a&confirm=a").await.status(), 200);
+        assert_eq!(RUNS.get(), 0);
+        assert!(router.clock.timeout(SECOND, router.post("/delete?name=a", "confirm=a")).await.is_err());
+        assert_eq!(router.post("/delete?name=a%0Ab", r"confirm=a\nb").await, 303);
+        assert_eq!(RUNS.get(), 2);
+    });
+}
+
+#[test]
+fn failed_logins_delay_only_their_address_also_if_it_disconnects() {
+    with_router(&[], &[Mechanism::Plain], async |router| {
+        let log_in = |peer| router.send("POST", "/login", "user=a&password=b".into(), peer);
+        for _ in 0..4 {
+            assert!(router.clock.timeout(SECOND / 10, log_in(1)).await.is_err());
+        }
+        for (peer, status) in [(1, 429), (2, 503), (1, 503)] {
+            assert_eq!(log_in(peer).await.status(), status);
+        }
+    });
+}
+
+#[test]
+fn every_page_has_a_path_of_its_own_and_needs_a_session() {
+    with_router(pages::ROUTES, &[Mechanism::Plain], async |router| {
+        let paths: Vec<_> = pages::ROUTES.iter().copied().flatten().map(|route| route.path).collect();
+        for path in &paths {
+            assert_eq!(paths.iter().filter(|other| *other == path).count(), 1, "{path}");
+            for (method, prefix) in
+                [("GET", ""), ("GET", LIVE), ("GET", RETRY), ("POST", ""), ("POST", COMMAND)]
+            {
+                let response = router.send(method, &format!("{prefix}{path}"), Body::empty(), 1).await;
+                assert!(
+                    response.status() == 401
+                        || response.headers()["location"].as_bytes().starts_with(b"/login?")
+                );
+            }
+        }
+    });
+}
