@@ -3,6 +3,7 @@
 use std::{io, net::TcpListener, sync::Arc};
 
 use quorate_consensus::runtime::{Descriptors, Disk as _, RealDisk, TaskScope};
+use quorate_console::Console;
 use quorate_core::{
     broker::{
         BoundListeners,
@@ -49,8 +50,9 @@ impl Sockets {
     /// The default address is optional: Kafka's files for several nodes on one host do not set the key.
     fn bind_http(config: &ServerConfig) -> Result<Option<TcpListener>, listener::BindError> {
         const KEY: &str = keys::QUORATE_HTTP_LISTENER.key.name;
+        let has_console = keys::QUORATE_CONSOLE_ENABLE.set_in(&config.file) == Some(true);
         match config.http.as_ref().map(|endpoint| listener::bind_endpoint(KEY, endpoint)).transpose() {
-            Err(error) if !config.file.contains_key(KEY) => {
+            Err(error) if !config.file.contains_key(KEY) && !has_console => {
                 warn!(target: LOGGER, "this node serves no /livez, /readyz and /metrics: {error}");
                 Ok(None)
             }
@@ -185,10 +187,28 @@ impl<'a> Listeners<'a> {
         Ok(())
     }
 
+    pub(super) fn start_console(&mut self, sockets: &Sockets) -> io::Result<Option<Console>> {
+        let connections_max = InternalListener::Http.connections_max(RealDisk.descriptors_max());
+        self.security
+            .console
+            .take()
+            .map(|console| console.start(&sockets.listeners, connections_max))
+            .transpose()
+    }
+
     /// `/livez` checks the threads of the listeners that were started before.
-    pub(super) fn accept_http(&mut self, socket: TcpListener, status: Arc<NodeStatus>) -> io::Result<()> {
+    pub(super) fn accept_http(
+        &mut self,
+        socket: TcpListener,
+        status: Arc<NodeStatus>,
+        console: Option<Console>,
+    ) -> io::Result<()> {
         let (address, broker) = (socket.local_addr()?, self.handlers.broker());
         info!(target: LOGGER, %address, "HTTP listener for /livez, /readyz and /metrics");
+        if console.is_some() {
+            let scheme = if self.config.security.has_https { "https" } else { "http" };
+            info!(target: LOGGER, "web console at {scheme}://{address}/");
+        }
         let threads = self.start_threads("http", 1)?;
         let event_loops = EventLoops::new(&self.all_threads, Handle::current());
         let metrics_thread = self.start_threads("metrics", 1)?.next();
@@ -198,6 +218,7 @@ impl<'a> Listeners<'a> {
         let needs_login = broker.security.authorizer().is_some() && !address.ip().is_loopback();
         HttpListener::new(status, event_loops, metrics_thread, self.scope)
             .secured(handshakes.transpose()?, needs_login.then(|| BasicAuthentication::new(broker.clone())))
+            .with_console(console)
             .accept(socket, &threads, internal_limits(HTTP_LISTENER, InternalListener::Http))
     }
 

@@ -1,5 +1,6 @@
 //! The life cycle of a node: binds listeners, constructs the broker, starts it and shuts it down.
 
+mod console;
 pub(crate) mod directories;
 pub(crate) mod generation;
 mod kafka_listener;
@@ -162,13 +163,14 @@ impl NodeIo {
         let mut listeners = Listeners::new(config, security, handlers, &connections)?;
         let exporter =
             Exporter::start(broker, handlers, &listeners.client_limits, &certificates, audit, &connections);
+        let console = listeners.start_console(&sockets)?;
         for bound in sockets.listeners {
             let counter = exporter.connection_counter(&bound.name);
             listeners.accept_kafka(bound, counter, routes)?;
         }
         let status = Arc::new(NodeStatus::new(broker.clone(), exporter, certificates.clone()));
         if let Some(socket) = sockets.http {
-            listeners.accept_http(socket, status.clone())?;
+            listeners.accept_http(socket, status.clone(), console)?;
         }
         let reloader = Reloader::start(certificates, load, &connections);
         Ok(Self { _threads: listeners.all_threads, connections, status, signals: Signals::new()?, reloader })

@@ -11,7 +11,7 @@ use quorate_core::{
 use quorate_sasl::{KeyFetcher, Login};
 use quorate_tls::{Acceptor, Authentication, Connector};
 
-use super::network::Credentials;
+use super::{console::ConsoleConfig, network::Credentials};
 use crate::{
     audit::AuditLog,
     config::{ServerConfig, security::HTTP_LISTENER},
@@ -38,6 +38,7 @@ pub(super) struct ListenerSecurity {
     pub(super) peer_ids: Arc<PeerIds>,
     /// One for each listener with OAUTHBEARER.
     pub(super) key_fetchers: Vec<KeyFetcher>,
+    pub(super) console: Option<ConsoleConfig>,
 }
 
 impl NodeSecurity {
@@ -70,11 +71,12 @@ impl NodeSecurity {
             peer_ids: peer_ids.clone(),
         };
         let key_fetchers = key_fetchers(config, &broker)?;
+        let console = ConsoleConfig::read(config, &broker, &tls)?;
         let certificates = Arc::new(Certificates::new(properties.clone(), loader.stores.into_iter()));
         Ok(Self {
             broker,
             credentials,
-            listeners: ListenerSecurity { tls, https, certificates, audit, peer_ids, key_fetchers },
+            listeners: ListenerSecurity { tls, https, certificates, audit, peer_ids, key_fetchers, console },
         })
     }
 }

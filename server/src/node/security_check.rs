@@ -36,6 +36,7 @@ pub(super) fn check(config: &ServerConfig, security: &NodeSecurity) -> Result<Ve
             .extend(check.own_principal(&config.inter_broker_listener, &security.credentials.inter_broker));
     }
     warnings.extend(check.open_listeners());
+    warnings.extend(check.open_console());
     warnings.extend(check.unencrypted());
     warnings.extend(check.unused_keys());
     warnings.extend(removed_first_users(config).map(|path| {
@@ -124,6 +125,15 @@ impl Check<'_> {
         ))
     }
 
+    fn open_console(&self) -> Option<String> {
+        let http = self.config.http.as_ref().filter(|http| !is_loopback(http))?;
+        (self.security.listeners.console.is_some() && !self.config.security.is_secured()).then(|| {
+            format!(
+                "the console has no login: any browser that can connect to {http} can read and write all data"
+            )
+        })
+    }
+
     fn unencrypted(&self) -> Vec<String> {
         let (config, NodeSecurity { broker, listeners, .. }) = (self.config, self.security);
         let mut warnings = Vec::new();
@@ -141,7 +151,8 @@ impl Check<'_> {
                 ));
             }
         }
-        if broker.authorizer().is_some()
+        let has_console_login = listeners.console.is_some() && config.security.is_secured();
+        if (broker.authorizer().is_some() || has_console_login)
             && listeners.https.is_none()
             && config.http.as_ref().is_some_and(|http| !is_loopback(http))
         {

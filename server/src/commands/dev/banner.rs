@@ -55,8 +55,9 @@ pub(crate) fn ready(plan: &Plan, program: &Path, command_config: Option<&Path>, 
     let export = command_config
         .map(|file| format!("export {VARIABLE}={}\n    ", quoted(file.display())))
         .unwrap_or_default();
+    let console = console(plan).unwrap_or_default();
     format!(
-        "ready in {} ms\n  write and read a record, in another terminal:\n    \
+        "ready in {} ms\n{console}  write and read a record, in another terminal:\n    \
          {export}echo hello | {program} produce demo{bootstrap} && {program} consume demo{bootstrap}\n  \
          Ctrl-C stops the cluster\n",
         took.as_millis()
@@ -66,6 +67,12 @@ pub(crate) fn ready(plan: &Plan, program: &Path, command_config: Option<&Path>, 
 /// The command line to restart a node.
 pub(crate) fn restart(program: &Path, node: &NodePlan) -> String {
     format!("{} server {}", quoted(program.display()), quoted(node.properties().display()))
+}
+
+fn console(plan: &Plan) -> Option<String> {
+    let address = plan.nodes.first().filter(|_| plan.has_console())?.http();
+    let login = if plan.is_secured() { " (log in with sasl.username and sasl.password above)" } else { "" };
+    Some(format!("  open the console: http://{address}/{login}\n"))
 }
 
 fn etcd_note(plan: &Plan, consensus: &str) -> String {
@@ -120,5 +127,16 @@ mod tests {
         }
         let text = ready(&plan, Path::new("/bin/quorate"), None, Duration::from_millis(812));
         assert!(text.starts_with("ready in 812 ms\n"), "{text}");
+        assert!(text.contains("open the console: http://127.0.0.1:9094/\n"), "{text}");
+    }
+
+    #[test]
+    fn a_console_that_is_disabled_or_has_no_login_is_left_out() {
+        let mut plan = Plan::new(Path::new("/d"), 1, 9092, "raftrs", &Settings::default()).unwrap();
+        for (key, value) in [("quorate.console.enable", "false"), ("authorizer.class.name", "A")] {
+            plan.extra = vec![(key.to_owned(), value.to_owned())];
+            assert_eq!(console(&plan), None);
+            assert!(plan.properties_of(&plan.nodes[0]).contains("quorate.console.enable=false\n"));
+        }
     }
 }

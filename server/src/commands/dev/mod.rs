@@ -79,6 +79,8 @@ fn prepare(args: &DevArgs) -> Result<(DataDir, Plan), Failure> {
     let mut environment = config::environment();
     // In a developer's shell these variables configure clients.
     environment.retain(|(name, _)| !name.starts_with(config::variables::KAFKA_PREFIX));
+    // A development cluster has its own addresses and directories, also in a container.
+    environment.retain(|(name, _)| name != config::container::VARIABLE);
     let path = environment.iter().find(|(name, _)| name == "PATH").map(|(_, value)| value.clone());
     let sources = Sources { file: None, environment, overrides: &args.overrides };
     let settings = Settings::gather(&sources).map_err(Failure::config)?;

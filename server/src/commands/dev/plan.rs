@@ -178,6 +178,17 @@ impl Plan {
         self.token_secret.is_some()
     }
 
+    /// The console is on by default, unless an override leaves it no listener to log in at.
+    pub(crate) fn has_console(&self) -> bool {
+        let value = |name| self.extra.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str());
+        match value(keys::QUORATE_CONSOLE_ENABLE.name) {
+            Some(enable) => enable == "true",
+            None if self.is_secured() => !value("listener.name.client.ssl.client.auth")
+                .is_some_and(|mode| mode.eq_ignore_ascii_case("required")),
+            None => value(keys::AUTHORIZER_CLASS_NAME.name).is_none_or(str::is_empty),
+        }
+    }
+
     /// The replication factor of new topics.
     pub(crate) fn replication(&self) -> usize {
         self.nodes.len().min(3)
@@ -273,6 +284,7 @@ impl Plan {
             (keys::INTER_BROKER_LISTENER_NAME.name, "INTERNAL".to_owned()),
             (keys::CONTROLLER_QUORUM_VOTERS.name, voters.join(",")),
             (keys::QUORATE_HTTP_LISTENER.name, node.http()),
+            (keys::QUORATE_CONSOLE_ENABLE.name, self.has_console().to_string()),
             (keys::LOG_DIRS.name, log_dir(&node.dir).display().to_string()),
             (keys::CONSENSUS.name, self.consensus_of(node).to_owned()),
         ];

@@ -220,6 +220,18 @@ keys! {
     QUEUED_MAX_REQUEST_BYTES: i64 =
         key("queued.max.request.bytes", Long(-1, i64::MAX), Some("268435456"), ReadOnly);
 
+    /// Serves the web console at quorate.http.listener. On a secured node it requires a SASL login; otherwise every
+    /// visitor can read and change all data. 'quorate dev' enables it.
+    QUORATE_CONSOLE_ENABLE: bool = key("quorate.console.enable", Boolean, Some("false"), ReadOnly);
+
+    /// Further host names at which browsers reach the console, such as that of a proxy. IP addresses, localhost and
+    /// the node's advertised hosts are always accepted.
+    QUORATE_CONSOLE_HOSTS: String = key("quorate.console.hosts", List(&[]), Some(""), ReadOnly);
+
+    /// Listener at which the console connects to the brokers. By default the first one for clients; on a secured node
+    /// the first of those with SASL that requires no client certificate.
+    QUORATE_CONSOLE_LISTENER_NAME: Option<String> = key("quorate.console.listener.name", Text, None, ReadOnly);
+
     /// Durability of acknowledged records: 'synced' by fdatasync on every in-sync replica, or 'replicated' to their
     /// page caches. Written at the bootstrap of the cluster.
     QUORATE_DURABILITY: String =

@@ -1,0 +1,163 @@
+//! Connects the web console to one listener of its node, without any identity of the node.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    net::{Ipv4Addr, SocketAddr},
+    sync::Arc,
+};
+
+use async_trait::async_trait;
+use quorate_console::{Console, Settings};
+use quorate_core::{
+    broker::{config::ListenerPurpose, security::Security},
+    metadata::{
+        configs::{Values, keys},
+        security::ScramMechanism,
+    },
+    runtime::{Connection, Listener, Network, RealNetwork},
+    security::{InvalidProperty, sasl::Mechanism},
+};
+
+use crate::{
+    config::{ListenerConfig, ServerConfig, endpoints::items},
+    network::{listener::Bound, tls::ListenerTls},
+};
+
+/// The order in the login form. `quorate user create` and `quorate secure` give a user the first.
+const MECHANISMS: [Mechanism; 4] = [
+    Mechanism::Scram(ScramMechanism::Sha512),
+    Mechanism::Scram(ScramMechanism::Sha256),
+    Mechanism::Plain,
+    Mechanism::OAuthBearer,
+];
+
+pub(super) struct ConsoleConfig {
+    listener: String,
+    /// Lacks the addresses, whose ports are known only after binding.
+    settings: Settings,
+}
+
+impl ConsoleConfig {
+    /// Returns `None` if the console is disabled.
+    ///
+    /// # Errors
+    /// If it cannot work on this node.
+    pub(super) fn read(
+        config: &ServerConfig,
+        security: &Security,
+        tls: &BTreeMap<String, ListenerTls>,
+    ) -> Result<Option<Self>, InvalidProperty> {
+        if !Values::of(&config.file).get(keys::QUORATE_CONSOLE_ENABLE) {
+            return Ok(None);
+        }
+        let has_login = |name: &str| {
+            security.sasl(name).is_some()
+                && !tls.get(name).is_some_and(|tls| tls.acceptor.requires_certificate())
+        };
+        let listener = select_listener(config, has_login)?.name.clone();
+        let enabled = security.sasl(&listener).map_or(&[][..], |sasl| &sasl.mechanisms);
+        let is_enabled = |mechanism: &Mechanism| enabled.iter().any(|one| one.mechanism == *mechanism);
+        let settings = Settings {
+            node_id: config.node.0,
+            tls: tls.get(&listener).map(|tls| tls.acceptor.anonymous_connector()),
+            mechanisms: MECHANISMS.into_iter().filter(is_enabled).collect(),
+            hosts: hosts(config)?,
+            ..Settings::default()
+        };
+        Ok(Some(Self { listener, settings }))
+    }
+
+    /// `connections_max` is the limit of the HTTP listener.
+    pub(super) fn start(self, listeners: &[Bound], connections_max: usize) -> io::Result<Console> {
+        let own =
+            listeners.iter().find(|bound| bound.name == self.listener).ok_or(io::ErrorKind::NotFound)?;
+        // The inter-broker listener may be out of reach of the user's shell.
+        let for_users =
+            [own].into_iter().chain(listeners).find(|bound| bound.purpose == ListenerPurpose::Client);
+        let settings = Settings {
+            endpoint: own.advertised.to_string(),
+            bootstrap_server: for_users.unwrap_or(own).advertised.to_string(),
+            connections_max,
+            ..self.settings
+        };
+        Console::start(settings, Arc::new(ConsoleNetwork::new(own)))
+    }
+}
+
+/// A secured node offers only a listener with a login, even if it has an open one too.
+fn select_listener(
+    config: &ServerConfig,
+    has_login: impl Fn(&str) -> bool,
+) -> Result<&ListenerConfig, InvalidProperty> {
+    let (properties, broker) = (&config.security.properties, config.broker_config());
+    let (enable, name_key) = (keys::QUORATE_CONSOLE_ENABLE.name, keys::QUORATE_CONSOLE_LISTENER_NAME.name);
+    if !config.roles.broker {
+        return Err(
+            properties.invalid(enable, "only brokers serve the console: remove the config on this node")
+        );
+    }
+    if config.http.is_none() {
+        return Err(properties.invalid(enable, "the console needs an address in quorate.http.listener"));
+    }
+    let name = properties.get(name_key).filter(|name| !name.is_empty());
+    let is_candidate = |listener: &&ListenerConfig| match name {
+        Some(name) => {
+            listener.name.eq_ignore_ascii_case(name) && listener.purpose != ListenerPurpose::Controller
+        }
+        None => broker.is_for_clients(listener.purpose),
+    };
+    let mut candidates = config.listeners.iter().filter(is_candidate).peekable();
+    if candidates.peek().is_none() {
+        return Err(properties.invalid(name_key, "is not among the broker's listeners"));
+    }
+    candidates.find(|listener| !config.security.is_secured() || has_login(&listener.name)).ok_or_else(|| {
+        properties.invalid(
+            if name.is_some() { name_key } else { enable },
+            "on a secured node the console needs a login: give it a client listener with SASL_SSL or SASL_PLAINTEXT \
+             that requires no client certificate",
+        )
+    })
+}
+
+/// The node's own names, and the configured ones.
+fn hosts(config: &ServerConfig) -> Result<Vec<String>, InvalidProperty> {
+    let (properties, key) = (&config.security.properties, keys::QUORATE_CONSOLE_HOSTS.name);
+    let listed = || items(properties.get(key).unwrap_or_default());
+    let is_name = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
+    if let Some(wrong) = listed().find(|name| !is_name(name)) {
+        return Err(
+            properties.invalid(key, format!("{wrong:?}: use host names without scheme, port or wildcard"))
+        );
+    }
+    let own = config.listeners.iter().map(|listener| &listener.advertised).chain(&config.http);
+    Ok(own.map(|endpoint| endpoint.host.clone()).chain(listed().map(str::to_owned)).collect())
+}
+
+/// Reaches the node's own listener at its bound address. The advertised one may be a port that a container maps.
+struct ConsoleNetwork {
+    advertised: String,
+    bound: String,
+}
+
+impl ConsoleNetwork {
+    fn new(own: &Bound) -> Self {
+        let mut bound = own.address;
+        // A wildcard socket accepts IPv4 too, and containers often lack IPv6.
+        if bound.ip().is_unspecified() {
+            bound.set_ip(Ipv4Addr::LOCALHOST.into());
+        }
+        Self { advertised: own.advertised.to_string(), bound: bound.to_string() }
+    }
+}
+
+#[async_trait]
+impl Network for ConsoleNetwork {
+    async fn connect(&self, endpoint: &str) -> io::Result<Connection> {
+        RealNetwork.connect(if endpoint == self.advertised { &self.bound } else { endpoint }).await
+    }
+
+    fn listen(&self, _: SocketAddr) -> io::Result<Listener> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+}
