@@ -1,13 +1,17 @@
 //! Tracks the active controller as seen by this node, and the time without one.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
+use quorate_client::status::LeaderChange;
 use quorate_consensus::{
     Leader, LeaderEvents,
     ids::{Epoch, NodeId},
     runtime::{Clock, Moment, TaskScope},
 };
+
+/// Enough for the rolling restarts of a day, and for the pattern of an unstable quorum.
+const HISTORY_MAX: usize = 50;
 
 /// The active controller, as seen by this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,11 +39,12 @@ pub(crate) struct LeaderTracker {
 struct State {
     status: LeaderStatus,
     since: Moment,
+    history: VecDeque<LeaderChange>,
 }
 
 impl LeaderTracker {
     pub(crate) fn new(node: NodeId, clock: Clock) -> Self {
-        let state = State { status: LeaderStatus::default(), since: clock.now() };
+        let state = State { status: LeaderStatus::default(), since: clock.now(), history: VecDeque::new() };
         Self { node, clock, state: Arc::new(Mutex::new(state)) }
     }
 
@@ -80,11 +85,28 @@ impl LeaderTracker {
                 state.status.last_gap = Duration::ZERO;
                 state.status.changes += 1;
             }
-            (_, None) => {}
+            (Some(_), None) => {}
+            // Failed elections belong to the gap.
+            (None, None) => return,
         }
+        let LeaderStatus { changes, last_gap, .. } = state.status;
+        if state.history.len() == HISTORY_MAX {
+            state.history.pop_front();
+        }
+        state.history.push_back(LeaderChange {
+            at_ms: self.clock.wall_ms(),
+            epoch: epoch.0,
+            leader: leader.map(|leader| leader.0),
+            gap_ms: (leader.is_some() && changes > 1).then_some(last_gap.as_millis() as u64),
+        });
         if previous.is_some() != leader.is_some() {
             state.since = now;
         }
+    }
+
+    /// The latest elections and losses of the active controller, the oldest first.
+    pub(crate) fn history(&self) -> Vec<LeaderChange> {
+        self.state.lock().history.clone().into()
     }
 
     pub(crate) fn now(&self) -> LeaderStatus {
@@ -118,5 +140,14 @@ mod tests {
         assert_eq!((now.last_gap, now.changes, now.leaderless), (Duration::from_millis(700), 2, None));
         tracker.record(Epoch(3), Some(NodeId(2)));
         assert_eq!((tracker.now().last_gap, tracker.now().changes), (Duration::ZERO, 3));
+        let history: Vec<_> = tracker.history().iter().map(|change| (change.leader, change.gap_ms)).collect();
+        assert_eq!(history, [(Some(2), None), (None, None), (Some(1), Some(700)), (Some(2), Some(0))]);
+    }
+
+    #[test]
+    fn the_history_keeps_the_latest_changes() {
+        let tracker = LeaderTracker::new(NodeId(1), Clock::system());
+        (1..=60).for_each(|epoch| tracker.record(Epoch(epoch), Some(NodeId(1))));
+        assert!(tracker.history().iter().map(|change| change.epoch).eq(11..=60));
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
+use quorate_client::status::{Runbook, Warning};
 use quorate_consensus::{
     Peer, Status,
     ids::{NodeId, base64_id},
@@ -16,7 +17,7 @@ use quorate_core::{
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::leader_tracker::LeaderStatus;
+use super::{leader_tracker::LeaderStatus, warnings::with_runbooks};
 
 /// The time without an active controller for which a ready node stays ready. It still serves clients from its metadata
 /// image, and an election takes about a second: load balancers must not drop all nodes in every election.
@@ -73,7 +74,7 @@ pub(crate) struct Progress {
     /// Log directories with less free space than `quorate.log.reserve.bytes`.
     pub(crate) full_dirs: Vec<PathBuf>,
     /// Warnings about partitions and voters.
-    pub(crate) warnings: Vec<String>,
+    pub(crate) warnings: Vec<Warning>,
 }
 
 /// A voter, or a member of an external store, that does not respond.
@@ -166,15 +167,23 @@ pub(crate) fn readiness(node: NodeId, progress: &Progress) -> Readiness {
         last_gap_ms: millis(leader.last_gap),
         awaited: awaited.unwrap_or_default().iter().map(missing_peer).collect(),
         missing: peers.iter().filter(|peer| peer.problem.is_some()).map(missing_peer).collect(),
-        warnings: status
-            .and_then(store_warning)
-            .into_iter()
-            .chain(leader.leaderless.map(|_| NO_CONTROLLER.to_owned()))
-            .chain(status.filter(|status| status.has_volatile_entries).map(|_| METADATA_DISK.to_owned()))
-            .chain(disk_space_warning(&progress.full_dirs))
-            .chain(progress.warnings.clone())
-            .collect(),
+        warnings: all_warnings(progress).into_iter().map(|warning| warning.text).collect(),
     }
+}
+
+/// Returns the `warnings` of [`Readiness`] with their runbooks.
+pub(crate) fn all_warnings(progress: &Progress) -> Vec<Warning> {
+    let status = progress.status.as_ref();
+    let is_near_quota = status.and_then(|status| status.store).is_some_and(|store| store.warning_percent > 0);
+    let store = if is_near_quota { Runbook::StoreNearQuota } else { Runbook::NoActiveController };
+    let volatile = status.filter(|status| status.has_volatile_entries);
+    let derived = with_runbooks(vec![
+        (store, status.and_then(store_warning)),
+        (Runbook::NoActiveController, progress.leader.leaderless.map(|_| NO_CONTROLLER.to_owned())),
+        (Runbook::HangingDisk, volatile.map(|_| METADATA_DISK.to_owned())),
+        (Runbook::DiskFilling, disk_space_warning(&progress.full_dirs)),
+    ]);
+    derived.chain(progress.warnings.clone()).collect()
 }
 
 fn disk_space_warning(full_dirs: &[PathBuf]) -> Option<String> {

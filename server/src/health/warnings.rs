@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_client::status::{Runbook, Warning};
 use quorate_consensus::ids::NodeId;
 use quorate_core::{
     broker::{Broker, BrokerState},
@@ -36,6 +37,11 @@ pub(crate) async fn log_ineffective_configs(broker: Arc<Broker>) {
             );
         }
     }
+}
+
+/// Returns a warning for each condition that has a description.
+pub(crate) fn with_runbooks(conditions: Vec<(Runbook, Option<String>)>) -> impl Iterator<Item = Warning> {
+    conditions.into_iter().filter_map(|(runbook, text)| Some(Warning::new(runbook, text?)))
 }
 
 /// Describes the replicas of `node` that have not caught up with their leaders.

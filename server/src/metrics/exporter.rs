@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use parking_lot::Mutex;
+use quorate_client::status::NodeStatus;
 use quorate_consensus::runtime::TaskScope;
 use quorate_core::{
     broker::{Broker, TransactionMetrics},
@@ -15,6 +16,7 @@ use super::{
     encoding,
     latency::{self, Latencies, LatencyWindow},
     requests::request_name,
+    summary,
     transactions::BlockedPartitions,
 };
 use crate::{
@@ -96,6 +98,11 @@ impl Exporter {
             listeners: self.listeners.lock().clone(),
         };
         super::render(&self.partition_counter, sample, format)
+    }
+
+    /// See [`summary::read`].
+    pub(crate) fn summary(&self) -> NodeStatus {
+        summary::read(&self.handlers, &self.partition_counter)
     }
 
     /// Renders `/metrics/clients`; `None` if telemetry is disabled.

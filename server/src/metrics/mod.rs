@@ -13,6 +13,7 @@ mod latency;
 mod logins;
 mod process;
 mod requests;
+mod summary;
 mod topics;
 mod transactions;
 

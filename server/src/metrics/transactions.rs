@@ -9,6 +9,7 @@ use std::{
 };
 
 use prometheus_client::encoding::DescriptorEncoder;
+use quorate_client::status::BlockedPartition;
 use quorate_core::{
     broker::{Broker, TransactionMetrics},
     metadata::configs::{Values, keys},
@@ -52,6 +53,15 @@ impl BlockedPartitions {
         longest.sort_unstable_by_key(|(age, ..)| Reverse(*age));
         longest.truncate(BLOCKED_SERIES_MAX);
         Self { longest, late }
+    }
+
+    pub(super) fn into_longest(self) -> Vec<BlockedPartition> {
+        let longest = self.longest.into_iter().map(|(age, topic, partition)| BlockedPartition {
+            topic: topic.to_string(),
+            partition,
+            age_ms: age.as_millis() as u64,
+        });
+        longest.collect()
     }
 
     pub(super) fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {

@@ -169,6 +169,7 @@ impl NodeIo {
             listeners.accept_kafka(bound, counter, routes)?;
         }
         let status = Arc::new(NodeStatus::new(broker.clone(), exporter, certificates.clone()));
+        status.expose(handlers);
         if let Some(socket) = sockets.http {
             listeners.accept_http(socket, status.clone(), console)?;
         }

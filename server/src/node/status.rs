@@ -1,12 +1,18 @@
-//! The state of a node, as its HTTP listener reports it.
+//! The state of a node, as its HTTP listener and DescribeStatus report it.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use quorate_consensus::{ids::LogIndex, runtime::Clock};
+use quorate_client::status::{self, Runbook, Warning};
+use quorate_consensus::{
+    ids::LogIndex,
+    runtime::{Clock, Moment},
+};
 use quorate_core::{
     broker::{Broker, BrokerState},
+    handler::Handlers,
     metadata::offline,
 };
 use tokio_util::sync::CancellationToken;
@@ -14,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     health::{
         leader_tracker::LeaderTracker,
-        readiness::{Progress, Readiness, readiness},
+        readiness::{Progress, Readiness, all_warnings, readiness},
         warnings,
     },
     http::{Page, StatusSource},
@@ -22,7 +28,10 @@ use crate::{
     network::certificates::Certificates,
 };
 
-/// Collects the state of the node for `/readyz` and `/metrics`.
+/// A description visits all running replicas, so all requests within this time share one.
+const DESCRIPTION_AGE_MAX: Duration = Duration::from_secs(1);
+
+/// Collects the state of the node for `/readyz`, `/metrics` and DescribeStatus.
 pub(super) struct NodeStatus {
     broker: Arc<Broker>,
     pub(super) leader: LeaderTracker,
@@ -30,13 +39,19 @@ pub(super) struct NodeStatus {
     certificates: Arc<Certificates>,
     pub(super) is_stopping: CancellationToken,
     /// The warnings about partitions, for the image of this index.
-    partition_warnings: Mutex<(LogIndex, Vec<String>)>,
+    partition_warnings: Mutex<(LogIndex, Vec<Warning>)>,
+    started: Moment,
+    started_at_ms: i64,
+    description: Mutex<Option<(Moment, Bytes)>>,
 }
 
 impl NodeStatus {
     pub(super) fn new(broker: Arc<Broker>, exporter: Arc<Exporter>, certificates: Arc<Certificates>) -> Self {
         Self {
             leader: LeaderTracker::new(broker.node(), Clock::system()),
+            started: broker.runtime.clock.now(),
+            started_at_ms: broker.runtime.clock.wall_ms(),
+            description: Mutex::default(),
             broker,
             exporter,
             certificates,
@@ -45,27 +60,70 @@ impl NodeStatus {
         }
     }
 
+    /// Serves the part of DescribeStatus that is about the node.
+    pub(super) fn expose(self: &Arc<Self>, handlers: &Handlers) {
+        // The exporter refers to the handlers.
+        let status = Arc::downgrade(self);
+        handlers.expose_node_status(move || Some(status.upgrade()?.recent_description()));
+    }
+
+    fn recent_description(&self) -> Bytes {
+        let mut kept = self.description.lock();
+        let now = self.broker.runtime.clock.now();
+        kept.take_if(|(described_at, _)| now.since(*described_at) >= DESCRIPTION_AGE_MAX);
+        kept.get_or_insert_with(|| (now, self.describe(now).to_bytes())).1.clone()
+    }
+
+    fn describe(&self, now: Moment) -> status::NodeStatus {
+        let progress = self.progress();
+        let readiness = readiness(self.broker.node(), &progress);
+        let peers = progress.status.iter().flat_map(|status| &status.peers);
+        let missing = peers.filter(|peer| peer.problem.is_some()).map(|peer| {
+            Warning::new(
+                Runbook::PeerUnresponsive,
+                format!("a member of the quorum does not respond: {peer}"),
+            )
+        });
+        status::NodeStatus {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            started_at_ms: self.started_at_ms,
+            uptime_ms: now.since(self.started).as_millis() as u64,
+            is_ready: readiness.ready,
+            state: serde_json::json!(readiness.state).as_str().unwrap_or_default().to_owned(),
+            reason: readiness.reason,
+            warnings: all_warnings(&progress).into_iter().chain(missing).collect(),
+            backend: readiness.backend.unwrap_or_default(),
+            controller: readiness.leader,
+            epoch: readiness.epoch,
+            leaderless_ms: readiness.leaderless_ms,
+            leader_changes: self.leader.history(),
+            ..self.exporter.summary()
+        }
+    }
+
     /// Caches the warnings. Readiness is checked several times in a second, and the image may be large.
-    fn partition_warnings(&self) -> Vec<String> {
+    fn partition_warnings(&self) -> Vec<Warning> {
         let image = self.broker.image_arc();
         let mut described = self.partition_warnings.lock();
         if described.0 != image.index {
             let out_of_sync = warnings::out_of_sync_replicas(&image, self.broker.node());
-            let all = [offline::summary(&image), out_of_sync, warnings::paused_cleanup(&image)];
-            *described = (image.index, all.into_iter().flatten().collect());
+            let all = warnings::with_runbooks(vec![
+                (Runbook::OfflinePartitions, offline::summary(&image)),
+                (Runbook::UnderReplicated, out_of_sync),
+                (Runbook::PausedCleanup, warnings::paused_cleanup(&image)),
+            ]);
+            *described = (image.index, all.collect());
         }
         described.1.clone()
     }
-}
 
-impl StatusSource for NodeStatus {
-    fn readiness(&self) -> Readiness {
+    fn progress(&self) -> Progress {
         let broker = &self.broker;
         let leader = self.leader.now();
         let applied = *broker.applied().borrow();
         let state = *broker.state().borrow();
         let hanging_disk = broker.hanging_disk_warning();
-        let progress = Progress {
+        Progress {
             cluster: broker.image().bootstrap.map(|bootstrap| bootstrap.cluster),
             status: broker.consensus().map(|consensus| consensus.status()),
             leader,
@@ -80,14 +138,21 @@ impl StatusSource for NodeStatus {
             warnings: self
                 .partition_warnings()
                 .into_iter()
-                .chain(hanging_disk)
-                .chain(warnings::out_of_service_replicas(broker))
-                .chain(warnings::unlisted_voters(broker))
-                .chain(warnings::missing_vote(broker))
-                .chain(self.certificates.errors())
+                .chain(warnings::with_runbooks(vec![
+                    (Runbook::HangingDisk, hanging_disk),
+                    (Runbook::OfflineReplicas, warnings::out_of_service_replicas(broker)),
+                    (Runbook::Voters, warnings::unlisted_voters(broker)),
+                    (Runbook::Voters, warnings::missing_vote(broker)),
+                ]))
+                .chain(self.certificates.errors().map(|error| Warning::new(Runbook::Certificates, error)))
                 .collect(),
-        };
-        readiness(broker.node(), &progress)
+        }
+    }
+}
+
+impl StatusSource for NodeStatus {
+    fn readiness(&self) -> Readiness {
+        readiness(self.broker.node(), &self.progress())
     }
 
     fn metrics(&self, format: Format) -> BoxFuture<'_, Page> {

@@ -1,0 +1,56 @@
+//! The metrics that DescribeStatus reports: sums over the node, without series for each topic or API.
+
+use quorate_client::status::{Counts, Disk, NodeStatus, Traffic};
+use quorate_core::{
+    broker::Broker,
+    handler::Handlers,
+    metadata::internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE},
+    metrics::HistogramSnapshot,
+    partition::traffic::TrafficCounts,
+    protocol::apis::ApiKey,
+};
+
+use super::{PartitionCounter, PartitionCounts, size, transactions::BlockedPartitions};
+
+/// Returns a status that has only the metrics. Calls the disks.
+pub(super) fn read(handlers: &Handlers, counter: &PartitionCounter) -> NodeStatus {
+    let broker = handlers.broker();
+    let disks = broker.disk_space().into_iter().map(|(path, space)| {
+        let (free_bytes, total_bytes) = space.unwrap_or_default();
+        Disk { path: path.display().to_string(), free_bytes, total_bytes }
+    });
+    NodeStatus {
+        counts: counts(broker, counter),
+        disks: disks.collect(),
+        blocked: BlockedPartitions::read(broker).into_longest(),
+        traffic: traffic(handlers),
+        ..NodeStatus::default()
+    }
+}
+
+fn counts(broker: &Broker, counter: &PartitionCounter) -> Counts {
+    let image = broker.image_arc();
+    let PartitionCounts { replicas, led, under_replicated, under_min_isr, partitions, offline } =
+        counter.counts(&image, broker.node());
+    let internal = [CONSUMER_OFFSETS, TRANSACTION_STATE].into_iter().filter_map(|name| image.topic(name));
+    let (index, topics) = (image.index.0, size(image.topics.len() - internal.count()));
+    Counts { index, topics, partitions, offline, replicas, led, under_replicated, under_min_isr }
+}
+
+fn traffic(handlers: &Handlers) -> Traffic {
+    let (mut sum, mut syncs) = (TrafficCounts::default(), HistogramSnapshot::default());
+    for (_, counts) in handlers.broker().partitions.metrics().topics {
+        sum += counts;
+    }
+    for (_, latency) in handlers.broker().sync_latencies() {
+        syncs.add_buckets(&latency.into_buckets());
+    }
+    let produce = handlers.metrics().apis.into_iter().find(|api| api.key == ApiKey::PRODUCE);
+    Traffic {
+        produced_records: sum.produced_records,
+        produced_bytes: sum.produced_bytes,
+        fetched_bytes: sum.fetched_bytes,
+        produce_latency: produce.map(|api| api.latency.into_buckets()).unwrap_or_default(),
+        sync_latency: syncs.into_buckets(),
+    }
+}
