@@ -60,19 +60,47 @@ pub enum Role {
     Observer,
 }
 
-/// Requests the status of the quorum.
+impl Role {
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Leader => "leader",
+            Self::Voter => "voter",
+            Self::Learner => "learner",
+            Self::Observer => "observer",
+        }
+    }
+}
+
+/// The quorum, with or without an active controller.
+pub struct Observation {
+    /// The error is the reason why there is none.
+    pub status: Result<QuorumStatus, String>,
+    /// The report of the active controller, or else that of a broker.
+    pub report: Option<NodeReport>,
+}
+
+/// Requests the status of the quorum. Without an active controller, the reason for that is the error.
 pub async fn status(cluster: &mut ClusterClient) -> Result<QuorumStatus, AttemptError> {
+    observe(cluster).await?.status.map_err(AttemptError::Fatal)
+}
+
+/// Like [`status`], and succeeds if no broker has an active controller.
+pub async fn observe(cluster: &mut ClusterClient) -> Result<Observation, AttemptError> {
     let quorum = cluster.send(&describe_request()).await?;
     if is_denied(&quorum) {
         return Err(AttemptError::new(ErrorCode(quorum.error_code), "the controller quorum", None));
     }
-    // Without an active controller, the reason for that is the status.
-    let error = if cluster.has_controller() { AttemptError::Retriable } else { AttemptError::Fatal };
-    metadata_partition(&quorum).map_err(error)?;
+    let report = tagged_report(&quorum);
+    match metadata_partition(&quorum) {
+        Err(reason) if cluster.has_controller() => return Err(AttemptError::Retriable(reason)),
+        Err(reason) => return Ok(Observation { status: Err(reason), report }),
+        Ok(_) => {}
+    }
     let now_ms = cluster.runtime.clock.wall_ms();
     // It adds only the addresses of observers, and a broker that has not joined sends no response.
     let brokers = cluster.send(&MetadataRequest::default().with_topics(Some(Vec::new()))).await;
-    QuorumStatus::new(&quorum, &brokers.unwrap_or_default(), now_ms).map_err(error)
+    Ok(Observation { status: QuorumStatus::new(&quorum, &brokers.unwrap_or_default(), now_ms), report })
 }
 
 /// False if the controller does not respond.

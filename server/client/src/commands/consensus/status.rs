@@ -6,7 +6,7 @@ use quorate_metadata::{
 };
 
 use crate::{
-    quorum::{Member, QuorumStatus, Role},
+    quorum::{Member, QuorumStatus},
     terminal::{escape::escaped, table::table},
 };
 
@@ -43,18 +43,12 @@ fn switch_text(switch: &Switch) -> Option<String> {
 
 /// The cells of a member's row.
 fn cells(member: &Member) -> [String; 6] {
-    let role = match member.role {
-        Role::Leader => "leader",
-        Role::Voter => "voter",
-        Role::Learner => "learner",
-        Role::Observer => "observer",
-    };
     let or_none = |cell: Option<String>| cell.unwrap_or_else(|| "-".to_owned());
     #[expect(clippy::cast_precision_loss, reason = "a time to one decimal")]
     let contact = member.last_contact_ms.map(|ms| format!("{:.1} s", ms as f64 / 1000.0));
     [
         member.node.to_string(),
-        role.to_owned(),
+        member.role.name().to_owned(),
         or_none(member.endpoint.clone()),
         or_none(member.lag.map(|lag| lag.to_string())),
         or_none(contact),
