@@ -30,6 +30,7 @@ book: ## renders docs/ to target/book
 deps: ## installs the test dependencies (clients, etcd, jars) into .deps
 	tests/install.sh
 
+
 # Tests that mostly wait for processes run with more threads than there are processors.
 test: deps ## every test
 	RUST_TEST_THREADS=4 $(TEST) --no-fail-fast
@@ -97,6 +98,12 @@ tools: deps ## Kafka's command line tools, and MirrorMaker 2 between Apache Kafk
 	$(ECOSYSTEM) follow_their_transcripts
 	tests/install.sh mirror-maker
 	$(ECOSYSTEM) mirror_maker
+
+.PHONY: console-test screenshots
+CONSOLE = $(TEST) --test cli --test clusters console::the_flows -- --nocapture
+console-test: deps ## every browser flow of the console, open and secured (FLOWS=topics.spec.js selects some)
+	CONSOLE_FLOWS="$(or $(FLOWS),spec.js)" $(CONSOLE)
+
 
 .PHONY: applications
 APPLICATIONS ?= streams connect flink spring quix

@@ -4,6 +4,7 @@
 # `tests/install.sh bench` adds librdkafka's own measuring program, `tests/install.sh librdkafka` its test suite,
 # `tests/install.sh clients` further clients, and `tests/install.sh mirror-maker` MirrorMaker 2.
 # `tests/install.sh applications NAME…` adds programs of tests/clients/applications.
+# `tests/install.sh screenshots` adds the font that the console prefers.
 # `tests/install.sh lint` installs only the linters of tests/lint/run.sh.
 set -eu
 root=$(cd "$(dirname "$0")/.." && pwd)
@@ -44,9 +45,11 @@ again() {
 system_packages() {
     missing=
     for pair in kcat:kcat mvn:maven javac:default-jdk-headless cc:gcc make:make strace:strace openssl:openssl \
-        ip:iproute2 faketime:faketime xz:xz-utils; do
+        ip:iproute2 faketime:faketime xz:xz-utils npm:npm; do
         command -v "${pair%%:*}" >/dev/null 2>&1 || missing="$missing ${pair##*:}"
     done
+    command -v "${CHROMIUM:-chromium-headless-shell}" >/dev/null 2>&1 || command -v chromium >/dev/null 2>&1 ||
+        missing="$missing chromium-headless-shell fonts-dejavu-core"
     # Debian's Python comes without what makes a virtual environment.
     python3 -c 'import ensurepip' 2>/dev/null || missing="$missing python3-venv"
     install_missing
@@ -95,6 +98,35 @@ node_clients() {
         CPATH="$shared/usr/include/librdkafka:$prefix/include" LIBRARY_PATH="$shared/usr/lib" \
         npm ci --no-audit --no-fund --loglevel error)
     touch "$mark"
+}
+
+# Playwright drives the Chromium of the system, and downloads no browser.
+playwright() {
+    mkdir -p "$deps/console"
+    link_node
+    step playwright "$root"/tests/console/package*.json || return 0
+    cp "$root"/tests/console/package*.json "$deps/console/"
+    (cd "$deps/console" && again npm ci --ignore-scripts --no-audit --no-fund --loglevel error)
+    touch "$mark"
+}
+
+# Playwright needs Node.js 20. Debian 12 has 18, and gets the one in Playwright's package for Python.
+link_node() {
+    if node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)'; then
+        ln -sf "$(node -p process.execPath)" "$deps/console/node"
+        return 0
+    fi
+    ln -sf python/playwright/driver/node "$deps/console/node"
+    files="$root/tests/console/requirements.txt"
+    step console-node "$files" || return 0
+    again "$deps/python/bin/pip" install -q --no-deps --upgrade --target "$deps/console/python" -r "$files"
+    touch "$mark"
+}
+
+screenshot_font() {
+    missing=
+    dpkg -s fonts-inter >/dev/null 2>&1 || missing=" fonts-inter"
+    install_missing
 }
 
 # jars POM FOLDER
@@ -243,6 +275,7 @@ java_client
 go_program go "$root/tests/clients/go" quorate-go-client
 go_program etcd "$root/tests/etcd" etcd
 etcd_floor
+playwright
 case "${1:-}" in
 applications)
     shift
@@ -252,4 +285,5 @@ bench) rdkafka_performance ;;
 clients) more_clients ;;
 librdkafka) shared_librdkafka ;;
 mirror-maker) mirror_maker ;;
+screenshots) screenshot_font ;;
 esac

@@ -1,6 +1,7 @@
 //! Test clusters, clients and benchmarks for the tests of real processes.
 
 pub mod backend;
+pub mod browser;
 pub mod certificates;
 pub mod clients;
 pub mod cluster;

@@ -8,6 +8,7 @@ mod clients;
 mod compaction;
 mod configs;
 mod consensus_commands;
+mod console;
 mod controller_tools;
 mod dev;
 mod disks;
