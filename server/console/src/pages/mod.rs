@@ -1,5 +1,8 @@
 //! The pages, a module for each subject.
 
+mod access;
+mod paced;
+mod search;
 
 use crate::route::Route;
 

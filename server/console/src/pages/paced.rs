@@ -1,0 +1,66 @@
+//! Repeats a request of a live page less often if Kafka's API has no paging, and the response is large.
+
+use std::rc::Rc;
+
+use maud::{Markup, html};
+use quorate_client::{AttemptError, ClusterClient};
+
+use super::access::permitted;
+use crate::{context::Context, ui};
+
+/// The partitions, groups or other entries that a page requests per tick, on average.
+const ENTRIES_PER_TICK: usize = 2000;
+
+/// The result of this tick or of an earlier one. A page keeps one of each type.
+pub(super) struct Paced<T> {
+    pub(super) value: T,
+    pub(super) received_ms: i64,
+    skipped_ticks: usize,
+}
+
+impl<T: 'static> Paced<T> {
+    /// Retries `attempt`, or returns its last result, for which `entries` were read. `None` if it is denied.
+    pub(super) async fn request(
+        context: &mut Context,
+        entries: fn(&T) -> usize,
+        mut attempt: impl AsyncFnMut(&mut ClusterClient) -> Result<T, AttemptError>,
+    ) -> Result<Option<Rc<Self>>, String> {
+        let repeats = context.memory.get::<Vec<Rc<Self>>>();
+        if repeats.is_empty()
+            && let Some(value) =
+                context.cluster.retry(async |cluster| permitted(attempt(cluster).await)).await?
+        {
+            *repeats = Self::for_ticks(entries(&value), value, context.clock.wall_ms());
+        }
+        Ok(repeats.pop())
+    }
+
+    pub(super) fn notice(&self) -> Markup {
+        html! {
+            @if self.skipped_ticks > 0 {
+                p.hint { "As of " (ui::time(self.received_ms)) ": a long list is updated less often." }
+            }
+        }
+    }
+
+    /// One reference for each tick that shows the value.
+    fn for_ticks(entries: usize, value: T, received_ms: i64) -> Vec<Rc<Self>> {
+        let skipped_ticks = entries / ENTRIES_PER_TICK;
+        let paced = Rc::new(Self { value, received_ms, skipped_ticks });
+        vec![paced; 1 + skipped_ticks]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_result_is_repeated_in_proportion_to_its_entries() {
+        for (entries, ticks) in [(0, 1), (1999, 1), (2000, 2), (100_000, 51)] {
+            let repeats = Paced::for_ticks(entries, (), 0);
+            assert_eq!(repeats.len(), ticks);
+            assert_eq!(repeats[0].notice().0.contains("As of"), ticks > 1);
+        }
+    }
+}
