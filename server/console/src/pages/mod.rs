@@ -1,10 +1,12 @@
 //! The pages, a module for each subject.
 
 mod access;
+mod groups;
 mod paced;
 mod search;
 
 use crate::route::Route;
 
 pub(crate) const ROUTES: &[&[Route]] = &[
+    groups::ROUTES,
 ];

@@ -1,0 +1,76 @@
+//! Values that several pages of groups show.
+
+use maud::{Markup, html};
+use quorate_client::groups::{Report, TotalLag};
+
+use crate::ui::{self, Tone};
+
+pub(super) fn group_url(id: &str) -> String {
+    ui::url("/group", &[("id", id)])
+}
+
+pub(super) fn topic(name: &str) -> Markup {
+    ui::link(&ui::url("/topic", &[("name", name)]), name)
+}
+
+pub(super) fn state(state: &str) -> Markup {
+    let tone = match state {
+        "Stable" => Tone::Good,
+        "Empty" | "Dead" => Tone::Neutral,
+        _ => Tone::Warning,
+    };
+    ui::badge(tone, state)
+}
+
+pub(super) fn member_count(report: &Report) -> Markup {
+    report.group.as_ref().map_or_else(ui::absent, |group| html! { (ui::number(group.members.len())) })
+}
+
+pub(super) fn committed(offset: Option<i64>) -> Markup {
+    offset
+        .map_or_else(|| ui::badge(Tone::Warning, "never committed"), |offset| html! { (ui::number(offset)) })
+}
+
+/// Returns the lag of a group, and the partitions that it does not include.
+pub(super) fn total_lag(report: &Report) -> (String, Option<String>) {
+    let TotalLag { known, never_committed, leaderless } = TotalLag::of(&report.partitions);
+    let counted = [(never_committed, "never committed"), (leaderless, "without a leader")];
+    let counted = counted.into_iter().filter(|(count, _)| *count > 0);
+    let missing = counted
+        .map(|(count, reason)| format!("{} {reason}", ui::number(count)))
+        .chain(report.has_hidden_topics.then(|| "hidden topics".to_owned()))
+        .reduce(|first, next| format!("{first}, {next}"));
+    let lag = match known {
+        None => "unknown".to_owned(),
+        Some(lag) if missing.is_some() => format!("≥ {}", ui::number(lag)),
+        Some(lag) => ui::number(lag),
+    };
+    (lag, missing)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_client::groups::{LogEnd, PartitionLag};
+
+    use super::*;
+
+    #[test]
+    fn an_incomplete_total_is_a_lower_bound_with_its_reason() {
+        for (committed, has_hidden_topics, lag, missing) in [
+            ([Some(7), Some(7)], false, "0", None),
+            ([Some(4), None], false, "≥ 3", Some("1 never committed")),
+            ([None, None], false, "unknown", Some("2 never committed")),
+            ([Some(7), Some(7)], true, "≥ 0", Some("hidden topics")),
+        ] {
+            let partition = |committed| PartitionLag {
+                topic: "t".to_owned(),
+                index: 0,
+                committed,
+                log_end: LogEnd::Offset(7),
+            };
+            let partitions = committed.map(partition).into();
+            let report = Report { protocol: "classic", group: None, partitions, has_hidden_topics };
+            assert_eq!(total_lag(&report), (lag.to_owned(), missing.map(str::to_owned)));
+        }
+    }
+}

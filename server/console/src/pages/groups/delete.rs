@@ -1,0 +1,37 @@
+//! `/group/delete`.
+
+use maud::html;
+use quorate_client::groups;
+
+use super::cells::group_url;
+use crate::{
+    action::{Action, Done},
+    context::Context,
+    error::Error,
+    ui::{self, Form, Page, Section},
+};
+
+pub(super) const ACTION: Action = Action {
+    form: |context, form| Box::pin(page(context, form)),
+    command: |params, quorate| quorate.words("group delete").operand(params.text("id")).to_string(),
+    confirmation: Some(|params| params.text("id").to_owned()),
+    run: |context| Box::pin(run(context)),
+};
+
+async fn page(context: &Context, form: Form) -> Result<Page, Error> {
+    let id = context.params.text("id");
+    let effect = html! {
+        p {
+            "This deletes all committed offsets of the group, which must have no members. "
+            "Its next consumers start at their " code { "auto.offset.reset" } "."
+        }
+    };
+    let form = ui::form(&form, "Delete group", &group_url(id), effect);
+    Ok(Page::new(Section::Groups, "Delete group").crumb(id, &group_url(id)).fixed(form))
+}
+
+async fn run(context: &mut Context) -> Result<Done, Error> {
+    let id = context.params.text("id");
+    groups::delete(&mut context.cluster, id).await?;
+    Ok(Done { location: "/groups".to_owned(), notice: format!("Deleted group '{id}'.") })
+}

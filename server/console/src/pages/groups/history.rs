@@ -1,0 +1,103 @@
+//! The lag of a group since its page was opened.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use maud::{Markup, html};
+use quorate_client::groups::{PartitionLag, TotalLag};
+
+use super::partitions::sort_by_lag;
+use crate::ui::{self, Series, Unit};
+
+/// Five minutes of a live page.
+const SAMPLES_MAX: usize = 150;
+/// More lines are hard to distinguish.
+const LINES_MAX: usize = 6;
+/// More than the lines, so that a partition has a past when it enters the chart.
+const PARTITIONS_MAX: usize = 24;
+
+#[derive(Default)]
+pub(super) struct History {
+    samples: VecDeque<Sample>,
+    /// The partitions with the largest lag in the last sample, ordered by name so that they keep their colours.
+    lines: Vec<String>,
+}
+
+struct Sample {
+    time_ms: i64,
+    total: Option<i64>,
+    partitions: BTreeMap<String, i64>,
+}
+
+impl History {
+    /// Adds the total of `all` and the largest lags among `charted`, unless the last sample has the same time.
+    pub(super) fn record(&mut self, time_ms: i64, all: &[PartitionLag], mut charted: Vec<&PartitionLag>) {
+        if self.samples.back().is_some_and(|last| last.time_ms == time_ms) {
+            return;
+        }
+        if self.samples.len() == SAMPLES_MAX {
+            self.samples.pop_front();
+        }
+        sort_by_lag(&mut charted);
+        let largest = charted.iter().take(PARTITIONS_MAX).filter_map(|partition| {
+            Some((format!("{}-{}", partition.topic, partition.index), partition.lag()?))
+        });
+        self.lines = largest.clone().take(LINES_MAX).map(|(name, _)| name).collect();
+        self.lines.sort();
+        // The loss of a leader must not look like progress.
+        let TotalLag { known, leaderless, .. } = TotalLag::of(all);
+        let total = known.filter(|_| leaderless == 0);
+        self.samples.push_back(Sample { time_ms, total, partitions: largest.collect() });
+    }
+
+    pub(super) fn charts(&self) -> Markup {
+        let total = self.series("Sum of known lags", &|sample| sample.total);
+        let lines =
+            self.lines.iter().map(|name| self.series(name, &|sample| sample.partitions.get(name).copied()));
+        ui::columns(html! {
+            (ui::chart("Total lag", Unit::Count, &[total]))
+            (ui::chart("Largest lags", Unit::Count, &lines.collect::<Vec<_>>()))
+        })
+    }
+
+    fn series<'a>(&self, name: &'a str, lag: &dyn Fn(&Sample) -> Option<i64>) -> Series<'a> {
+        let points = self.samples.iter().map(|sample| (sample.time_ms, lag(sample).map(|lag| lag as f64)));
+        Series { name, points: points.collect() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_client::groups::LogEnd;
+
+    use super::*;
+
+    fn record(history: &mut History, time_ms: i64, offsets: &[(Option<i64>, LogEnd)]) {
+        let partition = |(index, &(committed, log_end))| PartitionLag {
+            topic: "t".to_owned(),
+            index,
+            committed,
+            log_end,
+        };
+        let all: Vec<_> = (0..).zip(offsets).map(partition).collect();
+        history.record(time_ms, &all, all.iter().collect());
+    }
+
+    #[test]
+    fn an_unknown_lag_is_a_gap() {
+        let (mut history, end) = (History::default(), LogEnd::Offset(5));
+        record(&mut history, 1, &[(None, end), (None, end)]);
+        assert!(history.lines.is_empty());
+        record(&mut history, 2, &[(Some(1), end), (Some(2), end)]);
+        record(&mut history, 3, &[(Some(1), end), (Some(2), LogEnd::NoLeader)]);
+        assert_eq!(history.series("", &|sample| sample.total).points, [(1, None), (2, Some(7.0)), (3, None)]);
+    }
+
+    #[test]
+    fn the_latest_samples_of_the_largest_lags_are_kept() {
+        let mut history = History::default();
+        let offsets: Vec<_> = (0..40).map(|end| (Some(0), LogEnd::Offset(end))).collect();
+        (0..400).for_each(|tick| record(&mut history, tick / 2, &offsets));
+        assert_eq!((history.samples[0].time_ms, history.samples[0].partitions.len()), (50, PARTITIONS_MAX));
+        assert_eq!(history.lines, ["t-34", "t-35", "t-36", "t-37", "t-38", "t-39"]);
+    }
+}

@@ -1,0 +1,176 @@
+//! `/group/reset`: the URL selects partitions and a target, and the form carries the previewed offsets to the commit.
+
+use maud::{Markup, html};
+use quorate_client::{
+    groups::reset::{Plan, Reset, Target, TopicPartitions},
+    offsets::parse_datetime,
+    terminal::plural::plural,
+};
+
+use super::cells::{self, group_url};
+use crate::{
+    action::{Action, Done},
+    command::Command,
+    context::Context,
+    error::Error,
+    params::Params,
+    ui::{self, Field, Form, Page, Paging, Section, Table, Tone},
+};
+
+pub(super) const ACTION: Action = Action {
+    form: |context, form| Box::pin(page(context, form)),
+    command,
+    confirmation: Some(|params| params.text("id").to_owned()),
+    run: |context| Box::pin(run(context)),
+};
+
+const PATH: &str = "/group/reset";
+const TARGETS: [(&str, &str); 5] = [
+    ("earliest", "Log start"),
+    ("latest", "Log end"),
+    ("time", "Time"),
+    ("offset", "Offset"),
+    ("shift", "Shift by"),
+];
+
+async fn page(context: &mut Context, form: Form) -> Result<Page, Error> {
+    let plan = if context.params.has("to") { Some(plan(context).await) } else { None };
+    let params = &context.params;
+    let id = params.text("id");
+    let result = match plan {
+        None => Markup::default(),
+        Some(Err(error)) => ui::failure(&error.message),
+        Some(Ok(plan)) => {
+            let fields = html! {
+                p { "This commits exactly the offsets of the preview. The command computes them again." }
+                (ui::hidden("offsets", &plan.save()))
+            };
+            html! { (preview(&plan, params)) (ui::form(&form, "Reset offsets", &group_url(id), fields)) }
+        }
+    };
+    let page = Page::new(Section::Groups, "Reset offsets").crumb(id, &group_url(id));
+    Ok(page
+        .lead("Stop the consumers of the group first. A preview changes nothing.")
+        .fixed(selection(params))
+        .fixed(result))
+}
+
+fn selection(params: &Params) -> Markup {
+    let fields = html! {
+        (ui::hidden("id", params.text("id")))
+        (Field::text("topics", "Topics", params.text("topics")).placeholder("All with offsets"))
+        (Field::select("to", "Target", params.text("to"), &TARGETS))
+        (Field::text("value", "Time, offset or shift", params.text("value")))
+    };
+    html! {
+        (ui::filters(PATH, "Preview", fields))
+        p.hint {
+            "Topics are separated by spaces and may have partitions: " code { "orders:0,1 payments" } ". "
+            "A time is in UTC: " code { "2026-01-31T12:00:00" } ". A negative shift moves back."
+        }
+    }
+}
+
+fn preview(plan: &Plan, params: &Params) -> Markup {
+    let resets: Vec<_> = plan.resets.iter().collect();
+    let paging = Paging::new(params.get("page"), resets.len());
+    let titles = ["Topic", "#Partition", "#Committed offset", "#New offset", "#New lag", "Note"];
+    let mut table = Table::new("Preview", &titles);
+    for ((topic, index), reset) in paging.slice(&resets) {
+        let [to, lag] = [reset.to, reset.lag()].map(ui::number);
+        table.row(&[&cells::topic(topic), index, &cells::committed(reset.from), &to, &lag, &reset.note]);
+    }
+    let sum = |offsets: fn(&Reset) -> Option<i64>| {
+        let positive = plan.resets.values().filter_map(offsets).map(|offsets| offsets.max(0));
+        positive.reduce(i64::saturating_add).map_or_else(|| "unknown".to_owned(), ui::number)
+    };
+    let hint = &match plan.resets.values().filter(|reset| reset.from.is_none()).count() {
+        0 => "offsets".to_owned(),
+        count => format!("offsets, without {} never committed", plural(count, "partition")),
+    };
+    let tiles = [
+        ui::stat("Read again", sum(|reset| Some(reset.from?.saturating_sub(reset.to))), hint, Tone::Neutral),
+        ui::stat("Skipped", sum(|reset| Some(reset.to.saturating_sub(reset.from?))), hint, Tone::Neutral),
+        ui::stat("New lag", sum(|reset| Some(reset.lag())), plural(resets.len(), "partition"), Tone::Neutral),
+    ];
+    let kept = ["id", "topics", "to", "value"].map(|name| (name, params.text(name)));
+    html! { (ui::stats(&tiles)) (table) (paging.links(PATH, &kept)) }
+}
+
+fn command(params: &Params, quorate: Command) -> String {
+    let (topics, value) = (params.text("topics").trim(), params.text("value").trim());
+    let command = quorate
+        .words("group reset-offsets")
+        .operand(params.text("id"))
+        .flag("--all-topics", topics.is_empty());
+    let command = topics.split_whitespace().fold(command, |command, topic| command.option("--topic", topic));
+    let command = match target(params) {
+        Ok(Target::Earliest) => command.flag("--to-earliest", true),
+        Ok(Target::Latest) => command.flag("--to-latest", true),
+        Ok(Target::Time(_)) => command.option("--to-datetime", value),
+        Ok(Target::Offset(_)) => command.option("--to-offset", value),
+        Ok(Target::Shift(_)) => command.option("--shift-by", value),
+        Err(_) => command,
+    };
+    command.flag("--execute", true).to_string()
+}
+
+async fn run(context: &mut Context) -> Result<Done, Error> {
+    let plan = plan(context).await?.restore(context.params.text("offsets")).ok_or_else(|| {
+        Error::invalid("nothing was reset, as the offsets or partitions have changed since the preview: check the new one")
+    })?;
+    plan.commit(&mut context.cluster).await?;
+    let notice = format!("Committed {}.", plural(plan.resets.len(), "offset"));
+    Ok(Done { location: group_url(context.params.text("id")), notice })
+}
+
+async fn plan(Context { cluster, params, .. }: &mut Context) -> Result<Plan, Error> {
+    let scope = params.text("topics").split_whitespace().map(str::parse);
+    let scope = scope.collect::<Result<Vec<TopicPartitions>, _>>().map_err(Error::invalid)?;
+    let target = target(params).map_err(Error::invalid)?;
+    Ok(cluster.retry(async |cluster| Plan::new(cluster, params.text("id"), &scope, target).await).await?)
+}
+
+fn target(params: &Params) -> Result<Target, String> {
+    let value = params.text("value").trim();
+    Ok(match (params.text("to"), value.parse()) {
+        ("earliest", _) => Target::Earliest,
+        ("latest", _) => Target::Latest,
+        ("time", _) => Target::Time(parse_datetime(value)?),
+        ("offset", Ok(offset @ 0..)) => Target::Offset(offset),
+        ("offset", _) => return Err("the offset must be a whole number, 0 or more".to_owned()),
+        ("shift", number) => {
+            Target::Shift(number.map_err(|_| "the shift must be a whole number, such as -100")?)
+        }
+        _ => return Err("select a target".to_owned()),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_target_has_its_flag() {
+        for (to, value, expected, flag) in [
+            ("earliest", "7", Target::Earliest, "--to-earliest"),
+            ("latest", "", Target::Latest, "--to-latest"),
+            ("time", "1970-01-01T00:00:01", Target::Time(1000), "--to-datetime 1970-01-01T00:00:01"),
+            ("offset", " 7 ", Target::Offset(7), "--to-offset 7"),
+            ("shift", "-2", Target::Shift(-2), "--shift-by=-2"),
+        ] {
+            let params = Params::of(&[("id", "g"), ("topics", "a:0,1  b"), ("to", to), ("value", value)]);
+            assert_eq!(target(&params), Ok(expected));
+            let expected = format!("quorate group reset-offsets g --topic a:0,1 --topic b {flag} --execute");
+            assert_eq!(command(&params, Command::default()), expected);
+        }
+    }
+
+    #[test]
+    fn an_invalid_target_has_no_default() {
+        for (to, value) in [("", ""), ("offset", ""), ("offset", "-1"), ("shift", "1e99"), ("time", "today")]
+        {
+            assert!(target(&Params::of(&[("to", to), ("value", value)])).is_err(), "{to} {value}");
+        }
+    }
+}
