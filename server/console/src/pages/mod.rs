@@ -1,6 +1,7 @@
 //! The pages, a module for each subject.
 
 mod access;
+mod acls;
 mod groups;
 mod paced;
 mod search;
@@ -8,5 +9,6 @@ mod search;
 use crate::route::Route;
 
 pub(crate) const ROUTES: &[&[Route]] = &[
+    acls::ROUTES,
     groups::ROUTES,
 ];

@@ -1,0 +1,129 @@
+//! `/acls`: the ACLs, filtered by user and resource.
+
+use maud::{Markup, html};
+use quorate_client::{AttemptError, ClusterClient, acls, names};
+use quorate_metadata::security::{Acl, PatternType, PermissionType, ResourceType, WILDCARD_PRINCIPAL};
+use quorate_security::Principal;
+
+use super::fields;
+use crate::{
+    context::Context,
+    error::Error,
+    pages::{access::denied, paced::Paced, search::Search},
+    params::Params,
+    ui::{self, Field, Page, Paging, Section, Table, Tone},
+};
+
+pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
+    let page = Page::new(Section::Acls, "ACLs")
+        .lead("Deny takes precedence over Allow. No ACL restricts super.users.");
+    if !context.cluster.retry(acls::has_authorizer).await? {
+        return Ok(page.live("acls", no_authorizer()));
+    }
+    let Some(all) = Paced::request(context, Vec::len, by_principal).await? else {
+        return Ok(page.fixed(denied(context, "list ACLs", "Describe")));
+    };
+    let params = &context.params;
+    let found = find(&all.value, params);
+    let paging = Paging::new(params.get("page"), found.len());
+    let empty = if all.value.is_empty() {
+        ui::empty("No ACLs", "Only super.users have access, unless allow.everyone.if.no.acl.found is set.")
+    } else {
+        ui::empty("No matches", "No ACL applies to this user and resource.")
+    };
+    let content = html! {
+        (all.notice())
+        (table(paging.slice(&found)).or(empty))
+        (paging.links("/acls", &["user", "type", "q"].map(|name| (name, params.text(name)))))
+    };
+    let user = params.get("user").map(|user| ("user", user));
+    let actions = html! {
+        (ui::button(&ui::url("/acls/why", user.as_slice()), "Check access", Tone::Neutral))
+        (ui::button(&ui::url("/acl/add", user.as_slice()), "Add ACL", Tone::Info))
+    };
+    Ok(page.actions(actions).fixed(filters(params)).live("acls", content))
+}
+
+pub(super) fn table(acls: &[&Acl]) -> Table<'static> {
+    let mut table =
+        Table::new("ACLs", &["Principal", "Permission", "Operation", "Resource", "Name", "Host", ""]);
+    for acl in acls {
+        let tone = if acl.permission == PermissionType::Allow { Tone::Good } else { Tone::Danger };
+        let is_prefix = acl.pattern_type == PatternType::Prefixed;
+        table.row(&[
+            &ui::text(&acl.principal),
+            &ui::badge(tone, acl.permission.name()),
+            &acl.operation.name(),
+            &acl.resource_type.name(),
+            &html! { span { (ui::text(&acl.name)) @if is_prefix { " " (ui::badge(Tone::Neutral, "prefix")) } } },
+            &ui::text(acl.host.as_str()),
+            &ui::button(&ui::url("/acl/remove", &fields::query(acl)), "Remove", Tone::Danger),
+        ]);
+    }
+    table
+}
+
+async fn by_principal(cluster: &mut ClusterClient) -> Result<Vec<Acl>, AttemptError> {
+    let mut acls = acls::list(cluster, None).await?;
+    acls::sort_by_principal(&mut acls);
+    Ok(acls)
+}
+
+/// Includes the wildcards and prefixes that cover the user and the resource.
+fn find<'a>(acls: &'a [Acl], params: &Params) -> Vec<&'a Acl> {
+    let principal = names::user(params.text("user")).ok().map(|name| Principal::user(&name));
+    let (kind, search) = (ResourceType::from_name(params.text("type")), Search::new(params));
+    let applies = |acl: &&Acl| {
+        principal
+            .as_ref()
+            .is_none_or(|only| acl.principal == only.as_str() || acl.principal == WILDCARD_PRINCIPAL)
+            && kind.is_none_or(|kind| acl.resource_type == kind)
+            && (search.matches(&acl.name) || acl.matches_name(search.text))
+    };
+    acls.iter().filter(applies).collect()
+}
+
+fn filters(params: &Params) -> Markup {
+    let mut kinds = vec![("", "Any")];
+    kinds.extend(ResourceType::VALUES.map(|kind| (kind.name(), kind.name())));
+    let fields = html! {
+        (Field::text("user", "User", params.text("user")).placeholder("Any"))
+        (Field::select("type", "Resource type", params.text("type"), &kinds))
+        (Field::text("q", "Resource name", params.text("q")).placeholder("Any"))
+    };
+    ui::filters("/acls", "Filter", fields)
+}
+
+fn no_authorizer() -> Markup {
+    let remedy = html! {
+        p {
+            "Every client may do everything. To use ACLs, set " code { "authorizer.class.name" } " and "
+            code { "super.users" } " on all nodes. To try them on a new cluster:"
+        }
+        (ui::command("quorate dev --secure"))
+    };
+    ui::empty("The cluster has no authorizer", remedy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_filter_includes_the_patterns_that_cover_its_names() {
+        let acls = [
+            ("a", "ord", "Prefixed"),
+            ("ab", "orders-eu", "Literal"),
+            ("*", "*", "Literal"),
+            ("a", "or", "Literal"),
+        ]
+        .map(|(user, name, pattern)| Params::of(&[("user", user), ("name", name), ("pattern", pattern)]))
+        .map(|params| fields::entered(&params).unwrap());
+        let names = |filter| {
+            find(&acls, &Params::of(&[filter])).iter().map(|acl| acl.name.clone()).collect::<Vec<_>>()
+        };
+        assert_eq!(names(("user", "a")), ["ord", "*", "or"]);
+        assert_eq!(names(("q", "orders")), ["ord", "orders-eu", "*"]);
+        assert!(names(("type", "Group")).is_empty());
+    }
+}
