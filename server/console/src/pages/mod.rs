@@ -4,6 +4,7 @@ mod access;
 mod acls;
 mod groups;
 mod paced;
+mod quotas;
 mod search;
 
 use crate::route::Route;
@@ -11,4 +12,5 @@ use crate::route::Route;
 pub(crate) const ROUTES: &[&[Route]] = &[
     acls::ROUTES,
     groups::ROUTES,
+    quotas::ROUTES,
 ];
