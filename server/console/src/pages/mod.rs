@@ -6,6 +6,7 @@ mod groups;
 mod paced;
 mod quotas;
 mod search;
+mod users;
 
 use crate::route::Route;
 
@@ -13,4 +14,5 @@ pub(crate) const ROUTES: &[&[Route]] = &[
     acls::ROUTES,
     groups::ROUTES,
     quotas::ROUTES,
+    users::ROUTES,
 ];
