@@ -36,6 +36,8 @@ pub(crate) enum Command {
     /// Manage the log directories of a node that is not running.
     #[command(subcommand)]
     LogDirs(LogDirsCommand),
+    /// Check that the node in this container is ready: the health check of the image.
+    Health,
     /// Print the versions of this build, its protocols and its on-disk format.
     Version(VersionArgs),
     /// Test a consensus backend: run the conformance suite on it, with a process for each node. Exit codes: 0 all cases

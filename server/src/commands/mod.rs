@@ -6,6 +6,7 @@ mod conformance;
 mod consensus;
 mod dev;
 mod exec_child;
+mod health;
 mod log_dirs;
 mod secure;
 mod server;
@@ -26,6 +27,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         Command::Client(command) => quorate_client::commands::run(&command).map_err(Failure::Failed),
         Command::Consensus(command) => consensus::run(&command),
         Command::LogDirs(command) => log_dirs::run(&command),
+        Command::Health => health::run(),
         Command::Version(args) => {
             outputln!("{}", version::text(args.json));
             Ok(())

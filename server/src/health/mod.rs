@@ -3,4 +3,5 @@
 pub(crate) mod leader_tracker;
 pub(crate) mod readiness;
 pub(crate) mod readiness_log;
+pub(crate) mod socket;
 pub(crate) mod warnings;

@@ -37,8 +37,8 @@ use self::{
 };
 use crate::{
     backend::{NodeBackends, selection},
-    config::{LoadConfig, ServerConfig},
-    health::{readiness_log, warnings},
+    config::{LoadConfig, ServerConfig, container, environment},
+    health::{readiness_log, socket, warnings},
     http::StatusSource as _,
     logging::LogFilter,
     metrics::Exporter,
@@ -173,8 +173,18 @@ impl NodeIo {
         if let Some(socket) = sockets.http {
             listeners.accept_http(socket, status.clone(), console)?;
         }
+        serve_health_check(status.clone(), &connections);
         let reloader = Reloader::start(certificates, load, &connections);
         Ok(Self { _threads: listeners.all_threads, connections, status, signals: Signals::new()?, reloader })
+    }
+}
+
+/// Responds to `quorate health`, if the node runs in the container image.
+fn serve_health_check(status: Arc<NodeStatus>, scope: &TaskScope) {
+    if container::is_active(&environment())
+        && let Err(error) = socket::serve(move || status.readiness().state, scope)
+    {
+        warn!("'quorate health' cannot reach this node: {error}");
     }
 }
 

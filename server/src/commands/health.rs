@@ -1,0 +1,34 @@
+//! `quorate health`: the health check of the container image, which has no shell.
+
+use std::{io, time::Duration};
+
+use quorate_consensus::runtime::Clock;
+
+use crate::{
+    health::{readiness::State, socket},
+    process::exit::Failure,
+};
+
+/// Shorter than the timeout of the image's health check, so that the engine records the reason.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// # Errors
+/// Unless the node in this container is ready.
+pub(crate) fn run() -> Result<(), Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
+    let response =
+        runtime.block_on(async { Clock::system().timeout(RESPONSE_TIMEOUT, socket::query()).await });
+    match response.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+        Ok(State::Ready) => {
+            outputln!("ready");
+            Ok(())
+        }
+        Ok(state) => Err(Failure::Failed(format!(
+            "the node is not ready: its state is {}, and its log has the reason",
+            serde_json::json!(state)
+        ))),
+        Err(error) => Err(Failure::Failed(format!(
+            "no node responds in this container: {error}; outside of the image, use /readyz or 'quorate doctor'"
+        ))),
+    }
+}
