@@ -5,6 +5,7 @@ mod acls;
 mod groups;
 mod paced;
 mod quotas;
+mod runbook;
 mod search;
 mod users;
 
@@ -14,5 +15,6 @@ pub(crate) const ROUTES: &[&[Route]] = &[
     acls::ROUTES,
     groups::ROUTES,
     quotas::ROUTES,
+    runbook::ROUTES,
     users::ROUTES,
 ];
