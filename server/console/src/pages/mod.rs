@@ -3,6 +3,7 @@
 mod access;
 mod acls;
 mod groups;
+mod overview;
 mod paced;
 mod quotas;
 mod runbook;
@@ -14,6 +15,7 @@ use crate::route::Route;
 pub(crate) const ROUTES: &[&[Route]] = &[
     acls::ROUTES,
     groups::ROUTES,
+    overview::ROUTES,
     quotas::ROUTES,
     runbook::ROUTES,
     users::ROUTES,

@@ -1,0 +1,79 @@
+//! The first page: health, traffic and brokers.
+
+mod brokers;
+mod health;
+mod traffic;
+
+use maud::{Markup, html};
+use quorate_client::status::{self, Absence, BrokerStatus, ClusterStatus, Counts, NodeStatus};
+
+use self::traffic::History;
+use crate::{
+    context::Context,
+    error::Error,
+    route::Route,
+    ui::{self, Page, Section, Tone},
+};
+
+pub(super) const ROUTES: &[Route] = &[Route::view("/", |context| Box::pin(view(context)))];
+
+async fn view(context: &mut Context) -> Result<Page, Error> {
+    let wait = context.broker_wait();
+    let cluster = context.cluster.retry(async |cluster| status::describe(cluster, wait).await).await?;
+    let mut page = Page::new(Section::Overview, "Overview")
+        .lead(html! { "Cluster " span.mono { (ui::text(&cluster.id)) } })
+        .live("health", health::render(&cluster));
+    if let Some(newest) = cluster.newest() {
+        if newest.counts.topics == 0 {
+            page = page.fixed(first_record(context));
+        }
+        let history = context.memory.get::<History>();
+        history.sample(context.clock.wall_ms(), &cluster);
+        page = page.live("totals", totals(&cluster, newest)).live("traffic", history.charts());
+    }
+    Ok(page.live("brokers", brokers::render(&cluster)))
+}
+
+fn first_record(context: &Context) -> Markup {
+    let [create, produce, consume] = ["topic create", "produce", "consume"]
+        .map(|words| context.command().words(words).operand("greetings"));
+    let body = html! {
+        p { "This cluster has no topics yet. Paste these commands into a terminal, or connect any Kafka client to a broker below." }
+        (ui::command(&format!("{create} &&\n  echo hello | {produce} &&\n  {consume}")))
+    };
+    ui::card_with("Write the first record", ui::button("/topic/create", "Create topic", Tone::Info), body)
+}
+
+fn totals(cluster: &ClusterStatus, newest: &NodeStatus) -> Markup {
+    let Counts { topics, partitions, offline, .. } = newest.counts;
+    let is_down =
+        |broker: &&BrokerStatus| broker.is_fenced || matches!(broker.status, Err(Absence::Failed(_)));
+    let (registered, down) = (cluster.brokers.len(), cluster.brokers.iter().filter(is_down).count());
+    let under_replicated: i64 = cluster.reported().map(|(_, status)| status.counts.under_replicated).sum();
+    let is_complete = cluster.brokers.iter().all(|broker| broker.is_fenced || broker.status.is_ok());
+    let tone_if = |is_problem: bool, tone| if is_problem { tone } else { Tone::Neutral };
+    let controller = newest.controller.map_or("none".to_owned(), |node| format!("node {node}"));
+    ui::stats(&[
+        ui::stat(
+            "Brokers",
+            registered - down,
+            format!("of {registered} registered"),
+            tone_if(down > 0, Tone::Warning),
+        ),
+        ui::stat(
+            "Controller",
+            ui::link("/consensus", &controller),
+            ui::text(&format!("{}, epoch {}", newest.backend, newest.epoch)),
+            tone_if(newest.controller.is_none(), Tone::Danger),
+        ),
+        ui::stat("Topics", ui::link("/topics", &ui::number(topics)), "not internal", Tone::Neutral),
+        ui::stat("Partitions", ui::number(partitions), "of all topics", Tone::Neutral),
+        ui::stat(
+            "Under-replicated",
+            ui::number(under_replicated),
+            if is_complete { "partitions" } else { "on the leaders that report" },
+            tone_if(under_replicated > 0, Tone::Warning),
+        ),
+        ui::stat("Offline", ui::number(offline), "partitions", tone_if(offline > 0, Tone::Danger)),
+    ])
+}
