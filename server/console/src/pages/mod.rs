@@ -2,6 +2,7 @@
 
 mod access;
 mod acls;
+mod consensus;
 mod groups;
 mod overview;
 mod paced;
@@ -14,6 +15,7 @@ use crate::route::Route;
 
 pub(crate) const ROUTES: &[&[Route]] = &[
     acls::ROUTES,
+    consensus::ROUTES,
     groups::ROUTES,
     overview::ROUTES,
     quotas::ROUTES,

@@ -1,0 +1,97 @@
+//! The metadata log: its backend, its members, its elections, and a switch of the backend.
+
+mod elections;
+mod members;
+mod switch;
+
+use std::time::Duration;
+
+use maud::{Markup, html};
+use quorate_client::{
+    AttemptError, ClusterClient,
+    quorum::{self, Observation},
+    status::{self, ClusterStatus, Runbook},
+};
+
+use super::runbook;
+use crate::{
+    context::Context,
+    error::Error,
+    route::Route,
+    ui::{self, Page, Section, Tone},
+};
+
+pub(super) const ROUTES: &[Route] = &[Route::view("/consensus", |context| Box::pin(view(context)))];
+
+async fn view(context: &mut Context) -> Result<Page, Error> {
+    let (observer, wait) = (context.params.number("broker")?, context.broker_wait());
+    let page = Page::new(Section::Consensus, "Consensus")
+        .lead("The log of the cluster's metadata. Records do not pass through it.");
+    let Some((cluster, quorum)) = context.cluster.retry(async |client| observe(client, wait).await).await?
+    else {
+        return Ok(
+            page.live("state", ui::unavailable("this page needs the permission Describe on the cluster"))
+        );
+    };
+    let members = match &quorum.status {
+        Ok(status) => members::render(status),
+        Err(_) => members::without_leader(quorum.report.as_ref()),
+    };
+    let history = html! {
+        (elections::render(&cluster, observer))
+        @if let Some(report) = &quorum.report { (switch::render(report, &context.command())) }
+    };
+    Ok(page
+        .live("state", state(&cluster, &quorum))
+        .live("members", members)
+        .live("history", ui::columns(history)))
+}
+
+/// Returns `None` without the permission.
+async fn observe(
+    client: &mut ClusterClient,
+    wait: Duration,
+) -> Result<Option<(ClusterStatus, Observation)>, AttemptError> {
+    let cluster = status::describe(client, wait).await?;
+    Ok(if cluster.is_allowed { Some((cluster, quorum::observe(client).await?)) } else { None })
+}
+
+fn state(cluster: &ClusterStatus, Observation { status, report }: &Observation) -> Markup {
+    let mut tiles = vec![match report {
+        Some(report) => ui::stat(
+            "Backend",
+            ui::text(&report.backend),
+            format!("generation {}", report.number),
+            Tone::Neutral,
+        ),
+        // An active controller of an earlier release sends no report.
+        None => ui::stat(
+            "Backend",
+            cluster.newest().map_or(ui::absent(), |status| ui::text(&status.backend)),
+            "",
+            Tone::Neutral,
+        ),
+    }];
+    let notices = match status {
+        Ok(status) => {
+            tiles.extend([
+                ui::stat("Controller", format!("node {}", status.leader), "leads the log", Tone::Good),
+                ui::stat("Epoch", status.epoch, "rises with each election", Tone::Neutral),
+                ui::stat(
+                    "Committed index",
+                    ui::number(status.high_watermark),
+                    "the end of the log",
+                    Tone::Neutral,
+                ),
+            ]);
+            members::advice(status)
+        }
+        Err(reason) => {
+            let gap = cluster.reported().filter_map(|(_, status)| status.leaderless_ms).min();
+            let gap = gap.map(|ms| format!("for {}", ui::duration(Duration::from_millis(ms))));
+            tiles.push(ui::stat("Controller", "none", gap.unwrap_or_default(), Tone::Danger));
+            runbook::notice(Tone::Danger, "No active controller", reason, Runbook::NoActiveController)
+        }
+    };
+    html! { (notices) (ui::stats(&tiles)) }
+}

@@ -1,0 +1,61 @@
+const { test, expect } = require("./harness");
+const { tableRows } = require("./harness/pages");
+
+/**
+ * @param {import("@playwright/test").Page} page
+ * @param {string} label
+ */
+const tile = (page, label) => page.locator(".stat", { hasText: label }).locator(".value");
+
+test("an open page shows the successor of a killed controller", { tag: "@main" }, async ({ page, cluster }) => {
+  const killed = await cluster.controller();
+  const node = killed === 1 ? 2 : 1;
+  await cluster.logIn(page, { node });
+  await page.goto(`${cluster.url(node)}/consensus?broker=${node}`);
+  const member = tableRows(page, "Members").nth(killed - 1);
+  await expect(tile(page, "Controller")).toHaveText(/node \d/);
+  await cluster.kill(killed);
+  const successor = `[^${killed}]`;
+  await expect(tile(page, "Controller")).toHaveText(new RegExp(`node ${successor}`));
+  const latest = page.getByRole("region", { name: "Elections" }).getByRole("listitem").first();
+  await expect(latest).toContainText(new RegExp(`Node ${successor} leads epoch \\d+, .* gap`));
+  await expect(member.locator(".badge.danger")).toHaveText("voter");
+});
+
+test("without a majority the pages show the reason, and recover", async ({ page, cluster }) => {
+  await page.goto("/");
+  await cluster.kill(2);
+  await cluster.kill(3);
+  await expect(page.getByText("no active controller: leaderships cannot move")).toBeVisible();
+  await page.goto("/consensus");
+  await expect(tile(page, "Controller")).toHaveText("none");
+  await expect(page.locator(".notice", { hasText: "No active controller" })).toContainText("Runbook");
+  await cluster.start(2, 3);
+  await expect(tile(page, "Controller")).toHaveText(/node \d/);
+  await expect(page.getByRole("region", { name: "Elections" })).toContainText("after a gap of");
+});
+
+test.describe(() => {
+  test.use({ ownCluster: "" });
+
+  test("a switch shows its steps while it runs, and the commands that continue it", async ({ page, cluster }) => {
+    await page.goto("/consensus");
+    const card = page.getByRole("region", { name: "Switch" });
+    const step = (/** @type {string} */ text) => expect(card.getByText(text)).toBeVisible();
+    const run = async () => cluster.shell(await card.locator("pre").first().innerText());
+    await run();
+    await step("rehearsed done");
+    await cluster.kill(3);
+    const prepared = cluster.quorate(["consensus", "switch", "--to=openraft", "--prepare-only"]);
+    await step("preparing now");
+    await step("Waiting for node 3");
+    await cluster.start(3);
+    await prepared;
+    await step("prepared now");
+    await run();
+    await step("adopted now");
+    await expect(tile(page, "Backend")).toHaveText("openraft");
+    await run();
+    await step("finalized done");
+  });
+});
