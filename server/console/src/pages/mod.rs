@@ -7,8 +7,11 @@ mod groups;
 mod overview;
 mod paced;
 mod quotas;
+mod replicas;
 mod runbook;
 mod search;
+mod topic_heading;
+mod topics;
 mod users;
 
 use crate::route::Route;
@@ -20,5 +23,6 @@ pub(crate) const ROUTES: &[&[Route]] = &[
     overview::ROUTES,
     quotas::ROUTES,
     runbook::ROUTES,
+    topics::ROUTES,
     users::ROUTES,
 ];

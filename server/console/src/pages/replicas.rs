@@ -1,0 +1,12 @@
+//! Lists of replicas, for the tables of partitions and of reassignments.
+
+use maud::{Markup, html};
+
+use crate::ui;
+
+pub(super) fn broker_ids(brokers: &[i32]) -> Markup {
+    match brokers {
+        [] => ui::absent(),
+        [first, others @ ..] => html! { (first) @for broker in others { ", " (broker) } },
+    }
+}

@@ -1,0 +1,53 @@
+//! The heading that all pages of a topic share.
+
+use maud::html;
+use quorate_metadata::internal_topics::is_internal;
+
+use crate::ui::{self, Page, Section, Tone};
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Tab {
+    Partitions,
+    Records,
+    Configs,
+    Transactions,
+}
+
+impl Tab {
+    pub(super) fn url(self, topic: &str) -> String {
+        let (path, parameter) = match self {
+            Self::Partitions => ("/topic", "name"),
+            Self::Records => ("/records", "topic"),
+            Self::Configs => ("/topic/configs", "name"),
+            Self::Transactions => ("/topic/transactions", "name"),
+        };
+        ui::url(path, &[(parameter, topic)])
+    }
+}
+
+const TABS: [(Tab, &str); 4] = [
+    (Tab::Partitions, "Partitions"),
+    (Tab::Records, "Records"),
+    (Tab::Configs, "Configs"),
+    (Tab::Transactions, "Transactions"),
+];
+
+/// Begins a page with the name of the topic, its actions and its tabs.
+pub(super) fn page(topic: &str, current: Tab) -> Page {
+    let actions = html! {
+        @if is_internal(topic) {
+            (ui::badge(Tone::Neutral, "internal"))
+        } @else {
+            (ui::button(&ui::url("/records/produce", &[("topic", topic)]), "Produce", Tone::Info))
+            (ui::button(&ui::url("/topic/add-partitions", &[("name", topic)]), "Add partitions", Tone::Neutral))
+            (ui::button(&ui::url("/topic/delete", &[("name", topic)]), "Delete", Tone::Danger))
+        }
+    };
+    let tabs = TABS.map(|(tab, label)| (label, tab.url(topic), tab == current));
+    Page::new(Section::Topics, topic).actions(actions).fixed(ui::tabs(&tabs))
+}
+
+/// Begins the page of an action on a topic.
+pub(super) fn action_page(topic: &str, title: &str) -> Page {
+    Page::new(Section::Topics, title).crumb(topic, &Tab::Partitions.url(topic))
+}

@@ -1,0 +1,39 @@
+//! Deletes a topic.
+
+use quorate_client::topics;
+
+use crate::{
+    action::{Action, Done},
+    command::Command,
+    context::Context,
+    error::Error,
+    pages::topic_heading::{Tab, action_page},
+    params::Params,
+    ui::{self, Form, Page, Tone},
+};
+
+pub(super) const ACTION: Action = Action {
+    form: |context, form| Box::pin(page(context, form)),
+    command,
+    confirmation: Some(|params| params.text("name").to_owned()),
+    run: |context| Box::pin(run(context)),
+};
+
+const WARNING: &str = "All records of the topic are deleted, on all brokers. This cannot be undone.";
+
+async fn page(context: &mut Context, form: Form) -> Result<Page, Error> {
+    let name = context.params.required("name")?;
+    let form =
+        ui::form(&form, "Delete topic", &Tab::Partitions.url(name), ui::notice(Tone::Warning, WARNING));
+    Ok(action_page(name, "Delete topic").fixed(form))
+}
+
+fn command(params: &Params, quorate: Command) -> String {
+    quorate.words("topic delete").operand(params.text("name")).to_string()
+}
+
+async fn run(context: &mut Context) -> Result<Done, Error> {
+    let name = context.params.required("name")?;
+    topics::delete(&mut context.cluster, name).await?;
+    Ok(Done { location: "/topics".to_owned(), notice: format!("Deleted topic '{name}'.") })
+}
