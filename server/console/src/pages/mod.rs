@@ -7,6 +7,7 @@ mod groups;
 mod overview;
 mod paced;
 mod quotas;
+mod reassignments;
 mod replicas;
 mod runbook;
 mod search;
@@ -22,6 +23,7 @@ pub(crate) const ROUTES: &[&[Route]] = &[
     groups::ROUTES,
     overview::ROUTES,
     quotas::ROUTES,
+    reassignments::ROUTES,
     runbook::ROUTES,
     topics::ROUTES,
     users::ROUTES,
