@@ -13,6 +13,7 @@ mod runbook;
 mod search;
 mod topic_heading;
 mod topics;
+mod transactions;
 mod users;
 
 use crate::route::Route;
@@ -26,5 +27,6 @@ pub(crate) const ROUTES: &[&[Route]] = &[
     reassignments::ROUTES,
     runbook::ROUTES,
     topics::ROUTES,
+    transactions::ROUTES,
     users::ROUTES,
 ];

@@ -1,0 +1,50 @@
+//! The ongoing or last transaction of an id.
+
+use maud::html;
+use quorate_client::transactions;
+
+use super::cells::{abort_button, duration, open_for, partition_link, state_badge};
+use crate::{
+    context::Context,
+    error::Error,
+    ui::{self, Page, Paging, Section, Table, Tone},
+};
+
+pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
+    let id = context.params.required("id")?;
+    let transaction =
+        context.cluster.retry(async |cluster| transactions::describe(cluster, id).await).await?;
+    let state = transaction.transaction_state.as_str();
+    let start_ms = transaction.transaction_start_time_ms;
+    let started = html! { @if start_ms >= 0 { "started " (ui::time(start_ms)) } };
+    let epoch = format!("epoch {}", transaction.producer_epoch);
+    let stats = ui::stats(&[
+        ui::stat("Open for", open_for(&transaction, context.clock.wall_ms()), started, Tone::Neutral),
+        ui::stat(
+            "Timeout",
+            duration(transaction.transaction_timeout_ms),
+            "transaction.timeout.ms",
+            Tone::Neutral,
+        ),
+        ui::stat("Producer id", transaction.producer_id.0, epoch, Tone::Neutral),
+    ]);
+
+    let topics = transaction.topics.iter();
+    let partitions = Vec::from_iter(
+        topics.flat_map(|added| added.partitions.iter().map(|index| (added.topic.as_str(), *index))),
+    );
+    let paging = Paging::new(context.params.get("page"), partitions.len());
+    let mut table = Table::new("Partitions", &["Partition"]);
+    for &(topic, index) in paging.slice(&partitions) {
+        table.row(&[&partition_link(topic, index)]);
+    }
+    let partitions = html! {
+        (table.or(ui::empty("No partitions", "An open transaction lists those of the topics that you may describe.")))
+        (paging.links("/transaction", &[("id", id)]))
+    };
+    Ok(Page::new(Section::Transactions, id)
+        .lead(state_badge(state))
+        .actions(abort_button(id, state))
+        .live("stats", stats)
+        .live("partitions", partitions))
+}

@@ -1,0 +1,99 @@
+//! The open transactions that hold back the `read_committed` consumers of a topic.
+
+use maud::{Markup, html};
+use quorate_client::{
+    AttemptError, ClusterClient,
+    transactions::{self, OpenTransaction, Owner},
+};
+
+use super::cells::{abort_button, detail_url, state_badge};
+use crate::{
+    context::Context,
+    error::Error,
+    pages::{
+        paced::Paced,
+        topic_heading::{self, Tab},
+    },
+    params::Params,
+    ui::{self, Field, Page, Paging, Table, Tone},
+};
+
+/// The search for hanging transactions describes the topic repeatedly.
+const READS_PER_PARTITION: usize = 4;
+/// The requests for the owner of a transaction cost about as much as this many partitions in a response.
+const READS_PER_TRANSACTION: usize = 50;
+
+const PERMISSIONS: &str = "This needs Read on the topic and Describe on the transactional ids. The search for hanging \
+                           transactions also needs Describe on the cluster and on __transaction_state.";
+
+pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
+    let params = context.params.clone();
+    let (name, partition) = (params.required("name")?, params.number("partition")?);
+    let page = topic_heading::page(name, Tab::Transactions);
+    let open = Paced::<(Markup, usize)>::request(
+        context,
+        |read| read.1,
+        async |cluster| read(cluster, &params, partition).await,
+    )
+    .await;
+    let open = match open {
+        Ok(Some(open)) => html! { (open.notice()) (open.value.0) },
+        Ok(None) => return Ok(page.fixed(ui::empty("You may not describe these transactions", PERMISSIONS))),
+        // The filter stays, to select a partition that has a leader.
+        Err(problem) => ui::unavailable(&problem),
+    };
+    let filter = Field::number("partition", "Partition", params.text("partition")).placeholder("all");
+    let filter = ui::filters("/topic/transactions", "Show", html! { (ui::hidden("name", name)) (filter) });
+    Ok(page.fixed(html! { div.toolbar { (filter) } }).live("transactions", open))
+}
+
+/// Returns the table, and an estimate of the entries that were read for it.
+async fn read(
+    cluster: &mut ClusterClient,
+    params: &Params,
+    partition: Option<i32>,
+) -> Result<(Markup, usize), AttemptError> {
+    let name = params.text("name");
+    let topic = cluster.topic(name, false).await?;
+    let found = transactions::open_in(cluster, name, partition).await?;
+    let paging = Paging::new(params.get("page"), found.len());
+    let columns = ["Partition", "First offset", "Transactional id", "State", "#Producer id", "#Epoch", ""];
+    let mut table = Table::new("Open transactions", &columns);
+    for (open, owner) in paging.slice(&found) {
+        let (index, offset) = (open.partition.to_string(), open.first_offset.to_string());
+        let record = ui::url("/record", &[("topic", name), ("partition", &index), ("offset", &offset)]);
+        let first = ui::link(&record, &ui::number(open.first_offset));
+        let [id, state, action] = owner_cells(name, open, owner);
+        table.row(&[&index, &first, &id, &state, &open.producer_id, &open.producer_epoch, &action]);
+    }
+    let part = html! {
+        (table.or(ui::empty("No transaction is open", "")))
+        (paging.links("/topic/transactions", &[("name", name), ("partition", params.text("partition"))]))
+        p.hint { "Consumers with read_committed read a partition only up to its first open transaction." }
+    };
+    Ok((part, topic.partitions.len() * READS_PER_PARTITION + found.len() * READS_PER_TRANSACTION))
+}
+
+/// The id, the state, and the abort that is safe for this owner.
+fn owner_cells(topic: &str, open: &OpenTransaction, owner: &Owner) -> [Markup; 3] {
+    match owner {
+        Owner::Id { id, state } => {
+            [ui::link(&detail_url(id), id), state_badge(state), abort_button(id, state)]
+        }
+        Owner::Hidden => [ui::muted("you may not describe it"), ui::badge(Tone::Neutral, "hidden"), html! {}],
+        Owner::Unknown => {
+            [ui::muted(transactions::missing_coordinator()), ui::badge(Tone::Warning, "unknown"), html! {}]
+        }
+        Owner::Hanging => {
+            let href = ui::url(
+                "/topic/abort-hanging",
+                &[("name", topic), ("partition", &open.partition.to_string())],
+            );
+            [
+                ui::muted("no coordinator will end it"),
+                ui::badge(Tone::Danger, "hanging"),
+                ui::button(&href, "Abort", Tone::Danger),
+            ]
+        }
+    }
+}
