@@ -6,6 +6,8 @@ use crate::error::Error;
 
 /// Lookups are linear, so this limits their cost. The largest form has a field for each config of a topic.
 const PAIRS_MAX: usize = 2000;
+/// A broker closes the connection of a request with a longer string.
+const STRING_BYTES_MAX: usize = i16::MAX as usize;
 
 /// Names with values, in their order. Not `Debug`, as a value may be a password.
 #[derive(Clone, Default)]
@@ -36,8 +38,16 @@ impl Params {
         Some(self.text(name)).filter(|value| !value.is_empty())
     }
 
+    /// As [`Params::text`], for a value that becomes a string in a request to a broker.
+    pub(crate) fn string(&self, name: &str) -> Result<&str, Error> {
+        let value = Some(self.text(name)).filter(|value| value.len() <= STRING_BYTES_MAX);
+        value.ok_or_else(|| Error::invalid(format!("'{name}' is longer than {STRING_BYTES_MAX} bytes")))
+    }
+
+    /// As [`Params::string`], and not empty.
     pub(crate) fn required(&self, name: &str) -> Result<&str, Error> {
-        self.get(name).ok_or_else(|| Error::invalid(format!("'{name}' is required")))
+        let value = Some(self.string(name)?).filter(|value| !value.is_empty());
+        value.ok_or_else(|| Error::invalid(format!("'{name}' is required")))
     }
 
     pub(crate) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, Error> {
