@@ -9,6 +9,7 @@ mod compaction;
 mod configs;
 mod consensus_commands;
 mod console;
+mod console_guards;
 mod controller_tools;
 mod dev;
 mod disks;

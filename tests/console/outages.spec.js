@@ -1,0 +1,34 @@
+// An open page reports an outage, and recovers without the user.
+const { test, expect } = require("./harness");
+
+test("a page recovers after its node was killed", { tag: "@main" }, async ({ page, cluster }) => {
+  await page.goto("/topics?q=after-restart");
+  await expect(page.locator("#connection")).toHaveText("Live");
+  await cluster.kill(1);
+  await expect(page.locator("#banner")).toContainText("connection to the node is lost");
+  await cluster.start(1);
+  if (cluster.secured) {
+    await page.getByLabel("Password").fill(cluster.password("admin"));
+    await page.getByLabel("User").fill("admin");
+    await page.keyboard.press("Enter");
+  }
+  await cluster.createTopic("after-restart");
+  await expect(page.getByRole("link", { name: "after-restart" })).toBeVisible();
+  await expect(page.locator("#banner")).toBeHidden();
+});
+
+test("a page recovers after its node has hung", async ({ page, cluster }) => {
+  await page.goto("/topics");
+  await expect(page.locator("#connection")).toHaveText("Live");
+  await cluster.pause(1);
+  await expect(page.locator("#banner")).toContainText("does not respond");
+  await cluster.resume(1);
+  await expect(page.locator("#connection")).toHaveText("Live");
+});
+
+test("an error page becomes the requested page", async ({ page, cluster }) => {
+  await page.goto("/topic?name=created-later");
+  await expect(page.getByRole("main")).toContainText(/unknown topic/i);
+  await cluster.createTopic("created-later");
+  await expect(page.getByRole("heading", { level: 1 })).toHaveText("created-later");
+});
