@@ -10,7 +10,7 @@ use tokio::task::spawn_local;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Each has a connection to every broker.
 const IDLE_MAX: usize = 8;
-/// Limits what a client remembers about topics and brokers, and the use of a token after its expiry.
+/// Limits the names of topics and brokers that a client accumulates.
 const AGE_MAX: Duration = Duration::from_secs(300);
 
 pub(super) struct Clients {
