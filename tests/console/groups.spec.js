@@ -77,6 +77,7 @@ test("a reset rejects bad input, a wrong name and an outdated preview", async ({
     ["to=time&value=today", "use the format"],
     ["to=latest&topics=g-stale:7", "no partition 7"],
     ["to=shift&value=1&topics=g-stale", "never committed"],
+    [`to=latest&topics=${"x".repeat(33000)}`, "longer than 32767 bytes"],
   ]) {
     await page.goto(`/group/reset?id=g-stale&${query}`);
     await expect(error).toContainText(reason);

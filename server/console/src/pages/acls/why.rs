@@ -49,7 +49,7 @@ async fn answer(context: &mut Context) -> Result<Markup, String> {
     let params = &context.params;
     let resource = match choice(params, "type") {
         "Cluster" => "cluster".to_owned(),
-        kind => format!("{kind}:{}", params.get("name").ok_or("enter the name of the resource")?),
+        kind => format!("{kind}:{}", params.required("name").map_err(|error| error.message)?),
     };
     let question = Question {
         principal: Principal::user(&names::user(params.text("user"))?),

@@ -19,7 +19,7 @@ pub(super) const ACTION: Action = Action {
 };
 
 async fn page(context: &Context, form: Form) -> Result<Page, Error> {
-    let id = context.params.text("id");
+    let id = context.params.string("id")?;
     let effect = html! {
         p {
             "This deletes all committed offsets of the group, which must have no members. "
@@ -31,7 +31,7 @@ async fn page(context: &Context, form: Form) -> Result<Page, Error> {
 }
 
 async fn run(context: &mut Context) -> Result<Done, Error> {
-    let id = context.params.text("id");
+    let id = context.params.string("id")?;
     groups::delete(&mut context.cluster, id).await?;
     Ok(Done { location: "/groups".to_owned(), notice: format!("Deleted group '{id}'.") })
 }

@@ -17,7 +17,7 @@ use crate::{
 };
 
 pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
-    let id = &context.params.text("id").to_owned();
+    let id = &context.params.string("id")?.to_owned();
     let page = Page::new(Section::Groups, id);
     let entries = |report: &Option<Report>| report.as_ref().map_or(0, |report| report.partitions.len());
     let Some(paced) = Paced::request(context, entries, async |cluster| report(cluster, id).await).await?

@@ -125,10 +125,11 @@ async fn run(context: &mut Context) -> Result<Done, Error> {
 }
 
 async fn plan(Context { cluster, params, .. }: &mut Context) -> Result<Plan, Error> {
-    let scope = params.text("topics").split_whitespace().map(str::parse);
+    let id = params.string("id")?;
+    let scope = params.string("topics")?.split_whitespace().map(str::parse);
     let scope = scope.collect::<Result<Vec<TopicPartitions>, _>>().map_err(Error::invalid)?;
     let target = target(params).map_err(Error::invalid)?;
-    Ok(cluster.retry(async |cluster| Plan::new(cluster, params.text("id"), &scope, target).await).await?)
+    Ok(cluster.retry(async |cluster| Plan::new(cluster, id, &scope, target).await).await?)
 }
 
 fn target(params: &Params) -> Result<Target, String> {

@@ -34,13 +34,11 @@ pub(super) fn fields(params: &Params) -> Markup {
 /// The controller checks the address, and which parts can be combined.
 pub(super) fn parse(params: &Params) -> Result<QuotaEntity, Error> {
     let [user, client_id, ip] =
-        PARTS.map(|[(name, label), (default, _)]| match (params.get(name), params.has(default)) {
-            (None, is_default) => Ok(is_default.then_some(EntityName::Default)),
-            (Some(_), true) => {
-                Err(Error::invalid(format!("{label}: enter one or select the default, not both")))
-            }
-            (Some(text), false) if name == "user" => Ok(Some(EntityName::Named(names::user(text)?.into()))),
-            (Some(text), false) => Ok(Some(EntityName::Named(text.into()))),
+        PARTS.map(|[(name, label), (default, _)]| match (params.string(name)?, params.has(default)) {
+            ("", is_default) => Ok(is_default.then_some(EntityName::Default)),
+            (_, true) => Err(Error::invalid(format!("{label}: enter one or select the default, not both"))),
+            (text, false) if name == "user" => Ok(Some(EntityName::Named(names::user(text)?.into()))),
+            (text, false) => Ok(Some(EntityName::Named(text.into()))),
         });
     let entity = QuotaEntity { user: user?, client_id: client_id?, ip: ip? };
     if entity == QuotaEntity::default() {
@@ -89,6 +87,11 @@ mod tests {
             let params = Params::parse(&url("", &entity, &[("key", "k")]).as_bytes()[1..]).unwrap();
             assert_eq!(parse(&params).unwrap_or_default(), entity);
         }
+    }
+
+    #[test]
+    fn a_name_that_fits_no_request_is_rejected() {
+        assert!(parse(&Params::of(&[("client-id", &"x".repeat(40_000))])).is_err());
     }
 
     #[test]

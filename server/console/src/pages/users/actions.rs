@@ -114,7 +114,7 @@ async fn existing(context: &mut Context) -> Result<(String, Vec<ScramMechanism>)
 }
 
 fn name(params: &Params) -> Result<String, Error> {
-    names::user(params.text("name")).map_err(Error::invalid)
+    names::user(params.string("name")?).map_err(Error::invalid)
 }
 
 fn password(params: &Params) -> Result<Secret, Error> {
