@@ -119,6 +119,7 @@ test("bad input stays text, and stays in the form", async ({ page }) => {
     ["Partitions", "99999999999", "out of range"],
     ["Replication factor", "4", "topic 'rejected'"],
     ["Configs", HOSTILE, "<script>"],
+    ["Configs", `retention.ms=${"1".repeat(40_000)}`, "longer than"],
     ["Configs", "retention.ms", "is not key=value"],
   ]) {
     await page.goto("/topic/create?name=rejected");

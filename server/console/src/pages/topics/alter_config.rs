@@ -62,7 +62,7 @@ fn command_with(params: &Params, value: &str, quorate: Command) -> String {
 async fn run(context: &mut Context) -> Result<Done, Error> {
     let params = &context.params;
     let (name, key) = (params.required("name")?, params.required("key")?);
-    let value = (!params.has("inherit")).then(|| params.text("value"));
+    let value = if params.has("inherit") { None } else { Some(params.string("value")?) };
     topics::alter_configs(&mut context.cluster, name, &[(key, value)]).await?;
     Ok(Done { location: Tab::Configs.url(name), notice: format!("Altered {key} of topic '{name}'.") })
 }

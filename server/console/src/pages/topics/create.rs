@@ -42,7 +42,8 @@ fn command(params: &Params, quorate: Command) -> String {
         .operand(params.text("name"))
         .option("--partitions", params.text("partitions"))
         .option("--replication-factor", params.text("replication-factor"));
-    config_lines(params).fold(create, |create, line| create.option("--config", line)).to_string()
+    let configs = config_lines(params.text("configs"));
+    configs.fold(create, |create, line| create.option("--config", line)).to_string()
 }
 
 async fn run(context: &mut Context) -> Result<Done, Error> {
@@ -58,12 +59,13 @@ async fn run(context: &mut Context) -> Result<Done, Error> {
     Ok(Done { location: Tab::Partitions.url(name), notice: format!("Created topic '{name}'.") })
 }
 
-fn config_lines(params: &Params) -> impl Iterator<Item = &str> {
-    params.text("configs").lines().map(str::trim).filter(|line| !line.is_empty())
+fn config_lines(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().map(str::trim).filter(|line| !line.is_empty())
 }
 
 fn configs(params: &Params) -> Result<Vec<(&str, &str)>, Error> {
-    config_lines(params).map(|line| topics::parse_config(line).map_err(Error::invalid)).collect()
+    let lines = config_lines(params.string("configs")?);
+    lines.map(|line| topics::parse_config(line).map_err(Error::invalid)).collect()
 }
 
 #[cfg(test)]

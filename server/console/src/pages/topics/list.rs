@@ -46,14 +46,14 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
         .live("topics", list))
 }
 
-async fn search(cluster: &mut ClusterClient, params: &Params, paging: &Paging) -> Result<TopicList, String> {
+async fn search(cluster: &mut ClusterClient, params: &Params, paging: &Paging) -> Result<TopicList, Error> {
     let search = TopicSearch {
-        text: params.text("q").trim().to_owned(),
+        text: params.string("q")?.trim().to_owned(),
         include_internal: params.get("internal").is_some(),
         skip: paging.range().start as u64,
         limit: paging.range().len() as u64,
     };
-    cluster.retry(async |cluster| status::search_topics(cluster, &search).await).await
+    Ok(cluster.retry(async |cluster| status::search_topics(cluster, &search).await).await?)
 }
 
 fn table(topics: &[TopicSummary], sample: &Sample) -> Table<'static> {
