@@ -49,6 +49,7 @@ test.describe("on a phone", () => {
 test("light and dark follow the system, with the contrast of WCAG AA", async ({ page, cluster }) => {
   for (const path of await pagesWithTopic(cluster, "contrast")) {
     await open(page, path);
+    await page.getByRole("main").evaluate(appendAllTones);
     const backgrounds = new Set();
     for (const colorScheme of ["light", "dark"]) {
       await page.emulateMedia({ colorScheme });
@@ -69,6 +70,14 @@ async function pagesWithTopic(cluster, topic) {
 async function open(page, path) {
   await expect.poll(async () => (await page.goto(path)).status(), path).toBe(200);
   if (path.startsWith("/records?")) await expect(page.getByRole("main")).toContainText("xxxxx");
+}
+
+/** Runs in the page. A healthy cluster shows only some of the tones. */
+function appendAllTones(main) {
+  for (const tone of ["neutral", "info", "good", "warning", "danger"]) {
+    const texts = `<a href="/">link</a><p class="muted">muted</p><p class="badge ${tone}">badge</p>`;
+    main.insertAdjacentHTML("beforeend", `<div class="notice ${tone}">${tone}${texts}</div>`);
+  }
 }
 
 /** Runs in the page. A canvas blends the layers of colour, whatever their notation. */

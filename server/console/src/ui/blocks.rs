@@ -111,10 +111,20 @@ pub fn command(line: &str) -> Markup {
     let is_exact = line.len() <= COMMAND_BYTES_MAX && !line.contains(is_invisible_in_block);
     html! {
         div.command {
-            (text_block(line, COMMAND_BYTES_MAX))
-            @if is_exact { button type="button" data-copy aria-live="polite" { "Copy" } }
+            @if is_exact {
+                pre { code { @for word in line.split_inclusive(' ') { (command_word(word)) } } }
+                button type="button" data-copy aria-live="polite" { "Copy" }
+            } @else {
+                (text_block(line, COMMAND_BYTES_MAX))
+            }
         }
     }
+}
+
+fn command_word(word: &str) -> Markup {
+    let (option, space) = word.split_at(word.trim_end().len());
+    let is_option = option.starts_with('-') && option.bytes().all(|c| c == b'-' || c.is_ascii_lowercase());
+    html! { @if is_option { span.option { (option) } (space) } @else { (word) } }
 }
 
 /// Events or steps, each with a title and a detail.

@@ -8,8 +8,8 @@ use super::blocks::card;
 use super::format::{byte_rate, decimal, duration, millis, rate};
 use super::user_text::{plain, text};
 
-/// The time axis grows in steps, so that its labels are round.
-const WINDOW_STEP_MS: u64 = 20_000;
+/// The time axis grows from this length with the samples.
+const WINDOW_MIN_MS: u64 = 20_000;
 /// The width and height of the coordinates of the lines.
 const GRID: f64 = 1000.0;
 
@@ -32,7 +32,7 @@ pub struct Series<'a> {
 pub fn chart(title: &str, unit: Unit, series: &[Series<'_>]) -> Markup {
     let axes = Axes::new(unit, series);
     let has_values = series.iter().any(|series| series.peak().is_some());
-    let ago = |ms| duration(Duration::from_millis(ms)) + " ago";
+    let ago = |ms: u64| format!("−{}", duration(Duration::from_secs(ms / 1000)));
     let summaries: Vec<_> = series.iter().map(|series| series.summary(unit)).collect();
     let body = html! {
         svg.chart role="img" aria-label={ (plain(title)) ". " (summaries.join(" ")) } {
@@ -45,9 +45,9 @@ pub fn chart(title: &str, unit: Unit, series: &[Series<'_>]) -> Markup {
             text x="100%" y="100%" dy="20" text-anchor="end" { "now" }
             @if !has_values { text x="50%" y="30%" text-anchor="middle" { "No samples yet" } }
             svg viewBox={ "0 0 " (GRID) " " (GRID) } preserveAspectRatio="none" {
-                @for series in series {
+                @for (index, series) in series.iter().enumerate() {
                     @let (line, area) = axes.paths(series);
-                    g.series { path.area d=(area) {} path.line d=(line) {} }
+                    g.series { @if index == 0 { path.area d=(area) {} } path.line d=(line) {} }
                 }
             }
         }
@@ -119,9 +119,8 @@ impl Axes {
     fn new(unit: Unit, series: &[Series<'_>]) -> Self {
         let start_ms = series.iter().filter_map(|series| Some(series.points.first()?.0)).min().unwrap_or(0);
         let end_ms = series.iter().filter_map(|series| Some(series.points.last()?.0)).max().unwrap_or(0);
-        let steps = end_ms.abs_diff(start_ms).div_ceil(WINDOW_STEP_MS).max(1);
         let peak = series.iter().filter_map(Series::peak).fold(0.0, f64::max);
-        Self { end_ms, window_ms: steps.saturating_mul(WINDOW_STEP_MS), top: unit.ceiling(peak) }
+        Self { end_ms, window_ms: end_ms.abs_diff(start_ms).max(WINDOW_MIN_MS), top: unit.ceiling(peak) }
     }
 
     /// The SVG paths of a line and of the area below it.
