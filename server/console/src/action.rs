@@ -8,7 +8,7 @@ use crate::{
     context::Context,
     error::Error,
     params::Params,
-    ui::{Form, Page},
+    ui::{Form, Page, plain},
 };
 
 /// The length of the longest topic name. A longer id is confirmed by its beginning.
@@ -48,6 +48,16 @@ impl Action {
 }
 
 fn typable(name: &str) -> String {
-    let beginning: String = escaped(name).trim().chars().take(CONFIRMATION_CHARS_MAX).collect();
+    let beginning: String = plain(escaped(name).trim()).chars().take(CONFIRMATION_CHARS_MAX).collect();
     beginning.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invisible_characters_are_typed_as_the_page_shows_them() {
+        assert_eq!(typable("a\u{200b}\n"), typable(r"a\u{200b}\n"));
+    }
 }

@@ -39,7 +39,7 @@ pub fn message(text: &str) -> Markup {
 }
 
 /// Like [`text`], for places that cannot contain elements: attributes, options and the title.
-pub(super) fn plain(text: &str) -> String {
+pub fn plain(text: &str) -> String {
     let shown = prefix(text, NAME_CHARS_MAX);
     let mut plain = String::new();
     for c in shown.chars() {
