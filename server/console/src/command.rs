@@ -2,7 +2,9 @@
 
 use std::fmt::{self, Display};
 
-use quorate_client::terminal::{escape::is_control, shell::quoted};
+use quorate_client::terminal::shell::quoted;
+
+use crate::ui::is_invisible;
 
 /// The default of `--bootstrap-server`.
 const LOCAL_SERVER: &str = "127.0.0.1:9092";
@@ -77,7 +79,7 @@ impl Display for Command {
 fn shell_word(value: &str) -> String {
     let mut word = String::new();
     for c in quoted(value).chars() {
-        if is_control(c) && !matches!(c, '\n' | '\0') {
+        if is_invisible(c) && !matches!(c, '\n' | '\0') {
             let octal: Vec<_> = c.to_string().bytes().map(|byte| format!("\\{byte:03o}")).collect();
             word += &format!("'\"$(printf '{}')\"'", octal.concat());
         } else {
@@ -105,9 +107,9 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(32) })]
 
         #[test]
-        fn a_shell_reads_the_value_as_it_is(value in "[q '\"$%\\\\\n\r\t\u{1b}\u{202e}]{0,12}") {
+        fn a_shell_reads_the_value_as_it_is(value in "[q '\"$%\\\\\n\r\t\u{1b}\u{200b}\u{202e}]{0,12}") {
             let line = format!("printf %s {}", shell_word(&value));
-            prop_assert!(!line.contains(|c| is_control(c) && c != '\n'));
+            prop_assert!(!line.contains(|c| is_invisible(c) && c != '\n'));
             let output = std::process::Command::new("sh").args(["-c", &line]).output().unwrap();
             prop_assert_eq!(output.stdout, value.as_bytes());
         }

@@ -28,4 +28,4 @@ pub use lists::{Paging, search, url};
 pub use page::{Page, error_page};
 pub use section::Section;
 pub use table::Table;
-pub use user_text::{link, message, plain, text, text_block, text_cut};
+pub use user_text::{is_invisible, link, message, plain, text, text_block, text_cut};

@@ -57,7 +57,7 @@ pub(super) fn is_invisible_in_block(c: char) -> bool {
 
 /// Includes direction marks and spaces without width, with which two names look the same. Joiners are part of words
 /// and emoji.
-fn is_invisible(c: char) -> bool {
+pub fn is_invisible(c: char) -> bool {
     is_control(c)
         || matches!(c, '\u{ad}' | '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2060}' | '\u{feff}')
 }
