@@ -16,7 +16,7 @@ build: ## the release binary
 	$(CARGO) build --release --locked --bin quorate
 
 .PHONY: package package-test book
-package: ## stripped binary, Debian package, static tarball, SBOMs and checksums in target/dist
+package: ## stripped binary, Debian package, static tarball, container image, SBOMs and checksums in target/dist
 	packaging/build.sh
 
 package-test: ## installs and starts the packages without changing this machine, and installs from git; uses sudo

@@ -90,6 +90,7 @@ tarball() {
 
 require dpkg-shlibdeps dpkg-dev
 require python3 python3
+require jq jq
 if [ $# = 0 ]; then
     compile
     set -- "$root/target/release/quorate" "$root/target/$static_target/release/quorate"
@@ -112,6 +113,7 @@ rm -rf "$dist"
 install -D --strip "$glibc_binary" "$dist/$name-gnu"
 debian_package "$dist/$name-gnu"
 tarball "$static_binary" "$name-musl"
+packaging/image/build.sh "$static_binary" "$dist/$name.oci.tar"
 packaging/sbom.py >"$dist/$name-gnu.cdx.json"
 with_static_options packaging/sbom.py >"$dist/$name-musl.cdx.json"
 (cd "$dist" && sha256sum quorate* >SHA256SUMS)

@@ -1,0 +1,25 @@
+# Builds the image of `make package` from source: docker build -t quorate .
+FROM rust:1.95-bookworm AS build
+RUN apt-get update && apt-get install -y --no-install-recommends musl-tools \
+    && rustup target add "$(uname -m)-unknown-linux-musl"
+WORKDIR /source
+COPY . .
+RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
+    target="$(uname -m)-unknown-linux-musl" \
+    && cargo build --release --locked --bin quorate --target "$target" --no-default-features --features etcd,openraft,raftrs \
+    && packaging/image/rootfs.sh "target/$target/release/quorate" /rootfs.tar \
+    && mkdir /rootfs && tar --extract --file /rootfs.tar --directory /rootfs
+
+# `make package-test` compares this stage with packaging/image/config.json.
+FROM scratch
+COPY --from=build /rootfs /
+USER 1000:1000
+ENV PATH=/usr/bin QUORATE_CONTAINER=true
+WORKDIR /tmp
+ENTRYPOINT ["quorate"]
+CMD ["server"]
+EXPOSE 9092 9644
+# The examples of Kafka's image keep their data in /tmp.
+VOLUME ["/tmp", "/var/lib/kafka/data", "/var/lib/quorate"]
+HEALTHCHECK --interval=5s --timeout=5s --start-period=60s --retries=3 CMD ["quorate", "health"]
+LABEL org.opencontainers.image.title=Quorate org.opencontainers.image.licenses=Apache-2.0
