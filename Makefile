@@ -19,8 +19,9 @@ build: ## the release binary
 package: ## stripped binary, Debian package, static tarball, container image, SBOMs and checksums in target/dist
 	packaging/build.sh
 
-package-test: ## installs and starts the packages without changing this machine, and installs from git; uses sudo
+package-test: deps ## installs and starts the packages without changing this machine, and installs from git; uses sudo
 	$(if $(filter 0,$(shell id -u)),,sudo) packaging/test.sh
+	$(if $(filter 0,$(shell id -u)),,sudo) packaging/image/test.sh target/dist/*.oci.tar
 	packaging/test-install.sh
 
 book: ## renders docs/ to target/book
