@@ -8,6 +8,7 @@ mod overview;
 mod paced;
 mod quotas;
 mod reassignments;
+mod records;
 mod replicas;
 mod runbook;
 mod search;
@@ -25,6 +26,7 @@ pub(crate) const ROUTES: &[&[Route]] = &[
     overview::ROUTES,
     quotas::ROUTES,
     reassignments::ROUTES,
+    records::ROUTES,
     runbook::ROUTES,
     topics::ROUTES,
     transactions::ROUTES,

@@ -1,0 +1,122 @@
+//! The stream of a follower: a sample of the newest records, once a second or less often.
+//!
+//! The followers of a node share one rate of work, so their cost does not grow with the traffic. Each
+//! event has the URL that continues after its records.
+
+use std::{rc::Rc, time::Duration};
+
+use maud::{Markup, html};
+use quorate_client::offsets::{EARLIEST, LATEST};
+use serde_json::json;
+
+use super::{
+    list,
+    query::{Query, url},
+    scan::{Direction, Scan},
+    search::Search,
+    source::Source,
+};
+use crate::{
+    context::Context,
+    error::Error,
+    events::Events,
+    ui::{self, Tone},
+};
+
+/// The work of all followers in a second, in bytes read. Other work counts as the bytes that take as long.
+const WORK_PER_SECOND: usize = 16 << 20;
+const WORK_PER_FETCH: usize = 128 << 10;
+const WORK_PER_ROW: usize = 64 << 10;
+const WORK_PER_PARTITION: usize = 8 << 10;
+const WORK_PER_STEP: usize = 512;
+
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// A sample has at least one batch, however large it is.
+const PAUSE_MAX: Duration = Duration::from_secs(15);
+/// A sample may use the work of several seconds, so that a burst is not skipped.
+const BURST_SECONDS: usize = 2;
+const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
+
+thread_local! {
+    /// Each follower holds a reference.
+    static FOLLOWERS: Rc<()> = Rc::new(());
+}
+
+struct Sample {
+    rows: Markup,
+    /// The new offsets that were not read.
+    skipped: i64,
+    work: usize,
+}
+
+pub(super) async fn stream(context: &mut Context, events: &Events) -> Result<(), Error> {
+    let followers = FOLLOWERS.with(Rc::clone);
+    let share = || WORK_PER_SECOND / (Rc::strong_count(&followers) - 1);
+    let mut query = Query::parse(&context.params)?;
+    let mut skipped: i64 = context.params.number("skipped")?.unwrap_or(0);
+    for round in 0.. {
+        let mut source = Source::open(context, &mut query).await?;
+        let sample = sample(context, &mut query, &mut source, round, share() * BURST_SECONDS).await?;
+        skipped = skipped.saturating_add(sample.skipped);
+        let (cursor, total) = (query.cursor.to_string(), skipped.to_string());
+        let update = json!({
+            "rows": sample.rows.0,
+            "status": status(skipped).0,
+            "notices": list::offline(&source.offline).0,
+            "resume": url("/records/follow", &context.params, &[("cursor", &cursor), ("skipped", &total)]),
+        });
+        events.send_json("sample", &update).await;
+        let pause = Duration::from_secs_f64(sample.work as f64 / share() as f64);
+        context.clock.sleep(pause.clamp(PAUSE_MIN, PAUSE_MAX)).await;
+    }
+    Ok(())
+}
+
+/// Searches backward from the ends of the logs to the cursor, and moves the cursor to those ends.
+async fn sample(
+    context: &mut Context,
+    query: &mut Query,
+    source: &mut Source,
+    round: usize,
+    budget: usize,
+) -> Result<Sample, String> {
+    let is_first = query.cursor.offsets.is_empty();
+    if is_first {
+        query.cursor.offsets = source.offsets(context, EARLIEST).await?;
+    }
+    let mut scans = Vec::new();
+    for (partition, end) in source.offsets(context, LATEST).await? {
+        // A deposed leader may report an earlier end, after which records would appear twice.
+        let start = query.cursor.offsets.get(&partition).copied().unwrap_or(0);
+        query.cursor.offsets.insert(partition, start.max(end));
+        scans.extend((start < end).then(|| Scan::new(partition, start..end, Direction::Backward)));
+    }
+    // The budget may end after the first partition, so each sample begins with another.
+    let first = round.checked_rem(scans.len()).unwrap_or(0);
+    scans.rotate_left(first);
+    let mut search = Search::new(scans, &query.filter, budget);
+    let (mut fetches, mut work, deadline) = (0, 0, context.clock.now().plus(SAMPLE_TIMEOUT));
+    while let Some(index) = search.next_scan().filter(|_| work < budget && context.clock.now() < deadline) {
+        source.advance(context, &mut search, index, deadline).await?;
+        fetches += 1;
+        work = search.read_bytes() + fetches * WORK_PER_FETCH + search.decoder.steps * WORK_PER_STEP;
+    }
+    work += search.rows().len() * WORK_PER_ROW + source.reader.topic.partitions.len() * WORK_PER_PARTITION;
+    let skipped = if is_first { 0 } else { search.unread_offsets() };
+    let rows = html! {
+        @for row in search.rows() { (row.render(&query.topic)) }
+        // Gaps alone would displace the rare matches of a filter.
+        @if skipped > 0 && search.rows().len() > 0 { p.gap { (list::count(skipped)) " skipped" } }
+    };
+    Ok(Sample { rows, skipped, work })
+}
+
+fn status(skipped: i64) -> Markup {
+    html! {
+        span { strong { "Live" } ", newest first" }
+        @if skipped > 0 {
+            (ui::badge(Tone::Warning, &format!("{} skipped", list::count(skipped))))
+            (ui::muted("A busy topic is sampled. A search reads every record."))
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! The form of a search, and the empty list that `records.js` fills from a stream.
+
+use maud::{Markup, html};
+
+use super::query::{BUDGET_MIB_MAX, PARTITIONS_MAX, Query, Start, url};
+use crate::{
+    context::Context,
+    error::Error,
+    pages::topic_heading::{self, Tab},
+    params::Params,
+    ui::{self, Field, Page, Tone},
+};
+
+const STARTS: [(&str, &str); 5] =
+    [("newest", "Newest"), ("live", "Live"), ("oldest", "Oldest"), ("offset", "Offset"), ("time", "Time")];
+
+pub(super) async fn page(context: &mut Context) -> Result<Page, Error> {
+    let params = &context.params;
+    let name = params.required("topic")?;
+    let topic = context.cluster.retry(async |cluster| cluster.topic(name, false).await).await?;
+    let last = topic.partitions.last().map_or(0, |partition| partition.index);
+    let page = topic_heading::page(name, Tab::Records).asset("records.css").fixed(form(params, last));
+    let query = Query::parse(params).and_then(|query| {
+        topic.select(Some(*query.chosen.start()))?;
+        Ok(query)
+    });
+    Ok(match query {
+        Ok(query) => page
+            .asset("records.js")
+            .fixed(further_partitions(params, &query, last))
+            .fixed(list(params, &query)),
+        Err(error) => page.fixed(ui::notice(Tone::Danger, ui::text(&error.message))),
+    })
+}
+
+/// `1,234 records`.
+pub(super) fn count(records: i64) -> String {
+    format!("{} {}", ui::number(records), if records == 1 { "record" } else { "records" })
+}
+
+pub(super) fn offline(partitions: &[i32]) -> Markup {
+    let numbers: Vec<String> = partitions.iter().map(i32::to_string).collect();
+    html! {
+        @if !numbers.is_empty() {
+            (ui::unavailable(&format!("the records of partitions without a leader: {}", numbers.join(", "))))
+        }
+    }
+}
+
+fn form(params: &Params, last_partition: i32) -> Markup {
+    let text = |name, label| Field::text(name, label, params.text(name));
+    let all = if last_partition == 0 { "0".to_owned() } else { format!("0-{last_partition}") };
+    let budgets = [("", &*ui::size(BUDGET_MIB_MAX << 20)), ("64", "64 MiB"), ("1", "1 MiB")];
+    let fields = html! {
+        (ui::hidden("topic", params.text("topic")))
+        (Field::select("from", "From", params.text("from"), &STARTS))
+        (text("at", "Offset or time (UTC)").placeholder("42 or 2026-01-31 12:00"))
+        (text("partition", "Partitions").placeholder(&all))
+        (text("text", "Contains").placeholder("any text"))
+        (text("key", "Key").placeholder("whole key"))
+        (text("header", "Header").placeholder("name=value"))
+        (Field::select("budget", "Read up to", params.text("budget"), &budgets))
+    };
+    ui::filters("/records", "Search", fields)
+}
+
+fn further_partitions(params: &Params, query: &Query, last_partition: i32) -> Markup {
+    let ((first, last), chosen_last) =
+        (query.partitions().into_inner(), last_partition.min(*query.chosen.end()));
+    html! {
+        @if last < chosen_last {
+            @let next = url("/records", params, &[("partition", &format!("{}-{chosen_last}", last + 1))]);
+            (ui::notice(Tone::Info, html! {
+                "A list covers " (PARTITIONS_MAX) " partitions, here " (first) " to " (last) ". "
+                a href=(next) { "Next partitions" }
+            }))
+        }
+    }
+}
+
+fn list(params: &Params, query: &Query) -> Markup {
+    let is_live = query.start == Start::Live;
+    let path = if is_live { "/records/follow" } else { "/records/search" };
+    html! {
+        section #records.stack.live[is_live] aria-label="Records" data-state="running"
+            data-source=(url(path, params, &[("cursor", params.text("cursor"))])) {
+            div.toolbar {
+                span.stopped { (ui::badge(Tone::Neutral, "Stopped")) }
+                div #status.toolbar aria-live=[(!is_live).then_some("polite")] { (ui::muted("Reading…")) }
+                button #stop.button type="button" data-restart=(if is_live { "Resume" } else { "Refresh" }) { "Stop" }
+                @if !is_live {
+                    (ui::button(&url("/records", params, &[("from", "live"), ("at", "")]), "Follow live", Tone::Neutral))
+                }
+            }
+            noscript { (ui::notice(Tone::Warning, "The list of records needs JavaScript.")) }
+            div #notices.stack {}
+            div.record-list {
+                header aria-hidden="true" {
+                    span.numeric { "Partition" } span.numeric { "Offset" } span { "Time" } span { "Key" } span { "Value" }
+                }
+                div #rows {}
+            }
+            @if is_live { (ui::empty("Waiting for records", "New records appear here as they are written.")) }
+            div #footer.stack {}
+        }
+    }
+}
