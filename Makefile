@@ -105,6 +105,9 @@ CONSOLE = $(TEST) --test cli --test clusters console::the_flows -- --nocapture
 console-test: deps ## every browser flow of the console, open and secured (FLOWS=topics.spec.js selects some)
 	CONSOLE_FLOWS="$(or $(FLOWS),spec.js)" $(CONSOLE)
 
+screenshots: ## every page of the console in target/screenshots; writes docs/console.png
+	tests/install.sh screenshots
+	CONSOLE_FLOWS=--project=screenshots $(CONSOLE)
 
 .PHONY: applications
 APPLICATIONS ?= streams connect flink spring quix
