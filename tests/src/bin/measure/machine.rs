@@ -111,6 +111,14 @@ impl ProcessCpu {
         }
     }
 
+    /// The CPU seconds that the threads with this name have used since.
+    pub(crate) fn used_by(&self, name: &str) -> f64 {
+        let mut threads = Self::now(&self.pids).threads;
+        threads.retain(|task, _| read(task.join("comm")).trim_end() == name);
+        assert!(!threads.is_empty(), "no thread is named {name}");
+        threads.iter().map(|(task, now)| now.0 - self.threads.get(task).map_or(0.0, |before| before.0)).sum()
+    }
+
     pub(crate) fn used(&self) -> Usage {
         let (now, mut total, mut jit) = (Self::now(&self.pids), 0.0, 0.0);
         for (task, (seconds, is_jit)) in &now.threads {

@@ -7,6 +7,7 @@
 
 mod compaction;
 mod comparison;
+mod console;
 mod coordinator_failover;
 mod durability;
 mod generator;
@@ -44,7 +45,7 @@ const REPEATS: usize = 5;
 const RDKAFKA_FLAGS: [&str; 3] = ["-q", "-T", "0"];
 
 /// The steps that only print their figures.
-const STEPS: [(&str, fn()); 21] = [
+const STEPS: [(&str, fn()); 22] = [
     ("start", start),
     ("dev", dev),
     ("memory", memory),
@@ -66,6 +67,7 @@ const STEPS: [(&str, fn()); 21] = [
     ("transactions", transactions::rates),
     ("transaction-failover", transactions::failover),
     ("transaction-state", transactions::reads_and_memory),
+    ("console", console::table),
 ];
 
 fn main() -> ExitCode {
