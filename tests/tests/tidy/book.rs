@@ -41,8 +41,8 @@ fn every_link_resolves() {
         for link in links(&text) {
             let (path, anchor) = link.split_once('#').unwrap_or((&link, ""));
             let target = if path.is_empty() { page.clone() } else { page.with_file_name(path) };
-            let resolves =
-                fs::read_to_string(target).is_ok_and(|text| anchor.is_empty() || has_anchor(&text, anchor));
+            let resolves = fs::read(target)
+                .is_ok_and(|bytes| anchor.is_empty() || has_anchor(&String::from_utf8_lossy(&bytes), anchor));
             let leaves_book = name.starts_with("docs/") && path.starts_with("..");
             if !resolves || leaves_book {
                 broken.push(format!("{name}: {link}"));
