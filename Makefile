@@ -31,9 +31,15 @@ book: ## renders docs/ to target/book
 deps: ## installs the test dependencies (clients, etcd, jars) into .deps
 	tests/install.sh
 
+# Cargo chooses its own number of jobs for the test programs.
+.PHONY: test-programs
+test-programs:
+	MAKEFLAGS= MFLAGS= $(TEST) --no-run
 
+# The test programs are compiled during the downloads.
 # Tests that mostly wait for processes run with more threads than there are processors.
-test: deps ## every test
+test: ## every test
+	$(MAKE) -j2 deps test-programs
 	RUST_TEST_THREADS=4 $(TEST) --no-fail-fast
 
 verify: test check ## every test and every check
