@@ -145,18 +145,11 @@ fn command_line_tools_work(cluster: &mut Cluster) {
     );
     assert!(described.contains("retention.ms=86400000"), "{described}");
 
-    call("ConsoleProducer", &["--topic", "console", "--sync"], "one\ntwo\nthree\n");
-    let mut read = Vec::new();
-    for partition in ["0", "1"] {
-        let lines = call(
-            "consumer.ConsoleConsumer",
-            &["--topic", "console", "--partition", partition, "--offset", "earliest", "--timeout-ms", "6000"],
-            "",
-        );
-        read.extend(lines.lines().map(str::to_owned));
-    }
-    read.sort();
-    assert_eq!(read, ["one", "three", "two"]);
+    // The key selects partition 0.
+    let keyed = ["--topic", "console", "--sync", "--reader-property", "parse.key=true"];
+    call("ConsoleProducer", &keyed, "a\tone\na\ttwo\na\tthree\n");
+    let three = ["--topic", "console", "--partition", "0", "--offset", "earliest", "--max-messages", "3"];
+    assert_eq!(call("consumer.ConsoleConsumer", &three, ""), "one\ntwo\nthree\n");
 
     call("TopicCommand", &["--alter", "--topic", "console", "--partitions", "4"], "");
     let described = call("TopicCommand", &["--describe", "--topic", "console"], "");
