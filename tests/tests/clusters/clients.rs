@@ -10,6 +10,9 @@ use quorate_tests::{
     kafka::Kafka,
 };
 
+/// The records have old timestamps, and a slow run lasts until the first check of retention.
+const NO_RETENTION: &str = "log.retention.ms=-1\n";
+
 fn records() -> Vec<Record> {
     let record =
         |key: Option<&str>, value: Option<&str>, headers: &[(&str, Option<&str>)], timestamp| Record {
@@ -279,7 +282,7 @@ fn test_all(mut cluster: Cluster) {
 
 #[test]
 fn clients_and_tools_work_on_raftrs() {
-    test_all(Cluster::start(3, &Backend::Raftrs));
+    test_all(Cluster::start_with(3, &Backend::Raftrs, NO_RETENTION));
 }
 
 /// Clients do not depend on the backend, so a part of the tests is enough here.
@@ -294,5 +297,5 @@ fn clients_work_on_openraft() {
 #[test]
 fn clients_and_tools_work_on_etcd() {
     let etcd = EtcdServer::start();
-    test_all(Cluster::start(3, &Backend::etcd(&etcd.address())));
+    test_all(Cluster::start_with(3, &Backend::etcd(&etcd.address()), NO_RETENTION));
 }
