@@ -51,16 +51,16 @@ impl State {
     }
 }
 
-/// Returns the report or the error of each group.
+/// Returns the report or the error of each group. The iterator computes them, as each may have every partition.
 pub async fn reports(
     cluster: &mut ClusterClient,
     names: &[String],
-) -> Result<BTreeMap<String, Result<Report, ErrorCode>>, AttemptError> {
+) -> Result<impl Iterator<Item = (String, Result<Report, ErrorCode>)> + use<>, AttemptError> {
     let states = states(cluster, names).await?;
     let consumed = states.iter().flat_map(|(_, state)| state).flat_map(State::topics).collect();
     let (topics, hidden) = describe_topics(cluster, consumed).await?;
     let ends = LogEnds::request(cluster, &topics).await?;
-    let report = |state: State| {
+    let report = move |state: State| {
         let topics = state.topics();
         Report {
             partitions: ends.lags(&topics, &state.committed),
@@ -69,7 +69,7 @@ pub async fn reports(
             group: state.group,
         }
     };
-    Ok(states.into_iter().map(|(name, state)| (name, state.map(report))).collect())
+    Ok(states.into_iter().map(move |(name, state)| (name, state.map(&report))))
 }
 
 async fn states(

@@ -11,33 +11,33 @@ use crate::{context::Context, ui};
 /// The partitions, groups or other entries that a page requests per tick, on average.
 const ENTRIES_PER_TICK: usize = 2000;
 
-/// The result of this tick or of an earlier one. A page keeps one of each type.
+/// The result of this tick or of an earlier one. A page keeps one of each type, so it should have only the rows that
+/// are shown.
 pub(super) struct Paced<T> {
     pub(super) value: T,
-    pub(super) received_ms: i64,
-    skipped_ticks: usize,
+    pub(super) entries: usize,
+    received_ms: i64,
 }
 
 impl<T: 'static> Paced<T> {
-    /// Retries `attempt`, or returns its last result, for which `entries` were read. `None` if it is denied.
+    /// Retries `attempt`, or returns its last result: a value, and the entries that were read for it. `None` if it is denied.
     pub(super) async fn request(
         context: &mut Context,
-        entries: fn(&T) -> usize,
-        mut attempt: impl AsyncFnMut(&mut ClusterClient) -> Result<T, AttemptError>,
+        mut attempt: impl AsyncFnMut(&mut ClusterClient) -> Result<(T, usize), AttemptError>,
     ) -> Result<Option<Rc<Self>>, String> {
         let repeats = context.memory.get::<Vec<Rc<Self>>>();
         if repeats.is_empty()
-            && let Some(value) =
+            && let Some((value, entries)) =
                 context.cluster.retry(async |cluster| permitted(attempt(cluster).await)).await?
         {
-            *repeats = Self::for_ticks(entries(&value), value, context.clock.wall_ms());
+            *repeats = Self::for_ticks(entries, value, context.clock.wall_ms());
         }
         Ok(repeats.pop())
     }
 
     pub(super) fn notice(&self) -> Markup {
         html! {
-            @if self.skipped_ticks > 0 {
+            @if self.entries >= ENTRIES_PER_TICK {
                 p.hint { "As of " (ui::time(self.received_ms)) ": a long list is updated less often." }
             }
         }
@@ -45,9 +45,8 @@ impl<T: 'static> Paced<T> {
 
     /// One reference for each tick that shows the value.
     fn for_ticks(entries: usize, value: T, received_ms: i64) -> Vec<Rc<Self>> {
-        let skipped_ticks = entries / ENTRIES_PER_TICK;
-        let paced = Rc::new(Self { value, received_ms, skipped_ticks });
-        vec![paced; 1 + skipped_ticks]
+        let paced = Rc::new(Self { value, entries, received_ms });
+        vec![paced; 1 + entries / ENTRIES_PER_TICK]
     }
 }
 

@@ -20,28 +20,35 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     if !context.cluster.retry(acls::has_authorizer).await? {
         return Ok(page.live("acls", no_authorizer()));
     }
-    let Some(all) = Paced::request(context, Vec::len, by_principal).await? else {
+    let params = &context.params.clone();
+    let Some(list) = Paced::request(context, async |cluster| read(cluster, params).await).await? else {
         return Ok(page.fixed(denied(context, "list ACLs", "Describe")));
     };
-    let params = &context.params;
-    let found = find(&all.value, params);
-    let paging = Paging::new(params.get("page"), found.len());
-    let empty = if all.value.is_empty() {
-        ui::empty("No ACLs", "Only super.users have access, unless allow.everyone.if.no.acl.found is set.")
-    } else {
-        ui::empty("No matches", "No ACL applies to this user and resource.")
-    };
-    let content = html! {
-        (all.notice())
-        (table(paging.slice(&found)).or(empty))
-        (paging.links("/acls", &["user", "type", "q"].map(|name| (name, params.text(name)))))
-    };
+    let content = html! { (list.notice()) (list.value) };
     let user = params.get("user").map(|user| ("user", user));
     let actions = html! {
         (ui::button(&ui::url("/acls/why", user.as_slice()), "Check access", Tone::Neutral))
         (ui::button(&ui::url("/acl/add", user.as_slice()), "Add ACL", Tone::Info))
     };
     Ok(page.actions(actions).fixed(filters(params)).live("acls", content))
+}
+
+/// Returns the table, and the number of all ACLs.
+async fn read(cluster: &mut ClusterClient, params: &Params) -> Result<(Markup, usize), AttemptError> {
+    let mut all = acls::list(cluster, None).await?;
+    acls::sort_by_principal(&mut all);
+    let found = find(&all, params);
+    let paging = Paging::new(params.get("page"), found.len());
+    let empty = if all.is_empty() {
+        ui::empty("No ACLs", "Only super.users have access, unless allow.everyone.if.no.acl.found is set.")
+    } else {
+        ui::empty("No matches", "No ACL applies to this user and resource.")
+    };
+    let content = html! {
+        (table(paging.slice(&found)).or(empty))
+        (paging.links("/acls", &["user", "type", "q"].map(|name| (name, params.text(name)))))
+    };
+    Ok((content, all.len()))
 }
 
 pub(super) fn table(acls: &[&Acl]) -> Table<'static> {
@@ -61,12 +68,6 @@ pub(super) fn table(acls: &[&Acl]) -> Table<'static> {
         ]);
     }
     table
-}
-
-async fn by_principal(cluster: &mut ClusterClient) -> Result<Vec<Acl>, AttemptError> {
-    let mut acls = acls::list(cluster, None).await?;
-    acls::sort_by_principal(&mut acls);
-    Ok(acls)
 }
 
 /// Includes the wildcards and prefixes that cover the user and the resource.

@@ -13,35 +13,29 @@ use crate::{
     context::Context,
     error::Error,
     pages::{paced::Paced, search::Search},
+    params::Params,
     ui::{self, Page, Paging, Section, Tone},
 };
 
 pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let id = &context.params.string("id")?.to_owned();
     let page = Page::new(Section::Groups, id);
-    let entries = |report: &Option<Report>| report.as_ref().map_or(0, |report| report.partitions.len());
-    let Some(paced) = Paced::request(context, entries, async |cluster| report(cluster, id).await).await?
-    else {
+    let (params, now_ms) = (&context.params.clone(), context.clock.wall_ms());
+    let tab = params.get("tab").unwrap_or("partitions");
+    let mut history = std::mem::take(context.memory.get::<History>());
+    let paced = Paced::request(context, async |cluster| {
+        let Some(report) = report(cluster, id).await? else { return Ok((None, 0)) };
+        Ok((Some(regions(&report, params, tab, &mut history, now_ms)), report.partitions.len()))
+    })
+    .await;
+    *context.memory.get::<History>() = history;
+    let Some(paced) = paced? else {
         let remedy = "This needs an ACL that allows Describe on the group and on its topics.";
         return Ok(page.fixed(ui::empty("You may not describe this group", remedy)));
     };
-    let report = paced.value.as_ref().ok_or_else(|| Error::not_found(format!("unknown group '{id}'")))?;
-    let params = &context.params;
-    let (search, tab) = (Search::new(params), params.get("tab").unwrap_or("partitions"));
-    let kept = [("id", id.as_str()), ("tab", tab), ("q", search.text)];
-    let (label, paging, table, charted) = if tab == "members" {
-        let found = members::find(report, &search);
-        let paging = Paging::new(params.get("page"), found.len());
-        let table = members::table(report, paging.slice(&found), &search);
-        ("Search members", paging, table, report.partitions.iter().collect())
-    } else {
-        let found = partitions::find(report, &search, tab == "lagging");
-        let paging = Paging::new(params.get("page"), found.len());
-        let table = partitions::table(report, paging.slice(&found), &search);
-        ("Search topics", paging, table, found)
-    };
-    let history = context.memory.get::<History>();
-    history.record(paced.received_ms, &report.partitions, charted);
+    let [summary, charts, rows] =
+        paced.value.as_ref().ok_or_else(|| Error::not_found(format!("unknown group '{id}'")))?;
+    let label = if tab == "members" { "Search members" } else { "Search topics" };
     let tabs = [("Partitions", "partitions"), ("By lag", "lagging"), ("Members", "members")]
         .map(|(label, name)| (label, ui::url("/group", &[("id", id), ("tab", name)]), name == tab));
     let actions = html! {
@@ -50,15 +44,32 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     };
     Ok(page
         .actions(actions)
-        .live("summary", html! { (summary(report)) (paced.notice()) })
-        .live("charts", history.charts())
-        .fixed(html! { (ui::tabs(&tabs)) (ui::search("/group", label, search.text, &[("id", id), ("tab", tab)])) })
-        .live("rows", html! { (table) (paging.links("/group", &kept)) }))
+        .live("summary", html! { (summary) (paced.notice()) })
+        .live("charts", charts)
+        .fixed(html! { (ui::tabs(&tabs)) (ui::search("/group", label, params.text("q"), &[("id", id), ("tab", tab)])) })
+        .live("rows", rows))
+}
+
+/// Returns the summary, the charts and the table.
+fn regions(report: &Report, params: &Params, tab: &str, history: &mut History, now_ms: i64) -> [Markup; 3] {
+    let search = Search::new(params);
+    let (table, paging, charted) = if tab == "members" {
+        let found = members::find(report, &search);
+        let paging = Paging::new(params.get("page"), found.len());
+        (members::table(report, paging.slice(&found), &search), paging, report.partitions.iter().collect())
+    } else {
+        let found = partitions::find(report, &search, tab == "lagging");
+        let paging = Paging::new(params.get("page"), found.len());
+        (partitions::table(report, paging.slice(&found), &search), paging, found)
+    };
+    history.record(now_ms, &report.partitions, charted);
+    let kept = [("id", params.text("id")), ("tab", tab), ("q", search.text)];
+    [summary(report), history.charts(), html! { (table) (paging.links("/group", &kept)) }]
 }
 
 /// Returns `None` for an unknown group.
 async fn report(cluster: &mut ClusterClient, id: &str) -> Result<Option<Report>, AttemptError> {
-    match groups::reports(cluster, &[id.to_owned()]).await?.remove(id).transpose() {
+    match groups::reports(cluster, &[id.to_owned()]).await?.next().map(|(_, report)| report).transpose() {
         Err(ErrorCode::GROUP_ID_NOT_FOUND) => Ok(None),
         report => report.map_err(|error| AttemptError::new(error, &format!("group '{id}'"), None)),
     }

@@ -29,11 +29,8 @@ struct Sample {
 }
 
 impl History {
-    /// Adds the total of `all` and the largest lags among `charted`, unless the last sample has the same time.
+    /// Adds the total of `all` and the largest lags among `charted`.
     pub(super) fn record(&mut self, time_ms: i64, all: &[PartitionLag], mut charted: Vec<&PartitionLag>) {
-        if self.samples.back().is_some_and(|last| last.time_ms == time_ms) {
-            return;
-        }
         if self.samples.len() == SAMPLES_MAX {
             self.samples.pop_front();
         }
@@ -96,7 +93,7 @@ mod tests {
     fn the_latest_samples_of_the_largest_lags_are_kept() {
         let mut history = History::default();
         let offsets: Vec<_> = (0..40).map(|end| (Some(0), LogEnd::Offset(end))).collect();
-        (0..400).for_each(|tick| record(&mut history, tick / 2, &offsets));
+        (0..200).for_each(|tick| record(&mut history, tick, &offsets));
         assert_eq!((history.samples[0].time_ms, history.samples[0].partitions.len()), (50, PARTITIONS_MAX));
         assert_eq!(history.lines, ["t-34", "t-35", "t-36", "t-37", "t-38", "t-39"]);
     }

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use quorate_client::groups::{self, GroupList, Report};
+use quorate_client::{
+    AttemptError, ClusterClient,
+    groups::{self, GroupList, Report},
+};
 use quorate_protocol::errors::ErrorCode;
 
 use super::cells;
@@ -17,41 +20,44 @@ use crate::{
 /// More topics would make a row several lines high.
 const TOPICS_MAX: usize = 2;
 
-type Reports = BTreeMap<String, Result<Report, ErrorCode>>;
+/// The cells for topics, members and lag.
+type Details = [Markup; 3];
 
 pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let page = Page::new(Section::Groups, "Groups").lead("The consumer groups that you may describe.");
-    let Some(list) = Paced::request(context, |list: &GroupList| list.groups.len(), groups::list).await?
+    let params = context.params.clone();
+    let search = Search::new(&params);
+    let Some(listed) =
+        Paced::request(context, async |cluster| read_list(cluster, &search, params.get("page")).await)
+            .await?
     else {
         return Ok(page.fixed(denied(context, "list groups", "Describe")));
     };
-    let params = context.params.clone();
-    let search = Search::new(&params);
-    let found: Vec<_> = list.value.groups.iter().filter(|(id, _)| search.matches(id)).collect();
-    let paging = Paging::new(params.get("page"), found.len());
-    let ids: Vec<String> = paging.slice(&found).iter().map(|&(id, _)| id.clone()).collect();
+    let (list, paging) = &listed.value;
+    let ids: Vec<String> = list.groups.keys().cloned().collect();
     // The first response does not wait for the lag, as one group may consume every partition of the cluster.
     let reports = if context.is_live && !ids.is_empty() {
-        Paced::request(context, partition_count, async |cluster| groups::reports(cluster, &ids).await).await
+        Paced::request(context, async |cluster| read_details(cluster, &ids).await).await
     } else {
         Ok(None)
     };
     let mut table = Table::new("Groups", &["Group", "State", "Protocol", "Topics", "#Members", "#Lag"]);
-    for &(id, group) in paging.slice(&found) {
+    let pending = without_details("…");
+    for (id, group) in &list.groups {
         let [topics, members, lag] =
-            details(reports.iter().flatten().find_map(|reports| reports.value.get(id)));
+            reports.iter().flatten().find_map(|reports| reports.value.get(id)).unwrap_or(&pending);
         let (link, state) = (ui::link(&cells::group_url(id), id), cells::state(&group.group_state));
-        table.row(&[&link, &state, &ui::text(&group.group_type.to_lowercase()), &topics, &members, &lag]);
+        table.row(&[&link, &state, &ui::text(&group.group_type.to_lowercase()), topics, members, lag]);
     }
     let first = html! {
         p { "A group appears when its first consumer joins it:" }
         (ui::command(&context.command().words("consume TOPIC --group GROUP").to_string()))
     };
     let content = html! {
-        @if !list.value.is_complete {
+        @if !list.is_complete {
             (ui::notice(Tone::Warning, "Groups may be missing: a partition of __consumer_offsets has no leader."))
         }
-        (list.notice())
+        (listed.notice())
         @match &reports {
             Ok(Some(reports)) => { (reports.notice()) }
             Ok(None) => {}
@@ -63,18 +69,39 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     Ok(page.fixed(ui::search("/groups", "Search groups", search.text, &[])).live("groups", content))
 }
 
-fn partition_count(reports: &Reports) -> usize {
-    reports.values().flatten().map(|report| report.partitions.len()).sum()
+/// Returns the groups of one page, and the number of all.
+async fn read_list(
+    cluster: &mut ClusterClient,
+    search: &Search<'_>,
+    page: Option<&str>,
+) -> Result<((GroupList, Paging), usize), AttemptError> {
+    let all = groups::list(cluster).await?;
+    let found: Vec<_> = all.groups.iter().filter(|(id, _)| search.matches(id)).collect();
+    let paging = Paging::new(page, found.len());
+    let groups = paging.slice(&found).iter().map(|&(id, group)| (id.clone(), group.clone())).collect();
+    Ok(((GroupList { groups, is_complete: all.is_complete }, paging), all.groups.len()))
 }
 
-/// The cells for topics, members and lag.
-fn details(report: Option<&Result<Report, ErrorCode>>) -> [Markup; 3] {
-    let reason = match report {
-        Some(Ok(report)) => return [topics(report), cells::member_count(report), lag(report)],
-        Some(Err(ErrorCode::GROUP_AUTHORIZATION_FAILED)) => "no permission",
-        Some(Err(_)) => "not available",
-        None => "…",
-    };
+/// Returns the details of each group, and the number of their partitions.
+async fn read_details(
+    cluster: &mut ClusterClient,
+    ids: &[String],
+) -> Result<(BTreeMap<String, Details>, usize), AttemptError> {
+    let (mut details, mut partitions) = (BTreeMap::new(), 0);
+    for (id, report) in groups::reports(cluster, ids).await? {
+        partitions += report.as_ref().map_or(0, |report| report.partitions.len());
+        let row = match report {
+            Ok(report) => [topics(&report), cells::member_count(&report), lag(&report)],
+            Err(ErrorCode::GROUP_AUTHORIZATION_FAILED) => without_details("no permission"),
+            Err(_) => without_details("not available"),
+        };
+        details.insert(id, row);
+        tokio::task::yield_now().await;
+    }
+    Ok((details, partitions))
+}
+
+fn without_details(reason: &str) -> Details {
     [ui::absent(), ui::absent(), ui::muted(reason)]
 }
 

@@ -1,7 +1,7 @@
 //! `/quotas`: each quota with its clients.
 
 use maud::{Markup, html};
-use quorate_client::quotas;
+use quorate_client::{AttemptError, ClusterClient, quotas};
 use quorate_metadata::security::{EntityName, QuotaKey};
 
 use super::entity;
@@ -9,19 +9,31 @@ use crate::{
     context::Context,
     error::Error,
     pages::{access::denied, paced::Paced, search::Search},
+    params::Params,
     ui::{self, Page, Paging, Section, Table, Tone},
 };
 
 pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let page = Page::new(Section::Quotas, "Quotas")
         .lead("Each broker applies the most specific quota of a client to its own traffic.");
-    let Some(all) = Paced::request(context, Vec::len, quotas::list).await? else {
+    let params = &context.params.clone();
+    let Some(list) = Paced::request(context, async |cluster| read(cluster, params).await).await? else {
         return Ok(page.fixed(denied(context, "list quotas", "DescribeConfigs")));
     };
-    let search = Search::new(&context.params);
+    let content = html! { (list.notice()) (list.value) };
+    Ok(page
+        .actions(ui::button("/quota/set", "Set quota", Tone::Info))
+        .fixed(ui::search("/quotas", "Search quotas", params.text("q"), &[]))
+        .live("quotas", content))
+}
+
+/// Returns the table, and the number of all quotas.
+async fn read(cluster: &mut ClusterClient, params: &Params) -> Result<(Markup, usize), AttemptError> {
+    let all = quotas::list(cluster).await?;
+    let search = Search::new(params);
     let found: Vec<_> =
-        all.value.iter().filter(|(entity, key, _)| search.matches(&format!("{entity} {key}"))).collect();
-    let paging = Paging::new(context.params.get("page"), found.len());
+        all.iter().filter(|(entity, key, _)| search.matches(&format!("{entity} {key}"))).collect();
+    let paging = Paging::new(params.get("page"), found.len());
     let mut table = Table::new("Quotas", &["User", "Client id", "IP address", "Quota", "#Limit", ""]);
     for (entity, key, value) in paging.slice(&found) {
         let [user, client_id, ip] =
@@ -42,14 +54,10 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
         ]);
     }
     let content = html! {
-        (all.notice())
         (table.or(search.empty("No quotas", "No client is throttled. A quota keeps one client from slowing the others.")))
         (paging.links("/quotas", &[("q", search.text)]))
     };
-    Ok(page
-        .actions(ui::button("/quota/set", "Set quota", Tone::Info))
-        .fixed(ui::search("/quotas", "Search quotas", search.text, &[]))
-        .live("quotas", content))
+    Ok((content, all.len()))
 }
 
 fn name(name: Option<&EntityName>) -> Markup {

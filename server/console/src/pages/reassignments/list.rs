@@ -25,17 +25,14 @@ const OBSTACLES_MAX: usize = 2;
 pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let (params, wait) = (context.params.clone(), context.broker_wait());
     let page = Page::new(Section::Reassignments, "Reassignments");
-    let list = Paced::<(Markup, usize)>::request(
-        context,
-        |read| read.1,
-        async |cluster| read(cluster, &params, wait).await,
-    )
-    .await?;
+    let list = Paced::request(context, async |cluster| read(cluster, &params, wait).await).await?;
     let Some(list) = list else { return Ok(page.fixed(denied(context, "list reassignments", "Describe"))) };
-    let (card, 1..) = &list.value else { return Ok(page.live("reassignments", empty(context))) };
+    if list.entries == 0 {
+        return Ok(page.live("reassignments", empty(context)));
+    }
     Ok(page
         .fixed(ui::search("/reassignments", "Search by topic", params.text("q"), &[]))
-        .live("reassignments", html! { (list.notice()) (card) }))
+        .live("reassignments", html! { (list.notice()) (list.value) }))
 }
 
 fn empty(context: &Context) -> Markup {

@@ -69,12 +69,8 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let (params, clock, wait) = (context.params.clone(), context.clock.clone(), context.broker_wait());
     let name = params.required("name")?.to_owned();
     let page = topic_heading::page(&name, Tab::Partitions);
-    let partitions = Paced::<(Markup, usize)>::request(
-        context,
-        |read| read.1,
-        async |cluster| read(cluster, &params, &clock, wait).await,
-    )
-    .await?;
+    let partitions =
+        Paced::request(context, async |cluster| read(cluster, &params, &clock, wait).await).await?;
     let Some(partitions) = partitions else {
         return Ok(
             page.fixed(ui::empty("You may not describe this topic", "This needs Describe on the topic."))
@@ -95,7 +91,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     Ok(page
         .live("size", size)
         .live("traffic", traffic.charts())
-        .live("partitions", html! { (partitions.notice()) (partitions.value.0) }))
+        .live("partitions", html! { (partitions.notice()) (partitions.value) }))
 }
 
 /// Returns the card, and the number of partitions that were read for it.

@@ -30,14 +30,9 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let params = context.params.clone();
     let (name, partition) = (params.required("name")?, params.number("partition")?);
     let page = topic_heading::page(name, Tab::Transactions);
-    let open = Paced::<(Markup, usize)>::request(
-        context,
-        |read| read.1,
-        async |cluster| read(cluster, &params, partition).await,
-    )
-    .await;
+    let open = Paced::request(context, async |cluster| read(cluster, &params, partition).await).await;
     let open = match open {
-        Ok(Some(open)) => html! { (open.notice()) (open.value.0) },
+        Ok(Some(open)) => html! { (open.notice()) (open.value) },
         Ok(None) => return Ok(page.fixed(ui::empty("You may not describe these transactions", PERMISSIONS))),
         // The filter stays, to select a partition that has a leader.
         Err(problem) => ui::unavailable(&problem),

@@ -20,12 +20,7 @@ const BLOCKED_ROWS_MAX: usize = 20;
 
 pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let (params, now_ms) = (context.params.clone(), context.clock.wall_ms());
-    let ids = Paced::<(Markup, usize)>::request(
-        context,
-        |read| read.1,
-        async |cluster| read(cluster, &params, now_ms).await,
-    )
-    .await?;
+    let ids = Paced::request(context, async |cluster| read(cluster, &params, now_ms).await).await?;
     let blocked = blocked_partitions(context).await;
     let (query, open) = (params.text("q"), params.text("open"));
     let tabs = [
@@ -35,7 +30,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     Ok(Page::new(Section::Transactions, "Transactions")
         .fixed(ui::tabs(&tabs))
         .fixed(ui::search("/transactions", "Search transactional ids", query, &[("open", open)]))
-        .live("ids", html! { @if let Some(ids) = ids { (ids.notice()) (ids.value.0) } })
+        .live("ids", html! { @if let Some(ids) = ids { (ids.notice()) (ids.value) } })
         .live("blocked", blocked))
 }
 

@@ -1,26 +1,36 @@
 //! `/users`: the users with their mechanisms.
 
-use std::collections::BTreeMap;
-
 use maud::{Markup, html};
-use quorate_client::{names, users};
+use quorate_client::{AttemptError, ClusterClient, names, users};
 
 use crate::{
     context::Context,
     error::Error,
     pages::{access::denied, paced::Paced, search::Search},
+    params::Params,
     ui::{self, Page, Paging, Section, Table, Tone},
 };
 
 pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let page = Page::new(Section::Users, "Users")
         .lead("Users with a SCRAM password. Those of certificates, OAuth and JAAS configs are not listed.");
-    let Some(users) = Paced::request(context, BTreeMap::len, users::list).await? else {
+    let params = &context.params.clone();
+    let Some(list) = Paced::request(context, async |cluster| read(cluster, params).await).await? else {
         return Ok(page.fixed(denied(context, "list users", "Describe")));
     };
-    let search = Search::new(&context.params);
-    let found: Vec<_> = users.value.iter().filter(|(name, _)| search.matches(name)).collect();
-    let paging = Paging::new(context.params.get("page"), found.len());
+    let content = html! { (list.notice()) (list.value) };
+    Ok(page
+        .actions(ui::button("/user/create", "Create user", Tone::Info))
+        .fixed(ui::search("/users", "Search users", params.text("q"), &[]))
+        .live("users", content))
+}
+
+/// Returns the table, and the number of all users.
+async fn read(cluster: &mut ClusterClient, params: &Params) -> Result<(Markup, usize), AttemptError> {
+    let users = users::list(cluster).await?;
+    let search = Search::new(params);
+    let found: Vec<_> = users.iter().filter(|(name, _)| search.matches(name)).collect();
+    let paging = Paging::new(params.get("page"), found.len());
     let mut table = Table::new("Users", &["User", "Mechanisms", "Permissions", ""]);
     for (name, mechanisms) in paging.slice(&found) {
         let mechanisms = html! { span { @for mechanism in *mechanisms { (ui::badge(Tone::Neutral, mechanism.name())) " " } } };
@@ -29,14 +39,10 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
         table.row(&[&ui::text(name), &mechanisms, &acls, &buttons(&argument)]);
     }
     let content = html! {
-        (users.notice())
         (table.or(search.empty("No users", "Users log in on a listener with SASL. Create one for each application.")))
         (paging.links("/users", &[("q", search.text)]))
     };
-    Ok(page
-        .actions(ui::button("/user/create", "Create user", Tone::Info))
-        .fixed(ui::search("/users", "Search users", search.text, &[]))
-        .live("users", content))
+    Ok((content, users.len()))
 }
 
 fn buttons(name: &str) -> Markup {
