@@ -1,5 +1,7 @@
 //! Metadata: the request, and the topics in its response.
 
+use std::collections::BTreeMap;
+
 use quorate_consensus::ids::TopicId;
 use quorate_protocol::{
     bodies::{
@@ -12,6 +14,7 @@ use quorate_protocol::{
 pub struct TopicDescription {
     pub name: String,
     pub id: TopicId,
+    /// Ordered by index.
     pub partitions: Vec<PartitionDescription>,
 }
 
@@ -29,10 +32,18 @@ pub struct PartitionDescription {
 }
 
 impl TopicDescription {
+    pub(crate) fn by_name(topics: &[Self]) -> BTreeMap<&String, &Self> {
+        topics.iter().map(|topic| (&topic.name, topic)).collect()
+    }
+
+    pub(crate) fn partition(&self, index: i32) -> Option<&PartitionDescription> {
+        self.partitions.get(self.partitions.binary_search_by_key(&index, |partition| partition.index).ok()?)
+    }
+
     /// Returns all partitions, or the one of `--partition`.
     pub fn select(&self, only: Option<i32>) -> Result<&[PartitionDescription], String> {
         let Some(index) = only else { return Ok(&self.partitions) };
-        let found = self.partitions.iter().find(|partition| partition.index == index);
+        let found = self.partition(index);
         let (name, count) = (&self.name, self.partitions.len());
         found
             .map(std::slice::from_ref)

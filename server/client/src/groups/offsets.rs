@@ -103,7 +103,7 @@ pub async fn commit_offsets(
     offsets: &BTreeMap<TopicPartition, i64>,
 ) -> Result<ErrorCode, AttemptError> {
     let committed = topics.iter().map(|topic| {
-        let own = offsets.iter().filter(|((name, _), _)| *name == topic.name);
+        let own = offsets.range((topic.name.clone(), 0)..=(topic.name.clone(), i32::MAX));
         let partitions = own.map(|((_, index), offset)| OffsetCommitPartition {
             index: *index,
             offset: *offset,

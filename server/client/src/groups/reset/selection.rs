@@ -46,9 +46,9 @@ pub(super) async fn select(
     if scope.is_empty() {
         let names: BTreeSet<&String> = committed.keys().map(|(topic, _)| topic).collect();
         let topics = cluster.existing_topics(names).await?;
+        let by_name = TopicDescription::by_name(&topics);
         let exists = |(name, index): &TopicPartition| {
-            let topic = topics.iter().find(|topic| topic.name == *name);
-            topic.is_some_and(|topic| topic.partitions.iter().any(|partition| partition.index == *index))
+            by_name.get(name).is_some_and(|topic| topic.partition(*index).is_some())
         };
         let partitions = committed.keys().filter(|partition| exists(partition)).cloned().collect();
         return Ok((topics, partitions));
@@ -56,9 +56,9 @@ pub(super) async fn select(
     let names: BTreeSet<String> = scope.iter().map(|selected| selected.topic.clone()).collect();
     let names: Vec<String> = names.into_iter().collect();
     let topics = cluster.topics(Some(&names), false).await?;
-    let mut partitions = BTreeSet::new();
+    let (by_name, mut partitions) = (TopicDescription::by_name(&topics), BTreeSet::new());
     for TopicPartitions { topic, partitions: selected } in scope {
-        let described = topics.iter().find(|described| described.name == *topic);
+        let described = by_name.get(topic);
         let count = described.map_or(0, |described| described.partitions.len());
         let all: BTreeSet<i32> = described
             .into_iter()
