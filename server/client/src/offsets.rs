@@ -4,14 +4,22 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chrono::{DateTime, NaiveDateTime};
 use quorate_protocol::{
-    bodies::{ListOffsetsRequest, list_offsets_request, topic_name},
+    bodies::{
+        ListOffsetsRequest, list_offsets_request, list_offsets_response::ListOffsetsTopicResponse, topic_name,
+    },
     errors::ErrorCode,
 };
 
-use crate::cluster::{AttemptError, ClusterClient, TopicDescription};
+use crate::cluster::{AttemptError, ClusterClient, PartitionDescription, TopicDescription};
 
 /// A partition by its topic's name.
 pub type TopicPartition = (String, i32);
+
+/// The topics and indexes of partitions by their leader. Those of one topic are adjacent.
+pub(crate) type LedPartitions<'a> = BTreeMap<i32, Vec<(&'a str, i32)>>;
+
+/// Far below the limit of elements in a request. A broker serves one on the thread of other connections.
+const PARTITIONS_PER_REQUEST: usize = 2000;
 
 /// The timestamps that stand for the ends of a log.
 pub const EARLIEST: i64 = -2;
@@ -49,24 +57,18 @@ pub(crate) async fn list_visible_offsets(
     timestamp: i64,
     isolation: Isolation,
 ) -> Result<BTreeMap<TopicPartition, i64>, AttemptError> {
-    let leaders = leaders(topics);
-    let mut led: BTreeMap<i32, BTreeMap<&str, Vec<i32>>> = BTreeMap::new();
-    for partition in partitions {
-        let leader = leaders.get(partition).copied().unwrap_or(Err(ErrorCode::LEADER_NOT_AVAILABLE));
-        let leader = leader.map_err(|error| failed(partition, error))?;
-        led.entry(leader).or_default().entry(&partition.0).or_default().push(partition.1);
+    let (topics, mut led) = (TopicDescription::by_name(topics), LedPartitions::new());
+    for (name, index) in partitions {
+        let described = topics.get(name).and_then(|topic| topic.partition(*index));
+        let leader =
+            described.map_or(Err(ErrorCode::LEADER_NOT_AVAILABLE), PartitionDescription::reachable_leader);
+        let leader = leader.map_err(|error| failed(name, *index, error))?;
+        led.entry(leader).or_default().push((name.as_str(), *index));
     }
     let mut offsets = BTreeMap::new();
-    for (leader, topics) in led {
-        let request = request(&topics, timestamp).with_isolation_level(isolation as i8);
-        for topic in cluster.send_to(leader, &request).await?.topics {
-            for found in topic.partitions {
-                let partition = (topic.name.to_string(), found.partition_index);
-                match ErrorCode(found.error_code) {
-                    ErrorCode::NONE => offsets.insert(partition, found.offset),
-                    error => return Err(failed(&partition, error)),
-                };
-            }
+    for topic in request_offsets(cluster, &led, timestamp, isolation).await? {
+        for found in topic.partitions {
+            offsets.insert((topic.name.to_string(), found.partition_index), found.offset);
         }
     }
     match partitions.iter().find(|partition| !offsets.contains_key(*partition)) {
@@ -77,15 +79,27 @@ pub(crate) async fn list_visible_offsets(
     }
 }
 
-/// The leader of each partition, or the reason why none can be reached.
-pub fn leaders(topics: &[TopicDescription]) -> BTreeMap<TopicPartition, Result<i32, ErrorCode>> {
-    let partitions = topics.iter().flat_map(|topic| {
-        topic
-            .partitions
-            .iter()
-            .map(|partition| ((topic.name.clone(), partition.index), partition.reachable_leader()))
-    });
-    partitions.collect()
+/// Returns the topics of all responses, or the first error of a partition.
+pub(crate) async fn request_offsets(
+    cluster: &mut ClusterClient,
+    led: &LedPartitions<'_>,
+    timestamp: i64,
+    isolation: Isolation,
+) -> Result<Vec<ListOffsetsTopicResponse>, AttemptError> {
+    let mut topics = Vec::new();
+    for (leader, partitions) in led {
+        for request in requests(partitions, timestamp) {
+            topics.extend(
+                cluster.send_to(*leader, &request.with_isolation_level(isolation as i8)).await?.topics,
+            );
+        }
+    }
+    for topic in &topics {
+        if let Some(found) = topic.partitions.iter().find(|found| found.error_code != ErrorCode::NONE.0) {
+            return Err(failed(&topic.name, found.partition_index, ErrorCode(found.error_code)));
+        }
+    }
+    Ok(topics)
 }
 
 /// Parses a time of ISO 8601, in UTC unless it has an offset, and returns it in ms since the Unix epoch.
@@ -97,28 +111,51 @@ pub fn parse_datetime(text: &str) -> Result<i64, String> {
     })
 }
 
-fn request(topics: &BTreeMap<&str, Vec<i32>>, timestamp: i64) -> ListOffsetsRequest {
-    let topics = topics.iter().map(|(name, partitions)| {
-        let partitions = partitions.iter().map(|index| {
+fn requests(partitions: &[(&str, i32)], timestamp: i64) -> impl Iterator<Item = ListOffsetsRequest> {
+    partitions.chunks(PARTITIONS_PER_REQUEST).map(move |partitions| request(partitions, timestamp))
+}
+
+fn request(partitions: &[(&str, i32)], timestamp: i64) -> ListOffsetsRequest {
+    let topics = partitions.chunk_by(|one, next| one.0 == next.0).map(|partitions| {
+        let name = partitions.first().map_or("", |first| first.0);
+        let partitions = partitions.iter().map(|(_, index)| {
             list_offsets_request::ListOffsetsPartition::default()
                 .with_partition_index(*index)
                 .with_current_leader_epoch(-1)
                 .with_timestamp(timestamp)
         });
         list_offsets_request::ListOffsetsTopic::default()
-            .with_name(topic_name(*name))
+            .with_name(topic_name(name))
             .with_partitions(partitions.collect())
     });
     ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(topics.collect())
 }
 
-fn failed((topic, index): &TopicPartition, error: ErrorCode) -> AttemptError {
+fn failed(topic: &str, index: i32, error: ErrorCode) -> AttemptError {
     AttemptError::new(error, &format!("partition {index} of topic '{topic}'"), None)
 }
 
 #[cfg(test)]
 mod tests {
+    use quorate_protocol::schema::ELEMENTS_MAX;
+
     use super::*;
+
+    #[test]
+    fn the_partitions_of_a_leader_are_split_into_requests_that_it_accepts() {
+        let partitions = Vec::from_iter((0..100_000).map(|index| (if index < 7 { "a" } else { "b" }, index)));
+        let mut expected = partitions.iter().copied();
+        for request in requests(&partitions, LATEST) {
+            assert!(
+                request.topics.iter().map(|topic| 1 + topic.partitions.len()).sum::<usize>() <= ELEMENTS_MAX
+            );
+            for topic in &request.topics {
+                let sent = topic.partitions.iter().map(|sent| (topic.name.as_str(), sent.partition_index));
+                assert!(sent.eq(expected.by_ref().take(topic.partitions.len())));
+            }
+        }
+        assert_eq!(expected.next(), None);
+    }
 
     #[test]
     fn times_without_an_offset_are_in_utc() {

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     describe::{Group, Member},
-    offsets::{Offsets, committed_offsets},
+    offsets::{Offsets, offsets_by_topic},
 };
 use crate::{
     cluster::{AttemptError, ClusterClient, TopicDescription},
-    offsets::{LATEST, TopicPartition, leaders, list_offsets},
+    offsets::{Isolation, LATEST, LedPartitions, request_offsets},
 };
 
 /// A partition that a group consumes.
@@ -68,7 +68,7 @@ pub(super) async fn partitions(
     cluster: &mut ClusterClient,
     group: &Group,
 ) -> Result<Vec<PartitionLag>, AttemptError> {
-    let committed = committed_offsets(cluster, &group.name).await?;
+    let committed = offsets_by_topic(cluster, &group.name, Isolation::ReadUncommitted).await?;
     let names = consumed_topics(&group.members, &committed);
     let topics = cluster.existing_topics(names.iter().copied()).await?;
     Ok(LogEnds::request(cluster, &topics).await?.lags(&names, &committed))
@@ -76,40 +76,50 @@ pub(super) async fn partitions(
 
 pub(super) fn consumed_topics<'a>(members: &'a [Member], committed: &'a Offsets) -> BTreeSet<&'a String> {
     let assigned = members.iter().filter_map(|member| member.assignment.as_ref());
-    committed.keys().map(|(topic, _)| topic).chain(assigned.flat_map(BTreeMap::keys)).collect()
+    committed.keys().chain(assigned.flat_map(BTreeMap::keys)).collect()
 }
 
-/// The ends of all partitions of some topics.
-pub(super) struct LogEnds(BTreeMap<TopicPartition, LogEnd>);
+/// The ends of all partitions of some topics, by index.
+pub(super) struct LogEnds(BTreeMap<String, Vec<LogEnd>>);
 
 impl LogEnds {
     pub(super) async fn request(
         cluster: &mut ClusterClient,
         topics: &[TopicDescription],
     ) -> Result<Self, AttemptError> {
-        let leaders = leaders(topics);
-        let led = leaders.iter().filter(|(_, leader)| leader.is_ok()).map(|(partition, _)| partition.clone());
-        let offsets = list_offsets(cluster, topics, &led.collect(), LATEST).await?;
-        let ends = leaders.into_keys().map(|partition| {
-            let end = offsets.get(&partition).copied().map_or(LogEnd::NoLeader, LogEnd::Offset);
-            (partition, end)
-        });
-        Ok(Self(ends.collect()))
+        let (mut ends, mut led) = (BTreeMap::new(), LedPartitions::new());
+        for topic in topics {
+            ends.insert(topic.name.clone(), vec![LogEnd::NoLeader; topic.partitions.len()]);
+            for partition in topic.partitions.iter().filter(|partition| partition.leader >= 0) {
+                led.entry(partition.leader).or_default().push((topic.name.as_str(), partition.index));
+            }
+        }
+        for topic in request_offsets(cluster, &led, LATEST, Isolation::ReadUncommitted).await? {
+            let Some(ends) = ends.get_mut(topic.name.as_str()) else { continue };
+            for found in &topic.partitions {
+                if let Some(end) = ends.get_mut(found.partition_index as usize) {
+                    *end = LogEnd::Offset(found.offset);
+                }
+            }
+        }
+        Ok(Self(ends))
     }
 
     /// Returns all partitions of `topics`, and the deleted ones that have a committed offset.
     pub(super) fn lags(&self, topics: &BTreeSet<&String>, committed: &Offsets) -> Vec<PartitionLag> {
-        let existing =
-            topics.iter().flat_map(|&topic| self.0.range((topic.clone(), 0)..=(topic.clone(), i32::MAX)));
-        let all: BTreeSet<&TopicPartition> =
-            committed.keys().chain(existing.map(|(partition, _)| partition)).collect();
-        let partitions = all.into_iter().map(|partition| PartitionLag {
-            topic: partition.0.clone(),
-            index: partition.1,
-            committed: committed.get(partition).copied(),
-            log_end: self.0.get(partition).copied().unwrap_or(LogEnd::Deleted),
-        });
-        partitions.collect()
+        let mut all = Vec::new();
+        for &topic in topics {
+            let lag =
+                |index, committed, log_end| PartitionLag { topic: topic.clone(), index, committed, log_end };
+            let ends = self.0.get(topic).map_or(&[][..], Vec::as_slice);
+            let mut offsets = committed.get(topic).map_or(&[][..], Vec::as_slice).iter().peekable();
+            for (index, end) in (0..).zip(ends) {
+                let offset = offsets.next_if(|next| next.0 == index).map(|next| next.1);
+                all.push(lag(index, offset, *end));
+            }
+            all.extend(offsets.map(|&(index, offset)| lag(index, Some(offset), LogEnd::Deleted)));
+        }
+        all
     }
 }
 
@@ -118,16 +128,17 @@ mod tests {
     use super::*;
 
     fn total(committed: &[(i32, i64)]) -> TotalLag {
-        let ends = [("t", 0, LogEnd::Offset(7)), ("t", 1, LogEnd::NoLeader), ("t2", 0, LogEnd::Offset(9))];
-        let ends = LogEnds(ends.map(|(topic, index, end)| ((topic.to_owned(), index), end)).into());
+        let ends = [("t", vec![LogEnd::Offset(7), LogEnd::NoLeader]), ("t2", vec![LogEnd::Offset(9)])];
+        let ends = LogEnds(ends.map(|(topic, ends)| (topic.to_owned(), ends)).into());
         let topic = "t".to_owned();
-        let committed = committed.iter().map(|&(index, offset)| ((topic.clone(), index), offset)).collect();
+        let committed = Offsets::from([(topic.clone(), committed.to_vec())]);
         TotalLag::of(&ends.lags(&[&topic].into(), &committed))
     }
 
     #[test]
     fn an_unknown_lag_is_not_zero_in_a_total() {
         assert_eq!(total(&[]), TotalLag { known: None, never_committed: 2, leaderless: 0 });
+        assert_eq!(total(&[(1, 1)]), TotalLag { known: None, never_committed: 1, leaderless: 1 });
         assert_eq!(total(&[(0, 7)]), TotalLag { known: Some(0), never_committed: 1, leaderless: 0 });
         assert_eq!(total(&[(0, 4), (1, 1)]), TotalLag { known: Some(3), never_committed: 0, leaderless: 1 });
     }

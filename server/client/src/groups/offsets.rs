@@ -17,7 +17,8 @@ use crate::{
     offsets::{Isolation, TopicPartition},
 };
 
-pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
+/// The indexes and committed offsets of partitions by topic, ordered by index.
+pub(super) type Offsets = BTreeMap<String, Vec<(i32, i64)>>;
 
 /// The membership of a client that commits offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,6 +51,18 @@ pub(crate) async fn fetch_offsets(
     group: &str,
     isolation: Isolation,
 ) -> Result<BTreeMap<TopicPartition, i64>, AttemptError> {
+    let topics = offsets_by_topic(cluster, group, isolation).await?;
+    let offsets = topics.iter().flat_map(|(topic, offsets)| {
+        offsets.iter().map(move |&(index, offset)| ((topic.clone(), index), offset))
+    });
+    Ok(offsets.collect())
+}
+
+pub(super) async fn offsets_by_topic(
+    cluster: &mut ClusterClient,
+    group: &str,
+    isolation: Isolation,
+) -> Result<Offsets, AttemptError> {
     let client = coordinator(cluster, group).await?.client;
     let fetched = fetch_at(cluster, &client, &[group.to_owned()], isolation).await?.remove(group);
     let fetched =
@@ -79,15 +92,18 @@ fn offsets_of(group: FetchedGroup) -> Result<Offsets, ErrorCode> {
     if !group.error.is_none() {
         return Err(group.error);
     }
-    let mut committed = BTreeMap::new();
+    let mut committed = Offsets::new();
     for (topic, partitions) in group.topics {
         let TopicRef::Name(topic) = topic else { continue };
         if partitions.iter().any(|found| found.error == ErrorCode::UNSTABLE_OFFSET_COMMIT) {
             return Err(ErrorCode::UNSTABLE_OFFSET_COMMIT);
         }
         let partitions = partitions.into_iter().filter(|partition| partition.offset >= 0);
-        committed.extend(partitions.map(|found| ((topic.to_string(), found.index), found.offset)));
+        let offsets = committed.entry(topic.to_string()).or_default();
+        offsets.extend(partitions.map(|found| (found.index, found.offset)));
+        offsets.sort_unstable();
     }
+    committed.retain(|_, offsets| !offsets.is_empty());
     Ok(committed)
 }
 

@@ -31,8 +31,6 @@ use crate::{
 const FREE_PERCENT_MIN: i64 = 10;
 /// Far more than clocks with NTP differ.
 const SKEW_MS_MAX: u64 = 2000;
-/// Far below the limit of elements in a request.
-const PARTITIONS_PER_REQUEST: usize = 10_000;
 
 const START_CONTROLLERS: &str = "start a majority of the controllers, and etcd with consensus=etcd; check the network between them. If half \
      of the voters of a Raft backend have lost their disks, or etcd its data, use 'quorate consensus recover': see docs/recovery.md";
@@ -181,9 +179,7 @@ async fn read_sole_leaders(cluster: &mut ClusterClient) -> Result<(), AttemptErr
         let partitions = topic.partitions.iter().filter(|partition| partition.isr == [partition.leader]);
         sole.extend(partitions.map(|partition| (topic.name.clone(), partition.index)));
     }
-    for partitions in sole.chunks(PARTITIONS_PER_REQUEST) {
-        list_offsets(cluster, &topics, &partitions.iter().cloned().collect(), EARLIEST).await?;
-    }
+    list_offsets(cluster, &topics, &sole.into_iter().collect(), EARLIEST).await?;
     Ok(())
 }
 
