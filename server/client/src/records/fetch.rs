@@ -19,7 +19,7 @@ use super::{
 use crate::{
     cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, TopicDescription},
     offsets::{Isolation, list_offsets},
-    transactions::describe_producers,
+    transactions::open_at,
 };
 
 /// Reads at any offset of a topic, up to the high watermark.
@@ -129,7 +129,7 @@ impl TopicReader {
                     batches.iter().map(|batch| aborted.outcome(batch)).collect()
                 }
                 Isolation::ReadUncommitted => {
-                    unstable_outcomes(cluster, name, wanted.index, &batches).await?
+                    unstable_outcomes(cluster, name, wanted.index, leader, &batches).await?
                 }
             };
             return Ok(Some(FetchedBatches { bytes, outcomes }));
@@ -145,11 +145,12 @@ async fn unstable_outcomes(
     cluster: &mut ClusterClient,
     topic: &str,
     partition: i32,
+    leader: i32,
     batches: &[Batch<'_>],
 ) -> Result<Vec<Outcome>, AttemptError> {
     let mut outcomes = by_markers(batches);
     if outcomes.contains(&Outcome::Unknown) {
-        let open = describe_producers(cluster, topic, Some(partition)).await?;
+        let open = open_at(cluster, topic, [(leader, vec![partition])].into()).await?;
         for (header, outcome) in batches.iter().map(Batch::header).zip(&mut outcomes) {
             let own = open.iter().find(|open| open.producer_id == header.producer_id.0);
             if own.is_some_and(|open| open.first_offset <= header.base_offset.0) {

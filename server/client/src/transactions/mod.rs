@@ -5,7 +5,7 @@ mod hanging;
 mod list;
 mod partitions;
 
-pub(crate) use self::partitions::describe_producers;
+pub(crate) use self::partitions::open_at;
 pub use self::{
     coordinator::{abort, describe},
     hanging::abort_all_hanging,

@@ -25,7 +25,7 @@ use crate::cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT};
 const WRITE_MARKERS_VERSION: i16 = 1;
 
 /// A transaction that has records in a partition, and no marker.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OpenTransaction {
     pub partition: i32,
     pub first_offset: i64,
@@ -76,8 +76,9 @@ pub async fn open_in(
     }
     // The search needs a permission on the cluster, so it omits the transactions that have ended.
     let still_open = describe_producers(cluster, topic, partition).await?;
-    before
-        .retain(|open| still_open.contains(open) || owners.contains_key(&(open.producer_id, open.partition)));
+    before.retain(|open| {
+        still_open.binary_search(open).is_ok() || owners.contains_key(&(open.producer_id, open.partition))
+    });
     let unlisted = before.iter().filter(|open| !owners.contains_key(&(open.producer_id, open.partition)));
     let unlisted: BTreeSet<_> = unlisted.map(|open| ProducerId(open.producer_id)).collect();
     let is_complete =
@@ -87,7 +88,7 @@ pub async fn open_in(
     let found =
         before.into_iter().filter_map(|open| match owners.remove(&(open.producer_id, open.partition)) {
             Some(owner) => Some((open, owner)),
-            None if after.contains(&open) => {
+            None if after.binary_search(&open).is_ok() => {
                 Some((open, if is_complete { Owner::Hanging } else { Owner::Unknown }))
             }
             None => None,
@@ -150,7 +151,7 @@ async fn add_hidden_owners(
     Ok(coordinators.iter().all(|(_, leader)| leader.is_some()))
 }
 
-pub(crate) async fn describe_producers(
+async fn describe_producers(
     cluster: &mut ClusterClient,
     topic: &str,
     only: Option<i32>,
@@ -162,6 +163,15 @@ pub(crate) async fn describe_producers(
             .map_err(|error| AttemptError::new(error, &subject(topic, partition.index), None))?;
         led.entry(leader).or_default().push(partition.index);
     }
+    open_at(cluster, topic, led).await
+}
+
+/// Returns the sorted open transactions of partitions, which `led` has by their leader.
+pub(crate) async fn open_at(
+    cluster: &mut ClusterClient,
+    topic: &str,
+    led: BTreeMap<i32, Vec<i32>>,
+) -> Result<Vec<OpenTransaction>, AttemptError> {
     let mut open = Vec::new();
     for (leader, indexes) in led {
         let requested = TopicRequest::default().with_name(topic_name(topic)).with_partition_indexes(indexes);
@@ -183,7 +193,7 @@ pub(crate) async fn describe_producers(
             }));
         }
     }
-    open.sort_by_key(|open| (open.partition, open.first_offset));
+    open.sort();
     Ok(open)
 }
 
