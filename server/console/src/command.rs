@@ -6,9 +6,6 @@ use quorate_client::terminal::shell::quoted;
 
 use crate::ui::is_invisible;
 
-/// The default of `--bootstrap-server`.
-const LOCAL_SERVER: &str = "127.0.0.1:9092";
-
 /// A command line for a POSIX shell. No value can become an option, or a second command.
 #[derive(Clone, Default)]
 pub(crate) struct Command {
@@ -22,11 +19,9 @@ pub(crate) struct Command {
 }
 
 impl Command {
+    /// Also names the default server, because the client file of the user's shell may name another cluster.
     pub(crate) fn new(bootstrap_server: &str) -> Self {
-        match bootstrap_server {
-            LOCAL_SERVER => Self::default(),
-            other => Self { server: format!(" -b {}", quoted(other)), ..Self::default() },
-        }
+        Self { server: format!(" -b {}", quoted(bootstrap_server)), ..Self::default() }
     }
 
     /// Appends subcommands, which are not quoted.
@@ -101,6 +96,11 @@ mod tests {
             |name| Command::new("h:1").words("a").operand(name).option("--b", name).option("--c", "");
         assert_eq!(command("x").to_string(), "quorate a x --b x -b h:1");
         assert_eq!(command("--all").to_string(), "quorate a --b=--all -b h:1 -- --all");
+    }
+
+    #[test]
+    fn a_command_names_its_cluster_also_at_the_default_address() {
+        assert_eq!(Command::new("127.0.0.1:9092").words("a").to_string(), "quorate a -b 127.0.0.1:9092");
     }
 
     proptest! {
