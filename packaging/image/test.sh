@@ -133,6 +133,15 @@ environment_of_kafka_keeps_its_data() {
     consumes one
 }
 
+volume_at_the_default_of_kafka_keeps_the_data() {
+    start first -p 9092:9092 -v kafka:/tmp/kafka-logs
+    produce one
+    stop first
+    start second -p 9092:9092 -v kafka:/tmp/kafka-logs
+    wait_until_healthy second
+    consumes one
+}
+
 mounted_file_secures_a_node() {
     "$binary" secure --nodes localhost secured --override log.dirs=/var/lib/kafka/data \
         --override quorate.audit.log.file=/var/lib/kafka/data/audit.log >/dev/null
@@ -197,7 +206,8 @@ archive=$(realpath "$2")
 shift 2
 [ $# != 0 ] || set -- archive_is_small_and_reproducible dockerfile_has_the_same_configuration \
     single_node_keeps_its_data_in_the_volume health_check_reports_the_node_of_its_own_container \
-    environment_of_kafka_keeps_its_data mounted_file_secures_a_node compose_file_runs_on_raft compose_file_runs_on_etcd
+    environment_of_kafka_keeps_its_data volume_at_the_default_of_kafka_keeps_the_data \
+    mounted_file_secures_a_node compose_file_runs_on_raft compose_file_runs_on_etcd
 cd "$TMPDIR"
 trap print_logs EXIT
 

@@ -2,7 +2,7 @@
 //!
 //! A file or variables in the image cannot hold them: those of a single node must not apply to the node of a cluster.
 
-use std::path::Path;
+use std::{fs, path::Path};
 
 use quorate_core::metadata::configs::{Key, keys};
 
@@ -13,6 +13,11 @@ pub(crate) const VARIABLE: &str = "QUORATE_CONTAINER";
 
 /// The place at which Kafka's image expects a mounted file.
 const FILE: &str = "/mnt/shared/config/server.properties";
+
+const LOG_DIR: &str = "/var/lib/quorate";
+
+/// The defaults of Kafka's image, with and without other configs. Compose files mount volumes there.
+const KAFKA_LOG_DIRS: [&str; 2] = ["/tmp/kafka-logs", "/tmp/kraft-combined-logs"];
 
 /// Clients on the host reach this address after `docker run -p 9092:9092`.
 const PUBLISHED: &str = "PLAINTEXT://localhost:9092";
@@ -32,8 +37,9 @@ pub(super) fn defaults(configured: &dyn Fn(&Key) -> Option<String>) -> Vec<(&'st
     let is_unset = |key: &Key| configured(key).is_none();
     let is_single =
         is_unset(keys::CONTROLLER_QUORUM_VOTERS) && is_unset(keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS);
+    let mounts = fs::read("/proc/self/mounts").unwrap_or_default();
     let candidates: [(&Key, &str, bool); 6] = [
-        (keys::LOG_DIRS, "/var/lib/quorate", is_unset(keys::LOG_DIR)),
+        (keys::LOG_DIRS, log_dir(&String::from_utf8_lossy(&mounts)), is_unset(keys::LOG_DIR)),
         (keys::QUORATE_HTTP_LISTENER, "0.0.0.0:9644", true),
         (keys::LISTENERS, &listeners(configured, is_single), true),
         (keys::ADVERTISED_LISTENERS, PUBLISHED, is_single && is_unset(keys::LISTENERS)),
@@ -42,6 +48,12 @@ pub(super) fn defaults(configured: &dyn Fn(&Key) -> Option<String>) -> Vec<(&'st
     ];
     let applicable = candidates.iter().filter(|(key, _, applies)| *applies && is_unset(key));
     applicable.map(|(key, value, _)| (key.name, (*value).to_owned())).collect()
+}
+
+/// `mounts` has the format of fstab.
+pub(super) fn log_dir(mounts: &str) -> &'static str {
+    let is_mounted = |dir: &&str| mounts.lines().any(|line| line.split(' ').nth(1) == Some(*dir));
+    KAFKA_LOG_DIRS.into_iter().find(is_mounted).unwrap_or(LOG_DIR)
 }
 
 /// The advertised listeners on all interfaces, and a listener for each role that has none among them.

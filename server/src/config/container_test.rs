@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::{
     ServerConfig,
+    container::log_dir,
     settings::{Settings, Sources},
 };
 
@@ -55,6 +56,15 @@ fn the_default_listeners_follow_the_roles_and_the_advertised_listeners() {
     ] {
         assert_eq!(in_image(variables).unwrap().file["listeners"], listeners);
     }
+}
+
+#[test]
+fn a_volume_at_a_default_of_kafka_holds_the_data() {
+    let with_volume = |dir| log_dir(&format!("/dev/sda /tmp ext4 rw 0 0\n/dev/sda {dir} ext4 rw 0 0\n"));
+    for dir in ["/tmp/kafka-logs", "/tmp/kraft-combined-logs"] {
+        assert_eq!(with_volume(dir), dir);
+    }
+    assert_eq!(with_volume("/tmp/kafka-logs-old"), "/var/lib/quorate");
 }
 
 #[test]
