@@ -36,10 +36,10 @@ wait_until_healthy() {
     done
 }
 
-# stop CONTAINER
+# stop CONTAINER [EXIT_CODE]
 stop() {
     podman stop --time 60 "$1" >/dev/null
-    [ "$(podman inspect --format '{{.State.ExitCode}}' "$1")" = 0 ] || fail "SIGTERM has not shut $1 down"
+    [ "$(podman inspect --format '{{.State.ExitCode}}' "$1")" = "${2:-0}" ] || fail "SIGTERM has not shut $1 down"
 }
 
 # produce VALUE [OPTION…]: the client runs outside of the containers, and connects to their published ports.
@@ -99,6 +99,14 @@ single_node_keeps_its_data_in_the_volume() {
     consumes "one two"
     consumes two --group readers
     get 9644/topics | grep -q 'name=records' || fail "the console does not show the topic"
+}
+
+command_ends_on_a_signal_as_process_1() {
+    start node -p 9092:9092
+    produce one
+    podman run --detach --name reader --network host quorate consume records --follow >/dev/null
+    eventually sh -c 'podman logs reader | grep -x one'
+    stop reader 143
 }
 
 # reports CONTAINER TEXT
@@ -206,7 +214,7 @@ archive=$(realpath "$2")
 shift 2
 [ $# != 0 ] || set -- archive_is_small_and_reproducible dockerfile_has_the_same_configuration \
     single_node_keeps_its_data_in_the_volume health_check_reports_the_node_of_its_own_container \
-    environment_of_kafka_keeps_its_data volume_at_the_default_of_kafka_keeps_the_data \
+    environment_of_kafka_keeps_its_data volume_at_the_default_of_kafka_keeps_the_data command_ends_on_a_signal_as_process_1 \
     mounted_file_secures_a_node compose_file_runs_on_raft compose_file_runs_on_etcd
 cd "$TMPDIR"
 trap print_logs EXIT

@@ -13,12 +13,14 @@ mod server;
 mod version;
 
 use clap::Parser as _;
+use quorate_client::terminal::signals;
 
 use self::args::{Cli, Command};
 use crate::process::exit::Failure;
 
 /// Parses the command line, and runs its command.
 pub(crate) fn run() -> Result<(), Failure> {
+    signals::emulate_default_actions().map_err(Failure::new)?;
     match Cli::parse().command {
         Command::Dev(args) => dev::run(&args),
         Command::Server(args) => server::run(&args),

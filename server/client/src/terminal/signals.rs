@@ -1,6 +1,11 @@
 //! Handles the signals TERM, INT and HUP.
 
-use std::{io, time::Duration};
+use std::{
+    io, process,
+    sync::atomic::{AtomicBool, Ordering},
+    thread,
+    time::Duration,
+};
 
 use quorate_consensus::runtime::{Clock, Moment};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -8,6 +13,12 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 /// Programs that forward a signal often send it to the process and to its process group. The second one within this time
 /// is ignored.
 const DUPLICATE_SIGNAL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Shells report a process that a signal has ended with this code plus the signal's number.
+const SIGNAL_EXIT_CODE_BASE: i32 = 128;
+
+/// Set by the first [`Signals`].
+static ARE_HANDLED: AtomicBool = AtomicBool::new(false);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProcessSignal {
@@ -32,13 +43,15 @@ impl Signals {
     /// # Errors
     /// If a handler cannot be installed.
     pub fn new() -> io::Result<Self> {
-        Ok(Self {
+        let signals = Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
             hangup: signal(SignalKind::hangup())?,
             clock: Clock::system(),
             last_shutdown: None,
-        })
+        };
+        ARE_HANDLED.store(true, Ordering::Relaxed);
+        Ok(signals)
     }
 
     /// The next signal. Cancel safe.
@@ -63,4 +76,28 @@ impl Signals {
     pub async fn wait_for_shutdown(&mut self) {
         while self.next().await != ProcessSignal::Shutdown {}
     }
+}
+
+/// Lets TERM and INT end process 1 of a container until it has [`Signals`]. Linux disables their default action there.
+///
+/// # Errors
+/// If a handler cannot be installed.
+pub fn emulate_default_actions() -> io::Result<()> {
+    if process::id() != 1 {
+        return Ok(());
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let entered = runtime.enter();
+    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    drop(entered);
+    let watch = async move {
+        let received = tokio::select! { biased;
+            _ = terminate.recv() => SignalKind::terminate(),
+            _ = interrupt.recv() => SignalKind::interrupt(),
+        };
+        if !ARE_HANDLED.load(Ordering::Relaxed) {
+            process::exit(SIGNAL_EXIT_CODE_BASE + received.as_raw_value());
+        }
+    };
+    thread::Builder::new().name("signals".to_owned()).spawn(move || runtime.block_on(watch)).map(drop)
 }
