@@ -20,8 +20,6 @@ x-environment: &environment
   KAFKA_DEFAULT_REPLICATION_FACTOR: "3"
   KAFKA_MIN_INSYNC_REPLICAS: "2"
   QUORATE_CONSOLE_ENABLE: "true"
-  # The console is a client in a container, where the addresses of HOST are not valid.
-  QUORATE_CONSOLE_LISTENER_NAME: INTERNAL
 
 services:
   # Production needs three members: the metadata cannot change while this one is down.

@@ -179,6 +179,7 @@ cluster_serves() {
     for port in 9644 9645 9646; do
         [ "$(get $port/readyz | jq -r .backend)" = "$2" ] || fail "the backend is not $2"
         get $port/topics | grep -q 'name=records' || fail "the console on port $port does not show the topic"
+        get "$port/record?topic=records&partition=0&offset=0" | grep -qw one || fail "the console on port $port cannot fetch"
     done
     stop "$1_node-1_1"
     produce two --bootstrap localhost:9102

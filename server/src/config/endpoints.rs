@@ -1,6 +1,6 @@
 //! Parses the addresses of listeners, voters and servers: `NAME://host:port`, `id@host:port`, `host:port`.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, net::IpAddr};
 
 use quorate_consensus::ids::NodeId;
 use quorate_core::metadata::command::SecurityProtocol;
@@ -60,6 +60,10 @@ pub(crate) fn parse_voters(text: &str) -> Result<BTreeMap<NodeId, Endpoint>, Str
         voters.insert(node, endpoint);
     }
     Ok(voters)
+}
+
+pub(crate) fn is_loopback(endpoint: &Endpoint) -> bool {
+    endpoint.host == "localhost" || endpoint.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 /// Parses `host:port,…`.

@@ -20,7 +20,11 @@ use quorate_core::{
 };
 
 use crate::{
-    config::{ListenerConfig, ServerConfig, endpoints::items},
+    config::{
+        ListenerConfig, ServerConfig, container,
+        endpoints::{is_loopback, items},
+        environment,
+    },
     network::{listener::Bound, tls::ListenerTls},
 };
 
@@ -101,6 +105,7 @@ fn select_listener(
         return Err(properties.invalid(enable, "the console needs an address in quorate.http.listener"));
     }
     let name = properties.get(name_key).filter(|name| !name.is_empty());
+    let name = name.or_else(|| container_listener(config));
     let is_candidate = |listener: &&ListenerConfig| match name {
         Some(name) => {
             listener.name.eq_ignore_ascii_case(name) && listener.purpose != ListenerPurpose::Controller
@@ -118,6 +123,14 @@ fn select_listener(
              that requires no client certificate",
         )
     })
+}
+
+/// A container advertises loopback for the clients on its host, and cannot reach other brokers at such addresses. On a
+/// secured node the listeners may differ in their users, so the operator has to choose.
+fn container_listener(config: &ServerConfig) -> Option<&str> {
+    let first = config.listeners.iter().find(|listener| listener.purpose == ListenerPurpose::Client)?;
+    let is_for_host = container::is_active(&environment()) && is_loopback(&first.advertised);
+    (is_for_host && !config.security.is_secured()).then_some(config.inter_broker_listener.as_str())
 }
 
 /// The node's own names, and the configured ones.

@@ -1,7 +1,5 @@
 //! Checks the security of a node as a whole: whether other nodes will admit it, and what it leaves unprotected.
 
-use std::net::IpAddr;
-
 use quorate_client::dial::Dialer;
 use quorate_core::{
     metadata::{
@@ -13,7 +11,7 @@ use quorate_core::{
 
 use super::security::{NodeSecurity, removed_first_users};
 use crate::{
-    config::{ListenerConfig, ServerConfig, endpoints::Endpoint, security::HTTP_LISTENER},
+    config::{ListenerConfig, ServerConfig, endpoints::is_loopback, security::HTTP_LISTENER},
     network::tls::TlsMode,
 };
 
@@ -186,6 +184,3 @@ impl Check<'_> {
 }
 
 /// Does not resolve names, because a configuration may be checked on another host.
-fn is_loopback(endpoint: &Endpoint) -> bool {
-    endpoint.host == "localhost" || endpoint.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
-}
