@@ -151,7 +151,7 @@ test("a long client id is cut with a notice", async ({ page, cluster }) => {
 
 test("any group id stays text in pages, URLs and commands", async ({ page, cluster }) => {
   await createGroup(cluster, "g-names");
-  for (const id of [HOSTILE, "--g/../$(false)&id=#\r\n x", "..", "g-long".repeat(1000)]) {
+  for (const id of [HOSTILE, "--g/../$(false)&id=#\r\n x\n\r", "..", "g-long".repeat(1000)]) {
     await commit(cluster, "g-names", id, 0);
     await page.goto(`/groups?${new URLSearchParams({ q: id.slice(0, 6) })}`);
     await page.getByRole("table").getByRole("link").first().click();

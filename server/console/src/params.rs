@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use crate::error::Error;
+use crate::{error::Error, ui};
 
 /// Lookups are linear, so this limits their cost. The largest form has a field for each config of a topic.
 const PAIRS_MAX: usize = 2000;
@@ -16,9 +16,12 @@ pub(crate) struct Params(Vec<(String, String)>);
 impl Params {
     /// Decodes `application/x-www-form-urlencoded`. Invalid UTF-8 becomes U+FFFD.
     pub(crate) fn parse(encoded: &[u8]) -> Result<Self, Error> {
-        let pairs: Vec<_> = form_urlencoded::parse(encoded).into_owned().take(PAIRS_MAX + 1).collect();
+        let mut pairs: Vec<_> = form_urlencoded::parse(encoded).into_owned().take(PAIRS_MAX + 1).collect();
         if pairs.len() > PAIRS_MAX {
             return Err(Error::invalid(format!("the request has more than {PAIRS_MAX} parameters")));
+        }
+        for pair in pairs.iter_mut().filter(|pair| pair.0 == ui::ENCODED_FIELD) {
+            *pair = form_urlencoded::parse(pair.1.as_bytes()).into_owned().next().unwrap_or_default();
         }
         Ok(Self(pairs))
     }
@@ -90,7 +93,7 @@ mod tests {
 
         #[test]
         fn any_name_passes_through_a_url(name in "(?s)(.|[&=+%#?/])*") {
-            let url = crate::ui::url("/", &[("id", &name)]);
+            let url = ui::url("/", &[("id", &name)]);
             let params = Params::parse(&url.as_bytes()[2..]).unwrap();
             prop_assert_eq!(params.pairs().collect::<Vec<_>>(), [("id", name.as_str())]);
         }

@@ -5,6 +5,9 @@ use maud::{Markup, Render, html};
 use super::blocks::{Tone, button, command, failure};
 use super::user_text::{message, plain, text};
 
+/// The name of a field whose value is another field, encoded as in a URL.
+pub const ENCODED_FIELD: &str = "encoded";
+
 /// The state of the form of an action.
 pub struct Form {
     /// Receives the POST.
@@ -41,7 +44,12 @@ pub fn filters(path: &str, submit: &str, fields: impl Render) -> Markup {
     html! { form.filters action=(path) { (fields) button.button.info { (submit) } } }
 }
 
+/// Browsers submit each line end as CRLF, and replace NUL. A value with these is encoded, and `Params` decodes it.
 pub fn hidden(name: &str, value: &str) -> Markup {
+    if value.contains(['\r', '\n', '\0']) {
+        let pair = form_urlencoded::Serializer::new(String::new()).append_pair(name, value).finish();
+        return hidden(ENCODED_FIELD, &pair);
+    }
     html! { input type="hidden" name=(name) value=(value); }
 }
 

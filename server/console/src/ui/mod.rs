@@ -22,7 +22,7 @@ pub use blocks::{
 };
 pub use chart::{Series, Unit, chart};
 pub use format::{byte_rate, duration, millis, number, rate, size, time};
-pub use forms::{Field, Form, filters, form, hidden};
+pub use forms::{ENCODED_FIELD, Field, Form, filters, form, hidden};
 pub use layout::{Chrome, Login, document, login};
 pub use lists::{Paging, search, url};
 pub use page::{Page, error_page};
