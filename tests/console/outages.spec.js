@@ -26,6 +26,16 @@ test("a page recovers after its node has hung", async ({ page, cluster }) => {
   await expect(page.locator("#connection")).toHaveText("Live");
 });
 
+test("a page warns while the cluster has no active controller", async ({ page, cluster }) => {
+  await page.goto("/topics");
+  await expect(page.locator("#connection")).toHaveText("Live");
+  await cluster.kill(2);
+  await cluster.kill(3);
+  await expect(page.getByRole("main")).toContainText("No active controller");
+  await cluster.start(2, 3);
+  await expect(page.getByRole("main")).not.toContainText("No active controller");
+});
+
 test("an error page becomes the requested page", async ({ page, cluster }) => {
   await page.goto("/topic?name=created-later");
   await expect(page.getByRole("main")).toContainText(/unknown topic/i);

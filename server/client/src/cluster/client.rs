@@ -140,6 +140,18 @@ impl ClusterClient {
         self.selected.as_ref().is_some_and(|selected| selected.problem.is_none())
     }
 
+    /// Probes the selected broker again, and selects another if it has lost the active controller. Returns true if the
+    /// resulting one reports that it has none, which needs Describe on the cluster.
+    pub async fn is_controller_missing(&mut self) -> bool {
+        if let Some(before) = self.selected.take().filter(|before| before.connection.is_usable(&self.runtime))
+        {
+            let probed = self.pool.probe(before.connection.client.endpoint()).await.ok();
+            // A selection may wait for brokers that hang, so an outage causes only one.
+            self.selected = probed.filter(|now| now.problem.is_none() || before.problem.is_some());
+        }
+        self.select_broker().await.is_ok_and(|selected| selected.responds && selected.problem.is_some())
+    }
+
     /// Connects to a broker of the last response to Metadata.
     ///
     /// # Errors

@@ -50,7 +50,7 @@ pub(super) struct SelectedBroker {
     /// The reason why this broker does not know the active controller. Set only if no other broker knows it either.
     pub(super) problem: Option<String>,
     /// False if it has accepted the connection and sent no response.
-    responds: bool,
+    pub(super) responds: bool,
 }
 
 impl SelectedBroker {
@@ -170,7 +170,7 @@ impl Pool {
         })
     }
 
-    async fn probe(&self, endpoint: &str) -> Result<SelectedBroker, OpenError> {
+    pub(super) async fn probe(&self, endpoint: &str) -> Result<SelectedBroker, OpenError> {
         let connection = self.open(endpoint).await?;
         let described = match self.may_try(&connection.client, Operation::Describe).await {
             Ok(true) => describe_quorum::missing_controller(&connection.client).await,

@@ -20,10 +20,11 @@ use super::{
     visit::{READ_TIMEOUT, Visit},
 };
 use crate::{
-    context::Memory,
+    context::{Context, Memory},
     error::Error,
     events::Events,
     route::{Stream, View},
+    ui::Page,
 };
 
 /// The prefix of the path of a [`Source::Live`].
@@ -113,7 +114,7 @@ async fn send_changes(mut visit: Visit, view: View, events: &Events) {
     let (session, clock, mut sent) = (visit.session.clone(), visit.clock.clone(), Vec::new());
     visit.memory = Some(Memory::default());
     loop {
-        let mut run = pin!(visit.run(READ_TIMEOUT, view));
+        let mut run = pin!(visit.run(READ_TIMEOUT, move |context| Box::pin(live_page(context, view))));
         let result = match clock.timeout(SLOW_RUN, &mut run).await {
             Ok(result) => result,
             Err(_) => {
@@ -135,4 +136,10 @@ async fn send_changes(mut visit: Visit, view: View, events: &Events) {
         }
         clock.sleep(INTERVAL).await;
     }
+}
+
+/// A broker without an active controller responds from its last metadata, without an error.
+async fn live_page(context: &mut Context, view: View) -> Result<Page, Error> {
+    let is_missing = context.cluster.is_controller_missing().await;
+    view(context).await.map(|page| if is_missing { page.without_controller() } else { page })
 }

@@ -2,7 +2,7 @@
 
 use maud::{Markup, Render, html};
 
-use super::blocks::failure;
+use super::blocks::{Tone, failure, notice};
 use super::section::Section;
 use super::user_text::{link, text};
 
@@ -60,6 +60,18 @@ impl Page {
     /// Appends a region, which a stream sends separately when it changes.
     pub fn live(mut self, id: &'static str, part: impl Render) -> Self {
         self.parts.push((Some(id), part.render()));
+        self
+    }
+
+    /// Puts a warning above the parts, unless the page has the details itself.
+    pub fn without_controller(mut self) -> Self {
+        if !matches!(self.section, Some(Section::Overview | Section::Consensus)) {
+            let (label, path) = Section::Consensus.link();
+            let warning = html! {
+                strong { "No active controller: " } "this page may be out of date · " (link(path, label))
+            };
+            self.parts.insert(0, (Some("no-controller"), notice(Tone::Danger, warning)));
+        }
         self
     }
 
