@@ -15,7 +15,7 @@ pub(super) fn check(request: &Request, hosts: &[String]) -> Result<(), Error> {
             keys::QUORATE_CONSOLE_HOSTS.name
         )
     } else if is_cross_origin(request) && !is_followed_link(request) {
-        "cross-site request refused; a proxy must pass on the Host header".to_owned()
+        "cross-site request refused; a proxy must pass on the Host header with its port".to_owned()
     } else {
         return Ok(());
     };
@@ -37,9 +37,19 @@ fn is_own_host(host: &str, hosts: &[String]) -> bool {
 fn is_cross_origin(request: &Request) -> bool {
     match (request.header("sec-fetch-site"), request.header("origin")) {
         (Some(site), _) => !matches!(site, "same-origin" | "none"),
-        (None, Some(origin)) => origin.split_once("://").map(|(_, host)| host) != request.header("host"),
+        (None, Some(origin)) => !request.header("host").is_some_and(|host| is_origin_of(origin, host)),
         (None, None) => false,
     }
+}
+
+/// An origin omits the default port of its scheme, which a proxy may add to `Host`.
+fn is_origin_of(origin: &str, host: &str) -> bool {
+    origin.split_once("://").is_some_and(|(scheme, authority)| {
+        matches!(
+            (scheme, host.strip_prefix(authority)),
+            (_, Some("")) | ("http", Some(":80")) | ("https", Some(":443"))
+        )
+    })
 }
 
 /// A link in an alert or a chat changes nothing, and its site cannot read the response.
@@ -67,6 +77,14 @@ mod tests {
         for host in ["", ":80", "[localhost]", "localhost:x", "localhost:1@other.example", "example"] {
             assert!(!accepts(host), "{host}");
         }
+    }
+
+    #[test]
+    fn an_origin_without_a_port_has_only_the_default_one() {
+        let hosts = ["a", "a:80", "a:443", "a:8080", "a.example"];
+        assert_eq!(hosts.map(|host| is_origin_of("http://a", host)), [true, true, false, false, false]);
+        assert_eq!(hosts.map(|host| is_origin_of("https://a", host)), [true, false, true, false, false]);
+        assert_eq!(hosts.map(|host| is_origin_of("http://a:8080", host)), [false, false, false, true, false]);
     }
 
     proptest! {
