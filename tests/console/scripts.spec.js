@@ -75,6 +75,16 @@ test("a hidden tab closes its stream, and catches up when it is shown", OPEN, as
   await expect(page.getByRole("link", { name: "while-hidden" })).toBeVisible();
 });
 
+test("a link loads while six windows are live", OPEN, async ({ page, context }) => {
+  const others = await Promise.all(Array.from({ length: 5 }, () => context.newPage()));
+  for (const one of [...others, page]) {
+    await one.goto("/topics");
+    await expect(one.locator("#connection")).toHaveText("Live");
+  }
+  await page.getByRole("link", { name: "Groups", exact: true }).click();
+  await expect(page.getByRole("heading", { level: 1 })).toHaveText("Groups");
+});
+
 test("events are parsed wherever the network splits them", OPEN, async ({ page }) => {
   await page.goto("/topic/create");
   const text = "event: a\ndata: ä€\ndata:\ndata:  event: x\n\n: comment\n\nevent:end\ndata:1\n\n";

@@ -5,28 +5,33 @@
 const SILENCE_TIMEOUT_MS = 12_000;
 const RETRY_MIN_MS = 500;
 const RETRY_MAX_MS = 4_000;
+/** No event reports a cancelled navigation, so a page that is still open reconnects after this time. */
+const NAVIGATION_PAUSE_MS = 4_000;
 
 /** @typedef {(event: string, data: string) => void} Listener */
 
 /**
  * Passes events to `listener`, and reconnects until the returned function is called.
- * A hidden tab has no stream, because all tabs share six connections to a host.
+ * A page that is hidden or being left has no stream, because all tabs share six connections to a host.
  * @param {() => string} url Called for each connection.
  * @param {Listener} listener
  * @returns {() => void}
  */
 export function subscribe(url, listener) {
   let visible = new AbortController();
-  const restart = () => {
+  const restart = (delayMs = 0) => {
     visible.abort();
     visible = new AbortController();
     showState("");
-    if (!document.hidden) follow(url, listener, visible.signal);
+    if (!document.hidden) follow(url, listener, visible.signal, delayMs);
   };
-  document.addEventListener("visibilitychange", restart);
+  const subscription = new AbortController();
+  const { signal } = subscription;
+  document.addEventListener("visibilitychange", () => restart(), { signal });
+  addEventListener("beforeunload", () => restart(NAVIGATION_PAUSE_MS), { signal });
   restart();
   return () => {
-    document.removeEventListener("visibilitychange", restart);
+    subscription.abort();
     visible.abort();
     showState("");
   };
@@ -36,8 +41,10 @@ export function subscribe(url, listener) {
  * @param {() => string} url
  * @param {Listener} listener
  * @param {AbortSignal} signal
+ * @param {number} delayMs
  */
-async function follow(url, listener, signal) {
+async function follow(url, listener, signal, delayMs) {
+  await new Promise((resolve) => setTimeout(resolve, delayMs));
   let retryMs = RETRY_MIN_MS;
   while (!signal.aborted) {
     for await (const { event, data } of connect(url(), signal)) {
