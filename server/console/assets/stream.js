@@ -78,10 +78,13 @@ async function* connect(url, signal) {
     const response = await fetch(url, {
       headers: { Accept: "text/event-stream" },
       cache: "no-store",
+      redirect: "manual",
       signal: AbortSignal.any([signal, silence.signal]),
     });
     if (!response.ok || !response.body) {
-      yield { event: response.status === 401 ? "reload" : "problem", data: await reason(response) };
+      // A proxy with a login of its own redirects to it.
+      const needsLogin = response.status === 401 || response.type === "opaqueredirect";
+      yield { event: needsLogin ? "reload" : "problem", data: await reason(response) };
       return;
     }
     const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
