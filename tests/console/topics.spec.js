@@ -29,6 +29,8 @@ test("a topic is created, altered and deleted as the shown commands do it", { ta
   await page.getByLabel("Value").fill("7200000");
   await runOnTwin();
   await press(page, "Save");
+  await expect(page.locator("form [role=alert]")).toContainText("nothing was changed");
+  await confirm(page, "by-form");
   await expect(retention).toContainText("7200000 (2 h)topic");
   await expectEqualTopics();
 
@@ -36,7 +38,7 @@ test("a topic is created, altered and deleted as the shown commands do it", { ta
   await page.waitForLoadState();
   await page.getByLabel("Inherit").check();
   await runOnTwin();
-  await press(page, "Save");
+  await confirm(page, "by-form");
   await expect(retention).toContainText("(7 d)default");
 
   await follow(page, "Add partitions");

@@ -11,15 +11,17 @@ use crate::{
     error::Error,
     pages::topic_heading::{Tab, action_page},
     params::Params,
-    ui::{self, Field, Form, Page},
+    ui::{self, Field, Form, Page, Tone},
 };
 
 pub(super) const ACTION: Action = Action {
     form: |context, form| Box::pin(page(context, form)),
     command,
-    confirmation: None,
+    confirmation: Some(|params| params.text("name").to_owned()),
     run: |context| Box::pin(run(context)),
 };
+
+const WARNING: &str = "Records that the new value does not retain are deleted. This cannot be undone.";
 
 async fn page(context: &mut Context, mut form: Form) -> Result<Page, Error> {
     let (name, key) = (context.params.required("name")?, context.params.required("key")?);
@@ -39,6 +41,7 @@ async fn page(context: &mut Context, mut form: Form) -> Result<Page, Error> {
             p { (ui::message(&current.documentation)) }
             (ui::facts(&[("Current", configs::value(current)), ("Source", configs::source(current))]))
         }
+        @if key.starts_with("retention.") || key == "cleanup.policy" { (ui::notice(Tone::Warning, WARNING)) }
         (Field::text("value", "Value", value))
         @if context.params.has("inherit") || current.is_none_or(|current| current.is_override()) { (inherit) }
     };
