@@ -37,6 +37,19 @@ test("records are merged by time, paged, sought and filtered", { tag: "@main" },
   await expect(values(page)).toHaveText(["v57", "v59"]);
 });
 
+test("a form that arrives twice writes one record, and a new form another", async ({ page, cluster }) => {
+  await cluster.createTopic("records-twice");
+  await page.route("**/records/produce?*", async (route) => {
+    await route.fetch({ maxRedirects: 0 });
+    await route.continue();
+  });
+  for (const offset of [0, 1]) {
+    await page.goto("/records/produce?topic=records-twice&value=same");
+    await press(page, "Produce");
+    await expect(page.getByRole("heading", { level: 1 })).toHaveText(`Partition 0, offset ${offset}`);
+  }
+});
+
 test("the form and its command write the same record", { tag: "@main" }, async ({ page, cluster }) => {
   await cluster.createTopic("records-form", { partitions: 2 });
   const value = `\n{"z":12345678901234567890123,\n"a":${JSON.stringify(HOSTILE)}}\n`;

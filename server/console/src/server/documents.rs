@@ -1,13 +1,15 @@
 //! The responses in HTML: views, forms and their results.
 
 use axum::{http::StatusCode, response::Response};
+use quorate_consensus::runtime::Rng;
 
 use super::{
     cookies::NOTICE,
     request::Request,
     response,
     streams::{LIVE, RETRY},
-    visit::{CHANGE_TIMEOUT, READ_TIMEOUT, Visit},
+    submissions::Submissions,
+    visit::{READ_TIMEOUT, Visit},
 };
 use crate::{
     action::{Action, Done},
@@ -30,6 +32,7 @@ pub(super) async fn view(mut visit: Visit, view: View) -> Response {
 /// Shows the form of an action, with the input and the error of a failed submission.
 pub(super) async fn form(mut visit: Visit, action: &Action, error: Option<Error>) -> Response {
     let form = Form {
+        id: Rng::system().next_u64(),
         url: visit.request.url().to_owned(),
         command: command_line(&visit, action),
         error: error.as_ref().map(|error| error.message.clone()),
@@ -41,8 +44,8 @@ pub(super) async fn form(mut visit: Visit, action: &Action, error: Option<Error>
     }
 }
 
-pub(super) async fn submit(mut visit: Visit, action: &Action) -> Response {
-    match run(&mut visit, action).await {
+pub(super) async fn submit(mut visit: Visit, action: &Action, submissions: &Submissions) -> Response {
+    match run(&mut visit, action, submissions).await {
         Ok(Some(done)) => NOTICE.set(&done.notice, &visit.request, response::redirect(&done.location)),
         other => form(visit, action, other.err()).await,
     }
@@ -71,7 +74,7 @@ pub(super) fn redirect_to_login(request: &Request) -> Response {
 }
 
 /// Returns `None` for a preview.
-async fn run(visit: &mut Visit, action: &Action) -> Result<Option<Done>, Error> {
+async fn run(visit: &mut Visit, action: &Action, submissions: &Submissions) -> Result<Option<Done>, Error> {
     let fields = visit.request.fields(FORM_BYTES_MAX, &visit.clock).await?;
     let is_preview = fields.has("preview");
     visit.params.merge(fields);
@@ -79,7 +82,7 @@ async fn run(visit: &mut Visit, action: &Action) -> Result<Option<Done>, Error> 
         return Ok(None);
     }
     action.check_confirmation(&visit.params)?;
-    visit.run(CHANGE_TIMEOUT, action.run).await.map(Some)
+    submissions.run_once(visit, action).await.map(Some)
 }
 
 fn command_line(visit: &Visit, action: &Action) -> String {

@@ -11,6 +11,7 @@ mod router;
 mod session;
 mod settings;
 mod streams;
+mod submissions;
 mod thread;
 mod visit;
 

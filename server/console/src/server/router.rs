@@ -19,6 +19,7 @@ use super::{
     response,
     settings::Settings,
     streams::{LIVE, RETRY, Source, Streams},
+    submissions::Submissions,
     visit::Visit,
 };
 use crate::{
@@ -39,6 +40,7 @@ pub(super) struct Router {
     clock: Clock,
     logins: Logins,
     streams: Streams,
+    submissions: Rc<Submissions>,
     permits: Arc<Semaphore>,
 }
 
@@ -50,6 +52,7 @@ impl Router {
             clock: runtime.clock.clone(),
             logins: Logins::new(settings.clone(), runtime),
             streams: Streams::new(settings.connections_max),
+            submissions: Rc::default(),
             permits: Arc::new(Semaphore::new(REQUESTS_MAX)),
             settings,
         }
@@ -96,10 +99,11 @@ impl Router {
             (Method::GET, "", Handler::Action(action)) => Ok(documents::form(visit, action, None).await),
             (Method::POST, COMMAND, Handler::Action(action)) => documents::command(visit, action).await,
             (Method::POST, "", Handler::Action(action)) => {
+                let submissions = self.submissions.clone();
                 // A task, so that a closed tab does not stop a change between two of its steps.
                 let submission = spawn_local(async move {
                     let _permit = permit;
-                    documents::submit(visit, action).await
+                    documents::submit(visit, action, &submissions).await
                 });
                 Ok(submission.await?)
             }

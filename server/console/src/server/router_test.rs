@@ -145,6 +145,19 @@ fn an_action_runs_only_for_a_complete_and_confirmed_form_and_outlasts_its_tab() 
 }
 
 #[test]
+fn a_repeated_form_runs_once_unless_its_id_or_input_differs() {
+    with_router(&[ROUTES], &[], async |router| {
+        let first = "form-id=1&name=a&confirm=a";
+        assert_eq!(join_all([first; 2].map(|body| router.post("/delete", body))).await, [303; 2]);
+        for (body, runs) in [(first, 1), ("form-id=2&name=a&confirm=a", 2), ("form-id=1&name=b&confirm=b", 3)]
+        {
+            assert_eq!(router.post("/delete", body).await, 303);
+            assert_eq!(RUNS.get(), runs, "{body}");
+        }
+    });
+}
+
+#[test]
 fn failed_logins_delay_only_their_address_also_if_it_disconnects() {
     with_router(&[], &[Mechanism::Plain], async |router| {
         let log_in = |peer| router.send("POST", "/login", "user=a&password=b".into(), peer);

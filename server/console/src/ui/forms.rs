@@ -10,6 +10,8 @@ pub const ENCODED_FIELD: &str = "encoded";
 
 /// The state of the form of an action.
 pub struct Form {
+    /// Differs each time that the form is rendered, and so identifies a repeated submission.
+    pub id: u64,
     /// Receives the POST.
     pub url: String,
     /// The equivalent command line.
@@ -18,6 +20,10 @@ pub struct Form {
     pub error: Option<String>,
     /// The name that the user must type into the field `confirm`, if the action is destructive.
     pub confirmation: Option<String>,
+}
+
+impl Form {
+    pub const ID_FIELD: &str = "form-id";
 }
 
 /// `submit` is the label of the button, and `cancel` the URL of the preceding page.
@@ -31,6 +37,7 @@ pub fn form(form: &Form, submit: &str, cancel: &str, fields: impl Render) -> Mar
                 span.label { "Equivalent command" }
                 div #command { (command(&form.command)) }
             }
+            input type="hidden" name=(Form::ID_FIELD) value=(form.id);
             footer.toolbar {
                 button.button.(if form.confirmation.is_some() { "danger" } else { "info" }) { (submit) }
                 (button(cancel, "Cancel", Tone::Neutral))

@@ -1,0 +1,63 @@
+//! Runs a submitted form once. A browser repeats it after a double click or a reload, and by itself when a connection breaks.
+
+use std::{
+    cell::RefCell,
+    collections::VecDeque,
+    hash::{BuildHasher as _, RandomState},
+    rc::Rc,
+};
+
+use tokio::sync::OnceCell;
+
+use super::visit::{CHANGE_TIMEOUT, Visit};
+use crate::{
+    action::{Action, Done},
+    error::Error,
+    ui::Form,
+};
+
+/// A repetition follows within seconds, in which people submit far fewer forms.
+const RESULTS_MAX: usize = 256;
+
+/// Empty while the action runs.
+type SharedResult = Rc<OnceCell<Result<Done, Error>>>;
+
+#[derive(Default)]
+pub(super) struct Submissions {
+    hasher: RandomState,
+    /// By the hash of the submission, the newest first.
+    results: RefCell<VecDeque<(u64, SharedResult)>>,
+}
+
+impl Submissions {
+    /// Runs the action, or returns the result of the same form with the same input. That includes a failure, whose outcome may
+    /// be unknown. The form that shows the failure has a new id.
+    pub(super) async fn run_once(&self, visit: &mut Visit, action: &Action) -> Result<Done, Error> {
+        let shared = if visit.params.has(Form::ID_FIELD) { self.result_of(visit) } else { Rc::default() };
+        let mut own = None;
+        let run = async { short_copy(own.insert(visit.run(CHANGE_TIMEOUT, action.run).await)) };
+        let first = shared.get_or_init(|| run).await;
+        own.unwrap_or_else(|| short_copy(first))
+    }
+
+    fn result_of(&self, visit: &Visit) -> SharedResult {
+        let input: Vec<_> = visit.params.pairs().collect();
+        let hash = self.hasher.hash_one((&visit.session.user, visit.request.path(), input));
+        let mut results = self.results.borrow_mut();
+        if let Some((_, result)) = results.iter().find(|(other, _)| *other == hash) {
+            return result.clone();
+        }
+        let result = SharedResult::default();
+        results.push_front((hash, result.clone()));
+        results.truncate(RESULTS_MAX);
+        result
+    }
+}
+
+/// An error may quote megabytes of input.
+fn short_copy(result: &Result<Done, Error>) -> Result<Done, Error> {
+    match result {
+        Ok(done) => Ok(Done { location: done.location.clone(), notice: done.notice.clone() }),
+        Err(error) => Err(Error::new(error.status, error.line())),
+    }
+}
