@@ -103,10 +103,16 @@ pub(crate) async fn request_offsets(
 }
 
 /// Parses a time of ISO 8601, in UTC unless it has an offset, and returns it in ms since the Unix epoch.
+///
+/// Also accepts a time as the console shows it, and one without seconds or without the time of day.
 pub fn parse_datetime(text: &str) -> Result<i64, String> {
-    let time = DateTime::parse_from_rfc3339(text).map(|time| time.timestamp_millis());
-    let time = time.or_else(|_| text.parse::<NaiveDateTime>().map(|time| time.and_utc().timestamp_millis()));
-    time.map_err(|_| {
+    let text = text.trim().trim_end_matches(" UTC").replacen(' ', "T", 1);
+    let parse = |omitted: &str| {
+        let text = format!("{text}{omitted}");
+        let time = DateTime::parse_from_rfc3339(&text).map(|time| time.naive_utc());
+        time.or_else(|_| text.parse::<NaiveDateTime>()).ok().map(|time| time.and_utc().timestamp_millis())
+    };
+    ["", ":00", "T00:00:00"].into_iter().find_map(parse).ok_or_else(|| {
         "use the format 2026-01-31T12:00:00, with an optional offset such as Z or +02:00".to_owned()
     })
 }

@@ -157,6 +157,12 @@ mod tests {
             ("earliest", "7", Target::Earliest, "--to-earliest"),
             ("latest", "", Target::Latest, "--to-latest"),
             ("time", "1970-01-01T00:00:01", Target::Time(1000), "--to-datetime 1970-01-01T00:00:01"),
+            (
+                "time",
+                "1970-01-01 00:00:01 UTC",
+                Target::Time(1000),
+                "--to-datetime '1970-01-01 00:00:01 UTC'",
+            ),
             ("offset", " 7 ", Target::Offset(7), "--to-offset 7"),
             ("shift", "-2", Target::Shift(-2), "--shift-by=-2"),
         ] {

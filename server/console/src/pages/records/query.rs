@@ -72,11 +72,7 @@ fn start(from: &str, at: &str) -> Result<Start, String> {
         ("offset", Ok(offset @ 0..)) => Ok(Start::Offset(offset)),
         ("offset", _) => Err("invalid offset: use a number from 0".to_owned()),
         ("time", unix_ms) => {
-            // Accepts a time as the list shows it, and one without seconds or without the time of day.
-            let at = at.trim_end_matches(" UTC").replacen(' ', "T", 1);
-            let parse = |rest| parse_datetime(&format!("{at}{rest}"));
-            let time =
-                unix_ms.or_else(|_| parse("")).or_else(|_| parse(":00")).or_else(|_| parse("T00:00:00"));
+            let time = unix_ms.or_else(|_| parse_datetime(at));
             // Negative timestamps have other meanings in ListOffsets.
             time.map(|time| Start::Time(time.max(0))).map_err(|remedy| format!("invalid time: {remedy}"))
         }
