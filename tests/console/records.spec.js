@@ -124,6 +124,10 @@ test("tombstones and the records of aborted and open transactions are marked", a
   await expect(values(page)).toHaveText(marked.toReversed());
   await page.goto("/record?topic=records-marks&partition=0&offset=1");
   await expect(page.locator(".record")).toContainText("the marker that ends a transaction");
+  await expect(page.locator(".record .command")).toHaveCount(0);
+  await page.goto("/record?topic=records-marks&partition=0&offset=5");
+  await expect(page.locator(".record .badge")).toHaveText("aborted");
+  expect(await cluster.shell(await shownCommand(page))).toBe("4\n");
 });
 
 test("large records are cut, and a search continues after its budget", async ({ page, cluster }) => {

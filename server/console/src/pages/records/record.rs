@@ -11,6 +11,7 @@ use super::{
     content::{Excerpt, Format},
     decode::{self, Decoder},
     query, row,
+    scan::FETCH_BYTES_MAX,
 };
 use crate::{
     context::Context,
@@ -25,6 +26,12 @@ const KEY_BYTES_MAX: usize = 4 << 10;
 const FORMATS: [(Format, &str, &str); 3] =
     [(Format::Json, "json", "JSON"), (Format::Text, "text", "Text"), (Format::Hex, "hex", "Hex")];
 
+enum Lookup {
+    Found(Markup),
+    /// With the reason.
+    Missing(&'static str),
+}
+
 pub(super) async fn page(context: &mut Context) -> Result<Page, Error> {
     let (params, quorate) = (&context.params, context.command());
     let topic = params.required("topic")?;
@@ -36,10 +43,11 @@ pub(super) async fn page(context: &mut Context) -> Result<Page, Error> {
     let mut reader = TopicReader::open(&mut context.cluster, topic).await?;
     let url = row::url(topic, partition, offset);
     let _permit = decode::permit().await;
-    let body = match reader.read(&mut context.cluster, partition, offset, 1).await {
+    // As much as a list reads: above the last stable offset, only a later marker has the outcome of a transaction.
+    let lookup = match reader.read(&mut context.cluster, partition, offset, FETCH_BYTES_MAX).await {
         Ok(fetched) => match fetched.iter().flat_map(|fetched| fetched.to_vec()).next() {
             Some((batch, outcome)) => find(&batch, outcome, offset, &url, params.text("format")).await,
-            None => Ok(missing("It has been deleted, or has not been written yet.")),
+            None => Ok(Lookup::Missing("It has been deleted, or has not been written yet.")),
         },
         Err(error) => Err(error),
     };
@@ -49,44 +57,45 @@ pub(super) async fn page(context: &mut Context) -> Result<Page, Error> {
         .option("--partition", partition)
         .option("--offset", offset)
         .option("--max", 1);
+    let command = ui::command(&command.to_string());
+    let body = match lookup {
+        Ok(Lookup::Found(record)) => html! { (record) (command) },
+        // The command would print the next record.
+        Ok(Lookup::Missing(reason)) => ui::empty("No record at this offset", reason),
+        Err(error) => html! { (ui::unavailable(&error)) (command) },
+    };
     let onward = query::url("/records", params, &[("from", "offset"), ("at", &offset.to_string())]);
     Ok(Page::new(Section::Topics, &format!("Partition {partition}, offset {offset}"))
         .crumb(topic, &ui::url("/records", &[("topic", topic)]))
         .actions(ui::button(&onward, "List from here", Tone::Neutral))
         .asset("records.css")
-        .fixed(html! {
-            div.record.stack { (body.unwrap_or_else(|error| ui::unavailable(&error))) (ui::command(&command.to_string())) }
-        }))
+        .fixed(html! { div.record.stack { (body) } }))
 }
 
-/// Renders the record with `offset`, or the reason why `batch` lacks it.
+/// Renders the record with `offset`, or returns the reason why `batch` lacks it.
 async fn find(
     batch: &Batch<'_>,
     outcome: Outcome,
     offset: i64,
     url: &str,
     format: &str,
-) -> Result<Markup, String> {
+) -> Result<Lookup, String> {
     let mut decoder = Decoder::default();
     let payload = decoder.payload(batch).await?;
     let mut found: Option<StoredRecord<'_>> = None;
     decoder.visit(batch, &payload, &mut |stored| found.insert(stored).offset < offset).await?;
     Ok(match found.filter(|stored| stored.offset == offset) {
-        None => missing("Compaction has removed it."),
+        None => Lookup::Missing("Compaction has removed it."),
         Some(_) if batch.header().attributes.is_control() => {
-            missing("It is the marker that ends a transaction.")
+            Lookup::Missing("It is the marker that ends a transaction.")
         }
-        Some(stored) => html! {
+        Some(stored) => Lookup::Found(html! {
             div.record-parts {
                 (value(&stored.record, url, format))
                 div.stack { (facts(&stored, batch.header(), outcome, url)) (headers(stored.record.headers)) }
             }
-        },
+        }),
     })
-}
-
-fn missing(reason: &str) -> Markup {
-    ui::empty("No record at this offset", reason)
 }
 
 fn value(record: &Record<'_>, url: &str, requested: &str) -> Markup {

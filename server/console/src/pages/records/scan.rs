@@ -11,7 +11,7 @@ use quorate_protocol::batch::Batch;
 /// Most partitions contribute few records to a page, so a scan begins with small requests.
 const FETCH_BYTES_MIN: i32 = 4 << 10;
 /// At most 4,000 batches, whose headers are parsed without a yield.
-const FETCH_BYTES_MAX: i32 = 256 << 10;
+pub(super) const FETCH_BYTES_MAX: i32 = 256 << 10;
 const GROWTH: i32 = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
