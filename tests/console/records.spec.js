@@ -28,6 +28,8 @@ test("records are merged by time, paged, sought and filtered", { tag: "@main" },
   await expect(values(page)).toHaveText(numbered(59, 10));
   await follow(page, "Older records");
   await expect(values(page)).toHaveText(numbered(9, 0));
+  await page.keyboard.press("/");
+  await expect(field(page, "Contains")).toBeFocused();
   await field(page, "From").selectOption("time");
   await field(page, "Offset or time (UTC)").fill(new Date(start + 4500).toISOString());
   await field(page, "Contains").fill("v4");

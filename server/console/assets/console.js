@@ -17,7 +17,7 @@ document.addEventListener("click", ({ target }) => {
 document.addEventListener("keydown", (event) => {
   if (event.key !== "/" || event.ctrlKey || event.metaKey) return;
   if (document.activeElement?.matches("input, textarea, select")) return;
-  const search = document.querySelector("input[type=search], .filters input[type=text]");
+  const search = document.querySelector("input[name=q], input[name=text]");
   if (!(search instanceof HTMLInputElement)) return;
   event.preventDefault();
   search.focus();
