@@ -11,7 +11,7 @@ use crate::{
     context::Context,
     error::Error,
     params::Params,
-    ui::{self, Field, Form, Page, Section},
+    ui::{self, Field, Form, Page, Section, Tone},
 };
 
 pub(super) const ADD: Action = Action {
@@ -51,7 +51,7 @@ async fn removal_page(context: &Context, form: Form) -> Result<Page, Error> {
     let acl = fields::stored(&context.params).map_err(Error::invalid)?;
     let effect = html! {
         p { strong { (ui::message(&acl.to_string())) } }
-        p { "The removal also applies to clients that are connected." }
+        (ui::notice(Tone::Warning, "The removal also applies to clients that are connected."))
     };
     Ok(Page::new(Section::Acls, "Remove ACL").fixed(ui::form(&form, "Remove ACL", "/acls", effect)))
 }

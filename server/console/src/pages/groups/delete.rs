@@ -8,7 +8,7 @@ use crate::{
     action::{Action, Done},
     context::Context,
     error::Error,
-    ui::{self, Form, Page, Section},
+    ui::{self, Form, Page, Section, Tone},
 };
 
 pub(super) const ACTION: Action = Action {
@@ -21,12 +21,10 @@ pub(super) const ACTION: Action = Action {
 async fn page(context: &Context, form: Form) -> Result<Page, Error> {
     let id = context.params.string("id")?;
     let effect = html! {
-        p {
-            "This deletes all committed offsets of the group, which must have no members. "
-            "Its next consumers start at their " code { "auto.offset.reset" } "."
-        }
+        "This deletes all committed offsets of the group, which must have no members. "
+        "Its next consumers start at their " code { "auto.offset.reset" } "."
     };
-    let form = ui::form(&form, "Delete group", &group_url(id), effect);
+    let form = ui::form(&form, "Delete group", &group_url(id), ui::notice(Tone::Warning, effect));
     Ok(Page::new(Section::Groups, "Delete group").crumb(id, &group_url(id)).fixed(form))
 }
 

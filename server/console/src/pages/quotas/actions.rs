@@ -10,7 +10,7 @@ use crate::{
     context::Context,
     error::Error,
     params::Params,
-    ui::{self, Field, Form, Page, Section},
+    ui::{self, Field, Form, Page, Section, Tone},
 };
 
 pub(super) const SET: Action = Action {
@@ -34,7 +34,8 @@ pub(super) const CHANGE: Action = Action {
 
 pub(super) const REMOVE: Action = Action {
     form: |context, form| {
-        let effect = html! { p { "The clients then have the next less specific quota, or none." } };
+        let effect =
+            ui::notice(Tone::Warning, "The clients then have the next less specific quota, or none.");
         Box::pin(existing_page(context, form, "Remove quota", effect))
     },
     command: |params, quorate| {

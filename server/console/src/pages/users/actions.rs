@@ -59,7 +59,7 @@ async fn change_page(context: &Context, form: Form, title: &str, fields: Markup)
         @if context.user.as_ref() == Some(&name) {
             (ui::notice(Tone::Warning, "You are logged in as this user, and will be logged out."))
         }
-        p { "The brokers close the connections of " strong { (ui::text(&name)) } "." }
+        (ui::notice(Tone::Warning, html! { "The brokers close the connections of " strong { (ui::text(&name)) } "." }))
         (fields)
     };
     Ok(Page::new(Section::Users, title).fixed(ui::form(&form, title, "/users", fields)))
