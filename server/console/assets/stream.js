@@ -1,7 +1,7 @@
 // The stream of server-sent events of a page, and the banner that reports its failure.
 // It uses fetch, because EventSource neither exposes an HTTP error nor reconnects after one.
 
-/** The node sends an event at least every 8 s. */
+/** The node sends an event every 2 s. */
 const SILENCE_TIMEOUT_MS = 12_000;
 const RETRY_MIN_MS = 500;
 const RETRY_MAX_MS = 4_000;

@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use crate::{error::Error, ui};
 
-/// Lookups are linear, so this limits their cost. The largest form has a field for each config of a topic.
+/// Lookups are linear, so this limits their cost.
 const PAIRS_MAX: usize = 2000;
 /// A broker closes the connection of a request with a longer string.
 const STRING_BYTES_MAX: usize = i16::MAX as usize;
