@@ -97,7 +97,21 @@ fn header_lines(params: &Params) -> impl Iterator<Item = &str> {
 
 #[cfg(test)]
 mod tests {
+    use proptest::{collection::vec, prelude::*, test_runner::RngSeed};
+
     use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(64) })]
+
+        #[test]
+        fn headers_are_read_as_they_were_typed(typed in vec(("[ab é]{0,3}", "[ab= é]{0,5}"), 0..5), end in "(\r?\n){1,2}") {
+            let lines = Vec::from_iter(typed.iter().map(|(name, value)| format!("{name}={value}")));
+            let params = Params::of(&[("headers", &lines.join(&end))]);
+            let expected = Vec::from_iter(typed.into_iter().map(|(name, value)| (name.into_bytes(), Some(value.into_bytes()))));
+            prop_assert_eq!(record(&params, 0).unwrap().headers, expected);
+        }
+    }
 
     #[test]
     fn the_record_and_the_command_have_the_typed_value() {

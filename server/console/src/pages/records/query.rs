@@ -113,6 +113,13 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
         #[test]
+        fn any_shown_time_is_read_back(unix_ms in 0..1_i64 << 47) {
+            let html = ui::time(unix_ms).0;
+            let shown = html.split(['<', '>']).nth(2).unwrap();
+            prop_assert_eq!(start("time", shown), Ok(Start::Time(unix_ms)));
+        }
+
+        #[test]
         fn an_accepted_query_is_within_the_limits(
             text in "topic=t&from=(offset|time)&at=-?[0-9]{1,20}&partition=(-?([0-9]{1,4}|2147483647)){0,2}&budget=[0-9]{0,20}",
         ) {
