@@ -9,6 +9,8 @@ const { expect } = require("@playwright/test");
  * @param {string} name The label of the button.
  */
 async function press(page, name) {
+  // The event must not be that of the page with the form.
+  await page.waitForLoadState();
   await Promise.all([page.waitForEvent("load"), page.getByRole("button", { name, exact: true }).click()]);
 }
 
