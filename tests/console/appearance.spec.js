@@ -3,7 +3,7 @@ const { test, expect, HOSTILE } = require("./harness");
 
 const SECTIONS = "/ /consensus /topics /reassignments /groups /transactions /users /acls /quotas".split(" ");
 
-test("a topic is found and opened by keyboard", { tag: ["@main", "@open"] }, async ({ page, cluster }) => {
+test("a topic is found and opened by keyboard", { tag: "@main" }, async ({ page, cluster }) => {
   await cluster.createTopic("by-keyboard");
   await page.goto("/topics");
   await page.keyboard.press("Tab");
@@ -29,7 +29,7 @@ test("a topic is found and opened by keyboard", { tag: ["@main", "@open"] }, asy
 test.describe("on a phone", () => {
   test.use({ viewport: { width: 360, height: 740 }, hasTouch: true });
 
-  test("the menu leads to the sections", { tag: ["@main", "@open"] }, async ({ page }) => {
+  test("the menu leads to the sections", { tag: "@main" }, async ({ page }) => {
     await page.goto("/");
     expect(await page.evaluate(() => document.documentElement.scrollWidth)).toBe(360);
     await page.getByRole("button", { name: "Menu" }).tap();

@@ -1,11 +1,5 @@
 const { test, expect } = require("./harness");
-const { tableRows } = require("./harness/pages");
-
-/**
- * @param {import("@playwright/test").Page} page
- * @param {string} label
- */
-const tile = (page, label) => page.locator(".stat", { hasText: label }).locator(".value");
+const { tableRows, tile } = require("./harness/pages");
 
 test("an open page shows the successor of a killed controller", { tag: "@main" }, async ({ page, cluster }) => {
   const killed = await cluster.controller();
@@ -14,9 +8,11 @@ test("an open page shows the successor of a killed controller", { tag: "@main" }
   await page.goto(`${cluster.url(node)}/consensus?broker=${node}`);
   const member = tableRows(page, "Members").nth(killed - 1);
   await expect(tile(page, "Controller")).toHaveText(/node \d/);
+  const epoch = await tile(page, "Epoch").innerText();
   await cluster.kill(killed);
   const successor = `[^${killed}]`;
   await expect(tile(page, "Controller")).toHaveText(new RegExp(`node ${successor}`));
+  await expect(tile(page, "Epoch")).not.toHaveText(epoch);
   const latest = page.getByRole("region", { name: "Elections" }).getByRole("listitem").first();
   await expect(latest).toContainText(new RegExp(`Node ${successor} leads epoch \\d+, .* gap`));
   await expect(member.locator(".badge.danger")).toHaveText("voter");
@@ -37,6 +33,19 @@ test("without a majority the pages show the reason, and recover", async ({ page,
 
 test.describe(() => {
   test.use({ ownCluster: "" });
+
+  test("a stopped voter lags, and a removed one is an observer", async ({ page, cluster }) => {
+    await page.goto("/consensus");
+    const member = tableRows(page, "Members").nth(2);
+    const lag = member.locator("[data-label^=Lag]");
+    await cluster.stop(3);
+    await cluster.createTopic("missed", { replicas: 2 });
+    await expect(lag).toHaveText(/^[1-9]/);
+    await cluster.start(3);
+    await cluster.quorate(["consensus", "remove-voter", "3"]);
+    await expect(member).toContainText("observer");
+    await expect(lag).toHaveText("0");
+  });
 
   test("a switch shows its steps while it runs, and the commands that continue it", async ({ page, cluster }) => {
     await page.goto("/consensus");

@@ -1,15 +1,7 @@
 const { test, expect, HOSTILE } = require("./harness");
-const { confirm, press, reloadUntil, rows, shownCommand } = require("./harness/pages");
+const { confirm, press, reloadUntil, rows, shownCommand, tile } = require("./harness/pages");
 
 /** @typedef {import("./harness/cluster").Cluster} Cluster */
-
-/**
- * @param {import("@playwright/test").Page} page
- * @param {string} label
- */
-function tile(page, label) {
-  return page.locator(".stat", { has: page.getByText(label, { exact: true }) }).locator(".value");
-}
 
 /**
  * Creates a topic with two partitions, and a group that has read two of the five records in the first.

@@ -24,6 +24,7 @@ test("a page recovers after its node has hung", async ({ page, cluster }) => {
   await expect(page.locator("#banner")).toContainText("does not respond");
   await cluster.resume(1);
   await expect(page.locator("#connection")).toHaveText("Live");
+  await expect(page.locator("#banner")).toBeHidden();
 });
 
 test("a page warns while the cluster has no active controller", async ({ page, cluster }) => {

@@ -17,7 +17,7 @@ test("the overview shows healthy brokers and charts their traffic", { tag: "@mai
   await expect(page.getByRole("region", { name: "Produce latency" })).toContainText(/p99 \d/);
 });
 
-test("a warning of /readyz appears with its runbook", { tag: "@open" }, async ({ page, cluster }) => {
+test("a warning of /readyz appears with its runbook", async ({ page, cluster }) => {
   await cluster.createTopic("overview-offline", { partitions: 3, replicas: 1 });
   await page.goto("/");
   await cluster.kill(3);

@@ -72,6 +72,8 @@ test("the form and its command write the same record", { tag: "@main" }, async (
   await page.locator("#rows summary").last().press("Enter");
   const headers = page.getByRole("table", { name: "Headers" }).locator("td");
   await expect(headers).toHaveText(["via", /<script>.*\\u\{202e\}end/, "via", "second"]);
+  await follow(page, "Text");
+  await expect(page.locator("#rows .record-parts pre")).toContainText(`{"z":123`);
   await follow(page, "Hex");
   await expect(page.locator("#rows .dump")).toContainText("0000 0a 7b 22 7a");
 });
@@ -150,6 +152,7 @@ test("large records are cut, and a search continues after its budget", async ({ 
 
   await page.goto("/records?topic=records-large&text=needle&budget=1");
   await expect(page.locator("#notices")).toContainText("budget of 1 MiB");
+  await expect(page.getByRole("progressbar")).toHaveAttribute("value", "66");
   await follow(page, "Continue the search");
   await expect(page.locator("#rows .offset")).toHaveText(["0"]);
 });

@@ -74,4 +74,13 @@ function tableRows(page, name) {
   return page.getByRole("table", { name, exact: true }).locator("tbody tr");
 }
 
-module.exports = { confirm, follow, press, reloadUntil, rows, shownCommand, tableRows };
+/**
+ * The value of a tile.
+ * @param {Page} page
+ * @param {string} label
+ */
+function tile(page, label) {
+  return page.locator(".stat", { has: page.getByText(label, { exact: true }) }).locator(".value");
+}
+
+module.exports = { confirm, follow, press, reloadUntil, rows, shownCommand, tableRows, tile };
