@@ -15,7 +15,7 @@ use crate::{
 const CONFIRMATION_CHARS_MAX: usize = 249;
 
 pub(crate) struct Action {
-    /// Renders the form. A submission with the field `preview` only calls this again.
+    /// Renders the form, also after a failed submission.
     pub(crate) form: fn(&mut Context, Form) -> LocalBoxFuture<'_, Result<Page, Error>>,
     /// Returns the equivalent command line, also for incomplete input.
     pub(crate) command: fn(&Params, Command) -> String,

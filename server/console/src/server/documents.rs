@@ -46,8 +46,8 @@ pub(super) async fn form(mut visit: Visit, action: &Action, error: Option<Error>
 
 pub(super) async fn submit(mut visit: Visit, action: &Action, submissions: &Submissions) -> Response {
     match run(&mut visit, action, submissions).await {
-        Ok(Some(done)) => NOTICE.set(&done.notice, &visit.request, response::redirect(&done.location)),
-        other => form(visit, action, other.err()).await,
+        Ok(done) => NOTICE.set(&done.notice, &visit.request, response::redirect(&done.location)),
+        Err(error) => form(visit, action, Some(error)).await,
     }
 }
 
@@ -73,16 +73,11 @@ pub(super) fn redirect_to_login(request: &Request) -> Response {
     response::redirect(&ui::url("/login", &[("next", request.url())]))
 }
 
-/// Returns `None` for a preview.
-async fn run(visit: &mut Visit, action: &Action, submissions: &Submissions) -> Result<Option<Done>, Error> {
+async fn run(visit: &mut Visit, action: &Action, submissions: &Submissions) -> Result<Done, Error> {
     let fields = visit.request.fields(FORM_BYTES_MAX, &visit.clock).await?;
-    let is_preview = fields.has("preview");
     visit.params.merge(fields);
-    if is_preview {
-        return Ok(None);
-    }
     action.check_confirmation(&visit.params)?;
-    submissions.run_once(visit, action).await.map(Some)
+    submissions.run_once(visit, action).await
 }
 
 fn command_line(visit: &Visit, action: &Action) -> String {

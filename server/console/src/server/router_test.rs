@@ -131,7 +131,7 @@ fn streams_and_requests_are_limited_separately() {
 fn an_action_runs_only_for_a_complete_and_confirmed_form_and_outlasts_its_tab() {
     with_router(&[ROUTES], &[], async |router| {
         let large = "confirm=a&b=".to_owned() + &"x".repeat(documents::FORM_BYTES_MAX);
-        for (body, status) in [("", 400), ("confirm=b", 400), ("confirm=a&preview=", 200), (&large, 413)] {
+        for (body, status) in [("", 400), ("confirm=b", 400), (&large, 413)] {
             assert_eq!(router.post("/delete?name=a", body).await, status);
         }
         let stalled = Body::from_stream(stream::pending::<Result<String, Infallible>>());
