@@ -78,7 +78,7 @@ test("the form and its command write the same record", { tag: "@main" }, async (
   await expect(page.locator("#rows .dump")).toContainText("0000 0a 7b 22 7a");
 });
 
-test("a follower resumes without duplicates, and counts what it skips", { tag: "@main" }, async ({ page, cluster }) => {
+test("a live tail resumes without duplicates, and counts what it skips", { tag: "@main" }, async ({ page, cluster }) => {
   await cluster.createTopic("records-live");
   await cluster.produce("records-live", ["before"]);
   await page.goto("/records?topic=records-live&from=live");
@@ -95,7 +95,7 @@ test("a follower resumes without duplicates, and counts what it skips", { tag: "
   await expect(values(page)).toHaveText([...numbered(80, skipped + 1), "live", "before"]);
 });
 
-test("a follower survives its node and its topic", { tag: "@open" }, async ({ page, cluster }) => {
+test("a live tail survives its node and its topic", { tag: "@open" }, async ({ page, cluster }) => {
   await cluster.createTopic("records-restart");
   await cluster.produce("records-restart", ["first"]);
   await page.goto("/records?topic=records-restart&from=live");

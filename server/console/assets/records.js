@@ -1,8 +1,8 @@
-// The list of records. The events of a search replace its rows, and those of a follower add some at the top.
+// The list of records. The events of a search replace its rows, and those of a live tail add some at the top.
 import { patch } from "./patch.js";
 import { subscribe } from "./stream.js";
 
-/** A follower drops older rows. */
+/** A live tail drops older rows. */
 const ROWS_MAX = 500;
 
 const list = element("records");

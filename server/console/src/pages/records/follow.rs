@@ -1,6 +1,6 @@
-//! The stream of a follower: a sample of the newest records, once a second or less often.
+//! The stream of a live tail: a sample of the newest records, once a second or less often.
 //!
-//! The followers of a node share one rate of work, so their cost does not grow with the traffic. Each
+//! The live tails of a node share one rate of work, so their cost does not grow with the traffic. Each
 //! event has the URL that continues after its records.
 
 use std::{rc::Rc, time::Duration};
@@ -23,7 +23,7 @@ use crate::{
     ui::{self, Tone},
 };
 
-/// The work of all followers in a second, in bytes read. Other work counts as the bytes that take as long.
+/// The work of all live tails in a second, in bytes read. Other work counts as the bytes that take as long.
 const WORK_PER_SECOND: usize = 16 << 20;
 const WORK_PER_FETCH: usize = 128 << 10;
 const WORK_PER_ROW: usize = 64 << 10;
@@ -38,8 +38,8 @@ const BURST_SECONDS: usize = 2;
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 thread_local! {
-    /// Each follower holds a reference.
-    static FOLLOWERS: Rc<()> = Rc::new(());
+    /// Each live tail holds a reference.
+    static TAILS: Rc<()> = Rc::new(());
 }
 
 struct Sample {
@@ -50,8 +50,8 @@ struct Sample {
 }
 
 pub(super) async fn stream(context: &mut Context, events: &Events) -> Result<(), Error> {
-    let followers = FOLLOWERS.with(Rc::clone);
-    let share = || WORK_PER_SECOND / (Rc::strong_count(&followers) - 1);
+    let tails = TAILS.with(Rc::clone);
+    let share = || WORK_PER_SECOND / (Rc::strong_count(&tails) - 1);
     let mut query = Query::parse(&context.params)?;
     let mut skipped: i64 = context.params.number("skipped")?.unwrap_or(0);
     for round in 0.. {

@@ -1,6 +1,6 @@
 //! The records of a topic: a list that searches or follows, the page of one record, and the form that writes one.
 //!
-//! Every list is a [`search::Search`] over ranges of offsets. A follower repeats it over the records that have arrived since
+//! Every list is a [`search::Search`] over ranges of offsets. A live tail repeats it over the records that have arrived since
 //! the previous one. The position is a [`cursor::Cursor`] in a URL, so the node keeps nothing between requests.
 
 mod content;
