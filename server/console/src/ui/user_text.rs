@@ -63,6 +63,9 @@ pub fn is_invisible(c: char) -> bool {
 }
 
 fn prefix(text: &str, chars_max: usize) -> &str {
+    if text.len() <= chars_max {
+        return text;
+    }
     text.char_indices().nth(chars_max).map_or(text, |(end, _)| text.split_at(end).0)
 }
 

@@ -84,15 +84,9 @@ impl Render for Excerpt {
 }
 
 fn hex(bytes: &[u8]) -> String {
-    let digit = |value: u8| char::from(if value < 10 { b'0' + value } else { b'a' + value - 10 });
-    let mut text = String::with_capacity(3 * bytes.len());
-    for byte in bytes {
-        text.push(digit(byte >> 4));
-        text.push(digit(byte & 15));
-        text.push(' ');
-    }
-    text.pop();
-    text
+    let digit = |value: u8| if value < 10 { b'0' + value } else { b'a' + value - 10 };
+    let cells: Vec<_> = bytes.iter().map(|&byte| [digit(byte >> 4), digit(byte & 15), b' ']).collect();
+    String::from_utf8_lossy(cells.as_flattened()).trim_end().to_owned()
 }
 
 fn dump(bytes: &[u8]) -> String {

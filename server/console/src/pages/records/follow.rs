@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// The work of all live tails in a second, in bytes read. Other work counts as the bytes that take as long.
-const WORK_PER_SECOND: usize = 16 << 20;
+const WORK_PER_SECOND: usize = 10 << 20;
 const WORK_PER_FETCH: usize = 128 << 10;
 const WORK_PER_ROW: usize = 64 << 10;
 const WORK_PER_PARTITION: usize = 8 << 10;
