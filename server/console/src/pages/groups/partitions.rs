@@ -55,7 +55,9 @@ fn owner<'a>(report: &'a Report, partition: &PartitionLag) -> Option<&'a Member>
 fn lag(partition: &PartitionLag) -> Markup {
     match partition.lag().zip(partition.committed) {
         None => ui::muted("unknown"),
-        Some((0, _)) => html! { "0" },
+        Some((0, committed)) if partition.log_end == LogEnd::Offset(committed) => html! { "0" },
+        // Kafka's tools print a negative lag. The group is not up to date: it will skip or repeat records.
+        Some((0, _)) => ui::badge(Tone::Warning, "beyond the log end"),
         Some((lag, committed)) => {
             let (index, offset) = (partition.index.to_string(), committed.to_string());
             let query = [
@@ -66,5 +68,19 @@ fn lag(partition: &PartitionLag) -> Markup {
             ];
             ui::link(&ui::url("/records", &query), &ui::number(lag))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_offset_beyond_the_log_end_is_not_a_lag_of_zero() {
+        let [at_end, beyond] = [Some(7), Some(8)].map(|committed| {
+            lag(&PartitionLag { topic: "t".to_owned(), index: 0, committed, log_end: LogEnd::Offset(7) }).0
+        });
+        assert_eq!(at_end, "0");
+        assert!(beyond.contains("beyond the log end"), "{beyond}");
     }
 }
