@@ -26,8 +26,8 @@ async fn page(context: &mut Context, form: Form) -> Result<Page, Error> {
         .hint("Up to 249 letters, digits, dots, underscores and hyphens.");
     let count = |name, label| Field::number(name, label, params.text(name)).placeholder("cluster default");
     let configs = Field::area("configs", "Configs", params.text("configs"))
-        .placeholder("cleanup.policy=compact")
-        .hint("One key=value per line. They can be changed later.");
+        .placeholder("cluster defaults")
+        .hint("One key=value per line, such as cleanup.policy=compact. They can be changed later.");
     let fields = html! {
         (name.required())
         div.fields { (count("partitions", "Partitions")) (count("replication-factor", "Replication factor")) }
@@ -39,7 +39,7 @@ async fn page(context: &mut Context, form: Form) -> Result<Page, Error> {
 fn command(params: &Params, quorate: Command) -> String {
     let create = quorate
         .words("topic create")
-        .operand(params.text("name"))
+        .operand(params.get("name").unwrap_or("NAME"))
         .option("--partitions", params.text("partitions"))
         .option("--replication-factor", params.text("replication-factor"));
     let configs = config_lines(params.text("configs"));
