@@ -43,6 +43,7 @@ test.describe(() => {
     await page.goto("/");
     await expect(broker(page, 2)).toContainText("<b>rack-2");
     const guide = page.getByRole("region", { name: "Write the first record" });
+    await expect(guide).toContainText(cluster.secured ? "QUORATE_COMMAND_CONFIG" : "on the PATH.");
     expect(await cluster.shell(await guide.locator("pre").innerText())).toMatch(/\nhello\n$/);
     await expect(guide).toBeHidden();
   });

@@ -40,6 +40,11 @@ fn first_record(context: &Context) -> Markup {
     let body = html! {
         p { "This cluster has no topics yet. Paste these commands into a terminal, or connect any Kafka client to a broker below." }
         (ui::command(&format!("{create} &&\n  echo hello | {produce} &&\n  {consume}")))
+        p.hint {
+            "They need " code { "quorate" } " on the PATH"
+            @if context.user.is_some() { ", and the path of your client config in " code { (quorate_client::config::VARIABLE) } }
+            "."
+        }
     };
     ui::card_with("Write the first record", ui::button("/topic/create", "Create topic", Tone::Info), body)
 }
