@@ -48,6 +48,16 @@ test("a page recovers from an HTTP error, and keeps the typed search", MAIN, asy
   await expect(page.locator("input:focus")).toHaveValue("typed");
 });
 
+test("a page reloads when a proxy redirects its stream to a login", OPEN, async ({ page }) => {
+  let documents = 0;
+  page.on("request", (request) => (documents += Number(request.isNavigationRequest())));
+  const redirect = { status: 302, headers: { location: "/login" } };
+  await page.route("**/live/**", (route) => (documents === 1 ? route.fulfill(redirect) : route.continue()));
+  await page.goto("/topics", { waitUntil: "commit" });
+  await expect(page.locator("#connection")).toHaveText("Live");
+  expect(documents).toBe(2);
+});
+
 test("a hidden tab closes its stream, and catches up when it is shown", OPEN, async ({ page, cluster }) => {
   // Every tab of a headless browser is visible.
   const setHidden = (value) => {
