@@ -62,6 +62,7 @@ pub(crate) fn parse_voters(text: &str) -> Result<BTreeMap<NodeId, Endpoint>, Str
     Ok(voters)
 }
 
+/// Does not resolve names, because a configuration may be checked on another host.
 pub(crate) fn is_loopback(endpoint: &Endpoint) -> bool {
     endpoint.host == "localhost" || endpoint.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }

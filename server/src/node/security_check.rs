@@ -182,5 +182,3 @@ impl Check<'_> {
         })
     }
 }
-
-/// Does not resolve names, because a configuration may be checked on another host.
