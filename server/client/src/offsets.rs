@@ -150,8 +150,9 @@ mod tests {
     #[test]
     fn the_partitions_of_a_leader_are_split_into_requests_that_it_accepts() {
         let partitions = Vec::from_iter((0..100_000).map(|index| (if index < 7 { "a" } else { "b" }, index)));
+        let requests = Vec::from_iter(requests(&partitions, LATEST));
         let mut expected = partitions.iter().copied();
-        for request in requests(&partitions, LATEST) {
+        for request in &requests {
             assert!(
                 request.topics.iter().map(|topic| 1 + topic.partitions.len()).sum::<usize>() <= ELEMENTS_MAX
             );
