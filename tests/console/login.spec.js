@@ -38,7 +38,7 @@ test("a deleted user loses an open page, and other logins stay", { tag: "@secure
   await expect(page.locator(".account")).toContainText("admin");
 });
 
-test("another origin can link to a page, but not submit a form", async ({ page, cluster, violations }) => {
+test("another origin can link to a page, but not submit a form", async ({ page, cluster }) => {
   const other = createServer((_, response) => {
     response.setHeader("Content-Type", "text/html");
     response.end(`<a href="${cluster.url(1)}/topics">Open</a>
@@ -53,6 +53,4 @@ test("another origin can link to a page, but not submit a form", async ({ page, 
   await expect(page.getByRole("heading", { level: 1 })).toHaveText("Topics");
   expect(await cluster.quorate(["topic", "list"])).not.toContain("forged");
   other.close();
-  // The requests between the two origins are intended.
-  violations.length = 0;
 });
