@@ -220,11 +220,11 @@ impl Node {
         self.call(|raw| raw.report_snapshot(raft_id(node), status))
     }
 
+    /// A node can be elected with its own removal in its log. raft-rs would keep it as a leader that rejects all proposals.
     pub(crate) fn apply_change(&mut self, change: &raft::eraftpb::ConfChangeV2) -> Result<(), EngineError> {
         let applied = self.call(|raw| raw.apply_conf_change(change))?;
-        applied
-            .map(|_| ())
-            .map_err(|error| EngineError(format!("a change of the voters cannot be applied: {error}")))
+        applied.map_err(|error| EngineError(format!("a change of the voters cannot be applied: {error}")))?;
+        if self.raw.raft.promotable() { Ok(()) } else { self.step_down() }
     }
 
     /// Returns the node's output, if there is any. It must be processed and then passed to [`Node::advance`].

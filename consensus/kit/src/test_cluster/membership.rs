@@ -85,6 +85,28 @@ pub async fn a_leader_transfers_leadership_before_it_is_removed(backend: Backend
     assert!(!voters(&cluster, next).contains(&leader));
 }
 
+pub async fn a_leader_that_inherits_its_own_removal_steps_down(backend: Backend) {
+    let mut cluster = TestCluster::new(backend, 6, &[0, 1, 2, 3]);
+    cluster.start_all().await;
+    cluster.converge().await;
+    let (leader, _) = cluster.leader().unwrap();
+    let [removed, others @ ..] = [1, 2, 3].map(|distance| (leader + distance) % 4);
+    for node in others {
+        cluster.crash(node, Crash::Process);
+    }
+    let removal = cluster.running(leader).change_membership(MembershipChange::Remove(NodeId(removed)));
+    assert!(removal.await.is_err(), "a change without a quorum");
+    // Only `removed` has the entry now, and no other node can win without its vote.
+    cluster.crash(leader, Crash::Process);
+    for node in others {
+        cluster.start(node).await;
+    }
+    cluster.clock.sleep(10 * SECOND).await;
+    cluster.commit("after").await;
+    change(&cluster, MembershipChange::Remove(NodeId(removed))).await;
+    assert_ne!(cluster.elected(5 * SECOND).await.0, removed);
+}
+
 pub async fn a_wiped_voter_returns_after_it_was_removed_and_added(backend: Backend) {
     let mut cluster = TestCluster::new(backend, 8, &[0, 1, 2]);
     cluster.start_all().await;

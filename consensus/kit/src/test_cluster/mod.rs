@@ -452,6 +452,7 @@ macro_rules! cluster_tests {
             paused membership::a_new_node_becomes_a_learner_and_then_a_voter;
             paused membership::a_removed_follower_does_not_disturb_the_leader;
             paused membership::a_leader_transfers_leadership_before_it_is_removed;
+            paused membership::a_leader_that_inherits_its_own_removal_steps_down;
             paused membership::a_wiped_voter_returns_after_it_was_removed_and_added;
             paused membership::a_new_node_installs_a_snapshot_from_before_it_was_added;
             paused membership::impossible_changes_are_rejected_with_the_reason;
