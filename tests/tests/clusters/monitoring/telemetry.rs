@@ -65,6 +65,8 @@ fn java_and_librdkafka_push_metrics_while_they_have_a_subscription() {
     assert!(described.contains("synonyms={DYNAMIC_CLIENT_METRICS_CONFIG:interval.ms=200}"), "{described}");
 
     let mut console = java("org.apache.kafka.tools.ConsoleProducer");
+    // The tool disconnects after 1.5 s without a response. If a push fails by that, the next one follows 5 minutes later.
+    console.args(["--request-timeout-ms", "60000"]);
     let _java = Producer::start(console.args(["--bootstrap-server", &bootstrap, "--topic", "orders"]));
     let _librdkafka =
         Producer::start(python("produce_lines.py").args([&bootstrap, "orders", r#"a"\-producer"#]));
