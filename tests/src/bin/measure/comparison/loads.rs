@@ -155,7 +155,8 @@ impl Job {
         let (seconds, stolen, used) =
             (begun.elapsed(), MachineCpu::now().stolen - machine.stolen, cpu.used());
         rustix::fs::sync();
-        if let Some(bytes) = figures.get("bytes") {
+        // An overloaded broker may deliver nothing. Its latencies are then lower bounds.
+        if let Some(bytes) = figures.get("bytes").filter(|bytes| **bytes > 0.0) {
             figures.insert(CPU.to_owned(), (used.total - used.jit) * 1e9 / bytes);
         }
         figures.extend(named([
