@@ -75,11 +75,11 @@ impl Rounds {
 }
 
 impl Measurement {
-    /// Kafka's best round, even if a later one failed. For any other contender the median, unless a round failed.
+    /// The best round of Kafka or a bare loop, even if a later one failed. For Quorate the median, unless a round failed.
     pub(crate) fn value(&self, contender: Contender, figure: &str) -> Option<f64> {
         let rounds = self.contenders.get(&contender)?;
         let mut values = rounds.values(figure);
-        if contender.is_kafka() {
+        if !matches!(contender, Contender::Synced | Contender::Replicated) {
             return best(figure, values);
         }
         values.sort_by(f64::total_cmp);
@@ -157,6 +157,13 @@ mod tests {
         assert_eq!(measurement().ratio(Synced, MEGABYTES), Some(2.0));
         assert_eq!(measurement().ratio(Synced, CPU), Some(0.1));
         assert_eq!(measurement().ratio(Replicated, CPU), None);
+    }
+
+    #[test]
+    fn a_physical_limit_is_the_best_round_of_its_loop() {
+        let contenders = [(BareUnsynced, rounds(&[700.0, 2000.0, 500.0]))].into();
+        let measurement = Measurement { contenders, ..Measurement::default() };
+        assert_eq!(measurement.value(BareUnsynced, MEGABYTES), Some(2000.0));
     }
 
     #[test]
