@@ -177,7 +177,7 @@ impl OffsetFetchResponse {
             reader.i32()?;
         }
         let mut response = Self::default();
-        let mut arrays = TopicArrays::new(body, topic_format(version));
+        let mut arrays = TopicArrays::of_response(body, topic_format(version));
         if version < GROUPS {
             let topics = FetchedGroup::decode_topics(&mut reader, body, version, &mut arrays)?;
             let error = ErrorCode(if version >= 2 { reader.i16()? } else { 0 });
@@ -237,6 +237,19 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
+    use crate::schema::ELEMENTS_MAX;
+
+    #[test]
+    fn a_response_may_have_more_partitions_than_a_request() {
+        let (name, error) = (StrBytes::from_static_str("a"), ErrorCode::NONE);
+        let fetched = FetchedOffset { index: 0, offset: 0, leader_epoch: -1, metadata: None, error };
+        let topics = vec![(TopicRef::Name(name.clone()), vec![fetched; ELEMENTS_MAX + 1])];
+        let response = OffsetFetchResponse { groups: vec![FetchedGroup { group: name, error, topics }] };
+        let mut buffer = BytesMut::new();
+        response.encode(&mut buffer, GROUPS);
+        let decoded = OffsetFetchResponse::decode(&buffer.freeze(), GROUPS);
+        assert_eq!(decoded.map(|decoded| decoded == response), Ok(true));
+    }
 
     #[test]
     fn every_version_is_decoded_as_it_was_encoded() {

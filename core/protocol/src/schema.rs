@@ -13,7 +13,7 @@ use super::{
 pub const ELEMENTS_MAX: usize = 100_000;
 
 /// The same for the response of a broker. That to Metadata has 7 for each partition with three replicas.
-const RESPONSE_ELEMENTS_MAX: usize = 100 * ELEMENTS_MAX;
+pub(super) const RESPONSE_ELEMENTS_MAX: usize = 100 * ELEMENTS_MAX;
 
 /// The encoding of the messages of an API.
 #[derive(Clone, Copy, Debug)]

@@ -6,7 +6,7 @@ use quorate_consensus::ids::TopicId;
 use super::{
     bodies::StrBytes,
     primitives::{Malformed, Reader, Writer as _, no_tags},
-    schema::ELEMENTS_MAX,
+    schema::{ELEMENTS_MAX, RESPONSE_ELEMENTS_MAX},
 };
 
 /// Maximum length of a topic name in bytes. A partition's directory name appends the partition index.
@@ -114,6 +114,11 @@ pub(super) struct TopicArrays<'a> {
 impl<'a> TopicArrays<'a> {
     pub(super) fn new(body: &'a Bytes, format: TopicFormat) -> Self {
         Self { body, format, left: ELEMENTS_MAX }
+    }
+
+    /// For a response that may have more partitions than its request.
+    pub(super) fn of_response(body: &'a Bytes, format: TopicFormat) -> Self {
+        Self { body, format, left: RESPONSE_ELEMENTS_MAX }
     }
 
     /// Counts further elements of the message.
