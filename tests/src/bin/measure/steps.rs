@@ -29,8 +29,9 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Box<dyn Erro
         report.workloads.insert(workload.title.clone(), measurement);
         report.save().expect("the report");
     });
+    let is_full_run = options.steps.is_empty() && options.time.is_none() && !options.is_smoke;
     for (name, step) in STEPS {
-        if options.has(name) || options.has("details") {
+        if options.has(name) || options.has("details") || (is_full_run && name == "console") {
             step();
         }
     }

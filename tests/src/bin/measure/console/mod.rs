@@ -45,9 +45,10 @@ const VIEWS: [(&str, usize); 7] = [
 
 /// Small requests without fsyncs use all cores, so that any CPU time of the console lowers the rate.
 const PRODUCER: &str = "produce --topic topic-0 --partitions 3 --connections 3 --depth 64 --record-bytes 100 \
-                        --batch-records 1 --lead-in 0.5";
-/// The interval of a live view, so that a round has exactly its second update.
-const ROUND_SECONDS: f64 = 2.0;
+                        --batch-records 1";
+/// Three intervals of a live view. The samples of a live tail may be further apart than one.
+const ROUND_SECONDS: f64 = 6.0;
+const LEAD_IN_SECONDS: f64 = 0.5;
 const PAIRS: usize = 16;
 
 struct Console {
@@ -145,9 +146,9 @@ impl Console {
         let paths = VIEWS.iter().filter(|_| has_views).flat_map(|(path, count)| repeat_n(path, *count));
         let views: Vec<_> = paths.map(|path| LiveView::open(self.port, path)).collect();
         let cpu = ProcessCpu::now(&self.pids);
-        let args = format!("{PRODUCER} --seconds {ROUND_SECONDS}");
+        let args = format!("{PRODUCER} --lead-in {LEAD_IN_SECONDS} --seconds {ROUND_SECONDS}");
         let figures = generator::figures(&output(&mut generator::command(&args, &self.cluster.bootstrap())));
-        let console_cores = cpu.used_by(CONSOLE_THREAD) / ROUND_SECONDS;
+        let console_cores = cpu.used_by(CONSOLE_THREAD) / (LEAD_IN_SECONDS + ROUND_SECONDS);
         views.into_iter().for_each(LiveView::close);
         Round { records_per_second: figures[RECORDS], console_cores }
     }
