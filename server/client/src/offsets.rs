@@ -106,7 +106,9 @@ pub(crate) async fn request_offsets(
 ///
 /// Also accepts a time as the console shows it, and one without seconds or without the time of day.
 pub fn parse_datetime(text: &str) -> Result<i64, String> {
-    let text = text.trim().trim_end_matches(" UTC").replacen(' ', "T", 1);
+    let text = text.trim().trim_end_matches(" UTC");
+    // With a T, spaces are padding, as from `date +%k`.
+    let text = if text.contains('T') { text.to_owned() } else { text.replacen(' ', "T", 1) };
     let parse = |omitted: &str| {
         let text = format!("{text}{omitted}");
         let time = DateTime::parse_from_rfc3339(&text).map(|time| time.naive_utc());
@@ -169,6 +171,7 @@ mod tests {
         assert_eq!(parse_datetime("1970-01-02T00:00:01"), Ok(86_401_000));
         assert_eq!(parse_datetime("1970-01-02T00:00:01.5Z"), Ok(86_401_500));
         assert_eq!(parse_datetime("1970-01-02T02:00:01+02:00"), Ok(86_401_000));
+        assert_eq!(parse_datetime("1970-01- 2T 0:00:01"), Ok(86_401_000));
         assert!(parse_datetime("yesterday").is_err());
     }
 }
