@@ -86,7 +86,13 @@ pub async fn a_leader_transfers_leadership_before_it_is_removed(backend: Backend
 }
 
 pub async fn a_leader_that_inherits_its_own_removal_steps_down(backend: Backend) {
-    let mut cluster = TestCluster::new(backend, 6, &[0, 1, 2, 3]);
+    // With some seeds the others replace it even if it does not.
+    for seed in 0..12 {
+        elect_a_voter_during_its_removal(TestCluster::new(backend, seed, &[0, 1, 2, 3])).await;
+    }
+}
+
+async fn elect_a_voter_during_its_removal(mut cluster: TestCluster) {
     cluster.start_all().await;
     cluster.converge().await;
     let (leader, _) = cluster.leader().unwrap();
