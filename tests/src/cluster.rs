@@ -343,13 +343,15 @@ impl Node {
         &self.properties
     }
 
-    /// Edits `server.properties` for the next start.
+    /// Replaces `server.properties` atomically, because a starting or switching node may be reading it.
     ///
     /// # Panics
     /// If the file cannot be read or written.
     pub fn configure(&self, change: impl FnOnce(&str) -> String) {
         let text = fs::read_to_string(&self.properties).expect("the properties");
-        fs::write(&self.properties, change(&text)).expect("the properties");
+        let new = self.properties.with_extension("new");
+        fs::write(&new, change(&text)).expect("the new properties");
+        fs::rename(new, &self.properties).expect("the properties");
     }
 
     /// Sets a key in `server.properties` for the next start.

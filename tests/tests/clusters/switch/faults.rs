@@ -125,8 +125,8 @@ fn the_old_leader_is_cut_off_at_the_barrier_and_returns_after_finalize() {
 #[test]
 fn a_node_that_has_missed_two_switches_finds_the_log() {
     let (etcd, mut cluster) = (EtcdServer::start(), Cluster::start(3, &Backend::Raftrs));
-    define(&mut cluster, "external", &Backend::etcd(&etcd.address()));
     cluster.wait_ready();
+    define(&mut cluster, "external", &Backend::etcd(&etcd.address()));
     cluster.node(3).kill();
     fails(&cluster, "switch --to external --timeout 2", "node 3");
     for backend in ["external", "openraft"] {
