@@ -37,6 +37,28 @@ test("a page warns while the cluster has no active controller", async ({ page, c
   await expect(page.getByRole("main")).not.toContainText("No active controller");
 });
 
+test("records warn of a missing controller although their leader responds", async ({ page, cluster }) => {
+  const topic = "without-controller";
+  await cluster.createTopic(topic, { partitions: 3, replicas: 1 });
+  for (const partition of [0, 1, 2]) await cluster.produce(topic, ["kept"], { partition });
+  const { topics } = JSON.parse(await cluster.kcat(["-L", "-J", "-t", topic]));
+  const { partition } = topics[0].partitions.find(({ leader }) => leader === 1);
+  const search = `/records?topic=${topic}&partition=${partition}`;
+  await page.goto(`${search}&from=live`);
+  await expect(page.locator("#rows")).toContainText("kept");
+  await cluster.kill(2);
+  await cluster.kill(3);
+  await expect(page.locator("#notices")).toContainText("No active controller");
+  for (const url of [search, `${search}&from=live`]) {
+    await page.goto(url);
+    await expect(page.locator("#notices")).toContainText("No active controller");
+    await expect(page.locator("#rows")).toContainText("kept");
+  }
+  await cluster.start(2, 3);
+  await expect(page.locator("#notices")).toBeEmpty();
+  await cluster.quorate(["topic", "delete", topic]);
+});
+
 test("an error page becomes the requested page", async ({ page, cluster }) => {
   await page.goto("/topic?name=created-later");
   await expect(page.getByRole("main")).toContainText(/unknown topic/i);

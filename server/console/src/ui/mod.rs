@@ -25,7 +25,7 @@ pub use format::{byte_rate, duration, millis, number, rate, size, time};
 pub use forms::{ENCODED_FIELD, Field, Form, filters, form, hidden};
 pub use layout::{Chrome, Login, document, login};
 pub use lists::{Paging, search, url};
-pub use page::{Page, error_page};
+pub use page::{Page, error_page, no_controller};
 pub use section::Section;
 pub use table::Table;
 pub use user_text::{is_invisible, link, message, plain, text, text_block, text_cut};

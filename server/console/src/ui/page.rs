@@ -66,11 +66,7 @@ impl Page {
     /// Puts a warning above the parts, unless the page has the details itself.
     pub fn without_controller(mut self) -> Self {
         if !matches!(self.section, Some(Section::Overview | Section::Consensus)) {
-            let (label, path) = Section::Consensus.link();
-            let warning = html! {
-                strong { "No active controller: " } "this page may be out of date · " (link(path, label))
-            };
-            self.parts.insert(0, (Some("no-controller"), notice(Tone::Danger, warning)));
+            self.parts.insert(0, (Some("no-controller"), no_controller()));
         }
         self
     }
@@ -104,6 +100,14 @@ impl Page {
             }
         }
     }
+}
+
+pub fn no_controller() -> Markup {
+    let (label, path) = Section::Consensus.link();
+    let warning = html! {
+        strong { "No active controller: " } "this page may be out of date · " (link(path, label))
+    };
+    notice(Tone::Danger, warning)
 }
 
 /// Stands for a view that has failed or does not exist.

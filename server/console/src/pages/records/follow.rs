@@ -62,7 +62,7 @@ pub(super) async fn stream(context: &mut Context, events: &Events) -> Result<(),
         let update = json!({
             "rows": sample.rows.0,
             "status": status(skipped).0,
-            "notices": list::offline(&source.offline).0,
+            "notices": list::outages(&source).0,
             "resume": url("/records/follow", &context.params, &[("cursor", &cursor), ("skipped", &total)]),
         });
         events.send_json("sample", &update).await;

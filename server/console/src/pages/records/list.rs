@@ -2,7 +2,10 @@
 
 use maud::{Markup, html};
 
-use super::query::{BUDGET_MIB_MAX, PARTITIONS_MAX, Query, Start, url};
+use super::{
+    query::{BUDGET_MIB_MAX, PARTITIONS_MAX, Query, Start, url},
+    source::Source,
+};
 use crate::{
     context::Context,
     error::Error,
@@ -38,9 +41,10 @@ pub(super) fn count(records: i64) -> String {
     format!("{} {}", ui::number(records), if records == 1 { "record" } else { "records" })
 }
 
-pub(super) fn offline(partitions: &[i32]) -> Markup {
-    let numbers: Vec<String> = partitions.iter().map(i32::to_string).collect();
+pub(super) fn outages(source: &Source) -> Markup {
+    let numbers: Vec<String> = source.offline.iter().map(i32::to_string).collect();
     html! {
+        @if source.is_controller_missing { (ui::no_controller()) }
         @if !numbers.is_empty() {
             (ui::unavailable(&format!("the records of partitions without a leader: {}", numbers.join(", "))))
         }

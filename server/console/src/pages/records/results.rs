@@ -53,7 +53,7 @@ pub(super) async fn stream(context: &mut Context, events: &Events) -> Result<(),
         let update = json!({
             "rows": html! { @for row in search.rows() { (row.render(&query.topic)) } }.0,
             "status": status(&query, &search, total, &state).0,
-            "notices": html! { (list::offline(&source.offline)) (ending(&query, &state)) }.0,
+            "notices": html! { (list::outages(&source)) (ending(&query, &state)) }.0,
             "footer": footer(context, &query, &search, &source, &state).0,
         });
         events.send_json(if is_last { "end" } else { "progress" }, &update).await;

@@ -16,11 +16,13 @@ pub(super) struct Source {
     pub(super) reader: TopicReader,
     online: Vec<i32>,
     pub(super) offline: Vec<i32>,
+    pub(super) is_controller_missing: bool,
 }
 
 impl Source {
     /// Describes the topic, and binds the cursor of `query` to it.
     pub(super) async fn open(context: &mut Context, query: &mut Query) -> Result<Self, String> {
+        let is_controller_missing = context.cluster.is_controller_missing().await;
         let reader = TopicReader::open(&mut context.cluster, &query.topic).await?;
         query.cursor.bind(reader.topic.id);
         let (selected, mut online, mut offline) = (query.partitions(), Vec::new(), Vec::new());
@@ -29,7 +31,7 @@ impl Source {
         {
             if partition.leader >= 0 { online.push(partition.index) } else { offline.push(partition.index) }
         }
-        Ok(Self { reader, online, offline })
+        Ok(Self { reader, online, offline, is_controller_missing })
     }
 
     /// The result of ListOffsets for each partition with a leader.
