@@ -68,11 +68,13 @@ pub enum MetadataVersion {
     Transactions = 13,
     /// The consensus backend can be switched. An older release would not find the log of the next generation.
     Generations = 14,
+    /// Topics that the metadata has lost can be adopted from their logs.
+    Adoptions = 15,
 }
 
 impl MetadataVersion {
     /// The highest level that this build supports. A new cluster starts with it.
-    pub const LATEST: Self = Self::Generations;
+    pub const LATEST: Self = Self::Adoptions;
 
     #[must_use]
     pub fn level(self) -> u32 {
@@ -99,7 +101,8 @@ pub fn of(image: &Image) -> MetadataVersion {
         11 => MetadataVersion::LongestLog,
         12 => MetadataVersion::Security,
         13 => MetadataVersion::Transactions,
-        _ => MetadataVersion::Generations,
+        14 => MetadataVersion::Generations,
+        _ => MetadataVersion::Adoptions,
     }
 }
 
