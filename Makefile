@@ -122,7 +122,7 @@ applications: ## exactly-once applications under kills (APPLICATIONS="streams fl
 	$(ECOSYSTEM) $(addprefix applications::,$(APPLICATIONS))
 
 .PHONY: upgrade
-LAST_RELEASE = 17e99db
+LAST_RELEASE = ff88fa7
 upgrade: deps ## a rolling upgrade under load from the last release, built from git unless LAST_RELEASE_BINARY names it
 	binary=$(or $(abspath $(LAST_RELEASE_BINARY)),$$(tests/releases/build.sh $(LAST_RELEASE))) && \
 		LAST_RELEASE_BINARY=$$binary $(TEST) --test cli --test rolling_upgrade -- rolling_upgrade --nocapture --test-threads 1

@@ -2,7 +2,8 @@
 
   .deps/python/bin/python tests/releases/record.py BINARY NAME [BACKEND...]
 
-Writes NAME-BACKEND.tar.xz: the log directories of three nodes after a power cut, and a backup of their etcd.
+Writes NAME-BACKEND.tar.xz: the log directories of three nodes after a power cut, a backup of their metadata, and one
+of their etcd.
 The cluster uses 35 ports from PORT, by default 9592.
 """
 
@@ -20,7 +21,7 @@ import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Consumer, Producer, TopicPartition
 
 HERE = Path(__file__).resolve().parent
 DEPS = HERE.parent.parent / ".deps"
@@ -32,6 +33,10 @@ CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 # A node takes a snapshot of the metadata log after so many bytes of entries.
 SNAPSHOT_BYTES = 64 << 20
 TOPIC, BROKER, GROUP = 2, 4, 32
+AUTHORIZER = {
+    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users": "User:ANONYMOUS",
+}
 
 
 def wait_for(name: str, condition: Callable[[], object]) -> None:
@@ -54,8 +59,9 @@ class Cluster:
     def __init__(self, binary: Path, backend: str, root: Path) -> None:
         self.binary, self.backend, self.root = binary, backend, root
         self.processes: list[subprocess.Popen[bytes]] = []
+        self.commands = re.findall(r"(?m)^  (\w+) ", subprocess.check_output([binary, "--help"], text=True))
 
-    def start(self) -> None:
+    def start(self, backend: str) -> None:
         voters = ",".join(f"{node}@127.0.0.1:{port + 1}" for node, port in NODES.items())
         for node, port in NODES.items():
             keys = {
@@ -65,19 +71,21 @@ class Cluster:
                 "controller.listener.names": "CONTROLLER",
                 "controller.quorum.voters": voters,
                 "quorate.http.listener": f"127.0.0.1:{port + 2}",
-                "log.dirs": self.root / f"node-{node}/data",
+                "log.dirs": f"node-{node}/data",
                 "default.replication.factor": 3,
                 "min.insync.replicas": 2,
                 "offsets.topic.num.partitions": 1,
                 "log.cleaner.backoff.ms": 100,
-                "consensus": self.backend,
+                "consensus": backend,
             }
+            if "transaction" in self.commands:
+                keys |= {"transaction.state.log.num.partitions": 1, **AUTHORIZER}
             if self.backend == "etcd":
                 keys["consensus.etcd.endpoints"] = ETCD
             properties = self.root / f"{node}.properties"
             properties.write_text("".join(f"{key}={value}\n" for key, value in keys.items()))
             environment = {"RUST_LOG": "error"}
-            self.processes.append(subprocess.Popen([self.binary, "server", properties], env=environment))
+            self.processes.append(subprocess.Popen([self.binary, "server", properties], env=environment, cwd=self.root))
         self.wait_ready()
 
     def wait_ready(self) -> None:
@@ -91,9 +99,9 @@ class Cluster:
             process.wait()
         self.processes = []
 
-    def client(self, *arguments: str) -> str:
+    def client(self, *arguments: str, stdin: str = "") -> str:
         command = [self.binary, *arguments, "--timeout", "60", "-b", BOOTSTRAP.split(",")[0]]
-        return subprocess.check_output(command, text=True)
+        return subprocess.check_output(command, text=True, input=stdin)
 
     def create(self, topic: str, *configs: str) -> None:
         self.client("topic", "create", topic, *(f"--config={config}" for config in ("retention.ms=-1", *configs)))
@@ -144,6 +152,42 @@ def commit(group: str, protocol: str, count: int) -> Consumer:
     return consumer
 
 
+def add_user(cluster: Cluster, user: str) -> None:
+    """The user may read and write the topic of its name."""
+    cluster.create(user)
+    cluster.client("user", "create", user, stdin=f"secret-of-{user}\n")
+    cluster.client("acl", "add", user, "--operation=Read,Write", "--topic", user)
+
+
+def start_on_another_backend(cluster: Cluster) -> None:
+    """One user is in the origin of generation 2, and one in its log."""
+    cluster.start("openraft" if cluster.backend == "raftrs" else "raftrs")
+    add_user(cluster, "alice")
+    cluster.client("consensus", "switch", "--to", cluster.backend)
+    cluster.client("consensus", "finalize")
+    add_user(cluster, "bob")
+    cluster.client("acl", "add", "bob", "--operation=Write", "--topic=bob", "--deny")
+    cluster.client("quota", "set", "--user=bob", "consumer_byte_rate=1000000")
+
+
+def leave_transaction_open(cluster: Cluster) -> Producer:
+    """Its offset of the group `classic` is pending, and it hides a later record. The caller must keep the producer."""
+    cluster.create("transactions")
+    producer = Producer({"bootstrap.servers": BOOTSTRAP, "transactional.id": "job", "transaction.timeout.ms": 15_000})
+    producer.init_transactions(120)
+    for value, end in ("committed", producer.commit_transaction), ("aborted", producer.abort_transaction), ("open", None):
+        producer.begin_transaction()
+        producer.produce("transactions", value=value)
+        assert producer.flush(120) == 0
+        if end:
+            end()
+    group = Consumer({"bootstrap.servers": BOOTSTRAP, "group.id": "classic"}).consumer_group_metadata()
+    producer.send_offsets_to_transaction([TopicPartition("batches", 0, 40)], group)
+    produce("transactions", [("key", "later")])
+    assert "Ongoing" in cluster.client("transaction", "describe", "job")
+    return producer
+
+
 def write_before_restart(cluster: Cluster) -> None:
     cluster.create("batches", "max.message.bytes=2000")
     cluster.create("empty")
@@ -156,7 +200,7 @@ def write_before_restart(cluster: Cluster) -> None:
     if cluster.backend == "etcd":
         wait_for("a snapshot", lambda: "/snap" in etcdctl("get", "--prefix", "--keys-only", "/"))
     else:
-        wait_for("the snapshots", lambda: len(cluster.files("consensus/*/snapshots/*")) >= len(NODES))
+        wait_for("the snapshots", lambda: len(cluster.files("consensus/**/snapshots/*")) >= len(NODES))
 
 
 def write_groups_and_compaction(cluster: Cluster) -> None:
@@ -214,7 +258,8 @@ def without_owner(entry: tarfile.TarInfo) -> tarfile.TarInfo:
 
 def pack(root: Path, archive: Path) -> None:
     """Files of the same name are neighbours, so that the replicas of a log take the space of one."""
-    paths = sorted([*root.glob("node-*/data/**/*"), *root.glob("etcd.db")], key=lambda path: (path.is_file(), path.name, path))
+    paths = [*root.glob("node-*/data/**/*"), *root.glob("etcd.db"), *root.glob("metadata.backup")]
+    paths.sort(key=lambda path: (path.is_file(), path.name, path))
     filters = [{"id": lzma.FILTER_LZMA2, "preset": 3, "dict_size": 32 << 20}]
     with lzma.open(archive, "w", filters=filters) as file, tarfile.open(mode="w", fileobj=file, format=tarfile.GNU_FORMAT) as tar:
         for path in paths:
@@ -226,13 +271,19 @@ def record(cluster: Cluster, archive: Path) -> None:
     root = cluster.root
     etcd = start_etcd(root) if cluster.backend == "etcd" else None
     try:
-        cluster.start()
+        if "transaction" in cluster.commands:
+            start_on_another_backend(cluster)
+        else:
+            cluster.start(cluster.backend)
         write_before_restart(cluster)
-        if "\n  group " in subprocess.check_output([cluster.binary, "--help"], text=True):
+        if "group" in cluster.commands:
             write_groups_and_compaction(cluster)
         cluster.stop(subprocess.Popen.terminate)
-        cluster.start()
+        cluster.start(cluster.backend)
         write_after_restart(cluster)
+        if "transaction" in cluster.commands:
+            cluster.client("consensus", "backup", str(root / "metadata.backup"))
+            _producer = leave_transaction_open(cluster)
         cut_power(cluster)
         if etcd:
             back_up_etcd(root / "etcd.db")
