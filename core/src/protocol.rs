@@ -47,7 +47,7 @@ mod tests {
 
     #[test]
     fn internal_apis_are_not_advertised() {
-        for key in [56, 58, 62, 63, 67].into_iter().chain(32000..=32006) {
+        for key in [56, 58, 62, 63, 67].into_iter().chain(32000..=32008) {
             assert!(!find(ApiKey(key)).unwrap().advertised);
         }
     }

@@ -52,6 +52,26 @@ groups:
           summary: "A switch of the consensus backend of {{ $labels.job }} remains in the step {{ $labels.step }}"
           runbook: docs/runbooks.md#quorateswitchunfinished
 
+      - alert: QuorateCleanupPaused
+        expr: |
+          max by (job) (quorate_log_cleanup_paused{job=~"quorate.*"}) > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "Retention and compaction of {{ $labels.job }} are paused"
+          runbook: docs/runbooks.md#quoratecleanuppaused
+
+      - alert: QuorateMinIsrLowered
+        expr: |
+          max by (job) (quorate_partitions_lowered_min_isr{job=~"quorate.*"}) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Partitions of {{ $labels.job }} acknowledge records below min.insync.replicas"
+          runbook: docs/runbooks.md#quorateminisrlowered
+
       - alert: QuorateEtcdNearQuota
         expr: |
           max by (job) (

@@ -151,8 +151,8 @@ pub trait Shard: Send + 'static {
     /// Handles a change of the metadata since `before`.
     fn image_changed(&mut self, before: &Image, context: &Context<'_>) -> Output<Self::Response>;
 
-    /// Removes the state of topics that the image lacks. Follows [`Shard::become_leader`] and the deletion of topics, once a
-    /// restore of the metadata cannot bring them back.
+    /// Removes the state of topics that the image lacks. Follows [`Shard::become_leader`], the deletion of topics and the
+    /// end of a pause of the cleanup, once a restore of the metadata cannot bring them back.
     fn remove_deleted_topics(&mut self, context: &Context<'_>) -> Output<Self::Response>;
 
     /// The time of the next call of [`Shard::expire`].

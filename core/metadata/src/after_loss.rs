@@ -24,14 +24,11 @@ use super::{
 /// Returns `image` without the state that lost entries may have outdated.
 pub(super) fn reset(image: &Image, loss: &Loss) -> Image {
     let mut next = image.clone();
-    // The elections need these rules, and only releases that have them enter a generation with a record.
-    let level = version::of(image).max(MetadataVersion::Generations).level();
+    // Elections and adoptions need these rules. The controller would not raise the version while an absent node is registered.
+    let level = version::of(image).max(MetadataVersion::Adoptions).level();
     next.features.insert(version::FEATURE.into(), level);
-    if loss.is_from_backup {
-        // Retention may have been raised since, or compaction disabled.
-        Arc::make_mut(&mut next.cluster_configs)
-            .insert(QUORATE_LOG_CLEANUP_PAUSED.name.into(), "true".into());
-    }
+    // The lost entries may have raised a retention, disabled compaction, or created topics.
+    Arc::make_mut(&mut next.cluster_configs).insert(QUORATE_LOG_CLEANUP_PAUSED.name.into(), "true".into());
     for broker in image.brokers.values() {
         next.brokers.insert(broker.node, Arc::new(fenced(broker, loss)));
     }
@@ -80,7 +77,7 @@ fn without_leader(before: &Partition, loss: &Loss) -> Partition {
 }
 
 /// Returns the reassignment that adds the absent replicas, if the others are fewer than the minimum of the ISR.
-fn add_absent(
+pub(super) fn add_absent(
     partition: &mut Partition,
     ongoing: Option<&Reassignment>,
     min_isr: usize,

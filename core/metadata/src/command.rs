@@ -12,6 +12,7 @@ use super::lineage::commands::{
 pub use super::{
     config_change::{ConfigChange, ConfigOperation},
     isr_change::{AlterPartitions, IsrChange, IsrMember},
+    lost_topics::AdoptPartitions,
     reassignment::{ReassignPartitions, TargetAssignment},
     security::{AclList, AlterQuotas, AlterToken, AlterUsers, DelegationToken, RemoveExpiredTokens},
 };
@@ -118,6 +119,9 @@ pub enum Command {
     /// Copies an image into the log of a new generation. Rejected once that log has an image.
     #[prost(message, tag = "47")]
     Adoption(Adoption),
+    /// Adds a topic, or partitions of one, whose logs have survived a loss of metadata.
+    #[prost(message, tag = "48")]
+    AdoptPartitions(AdoptPartitions),
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -130,7 +134,7 @@ struct Entry {
     #[prost(
         oneof = "Command",
         tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, \
-                42, 43, 44, 45, 46, 47"
+                42, 43, 44, 45, 46, 47, 48"
     )]
     command: Option<Command>,
 }
@@ -228,6 +232,7 @@ impl Command {
             Self::CancelSwitch(_) => "CancelSwitch",
             Self::FinalizeSwitch(_) => "FinalizeSwitch",
             Self::Adoption(_) => "Adoption",
+            Self::AdoptPartitions(_) => "AdoptPartitions",
         }
     }
 }

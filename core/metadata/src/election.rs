@@ -106,8 +106,11 @@ pub(super) fn change(
         record_losses(before, &mut after, loss);
     }
     let elects_longest_log = rules.version >= MetadataVersion::LongestLog;
-    after.log_summaries = (elects_longest_log && after.isr.is_empty() && after.replicas.len() > 1)
-        .then(|| after.log_summaries.take().unwrap_or_default());
+    // An adopted sole replica reports too, because its broker takes the log from a stray directory only before the election.
+    let is_adopted = rules.version >= MetadataVersion::Adoptions && after.is_isr_unknown;
+    after.log_summaries =
+        (elects_longest_log && after.isr.is_empty() && (after.replicas.len() > 1 || is_adopted))
+            .then(|| after.log_summaries.take().unwrap_or_default());
     let unclean = elect(&mut after, loss.map(Loss::node), rules);
     clear_elr_at_min_isr(&mut after, rules);
     forget_losses(&mut after);
@@ -188,6 +191,8 @@ pub(super) fn lead_with_rest(before: &Partition, leader: NodeId) -> Result<Chang
         last_leader: None,
         lost_logs: Nodes::new(),
         recovering: true,
+        log_summaries: None,
+        is_isr_unknown: before.is_isr_unknown && before.log_summaries.is_none(),
         ..before.clone()
     };
     renew(before, &mut after)?;

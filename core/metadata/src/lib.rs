@@ -21,6 +21,7 @@ pub mod internal_topics;
 mod isr_change;
 mod lineage;
 pub mod longest_log;
+pub mod lost_topics;
 pub mod offline;
 mod partitions;
 pub mod reassignment;
@@ -47,6 +48,8 @@ mod election_test;
 mod generation_test;
 #[cfg(test)]
 mod longest_log_test;
+#[cfg(test)]
+mod lost_topics_test;
 #[cfg(test)]
 mod random_test;
 #[cfg(test)]

@@ -110,6 +110,8 @@ fn the_minimum_of_the_isr_is_lowered_only_if_too_few_replicas_are_present() {
         empty.iter().for_each(|node| assert_eq!(report(&mut metadata, *node, log(&[])), -1));
         assert_eq!(report(&mut metadata, 3, log(&[(0, 10)])), 3);
         assert_eq!(metadata.partition("t").replication_factor(), factor);
+        assert_eq!(settings::with_lowered_min_isr(&metadata.image).count(), usize::from(factor == 1));
+        assert!(settings::is_cleanup_paused(&metadata.image));
     }
 }
 

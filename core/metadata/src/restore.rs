@@ -23,7 +23,7 @@ use super::{
 };
 
 /// Gap of epochs of partitions and of their leaders. The range of a leader epoch is enough for 2,000 losses.
-const EPOCH_GAP: i32 = 1 << 20;
+pub(super) const EPOCH_GAP: i32 = 1 << 20;
 /// Gap of producer ids: more than a block of a thousand for every entry that may have been lost.
 const PRODUCER_ID_GAP: i64 = 1 << 40;
 

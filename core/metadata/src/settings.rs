@@ -9,6 +9,7 @@ use super::{
             topic::{FLUSH_MESSAGES, MIN_INSYNC_REPLICAS, UNCLEAN_LEADER_ELECTION_ENABLE},
         },
     },
+    generation,
     image::{Configs, DurabilityLevel, Image, Topic},
 };
 
@@ -68,10 +69,21 @@ pub fn own_durability(configs: &Configs) -> Option<DurabilityLevel> {
     }
 }
 
-/// Returns whether retention and compaction are paused in the whole cluster.
+/// Returns whether the cluster deletes and compacts nothing by itself. Every loss of metadata begins this pause.
 #[must_use]
 pub fn is_cleanup_paused(image: &Image) -> bool {
     Values::of(&image.cluster_configs).is(QUORATE_LOG_CLEANUP_PAUSED, true)
+}
+
+/// Returns the partitions, as `topic-index`, that acknowledge records below `min.insync.replicas` after a loss of metadata: their
+/// minimum is the number of replicas that were present, until the others are added again.
+pub fn with_lowered_min_isr(image: &Image) -> impl Iterator<Item = String> {
+    let reassignments = image.reassignments.iter().filter(|_| generation::losses(image) > 0);
+    reassignments.filter_map(|(id, reassignment)| {
+        let topic = image.topics.get(&id.topic)?;
+        let is_lowered = reassignment.original.len() < min_isr(image, topic).min(reassignment.target.len());
+        is_lowered.then(|| format!("{}-{}", topic.name, id.index))
+    })
 }
 
 /// Returns whether this config of the cluster affects leaders or the ELR.

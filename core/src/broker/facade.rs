@@ -34,6 +34,7 @@ use super::{
         transactional_offsets::TransactionalOffsets,
         transactions::{TransactionMetrics, TransactionShards},
     },
+    lost_topics,
     metadata_log::MetadataLog,
     node::{BoundListeners, HasPart, NodeContext},
     replication::{Replication, partitions::Partitions, quota::ReplicationQuota},
@@ -48,19 +49,21 @@ use super::{
     transactions::TransactionClient,
 };
 use crate::{
+    controller::RequestError,
     coordinator::{
         group::{GroupShard, partition_of_group, request::Call},
         transaction::request::Call as TransactionCall,
     },
     ids::{LogIndex, NodeId, PartitionId, ProducerId},
-    metadata::report::NodeReport,
+    metadata::{lost_topics::StoredLog, report::NodeReport},
     metrics::HistogramSnapshot,
     partition::replica::Replica,
     protocol::{
-        bodies::{self, RequestBody},
+        bodies::{self, RequestBody, create_topics_request::CreatableTopic},
         errors::ErrorCode,
         header::InternalFields,
         internal::{ConnectionPurpose, HelloRequest},
+        lost_topics::{AdoptTopicsRequest, AdoptTopicsResponse},
     },
     runtime::{Moment, Runtime, watch},
     security::Principal,
@@ -328,6 +331,40 @@ impl Broker {
             send::known_controller(self, deadline).await?;
         }
         Ok(&self.parts.get().ok_or(ForwardError::NoController)?.controller_client)
+    }
+}
+
+/// Lost topics.
+impl Broker {
+    /// Lists this node's logs of `topics`, or of all topics if none is named.
+    pub(crate) async fn stored_logs(&self, topics: Vec<String>) -> Result<Vec<StoredLog>, RequestError> {
+        let listed = lost_topics::local_logs(self.started_replication()?, topics).await;
+        listed.map_err(|cause| RequestError::new(ErrorCode::KAFKA_STORAGE_ERROR, cause))
+    }
+
+    pub(crate) async fn adopt_topics(
+        &self,
+        request: &AdoptTopicsRequest,
+        requester: &Requester,
+    ) -> Result<AdoptTopicsResponse, RequestError> {
+        lost_topics::adopt_topics(self.started_replication()?, request, requester).await
+    }
+
+    /// Returns the topics that may be created automatically. Waits for a controller, because the image on the disk may be that
+    /// from before a loss.
+    pub(crate) async fn without_lost_topics(
+        &self,
+        topics: Vec<CreatableTopic>,
+        deadline: Moment,
+    ) -> Result<Vec<CreatableTopic>, ForwardError> {
+        send::known_controller(self, deadline).await?;
+        let parts = self.parts.get().ok_or(ForwardError::NoController)?;
+        Ok(lost_topics::without_lost_topics(&parts.replication, topics).await)
+    }
+
+    fn started_replication(&self) -> Result<&Replication, RequestError> {
+        let starting = || RequestError::new(ErrorCode::BROKER_NOT_AVAILABLE, "the node is starting");
+        Ok(&self.parts.get().ok_or_else(starting)?.replication)
     }
 }
 

@@ -13,6 +13,8 @@ mod controller_client;
 mod coordinator;
 mod disk_policy;
 mod facade;
+pub(crate) mod internal_topics;
+mod lost_topics;
 pub mod metadata_log;
 pub(crate) mod monitored_disk;
 mod node;

@@ -21,6 +21,7 @@ use crate::{
         coordinator::Coordinators,
         disk_policy,
         facade::{Broker, Parts},
+        lost_topics,
         metadata_log::{
             MetadataLog, backends::Backends, generations, image_file, private_files,
             running_backends::RunningBackends,
@@ -219,6 +220,7 @@ fn spawn(broker: &Broker, parts: &Parts, opened: OpenedDirectories) {
         tasks.spawn_thread("heartbeat", heartbeat::run(parts.controller_client.clone()));
         let stored = parts.storage.spawn(opened);
         parts.replication.spawn(stored);
+        tasks.spawn(lost_topics::adopt_internal_topics(parts.replication.clone()));
         tasks.spawn(producer_id_blocks::run(parts.controller_client.clone(), broker.producer_ids.clone()));
         parts.coordinators.spawn(broker.producer_ids.clone());
     }

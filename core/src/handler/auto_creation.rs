@@ -5,10 +5,13 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use super::{forwarding, handlers::Handlers, internal_topic::InternalTopic, request::ConnectionContext};
 use crate::{
-    broker::controller::requester::Requester,
+    broker::{controller::requester::Requester, internal_topics},
     metadata::{Image, configs::keys, internal_topics::is_internal},
     protocol::{
-        bodies::{CreateTopicsRequest, TopicName, create_topics_request::CreatableTopic, topic_name},
+        bodies::{
+            CreateTopicsRequest, CreateTopicsResponse, TopicName, create_topics_request::CreatableTopic,
+            topic_name,
+        },
         errors::ErrorCode,
     },
     security::authorizer::Allowed,
@@ -60,14 +63,21 @@ impl Handlers {
         topics: Vec<CreatableTopic>,
     ) {
         let names: Vec<String> = topics.iter().map(|topic| topic.name.to_string()).collect();
-        let request = CreateTopicsRequest::default().with_topics(topics);
         let (handlers, peer) = (self.clone(), context.peer);
         let deadline = self.broker.runtime.clock.now().plus(self.broker.config.timings.request);
         self.broker.runtime.tasks.spawn(async move {
             let stopping = handlers.broker.runtime.tasks.clone();
+            let creation = async {
+                let topics = handlers.broker.without_lost_topics(topics, deadline).await?;
+                if topics.is_empty() {
+                    return Ok(CreateTopicsResponse::default());
+                }
+                let request = CreateTopicsRequest::default().with_topics(topics);
+                handlers.broker.forward_for(&request, &requester, deadline).await
+            };
             let made = tokio::select! { biased;
                 () = stopping.stopping() => return,
-                made = handlers.broker.forward_for(&request, &requester, deadline) => made,
+                made = creation => made,
             };
             match made {
                 Ok(response) => {
@@ -113,7 +123,11 @@ impl Handlers {
     /// Requests the creation of an internal topic, unless that is in progress.
     fn create_internal(self: &Arc<Self>, topic: InternalTopic, context: &ConnectionContext) {
         if topic.is_enabled(&self.broker.image()) && self.creations.lock().insert(topic.name().to_owned()) {
-            self.create(context, Requester::node(), vec![topic.creation(&self.broker)]);
+            self.create(
+                context,
+                Requester::node(),
+                vec![internal_topics::creation(&self.broker, topic.name())],
+            );
         }
     }
 }

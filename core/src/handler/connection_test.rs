@@ -152,6 +152,8 @@ async fn an_unsupported_request_closes_the_connection() {
         ("PLAINTEXT", 32004, 1),
         ("PLAINTEXT", 32005, 1),
         ("PLAINTEXT", 32006, 1),
+        ("PLAINTEXT", 32007, 0),
+        ("CONTROLLER", 32008, 0),
         ("CONTROLLER", 3, 1),
     ] {
         let mut peer = Peer::connect(&handlers, listener);

@@ -1,21 +1,14 @@
 //! The topics in which coordinators keep their state. The leader of a partition is the coordinator of its keys.
 
 use crate::{
-    broker::{Broker, settings::InternalTopicSettings},
+    broker::Broker,
     metadata::{
         Image,
-        configs::keys,
         image::Topic,
         internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE},
         version,
     },
-    protocol::{
-        bodies::{
-            create_topics_request::{CreatableTopic, CreatableTopicConfig},
-            text, topic_name,
-        },
-        errors::ErrorCode,
-    },
+    protocol::errors::ErrorCode,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,39 +39,6 @@ impl InternalTopic {
     /// False during an upgrade from a release without the topic's coordinator.
     pub(super) fn is_enabled(self, image: &Image) -> bool {
         self == Self::Offsets || version::has_transactions(image)
-    }
-
-    /// Returns the request for the topic, with the configs that Kafka gives it.
-    pub(super) fn creation(self, broker: &Broker) -> CreatableTopic {
-        let (settings, own_configs): (_, &[_]) = match self {
-            Self::Offsets => (
-                broker.settings(InternalTopicSettings::of_offsets),
-                &[(keys::topic::COMPRESSION_TYPE.name, "producer")],
-            ),
-            Self::Transactions => (
-                broker.settings(|values| InternalTopicSettings::of_transactions(values, &broker.config.file)),
-                &[
-                    (keys::topic::COMPRESSION_TYPE.name, "uncompressed"),
-                    (keys::topic::UNCLEAN_LEADER_ELECTION_ENABLE.name, "false"),
-                ],
-            ),
-        };
-        let config = |name, value: &str| {
-            CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
-        };
-        let mut configs = vec![
-            config(keys::topic::CLEANUP_POLICY.name, "compact"),
-            config(keys::topic::SEGMENT_BYTES.name, &settings.segment_bytes.to_string()),
-        ];
-        configs.extend(own_configs.iter().map(|&(name, value)| config(name, value)));
-        configs.extend(
-            settings.min_isr.map(|count| config(keys::topic::MIN_INSYNC_REPLICAS.name, &count.to_string())),
-        );
-        CreatableTopic::default()
-            .with_name(topic_name(self.name()))
-            .with_num_partitions(settings.partitions)
-            .with_replication_factor(settings.replication_factor)
-            .with_configs(configs)
     }
 
     /// Concatenates the lists of all partitions that this broker leads.

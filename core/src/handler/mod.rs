@@ -45,6 +45,7 @@ mod key_stores;
 mod list_config_resources;
 mod list_offsets;
 mod login;
+mod lost_topics;
 mod metadata;
 mod metrics;
 mod observe;
@@ -122,6 +123,8 @@ const LOCAL_APIS: &[Declaration<Handler>] = &[
     incremental_alter_configs::API,
     list_config_resources::API,
     list_offsets::API,
+    lost_topics::ADOPT_API,
+    lost_topics::LIST_API,
     metadata::API,
     observe::API,
     offset_for_leader_epoch::API,

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The maximum size of the leader epoch checkpoint: half a million epochs.
-const EPOCH_BYTES_MAX: u64 = 16 << 20;
+pub(super) const EPOCH_BYTES_MAX: u64 = 16 << 20;
 
 impl LogLoader {
     /// Loads the leader epochs below the recovery point from their file, or else from the batches. Returns false if

@@ -87,6 +87,7 @@ pub(crate) use health::CallKind;
 pub use health::DiskHealth;
 pub use leader_epoch_cache::{EpochCheckpointError, EpochEntry, LeaderEpochCache};
 pub use log::{Log, LogContext, LogDirState};
+pub(crate) use partition_dir::read_leader_epoch;
 pub use partition_dir::{PARTITION_METADATA, read_topic_id};
 pub use prefetch::{Prefetch, PrefetchTarget, ReadPace};
 pub use read::{FetchDataInfo, ReadError, ReadRequest, StoredBatch};

@@ -8,9 +8,9 @@ use std::{
     path::Path,
 };
 
-use super::Log;
+use super::{LeaderEpochCache, Log, epoch_recovery::EPOCH_BYTES_MAX, leader_epoch_cache::EPOCH_FILE};
 use crate::{
-    ids::{TopicId, base64_id, parse_base64_id},
+    ids::{LeaderEpoch, TopicId, base64_id, parse_base64_id},
     runtime::{Disk, Open, read_file},
 };
 
@@ -74,6 +74,13 @@ pub fn read_topic_id(disk: &dyn Disk, dir: &Path) -> io::Result<Option<TopicId>>
     let text = String::from_utf8(content).unwrap_or_default();
     let id = text.lines().find_map(|line| line.strip_prefix("topic_id: "));
     Ok(id.and_then(|id| parse_base64_id(id.trim())).map(TopicId))
+}
+
+/// The last leader epoch in the checkpoint of a log that is not open; `None` if that file cannot be read. The log may have
+/// batches of later epochs.
+pub(crate) fn read_leader_epoch(disk: &dyn Disk, dir: &Path) -> Option<LeaderEpoch> {
+    let text = String::from_utf8(read_file(disk, &dir.join(EPOCH_FILE), EPOCH_BYTES_MAX).ok()?).ok()?;
+    Some(LeaderEpochCache::decode(&text).ok()?.latest()?.epoch)
 }
 
 /// Writes `partition.metadata`, without a sync.

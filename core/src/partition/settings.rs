@@ -41,8 +41,8 @@ pub struct Settings {
     pub unclean_election: bool,
     /// `producer.id.expiration.ms`.
     pub producer_expiration: Duration,
-    /// False until the configs are [on this node's disk](super::durable_metadata), and until the operator has confirmed those
-    /// of a backup. Retention and compaction wait for that.
+    /// False until the configs are [on this node's disk](super::durable_metadata), and until the operator has confirmed them
+    /// after a loss of metadata. Retention and compaction wait for that.
     pub is_durable: bool,
 }
 

@@ -7,6 +7,7 @@ use quorate_core::protocol::{
     bodies::*,
     generations::*,
     header,
+    lost_topics::{AdoptTopicsRequest, ListLogsRequest},
     observe::ObserveRequest,
     primitives::Reader,
     status::{DescribeStatusRequest, PartitionName, TopicSearch},
@@ -89,6 +90,11 @@ fn between_nodes(node: &Node, key: ApiKey, version: i16) -> Option<BytesMut> {
         ApiKey::SWITCH_BACKEND => {
             let (backend, nodes) = ("other".to_owned(), vec![NodeId(2)]);
             body = encoded(&SwitchBackendRequest { backend, nodes, ..Default::default() }, version);
+        }
+        ApiKey::LIST_LOGS => body = encoded(&ListLogsRequest { topics: vec!["topic".to_owned()] }, version),
+        ApiKey::ADOPT_TOPICS => {
+            let (topics, without) = (vec!["topic".to_owned()], vec![NodeId(2)]);
+            body = encoded(&AdoptTopicsRequest { topics, without, ..Default::default() }, version);
         }
         ApiKey::DESCRIBE_STATUS => {
             let search = TopicSearch { text: "t".to_owned(), limit: 9, ..Default::default() };

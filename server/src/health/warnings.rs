@@ -53,13 +53,24 @@ pub(crate) fn out_of_sync_replicas(image: &Image, node: NodeId) -> Option<String
         .then(|| format!("{count} replica(s) of this node are not in the ISR: do not stop another broker"))
 }
 
-/// Describes the pause of retention and compaction that follows a restore.
+/// Describes the pause of retention and compaction that follows a loss of metadata.
 pub(crate) fn paused_cleanup(image: &Image) -> Option<String> {
     settings::is_cleanup_paused(image).then(|| {
-        "retention and compaction are paused, as after the restore of a backup: check the configs of the topics, then run \
-         'kafka-configs.sh --entity-type brokers --entity-default --alter --delete-config quorate.log.cleanup.paused'"
+        "retention and compaction are paused, as after a loss of metadata: adopt lost topics with 'quorate topic adopt --all', \
+         check the configs of the topics, then run 'quorate consensus resume-cleanup'"
             .to_owned()
     })
+}
+
+/// Describes the partitions that a recovery has left with fewer replicas than `min.insync.replicas`.
+pub(crate) fn lowered_min_isr(image: &Image) -> Option<String> {
+    let mut partitions = settings::with_lowered_min_isr(image);
+    let first = partitions.next()?;
+    Some(format!(
+        "{} partition(s) acknowledge records below min.insync.replicas since a recovery, among them {first}: start or replace \
+         the absent brokers, or reassign their replicas",
+        partitions.count() + 1
+    ))
 }
 
 /// Names the first replicas that are out of service.

@@ -110,6 +110,7 @@ impl NodeStatus {
             let all = warnings::with_runbooks(vec![
                 (Runbook::OfflinePartitions, offline::summary(&image)),
                 (Runbook::UnderReplicated, out_of_sync),
+                (Runbook::UnderMinIsr, warnings::lowered_min_isr(&image)),
                 (Runbook::PausedCleanup, warnings::paused_cleanup(&image)),
             ]);
             *described = (image.index, all.collect());

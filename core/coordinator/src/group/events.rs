@@ -6,7 +6,7 @@ use quorate_consensus::{
     ids::{Offset, ProducerId},
     runtime::Moment,
 };
-use quorate_metadata::Image;
+use quorate_metadata::{Image, settings::is_cleanup_paused};
 use quorate_protocol::{errors::ErrorCode, transaction::TransactionResult};
 
 use super::{
@@ -170,6 +170,10 @@ impl Shard for GroupShard {
     }
 
     fn remove_deleted_topics(&mut self, context: &Context<'_>) -> Output<Response> {
+        // The topics may be lost ones, which are adopted later. No request returns their offsets meanwhile.
+        if is_cleanup_paused(context.image) {
+            return Output::default();
+        }
         self.remove_offsets_of_deleted_topics(context.image)
     }
 
@@ -183,7 +187,11 @@ impl Shard for GroupShard {
             Some((_, Timeout::OffsetsRetention)) => {
                 let next = context.now.plus(self.config.offsets_retention_check_interval);
                 self.timers.schedule(next, Timeout::OffsetsRetention);
-                self.expire_offsets(context)
+                if is_cleanup_paused(context.image) {
+                    Output::default()
+                } else {
+                    self.expire_offsets(context)
+                }
             }
             Some((_, Timeout::HeldFetch(id))) => self.repeat_held_fetch(id, context),
             Some((_, Timeout::Rebalance(id))) => self.decide(context, |groups, scope| {

@@ -1,6 +1,7 @@
 //! Removes the transactional ids that were idle for `transactional.id.expiration.ms`.
 
 use quorate_consensus::runtime::Moment;
+use quorate_metadata::settings::is_cleanup_paused;
 
 use super::{
     config::TransactionConfig, metadata::TransactionalId, record, request::Response, table::TransactionTable,
@@ -29,6 +30,10 @@ impl Expiration {
         config: &TransactionConfig,
         context: &Context<'_>,
     ) -> Output<Response> {
+        if is_cleanup_paused(context.image) {
+            *self = Self::new(config, context.now);
+            return Output::default();
+        }
         let ids: Vec<_> = table.scan(self.position.as_deref()).take(STEP_IDS_MAX).collect();
         match ids.get(STEP_IDS_MAX - 1) {
             Some(&(last, _)) => self.position = Some(last.clone()),

@@ -104,6 +104,7 @@ fn run(draft: &mut Image, command: Command) -> Result<CommandOutput, Rejection> 
         Command::AllocateProducerIds(command) => cluster::allocate_producer_ids(draft, command),
         Command::UpdateFeatures(command) => cluster::update_features(draft, command),
         Command::CreatePartitions(command) => topics::create_partitions(draft, &command),
+        Command::AdoptPartitions(command) => topics::adopt(draft, &command),
         Command::ReassignPartitions(command) => reassignments::alter(draft, &command),
         Command::CreateAcls(command) => security::create_acls(security::of(draft)?, command),
         Command::DeleteAcls(command) => security::delete_acls(security::of(draft)?, command),

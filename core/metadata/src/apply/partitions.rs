@@ -225,7 +225,9 @@ fn withdraw(
     // An added replica without records must not replace the only one with some.
     let has_only_empty_others = draft.reassignments.contains_key(&id)
         && before.replicas.iter().all(|node| *node == sender || before.has_lost_log(*node));
-    let log = change.log.as_ref().filter(|_| has_others && version::of(draft) >= MetadataVersion::LongestLog);
+    let compares_logs = has_others || before.log_summaries.is_some();
+    let log =
+        change.log.as_ref().filter(|_| compares_logs && version::of(draft) >= MetadataVersion::LongestLog);
     let loss = match log {
         Some(log) if !log.is_damaged => Some(Loss::Damage(sender)),
         _ if has_successor => Some(Loss::Log(sender)),

@@ -110,4 +110,15 @@ schemas! {
         }],
         sizes: [{ partition: { topic: string, index: int32 }, bytes: int64 }],
     };
+
+    LIST_LOGS = 32007, versions 0..=0, flexible 0..,
+    request { topics: [string] }
+    response { error_code: int16, error_message: string, node: int32, logs: bytes };
+
+    ADOPT_TOPICS = 32008, versions 0..=0, flexible 0..,
+    request { topics: [string], without: [int32], dry_run: bool, command: bytes }
+    response {
+        error_code: int16, error_message: string, missing_brokers: string,
+        topics: [{ name: string, id: string, description: string, obstacle: string }],
+    };
 }

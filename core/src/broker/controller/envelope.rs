@@ -37,6 +37,7 @@ pub(super) const API: Declaration<BrokerRequestHandler> = Declaration {
 pub(crate) const FORWARDED_APIS: &[Declaration<ForwardedHandler>] = &[
     super::acls::CREATE_API,
     super::acls::DELETE_API,
+    super::adopt_topics::API,
     super::alter_client_quotas::API,
     super::alter_configs::API,
     super::alter_configs::INCREMENTAL_API,

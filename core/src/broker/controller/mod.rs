@@ -5,6 +5,7 @@
 
 mod acls;
 mod active_controller;
+pub(crate) mod adopt_topics;
 mod allocate_producer_ids;
 mod alter_client_quotas;
 pub(crate) mod alter_configs;

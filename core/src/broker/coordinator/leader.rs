@@ -14,7 +14,7 @@ use crate::{
     broker::node::NodeContext,
     coordinator::{Context, Output, RequestId, Shard},
     ids::{LeaderEpoch, LogIndex, Offset},
-    metadata::{Image, diff},
+    metadata::{Image, diff, settings::is_cleanup_paused},
     partition::replica::Interest,
     protocol::errors::ErrorCode,
     runtime::Moment,
@@ -133,13 +133,14 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
         Some(deadline?.since(self.clock.now()).max(TIMER_RESOLUTION))
     }
 
-    /// Returns the index of the new image if topics were deleted.
+    /// Returns the index of the new image if topics were deleted, or a pause of the cleanup has ended.
     fn update_image(&mut self, epoch: LeaderEpoch) -> Option<LogIndex> {
         let image = self.node.image_arc();
         let before = std::mem::replace(&mut self.image, image);
         self.decide(epoch, |shard, context| shard.image_changed(&before, context));
         let is_deleted = |change| matches!(change, diff::TopicChange::Deleted(_));
-        diff::topics(&before, &self.image).any(is_deleted).then_some(self.image.index)
+        let is_resumed = is_cleanup_paused(&before) && !is_cleanup_paused(&self.image);
+        (is_resumed || diff::topics(&before, &self.image).any(is_deleted)).then_some(self.image.index)
     }
 
     fn decide(

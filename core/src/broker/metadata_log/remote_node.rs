@@ -5,8 +5,10 @@ use std::{sync::Arc, time::Duration};
 use thiserror::Error;
 
 use crate::{
+    ids::NodeId,
     metadata::{
         Image,
+        lost_topics::StoredLog,
         report::NodeReport,
         snapshot::{self, DecodeError},
         version::{FEATURE, MetadataVersion},
@@ -15,6 +17,7 @@ use crate::{
         client::{Client, ClientError},
         errors::ErrorCode,
         generations::{DescribeGenerationRequest, FetchImageRequest},
+        lost_topics::ListLogsRequest,
         primitives::Malformed,
     },
     runtime::{NodeListener, Runtime, TaskScope},
@@ -78,6 +81,31 @@ impl RemoteNode {
         let response = self.client.call(&DescribeGenerationRequest {}, timeout).await?;
         check(response.error, response.message)?;
         Ok(NodeReport::from_bytes(&response.report).ok_or(ClientError::Malformed(Malformed::Value))?)
+    }
+
+    /// Requests the node's partition directories and strays.
+    ///
+    /// # Errors
+    /// [`RemoteError::Client`], [`RemoteError::Rejected`], [`RemoteError::EarlierRelease`].
+    pub async fn logs(&self, timeout: Duration) -> Result<Vec<StoredLog>, RemoteError> {
+        Ok(self.logs_of(Vec::new(), timeout).await?.1)
+    }
+
+    /// As [`RemoteNode::logs`], for the named topics, and with the id of the node.
+    pub(crate) async fn logs_of(
+        &self,
+        topics: Vec<String>,
+        timeout: Duration,
+    ) -> Result<(NodeId, Vec<StoredLog>), RemoteError> {
+        if self.client.supported_level(FEATURE, timeout).await? < MetadataVersion::Adoptions.level() {
+            return Err(RemoteError::EarlierRelease);
+        }
+        let response = self.client.call(&ListLogsRequest { topics }, timeout).await?;
+        check(response.error, response.message)?;
+        Ok((
+            response.node,
+            StoredLog::decode_all(&response.logs).ok_or(ClientError::Malformed(Malformed::Value))?,
+        ))
     }
 
     /// Requests the node's current image. The caller checks its cluster id and its position.

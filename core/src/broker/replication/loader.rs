@@ -12,7 +12,7 @@ use thiserror::Error;
 use super::{
     Replication,
     load_queue::{Load, Priority},
-    replica_state::Loaded,
+    replica_state::{Loaded, Placement},
 };
 use crate::{
     broker::{
@@ -176,12 +176,17 @@ impl Loader {
 
     fn load(&self, load: &Load) -> Result<Loaded<Arc<Replica>>, OpenReplicaError> {
         let Load { partition, ref topic, ref settings } = *load;
-        let directory =
-            match self.replication.storage.dirs.find(&(topic.clone(), partition.index), partition)? {
-                Found::In(directory) => directory,
-                Found::Obsolete => return Ok(Loaded::Obsolete),
-                Found::Missing(path) => return Ok(Loaded::Missing(path)),
-            };
+        let name = (topic.clone(), partition.index);
+        let placed = Placement::of(&self.replication.node.image(), self.replication.node.id(), &name)
+            .map(|placed| (placed.id, placed.may_adopt_stray()));
+        if placed == Some((partition, true)) {
+            self.replication.storage.dirs.adopt_stray(&name, partition)?;
+        }
+        let directory = match self.replication.storage.dirs.find(&name, partition)? {
+            Found::In(directory) => directory,
+            Found::Obsolete => return Ok(Loaded::Obsolete),
+            Found::Missing(path) => return Ok(Loaded::Missing(path)),
+        };
         // Checkpoints and the WAL rely on syncs of the log directory's file system.
         if let Ok(false) =
             self.replication.node.runtime.disk.is_same_file_system(&directory.path, &path(&directory, load))

@@ -38,7 +38,7 @@ use crate::broker::{
 /// Opens the replicas of this node in its storage, and keeps them in sync.
 pub(crate) struct Replication {
     pub(super) node: Arc<NodeContext>,
-    storage: Arc<Storage>,
+    pub(super) storage: Arc<Storage>,
     pub(super) controller: Arc<ControllerClient>,
     pub(super) partitions: Arc<Partitions>,
     follower_quota: ReplicationQuota,

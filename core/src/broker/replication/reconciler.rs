@@ -266,7 +266,18 @@ impl Reconciler {
         if let Some(topic) = topic.filter(|_| !state.is_added()) {
             self.settings(topic);
         }
-        let (state, action) = state.next(event);
+        let has_stray = |placed: Placement<'_>| {
+            placed.may_adopt_stray() && self.replication.storage.dirs.has_stray(placed.id)
+        };
+        let (state, action) = match (state, event) {
+            (ReplicaState::Absent, Event::Placed(placed))
+            | (ReplicaState::Removing, Event::Removed(Some(placed), Ok(())))
+                if has_stray(placed) =>
+            {
+                ReplicaState::Stored.next(Event::Placed(placed))
+            }
+            (state, event) => state.next(event),
+        };
         self.states.set(name, state);
         self.perform(name, action);
     }

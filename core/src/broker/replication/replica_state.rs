@@ -202,6 +202,11 @@ impl<'a> Placement<'a> {
         Some(Self { image, node, topic, id: PartitionId { topic: topic.id, index }, partition })
     }
 
+    /// Returns whether an election after a loss of metadata waits for this replica, whose log may be in a stray directory.
+    pub(super) fn may_adopt_stray(&self) -> bool {
+        self.partition.is_isr_unknown && !self.partition.has_lost_log(self.node)
+    }
+
     /// Leaders of older releases announce nothing, and coordinators hold the replicas of their topics.
     pub(super) fn may_be_dormant(&self) -> bool {
         version::of(self.image) >= MetadataVersion::DormantReplicas && !is_internal(&self.topic.name)

@@ -23,6 +23,7 @@ use std::{
 };
 
 pub use identity::{backend_dirs, directory_lock, generation_file, log_dirs, meta_properties};
+pub use layout::stored_logs::stored_logs;
 
 use self::{
     layout::{log_directory::LogDirectory, partition_dirs::PartitionDirs, reconciled_loss},

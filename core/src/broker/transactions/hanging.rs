@@ -18,6 +18,7 @@ use crate::{
     metadata::{
         configs::keys,
         internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE},
+        settings::is_cleanup_paused,
     },
     partition::{replica::Replica, transactions::IdleSince},
     protocol::{
@@ -85,6 +86,10 @@ impl HangingTransactions {
     /// Removes the transactions that a coordinator will end. An error has the partition of the coordinator.
     async fn without_coordinator(&self, mut overdue: Vec<Overdue>) -> Result<Vec<Overdue>, (i32, ErrorCode)> {
         let (image, connections) = (self.replication.node.image_arc(), Connections::new(&self.replication));
+        // After a loss of metadata the topic may still be adopted, with the decision to commit.
+        if is_cleanup_paused(&image) && image.topic(TRANSACTION_STATE).is_none() {
+            return Ok(Vec::new());
+        }
         // A deleted topic has no coordinators.
         let partitions = image.topic(TRANSACTION_STATE).map(|topic| topic.partitions.iter());
         let leaders: Vec<_> = partitions.into_iter().flatten().map(|partition| partition.leader).collect();

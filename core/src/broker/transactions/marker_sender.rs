@@ -2,7 +2,11 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use futures_util::{
+    StreamExt as _,
+    future::{join, join_all},
+    stream::FuturesUnordered,
+};
 
 use super::{
     batcher::{BatchedApi, Batcher, Entries, REQUEST_PARTITIONS_MAX, Results, by_topic},
@@ -12,8 +16,11 @@ use super::{
     marker_writer::{MarkerWriter, REPLICATION_TIMEOUT},
 };
 use crate::{
-    broker::{node::NodeContext, replication::Replication, storage::layout::checkpoints::PartitionName},
+    broker::{
+        lost_topics, node::NodeContext, replication::Replication, storage::layout::checkpoints::PartitionName,
+    },
     ids::{NodeId, ProducerId},
+    metadata::{Image, settings::is_cleanup_paused},
     protocol::{
         bodies::text, client::ClientError, errors::ErrorCode, transaction::Marker,
         write_txn_markers::WriteTxnMarkersRequest,
@@ -29,8 +36,14 @@ const REQUEST_TIMEOUT: Duration = REPLICATION_TIMEOUT.saturating_add(Duration::f
 /// At least 10 s: the controller has replaced a failed leader by then.
 const FAILURES_UNTIL_WARNING: u32 = 30;
 
+/// The pause between the searches for the logs of partitions that the image lacks.
+const LOST_LOGS_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
 pub(super) struct MarkerSender {
     node: Arc<NodeContext>,
+    replication: Arc<Replication>,
+    /// Limits these searches to one at a time.
+    search_lock: tokio::sync::Mutex<()>,
     abandoned: Arc<AbandonedAttempts>,
     requests: Arc<Batcher<WriteTxnMarkers>>,
 }
@@ -52,11 +65,61 @@ impl MarkerSender {
             local,
             connections: Connections::new(replication),
         };
-        Self { requests: Batcher::new(api, node.runtime.tasks.clone()), node, abandoned }
+        Self {
+            requests: Batcher::new(api, node.runtime.tasks.clone()),
+            node,
+            abandoned,
+            replication: replication.clone(),
+            search_lock: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Returns when all partitions have the marker, or are deleted.
+    pub(super) async fn send(&self, marker: Marker, mut partitions: Vec<PartitionName>) {
+        let unknown: Vec<_> = match self.node.image() {
+            image if is_cleanup_paused(&image) => {
+                partitions.extract_if(.., |one| Leader::of(&image, one).is_none()).collect()
+            }
+            _ => Vec::new(),
+        };
+        if unknown.is_empty() {
+            return self.send_to_leaders(marker, partitions).await;
+        }
+        // The marker of each does not wait for the adoption of the others.
+        let mut by_topic: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        unknown.into_iter().for_each(|one| by_topic.entry(one.0.clone()).or_default().push(one));
+        let after_adoption = by_topic.into_values().map(async |unknown| {
+            self.wait_for_adoption(&unknown).await;
+            self.send_to_leaders(marker, unknown).await;
+        });
+        join(self.send_to_leaders(marker, partitions), join_all(after_adoption)).await;
+    }
+
+    /// Waits during the pause of the cleanup while the partitions may be lost ones. Without its marker, a committed transaction
+    /// would hang in the adopted log, and be aborted.
+    async fn wait_for_adoption(&self, partitions: &[PartitionName]) {
+        let is_over = |image: &Image| {
+            !is_cleanup_paused(image) || partitions.iter().all(|one| Leader::of(image, one).is_some())
+        };
+        let has_no_logs = async {
+            loop {
+                let turn = self.search_lock.lock().await;
+                if !lost_topics::may_have_lost_logs(&self.replication, partitions).await {
+                    return;
+                }
+                drop(turn);
+                self.node.runtime.clock.sleep(LOST_LOGS_CHECK_INTERVAL).await;
+            }
+        };
+        let mut applied = self.node.applied();
+        tokio::select! { biased;
+            _ = applied.wait_for(|_| is_over(&self.node.image())) => {}
+            () = has_no_logs => {}
+        }
     }
 
     /// The attempts at each leader are independent of those at the others.
-    pub(super) async fn send(&self, marker: Marker, partitions: Vec<PartitionName>) {
+    async fn send_to_leaders(&self, marker: Marker, partitions: Vec<PartitionName>) {
         let mut attempts = FuturesUnordered::new();
         let mut next = Some(Remaining { partitions, failures: 0 });
         while let Some(Remaining { partitions, failures }) = next {

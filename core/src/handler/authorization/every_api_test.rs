@@ -26,6 +26,7 @@ use crate::{
             BackupImageRequest, DescribeGenerationRequest, FetchImageRequest, SwitchBackendRequest,
         },
         internal::{ConnectionPurpose, HelloRequest, HelloResponse},
+        lost_topics::{AdoptTopicsRequest, ListLogsRequest},
         observe::ObserveRequest,
         offset_commit::OffsetCommitResponse,
         offset_fetch::OffsetFetchResponse,
@@ -379,6 +380,8 @@ fn generation_cases() -> Vec<Case> {
         Case::of(&FetchImageRequest {}, &[cluster(ClusterAction)]),
         Case::of(&BackupImageRequest {}, &[cluster(Alter)]),
         Case::of(&SwitchBackendRequest::default(), &[cluster(Alter)]),
+        Case::of(&ListLogsRequest::default(), &[cluster(ClusterAction)]),
+        Case::of(&AdoptTopicsRequest::default(), &[cluster(Alter)]),
     ]
 }
 

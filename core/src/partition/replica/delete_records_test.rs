@@ -73,3 +73,20 @@ async fn the_largest_timestamp_is_that_of_a_record_that_is_not_deleted() {
         assert_eq!(found.unwrap().map_or(-1, |found| found.offset.0), expected, "from {start}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_deleted_records_free_their_segments_while_the_cleanup_is_paused() {
+    let mut bench = Bench::new(DurabilityLevel::Synced);
+    (bench.settings.log.retention_ms, bench.settings.log.segment_bytes) = (Some(0), 100);
+    bench.settings.is_durable = false;
+    bench.leader().reconfigure(bench.settings, bench.state.partition_epoch);
+    for value in ["a", "b", "c"] {
+        bench.leader().append_as_leader(&batch(value), Acks::All).unwrap();
+    }
+    bench.catch_up().await;
+    bench.clock.sleep(Duration::from_secs(1)).await;
+    assert_eq!(bench.leader().expire().unwrap().segments, 0);
+    bench.leader().delete_records(Some(Offset(1))).unwrap();
+    assert_eq!(bench.leader().expire().unwrap().segments, 1);
+    assert_eq!(bench.leader().progress().log_start, Offset(1));
+}

@@ -43,6 +43,15 @@ fn delete_expired(
             state.log.finish_dir_sync(&sync, result)?;
         }
     }
+    if !state.is_stopped() && !has_durable_settings() {
+        // DeleteRecords depends on no config, and frees space during a pause of the cleanup.
+        let start = state.log.start_offset().min(before).min(state.high_watermark);
+        let deleted = state.log.delete_before(start)?;
+        if deleted.segments > 0 {
+            state.snapshot_producers_if_due();
+        }
+        return Ok(deleted);
+    }
     let mut total = DeletedSegments::default();
     let mut has_progress = true;
     // The settings may change between the steps.

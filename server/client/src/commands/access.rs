@@ -56,6 +56,7 @@ impl<'a> Access<'a> {
             C::Topic(TopicCommand::Delete(args)) => {
                 Self::to(&args.cluster).on("Delete", Topic, [&args.topic])
             }
+            C::Topic(TopicCommand::Adopt(args)) => Self::to(&args.cluster).on_all("Alter", Cluster),
             C::Produce(args) => Self::to(&args.cluster).on("Write,Create", Topic, [&args.topic]),
             C::Consume(args) => {
                 Self::to(&args.cluster).on("Read", Topic, [&args.topic]).on("Read", Group, &args.group)
@@ -93,6 +94,10 @@ impl<'a> Access<'a> {
     pub(super) fn of_quorum(command: &QuorumCommand) -> Self {
         let cluster = match command {
             QuorumCommand::Status(cluster) => return Self::to(cluster).on_all("Describe", Cluster),
+            QuorumCommand::ResumeCleanup(args) => {
+                let access = Self::to(&args.cluster).on_all("Alter,AlterConfigs,DescribeConfigs", Cluster);
+                return access.on_all("Describe,DescribeConfigs", Topic);
+            }
             QuorumCommand::AddVoter(args) => &args.cluster,
             QuorumCommand::RemoveVoter(args) => &args.cluster,
             QuorumCommand::Backup(args) => &args.cluster,

@@ -2,6 +2,7 @@
 
 mod access;
 mod acl;
+mod adopt;
 pub mod args;
 mod broker;
 mod consensus;

@@ -1,4 +1,4 @@
-//! `quorate topic`: creates, lists, describes, alters and deletes topics.
+//! `quorate topic`: creates, lists, describes, alters, deletes and adopts topics.
 
 use quorate_protocol::errors::ErrorCode;
 
@@ -32,6 +32,7 @@ pub(crate) async fn run(command: &TopicCommand, mut cluster: ClusterClient) -> R
             outputln!("deleted topic '{}'", args.topic);
             Ok(())
         }
+        TopicCommand::Adopt(args) => super::adopt::run(args, cluster).await,
         TopicCommand::Describe(args) => describe(args, cluster).await,
         TopicCommand::Configs { topic, .. } => list_configs(topic, cluster).await,
         TopicCommand::Alter(args) => alter(args, cluster).await,

@@ -69,6 +69,10 @@ fn old_voters_are_rejected_and_keep_the_records_that_the_cluster_lacks() {
     follow(&mut cluster, "A node returns");
     wait_for_stray(&mut cluster, 3, "orders", "only on 2 and 3");
     wait_for_stray(&mut cluster, 3, "later", "of a lost topic");
+    client(&cluster, "consensus resume-cleanup --yes");
+    wait_for_readiness(&mut cluster, 3, "below min.insync.replicas");
+    assert_prints(&cluster, 2, "rejoin server.properties", "generation 2");
+    cluster.node(2).start();
     wait_for_readiness(&mut cluster, 3, "\"warnings\":[]");
     assert_continues(&cluster, "az");
 }

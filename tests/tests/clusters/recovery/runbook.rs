@@ -2,10 +2,7 @@
 
 use std::{net::TcpStream, process::Command};
 
-use quorate_tests::{
-    clients::kafka_tool,
-    cluster::{Cluster, Output, binary, run, wait_for},
-};
+use quorate_tests::cluster::{Cluster, Output, binary, quorate, run, wait_for};
 
 use super::steps::TIMEOUT;
 use crate::quickstart::matches;
@@ -45,8 +42,8 @@ fn execute(cluster: &mut Cluster, id: u32, line: &str) -> Option<Output> {
             node.start_with_flags(flags);
             wait_for("the listener", TIMEOUT, || TcpStream::connect(("127.0.0.1", node.http_port())).ok());
         }
-        ["kafka-configs.sh", arguments @ ..] => {
-            return Some(kafka_tool("org.apache.kafka.tools.ConfigCommand", arguments, ""));
+        ["quorate", arguments @ ..] if arguments.first() == Some(&"topic") => {
+            return Some(quorate(arguments, ""));
         }
         _ => return Some(consensus(cluster, id, line.strip_prefix("quorate consensus ").unwrap(), "yes\n")),
     }

@@ -68,6 +68,16 @@ impl Coordinator {
                 self.decide(|shard, context| shard.image_changed(&before, context));
                 self.decide(GroupShard::remove_deleted_topics);
             }
+            ["the", "cleanup", verb @ ("pauses" | "resumes")] => {
+                let paused = ("quorate.log.cleanup.paused".to_owned(), (*verb == "pauses").to_string());
+                self.image.cluster_configs = Arc::new([paused].into());
+                self.decide(GroupShard::remove_deleted_topics);
+            }
+            ["topic", topic, "is", "lost", "and", "adopted"] => {
+                let before = self.image.clone();
+                self.run(&["topic", topic, "is", "deleted"]);
+                self.image = before;
+            }
             ["topic", topic, "gets", "another", "id"] => {
                 self.image.names.insert((*topic).into(), TopicId(self.rng.uuid()));
             }

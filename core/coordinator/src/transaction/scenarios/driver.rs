@@ -80,7 +80,7 @@ pub(super) struct Driver {
     high_watermark: usize,
     /// Events with the end of the log that they wait for.
     uncommitted: Vec<(usize, Event)>,
-    image: Image,
+    pub(super) image: Image,
     now: Moment,
     requests: u64,
 }

@@ -32,6 +32,10 @@ impl Script {
             ["wall", "clock", "jumps", seconds, "s"] => {
                 driver.wall_ms += 1000 * seconds.parse::<i64>().unwrap()
             }
+            ["cleanup", verb @ ("pauses" | "resumes")] => {
+                let paused = ("quorate.log.cleanup.paused".to_owned(), (verb == "pauses").to_string());
+                driver.image.cluster_configs = std::sync::Arc::new([paused].into());
+            }
             ["markers", "are", "written"] => driver.acknowledge_markers(),
             ["replication", verb @ ("stops" | "resumes")] => driver.is_replicating = verb == "resumes",
             ["appends", verb @ ("fail" | "succeed")] => driver.accepts_appends = verb == "succeed",

@@ -241,7 +241,7 @@ keys! {
     /// address is in use, the node starts without the server and logs a warning.
     QUORATE_HTTP_LISTENER: String = key("quorate.http.listener", Text, Some("127.0.0.1:9644"), ReadOnly);
 
-    /// Pauses retention and compaction of all topics. The restore of a backup sets it, because its configs may be outdated.
+    /// Pauses retention and compaction of all topics. Every recovery and restore sets it, because the configs may be outdated.
     QUORATE_LOG_CLEANUP_PAUSED: bool = key("quorate.log.cleanup.paused", Boolean, Some("false"), ClusterOnly);
 
     /// Format of the messages that this process logs to standard error. It does not concern the records in log.dirs.

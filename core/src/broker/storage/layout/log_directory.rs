@@ -13,6 +13,7 @@ use tokio::sync::{Semaphore, oneshot};
 use super::{
     checkpoints::{Checkpoints, PartitionName},
     future_dir::FutureDir,
+    strays::Strays,
 };
 use crate::{
     broker::storage::previous_run::PreviousRun,
@@ -56,6 +57,7 @@ pub(crate) struct LogDirectory {
     pub(crate) replayed: Mutex<BTreeMap<PartitionId, Replayed>>,
     /// The number of partitions, with those that have no directory yet.
     pub(crate) partitions: AtomicUsize,
+    pub(crate) strays: Strays,
 }
 
 /// A log directory whose WAL is replayed, and whose logs are not loaded yet.
@@ -97,12 +99,13 @@ impl LogDirectory {
             is_checkpointed: &|topic, index| checkpoints.contains(topic, index),
         })?;
         let shared = Arc::new(LogDirState { health, wal: wal.releases, ..LogDirState::default() });
-        let mut stored = Vec::new();
+        let (mut stored, strays) = (Vec::new(), Strays::default());
         let names = disk.list(path)?;
         for name in &names {
             if is_renamed_dir_name(name, DELETED) {
                 shared.deleted_files.push(path.join(name));
             }
+            strays.add(&**disk, &path.join(name));
             stored.extend(parse_partition_dir_name(name).map(|(topic, index)| (Arc::from(topic), index)));
         }
         let partitions = AtomicUsize::new(stored.len());
@@ -126,6 +129,7 @@ impl LogDirectory {
             shared,
             replayed: Mutex::new(wal.replayed),
             partitions,
+            strays,
         });
         let futures = names.iter().filter_map(|name| FutureDir::parse(&directory, name)).collect();
         Ok(OpenedDirectory { directory, write_back: wal.write_back, stored, futures, wal_damage: wal.damage })

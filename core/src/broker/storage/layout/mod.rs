@@ -5,3 +5,5 @@ pub(crate) mod future_dir;
 pub(crate) mod log_directory;
 pub(crate) mod partition_dirs;
 pub(crate) mod reconciled_loss;
+pub(crate) mod stored_logs;
+pub(crate) mod strays;

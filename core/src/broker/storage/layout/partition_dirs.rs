@@ -6,10 +6,11 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
+pub(crate) use super::strays::STRAY;
 use super::{
     checkpoints::PartitionName,
     log_directory::{DELETED, LogDirectory},
-    reconciled_loss,
+    reconciled_loss, stored_logs, strays,
 };
 use crate::{
     broker::storage::previous_run::PreviousRun,
@@ -18,14 +19,11 @@ use crate::{
         FileCache, LogContext, PARTITION_METADATA, PageCache, parse_partition_dir_name, partition_dir_name,
         read_topic_id, renamed_dir_name, wal::Replayed,
     },
-    metadata::Image,
+    metadata::{Image, lost_topics::StoredLog, settings::is_cleanup_paused},
     runtime::{Disk, Open, Runtime, is_path_error},
 };
 
 const LOGGER: &str = "quorate_core::broker::storage::partition_dirs";
-
-/// Kafka's suffix of a directory that no partition of this node uses any more.
-pub(crate) const STRAY: &str = "-stray";
 
 /// The partition directories of a node. Only one task at a time works on the directories of one name.
 pub(crate) struct PartitionDirs {
@@ -148,6 +146,48 @@ impl PartitionDirs {
         Ok(self.directories.iter().find(lists_it).map(missing).map_or(Found::Obsolete, Found::Missing))
     }
 
+    /// Returns the logs of `topics`, or of all topics if none is named. Strays that an operator has added count from now on.
+    pub(crate) fn list(&self, topics: &[String]) -> io::Result<Vec<StoredLog>> {
+        let mut logs = Vec::new();
+        for directory in &self.directories {
+            for (log, path) in stored_logs::list(self.disk(), &directory.path, topics)? {
+                if log.is_stray {
+                    directory.strays.insert(log.partition(), path);
+                }
+                logs.push(log);
+            }
+        }
+        Ok(logs)
+    }
+
+    pub(crate) fn has_stray(&self, partition: PartitionId) -> bool {
+        self.directories.iter().any(|directory| directory.strays.contains(partition))
+    }
+
+    /// Makes the partition's longest stray its directory, durably, unless a directory has that name.
+    pub(crate) fn adopt_stray(&self, name: &PartitionName, partition: PartitionId) -> io::Result<()> {
+        if !self.has_stray(partition) || !self.existing(name)?.is_empty() {
+            return Ok(());
+        }
+        let mut strays = Vec::new();
+        for directory in &self.directories {
+            strays.extend(
+                directory.strays.ranked(self.disk(), partition)?.into_iter().map(|one| (one, directory)),
+            );
+        }
+        let Some(((_, stray), directory)) = strays.into_iter().max_by(|a, b| a.0.cmp(&b.0)) else {
+            return Ok(());
+        };
+        let dir_name = partition_dir_name(&name.0, name.1);
+        self.disk()
+            .rename(&stray, &directory.path.join(&dir_name))
+            .map_err(|error| with_path(&stray, error))?;
+        directory.strays.remove(partition, &stray);
+        directory.partitions.fetch_add(1, Ordering::Relaxed);
+        tracing::info!(target: LOGGER, "{dir_name}: adopted the log in {}", stray.display());
+        self.disk().sync_dir(&directory.path)
+    }
+
     /// Returns whether a power cut explains a missing topic id. The directory has no synced record then.
     fn may_be_torn(&self, directory: &LogDirectory, (topic, index): &PartitionName) -> bool {
         self.previous.page_cache() == PageCache::Lost && !directory.checkpoints.contains(topic, *index)
@@ -180,17 +220,25 @@ impl PartitionDirs {
             let suffix = self.suffix(directory, name, &path, disposal, image)?;
             let dir_name = partition_dir_name(&name.0, name.1);
             let renamed = path.with_file_name(renamed_dir_name(&dir_name, self.runtime.rng.uuid(), suffix));
+            strays::keep_topic_name(self.disk(), &path, &renamed, &name.0)
+                .map_err(|error| with_path(&path, error))?;
             self.disk().rename(&path, &renamed).map_err(|error| with_path(&path, error))?;
             self.unplace(&path);
             if suffix == DELETED {
                 deleted.push((directory.clone(), renamed));
             } else {
+                directory.strays.add(self.disk(), &renamed);
                 let kept = renamed.display();
-                let files =
-                    if disposal == Disposal::Stray { "damaged files" } else { "files of an unknown replica" };
+                let (files, remedy) = match disposal {
+                    Disposal::Stray => ("damaged files", "remove them when they are not needed"),
+                    _ => (
+                        "files of an unknown replica",
+                        "run 'quorate topic adopt' if their topic is lost, or remove them when they are not needed",
+                    ),
+                };
                 tracing::warn!(
                     target: LOGGER,
-                    "{dir_name}: the {files} are kept as {kept}: remove them when they are not needed"
+                    "{dir_name}: the {files} are kept as {kept}: {remedy}"
                 );
             }
         }
@@ -216,6 +264,10 @@ impl PartitionDirs {
             return match image.topics.get(&id) {
                 Some(topic) if topic.name != name.0 || topic.partition(name.1).is_none() => {
                     Err(invalid(format!("{} is a renamed directory of topic {}", path.display(), topic.name)))
+                }
+                // During the pause only the deletion of a topic deletes logs. A reassignment may be an outdated one.
+                known if is_cleanup_paused(image) && (known.is_some() || disposal == Disposal::LeftOver) => {
+                    Ok(STRAY)
                 }
                 _ => Ok(DELETED),
             };

@@ -2,7 +2,10 @@ use super::*;
 use crate::{
     ids::{DirectoryId, Offset, TopicId},
     log::{Log, LogConfig},
-    metadata::generation::{Generation, Loss},
+    metadata::{
+        generation::{Generation, Loss},
+        testing::TestMetadata,
+    },
     runtime::{
         Clock, Rng, TaskScope, is_out_of_descriptors,
         simulated::{Crash, Fault, SimulatedDisk, SimulatedNetwork},
@@ -148,4 +151,51 @@ async fn unknown_directories_are_kept_until_the_latest_loss_of_metadata_is_recon
         reconciled_loss::store(&disk, Path::new("/a"), &image).unwrap();
         assert!(deletes(&image));
     }
+}
+
+#[tokio::test]
+async fn during_the_pause_only_the_deletion_of_a_topic_deletes_its_directory() {
+    let (_, runtime) = disk();
+    let dirs = open(&runtime, &["/a"], PageCache::Kept);
+    let mut metadata = TestMetadata::with_brokers(1, &[("quorate.log.cleanup.paused", "true")]);
+    let id = metadata.create("orders", &[&[1]], &[]);
+    let mut reassigned = Image::clone(&metadata.image);
+    reassigned.topics.insert(partition(7, 0).topic, metadata.image.topics[&id].clone());
+    for (image, disposal, is_deleted) in [
+        (&reassigned, Disposal::Delete, false),
+        (&*metadata.image, Disposal::LeftOver, false),
+        (&*metadata.image, Disposal::Delete, true),
+    ] {
+        create(&dirs, 0);
+        let mut deleted = Vec::new();
+        dirs.rename(&("orders".into(), 0), disposal, image, &mut deleted).unwrap();
+        assert_eq!(!deleted.is_empty(), is_deleted, "{disposal:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_longest_stray_is_adopted_durably_under_the_whole_name_of_its_topic() {
+    let (disk, runtime) = disk();
+    let (dirs, name) = (open(&runtime, &["/a", "/b"], PageCache::Kept), ("t".repeat(249).into(), 0));
+    let (topic, _): &PartitionName = &name;
+    for (directory, start) in [(0, 5), (1, 9), (0, 7)] {
+        let directory = &dirs.directories[directory];
+        let (path, context) =
+            (directory.path.join(partition_dir_name(topic, 0)), dirs.log_context(directory));
+        let mut log = Log::create(&path, partition(7, 0).topic, LogConfig::default(), &context);
+        log.truncate_fully_and_start_at(Offset(start)).unwrap();
+        dirs.rename(&name, Disposal::Stray, &Image::default(), &mut Vec::new()).unwrap();
+    }
+    let stray = StoredLog::new(topic, partition(7, 0), 0, true);
+    assert_eq!(dirs.list(&[topic.to_string()]).unwrap(), vec![stray; 3]);
+    assert_eq!(dirs.list(&["t".to_owned()]).unwrap(), []);
+    let dirs = open(&runtime, &["/a", "/b"], PageCache::Kept);
+    for _ in 0..2 {
+        dirs.adopt_stray(&name, partition(7, 0)).unwrap();
+    }
+    disk.crash(Crash::PowerLoss);
+    let Found::In(directory) = dirs.find(&name, partition(7, 0)).unwrap() else { panic!("no directory") };
+    assert_eq!(directory.path, Path::new("/b"));
+    let logs = stored_logs::stored_logs(&runtime, &["/b".into(), "/missing".into()]).unwrap();
+    assert_eq!(logs, [StoredLog::new(topic, partition(7, 0), 0, false)]);
 }

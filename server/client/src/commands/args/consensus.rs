@@ -1,4 +1,4 @@
-//! The arguments of `quorate consensus backup`, `switch` and `finalize`.
+//! The arguments of `quorate consensus backup`, `switch`, `finalize` and `resume-cleanup`.
 
 use std::path::PathBuf;
 
@@ -44,6 +44,18 @@ pub struct FinalizeArgs {
     /// Do not wait for a node that is down; may be repeated
     #[arg(long, value_name = "NODE", value_parser = clap::value_parser!(i32).range(0..))]
     pub(crate) abandon: Vec<i32>,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
+}
+
+#[derive(Args, Debug)]
+pub struct ResumeCleanupArgs {
+    /// Show the effects, and keep the pause
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// End the pause without a question
+    #[arg(long)]
+    pub(crate) yes: bool,
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
 }

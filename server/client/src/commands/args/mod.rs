@@ -18,14 +18,16 @@ pub(crate) use self::transaction::TransactionTarget;
 pub use self::{
     acl::{AclArgs, AclCommand, AclResources, WhyArgs},
     cluster::ClusterArgs,
-    consensus::{BackupArgs, FinalizeArgs, SwitchArgs},
+    consensus::{BackupArgs, FinalizeArgs, ResumeCleanupArgs, SwitchArgs},
     group::{
         GroupCommand, GroupDeleteArgs, GroupDescribeArgs, GroupListArgs, ResetOffsetsArgs, ResetScope,
         ResetTarget, TopicPartitions,
     },
     quota::{EntityArgs, QuotaCommand},
     reassign::{BrokerCommand, ReassignArgs, RebalanceArgs},
-    topic::{TopicAlterArgs, TopicCommand, TopicCreateArgs, TopicDeleteArgs, TopicDescribeArgs},
+    topic::{
+        TopicAdoptArgs, TopicAlterArgs, TopicCommand, TopicCreateArgs, TopicDeleteArgs, TopicDescribeArgs,
+    },
     transaction::{TransactionArgs, TransactionCommand},
     user::{PasswordArgs, UserCommand},
 };
@@ -33,7 +35,7 @@ use crate::offsets::Isolation;
 
 #[derive(Debug, Subcommand)]
 pub enum ClientCommand {
-    /// Create, list, describe, alter and delete topics.
+    /// Create, list, describe, alter, delete and adopt topics.
     #[command(subcommand)]
     Topic(TopicCommand),
     /// Write records: one for each line of standard input, or the one of --value.
@@ -81,6 +83,9 @@ pub enum QuorumCommand {
     Cancel(ClusterArgs),
     /// End a switch: the nodes stop the earlier backend and delete its files.
     Finalize(FinalizeArgs),
+    /// End the pause of retention and compaction that follows a recovery or a restore. It first shows the topics that are still
+    /// to adopt, and the records that retention would delete at once.
+    ResumeCleanup(ResumeCleanupArgs),
 }
 
 #[derive(Args, Clone, Debug)]

@@ -23,6 +23,27 @@ pub enum TopicCommand {
     Alter(TopicAlterArgs),
     /// Delete a topic with all its records.
     Delete(TopicDeleteArgs),
+    /// Add topics and partitions to the metadata whose logs have survived its loss. No record is deleted.
+    Adopt(TopicAdoptArgs),
+}
+
+#[derive(Args, Debug)]
+#[command(group = ArgGroup::new("selection").required(true).multiple(true))]
+pub struct TopicAdoptArgs {
+    /// The names of the topics, or the id of one whose name is ambiguous
+    #[arg(group = "selection")]
+    pub(crate) topics: Vec<String>,
+    /// Adopt all lost topics and partitions
+    #[arg(long, group = "selection", conflicts_with = "topics")]
+    pub(crate) all: bool,
+    /// List the surviving logs, and change nothing
+    #[arg(long, group = "selection")]
+    pub(crate) dry_run: bool,
+    /// Give up the logs of a broker that is down; may be repeated
+    #[arg(long, value_name = "NODE", value_parser = clap::value_parser!(i32).range(0..))]
+    pub(crate) without: Vec<i32>,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
 }
 
 #[derive(Args, Debug)]

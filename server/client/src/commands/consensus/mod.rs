@@ -2,6 +2,7 @@
 
 mod backup;
 mod progress;
+mod resume_cleanup;
 mod status;
 mod switch;
 
@@ -28,6 +29,7 @@ pub(super) async fn run(command: &QuorumCommand, mut cluster: ClusterClient) -> 
         }
         QuorumCommand::Backup(args) => backup::run(&args.file, cluster).await?,
         QuorumCommand::Switch(args) => switch::run(args, cluster).await?,
+        QuorumCommand::ResumeCleanup(args) => resume_cleanup::run(args, cluster).await?,
         QuorumCommand::Cancel(_) => switch::cancel(cluster).await?,
         QuorumCommand::Finalize(args) => switch::finalize(args, cluster).await?,
     }

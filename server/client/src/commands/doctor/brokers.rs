@@ -24,6 +24,7 @@ use crate::{
 };
 
 pub(super) const MIN_ISR: &str = keys::MIN_INSYNC_REPLICAS.key.name;
+pub(super) const CLEANUP_PAUSED: &str = keys::QUORATE_LOG_CLEANUP_PAUSED.key.name;
 pub(super) const REPLICATION_FACTOR: &str = keys::DEFAULT_REPLICATION_FACTOR.key.name;
 
 /// The APIs of the checks. The client sends their newest versions.
@@ -220,7 +221,7 @@ async fn identify(
     if request_metadata(&client).await?.cluster_id.as_deref() != cluster_id {
         return Err("a broker of another cluster responds there".into());
     }
-    let keys = CONTROLLER_KEYS.into_iter().map(|(key, _)| key).chain([MIN_ISR]);
+    let keys = CONTROLLER_KEYS.into_iter().map(|(key, _)| key).chain([MIN_ISR, CLEANUP_PAUSED]);
     let configs = if may_read_configs { broker_configs(&client, id, keys).await? } else { BTreeMap::new() };
     Ok(Broker { id, client, certificate, configs })
 }

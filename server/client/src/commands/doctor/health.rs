@@ -12,19 +12,19 @@ use quorate_protocol::{
 };
 
 use super::{
-    brokers::{Broker, MIN_ISR},
+    brokers::{Broker, CLEANUP_PAUSED, MIN_ISR},
     report::{Checked, Passed, Problem},
 };
 use crate::{
     cluster::{
-        ADD_LISTENER, AttemptError, ClusterClient, LACKS_LISTENER, PartitionDescription,
+        ADD_LISTENER, AttemptError, ClusterClient, LACKS_LISTENER, PartitionDescription, TopicDescription,
         describe_quorum::{describe_request, is_missing, metadata_partition, warnings},
     },
     commands::reassign::stopped_brokers,
     disks::{Disks, FREE_SPACE, MIB},
-    offsets::{EARLIEST, list_offsets},
+    offsets::{EARLIEST, TopicPartition, list_offsets},
     reassign::{adding_replicas, running_brokers},
-    terminal::plural::plural,
+    terminal::{plural::plural, table::list},
 };
 
 /// A disk with less free space causes a warning.
@@ -124,6 +124,7 @@ pub(super) async fn partitions(cluster: &mut ClusterClient) -> Checked {
     }
     let adding =
         cluster.retry(adding_replicas).await.map_err(|error| Problem::new(error, START_CONTROLLERS))?;
+    let lowered = lowered_min_isr(cluster, &topics, &adding).await.map_err(Problem::unexpected)?;
     for topic in &mut topics {
         for partition in &mut topic.partitions {
             let adding = adding.get(&(topic.name.clone(), partition.index));
@@ -163,11 +164,50 @@ pub(super) async fn partitions(cluster: &mut ClusterClient) -> Checked {
     cluster.retry(read_sole_leaders).await.map_err(|error| Problem::new(error, remedy))?;
     let total: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
     let summary = format!("{} of {total} are under-replicated", under_replicated.len());
-    Ok(match under_replicated.first() {
-        Some((name, partition)) => {
-            Passed::warning(format!("{summary}; for {name}, {}", restore_replicas(partition)))
+    let remedy = under_replicated
+        .first()
+        .map(|(name, partition)| format!("for {name}, {}", restore_replicas(partition)));
+    let warnings: Vec<String> = remedy.into_iter().chain(lowered).collect();
+    Ok(if warnings.is_empty() {
+        Passed::ok(summary)
+    } else {
+        Passed::warning(format!("{summary}; {}", warnings.join("; ")))
+    })
+}
+
+/// Describes the first partition whose replicas are fewer than `min.insync.replicas` until others are added, as after a recovery.
+async fn lowered_min_isr(
+    cluster: &mut ClusterClient,
+    topics: &[TopicDescription],
+    adding: &BTreeMap<TopicPartition, Vec<i32>>,
+) -> Result<Option<String>, String> {
+    for topic in topics {
+        let kept = topic.partitions.iter().filter_map(|partition| {
+            let adding =
+                adding.get(&(topic.name.clone(), partition.index)).filter(|adding| !adding.is_empty())?;
+            Some((partition.replicas.len().saturating_sub(adding.len()), partition.index, adding))
+        });
+        let Some((kept, index, adding)) = kept.min() else { continue };
+        let min_isr = cluster.retry(async |cluster| min_isr(cluster, &topic.name).await).await?;
+        if kept < min_isr {
+            return Ok(Some(format!(
+                "{}-{index} acknowledges records with {}, below {MIN_ISR}={min_isr}, until the brokers {} have caught up: start \
+                 or replace them",
+                topic.name,
+                plural(kept, "replica"),
+                list(adding)
+            )));
         }
-        None => Passed::ok(summary),
+    }
+    Ok(None)
+}
+
+/// Describes the pause that follows a loss of metadata.
+pub(super) fn paused_cleanup(brokers: &[Broker]) -> Option<Passed> {
+    brokers.iter().any(|broker| broker.config(CLEANUP_PAUSED) == Some(true)).then(|| {
+        Passed::warning(
+            "retention and compaction are paused, so disks fill up: run 'quorate consensus resume-cleanup'",
+        )
     })
 }
 

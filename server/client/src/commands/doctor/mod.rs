@@ -41,6 +41,9 @@ pub(super) async fn run(mut cluster: ClusterClient) -> Result<(), String> {
     report("disks", health::disks(&brokers).await)?;
     report("partitions", health::partitions(&mut cluster).await)?;
     report("brokers", health::brokers(&mut cluster).await)?;
+    if let Some(pause) = health::paused_cleanup(&brokers) {
+        report("retention", Ok(pause))?;
+    }
 
     let mut probe = Probe::new(cluster);
     if probe.is_deletion_disabled().await.or_else(|problem| report("topic", Err(problem)))? {

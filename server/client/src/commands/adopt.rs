@@ -1,0 +1,74 @@
+//! `quorate topic adopt`.
+
+use quorate_consensus::ids::NodeId;
+use quorate_protocol::lost_topics::{AdoptTopicsRequest, AdoptTopicsResponse, TopicAdoption};
+
+use super::args::TopicAdoptArgs;
+use crate::{
+    cluster::ClusterClient,
+    terminal::{escape::escaped, plural::plural},
+    topics,
+};
+
+pub(super) async fn run(args: &TopicAdoptArgs, mut cluster: ClusterClient) -> Result<(), String> {
+    let request = AdoptTopicsRequest {
+        topics: args.topics.clone(),
+        without: args.without.iter().copied().map(NodeId).collect(),
+        dry_run: args.dry_run,
+        ..AdoptTopicsRequest::default()
+    };
+    let response = cluster.retry(async |cluster| topics::adopt(cluster, &request).await).await?;
+    let AdoptTopicsResponse { missing_brokers, topics, .. } = response;
+    let is_applied = !args.dry_run && missing_brokers.is_none();
+    print(&topics, if is_applied { "adopted" } else { "can adopt" });
+    if let Some(missing) = missing_brokers {
+        return Err(format!(
+            "nothing was adopted, because further logs may exist: {missing}. Start all brokers, or give up the logs of one with \
+             --without NODE"
+        ));
+    }
+    if is_applied && topics.iter().any(|topic| topic.obstacle.is_none()) {
+        outputln!(
+            "A lost topic has lost its configs, and keeps all records until you set them. Empty partitions at its end leave no \
+             trace: check the partition count."
+        );
+    }
+    if args.topics.is_empty() && topics.is_empty() {
+        outputln!("nothing to adopt");
+    }
+    let unmatched =
+        args.topics.iter().filter(|named| !topics.iter().any(|one| [&one.name, &one.id].contains(named)));
+    check_known(&mut cluster, unmatched.collect()).await?;
+    match topics.iter().filter(|topic| topic.obstacle.is_some()).count() {
+        0 => Ok(()),
+        count => Err(format!("{} cannot be adopted", plural(count, "topic"))),
+    }
+}
+
+/// Prints a line for each topic, which begins with `verb` unless it has an obstacle.
+pub(super) fn print(topics: &[TopicAdoption], verb: &str) {
+    for TopicAdoption { description, obstacle, .. } in topics {
+        let line = match obstacle {
+            None => format!("{verb} {description}"),
+            Some(obstacle) => format!("cannot adopt {description}: {obstacle}"),
+        };
+        outputln!("{}", escaped(line));
+    }
+}
+
+/// A topic without lost logs was adopted before, or is misspelled.
+async fn check_known(cluster: &mut ClusterClient, names: Vec<&String>) -> Result<(), String> {
+    if names.is_empty() {
+        return Ok(());
+    }
+    let known = cluster.retry(async |cluster| cluster.topics(None, false).await).await?;
+    for name in names {
+        if !known.iter().any(|topic| topic.name == *name || topic.id.to_string() == *name) {
+            return Err(format!(
+                "no broker has a log of topic '{name}'; 'quorate topic adopt --dry-run' lists all"
+            ));
+        }
+        outputln!("nothing to adopt: topic '{name}' has all partitions that have logs");
+    }
+    Ok(())
+}

@@ -1,0 +1,143 @@
+//! `quorate consensus resume-cleanup`: shows the effects of the end of the pause that follows a loss of metadata, and ends it.
+
+use std::io::{self, BufRead as _, Read as _};
+
+use quorate_metadata::{
+    configs::{keys::QUORATE_LOG_CLEANUP_PAUSED, resource_type::BROKER},
+    internal_topics::is_internal,
+};
+use quorate_protocol::{
+    bodies::{
+        DescribeConfigsRequest, IncrementalAlterConfigsRequest,
+        describe_configs_request::DescribeConfigsResource, text,
+    },
+    errors::ErrorCode,
+    lost_topics::AdoptTopicsRequest,
+};
+
+use crate::{
+    cluster::{AttemptError, ClusterClient},
+    commands::{adopt, args::ResumeCleanupArgs},
+    terminal::{escape::escaped, plural::plural},
+    topics::{
+        self, config_changes,
+        retention::{self, Cleanup},
+    },
+};
+
+const SUBJECT: &str = "the pause of the cleanup";
+/// More than any valid answer has.
+const ANSWER_BYTES_MAX: u64 = 64;
+
+pub(super) async fn run(args: &ResumeCleanupArgs, mut cluster: ClusterClient) -> Result<(), String> {
+    if !cluster.retry(is_paused).await? {
+        outputln!("Nothing to do: retention and compaction are not paused.");
+        return Ok(());
+    }
+    print_lost_topics(args, &mut cluster).await?;
+    print_cleanup(&mut cluster).await?;
+    if args.dry_run {
+        outputln!("Dry run: nothing was changed.");
+        return Ok(());
+    }
+    if !args.yes {
+        confirm()?;
+    }
+    cluster.retry(resume).await?;
+    outputln!("Retention and compaction are resumed.");
+    Ok(())
+}
+
+async fn is_paused(cluster: &mut ClusterClient) -> Result<bool, AttemptError> {
+    let name = QUORATE_LOG_CLEANUP_PAUSED.name;
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(BROKER)
+        .with_configuration_keys(Some(vec![text(name)]));
+    // A broker without a controller may have the metadata from before the loss.
+    let response =
+        cluster.send_to_controller(&DescribeConfigsRequest::default().with_resources(vec![resource])).await?;
+    for result in &response.results {
+        AttemptError::check(ErrorCode(result.error_code), SUBJECT, result.error_message.as_deref())?;
+    }
+    let configs = response.results.iter().flat_map(|result| &result.configs);
+    let mut values =
+        configs.filter(|config| &*config.name == name).filter_map(|config| config.value.as_deref());
+    Ok(values.any(|value| value.trim().eq_ignore_ascii_case("true")))
+}
+
+async fn print_lost_topics(args: &ResumeCleanupArgs, cluster: &mut ClusterClient) -> Result<(), String> {
+    let request = AdoptTopicsRequest { dry_run: true, ..AdoptTopicsRequest::default() };
+    let lost = cluster.retry(async |cluster| topics::adopt(cluster, &request).await).await?;
+    if let Some(missing) = &lost.missing_brokers {
+        outputln!("Lost topics may have logs that are not listed here: {}.", escaped(missing.clone()));
+    }
+    if lost.topics.is_empty() {
+        outputln!("No topic is left to adopt.");
+        return Ok(());
+    }
+    outputln!(
+        "The logs of lost topics stay, but their groups lose their offsets. Adopt them first: quorate topic adopt --all{}",
+        args.cluster.flags()
+    );
+    adopt::print(&lost.topics, "can adopt");
+    Ok(())
+}
+
+async fn print_cleanup(cluster: &mut ClusterClient) -> Result<(), String> {
+    let mut topics = cluster.retry(async |cluster| cluster.topics(None, false).await).await?;
+    topics.sort_by(|a, b| a.name.cmp(&b.name));
+    let (sizes, mut is_affected) = (cluster.retry(retention::sizes).await?, false);
+    for topic in topics.iter().filter(|topic| !is_internal(&topic.name)) {
+        // Each attempt has the current leaders.
+        let cleanup = cluster.retry(async |cluster| {
+            let topic = cluster.topic(&topic.name, false).await?;
+            retention::estimate(cluster, &topic, &sizes).await
+        });
+        let effects = cleanup
+            .await
+            .map_or_else(|error| vec![format!("the effect is unknown: {error}")], |one| describe(&one));
+        if !effects.is_empty() {
+            is_affected = true;
+            outputln!("{}", escaped(format!("{}: {}", topic.name, effects.join("; "))));
+        }
+    }
+    if !is_affected {
+        outputln!("Retention deletes no records at once, and no topic is compacted.");
+    }
+    Ok(())
+}
+
+fn describe(cleanup: &Cleanup) -> Vec<String> {
+    let Cleanup { is_compacted, by_time, by_size, without_leader } = *cleanup;
+    let count = |count: i64, noun| plural(usize::try_from(count).unwrap_or(usize::MAX), noun);
+    let effects = [
+        by_time.map(|(limit, records)| {
+            format!("retention.ms={limit} deletes up to {}", count(records, "record"))
+        }),
+        by_size
+            .map(|(limit, bytes)| format!("retention.bytes={limit} deletes up to {}", count(bytes, "byte"))),
+        (without_leader > 0).then(|| {
+            format!("retention applies to {} without a leader", plural(without_leader, "partition"))
+        }),
+        is_compacted.then(|| "compaction keeps only the last record of each key".to_owned()),
+    ];
+    effects.into_iter().flatten().collect()
+}
+
+fn confirm() -> Result<(), String> {
+    outputln!("Type 'yes' to continue:");
+    let mut answer = String::new();
+    match io::stdin().lock().take(ANSWER_BYTES_MAX).read_line(&mut answer) {
+        Ok(_) if answer.trim() == "yes" => Ok(()),
+        _ => Err("not confirmed, nothing was changed: type 'yes', or add --yes".to_owned()),
+    }
+}
+
+async fn resume(cluster: &mut ClusterClient) -> Result<(), AttemptError> {
+    let resource = config_changes(BROKER, "", &[(QUORATE_LOG_CLEANUP_PAUSED.name, None)]);
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let results = cluster.send_to_controller(&request).await?.responses;
+    results.iter().try_for_each(|one| {
+        AttemptError::check(ErrorCode(one.error_code), SUBJECT, one.error_message.as_deref())
+    })
+}

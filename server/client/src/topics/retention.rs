@@ -1,0 +1,90 @@
+//! Estimates the effect of the present configs on the records of the topics.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_metadata::configs::keys::topic::{CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS};
+use quorate_protocol::bodies::DescribeLogDirsRequest;
+
+use super::configs::describe_configs;
+use crate::{
+    cluster::{AttemptError, ClusterClient, TopicDescription},
+    offsets::{EARLIEST, LATEST, TopicPartition, list_offsets},
+};
+
+/// The most that the cleanup would remove from a topic now. Retention deletes only whole segments.
+#[derive(Debug, Default)]
+pub(crate) struct Cleanup {
+    pub(crate) is_compacted: bool,
+    /// `retention.ms`, with the number of older records.
+    pub(crate) by_time: Option<(i64, i64)>,
+    /// `retention.bytes`, with the number of bytes beyond it.
+    pub(crate) by_size: Option<(i64, i64)>,
+    /// The partitions that a retention applies to, and that cannot be inspected.
+    pub(crate) without_leader: usize,
+}
+
+/// Returns the size of the largest replica of each partition.
+pub(crate) async fn sizes(
+    cluster: &mut ClusterClient,
+) -> Result<BTreeMap<TopicPartition, i64>, AttemptError> {
+    let (request, mut sizes) = (DescribeLogDirsRequest::default().with_topics(None), BTreeMap::new());
+    for broker in cluster.brokers().await? {
+        for topic in cluster.send_to(broker, &request).await?.results.into_iter().flat_map(|dir| dir.topics) {
+            for partition in topic.partitions {
+                let size = sizes.entry((topic.name.to_string(), partition.partition_index)).or_default();
+                *size = partition.partition_size.max(*size);
+            }
+        }
+    }
+    Ok(sizes)
+}
+
+pub(crate) async fn estimate(
+    cluster: &mut ClusterClient,
+    topic: &TopicDescription,
+    sizes: &BTreeMap<TopicPartition, i64>,
+) -> Result<Cleanup, AttemptError> {
+    let configs = describe_configs(cluster, &topic.name).await?;
+    let value =
+        |key: &str| configs.iter().find(|config| config.key == key).map_or("", |config| &config.value);
+    let has_policy = |name| value(CLEANUP_POLICY.name).split(',').any(|policy| policy.trim() == name);
+    let limit =
+        |key| value(key).trim().parse::<i64>().ok().filter(|limit| *limit >= 0 && has_policy("delete"));
+    let (retention_ms, retention_bytes) = (limit(RETENTION_MS.name), limit(RETENTION_BYTES.name));
+    let led = topic.partitions.iter().filter(|partition| partition.leader >= 0);
+    let led: BTreeSet<TopicPartition> = led.map(|partition| (topic.name.clone(), partition.index)).collect();
+    let mut cleanup = Cleanup { is_compacted: has_policy("compact"), ..Cleanup::default() };
+    if let Some(retention_ms) = retention_ms {
+        let since = cluster.runtime.clock.wall_ms().saturating_sub(retention_ms).max(0);
+        let expired = count_before(cluster, topic, &led, since).await?;
+        cleanup.by_time = (expired > 0).then_some((retention_ms, expired));
+    }
+    if let Some(limit) = retention_bytes {
+        let excess = led
+            .iter()
+            .filter_map(|partition| sizes.get(partition))
+            .map(|size| size.saturating_sub(limit).max(0));
+        cleanup.by_size = Some((limit, excess.sum())).filter(|(_, excess)| *excess > 0);
+    }
+    if retention_ms.or(retention_bytes).is_some() {
+        cleanup.without_leader = topic.partitions.len() - led.len();
+    }
+    Ok(cleanup)
+}
+
+/// Counts the offsets before the first record of `timestamp` or later.
+async fn count_before(
+    cluster: &mut ClusterClient,
+    topic: &TopicDescription,
+    partitions: &BTreeSet<TopicPartition>,
+    timestamp: i64,
+) -> Result<i64, AttemptError> {
+    let mut offsets =
+        async |timestamp| list_offsets(cluster, std::slice::from_ref(topic), partitions, timestamp).await;
+    let (starts, ends, kept) = (offsets(EARLIEST).await?, offsets(LATEST).await?, offsets(timestamp).await?);
+    let count = |partition| {
+        let first_kept = kept.get(partition).filter(|offset| **offset >= 0).or(ends.get(partition))?;
+        Some(first_kept.saturating_sub(*starts.get(partition)?).max(0))
+    };
+    Ok(partitions.iter().filter_map(count).sum())
+}
