@@ -1,6 +1,6 @@
 use std::{fs, net::Ipv4Addr, os::unix::fs::PermissionsExt as _, path::PathBuf};
 
-use quorate_core::{protocol::apis::ApiKey, security::Principal};
+use quorate_core::protocol::apis::ApiKey;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -48,6 +48,27 @@ fn repeated_refusals_are_counted_and_written_once_and_changes_each_time() {
     let counts = audit.counts();
     assert_eq!((counts.logins["OUT"].failed, counts.denials, counts.omitted), (2, 2, 0));
     assert_eq!(fs::metadata(path).unwrap().permissions().mode() & 0o777, 0o600);
+}
+
+#[test]
+fn events_that_differ_in_one_field_are_no_repetitions() {
+    let (audit, path, _dir) = open();
+    let (alice, mut token) = (Principal::user("alice"), Principal::user("alice"));
+    token.by_token = true;
+    let denial = deletion(&alice, "orders");
+    let distinct = [
+        Event::Denial(denial),
+        Event::Denial(Access { api: ApiKey::DELETE_RECORDS, ..denial }),
+        Event::Denial(Access { rule: Some("a new ACL"), ..denial }),
+        Event::Denial(Access { principal: &token, ..denial }),
+        Event::Login { listener: "OUT", mechanism: "SCRAM-SHA-256", principal: &alice },
+        Event::Login { listener: "OUT", mechanism: "SCRAM-SHA-256", principal: &token },
+        failed_login("bob"),
+        Event::FailedLogin { listener: "OUT", mechanism: "BASIC", user: Some("bob"), reason: "wrong password" },
+    ];
+    distinct.into_iter().for_each(|event| audit.record(PEER, event));
+    audit.record(PEER, Event::Denial(Access { image_index: 8, ..denial }));
+    assert_eq!(events(&audit, &path).len(), distinct.len());
 }
 
 #[test]

@@ -9,7 +9,10 @@ use std::{collections::BTreeMap, io, net::IpAddr, path::Path, sync::OnceLock};
 use parking_lot::Mutex;
 use quorate_client::acls::add_command;
 use quorate_consensus::{ids::NodeId, runtime::Clock};
-use quorate_core::security::audit::{Access, Audit, Event};
+use quorate_core::security::{
+    Principal,
+    audit::{Access, Audit, Event},
+};
 use tracing::{info, warn};
 
 use self::{
@@ -87,23 +90,21 @@ impl AuditLog {
         let rank = match event {
             Event::Login { listener, mechanism, principal } => {
                 counts.logins.entry(listener.to_owned()).or_default().successful += 1;
-                logins.rank(now, (peer, listener, mechanism, principal.as_str()), FILE_EVENTS_MAX)
+                logins.rank(now, (peer, listener, mechanism, identity(principal)), FILE_EVENTS_MAX)
             }
             Event::Reauthentication { listener, mechanism, principal } => {
                 counts.logins.entry(listener.to_owned()).or_default().reauthenticated += 1;
-                logins.rank(now, (peer, listener, mechanism, principal.as_str()), FILE_EVENTS_MAX)
+                logins.rank(now, (peer, listener, mechanism, identity(principal)), FILE_EVENTS_MAX)
             }
-            Event::FailedLogin { listener, user, reason, .. } => {
+            Event::FailedLogin { listener, mechanism, user, reason } => {
                 counts.logins.entry(listener.to_owned()).or_default().failed += 1;
-                failed_logins.rank(now, (peer, listener, user, reason), FILE_EVENTS_MAX)
+                failed_logins.rank(now, (peer, listener, mechanism, user, reason), FILE_EVENTS_MAX)
             }
-            Event::Denial(Access { principal, operation, resource_type, resource, .. }) => {
+            // Only the index is left out: it grows with every change of the metadata.
+            Event::Denial(Access { principal, api, operation, resource_type, resource, rule, image_index: _ }) => {
                 counts.denials += 1;
-                denials.rank(
-                    now,
-                    (peer, principal.as_str(), operation, resource_type, resource),
-                    FILE_EVENTS_MAX,
-                )
+                let denial = (peer, identity(principal), api.0, operation, resource_type, resource, rule);
+                denials.rank(now, denial, FILE_EVENTS_MAX)
             }
             Event::Grant(_) | Event::Change { .. } => Some(0),
         }?;
@@ -127,6 +128,11 @@ impl Audit for AuditLog {
             file.append(ocsf::line(self.node, self.clock.wall_ms(), peer, event), kind);
         }
     }
+}
+
+/// A delegation token is not a repetition of its owner.
+fn identity(principal: &Principal) -> (&str, bool) {
+    (principal.as_str(), principal.by_token)
 }
 
 fn log(peer: IpAddr, event: Event<'_>) {

@@ -69,15 +69,10 @@ fn backup_switch_cancel_and_finalize_need_alter_on_the_cluster_and_are_audited()
         (&["switch", "--to", "openraft"], "consensus=openraft\nThen run: quorate consensus finalize -b "),
         (&["finalize"], "finalized generation 4 on openraft"),
     ];
-    let run = |command: &[&str]| {
-        // The audit log omits a denial that equals a recent one of the same user.
-        let user = if command[0] == "backup" { "alice" } else { "bob" };
-        cluster.quorate_as(&Login::plain(user), &[&["consensus"], command].concat(), "")
-    };
+    let run =
+        |command: &[&str]| cluster.quorate_as(&Login::plain("bob"), &[&["consensus"], command].concat(), "");
     let allow = |operations| {
-        for user in ["alice", "bob"] {
-            assert!(cluster.quorate(&["acl", "add", user, "--operation", operations, "--cluster"], "").ok);
-        }
+        assert!(cluster.quorate(&["acl", "add", "bob", "--operation", operations, "--cluster"], "").ok);
     };
     allow("Describe,AlterConfigs,ClusterAction");
     for (command, _) in commands {
