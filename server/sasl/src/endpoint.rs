@@ -1,4 +1,4 @@
-//! A URL of an identity provider. It may contain a secret, so errors do not repeat it. Redirects are not followed.
+//! A URL of an identity provider. It may contain a secret, so errors do not repeat it.
 
 use std::{
     error::Error,
@@ -11,7 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::{Method, Request, StatusCode, Uri, client::conn::http1, header};
+use hyper::{Method, Request, StatusCode, body::Incoming, client::conn::http1, header};
 use hyper_util::rt::TokioIo;
 use quorate_consensus::runtime::{Clock, Network as _, RealNetwork, TaskScope};
 use quorate_security::{
@@ -21,11 +21,16 @@ use quorate_security::{
 };
 use quorate_tls::Connector;
 
+use crate::url::{self, Url};
+
 /// A key set with certificate chains has some tens of kilobytes.
 const CONTENT_BYTES_MAX: usize = 1 << 20;
-const TIMEOUT_MS_DEFAULT: u64 = 5000;
+/// As in Kafka's requests for keys.
+const TIMEOUT_MS_DEFAULT: u64 = 20_000;
+/// As in Java.
+const REDIRECTS_MAX: usize = 20;
 
-type Fetched = Result<Bytes, Box<dyn Error + Send + Sync>>;
+type Fetched<T = Bytes> = Result<T, Box<dyn Error + Send + Sync>>;
 
 pub(crate) enum Endpoint {
     File(PathBuf),
@@ -33,12 +38,15 @@ pub(crate) enum Endpoint {
 }
 
 pub(crate) struct HttpEndpoint {
-    uri: Uri,
-    /// `host:port`.
-    address: String,
+    url: Url,
     tls: Option<Connector>,
     connect_timeout: Duration,
     read_timeout: Duration,
+}
+
+enum Response {
+    Content(Bytes),
+    Redirect { location: Url, keeps_method: bool },
 }
 
 /// The content of a POST request.
@@ -55,22 +63,13 @@ impl Endpoint {
             properties.invalid(key, "expected a URL with https://, http:// or file:, and without a user name")
         };
         let url = properties.get(key).ok_or_else(invalid)?;
-        if let Some(path) = url.strip_prefix("file:") {
-            return Ok(Self::File(path.strip_prefix("//").unwrap_or(path).into()));
+        if let Some(path) = url::file_path(url) {
+            return Ok(Self::File(path.into()));
         }
-        let uri: Uri = url.parse().map_err(|_| invalid())?;
-        let authority =
-            uri.authority().filter(|authority| !authority.as_str().contains('@')).ok_or_else(invalid)?;
-        let (tls, default_port) = match uri.scheme_str() {
-            Some("http") => (None, 80),
-            Some("https") => (Some(connector(properties, module)?), 443),
-            _ => return Err(invalid()),
-        };
-        let has_port = authority.as_str() != authority.host();
-        let port = if has_port { authority.port_u16().ok_or_else(invalid)? } else { default_port };
+        let url = Url::parse(url).ok_or_else(invalid)?;
+        let tls = url.has_tls.then(|| connector(properties, module)).transpose()?;
         Ok(Self::Http(Box::new(HttpEndpoint {
-            address: format!("{}:{port}", authority.host()),
-            uri,
+            url,
             tls,
             connect_timeout: config::milliseconds(
                 properties,
@@ -101,34 +100,45 @@ impl fmt::Debug for Endpoint {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File(path) => path.fmt(formatter),
-            Self::Http(endpoint) => formatter.write_str(&endpoint.address),
+            Self::Http(endpoint) => formatter.write_str(&endpoint.url.address),
         }
     }
 }
 
 impl HttpEndpoint {
-    async fn fetch(&self, form: Option<&Form>) -> Fetched {
+    /// Follows redirects as Java does: within the scheme, and with the client's secret only to the configured server.
+    async fn fetch(&self, mut form: Option<&Form>) -> Fetched {
+        let mut url = self.url.clone();
+        for _ in 0..=REDIRECTS_MAX {
+            match self.exchange(&url, form).await? {
+                Response::Content(content) => return Ok(content),
+                Response::Redirect { location, .. } if location.has_tls != url.has_tls => {
+                    return Err("a redirect between http and https: configure the final URL".into());
+                }
+                Response::Redirect { location, keeps_method } => {
+                    (url, form) = (location, form.filter(|_| keeps_method));
+                }
+            }
+        }
+        Err("too many redirects".into())
+    }
+
+    async fn exchange(&self, url: &Url, form: Option<&Form>) -> Fetched<Response> {
         let clock = Clock::system();
-        let connecting = clock.timeout(self.connect_timeout, RealNetwork.connect(&self.address));
+        let connecting = clock.timeout(self.connect_timeout, RealNetwork.connect(&url.address));
         let mut connection =
             connecting.await.map_err(|_| "no connection within sasl.login.connect.timeout.ms")??;
         let exchange = async {
             if let Some(tls) = &self.tls {
-                connection = tls.connect(connection, &self.address).await?;
+                connection = tls.connect(connection, &url.address).await?;
             }
             let (mut sender, driver) = http1::handshake(TokioIo::new(connection)).await?;
-            let content = async {
-                let response = sender.send_request(self.request(form)?).await?;
-                if response.status() != StatusCode::OK {
-                    return Err(format!("HTTP status {}", response.status()).into());
-                }
-                Ok(Limited::new(response.into_body(), CONTENT_BYTES_MAX).collect().await?.to_bytes())
-            };
-            let mut content = std::pin::pin!(content);
+            let response = async { read_response(url, sender.send_request(self.request(url, form)?).await?).await };
+            let mut response = std::pin::pin!(response);
             tokio::select! { biased;
-                content = &mut content => content,
+                response = &mut response => response,
                 // An error of the connection also fails a response that is incomplete.
-                _ = driver => content.await,
+                _ = driver => response.await,
             }
         };
         clock
@@ -137,19 +147,39 @@ impl HttpEndpoint {
             .map_err(|_| "no response within sasl.login.read.timeout.ms")?
     }
 
-    fn request(&self, form: Option<&Form>) -> hyper::http::Result<Request<Full<Bytes>>> {
-        let request = Request::builder()
-            .uri(self.uri.path_and_query().map_or("/", |path| path.as_str()))
-            .header(header::HOST, self.uri.authority().map_or("", |authority| authority.as_str()))
+    fn request(&self, url: &Url, form: Option<&Form>) -> hyper::http::Result<Request<Full<Bytes>>> {
+        let mut request = Request::builder()
+            .uri(url.target())
+            .header(header::HOST, url.authority())
             .header(header::USER_AGENT, "quorate")
-            .header(header::ACCEPT, "application/json, */*");
-        let Some(form) = form else { return request.body(Full::default()) };
+            .header(header::CACHE_CONTROL, "no-cache");
+        let Some(form) = form else {
+            return request.header(header::ACCEPT, "application/json, */*").body(Full::default());
+        };
+        if url.address.eq_ignore_ascii_case(&self.url.address) {
+            request = request.header(header::AUTHORIZATION, form.authorization.expose());
+        }
         request
             .method(Method::POST)
-            .header(header::AUTHORIZATION, form.authorization.expose())
+            // Some providers respond with a form if the request accepts anything else.
+            .header(header::ACCEPT, "application/json")
             .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
             .body(form.body.clone().into())
     }
+}
+
+async fn read_response(url: &Url, response: hyper::Response<Incoming>) -> Fetched<Response> {
+    let status = response.status();
+    if matches!(status, StatusCode::OK | StatusCode::CREATED) {
+        let content = Limited::new(response.into_body(), CONTENT_BYTES_MAX).collect().await?;
+        return Ok(Response::Content(content.to_bytes()));
+    }
+    let location = response.headers().get(header::LOCATION).filter(|_| status.is_redirection());
+    let location = location.and_then(|location| url.join(location.to_str().ok()?));
+    Ok(Response::Redirect {
+        location: location.ok_or_else(|| format!("HTTP status {status}"))?,
+        keeps_method: matches!(status, StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT),
+    })
 }
 
 fn connector(properties: &Properties, module: &Module) -> Result<Connector, InvalidProperty> {

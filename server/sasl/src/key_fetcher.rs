@@ -33,11 +33,17 @@ impl KeyFetcher {
             config::milliseconds(&validator.properties, &key, default)
                 .map(|duration| duration.max(BACKOFF_MIN))
         };
+        let endpoint = Endpoint::read(&validator.properties, JWKS_URL_KEY, &validator.module)?;
+        let mut refresh_interval = duration("refresh.ms", 3_600_000)?;
+        // Kafka reads a file again when it has changed, so a key that was removed or replaced does not last an hour.
+        if matches!(endpoint, Endpoint::File(_)) {
+            refresh_interval = refresh_interval.min(FETCH_INTERVAL_MIN);
+        }
         Ok(Self {
             listener: listener.to_owned(),
             validator: validator.clone(),
-            endpoint: Endpoint::read(&validator.properties, JWKS_URL_KEY, &validator.module)?,
-            refresh_interval: duration("refresh.ms", 3_600_000)?,
+            endpoint,
+            refresh_interval,
             backoff: Backoff::new(
                 duration("retry.backoff.ms", 100)?,
                 duration("retry.backoff.max.ms", 10_000)?,

@@ -10,6 +10,7 @@ mod login;
 mod provider_test;
 mod requests;
 mod token_source;
+mod url;
 
 pub use error::LoginError;
 pub use key_fetcher::KeyFetcher;

@@ -2,7 +2,7 @@
 
 use std::{io, time::Duration};
 
-use quorate_consensus::runtime::{Connection, Rng, TaskScope};
+use quorate_consensus::runtime::{Clock, Connection, Rng, TaskScope};
 use quorate_metadata::security::ScramMechanism;
 use quorate_security::{
     InvalidProperty, Properties, Secret,
@@ -165,7 +165,7 @@ async fn exchange_oauth(
     connection: &mut Connection,
     source: &TokenSource,
 ) -> Result<ServerMessage, LoginError> {
-    let token = source.token().await.map_err(LoginError::Token)?;
+    let token = source.token(Clock::system().wall_ms()).await.map_err(LoginError::Token)?;
     exchange_token(connection, &token, Some(source)).await
 }
 

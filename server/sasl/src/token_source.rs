@@ -1,8 +1,10 @@
 //! The access token of a client: from a file, or by the client credentials grant (RFC 6749, section 4.4).
 
+use std::time::Duration;
+
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use quorate_consensus::runtime::Clock;
-use quorate_security::{InvalidProperty, Properties, Secret, jaas::Module, sasl::config};
+use quorate_security::{InvalidProperty, Properties, Secret, jaas::Module, sasl::{config, oauth}};
 use serde_json::Value;
 use tokio::sync::Mutex;
 
@@ -10,6 +12,10 @@ use crate::endpoint::{Endpoint, Form};
 
 const URL_KEY: &str = "sasl.oauthbearer.token.endpoint.url";
 const REFRESH_KEY: &str = "sasl.login.refresh.window.factor";
+/// A login that has a valid token waits this long for the next one. It is below the login timeout of nodes.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
+/// The pause after a failed refresh, as in Kafka.
+const REFRESH_BACKOFF_MS: i64 = 10_000;
 
 #[derive(Debug)]
 pub(crate) struct TokenSource {
@@ -20,8 +26,17 @@ pub(crate) struct TokenSource {
     grant: Option<Form>,
     /// The part of its lifetime for which a token is reused.
     refresh_factor: f64,
-    /// A token, and the end of its reuse in milliseconds since 1970. The lock lets concurrent logins share one request.
-    cached: Mutex<Option<(Secret, i64)>>,
+    /// The lock lets concurrent logins share one request.
+    cached: Mutex<Option<CachedToken>>,
+}
+
+/// Times are in milliseconds since 1970.
+#[derive(Debug)]
+struct CachedToken {
+    token: Secret,
+    refresh_ms: i64,
+    expiry_ms: i64,
+    is_rejected: bool,
 }
 
 impl TokenSource {
@@ -40,28 +55,63 @@ impl TokenSource {
         Ok(Self { extensions, endpoint, grant, refresh_factor, cached: Mutex::default() })
     }
 
-    pub(crate) async fn token(&self) -> Result<Secret, String> {
+    /// Returns a token. While the provider fails, that is the last one until it expires.
+    pub(crate) async fn token(&self, now_ms: i64) -> Result<Secret, String> {
         let Some(grant) = &self.grant else {
-            return checked(String::from_utf8_lossy(&self.endpoint.fetch(None).await?).trim());
+            return checked(&String::from_utf8_lossy(&self.endpoint.fetch(None).await?));
         };
         let mut cached = self.cached.lock().await;
-        let now_ms = Clock::system().wall_ms();
-        if let Some((token, _)) = cached.as_ref().filter(|(_, until_ms)| now_ms < *until_ms) {
-            return Ok(token.clone());
+        let Some(valid) = cached.as_mut().filter(|cached| now_ms < cached.expiry_ms) else {
+            return Ok(cached.insert(self.request(grant, now_ms).await?).token.clone());
+        };
+        let is_rejected = std::mem::take(&mut valid.is_rejected);
+        if is_rejected || now_ms >= valid.refresh_ms {
+            // Set first, because the caller may cancel the request.
+            valid.refresh_ms = now_ms.saturating_add(REFRESH_BACKOFF_MS);
+            let request = self.request(grant, now_ms);
+            let refreshed = if is_rejected {
+                request.await
+            } else {
+                let response = Clock::system().timeout(REFRESH_TIMEOUT, request).await;
+                response.unwrap_or_else(|_| Err(format!("no response within {REFRESH_TIMEOUT:?}")))
+            };
+            match refreshed {
+                Ok(next) => *valid = next,
+                Err(reason) => tracing::warn!("no new token from {URL_KEY}, the last one stays in use: {reason}"),
+            }
         }
-        let response = self.endpoint.fetch(Some(grant)).await?;
-        let response: Value = serde_json::from_slice(&response).map_err(|_| "the response is not JSON")?;
-        let token = checked(response.get("access_token").and_then(Value::as_str).unwrap_or_default())?;
-        let seconds = response.get("expires_in").and_then(Value::as_f64).unwrap_or_default();
-        *cached =
-            Some((token.clone(), now_ms.saturating_add((seconds * 1000.0 * self.refresh_factor) as i64)));
-        Ok(token)
+        Ok(valid.token.clone())
     }
 
-    /// Ends the reuse of a token that a server has rejected.
+    /// Replaces a token that a server has rejected at the next login. Other servers may still accept it.
     pub(crate) async fn discard(&self) {
-        *self.cached.lock().await = None;
+        if let Some(cached) = self.cached.lock().await.as_mut() {
+            cached.is_rejected = true;
+        }
     }
+
+    async fn request(&self, grant: &Form, now_ms: i64) -> Result<CachedToken, String> {
+        let response = self.endpoint.fetch(Some(grant)).await?;
+        let response = oauth::parse_json(&response).ok_or("the response is not JSON")?;
+        let mut tokens = ["access_token", "id_token"].into_iter().filter_map(|name| response.get(name)?.as_str());
+        let token = checked(tokens.find(|token| !token.trim().is_empty()).unwrap_or_default())?;
+        // Kafka reads only the claim, which the server checks too. An opaque token has none.
+        let claimed_ms = oauth::expiry_ms(token.expose()).map(|expiry_ms| expiry_ms.saturating_sub(now_ms));
+        let lifetime_ms = claimed_ms.or_else(|| stated_lifetime_ms(&response)).unwrap_or_default();
+        Ok(CachedToken {
+            token,
+            refresh_ms: now_ms.saturating_add((lifetime_ms as f64 * self.refresh_factor) as i64),
+            expiry_ms: now_ms.saturating_add(lifetime_ms),
+            is_rejected: false,
+        })
+    }
+}
+
+/// Reads `expires_in`, which some providers send as text.
+fn stated_lifetime_ms(response: &Value) -> Option<i64> {
+    let value = response.get("expires_in")?;
+    let seconds = value.as_f64().or_else(|| value.as_str()?.trim().parse().ok())?;
+    Some((seconds * 1000.0) as i64)
 }
 
 fn read_grant(properties: &Properties, module: &Module) -> Result<Form, InvalidProperty> {
@@ -73,21 +123,24 @@ fn read_grant(properties: &Properties, module: &Module) -> Result<Form, InvalidP
         let value = value.or_else(|| config::text(properties, &format!("sasl.oauthbearer.client.{name}")));
         let value =
             value.ok_or_else(|| properties.invalid(&key, format!("not set, but {URL_KEY} needs it")))?;
-        Ok(if encodes { url_encoded(value) } else { value.to_owned() })
+        Ok(if encodes { url_encoded(value.trim(), "") } else { value.trim().to_owned() })
     };
     let pair =
         Secret::new(format!("{}:{}", credential("id", "clientId")?, credential("secret", "clientSecret")?));
     let scope = config::text(properties, "sasl.oauthbearer.scope").or_else(|| module.option("scope"));
-    let scope = scope.map(|scope| format!("&scope={}", url_encoded(scope))).unwrap_or_default();
+    // By default Kafka sends the scope as it is, so its users encode it themselves.
+    let kept = if encodes { "" } else { "%+&=" };
+    let scope = scope.map(str::trim).filter(|scope| !scope.is_empty());
+    let scope = scope.map(|scope| format!("&scope={}", url_encoded(scope, kept))).unwrap_or_default();
     Ok(Form {
         authorization: Secret::new(format!("Basic {}", STANDARD.encode(pair.expose()))),
         body: format!("grant_type=client_credentials{scope}"),
     })
 }
 
-fn url_encoded(text: &str) -> String {
+fn url_encoded(text: &str, kept: &str) -> String {
     let encode = |byte: u8| {
-        if byte.is_ascii_alphanumeric() || b"-._".contains(&byte) {
+        if byte.is_ascii_alphanumeric() || b"-._".contains(&byte) || kept.as_bytes().contains(&byte) {
             char::from(byte).into()
         } else {
             format!("%{byte:02X}")
@@ -97,7 +150,8 @@ fn url_encoded(text: &str) -> String {
 }
 
 /// Accepts the characters of RFC 6750, so that a wrong file is not sent to the server.
-fn checked(token: &str) -> Result<Secret, String> {
+fn checked(text: &str) -> Result<Secret, String> {
+    let token = text.trim_start_matches('\u{feff}').trim();
     if token.is_empty()
         || !token.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~+/=".contains(&byte))
     {

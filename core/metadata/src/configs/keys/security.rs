@@ -73,11 +73,11 @@ keys! {
     SASL_LOGIN_CALLBACK_HANDLER_CLASS: Option<String> =
         key("sasl.login.callback.handler.class", Class, None, ReadOnly);
 
-    /// Timeout of a connection to the issuer of tokens, in milliseconds; 5000 if it is not set.
+    /// Timeout of a connection to the issuer of tokens, in milliseconds; 20000 if it is not set.
     SASL_LOGIN_CONNECT_TIMEOUT_MS: Option<String> =
         key("sasl.login.connect.timeout.ms", ANY_INT, None, ReadOnly);
 
-    /// Timeout of a response of the issuer of tokens, in milliseconds; 5000 if it is not set.
+    /// Timeout of a response of the issuer of tokens, in milliseconds; 20000 if it is not set.
     SASL_LOGIN_READ_TIMEOUT_MS: Option<String> = key("sasl.login.read.timeout.ms", ANY_INT, None, ReadOnly);
 
     /// Part of its lifetime for which this node reuses its own token, from 0.5 to 1.

@@ -70,14 +70,18 @@ impl ExpectedClaims {
 
     /// Returns the end of the session.
     fn check_times(&self, claims: &Value, now_ms: i64) -> Result<i64, &'static str> {
-        let milliseconds = |claim: &Value| claim.as_f64().map(|seconds| (seconds * 1000.0) as i64);
         claims.get("iat").and_then(milliseconds).ok_or("the token has no claim 'iat'")?;
         let expiry_ms = claims.get("exp").and_then(milliseconds).ok_or("the token has no claim 'exp'")?;
-        let start_ms = claims.get("nbf").map_or(Some(i64::MIN), milliseconds);
+        let start_ms = claims.get("nbf").filter(|claim| !claim.is_null()).map_or(Some(i64::MIN), milliseconds);
         if start_ms.is_none_or(|start_ms| start_ms > now_ms.saturating_add(self.clock_skew_ms)) {
             return Err("the token is not valid yet");
         }
         let ends = [expiry_ms, expiry_ms.saturating_add(self.clock_skew_ms)];
         ends.into_iter().find(|end_ms| *end_ms > now_ms).ok_or("the token has expired")
     }
+}
+
+/// Converts a claim that is a time.
+pub(super) fn milliseconds(claim: &Value) -> Option<i64> {
+    claim.as_f64().map(|seconds| (seconds * 1000.0) as i64)
 }

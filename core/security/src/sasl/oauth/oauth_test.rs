@@ -1,4 +1,4 @@
-use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
+use base64::{Engine as _, engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD as BASE64}};
 use proptest::{
     prelude::*,
     sample::{Index, select},
@@ -89,6 +89,39 @@ fn ecdsa_tokens_are_verified_also_without_a_key_id() {
 }
 
 #[test]
+fn a_coordinate_may_have_a_sign_byte_and_lack_its_leading_zero() {
+    let (random, algorithm) = (SystemRandom::new(), &algorithms::ECDSA_P256_SHA256_FIXED_SIGNING);
+    let generate = || {
+        let pkcs8 = EcdsaKeyPair::generate_pkcs8(algorithm, &random).unwrap();
+        EcdsaKeyPair::from_pkcs8(algorithm, pkcs8.as_ref(), &random).unwrap()
+    };
+    let key = std::iter::repeat_with(generate).find(|key| key.public_key().as_ref()[1] == 0).unwrap();
+    let (x, y) = key.public_key().as_ref()[2..].split_at(31);
+    let jwk = json!({"kty": "EC", "crv": "P-256", "x": STANDARD.encode(x), "y": STANDARD.encode([&[0], y].concat())});
+    let message = signed(json!({"alg": "ES256"}), |bytes| key.sign(&random, bytes).unwrap());
+    validator(&jwk).verify(&message, NOW_MS).unwrap();
+}
+
+#[test]
+fn fields_without_an_effect_may_have_any_value() {
+    let mut jwk = jwk();
+    jwk["alg"] = json!("Ed25519");
+    let header = json!({"alg": "EdDSA", "kid": null, "typ": 1, "jwk": {"kty": "future"}, "x5c": "", "crit": []});
+    let padded = signed(header, |bytes| key().sign(bytes)).replace("\x01\x01", "==\x01\x01");
+    validator(&jwk).verify(&padded, NOW_MS).unwrap();
+}
+
+#[test]
+fn a_thumbprint_selects_among_many_keys() {
+    let other = json!({"kty": "OKP", "crv": "Ed25519", "x": BASE64.encode([2; 32]), "x5t": "other"});
+    let keys = [vec![other; 8], vec![jwk()]].concat();
+    let (validator, set) = (validator(&jwk()), json!({"keys": keys}).to_string());
+    validator.keys.store(RefreshRequest::default(), KeySet::parse(set.as_bytes()).unwrap());
+    let message = signed(json!({"alg": "EdDSA", "x5t": "own"}), |bytes| key().sign(bytes));
+    validator.verify(&message, NOW_MS).unwrap();
+}
+
+#[test]
 fn a_token_cannot_choose_its_algorithm() {
     let public = hmac::Key::new(hmac::HMAC_SHA256, key().public_key().as_ref());
     let symmetric = json!({"kty": "oct", "kid": "k", "k": jwk()["x"]});
@@ -105,9 +138,7 @@ fn a_token_cannot_choose_its_algorithm() {
 #[test]
 fn a_key_with_another_id_or_purpose_is_not_used() {
     assert!(!validator(&jwk()).lacks_key_of(valid().as_bytes()));
-    for (name, value) in
-        [("kid", json!("x")), ("use", json!("enc")), ("key_ops", json!(["sign"])), ("alg", json!("HS256"))]
-    {
+    for (name, value) in [("kid", json!("x")), ("use", json!("enc")), ("key_ops", json!(["sign"]))] {
         let mut jwk = jwk();
         jwk[name] = value;
         let validator = validator(&jwk);
@@ -153,7 +184,8 @@ proptest! {
         number: f64,
     ) {
         for value in [json!(null), json!(true), json!([number]), json!({"a": number}), json!("")] {
-            assert_eq!(expiry_with(name, Some(value)), None);
+            let is_absent = name == "nbf" && value.is_null();
+            assert_eq!(expiry_with(name, Some(value)).is_some(), is_absent);
         }
         assert!(expiry_with(name, Some(json!(number))).is_none_or(|expiry_ms| expiry_ms > NOW_MS));
     }

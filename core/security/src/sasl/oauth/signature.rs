@@ -43,8 +43,6 @@ impl Verifier<Vec<u8>> for RingVerifier {
                     Algorithm::PS512 => &algorithms::RSA_PSS_2048_8192_SHA512,
                     _ => return Err(Error::new()),
                 };
-                // Some providers publish the sign byte of Java's BigInteger.
-                let n = n.strip_prefix(&[0]).unwrap_or(n);
                 RsaPublicKeyComponents { n, e }.verify(parameters, message, signature)
             }
             DecodingKeyKind::SecretOrDer(point) => {
