@@ -14,6 +14,9 @@ use super::{
 /// Limits an encoded image, so that it fits into the largest response that a client reads. This is about 4 million partitions.
 pub const IMAGE_BYTES_MAX: usize = 255 << 20;
 
+/// The message of a denied image on a node without an authorizer, where no ACL can permit it.
+pub const NEEDS_SUPER_USER: &str = "the metadata has password hashes: add the principal to super.users of this node, also without an authorizer";
+
 message! {
     /// Requests the report of the receiving node.
     request DescribeGenerationRequest(DESCRIBE_GENERATION) -> DescribeGenerationResponse {}

@@ -201,14 +201,16 @@ impl NodeContext {
     /// [`AclsNotLoaded`], unless the node has no authorizer or the principal is a super user.
     pub fn caller(&self, principal: &Principal, peer: IpAddr, api: ApiKey) -> Result<Caller, AclsNotLoaded> {
         let needs_acls = || self.security.authorizer().is_some_and(|rules| !rules.is_super_user(principal));
-        if !self.are_acls_loaded() && needs_acls() {
+        if !self.has_current_image() && needs_acls() {
             return Err(AclsNotLoaded);
         }
         Ok(self.security.caller(&self.image(), principal, peer, api))
     }
 
-    /// Stricter than [`Self::is_image_loaded`]: an image from the disk, or from a part of the log, may lack a denial.
-    fn are_acls_loaded(&self) -> bool {
+    /// Stricter than [`Self::is_image_loaded`]: an image from the disk, or from a part of the log, may lack a denial
+    /// or have a revoked password. It stays true if the node loses the metadata log later.
+    #[must_use]
+    pub fn has_current_image(&self) -> bool {
         self.was_unfenced() || *self.has_caught_up.borrow()
     }
 
@@ -219,6 +221,11 @@ impl NodeContext {
             _ = applied.wait_for(|_| self.was_unfenced()) => {}
             _ = has_caught_up.wait_for(|has_caught_up| *has_caught_up) => {}
         }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn locate_controller(&self, location: ControllerLocation) {
+        self.controller_location.send_replace(location);
     }
 
     /// False if the cluster has no quota. Cheaper than a read of the image.

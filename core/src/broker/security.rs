@@ -2,16 +2,16 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use super::config::BrokerConfig;
+use super::config::{BrokerConfig, ListenerPurpose};
 use crate::{
     ids::NodeId,
-    metadata::Image,
+    metadata::{Image, configs::keys},
     protocol::apis::ApiKey,
     security::{
-        FirstUsers, InvalidProperty, Principal, Properties,
+        FirstUsers, InvalidProperty, Principal, Properties, Secret,
         audit::{Audit, Event},
         authorizer::{Authorizer, Caller, NodePrincipal},
-        sasl::{ListenerSettings, TokenKey},
+        sasl::{ListenerSettings, TokenKey, login_module},
     },
 };
 
@@ -21,6 +21,10 @@ pub struct Security {
     audit: Option<Arc<dyn Audit>>,
     authorizer: Option<Arc<Authorizer>>,
     node_principal: Option<NodePrincipal>,
+    /// `super.users`, who may read the password hashes also without an authorizer.
+    super_users: Option<Authorizer>,
+    /// This node's name and password at its start, by the name of the listener.
+    own_accounts: Vec<(String, (Principal, Secret))>,
     /// By the name of the listener.
     sasl: Vec<(String, ListenerSettings)>,
     token_key: Option<TokenKey>,
@@ -37,6 +41,8 @@ impl Security {
             audit: None,
             authorizer: Authorizer::read(properties)?.map(Arc::new),
             node_principal: NodePrincipal::read(properties)?,
+            super_users: properties.get(keys::SUPER_USERS.name).map(|users| Authorizer::new(users, false)),
+            own_accounts: read_own_accounts(config, properties),
             sasl: read_sasl(config, properties)?,
             token_key: TokenKey::read(properties),
             first_users: FirstUsers::default(),
@@ -101,6 +107,29 @@ impl Security {
         self.node_principal.as_ref().is_some_and(|nodes| nodes.node_of(principal).is_some())
     }
 
+    /// True if `quorate.node.principal` is set, so that other principals are no nodes.
+    pub(crate) fn names_all_nodes(&self) -> bool {
+        self.node_principal.is_some()
+    }
+
+    /// True if the configs show that `principal` is a node on a listener for nodes: by a pattern with `{id}`, or because
+    /// this node has the same login.
+    pub(crate) fn is_known_node(&self, listener: &str, principal: &Principal) -> bool {
+        !principal.by_token
+            && (self.is_node_principal(principal)
+                || self.super_users.as_ref().is_some_and(|users| users.is_node(principal))
+                || self.own_account(listener).is_some_and(|(own, _)| own == principal))
+    }
+
+    /// The name and password with which this node logs in to `listener` of other nodes.
+    pub(crate) fn own_account(&self, listener: &str) -> Option<&(Principal, Secret)> {
+        self.own_accounts.iter().find(|(name, _)| name == listener).map(|(_, account)| account)
+    }
+
+    pub(crate) fn is_super_user(&self, principal: &Principal) -> bool {
+        self.super_users.as_ref().is_some_and(|users| users.is_super_user(principal))
+    }
+
     /// True if `principal` may use the transport of the consensus. ACLs cannot permit this, because they arrive over it.
     #[must_use]
     pub fn may_join_quorum(&self, principal: &Principal) -> bool {
@@ -144,4 +173,18 @@ fn read_sasl(
         .filter(|listener| listener.protocol.has_sasl())
         .map(|listener| &listener.name);
     names.map(|name| Ok((name.clone(), ListenerSettings::read(&properties.of_listener(name))?))).collect()
+}
+
+fn read_own_accounts(config: &BrokerConfig, properties: &Properties) -> Vec<(String, (Principal, Secret))> {
+    let listeners = config.listeners.iter().filter(|listener| listener.protocol.has_sasl());
+    let accounts = listeners.filter_map(|listener| {
+        let mechanism_key = match listener.purpose {
+            ListenerPurpose::Client => return None,
+            ListenerPurpose::InterBroker => keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL.name,
+            ListenerPurpose::Controller => keys::SASL_MECHANISM_CONTROLLER_PROTOCOL.name,
+        };
+        let account = login_module::own_account(&properties.of_listener(&listener.name), mechanism_key)?;
+        Some((listener.name.clone(), account))
+    });
+    accounts.collect()
 }

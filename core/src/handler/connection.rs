@@ -277,7 +277,7 @@ impl ConnectionLoop {
                 let pending = match admitted {
                     Ok(Some(frame)) => throttling::begin(&self.handlers, &self.context, frame),
                     Ok(None) => return Ok(()),
-                    Err(end) => PendingResponse::Ready(Response::Close(end.into())),
+                    Err(reason) => PendingResponse::Ready(Response::Close(reason)),
                 };
                 self.pending.push(pending, request_bytes, self.context.is_multiplexed());
                 Ok(())

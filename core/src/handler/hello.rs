@@ -5,7 +5,7 @@ use uuid::Uuid;
 
 use super::{
     handlers::{Handler, Handlers},
-    observe,
+    password_hashes::may_read_log,
     request::{CloseReason, ConnectionContext, Request, Response},
 };
 use crate::{
@@ -49,10 +49,8 @@ fn handle(
         return Ok(refused(request, message));
     }
     // Observe checks this too, but cannot tell the peer why it fails.
-    if hello.purpose == ConnectionPurpose::Observe
-        && !observe::may_read_log(handlers, context, Operation::ClusterAction)
-    {
-        audit_denial(handlers, context, ApiKey::HELLO, Operation::ClusterAction, None);
+    if hello.purpose == ConnectionPurpose::Observe && !may_read_log(handlers, context) {
+        audit_denial(handlers, context, ApiKey::HELLO, Operation::ClusterAction, rule_for_hashes(handlers));
         return denied(request);
     }
     let mut response = service::hello(&handlers.broker, &hello);
@@ -77,6 +75,11 @@ fn may_claim(handlers: &Handlers, context: &ConnectionContext, node: NodeId) -> 
 
 fn principal(context: &ConnectionContext) -> Principal {
     context.principal().cloned().unwrap_or_else(Principal::anonymous)
+}
+
+/// The rule that keeps the password hashes from a peer; `None` if an ACL would permit it.
+pub(super) fn rule_for_hashes(handlers: &Handlers) -> Option<&'static str> {
+    handlers.broker.security.authorizer().is_none().then_some("super.users, which lacks the principal")
 }
 
 /// Records the denial of an operation on the cluster that the authorizer has allowed.

@@ -7,19 +7,21 @@ use std::{sync::Arc, time::Duration};
 use super::{
     forwarding,
     handlers::{Handler, Handlers},
-    hello, observe,
+    hello, password_hashes,
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
 use crate::{
     broker::controller::backup_image,
     ids::LogIndex,
-    metadata::snapshot,
+    metadata::{Image, snapshot},
     protocol::{
         apis::{
             ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
         },
         errors::ErrorCode,
-        generations::{BackupImageRequest, FetchImageRequest, IMAGE_BYTES_MAX, ImageResponse},
+        generations::{
+            BackupImageRequest, FetchImageRequest, IMAGE_BYTES_MAX, ImageResponse, NEEDS_SUPER_USER,
+        },
     },
     security::authorizer::Operation,
 };
@@ -40,16 +42,18 @@ pub(super) const BACKUP_API: Declaration<Handler> =
 /// Below the timeout of the command, so that it receives the cause of a failure.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(8);
 
+const NEEDS_GRANT: &str =
+    "the metadata contains credentials, so the principal needs an ACL or must be in super.users";
+
 fn fetch(
     handlers: &Arc<Handlers>,
     context: &Arc<ConnectionContext>,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let FetchImageRequest {} = request.decode()?;
-    if !may_read(handlers, context, &request, Operation::ClusterAction) {
-        return denied(&request).map(PendingResponse::Ready);
-    }
-    Ok(PendingResponse::cancellable(send_image(handlers.clone(), context.clone(), request, LogIndex(0))))
+    let sending =
+        send_image(handlers.clone(), context.clone(), request, Operation::ClusterAction, LogIndex(0));
+    Ok(PendingResponse::cancellable(sending))
 }
 
 fn back_up(
@@ -58,8 +62,9 @@ fn back_up(
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: BackupImageRequest = request.decode()?;
-    if !may_read(handlers, context, &request, Operation::Alter) {
-        return denied(&request).map(PendingResponse::Ready);
+    // The controller would record a backup.
+    if let Some(denial) = check(handlers, context, &request, &handlers.broker.image(), Operation::Alter) {
+        return Ok(PendingResponse::Ready(denial));
     }
     let (handlers, context) = (handlers.clone(), context.clone());
     Ok(PendingResponse::cancellable(async move {
@@ -67,7 +72,7 @@ fn back_up(
         let deadline = broker.runtime.clock.now().plus(CONTROLLER_TIMEOUT);
         match broker.forward_for(&requested, &client, deadline).await {
             Ok(confirmed) if confirmed.error.is_none() => {
-                send_image(handlers, context, request, LogIndex(confirmed.index)).await
+                send_image(handlers, context, request, Operation::Alter, LogIndex(confirmed.index)).await
             }
             Ok(rejected) => request.respond(&rejected),
             Err(error) => request.respond(&ImageResponse::failed(error.code(), error.to_string())),
@@ -75,17 +80,20 @@ fn back_up(
     }))
 }
 
-fn may_read(
+/// Returns the response to a peer that may not read `image`.
+fn check(
     handlers: &Handlers,
     context: &ConnectionContext,
     request: &Request,
+    image: &Image,
     operation: Operation,
-) -> bool {
-    let may_read = observe::may_read_log(handlers, context, operation);
-    if !may_read {
-        hello::audit_denial(handlers, context, request.api.key, operation, None);
+) -> Option<Response> {
+    if password_hashes::may_read(&handlers.broker, context, image, operation) {
+        return None;
     }
-    may_read
+    let rule = hello::rule_for_hashes(handlers);
+    hello::audit_denial(handlers, context, request.api.key, operation, rule);
+    Some(denial(request, if rule.is_some() { NEEDS_SUPER_USER } else { NEEDS_GRANT }))
 }
 
 /// Responds with the current image, unless it ends before `index_min`.
@@ -93,9 +101,13 @@ async fn send_image(
     handlers: Arc<Handlers>,
     context: Arc<ConnectionContext>,
     request: Request,
+    operation: Operation,
     index_min: LogIndex,
 ) -> Response {
     let image = handlers.broker.image_arc();
+    if let Some(denial) = check(&handlers, &context, &request, &image, operation) {
+        return denial;
+    }
     if image.bootstrap.is_none() {
         return request
             .respond(&ImageResponse::failed(ErrorCode::BROKER_NOT_AVAILABLE, "the node has no metadata"));
@@ -117,7 +129,9 @@ async fn send_image(
 }
 
 fn denied(request: &Request) -> Result<Response, CloseReason> {
-    let message =
-        "the metadata contains credentials, so the principal needs an ACL or must be in super.users";
-    Ok(request.respond(&ImageResponse::failed(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, message)))
+    Ok(denial(request, NEEDS_GRANT))
+}
+
+fn denial(request: &Request, message: &str) -> Response {
+    request.respond(&ImageResponse::failed(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, message))
 }

@@ -52,6 +52,7 @@ mod observe;
 mod offset_for_leader_epoch;
 mod other_thread;
 mod partitions;
+mod password_hashes;
 mod produce;
 mod redirects;
 mod request;
@@ -83,6 +84,7 @@ pub use handlers::{Handlers, Limits};
 pub use key_stores::KeyStores;
 pub use login::login;
 pub use metrics::HandlerMetrics;
+pub use password_hashes::may_read_log;
 pub use request::ConnectionContext;
 
 /// The APIs that the receiving node serves, at least in part. `broker::controller` lists those of the active controller.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::{
     handlers::{Handler, Handlers},
+    password_hashes::may_read_log,
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
 use crate::{
@@ -15,7 +16,6 @@ use crate::{
         internal::ConnectionPurpose,
         observe::ObserveRequest,
     },
-    security::authorizer::{Cluster, Decision, Operation},
 };
 
 pub(super) const API: Declaration<Handler> = Declaration {
@@ -37,7 +37,7 @@ fn begin(
     if !is_identified {
         return Err(CloseReason(format!("{} without a preceding Hello", request.api.key)));
     }
-    if !may_read_log(handlers, context, Operation::ClusterAction) {
+    if !may_read_log(handlers, context) {
         return denied(&request).map(PendingResponse::Ready);
     }
     let requested = ObserveRequest::decode(&request.body)?;
@@ -48,20 +48,6 @@ fn begin(
             None => Response::Close(CloseReason("the metadata log is not started".to_owned())),
         }
     }))
-}
-
-/// The log has the password hashes, so `allow.everyone.if.no.acl.found` does not open it to users.
-pub(super) fn may_read_log(handlers: &Handlers, context: &ConnectionContext, operation: Operation) -> bool {
-    let security = &handlers.broker.security;
-    let Some(authorizer) = security.authorizer() else { return true };
-    let Some(principal) = context.principal() else { return false };
-    let (image, address) = (handlers.broker.image(), context.peer.ip().to_canonical());
-    match authorizer.decide(&image.security.acls, principal, address, operation, Cluster) {
-        Decision::AllowEveryone if operation != Operation::ClusterAction => false,
-        // On a listener without authentication, the brokers are anonymous too.
-        Decision::AllowEveryone => principal.is_anonymous() || security.is_node_principal(principal),
-        decision => decision.is_allowed(),
-    }
 }
 
 fn denied(_: &Request) -> Result<Response, CloseReason> {

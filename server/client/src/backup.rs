@@ -13,7 +13,7 @@ use quorate_metadata::{
     backup::{self, Backup, BackupError, FILE_BYTES_MAX},
     version::MetadataVersion,
 };
-use quorate_protocol::generations::BackupImageRequest;
+use quorate_protocol::generations::{BackupImageRequest, NEEDS_SUPER_USER};
 
 use crate::cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT};
 
@@ -28,6 +28,9 @@ pub async fn take(cluster: &mut ClusterClient) -> Result<BackupFile, AttemptErro
     // A large image on a slow network may need the whole timeout of the command.
     let (created_ms, timeout) = (cluster.runtime.clock.wall_ms(), cluster.timeout.max(REQUEST_TIMEOUT));
     let response = cluster.send_own(&BackupImageRequest {}, MetadataVersion::Generations, timeout).await?;
+    if response.message.as_deref() == Some(NEEDS_SUPER_USER) {
+        return Err(AttemptError::Fatal(format!("the backup: permission denied: {NEEDS_SUPER_USER}")));
+    }
     AttemptError::check(response.error, "the backup", response.message.as_deref())?;
     let content = backup::encode(&response.image, created_ms);
     let backup = backup::decode(&content).map_err(|error| AttemptError::Fatal(error.to_string()))?;

@@ -103,13 +103,14 @@ impl BasicAuthentication {
         Err(StatusCode::UNAUTHORIZED)
     }
 
-    /// `None` if the node has no metadata yet, or too many passwords wait.
+    /// `None` if the node has no current metadata yet, or too many passwords wait.
     async fn verify(&self, principal: Principal, password: Secret) -> Option<bool> {
         let runtime = &self.broker.runtime;
         let permit =
             runtime.clock.timeout(HASH_WAIT_MAX, self.hashing.clone().acquire_owned()).await.ok()?.ok()?;
         runtime.clock.sleep(HASH_INTERVAL).await;
-        let image = Some(self.broker.image_arc()).filter(|image| image.bootstrap.is_some())?;
+        let image = self.broker.has_current_image().then(|| self.broker.image_arc());
+        let image = image.filter(|image| image.bootstrap.is_some())?;
         let hash = move || {
             // The work continues if the peer disconnects.
             let _permit = permit;

@@ -1,6 +1,6 @@
 //! The stages of a connection on a listener of Kafka's protocol: TLS handshake, login, routing, requests.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use quorate_consensus::runtime::{Connection, TaskScope};
@@ -95,16 +95,18 @@ impl KafkaListener {
         peer.complete_login();
         let Some((routes, ids)) = &self.backend else { return Some(connection) };
         let principal = context.principal()?;
-        let admit = || self.admit_to_backend(peer.address, principal, ids);
+        let admit = || self.admit_to_backend(context, principal, ids);
         peers::route_connection(connection, peer.address, routes, &self.tasks, admit).await
     }
 
-    fn admit_to_backend(&self, peer: SocketAddr, principal: &Principal, ids: &PeerIds) -> bool {
-        let security = &self.handlers.broker().security;
+    fn admit_to_backend(&self, context: &ConnectionContext, principal: &Principal, ids: &PeerIds) -> bool {
+        let (security, peer) = (&self.handlers.broker().security, context.peer);
         let reason = if !security.may_join_quorum(principal) {
             "the consensus transport requires a principal of super.users"
         } else if !ids.insert(peer, principal) {
             "the consensus transport requires a principal that matches quorate.node.principal"
+        } else if !handler::may_read_log(&self.handlers, context) {
+            "the consensus transport has the password hashes, and admits a SCRAM user only from super.users"
         } else {
             return true;
         };

@@ -171,7 +171,7 @@ impl Check<'_> {
         let families = [
             ("ssl.", security.uses(SecurityProtocol::has_tls) || security.has_https, PROTOCOLS),
             ("sasl.", security.uses(SecurityProtocol::has_sasl), PROTOCOLS),
-            (keys::SUPER_USERS.name, has_authorizer, AUTHORIZER),
+            (keys::SUPER_USERS.name, security.is_secured(), AUTHORIZER),
             (keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND.name, has_authorizer, AUTHORIZER),
         ];
         self.config.file.keys().filter_map(move |name| {

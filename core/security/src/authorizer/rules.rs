@@ -68,8 +68,13 @@ impl Authorizer {
 
     #[must_use]
     pub fn is_super_user(&self, principal: &Principal) -> bool {
-        self.super_users.contains(principal.as_str())
-            || self.nodes.iter().any(|nodes| nodes.node_of(principal).is_some())
+        self.super_users.contains(principal.as_str()) || self.is_node(principal)
+    }
+
+    /// True if an entry of `super.users` with `{id}` names the principal.
+    #[must_use]
+    pub fn is_node(&self, principal: &Principal) -> bool {
+        self.nodes.iter().any(|nodes| nodes.node_of(principal).is_some())
     }
 
     /// The value of `allow.everyone.if.no.acl.found`.

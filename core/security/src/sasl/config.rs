@@ -67,7 +67,8 @@ pub fn check_node_keys(properties: &Properties) -> Result<(), InvalidProperty> {
 pub fn check_client_classes(properties: &Properties) -> Result<(), InvalidProperty> {
     for (key, built_in) in CLASS_KEYS {
         // This class verifies no signature, which only a node has to.
-        let is_for_nodes = |class: &&str| class.strip_prefix(PACKAGE) != Some("oauthbearer.ClientJwtValidator");
+        let is_for_nodes =
+            |class: &&str| class.strip_prefix(PACKAGE) != Some("oauthbearer.ClientJwtValidator");
         if let Some(class) = text(properties, key).filter(is_for_nodes) {
             check_class(class, built_in).map_err(|reason| properties.invalid(key, reason))?;
         }

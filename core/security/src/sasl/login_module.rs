@@ -5,7 +5,7 @@ use super::{
     mechanism::{KERBEROS, Mechanism},
 };
 use crate::{
-    InvalidProperty, Properties,
+    InvalidProperty, Principal, Properties, Secret,
     jaas::{self, FILE_KEY, Module},
 };
 
@@ -28,6 +28,14 @@ pub fn of_listener(listener: &Properties, mechanism: Mechanism) -> Result<Option
     let file = listener.get(FILE_KEY).unwrap_or_default();
     from_file(file, section.trim_start_matches("listener.name."), mechanism)
         .map_err(|reason| listener.invalid(FILE_KEY, reason))
+}
+
+/// Returns the name and password with which a node logs in to a listener; `None` if its mechanism has none.
+#[must_use]
+pub fn own_account(listener: &Properties, mechanism_key: &str) -> Option<(Principal, Secret)> {
+    let mechanism = config::text(listener, mechanism_key)?.parse().ok()?;
+    let module = of_listener(listener, mechanism).ok()?.filter(|_| mechanism != Mechanism::OAuthBearer)?;
+    Some((Principal::user(module.option("username")?), Secret::new(module.option("password")?)))
 }
 
 /// Returns the error for a module that lacks `options`, with the line to add.

@@ -52,6 +52,12 @@ impl Session {
         if has_expired { Err(SessionEnd::Expired) } else { Ok(()) }
     }
 
+    /// True if the SCRAM user of the login still has a credential for its mechanism, with any password.
+    #[must_use]
+    pub fn has_user(&self, metadata: &SecurityMetadata) -> bool {
+        matches!(self.mechanism, Mechanism::Scram(mechanism) if metadata.users.get(self.principal().name(), mechanism).is_some())
+    }
+
     /// Checks with one lookup that the credential of the login is still valid. Only a token needs the time.
     pub fn check_credential(
         &self,

@@ -35,7 +35,7 @@ async fn perform(server: &Arc<ControllerServer>, role: Role) {
         }
         Role::Following(known) => {
             server.node.controller_location.send_replace(remote_controller(server, &known));
-            if !server.node.config.roles.broker && server.node.security.authorizer().is_some() {
+            if !server.node.config.roles.broker {
                 catch_up(server).await;
             }
         }
@@ -46,7 +46,7 @@ async fn perform(server: &Arc<ControllerServer>, role: Role) {
     std::future::pending::<()>().await;
 }
 
-/// Lets a standby controller authorize requests once it has applied the entries that it knows to be committed.
+/// Lets a standby controller verify passwords and authorize requests once it has applied the entries that it knows to be committed.
 async fn catch_up(server: &ControllerServer) {
     let (committed, mut applied) = (server.log.consensus.status().committed, server.node.applied());
     if applied.wait_for(|applied| applied.index >= committed).await.is_ok() {

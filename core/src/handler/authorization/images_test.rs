@@ -1,21 +1,29 @@
 //! Reports, images and backups on secured nodes, also without a controller or without metadata.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use super::testing::{AUDITED, Secured, connect, security};
 use crate::{
     broker::{
-        RemoteError, RemoteNode,
+        Broker, ControllerLocation, RemoteError, RemoteNode,
         cluster_test::{SimulatedCluster, live},
+        config::BrokerConfig,
+        security::Security,
     },
-    handler::Handlers,
-    ids::NodeId,
-    metadata::snapshot,
+    handler::{Handlers, testing},
+    ids::{Epoch, NodeId, TopicId},
+    metadata::{
+        command::SecurityProtocol::{Plaintext, SaslSsl},
+        image::Partition,
+        security::ScramMechanism::Sha256,
+        snapshot,
+    },
     protocol::{
         errors::ErrorCode,
         generations::{BackupImageRequest, FetchImageRequest, ImageResponse},
     },
     runtime::NodeListener,
+    security::sasl::scram,
 };
 
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -103,4 +111,33 @@ async fn a_cluster_without_acls_does_not_open_its_image_to_users() {
         assert_eq!(peer.call(&BackupImageRequest {}, 0).await.error, expected);
     }
     assert!(AUDITED.take().iter().any(|line| line.starts_with("alice may not Alter")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn anonymous_peers_of_a_broker_get_the_hashes_only_in_an_open_cluster_or_for_a_recovery() {
+    let everyone: fn(&BrokerConfig) -> Security =
+        |_| security(&[("allow.everyone.if.no.acl.found", "true"), ("super.users", "")]);
+    let none: fn(&BrokerConfig) -> Security = |_| Security::default();
+    for (security, protocol, is_open) in
+        [(everyone, Plaintext, false), (none, SaslSsl, false), (none, Plaintext, true)]
+    {
+        let mut config = testing::broker().config.clone();
+        config.listeners[0].protocol = protocol;
+        let broker =
+            Broker::with_security(config.clone(), security(&config), testing::broker().runtime.clone());
+        let mut image =
+            testing::image(broker.incarnation, TopicId(broker.incarnation), &Partition::default(), 0);
+        let credential = scram::credential(Sha256, &[1; 32], b"salt", 4096);
+        Arc::make_mut(&mut image.security).users.set("alice", Sha256, Some(credential));
+        broker.publish(Arc::new(image));
+        let handlers = Handlers::new(broker.clone());
+        let gets_image = async |listener| {
+            !connect(&handlers, listener, "ANONYMOUS").call(&FetchImageRequest {}, 0).await.image.is_empty()
+        };
+        let backup = connect(&handlers, "INTERNAL", "ANONYMOUS").call(&BackupImageRequest {}, 0).await;
+        assert_eq!(backup.error != ErrorCode::CLUSTER_AUTHORIZATION_FAILED, is_open);
+        assert!(gets_image("INTERNAL").await);
+        broker.locate_controller(ControllerLocation::Local { epoch: Epoch(1) });
+        assert_eq!((gets_image("INTERNAL").await, gets_image("CONTROLLER").await), (is_open, true));
+    }
 }

@@ -4,9 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 
-use super::{channel::Channel, responses};
+use super::{channel::Channel, credentials::Credentials, responses};
 use crate::{
-    broker::{Broker, ControllerLocation},
     handler::{
         dispatch,
         handlers::Handlers,
@@ -107,7 +106,11 @@ impl<'a> Attempt<'a> {
         let handshake = self.serve_api_versions(first).await?;
         let enabled = self.serve_handshake(handshake).await?;
         // Decided before the first step, which sends the salt from the image.
-        let may_reject = !matches!(enabled.mechanism, Mechanism::Scram(_)) || self.await_metadata().await?;
+        let credentials = if matches!(enabled.mechanism, Mechanism::Scram(_)) {
+            self.await_metadata().await?
+        } else {
+            Credentials::Current
+        };
         let mut exchange = enabled.exchange.clone();
         loop {
             let (request, message) = self.receive_message().await?;
@@ -116,6 +119,11 @@ impl<'a> Attempt<'a> {
                     self.send(responses::message(request, &challenge, None)).await?;
                     exchange = next;
                     continue;
+                }
+                Ok(Step::Success(_, Identity { principal, .. }))
+                    if !credentials.admit(&self.handlers.broker, self.context, &principal).await =>
+                {
+                    Failure::of_user(principal.name(), "the password or token may have been revoked")
                 }
                 Ok(Step::Success(last, identity)) => match self.begin_session(enabled, identity) {
                     Ok(session) => {
@@ -126,7 +134,7 @@ impl<'a> Attempt<'a> {
                 },
                 Err(failure) => failure,
             };
-            if may_reject {
+            if credentials == Credentials::Current {
                 self.fail_slowly(failure).await;
                 self.reject(request, enabled.mechanism).await?;
             } else {
@@ -175,13 +183,12 @@ impl<'a> Attempt<'a> {
         Err(Ended)
     }
 
-    /// Returns false if the node cannot join its cluster, and only has the image of its last run.
-    async fn await_metadata(&mut self) -> Result<bool, Ended> {
+    async fn await_metadata(&mut self) -> Result<Credentials, Ended> {
         let broker = &self.handlers.broker;
         self.awaited = Some(AWAITS_METADATA);
         startup::wait(broker, self.context).await.map_err(|CloseReason(reason)| self.fail(reason))?;
         self.awaited = Some(AWAITS_CLIENT);
-        Ok(has_current_image(broker))
+        Ok(Credentials::of_image(broker))
     }
 
     async fn step(&mut self, exchange: Exchange, message: Bytes) -> Result<Result<Step, Failure>, Ended> {
@@ -342,13 +349,4 @@ impl Attempt<'_> {
             _ => "the client needs security.protocol=SASL_PLAINTEXT",
         }
     }
-}
-
-fn has_current_image(broker: &Broker) -> bool {
-    if broker.config.roles.broker {
-        return broker.was_unfenced();
-    }
-    // The first users precede the first registration.
-    !broker.image().brokers.is_empty()
-        && *broker.controller_location().borrow() != ControllerLocation::Unknown
 }

@@ -162,7 +162,7 @@ async fn time_and_requests_are_limited() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn scram_waits_for_the_metadata_and_rejects_only_with_a_current_image() {
+async fn scram_waits_for_the_metadata_and_decides_only_with_a_current_image() {
     let node = Node::without_image(SecurityProtocol::SaslPlaintext, "");
     let result =
         async |user| node.connect().scram(user, "swordfish", false).await.map(|response| response.error_code);
@@ -172,11 +172,12 @@ async fn scram_waits_for_the_metadata_and_rejects_only_with_a_current_image() {
         node.sleep(2).await;
         node.load_image(false);
     };
-    assert_eq!(tokio::join!(result("alice"), load).0, Some(0));
+    assert_eq!(tokio::join!(result("alice"), load).0, None);
     assert_eq!(result("bob").await, None);
     node.load_image(true);
+    assert_eq!(result("alice").await, Some(0));
     assert_eq!(result("bob").await, Some(58));
-    node.assert_events(&["PLAIN", "not loaded", "User:alice", "may be outdated", "unknown user"]);
+    node.assert_events(&["PLAIN", "not loaded", "revoked", "may be outdated", "User:alice", "unknown user"]);
 }
 
 #[tokio::test(start_paused = true)]

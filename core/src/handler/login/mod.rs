@@ -10,6 +10,9 @@
 
 mod attempt;
 mod channel;
+mod credentials;
+#[cfg(test)]
+mod credentials_test;
 #[cfg(test)]
 mod login_test;
 mod responses;
@@ -27,10 +30,10 @@ pub(super) use self::session::ActiveSession;
 use self::{attempt::Attempt, channel::Channel};
 use super::{handlers::Handlers, request::ConnectionContext};
 use crate::{
-    broker::config::ListenerConfig,
-    protocol::frame::FrameError,
+    broker::{config::ListenerConfig, security::Security},
+    protocol::{apis::ListenerPurposes, frame::FrameError},
     runtime::Connection,
-    security::{Principal, audit::Event},
+    security::{Principal, audit::Event, sasl::Mechanism},
 };
 
 /// Sets the principal of a new connection, and reads no byte beyond the login. After false, the connection must be closed.
@@ -56,6 +59,18 @@ pub fn login<'a>(
         context.set_principal(principal.clone());
         context.principal() == Some(principal)
     })
+}
+
+impl ConnectionContext {
+    /// True if the peer has logged in with a credential of the metadata: as a SCRAM user, or with a delegation token.
+    pub(super) fn has_scram_login(&self) -> bool {
+        self.first_session.get().is_some_and(|session| matches!(session.mechanism, Mechanism::Scram(_)))
+    }
+
+    /// True if the listener is for nodes, and the configs show that `principal` is one.
+    pub(super) fn is_known_node(&self, security: &Security, principal: &Principal) -> bool {
+        self.purposes.intersects(ListenerPurposes::NODES) && security.is_known_node(&self.listener, principal)
+    }
 }
 
 /// Records a failed login if the error shows a TLS client on a listener without TLS and SASL.

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{attempt::Attempt, channel::Channel};
+use super::{attempt::Attempt, channel::Channel, credentials::RECOVERY_APIS};
 use crate::{
     handler::{
         handlers::Handlers,
@@ -47,10 +47,19 @@ impl ActiveSession {
     }
 
     /// Returns the request if the session is valid. A handshake is kept for [`Self::reauthenticate`].
-    pub(in crate::handler) fn admit(&mut self, frame: Frame) -> Result<Option<Frame>, SessionEnd> {
-        if self.session.lifetime.is_some()
-            && header::read_prefix(&frame.bytes).is_ok_and(|prefix| prefix.key == ApiKey::SASL_HANDSHAKE)
+    pub(in crate::handler) fn admit(&mut self, frame: Frame) -> Result<Option<Frame>, CloseReason> {
+        let is_one_of = |keys: &[ApiKey]| {
+            header::read_prefix(&frame.bytes).is_ok_and(|prefix| keys.contains(&prefix.key))
+        };
+        if self.context.has_scram_login()
+            && !self.handlers.broker.has_current_image()
+            && !is_one_of(&RECOVERY_APIS)
         {
+            return Err(CloseReason(
+                "the login is not confirmed: this node's metadata may be outdated".to_owned(),
+            ));
+        }
+        if self.session.lifetime.is_some() && is_one_of(&[ApiKey::SASL_HANDSHAKE]) {
             self.handshake = Some(frame);
             return Ok(None);
         }
@@ -58,12 +67,22 @@ impl ActiveSession {
         if self.context.hello.get().is_none() {
             self.session.check_lifetime(self.context.last_request())?;
         }
-        self.check_credential().map(|()| Some(frame))
+        self.check_credential()?;
+        Ok(Some(frame))
     }
 
     pub(in crate::handler) fn check_credential(&self) -> Result<(), SessionEnd> {
         let broker = &self.handlers.broker;
-        self.session.check_credential(&broker.image().security, || broker.runtime.clock.wall_ms())
+        let metadata = &broker.image().security;
+        match self.session.check_credential(metadata, || broker.runtime.clock.wall_ms()) {
+            // A node gets its new password at another time than the cluster, and must replicate meanwhile.
+            Err(SessionEnd::UserChanged)
+                if self.context.hello.get().is_some() && self.session.has_user(metadata) =>
+            {
+                Ok(())
+            }
+            checked => checked,
+        }
     }
 
     /// True if no request may begin before [`Self::reauthenticate`].

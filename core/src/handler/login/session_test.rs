@@ -64,13 +64,14 @@ async fn a_reauthentication_needs_the_same_principal_and_mechanism_and_a_valid_p
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_session_of_a_node_does_not_expire_but_ends_with_its_user() {
+async fn the_session_of_a_node_outlasts_its_lifetime_and_its_password_but_not_its_user() {
     let node = Node::joined(LIMITED);
     let (mut peer, mut hello) = (Peer::connect(&node.handlers, "INTERNAL"), BytesMut::new());
     peer.scram("alice", "swordfish", false).await.unwrap();
     node.handlers.broker.hello(ConnectionPurpose::Replication).encode(&mut hello);
     peer.send(ApiKey::HELLO, 0, 0, &hello).await;
     peer.receive().await.unwrap();
+    node.set_password("alice", "next");
     node.sleep(100).await;
     assert!(peer.is_served().await);
     node.change(|metadata| metadata.users.set("alice", ScramMechanism::Sha256, None));

@@ -76,3 +76,17 @@ fn a_denial_and_the_deletion_of_a_first_user_survive_restarts_and_are_audited() 
     assert!(alice.stdout.contains("orders") && !alice.stdout.contains("payroll"), "{}", alice.stderr);
     assert!(!bob.ok);
 }
+
+#[test]
+fn without_an_authorizer_a_backup_needs_a_super_user() {
+    let mut cluster = Cluster::start_secured(1, &Backend::Raftrs, "authorizer.class.name=\n");
+    cluster.wait_ready();
+    let file = cluster.directory().join("backup");
+    let backup = ["consensus", "backup", file.to_str().unwrap()];
+    let refused = cluster.quorate_as(&Login::scram("alice"), &backup, "");
+    assert!(
+        refused.stderr.contains("super.users") && !refused.stderr.contains("acl add") && !file.exists(),
+        "{refused:?}"
+    );
+    assert!(cluster.quorate(&backup, "").ok && file.exists());
+}

@@ -72,7 +72,8 @@ impl ExpectedClaims {
     fn check_times(&self, claims: &Value, now_ms: i64) -> Result<i64, &'static str> {
         claims.get("iat").and_then(milliseconds).ok_or("the token has no claim 'iat'")?;
         let expiry_ms = claims.get("exp").and_then(milliseconds).ok_or("the token has no claim 'exp'")?;
-        let start_ms = claims.get("nbf").filter(|claim| !claim.is_null()).map_or(Some(i64::MIN), milliseconds);
+        let start_ms =
+            claims.get("nbf").filter(|claim| !claim.is_null()).map_or(Some(i64::MIN), milliseconds);
         if start_ms.is_none_or(|start_ms| start_ms > now_ms.saturating_add(self.clock_skew_ms)) {
             return Err("the token is not valid yet");
         }

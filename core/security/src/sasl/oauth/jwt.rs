@@ -31,16 +31,18 @@ impl<'a> Jwt<'a> {
         let (signed, signature) = token.rsplit_once('.')?;
         let header = decode_part(signed.split_once('.')?.0)?;
         let algorithm = header.get("alg")?.as_str()?.parse().ok()?;
-        let is_critical = |names: &Value| !names.is_null() && names.as_array().is_none_or(|names| !names.is_empty());
-        let is_supported =
-            !AlgorithmFamily::Hmac.algorithms().contains(&algorithm) && !header.get("crit").is_some_and(is_critical);
+        let is_critical =
+            |names: &Value| !names.is_null() && names.as_array().is_none_or(|names| !names.is_empty());
+        let is_supported = !AlgorithmFamily::Hmac.algorithms().contains(&algorithm)
+            && !header.get("crit").is_some_and(is_critical);
         is_supported.then_some(Self { header, algorithm, signed, signature })
     }
 
     /// Returns the unchecked claims if `key` has signed them.
     pub(super) fn verify(&self, key: &DecodingKey) -> Option<Value> {
         install_provider();
-        let is_valid = crypto::verify(&to_url_safe(self.signature), self.signed.as_bytes(), key, self.algorithm);
+        let is_valid =
+            crypto::verify(&to_url_safe(self.signature), self.signed.as_bytes(), key, self.algorithm);
         is_valid.ok()?.then(|| decode_part(self.signed.split_once('.')?.1))?
     }
 }

@@ -87,15 +87,20 @@ impl SigningKey {
                 let digits = number(name)?;
                 Some([vec![0; length.checked_sub(digits.len())?], digits].concat())
             };
-            Some(DecodingKey::from_ec_der(&[vec![UNCOMPRESSED_POINT], coordinate("x")?, coordinate("y")?].concat()))
+            Some(DecodingKey::from_ec_der(
+                &[vec![UNCOMPRESSED_POINT], coordinate("x")?, coordinate("y")?].concat(),
+            ))
         };
         let (key, algorithms): (_, &[_]) = match (field("kty")?, field("crv")) {
-            ("RSA", _) => {
-                (DecodingKey::from_rsa_raw_components(&number("n")?, &number("e")?), AlgorithmFamily::Rsa.algorithms())
-            }
+            ("RSA", _) => (
+                DecodingKey::from_rsa_raw_components(&number("n")?, &number("e")?),
+                AlgorithmFamily::Rsa.algorithms(),
+            ),
             ("EC", Some("P-256")) => (point(32)?, &[Algorithm::ES256]),
             ("EC", Some("P-384")) => (point(48)?, &[Algorithm::ES384]),
-            ("OKP", Some("Ed25519")) => (DecodingKey::from_ed_der(&decode_base64(field("x")?)?), &[Algorithm::EdDSA]),
+            ("OKP", Some("Ed25519")) => {
+                (DecodingKey::from_ed_der(&decode_base64(field("x")?)?), &[Algorithm::EdDSA])
+            }
             _ => return None,
         };
         let owned = |name: &str| field(name).map(str::to_owned);

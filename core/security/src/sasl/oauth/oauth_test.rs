@@ -1,4 +1,7 @@
-use base64::{Engine as _, engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD as BASE64}};
+use base64::{
+    Engine as _,
+    engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD as BASE64},
+};
 use proptest::{
     prelude::*,
     sample::{Index, select},
@@ -106,7 +109,8 @@ fn a_coordinate_may_have_a_sign_byte_and_lack_its_leading_zero() {
 fn fields_without_an_effect_may_have_any_value() {
     let mut jwk = jwk();
     jwk["alg"] = json!("Ed25519");
-    let header = json!({"alg": "EdDSA", "kid": null, "typ": 1, "jwk": {"kty": "future"}, "x5c": "", "crit": []});
+    let header =
+        json!({"alg": "EdDSA", "kid": null, "typ": 1, "jwk": {"kty": "future"}, "x5c": "", "crit": []});
     let padded = signed(header, |bytes| key().sign(bytes)).replace("\x01\x01", "==\x01\x01");
     validator(&jwk).verify(&padded, NOW_MS).unwrap();
 }
