@@ -21,7 +21,7 @@ use ring::{
 };
 use serde_json::json;
 
-/// The secret of every client. Its id becomes the subject of its token.
+/// The first secret of every client. Its id becomes the subject of its token.
 pub const CLIENT_SECRET: &str = "token-server-secret";
 const AUDIENCE: &str = "kafka";
 const ISSUER: &str = "https://issuer.invalid";
@@ -38,6 +38,7 @@ struct State {
     key_id: u32,
     lifetime: Duration,
     is_available: bool,
+    client_secret: String,
 }
 
 impl TokenServer {
@@ -45,8 +46,13 @@ impl TokenServer {
     pub fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("an address");
-        let state =
-            State { key: generate_key(), key_id: 0, lifetime: Duration::from_secs(3600), is_available: true };
+        let state = State {
+            key: generate_key(),
+            key_id: 0,
+            lifetime: Duration::from_secs(3600),
+            is_available: true,
+            client_secret: CLIENT_SECRET.to_owned(),
+        };
         let state = Arc::new(Mutex::new(state));
         let weak = Arc::downgrade(&state);
         listener.set_nonblocking(true).expect("a socket");
@@ -101,6 +107,11 @@ impl TokenServer {
     /// While it is not available, the server responds with status 503.
     pub fn set_available(&self, is_available: bool) {
         self.state.lock().is_available = is_available;
+    }
+
+    /// Replaces the secret of every client.
+    pub fn set_client_secret(&self, secret: &str) {
+        secret.clone_into(&mut self.state.lock().client_secret);
     }
 
     /// Replaces the signing key, and withdraws the earlier one.
@@ -158,7 +169,7 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> io::Result<()> {
     let length = header("content-length").and_then(|length| length.parse().ok()).unwrap_or(0);
     let form = io::read_to_string(input.take(length))?;
     let client = header("authorization")
-        .and_then(client_of)
+        .and_then(|authorization| client_of(authorization, &state.lock().client_secret))
         .filter(|_| form.contains("grant_type=client_credentials"));
     let path = head.first().and_then(|line| line.split(' ').nth(1)).unwrap_or_default();
     let (status, body) = state.lock().respond(path, client.as_deref());
@@ -166,9 +177,9 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> io::Result<()> {
     stream.write_all(format!("HTTP/1.1 {status} \r\n{headers}\r\nConnection: close\r\n\r\n{body}").as_bytes())
 }
 
-fn client_of(authorization: &str) -> Option<String> {
+fn client_of(authorization: &str, secret: &str) -> Option<String> {
     let pair = String::from_utf8(STANDARD.decode(authorization.strip_prefix("Basic ")?).ok()?).ok()?;
-    Some(pair.strip_suffix(CLIENT_SECRET)?.strip_suffix(':')?.to_owned())
+    Some(pair.strip_suffix(secret)?.strip_suffix(':')?.to_owned())
 }
 
 /// `ring` generates no RSA keys.

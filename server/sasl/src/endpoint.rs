@@ -52,6 +52,8 @@ enum Response {
 /// The content of a POST request.
 #[derive(Debug)]
 pub(crate) struct Form {
+    /// The client id in `authorization`.
+    pub(crate) client: String,
     pub(crate) authorization: Secret,
     pub(crate) body: String,
 }
@@ -133,7 +135,8 @@ impl HttpEndpoint {
                 connection = tls.connect(connection, &url.address).await?;
             }
             let (mut sender, driver) = http1::handshake(TokioIo::new(connection)).await?;
-            let response = async { read_response(url, sender.send_request(self.request(url, form)?).await?).await };
+            let response =
+                async { read_response(url, sender.send_request(self.request(url, form)?).await?).await };
             let mut response = std::pin::pin!(response);
             tokio::select! { biased;
                 response = &mut response => response,

@@ -95,6 +95,16 @@ impl Login {
         }
     }
 
+    /// True if this login has the mechanism and the name of `earlier`, and another password or client secret.
+    #[must_use]
+    pub fn renews(&self, earlier: &Self) -> bool {
+        let differs = |((name, secret), (earlier_name, earlier_secret))| {
+            name == earlier_name && secret != earlier_secret
+        };
+        self.mechanism() == earlier.mechanism()
+            && self.name_and_secret().zip(earlier.name_and_secret()).is_some_and(differs)
+    }
+
     /// Logs in on a new connection, and reads no byte beyond the login. Returns the lifetime of the session, if that is
     /// limited. The caller limits the time.
     pub async fn authenticate(&self, connection: &mut Connection) -> Result<Option<Duration>, LoginError> {
@@ -108,6 +118,16 @@ impl Login {
             Credentials::Bearer(token) => Box::pin(exchange_token(connection, token, None)).await,
         };
         Ok(last?.session_lifetime)
+    }
+
+    fn name_and_secret(&self) -> Option<(&str, &Secret)> {
+        match &self.0 {
+            Credentials::Plain(account) | Credentials::Scram(_, account) => {
+                Some((&account.user, &account.password))
+            }
+            Credentials::OAuth(source) => source.client(),
+            Credentials::Bearer(_) => None,
+        }
     }
 
     fn read(mechanism: Mechanism, properties: &Properties, module: &Module) -> Result<Self, InvalidProperty> {

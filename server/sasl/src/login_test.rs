@@ -77,3 +77,16 @@ fn an_incomplete_login_is_refused_with_the_line_to_add() {
     assert!(error("PLAIN").starts_with("listener.name.c.plain.sasl.jaas.config: PLAIN needs"));
     assert!(error("OAUTHBEARER").contains("token.endpoint.url"));
 }
+
+#[test]
+fn only_another_secret_of_the_same_account_is_a_renewal() {
+    let oauth = "sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url=http://127.0.0.1/\n\
+                 sasl.oauthbearer.client.id=alice\nsasl.oauthbearer.client.secret=swordfish";
+    let login = |lines: &str| Login::of_client(&properties(lines)).unwrap();
+    for earlier in [SCRAM, oauth] {
+        let next = earlier.replace("swordfish", "next");
+        assert!(login(&next).renews(&login(earlier)) && !login(earlier).renews(&login(earlier)));
+        assert!(!login(&next.replace("alice", "bob")).renews(&login(earlier)));
+    }
+    assert!(!login(&SCRAM.replace("256", "512").replace("swordfish", "next")).renews(&login(SCRAM)));
+}

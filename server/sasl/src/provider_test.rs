@@ -114,11 +114,18 @@ fn other_urls_are_refused() {
 
 #[tokio::test]
 async fn a_granted_token_is_reused_until_it_is_rejected() {
-    let (source, mut requests) = token_source(&[ok(r#"{"access_token": "a.b.c", "expires_in": 3600}"#)]).await;
+    let (source, mut requests) =
+        token_source(&[ok(r#"{"access_token": "a.b.c", "expires_in": 3600}"#)]).await;
     for _ in 0..2 {
-        assert_eq!([source.token(0).await.unwrap().expose(), source.token(0).await.unwrap().expose()], ["a.b.c"; 2]);
+        assert_eq!(
+            [source.token(0).await.unwrap().expose(), source.token(0).await.unwrap().expose()],
+            ["a.b.c"; 2]
+        );
         let request = requests.try_recv().unwrap();
-        assert!(request.contains("Basic YTpi\r") && request.ends_with("credentials&scope=x%20y%2Fz"), "{request}");
+        assert!(
+            request.contains("Basic YTpi\r") && request.ends_with("credentials&scope=x%20y%2Fz"),
+            "{request}"
+        );
         assert!(requests.is_empty());
         source.discard().await;
     }

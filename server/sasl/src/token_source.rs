@@ -4,7 +4,11 @@ use std::time::Duration;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use quorate_consensus::runtime::Clock;
-use quorate_security::{InvalidProperty, Properties, Secret, jaas::Module, sasl::{config, oauth}};
+use quorate_security::{
+    InvalidProperty, Properties, Secret,
+    jaas::Module,
+    sasl::{config, oauth},
+};
 use serde_json::Value;
 use tokio::sync::Mutex;
 
@@ -55,6 +59,11 @@ impl TokenSource {
         Ok(Self { extensions, endpoint, grant, refresh_factor, cached: Mutex::default() })
     }
 
+    /// The client id, and a value that changes with the client secret; `None` for a file.
+    pub(crate) fn client(&self) -> Option<(&str, &Secret)> {
+        self.grant.as_ref().map(|grant| (grant.client.as_str(), &grant.authorization))
+    }
+
     /// Returns a token. While the provider fails, that is the last one until it expires.
     pub(crate) async fn token(&self, now_ms: i64) -> Result<Secret, String> {
         let Some(grant) = &self.grant else {
@@ -77,7 +86,9 @@ impl TokenSource {
             };
             match refreshed {
                 Ok(next) => *valid = next,
-                Err(reason) => tracing::warn!("no new token from {URL_KEY}, the last one stays in use: {reason}"),
+                Err(reason) => {
+                    tracing::warn!("no new token from {URL_KEY}, the last one stays in use: {reason}")
+                }
             }
         }
         Ok(valid.token.clone())
@@ -93,7 +104,8 @@ impl TokenSource {
     async fn request(&self, grant: &Form, now_ms: i64) -> Result<CachedToken, String> {
         let response = self.endpoint.fetch(Some(grant)).await?;
         let response = oauth::parse_json(&response).ok_or("the response is not JSON")?;
-        let mut tokens = ["access_token", "id_token"].into_iter().filter_map(|name| response.get(name)?.as_str());
+        let mut tokens =
+            ["access_token", "id_token"].into_iter().filter_map(|name| response.get(name)?.as_str());
         let token = checked(tokens.find(|token| !token.trim().is_empty()).unwrap_or_default())?;
         // Kafka reads only the claim, which the server checks too. An opaque token has none.
         let claimed_ms = oauth::expiry_ms(token.expose()).map(|expiry_ms| expiry_ms.saturating_sub(now_ms));
@@ -125,14 +137,15 @@ fn read_grant(properties: &Properties, module: &Module) -> Result<Form, InvalidP
             value.ok_or_else(|| properties.invalid(&key, format!("not set, but {URL_KEY} needs it")))?;
         Ok(if encodes { url_encoded(value.trim(), "") } else { value.trim().to_owned() })
     };
-    let pair =
-        Secret::new(format!("{}:{}", credential("id", "clientId")?, credential("secret", "clientSecret")?));
+    let client = credential("id", "clientId")?;
+    let pair = Secret::new(format!("{client}:{}", credential("secret", "clientSecret")?));
     let scope = config::text(properties, "sasl.oauthbearer.scope").or_else(|| module.option("scope"));
     // By default Kafka sends the scope as it is, so its users encode it themselves.
     let kept = if encodes { "" } else { "%+&=" };
     let scope = scope.map(str::trim).filter(|scope| !scope.is_empty());
     let scope = scope.map(|scope| format!("&scope={}", url_encoded(scope, kept))).unwrap_or_default();
     Ok(Form {
+        client,
         authorization: Secret::new(format!("Basic {}", STANDARD.encode(pair.expose()))),
         body: format!("grant_type=client_credentials{scope}"),
     })

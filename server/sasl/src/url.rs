@@ -27,7 +27,8 @@ impl Url {
             "https" => (true, 443),
             _ => return None,
         };
-        let port = if authority.as_str() == authority.host() { default_port } else { authority.port_u16()? };
+        let port =
+            if authority.as_str() == authority.host() { default_port } else { authority.port_u16()? };
         Some(Self { address: format!("{}:{port}", authority.host()), has_tls, uri })
     }
 

@@ -64,7 +64,12 @@ fn events_that_differ_in_one_field_are_no_repetitions() {
         Event::Login { listener: "OUT", mechanism: "SCRAM-SHA-256", principal: &alice },
         Event::Login { listener: "OUT", mechanism: "SCRAM-SHA-256", principal: &token },
         failed_login("bob"),
-        Event::FailedLogin { listener: "OUT", mechanism: "BASIC", user: Some("bob"), reason: "wrong password" },
+        Event::FailedLogin {
+            listener: "OUT",
+            mechanism: "BASIC",
+            user: Some("bob"),
+            reason: "wrong password",
+        },
     ];
     distinct.into_iter().for_each(|event| audit.record(PEER, event));
     audit.record(PEER, Event::Denial(Access { image_index: 8, ..denial }));

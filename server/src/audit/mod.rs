@@ -101,7 +101,15 @@ impl AuditLog {
                 failed_logins.rank(now, (peer, listener, mechanism, user, reason), FILE_EVENTS_MAX)
             }
             // Only the index is left out: it grows with every change of the metadata.
-            Event::Denial(Access { principal, api, operation, resource_type, resource, rule, image_index: _ }) => {
+            Event::Denial(Access {
+                principal,
+                api,
+                operation,
+                resource_type,
+                resource,
+                rule,
+                image_index: _,
+            }) => {
                 counts.denials += 1;
                 let denial = (peer, identity(principal), api.0, operation, resource_type, resource, rule);
                 denials.rank(now, denial, FILE_EVENTS_MAX)

@@ -5,6 +5,7 @@ pub(crate) mod directories;
 pub(crate) mod generation;
 mod kafka_listener;
 mod listeners;
+mod logins;
 mod network;
 mod reload;
 mod security;
@@ -31,7 +32,7 @@ use self::{
     directories::{io_failure, lock, open_recorded},
     listeners::{Listeners, Sockets},
     network::Credentials,
-    reload::Reloader,
+    reload::{Reload, Reloader},
     security::{ListenerSecurity, NodeSecurity, open_audit_file},
     status::NodeStatus,
 };
@@ -95,7 +96,8 @@ pub(crate) fn run(
     let tokio_runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
     let entered = tokio_runtime.enter();
-    let runtime = Runtime { network: network::of(config, security.credentials), ..Runtime::real() };
+    let (network, logins) = network::with_logins(config, security.credentials);
+    let runtime = Runtime { network, ..Runtime::real() };
     let _locks = lock(config, &runtime)?;
     let dirs = match mode {
         Mode::Normal => generation::open_dirs(config, &runtime)?,
@@ -113,8 +115,9 @@ pub(crate) fn run(
         if mode == Mode::Recovery { node.for_recovery() } else { node }.bound(sockets.advertised(config));
     let handlers = Handlers::new(node.broker().clone());
     handlers.expose_loggers(log_filter);
-    let node_io =
-        NodeIo::open(config, sockets, security.listeners, &handlers, &routes, load).map_err(Failure::new)?;
+    let reload = Reload { load, logins, broker: node.broker().clone() };
+    let node_io = NodeIo::open(config, sockets, security.listeners, &handlers, &routes, reload)
+        .map_err(Failure::new)?;
     drop(entered);
     let outcome = tokio_runtime.block_on(run_broker(node, dirs, node_io));
     audit.flush();
@@ -152,7 +155,7 @@ impl NodeIo {
         mut security: ListenerSecurity,
         handlers: &Arc<Handlers>,
         routes: &peers::Routes,
-        load: LoadConfig,
+        reload: Reload,
     ) -> io::Result<Self> {
         let (broker, connections) = (handlers.broker(), TaskScope::threaded());
         for fetcher in security.key_fetchers.drain(..) {
@@ -174,7 +177,7 @@ impl NodeIo {
             listeners.accept_http(socket, status.clone(), console)?;
         }
         serve_health_check(status.clone(), &connections);
-        let reloader = Reloader::start(certificates, load, &connections);
+        let reloader = Reloader::start(certificates, reload, &connections);
         Ok(Self { _threads: listeners.all_threads, connections, status, signals: Signals::new()?, reloader })
     }
 }

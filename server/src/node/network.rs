@@ -10,6 +10,7 @@ use quorate_core::{
 };
 use tracing::warn;
 
+use super::logins::Logins;
 use crate::{config::ServerConfig, network::peer_ids::PeerIds};
 
 /// The TLS handshake and the login take this many round trips, where TCP takes one.
@@ -26,9 +27,19 @@ pub(super) struct Credentials {
 /// Returns the node's network, and starts the lookups of the controllers' host names: after an election a broker has
 /// only its session timeout to reach the next controller.
 pub(super) fn of(config: &ServerConfig, credentials: Credentials) -> Arc<dyn Network> {
-    let broker = config.broker_config();
+    with_logins(config, credentials).0
+}
+
+/// As [`of`], for a node that reloads its secrets.
+pub(super) fn with_logins(
+    config: &ServerConfig,
+    credentials: Credentials,
+) -> (Arc<dyn Network>, Arc<Logins>) {
+    let (broker, Credentials { inter_broker, controller, peer_ids }) = (config.broker_config(), credentials);
     broker.voters.values().for_each(|endpoint| RealNetwork::prefetch(endpoint));
-    Arc::new(NodeNetwork { network: RealNetwork, setup_timeout: broker.timings.connect, credentials })
+    let logins = Arc::new(Logins::new(config, inter_broker, controller));
+    let setup_timeout = broker.timings.connect;
+    (Arc::new(NodeNetwork { network: RealNetwork, setup_timeout, logins: logins.clone(), peer_ids }), logins)
 }
 
 /// Gives every connection attempt at least `socket.connection.setup.timeout.ms`, also those of the consensus backends.
@@ -36,7 +47,8 @@ pub(super) fn of(config: &ServerConfig, credentials: Credentials) -> Arc<dyn Net
 struct NodeNetwork<N> {
     network: N,
     setup_timeout: Duration,
-    credentials: Credentials,
+    logins: Arc<Logins>,
+    peer_ids: Arc<PeerIds>,
 }
 
 #[async_trait]
@@ -61,12 +73,13 @@ impl<N: Network> Network for NodeNetwork<N> {
         endpoint: &str,
     ) -> io::Result<Connection> {
         let dialer = match listener {
-            NodeListener::InterBroker => &self.credentials.inter_broker,
-            NodeListener::Controller => &self.credentials.controller,
+            NodeListener::InterBroker => &self.logins.inter_broker,
+            NodeListener::Controller => &self.logins.controller,
         };
         let timeout = self.setup_timeout.saturating_mul(LOGIN_ROUND_TRIPS);
-        let problem = match Clock::system().timeout(timeout, dialer.establish(connection, endpoint)).await {
-            Ok(Ok(session)) => return Ok(session.connection),
+        let established = dialer.establish(connection, endpoint, &self.network);
+        let problem = match Clock::system().timeout(timeout, established).await {
+            Ok(Ok(connection)) => return Ok(connection),
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!(
                 "no login within {} ms: if the node runs, raise socket.connection.setup.timeout.ms",
@@ -79,7 +92,7 @@ impl<N: Network> Network for NodeNetwork<N> {
     }
 
     fn verify_peer(&self, peer: SocketAddr, claimed: NodeId) -> bool {
-        self.credentials.peer_ids.verify(peer, claimed)
+        self.peer_ids.verify(peer, claimed)
     }
 
     fn listen(&self, address: SocketAddr) -> io::Result<Listener> {
@@ -110,8 +123,12 @@ mod tests {
     async fn the_setup_timeout_extends_a_shorter_one() {
         let (clock, long) = (Clock::system(), Duration::from_secs(60));
         for (setup_timeout, own) in [(long, Duration::ZERO), (Duration::ZERO, long)] {
-            let network =
-                NodeNetwork { network: Distant, setup_timeout, credentials: Credentials::default() };
+            let network = NodeNetwork {
+                network: Distant,
+                setup_timeout,
+                logins: Arc::default(),
+                peer_ids: Arc::default(),
+            };
             assert!(network.connect_within("far:1", &clock, own).await.is_ok());
         }
     }

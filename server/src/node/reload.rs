@@ -1,39 +1,53 @@
-//! Reloads the certificates periodically and on SIGHUP, which also reads the secrets of the configuration again: inline
-//! PEM and passwords.
+//! Reloads the certificates and the secrets of the configuration, periodically and on SIGHUP: inline PEM, the passwords of
+//! stores, and those of SASL.
 
 use std::{sync::Arc, time::Duration};
 
 use quorate_consensus::runtime::{Clock, TaskScope};
-use quorate_core::{metadata::configs, security::Properties};
+use quorate_core::{broker::Broker, metadata::configs, security::Properties};
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
+use super::logins::Logins;
 use crate::{config::LoadConfig, network::certificates::Certificates};
 
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
-/// `None` on a node without TLS.
+/// The configuration, and the holders of its SASL secrets.
+pub(super) struct Reload {
+    pub(super) load: LoadConfig,
+    pub(super) logins: Arc<Logins>,
+    pub(super) broker: Arc<Broker>,
+}
+
+/// `None` on a node without TLS and SASL.
 pub(super) struct Reloader(Option<mpsc::Sender<()>>);
 
 impl Reloader {
-    pub(super) fn start(certificates: Arc<Certificates>, load: LoadConfig, scope: &TaskScope) -> Self {
-        if certificates.is_empty() {
+    pub(super) fn start(certificates: Arc<Certificates>, reload: Reload, scope: &TaskScope) -> Self {
+        let Reload { load, logins, broker } = reload;
+        if certificates.is_empty() && logins.is_empty() {
             return Self(None);
         }
         let ((sender, mut requests), tasks) = (mpsc::channel(1), scope.clone());
         scope.spawn_thread("certificates", async move {
-            let clock = Clock::system();
+            let (clock, mut last_error) = (Clock::system(), None);
             loop {
                 tokio::select! { biased;
                     () = tasks.stopping() => return,
-                    Some(()) = requests.recv() => match load() {
-                        Ok(new) => certificates.update_properties(|old| with_secrets(old, &new.security.properties)),
-                        Err(error) => {
-                            warn!("the previous secrets of the configuration stay in use: {error}");
-                        }
-                    },
+                    Some(()) = requests.recv() => last_error = None,
                     () = clock.sleep(RELOAD_INTERVAL) => {}
                 }
+                let loaded = load().map(|new| {
+                    certificates.update_properties(|old| with_secrets(old, &new.security.properties));
+                    logins.reload(&broker, &new.security.properties);
+                });
+                // A configuration from a pipe fails each time.
+                let error = loaded.err();
+                if let Some(new) = error.as_ref().filter(|_| error != last_error) {
+                    warn!("the previous secrets of the configuration stay in use: {new}");
+                }
+                last_error = error;
                 certificates.reload();
             }
         });
@@ -46,7 +60,9 @@ impl Reloader {
                 "SIGHUP ignored: the configuration file is only read at startup, and for a switch of the backend"
             );
         };
-        info!("SIGHUP: reloading the certificates; other changes of the configuration need a restart");
+        info!(
+            "SIGHUP: reloading the certificates and SASL secrets; other changes of the configuration need a restart"
+        );
         // If the queue is full, a reload is due already.
         let _ = requests.try_send(());
     }

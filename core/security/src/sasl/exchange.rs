@@ -78,6 +78,10 @@ impl Exchange {
         if let State::OAuth(validator) = &self.0 { Some(validator) } else { None }
     }
 
+    pub(super) fn plain_users(&self) -> Option<&plain::Users> {
+        if let State::Plain(users) = &self.0 { Some(users) } else { None }
+    }
+
     pub(super) fn plain(users: plain::Users) -> Self {
         Self(State::Plain(Arc::new(users)))
     }

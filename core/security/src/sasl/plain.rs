@@ -2,7 +2,8 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use ring::digest::{Digest, SHA256, digest};
+use parking_lot::RwLock;
+use ring::digest::{SHA256, digest};
 use subtle::ConstantTimeEq as _;
 
 use super::identity::{Failure, Identity, check_authorization_id};
@@ -15,13 +16,20 @@ pub fn client_message(user: &str, password: &Secret) -> Secret {
 }
 
 /// Holds the hashes of passwords, so that the time of a comparison does not depend on their lengths.
-pub(super) struct Users(BTreeMap<String, Digest>);
+pub(super) struct Users(RwLock<BTreeMap<String, Hash>>);
+
+type Hash = Vec<u8>;
 
 impl Users {
     pub(super) fn of(module: &Module) -> Self {
-        Self(
-            module.options_after("user_").map(|(user, password)| (user.to_owned(), hash(password))).collect(),
-        )
+        let users = module.options_after("user_").map(|(user, password)| (user.to_owned(), hash(password)));
+        Self(RwLock::new(users.collect()))
+    }
+
+    /// Returns true if a name or a password has changed.
+    pub(super) fn replace(&self, next: Self) -> bool {
+        let mut users = self.0.write();
+        std::mem::replace(&mut *users, next.0.into_inner()) != *users
     }
 
     pub(super) fn verify(&self, message: &str) -> Result<Identity, Failure> {
@@ -34,7 +42,7 @@ impl Users {
         }
         check_authorization_id(authorization_id, user)?;
         let given = hash(password);
-        match self.0.get(user).map(|stored| stored.as_ref().ct_eq(given.as_ref()).into()) {
+        match self.0.read().get(user).map(|stored| stored.ct_eq(&given).into()) {
             Some(true) => Ok(Identity::user(user)),
             Some(false) => Err(Failure::of_user(user, "wrong password")),
             None => Err(Failure::of_user(
@@ -47,10 +55,10 @@ impl Users {
 
 impl fmt::Debug for Users {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_list().entries(self.0.keys()).finish()
+        formatter.debug_list().entries(self.0.read().keys()).finish()
     }
 }
 
-fn hash(password: &str) -> Digest {
-    digest(&SHA256, password.as_bytes())
+fn hash(password: &str) -> Hash {
+    digest(&SHA256, password.as_bytes()).as_ref().to_vec()
 }

@@ -53,6 +53,12 @@ impl ListenerSettings {
         })
     }
 
+    /// Replaces the users of PLAIN by those in `listener`. Returns true if they have changed.
+    pub fn reload_users(&self, listener: &Properties) -> Result<bool, InvalidProperty> {
+        let users = self.mechanisms.iter().find_map(|enabled| enabled.exchange.plain_users());
+        users.map_or(Ok(false), |users| Ok(users.replace(read_plain_users(listener)?)))
+    }
+
     /// True if clients send passwords or tokens, which only TLS protects.
     #[must_use]
     pub fn sends_secrets(&self) -> bool {
@@ -71,10 +77,7 @@ impl EnabledMechanism {
         let properties = listener.of_mechanism(mechanism.name());
         let module = login_module::of_listener(listener, mechanism)?;
         let exchange = match mechanism {
-            Mechanism::Plain => {
-                let missing = || login_module::missing(&properties, mechanism, "user_NAME=\"PASSWORD\"");
-                Exchange::plain(plain::Users::of(&module.ok_or_else(missing)?))
-            }
+            Mechanism::Plain => Exchange::plain(read_plain_users(listener)?),
             Mechanism::Scram(mechanism) => Exchange::scram(mechanism),
             Mechanism::OAuthBearer => {
                 Exchange::oauth(Validator::read(&properties, module.unwrap_or_default())?)
@@ -83,6 +86,12 @@ impl EnabledMechanism {
         let lifetime_max = config::milliseconds(&properties, "connections.max.reauth.ms", 0)?;
         Ok(Self { mechanism, exchange, lifetime_max: Some(lifetime_max).filter(|max| !max.is_zero()) })
     }
+}
+
+fn read_plain_users(listener: &Properties) -> Result<plain::Users, InvalidProperty> {
+    let properties = listener.of_mechanism(Mechanism::Plain.name());
+    let missing = || login_module::missing(&properties, Mechanism::Plain, "user_NAME=\"PASSWORD\"");
+    Ok(plain::Users::of(&login_module::of_listener(listener, Mechanism::Plain)?.ok_or_else(missing)?))
 }
 
 #[cfg(test)]

@@ -36,7 +36,7 @@ async fn is_served(client: &client::Client) -> bool {
     client.call(&MetadataRequest::default(), TIMEOUT).await.is_ok()
 }
 
-fn oauth_settings(provider: &TokenServer, listener: &str) -> String {
+pub(super) fn oauth_settings(provider: &TokenServer, listener: &str) -> String {
     let lines: Vec<_> =
         provider.broker_settings(listener).iter().map(|(key, value)| format!("{key}={value}\n")).collect();
     format!("listener.name.{listener}.sasl.enabled.mechanisms=OAUTHBEARER\n{}", lines.concat())

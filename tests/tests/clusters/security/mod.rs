@@ -11,6 +11,7 @@ mod migration;
 mod nodes;
 mod procedures;
 mod quotas;
+mod rotation;
 mod scale;
 mod secrets;
 mod tls;
