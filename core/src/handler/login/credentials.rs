@@ -10,8 +10,8 @@ use crate::{
     security::{Principal, sasl::scram},
 };
 
-pub(super) const RECOVERY_APIS: [ApiKey; 3] =
-    [ApiKey::API_VERSIONS, ApiKey::DESCRIBE_GENERATION, ApiKey::FETCH_IMAGE];
+pub(super) const RECOVERY_APIS: [ApiKey; 4] =
+    [ApiKey::API_VERSIONS, ApiKey::DESCRIBE_GENERATION, ApiKey::FETCH_IMAGE, ApiKey::LIST_LOGS];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Credentials {
