@@ -135,8 +135,8 @@ pub(crate) enum LogCheckError {
     /// The node waits instead of stopping: another controller has the record of that generation.
     #[error(
         "consensus.etcd.prefix={prefix} belongs to cluster {cluster}, which has a later generation of its log: start \
-         another controller of that cluster, and this node follows it; if all controllers are empty, restart this one \
-         with a broker's file quorate.generation in its metadata directory; a new cluster needs another prefix"
+         another controller of that cluster, and this node follows it; if no controller has data, run 'quorate consensus \
+         recover': see docs/recovery.md; a new cluster needs another prefix"
     )]
     Continued { prefix: String, cluster: LogId },
     #[error(
