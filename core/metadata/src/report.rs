@@ -20,7 +20,7 @@ pub struct NodeReport {
     /// The record of that generation, if it has one.
     pub generation: Option<Generation>,
     pub stage: Stage,
-    /// The reason why the stage is not [`Stage::Running`].
+    /// The reason why the stage is not [`Stage::Running`], or a fault of the generation that needs the operator.
     pub problem: Option<String>,
     /// The generation of the node's image, which is an earlier one until the adoption; 0 without an image.
     pub image_generation: u64,
@@ -50,7 +50,7 @@ pub struct NodeReport {
 pub enum Stage {
     /// The node has just started, and requests the generations of the controllers.
     Discovering = 0,
-    /// The node runs without a backend, and waits for a new generation.
+    /// The node was started with `--recovery`, and has found no active controller.
     Recovery = 1,
     /// The node has not read the first image of the log yet.
     Adopting = 2,
@@ -83,6 +83,64 @@ pub struct TargetReport {
     /// The id of the target's generation.
     #[prost(bytes = "vec", tag = "8")]
     pub id: Vec<u8>,
+}
+
+/// The data that a node lacks, although its image suggests otherwise: an emptied node reads the image from the others.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct Holdings {
+    /// The node has no votes and entries of its generation, because it has lost them or its backend keeps none there.
+    #[prost(bool, tag = "18")]
+    pub lacks_votes: bool,
+    /// The node is a broker that has none of its registered log directories.
+    #[prost(bool, tag = "19")]
+    pub lacks_records: bool,
+}
+
+/// The response of a node to a recovery: the fields of both parts in one message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Description {
+    pub report: NodeReport,
+    pub holdings: Holdings,
+}
+
+impl Holdings {
+    #[must_use]
+    pub fn new(lacks_votes: bool, lacks_records: bool) -> Self {
+        Self { lacks_votes, lacks_records }
+    }
+}
+
+impl Description {
+    #[must_use]
+    pub fn new(report: NodeReport, holdings: Holdings) -> Self {
+        Self { report, holdings }
+    }
+
+    /// Returns the report as a [recovery](super::recovery) counts it: a node without votes is no part of a majority, and one
+    /// without records is empty.
+    #[must_use]
+    pub fn as_survivor(&self) -> NodeReport {
+        let mut report = self.report.clone();
+        if self.holdings.lacks_votes {
+            report.stage = Stage::Recovery;
+        }
+        if self.holdings.lacks_records {
+            report.cluster.clear();
+        }
+        report
+    }
+
+    #[must_use]
+    pub fn to_bytes(&self) -> Bytes {
+        [&*self.report.to_bytes(), &self.holdings.encode_to_vec()].concat().into()
+    }
+
+    #[must_use]
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        Some(Self { report: NodeReport::from_bytes(bytes)?, holdings: Holdings::decode(bytes).ok()? })
+    }
 }
 
 impl NodeReport {
@@ -155,6 +213,7 @@ impl NodeReport {
     }
 }
 
+/// The numbers 18 and 19 are those of [`Holdings`].
 #[derive(Clone, PartialEq, Message)]
 struct ReportRecord {
     #[prost(int32, tag = "1")]
@@ -221,7 +280,9 @@ mod tests {
             waiting_for: vec!["node 2".to_owned()],
             voters: [(0, "h:1".to_owned())].into(),
         };
-        let (bytes, rng) = (report.to_bytes(), Rng::seeded(1));
+        let described = Description::new(report.clone(), Holdings::new(false, true));
+        let (bytes, rng) = (described.to_bytes(), Rng::seeded(1));
+        assert_eq!(Description::from_bytes(&bytes), Some(described));
         assert_eq!(NodeReport::from_bytes(&bytes), Some(report));
         for _ in 0..5000 {
             let ([at, value, ..], mut changed) = (rng.uuid().into_bytes(), bytes.to_vec());

@@ -144,6 +144,11 @@ impl Broker {
     pub fn generation_report(&self) -> Option<NodeReport> {
         Some(self.parts.get()?.metadata_log.report())
     }
+
+    /// The metadata log, once it is started.
+    pub(crate) fn metadata_log(&self) -> Option<&MetadataLog> {
+        Some(&self.parts.get()?.metadata_log)
+    }
 }
 
 /// Storage.

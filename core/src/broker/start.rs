@@ -23,8 +23,8 @@ use crate::{
         facade::{Broker, Parts},
         lost_topics,
         metadata_log::{
-            MetadataLog, backends::Backends, generations, image_file, private_files,
-            running_backends::RunningBackends,
+            MetadataLog, backends::Backends, generations, image_file, private_files, record,
+            running_backends::RunningBackends, succession::Succession,
         },
         node::{BoundListeners, ControllerLocation, NodeContext},
         replication::Replication,
@@ -126,7 +126,8 @@ impl Constructed {
         Self { broker: Broker::with_security(config, security, runtime), backends, is_recovery: false }
     }
 
-    /// Makes the node start without its backend. It serves its image to other nodes, and waits for a later generation.
+    /// Makes the node wait for a later generation if it has no metadata, or if its backend fails. Meanwhile it serves its image to
+    /// other nodes.
     #[must_use]
     pub fn for_recovery(self) -> Self {
         Self { is_recovery: true, ..self }
@@ -160,15 +161,13 @@ impl Bound {
     /// [`StartError`].
     pub async fn start(self, storage_state: StorageState) -> Result<Started, StartError> {
         let Self { broker, backends, is_recovery, listeners } = self;
-        let (image, run, opened) = recover(&broker, storage_state)?;
+        let (image, succession, run, opened) = recover(&broker, storage_state)?;
         let run = broker.run.get_or_init(|| Arc::new(run)).clone();
         broker.publish(Arc::new(image));
 
         let storage = Storage::new(broker.node.clone(), run, &opened, broker.partitions.clone());
-        let metadata_log = MetadataLog::new(&storage, backends, is_recovery);
-        if !is_recovery {
-            generations::start(&metadata_log).await?;
-        }
+        let metadata_log = MetadataLog::new(&storage, backends, succession, is_recovery);
+        generations::start(&metadata_log).await?;
         let controller_server =
             ControllerServer::new(&metadata_log, listeners.controller.unwrap_or_default());
         let controller_client =
@@ -184,11 +183,11 @@ impl Bound {
     }
 }
 
-/// Loads the durable image and the generation file, replays the WALs, and completes the report of the previous run.
+/// Loads the durable image and the files of the generation, replays the WALs, and completes the report of the previous run.
 fn recover(
     node: &NodeContext,
     given: StorageState,
-) -> Result<(Image, RunFile, OpenedDirectories), StartError> {
+) -> Result<(Image, Succession, RunFile, OpenedDirectories), StartError> {
     let (disk, dir) = (&*node.runtime.disk, &node.config.metadata_dir);
     let metadata = |error| StartError::Metadata { dir: dir.display().to_string(), error };
     let image = create_dir_durably(disk, dir).and_then(|()| image_file::load(disk, dir)).map_err(metadata)?;
@@ -196,6 +195,8 @@ fn recover(
     let is_used = given.cluster.is_some() || image.bootstrap.is_some();
     let record = generation_file::load(disk, dir).map_err(metadata)?;
     let image = check_image(image, record.as_ref(), &given, || dir.display().to_string())?;
+    let latest = record::latest(record.clone(), &image);
+    let succession = Succession::load(disk, dir, latest.as_deref()).map_err(metadata)?;
     node.generation.send_replace(record.map(Arc::new));
     let mut run = RunFile::open(disk, dir, is_used, given).map_err(metadata)?;
     let mut opened = OpenedDirectories::default();
@@ -208,7 +209,7 @@ fn recover(
             partition_dirs::find_all(disk, &node.config.log_dirs).map_err(StartError::LogDirectory)?;
         run.previous.storage.missing_directories = MissingDirectories::Lost { intact };
     }
-    Ok((image, run, opened))
+    Ok((image, succession, run, opened))
 }
 
 fn spawn(broker: &Broker, parts: &Parts, opened: OpenedDirectories) {

@@ -24,8 +24,10 @@ pub(super) const API: Declaration<Handler> = Declaration {
 
 fn handle(handlers: &Handlers, _: &ConnectionContext, request: &Request) -> Result<Response, CloseReason> {
     let DescribeGenerationRequest {} = request.decode()?;
-    Ok(request.respond(&match handlers.broker.generation_report() {
-        Some(report) => DescribeGenerationResponse { report: report.to_bytes(), ..Default::default() },
+    Ok(request.respond(&match handlers.broker.metadata_log() {
+        Some(log) => {
+            DescribeGenerationResponse { report: log.description().to_bytes(), ..Default::default() }
+        }
         None => DescribeGenerationResponse::failed(ErrorCode::BROKER_NOT_AVAILABLE, "the node is starting"),
     }))
 }

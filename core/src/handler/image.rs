@@ -104,7 +104,8 @@ async fn send_image(
     operation: Operation,
     index_min: LogIndex,
 ) -> Response {
-    let image = handlers.broker.image_arc();
+    let broker = &handlers.broker;
+    let image = broker.metadata_log().map_or_else(|| broker.image_arc(), |log| log.offered_image());
     if let Some(denial) = check(&handlers, &context, &request, &image, operation) {
         return denial;
     }

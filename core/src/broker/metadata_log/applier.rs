@@ -82,7 +82,7 @@ pub(super) async fn write_last(log: &MetadataLog, store: &mpsc::Sender<ToStore>)
     }
 }
 
-fn may_store(log: &MetadataLog) -> bool {
+pub(super) fn may_store(log: &MetadataLog) -> bool {
     !log.consensus.status().has_volatile_entries
 }
 

@@ -39,11 +39,11 @@ impl CurrentLog {
         self.record.lock().clone()
     }
 
-    pub(super) fn enter(&self, record: Arc<Generation>) {
-        *self.record.lock() = Some(record);
+    pub(super) fn enter(&self, record: Option<Arc<Generation>>) {
+        *self.record.lock() = record;
     }
 
-    /// `None` in recovery, and while the backend starts.
+    /// `None` while the node waits for a recovery, and while the backend starts.
     pub(super) fn backend(&self) -> Option<(Arc<dyn ConsensusHandle>, Base)> {
         let (id, base) = self.record().map(|record| (record.id, record.base)).unzip();
         Some((self.backends.find(id)?.handle.clone(), base.unwrap_or_default()))

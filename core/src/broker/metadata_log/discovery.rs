@@ -1,48 +1,65 @@
-//! Finds a later generation of the metadata log on the other controllers, for a node that its own log does not lead there:
+//! Finds a node's next step on the other controllers and in the [registry](super::registry), if its own log does not lead there:
 //! it was down or cut off during a switch, it is empty, or the log is lost.
 
-use std::{collections::BTreeSet, future::ready, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use futures_util::{Stream, StreamExt as _, stream::FuturesUnordered};
+use futures_util::StreamExt as _;
 
-use super::{MetadataLog, record, remote_node::RemoteNode};
+use super::{
+    MetadataLog,
+    controllers::{self, REQUEST_TIMEOUT},
+    prepared::{self, Verdict},
+    publication, record,
+    registry::{Registered, Registry},
+    remote_node::RemoteNode,
+};
 use crate::{
     broker::node::ControllerLocation,
-    ids::NodeId,
     metadata::{
         Image,
         generation::Generation,
-        report::{NodeReport, Stage},
+        report::{Description, NodeReport},
     },
-    runtime::NodeListener,
 };
 
-/// Time for a controller to accept a connection and respond, in a round that delays the start or the exit of the node.
+/// Replaces [`REQUEST_TIMEOUT`] in a round that delays the start or the exit of the node.
 const SHORT_ROUND_TIMEOUT: Duration = Duration::from_secs(1);
-/// The same for all other rounds: enough for a handshake and a login over a slow network.
-const ROUND_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time without an active controller before each round. Most failovers are over sooner, and cause no request.
 const NO_CONTROLLER_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval of the requests to absent voters. A majority that returns after a recovery has an active controller of its own.
 const ABSENT_VOTERS_INTERVAL: Duration = Duration::from_secs(5);
-const IMAGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A generation that replaces the current one.
+pub(super) enum Step {
+    Enter(Successor),
+    /// Follow a generation that is prepared elsewhere.
+    Prepare(Arc<Generation>),
+    /// Start the backend of the current generation, which is prepared or was thought lost.
+    StartBackend,
+    /// Give up the prepared generation, for this reason.
+    Abandon(String),
+}
+
+/// A generation that has served, and replaces the current one.
 pub(super) struct Successor {
     pub(super) record: Arc<Generation>,
     /// The image at the barrier, if this node lacks it and the new log may still need it.
     pub(super) origin: Option<Arc<Image>>,
 }
 
+/// A registry with its content; `None` if the backend has none.
+type RegistryRead = Result<Option<(Arc<dyn Registry>, Registered)>, String>;
+
 /// Runs one round over all known controllers.
-pub(super) async fn once(log: &MetadataLog) -> Option<Successor> {
-    let found = round(log, controllers(log, |_| true), SHORT_ROUND_TIMEOUT).await;
+pub(super) async fn once(log: &MetadataLog) -> Option<Step> {
+    let is_prepared = log.succession.lock().prepared.is_some();
+    let timeout = if is_prepared { REQUEST_TIMEOUT } else { SHORT_ROUND_TIMEOUT };
+    let found = round(log, controllers::endpoints(log, |_| true), timeout).await;
     log.has_discovered.send_replace(true);
     found
 }
 
-/// Returns once a later generation is found. Cancel safe.
-pub(super) async fn watch(log: &MetadataLog) -> Successor {
+/// Returns once the node has a step to take. Cancel safe.
+pub(super) async fn watch(log: &MetadataLog) -> Step {
     if log.current.backends.source().is_none() {
         return std::future::pending().await;
     }
@@ -56,28 +73,30 @@ pub(super) async fn watch(log: &MetadataLog) -> Successor {
     }
 }
 
-async fn watch_without_controller(log: &MetadataLog) -> Successor {
+async fn watch_without_controller(log: &MetadataLog) -> Step {
     let mut location = log.node.controller_location();
     loop {
         let _ = location.wait_for(|location| *location == ControllerLocation::Unknown).await;
         log.node.runtime.clock.sleep(NO_CONTROLLER_INTERVAL).await;
         let is_unknown = *location.borrow() == ControllerLocation::Unknown;
-        if is_unknown && let Some(found) = round(log, controllers(log, |_| true), ROUND_TIMEOUT).await {
+        if is_unknown
+            && let Some(found) = round(log, controllers::endpoints(log, |_| true), REQUEST_TIMEOUT).await
+        {
             return found;
         }
     }
 }
 
-async fn watch_absent_voters(log: &MetadataLog) -> Successor {
+async fn watch_absent_voters(log: &MetadataLog) -> Step {
     loop {
         log.node.runtime.clock.sleep(ABSENT_VOTERS_INTERVAL).await;
-        let status = log.consensus.status();
+        let (status, is_known) = (log.consensus.status(), has_controller(log));
         let has_problem =
             |node| status.peers.iter().any(|peer| peer.node == Some(node) && peer.problem.is_some());
-        let absent = controllers(log, |node| {
-            node.is_some_and(|node| !status.voters.contains_key(&node) || has_problem(node))
+        let absent = controllers::endpoints(log, |node| {
+            !is_known || node.is_some_and(|node| !status.voters.contains_key(&node) || has_problem(node))
         });
-        if let Some(found) = round(log, absent, ROUND_TIMEOUT).await {
+        if let Some(found) = round(log, absent, REQUEST_TIMEOUT).await {
             return found;
         }
     }
@@ -85,105 +104,148 @@ async fn watch_absent_voters(log: &MetadataLog) -> Successor {
 
 /// Takes the first later generation that a controller reports. If the cluster has left that one too, it has no active
 /// controller, and another round follows.
-async fn round(log: &MetadataLog, endpoints: BTreeSet<String>, timeout: Duration) -> Option<Successor> {
-    let mut reports = reports(log, endpoints, timeout);
-    while let Some((remote, report)) = reports.next().await {
-        let own = log.position();
-        let Some(record) = report.generation.clone().filter(|record| own.precedes(record)) else {
-            // That node has completed its own first round, so that a restart need not wait for a controller that hangs.
-            let is_starting = own.cluster.is_some() && !*log.has_discovered.borrow();
-            if is_starting && report.controller.is_some() && report.number == own.number {
-                return None;
+async fn round(log: &MetadataLog, endpoints: BTreeSet<String>, timeout: Duration) -> Option<Step> {
+    let (mut described, mut nodes) = (controllers::describe(log, endpoints, timeout), Vec::new());
+    let mut reading = std::pin::pin!(read_registry(log, timeout));
+    let mut registry = None;
+    loop {
+        let next = tokio::select! { biased;
+            read = &mut reading, if registry.is_none() => {
+                registry = Some(read);
+                continue;
             }
-            continue;
+            next = described.next() => next,
         };
-        // The other survivors report the lost generation, whose backend must not start.
-        let is_alive =
-            report.controller.is_some() || (report.stage == Stage::Adopting && record.follows_loss());
-        if log.stage() == Stage::Recovery && !is_alive {
-            continue;
+        let Some((remote, node)) = next else { break };
+        if is_confirmed(log, &node.report) {
+            return None;
         }
-        // A controller stops reading the source only with the origin, so that the loss of one node cannot block the adoption.
-        let needs_origin =
-            log.node.config.roles.controller && !record.follows_loss() && has_origin(&report, &record);
-        let origin = if needs_origin { fetch_from(&remote, &record).await } else { None };
-        if origin.is_some() || !needs_origin {
-            return Some(Successor { record: Arc::new(record), origin });
+        if let Some(step) = follow(log, &remote, &node.report).await {
+            return Some(step);
         }
+        nodes.push(node);
     }
-    None
-}
-
-/// Fetches the image with which a generation begins from any controller that has it.
-pub(super) async fn fetch_origin(log: &MetadataLog, record: &Generation) -> Option<Arc<Image>> {
-    let mut reports = reports(log, controllers(log, |_| true), ROUND_TIMEOUT);
-    while let Some((remote, report)) = reports.next().await {
-        if has_origin(&report, record)
-            && let Some(origin) = fetch_from(&remote, record).await
-        {
-            return Some(origin);
-        }
-    }
-    None
-}
-
-fn has_origin(report: &NodeReport, record: &Generation) -> bool {
-    record.origin.is_some_and(|origin| origin.index.0 == report.index)
-}
-
-async fn fetch_from(remote: &RemoteNode, record: &Generation) -> Option<Arc<Image>> {
-    let fetched = remote.image(IMAGE_TIMEOUT).await;
-    let image = fetched
-        .inspect_err(|error| tracing::warn!(%error, "the metadata image of a controller was not fetched"));
-    image.ok().filter(|image| record::continues(record, image))
-}
-
-/// The reports of the controllers that respond in time, the fastest first.
-fn reports(
-    log: &MetadataLog,
-    endpoints: BTreeSet<String>,
-    timeout: Duration,
-) -> impl Stream<Item = (RemoteNode, NodeReport)> + Unpin {
-    let requests = endpoints.into_iter().map(|endpoint| async move {
-        let response = request_report(log, &endpoint, timeout).await;
-        response
-            .inspect_err(|error| tracing::debug!(%endpoint, %error, "the controller's generation is unknown"))
-            .ok()
-    });
-    requests.collect::<FuturesUnordered<_>>().filter_map(ready)
-}
-
-/// Connects to a controller listener and requests the node's report. `timeout` includes the lookup of the host name.
-pub(super) async fn request_report(
-    log: &MetadataLog,
-    endpoint: &str,
-    timeout: Duration,
-) -> Result<(RemoteNode, NodeReport), String> {
-    let runtime = &log.node.runtime;
-    let request = async {
-        let remote = RemoteNode::connect(runtime, NodeListener::Controller, endpoint, timeout).await?;
-        remote.report(timeout).await.map(|report| (remote, report))
+    let registry = match registry {
+        Some(read) => read,
+        None => reading.await,
     };
-    let response = runtime.clock.timeout(timeout, request).await;
-    response.map_err(|_| format!("request to {endpoint} timed out"))?.map_err(|error| error.to_string())
+    let own = log.position();
+    let registered = registry.as_ref().ok().and_then(Option::as_ref).map(|(_, registered)| registered);
+    let started = registered.and_then(|registered| registered.started.as_ref());
+    if let Some(started) = started.filter(|started| own.precedes(started)) {
+        return Some(Step::Enter(Successor { record: Arc::new(started.clone()), origin: None }));
+    }
+    note_rival(log, &nodes, started);
+    match &own.prepared {
+        Some(prepared) => decide(log, prepared, &nodes, registry).await,
+        None => find_prepared(log, &nodes, registered).map(Step::Prepare),
+    }
 }
 
-/// The listeners of the other controllers in the configuration, the record, the backend and the image. Bootstrap servers
-/// have no id.
-fn controllers(log: &MetadataLog, is_wanted: impl Fn(Option<NodeId>) -> bool) -> BTreeSet<String> {
-    let Some(source) = log.current.backends.source() else { return BTreeSet::new() };
-    let recorded = log.current.record().map(|record| record.voters.clone()).unwrap_or_default();
-    let voters =
-        [log.node.config.voters.clone(), recorded, log.controller_listeners(log.consensus.status().voters)];
-    let active = log
-        .node
-        .image()
-        .controller
-        .as_ref()
-        .map(|active| (active.node, format!("{}:{}", active.host, active.port)));
-    let known = voters.into_iter().flatten().chain(active).map(|(node, endpoint)| (Some(node), endpoint));
-    let all = known.chain(source.bootstrap_servers().into_iter().map(|endpoint| (None, endpoint)));
-    all.filter(|(node, _)| *node != Some(log.node.id()) && is_wanted(*node))
-        .map(|(_, endpoint)| endpoint)
-        .collect()
+async fn read_registry(log: &MetadataLog, timeout: Duration) -> RegistryRead {
+    let Some(registry) = log.registry().await? else { return Ok(None) };
+    let read = log.node.runtime.clock.timeout(timeout, registry.read()).await;
+    let registered = read.map_err(|_| format!("{} does not respond", log.backend_name()))??;
+    Ok(Some((registry, registered)))
+}
+
+/// That node has completed its own first round, so that a restart need not wait for a controller that hangs.
+fn is_confirmed(log: &MetadataLog, report: &NodeReport) -> bool {
+    let own = log.position();
+    let is_starting = own.cluster.is_some() && !*log.has_discovered.borrow();
+    is_starting && log.current.backend().is_some() && own.prepared.is_none() && own.runs_on(report)
+}
+
+/// Returns the step into the generation of another node, if that has served.
+async fn follow(log: &MetadataLog, remote: &RemoteNode, report: &NodeReport) -> Option<Step> {
+    let own = log.position();
+    let is_waiting = log.recovery.is_waiting() && log.current.backend().is_none();
+    let later = report.generation.clone().filter(|record| record::has_served(record) && own.precedes(record));
+    let Some(record) = later else {
+        let is_empty = log.node.image().bootstrap.is_none() && own.superseded_by.is_none();
+        return (is_waiting && is_empty && own.runs_on(report)).then_some(Step::StartBackend);
+    };
+    // The other survivors report the lost generation, whose backend must not start.
+    if is_waiting && report.controller.is_none() && own.check_admission(&record).is_ok() {
+        return None;
+    }
+    // A controller stops reading the source only with the origin, so that the loss of one node cannot block the adoption.
+    let needs_origin = log.node.config.roles.controller
+        && !record.follows_loss()
+        && controllers::has_origin(report, &record);
+    let origin = if needs_origin { Some(controllers::fetch_from(remote, &record).await?) } else { None };
+    Some(Step::Enter(Successor { record: Arc::new(record), origin }))
+}
+
+/// Returns the prepared generation that needs this controller, or that its registry holds.
+fn find_prepared(
+    log: &MetadataLog,
+    nodes: &[Description],
+    registered: Option<&Registered>,
+) -> Option<Arc<Generation>> {
+    if !log.node.config.roles.controller || has_controller(log) {
+        return None;
+    }
+    let (own, backend) = (log.position(), log.backend_name());
+    let reported = nodes.iter().filter_map(|node| node.report.generation.as_ref());
+    let reported =
+        reported.filter(|record| !record::has_served(record) && record.voters.contains_key(&own.node));
+    let is_followed = |record: &&Generation| {
+        let registered = registered.filter(|_| record.backend == backend);
+        own.precedes(record)
+            && own.check_admission(record).is_ok()
+            && !log.abandoned.lock().contains(&record.id)
+            && !nodes.iter().any(|node| {
+                node.report.controller.is_some() && node.report.cluster == record.cluster.as_bytes()
+            })
+            && !matches!(prepared::judge(record, nodes, registered), Verdict::Abandon(_))
+    };
+    let candidates = reported.chain(registered.and_then(Registered::waiting)).filter(is_followed);
+    candidates.max_by_key(|record| prepared::priority(record)).cloned().map(Arc::new)
+}
+
+/// Returns the step of a node with a prepared generation.
+async fn decide(
+    log: &MetadataLog,
+    prepared: &Generation,
+    nodes: &[Description],
+    registry: RegistryRead,
+) -> Option<Step> {
+    let found = registry.as_ref().ok().and_then(Option::as_ref);
+    let started = match prepared::judge(prepared, nodes, found.map(|(_, registered)| registered)) {
+        Verdict::Abandon(reason) => return Some(Step::Abandon(reason)),
+        _ if log.current.backend().is_some() => return None,
+        Verdict::Wait(reason) => Err(reason),
+        Verdict::Start => match registry {
+            Ok(Some((registry, registered))) => publication::claim(&*registry, &registered, prepared).await,
+            other => other.map(drop),
+        },
+    };
+    let problem = started.err();
+    log.adoption.send_modify(|progress| progress.problem.clone_from(&problem));
+    problem.is_none().then_some(Step::StartBackend)
+}
+
+/// Records whether another recovery of this cluster has served too. Only the operator can choose between the two.
+fn note_rival(log: &MetadataLog, nodes: &[Description], started: Option<&Generation>) {
+    let own = log.position();
+    let reported = nodes.iter().filter_map(|Description { report, .. }| {
+        let record = report.generation.as_ref().filter(|record| record::has_served(record))?;
+        Some((format!("node {}", report.node), record))
+    });
+    let mut all = reported.chain(started.map(|record| (log.backend_name(), record)));
+    let rival = all.find(|(_, record)| own.is_rival(record)).map(|(place, record)| {
+        format!(
+            "the cluster is split: {place} has generation {} of another recovery or restore, with other records. Stop the \
+             nodes of one of the two: see \"Two recoveries\" in docs/recovery.md",
+            record.number
+        )
+    });
+    if let (None, Some(rival)) = (std::mem::replace(&mut *log.rival.lock(), rival.clone()), rival) {
+        tracing::error!("{rival}");
+    }
+}
+
+fn has_controller(log: &MetadataLog) -> bool {
+    *log.node.controller_location.borrow() != ControllerLocation::Unknown
 }

@@ -2,7 +2,10 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use super::MetadataLog;
+use super::{
+    MetadataLog,
+    prepared::{self, Prepared},
+};
 use crate::{
     broker::storage::identity::generation_file,
     metadata::generation::Generation,
@@ -27,10 +30,27 @@ pub(super) async fn follow_image(log: &MetadataLog) {
     }
 }
 
-/// Writes a record durably, unless the file has it or a later one. Waits while the disk is full; other errors fail the node.
+/// Writes a record durably, unless the file has it or a later one.
 pub(super) async fn write(log: &MetadataLog, record: &Arc<Generation>) -> Result<(), String> {
-    while let Err(error) = try_write(log, record).await {
-        let file = log.node.config.metadata_dir.join(generation_file::NAME);
+    persist(log, generation_file::NAME, || try_write(log, record)).await
+}
+
+/// Writes a prepared generation durably.
+pub(super) async fn write_prepared(log: &MetadataLog, prepared: &Prepared) -> Result<(), String> {
+    let attempt = || {
+        let prepared = prepared.clone();
+        log.in_directory(move |disk, dir| prepared.store(disk, dir))
+    };
+    persist(log, prepared::NAME, attempt).await
+}
+
+/// Waits while the disk is full; other errors fail the node.
+async fn persist<F>(log: &MetadataLog, name: &str, attempt: impl Fn() -> F) -> Result<(), String>
+where
+    F: Future<Output = io::Result<()>>,
+{
+    while let Err(error) = attempt().await {
+        let file = log.node.config.metadata_dir.join(name);
         let problem = format!("{} cannot be written: {error}", file.display());
         if !is_out_of_space(&error) && !is_out_of_descriptors(&error) {
             log.run.fail_sync(&log.node, &problem);

@@ -4,6 +4,8 @@ mod admin_logging;
 mod applier;
 mod apply_results;
 pub mod backends;
+pub mod commands;
+mod controllers;
 mod current_log;
 mod discovery;
 mod durable_image;
@@ -13,10 +15,14 @@ pub(crate) mod image_file;
 mod new_log;
 pub mod observer_client;
 pub mod observer_server;
+mod prepared;
 pub(super) mod private_files;
 mod propose;
+mod publication;
 pub mod quorum_node;
 pub mod record;
+mod recovery_mode;
+pub mod registry;
 pub mod remote_node;
 mod report;
 pub(crate) mod request_ids;
@@ -24,6 +30,7 @@ pub(super) mod running_backends;
 mod second_backend;
 mod snapshot_chunks;
 pub mod stopped_node;
+pub(super) mod succession;
 
 #[cfg(test)]
 mod generations_test;
@@ -33,19 +40,21 @@ mod observer_test;
 pub(crate) mod testing;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io,
     path::Path,
-    sync::{Arc, atomic::AtomicBool},
+    sync::Arc,
 };
 
 use parking_lot::Mutex;
 use quorate_consensus::ConsensusHandle;
 use tokio::sync::mpsc;
+use uuid::Uuid;
 
 use self::{
     apply_results::ApplyResults, current_log::CurrentLog, new_log::CopyProgress, record::Position,
-    request_ids::RequestIds, running_backends::RunningBackends, second_backend::Target,
+    recovery_mode::RecoveryMode, registry::Registry, request_ids::RequestIds,
+    running_backends::RunningBackends, second_backend::Target, succession::Succession,
 };
 use crate::{
     broker::{
@@ -53,7 +62,7 @@ use crate::{
         storage::{Storage, previous_run::RunFile},
     },
     ids::NodeId,
-    metadata::Image,
+    metadata::{Image, generation::Generation},
     runtime::{Disk, watch},
 };
 
@@ -71,21 +80,40 @@ pub struct MetadataLog {
     generation_file_lock: tokio::sync::Mutex<()>,
     /// The reason why the generation file is not written yet.
     record_problem: Mutex<Option<String>>,
-    /// The node has started without its backend, and has not entered another generation since.
-    is_in_recovery: AtomicBool,
+    recovery: RecoveryMode,
+    succession: Mutex<Succession>,
+    /// The ids of the prepared generations that this process has abandoned, and that other nodes may still report.
+    abandoned: Mutex<BTreeSet<Uuid>>,
+    /// Describes a rival generation that the last round of [`discovery`] has found.
+    rival: Mutex<Option<String>>,
+    registry: Mutex<Option<KnownRegistry>>,
     /// The first round of [`discovery`] is over.
     has_discovered: watch::Sender<bool>,
     adoption: watch::Sender<CopyProgress>,
     target: Mutex<Option<Arc<Target>>>,
 }
 
+/// The registry of a generation's backend, if that has one. It keeps its connections.
+#[derive(Clone)]
+struct KnownRegistry {
+    generation: Option<Uuid>,
+    registry: Option<Arc<dyn Registry>>,
+}
+
 impl MetadataLog {
-    /// The node has loaded its image and its generation file. [`generations::start`] starts the backend.
-    pub(super) fn new(storage: &Storage, backends: RunningBackends, is_recovery: bool) -> Arc<Self> {
+    /// The node has loaded its image and the files of its generation. [`generations::start`] starts the backend.
+    pub(super) fn new(
+        storage: &Storage,
+        backends: RunningBackends,
+        succession: Succession,
+        is_recovery: bool,
+    ) -> Arc<Self> {
         let (node, request_ids) = (storage.node.clone(), RequestIds::default());
         request_ids.skip_to(node.image().index);
         let has_discovered = watch::Sender::new(backends.source().is_none());
-        let record = record::latest(node.generation.borrow().as_deref().cloned(), &node.image());
+        let prepared = succession.prepared.as_ref().map(|prepared| prepared.record.clone());
+        let recovery = RecoveryMode::new(is_recovery, prepared.is_some());
+        let record = prepared.or_else(|| stored_record(&node));
         let current = Arc::new(CurrentLog::new(backends, record));
         Arc::new(Self {
             node,
@@ -97,7 +125,11 @@ impl MetadataLog {
             image_file_lock: tokio::sync::Mutex::default(),
             generation_file_lock: tokio::sync::Mutex::default(),
             record_problem: Mutex::default(),
-            is_in_recovery: AtomicBool::new(is_recovery),
+            recovery,
+            succession: Mutex::new(succession),
+            abandoned: Mutex::default(),
+            rival: Mutex::default(),
+            registry: Mutex::default(),
             has_discovered,
             adoption: watch::Sender::default(),
             target: Mutex::default(),
@@ -117,6 +149,7 @@ impl MetadataLog {
                 () = generations::run(&log, store) => {}
                 () = second_backend::run(&log) => {}
                 () = durable_record::follow_image(&log) => {}
+                () = publication::run(&log) => {}
             }
             log.current.end_leader_events();
         });
@@ -134,14 +167,40 @@ impl MetadataLog {
 
     fn position(&self) -> Position {
         let (image, storage) = (self.node.image(), &self.run.previous.storage);
+        let Succession { prepared, superseded_by } = self.succession.lock().clone();
+        let current = if prepared.is_some() { stored_record(&self.node) } else { self.current.record() };
         // After a loss, only the record in the image has the log id.
-        let current = self.current.record();
         let record =
             if record::contains(current.as_deref(), &image) { image.generation.clone() } else { current };
         let (cluster, number) = image.bootstrap.map(|own| (own.cluster, own.generation)).unzip();
         let number = record.as_ref().map(|record| record.number).or(number).unwrap_or(storage.generation);
         let cluster = cluster.or(storage.cluster);
-        Position { node: self.node.id(), cluster, number, record, index: image.index }
+        let is_emptied = record::is_emptied(&self.node.config, storage, &image);
+        let prepared = prepared.map(|prepared| prepared.record);
+        Position {
+            node: self.node.id(),
+            cluster,
+            number,
+            record,
+            index: image.index,
+            is_emptied,
+            prepared,
+            superseded_by,
+        }
+    }
+
+    /// Returns the registry of the current backend. Only controllers have access to it.
+    async fn registry(&self) -> Result<Option<Arc<dyn Registry>>, String> {
+        if !self.node.config.roles.controller || self.current.backends.source().is_none() {
+            return Ok(None);
+        }
+        let (generation, name) = (self.current.record().map(|record| record.id), self.backend_name());
+        if let Some(known) = self.registry.lock().clone().filter(|known| known.generation == generation) {
+            return Ok(known.registry);
+        }
+        let registry = self.current.backends.call(move |backends| backends.registry(Some(&name))).await?;
+        *self.registry.lock() = Some(KnownRegistry { generation, registry: registry.clone() });
+        Ok(registry)
     }
 
     /// Accesses the metadata directory on a thread that may block.
@@ -163,4 +222,9 @@ impl MetadataLog {
         let _lock = self.image_file_lock.lock().await;
         image_file::store_if_missing(&self.node.runtime, &self.node.config.metadata_dir, image).await
     }
+}
+
+/// Returns the record of the generation that the node's disk has.
+fn stored_record(node: &NodeContext) -> Option<Arc<Generation>> {
+    record::latest(node.generation.borrow().as_deref().cloned(), &node.image())
 }

@@ -9,7 +9,7 @@ use quorate_consensus::{Committed, Leader, LeaderEvent, LogId};
 use super::{
     MetadataLog,
     applier::{self, LogEnd},
-    discovery, propose, record,
+    controllers, propose, record,
     running_backends::Backend,
 };
 use crate::{
@@ -166,7 +166,7 @@ impl NewLog<'_> {
         if !record::continues(self.record, &image) {
             let missing =
                 || format!("no running controller has the metadata image at index {}", origin.index);
-            image = discovery::fetch_origin(self.log, self.record).await.ok_or_else(missing)?;
+            image = controllers::fetch_origin(self.log, self.record).await.ok_or_else(missing)?;
         }
         first_image(&image, self.record).map(Arc::new).map_err(|error| error.to_string())
     }

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use crate::{
+    broker::{config::BrokerConfig, storage::previous_run::StorageState},
     ids::{LogIndex, NodeId},
     metadata::{
         Image,
         generation::{Generation, Origin},
+        report::NodeReport,
     },
 };
 
@@ -31,6 +33,53 @@ pub(super) fn continues(record: &Generation, image: &Image) -> bool {
     record.origin == Some(Origin::of(image))
 }
 
+/// Whether the log of this generation has its first image, as far as the record shows. A switch is decided before that.
+pub(super) fn has_served(record: &Generation) -> bool {
+    !record.follows_loss() || record.log_id.is_some()
+}
+
+/// Whether `record` is the generation `ancestor`, or follows it by switches alone.
+pub(super) fn descends(record: &Generation, ancestor: &Generation) -> bool {
+    record.id == ancestor.id || (record.loss == ancestor.loss && record.number > ancestor.number)
+}
+
+/// Whether two recoveries or restores have replaced the same log. They use the same leader epochs for different records.
+pub(super) fn are_rivals(one: &Generation, other: &Generation) -> bool {
+    // Two restores of one backup differ only in their logs.
+    let is_other_log =
+        one.id != other.id || one.log_id.zip(other.log_id).is_some_and(|(one, other)| one != other);
+    let is_other_loss = one.loss != other.loss || (one.number == other.number && is_other_log);
+    (one.cluster, one.losses) == (other.cluster, other.losses) && one.losses > 0 && is_other_loss
+}
+
+/// Whether `own` is a rival of `other`, or of the generation that `other` continues after one more loss.
+pub(super) fn have_diverged(own: &Generation, other: &Generation) -> bool {
+    // Rivals with the same number begin near the same index, and the next generation about 2³² later.
+    let is_other_log = |origin: Origin| {
+        origin.index.0.abs_diff(own.base.index) < 1 << 31 && own.log_id.is_some_and(|id| id != origin.log_id)
+    };
+    are_rivals(own, other)
+        || (own.losses > 0 && other.follows_loss() && other.origin.is_some_and(is_other_log))
+}
+
+/// Whether the node is a broker without any of the log directories that `image` has registered for it.
+pub(super) fn is_emptied(config: &BrokerConfig, storage: &StorageState, image: &Image) -> bool {
+    let registered =
+        image.brokers.get(&config.node).map(|broker| broker.directories.as_slice()).unwrap_or_default();
+    config.roles.broker
+        && !registered.is_empty()
+        && !registered.iter().any(|dir| storage.directories.contains(dir))
+}
+
+/// The message for a node that `next` does not admit.
+pub(super) fn rejection(next: &Generation, reason: &str) -> String {
+    format!(
+        "the cluster has lost its metadata log and has started generation {} {reason}: run 'quorate consensus rejoin FILE' \
+         (FILE is this node's configuration) and start the node again; a former voter then needs 'quorate consensus add-voter'",
+        next.loss.as_ref().map_or(next.number, |loss| loss.number)
+    )
+}
+
 /// The place of a node's data in the history of its cluster.
 pub(super) struct Position {
     pub(super) node: NodeId,
@@ -40,16 +89,41 @@ pub(super) struct Position {
     pub(super) record: Option<Arc<Generation>>,
     /// The last applied entry.
     pub(super) index: LogIndex,
+    /// See [`is_emptied`]. Such a node has read entries, and has not acted on them.
+    pub(super) is_emptied: bool,
+    /// The node has not entered this generation yet, so the other fields are those from before it.
+    pub(super) prepared: Option<Arc<Generation>>,
+    pub(super) superseded_by: Option<Arc<Generation>>,
 }
 
 impl Position {
     /// Whether `next` replaces the node's generation.
     pub(super) fn precedes(&self, next: &Generation) -> bool {
+        if let Some(prepared) = &self.prepared {
+            return next.id != prepared.id && next.cluster == prepared.cluster && descends(next, prepared);
+        }
+        if self.is_rival(next) || self.superseded_by.as_ref().is_some_and(|known| next.rank() <= known.rank())
+        {
+            return false;
+        }
         // A node that has lost its metadata directory has the number of its generation, but not the record.
         let is_later =
             self.record.as_ref().map_or(next.number >= self.number, |own| next.rank() > own.rank());
         let cluster = self.cluster.or(self.record.as_ref().map(|own| own.cluster));
         is_later && next.is_decided() && cluster.is_none_or(|cluster| cluster == next.cluster)
+    }
+
+    /// Whether the node has data of a rival of `other`.
+    pub(super) fn is_rival(&self, other: &Generation) -> bool {
+        self.cluster.is_some() && self.record.as_ref().is_some_and(|own| are_rivals(own, other))
+    }
+
+    /// Whether another node is in the generation of this one, and has an active controller.
+    pub(super) fn runs_on(&self, other: &NodeReport) -> bool {
+        let is_same = other.generation.as_ref().map(|record| record.id)
+            == self.record.as_ref().map(|own| own.id)
+            && self.cluster.is_none_or(|own| other.cluster == own.as_bytes() && other.number == self.number);
+        is_same && other.controller.is_some()
     }
 
     /// Whether the node has data, and a log was lost between its generation and `next`.
@@ -63,7 +137,8 @@ impl Position {
 
     /// Rejects a node that may have acted on lost entries.
     pub(super) fn check_admission(&self, next: &Generation) -> Result<(), String> {
-        let loss = next.loss.as_ref().filter(|_| self.precedes_loss(next));
+        let has_acted = !self.is_emptied && self.prepared.is_none();
+        let loss = next.loss.as_ref().filter(|_| has_acted && self.precedes_loss(next));
         let Some(loss) = loss else { return Ok(()) };
         let reason = if !loss.survivors.contains(&self.node) {
             "without this node".to_owned()
@@ -72,11 +147,7 @@ impl Position {
         } else {
             return Ok(());
         };
-        Err(format!(
-            "the cluster has lost its metadata log and has started generation {} {reason}: run 'quorate consensus rejoin FILE' \
-             (FILE is this node's configuration) and start the node again; a former voter then needs 'quorate consensus add-voter'",
-            loss.number
-        ))
+        Err(rejection(next, &reason))
     }
 }
 
@@ -99,7 +170,16 @@ mod tests {
 
     fn position(node: i32, record: Option<Generation>) -> Position {
         let (number, record) = (record.as_ref().map_or(1, |record| record.number), record.map(Arc::new));
-        Position { node: NodeId(node), cluster: Some(Uuid::nil()), number, record, index: LogIndex(10) }
+        Position {
+            node: NodeId(node),
+            cluster: Some(Uuid::nil()),
+            number,
+            record,
+            index: LogIndex(10),
+            is_emptied: false,
+            prepared: None,
+            superseded_by: None,
+        }
     }
 
     #[test]
@@ -112,11 +192,29 @@ mod tests {
     }
 
     #[test]
+    fn a_rival_is_not_followed_whatever_its_number() {
+        let (own, mut rival) = (position(1, Some(record(3, 1))), record(4, 1));
+        assert!(own.precedes(&rival), "a switch after the same loss");
+        rival.loss.as_mut().unwrap().survivors = [NodeId(2)].into();
+        assert!(own.is_rival(&rival) && !own.precedes(&rival));
+        assert!(
+            own.is_rival(&Generation { id: Uuid::max(), ..record(3, 1) }) && !own.is_rival(&record(3, 1))
+        );
+    }
+
+    #[test]
+    fn a_superseded_node_follows_nothing_below_the_generation_that_has_superseded_it() {
+        let own = Position { superseded_by: Some(record(4, 1).into()), ..position(2, None) };
+        assert!(!own.precedes(&record(5, 0)) && !own.precedes(&record(4, 1)) && own.precedes(&record(5, 2)));
+    }
+
+    #[test]
     fn a_node_with_data_from_before_a_loss_is_admitted_only_as_a_survivor() {
         let is_admitted = |own: Position| own.check_admission(&record(4, 1)).is_ok();
         assert!(is_admitted(position(1, None)) && !is_admitted(position(2, None)));
         assert!(!is_admitted(Position { index: LogIndex(11), ..position(1, None) }));
         assert!(is_admitted(Position { cluster: None, ..position(2, None) }));
+        assert!(is_admitted(Position { is_emptied: true, ..position(2, None) }));
         assert!(
             is_admitted(position(2, Some(record(3, 1)))) && !is_admitted(position(2, Some(record(3, 0))))
         );

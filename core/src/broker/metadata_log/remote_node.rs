@@ -9,7 +9,7 @@ use crate::{
     metadata::{
         Image,
         lost_topics::StoredLog,
-        report::NodeReport,
+        report::{Description, NodeReport},
         snapshot::{self, DecodeError},
         version::{FEATURE, MetadataVersion},
     },
@@ -78,9 +78,7 @@ impl RemoteNode {
     /// # Errors
     /// [`RemoteError::Client`], [`RemoteError::Rejected`].
     pub async fn report(&self, timeout: Duration) -> Result<NodeReport, RemoteError> {
-        let response = self.client.call(&DescribeGenerationRequest {}, timeout).await?;
-        check(response.error, response.message)?;
-        Ok(NodeReport::from_bytes(&response.report).ok_or(ClientError::Malformed(Malformed::Value))?)
+        Ok(self.description(timeout).await?.report)
     }
 
     /// Requests the node's partition directories and strays.
@@ -108,7 +106,13 @@ impl RemoteNode {
         ))
     }
 
-    /// Requests the node's current image. The caller checks its cluster id and its position.
+    pub(super) async fn description(&self, timeout: Duration) -> Result<Description, RemoteError> {
+        let response = self.client.call(&DescribeGenerationRequest {}, timeout).await?;
+        check(response.error, response.message)?;
+        Ok(Description::from_bytes(&response.report).ok_or(ClientError::Malformed(Malformed::Value))?)
+    }
+
+    /// Requests the image that the node's report describes. The caller checks its cluster id and its position.
     ///
     /// # Errors
     /// [`RemoteError::Client`], [`RemoteError::Rejected`], [`RemoteError::Image`].

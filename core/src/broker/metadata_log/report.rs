@@ -1,13 +1,16 @@
 //! Describes a node's generation and its target, for other nodes, the active controller and the operator.
 
-use std::{sync::atomic::Ordering, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use quorate_consensus::{Leader, Status};
 
-use super::{MetadataLog, discovery, second_backend::Target};
+use super::{MetadataLog, controllers, second_backend::Target};
 use crate::{
     broker::node::ControllerLocation,
-    metadata::report::{NodeReport, Stage, TargetReport},
+    metadata::{
+        Image,
+        report::{Description, Holdings, NodeReport, Stage, TargetReport},
+    },
 };
 
 impl MetadataLog {
@@ -22,12 +25,16 @@ impl MetadataLog {
             ControllerLocation::Remote { node, .. } => Some(node.0),
         };
         let (target, record_problem) = (self.target.lock().clone(), self.record_problem.lock().clone());
+        let latest = own.prepared.or(own.superseded_by);
         NodeReport {
             cluster: own.cluster.map(Vec::from).unwrap_or_default(),
-            number: own.number,
-            generation: own.record.as_deref().cloned(),
+            number: latest.as_ref().map_or(own.number, |latest| latest.number.max(own.number)),
+            generation: latest.or(own.record).as_deref().cloned(),
             stage,
-            problem: record_problem.or_else(copy_problem),
+            problem: record_problem
+                .or_else(copy_problem)
+                .or_else(|| self.recovery.problem())
+                .or_else(|| self.rival.lock().clone()),
             controller,
             quorum_contact_ms: quorum_contact_ms(&status),
             is_controller: self.node.config.roles.controller,
@@ -38,13 +45,28 @@ impl MetadataLog {
                 .into_iter()
                 .map(|(node, listener)| (node.0, listener))
                 .collect(),
-            ..NodeReport::of(self.node.id(), &self.node.image())
+            ..NodeReport::of(self.node.id(), &self.offered_image())
         }
+    }
+
+    /// Returns the report, with the data that this node could contribute to a recovery.
+    pub(crate) fn description(&self) -> Description {
+        let (status, source) = (self.consensus.status(), self.current.backends.source());
+        let has_votes = source.is_some_and(|source| source.stores_votes(status.backend))
+            && status.bootstrap.is_none()
+            && self.has_adopted();
+        Description::new(self.report(), Holdings::new(!has_votes, self.position().is_emptied))
+    }
+
+    /// Returns the image for other nodes: the origin of the prepared generation, or else this node's own.
+    pub(crate) fn offered_image(&self) -> Arc<Image> {
+        let origin = self.succession.lock().origin().cloned();
+        origin.unwrap_or_else(|| self.node.image_arc())
     }
 
     /// Requests the report of the node with this controller listener.
     pub(crate) async fn describe(&self, endpoint: &str, timeout: Duration) -> Result<NodeReport, String> {
-        Ok(discovery::request_report(self, endpoint, timeout).await?.1)
+        Ok(controllers::describe_one(self, endpoint, timeout).await?.1.report)
     }
 
     /// The name of the current backend.
@@ -70,7 +92,7 @@ impl MetadataLog {
     }
 
     pub(super) fn stage(&self) -> Stage {
-        if self.is_in_recovery.load(Ordering::Relaxed) {
+        if self.recovery.is_waiting() {
             Stage::Recovery
         } else if !*self.has_discovered.borrow() {
             Stage::Discovering

@@ -7,30 +7,34 @@ use std::{
     sync::Arc,
 };
 
-use super::image_file;
+use super::{
+    image_file,
+    prepared::{self, Prepared},
+    succession,
+};
 use crate::{
     broker::storage::{
         identity::generation_file, layout::partition_dirs::STRAY, meta_properties::MetaProperties,
     },
     ids::{NodeId, PartitionId},
     log::{parse_partition_dir_name, read_topic_id, renamed_dir_name},
-    metadata::{Image, generation::Generation, image::BootstrapMetadata},
+    metadata::{Image, generation::Generation, image::BootstrapMetadata, snapshot},
     runtime::{Runtime, create_dir_durably},
 };
 
 /// The generation that a stopped node enters.
 #[derive(Clone, Copy)]
 pub enum NextGeneration<'a> {
-    /// Its log will adopt the image, which this node provides.
+    /// It is prepared: its log will adopt the image, which this node provides, unless the node abandons it at its start.
     Begin(&'a Generation, &'a Arc<Image>),
     /// It runs on other nodes, from which this one reads the metadata.
     Join(&'a Generation),
-    /// Its log was written with the first image, and it has no record.
+    /// An earlier release has written its log with the first image, and it has no record.
     Restored(BootstrapMetadata),
 }
 
-/// Moves a stopped node into a generation. The change of the record file is the decision: an interrupted call leaves the node in
-/// one generation or the other, and can be repeated.
+/// Moves a stopped node into a generation. The change of one file is the decision: an interrupted call leaves the node in
+/// one state or the other, and can be repeated.
 ///
 /// # Errors
 /// IO errors.
@@ -42,20 +46,36 @@ pub async fn enter_generation(
 ) -> io::Result<()> {
     let disk = runtime.disk.as_ref();
     create_dir_durably(disk, metadata_dir)?;
-    let (generation, origin) = match next {
-        NextGeneration::Begin(generation, origin) => (generation, Some(origin)),
-        NextGeneration::Join(generation) => (generation, None),
-        NextGeneration::Restored(bootstrap) => {
-            return enter_without_record(runtime, metadata_dir, dirs, bootstrap);
+    match next {
+        NextGeneration::Begin(generation, origin) => prepare(runtime, metadata_dir, generation, origin),
+        NextGeneration::Join(generation) => {
+            set_images_aside(runtime, metadata_dir)?;
+            // A prepared generation may have a higher rank than this one.
+            succession::remove_prepared(disk, metadata_dir)?;
+            generation_file::store(disk, metadata_dir, generation)?;
+            succession::remove_all(disk, metadata_dir)?;
+            dirs.iter_mut()
+                .try_for_each(|dir| dir.enter(disk, generation.cluster, generation.number, &generation.kind))
         }
-    };
-    set_images_aside(runtime, metadata_dir, origin.map(AsRef::as_ref))?;
-    if let Some(origin) = origin {
-        image_file::store(runtime, metadata_dir, origin).await?;
+        NextGeneration::Restored(bootstrap) => enter_without_record(runtime, metadata_dir, dirs, bootstrap),
     }
-    generation_file::store(disk, metadata_dir, generation)?;
-    dirs.iter_mut()
-        .try_for_each(|dir| dir.enter(disk, generation.cluster, generation.number, &generation.kind))
+}
+
+fn prepare(runtime: &Runtime, dir: &Path, generation: &Generation, origin: &Arc<Image>) -> io::Result<()> {
+    let (disk, own) = (runtime.disk.as_ref(), newest_image(runtime, dir)?);
+    if own.index > origin.index {
+        // The images of the new generation replace the file.
+        let copy = image_file::path(dir, &own).with_added_extension("replaced");
+        prepared::replace_private_file(disk, &copy, &snapshot::encode(Arc::new(own)))?;
+    }
+    Prepared { record: Arc::new(generation.clone()), origin: Some(origin.clone()) }.store(disk, dir)?;
+    for name in [generation_file::NAME, succession::SUPERSEDED].map(str::to_owned) {
+        let loaded = generation_file::load_from(disk, &dir.join(&name));
+        if loaded.is_err_and(|error| error.kind() == io::ErrorKind::InvalidData) {
+            set_aside(runtime, dir, [&name].into_iter())?;
+        }
+    }
+    Ok(())
 }
 
 fn enter_without_record(
@@ -67,7 +87,7 @@ fn enter_without_record(
     let disk = runtime.disk.as_ref();
     // A start would return to the generation in the image.
     if newest_image(runtime, metadata_dir)?.generation.is_some() {
-        set_images_aside(runtime, metadata_dir, None)?;
+        set_images_aside(runtime, metadata_dir)?;
     }
     dirs.iter_mut().try_for_each(|dir| dir.join(disk, bootstrap.cluster, bootstrap.generation))?;
     set_aside(
@@ -77,11 +97,9 @@ fn enter_without_record(
     )
 }
 
-/// Renames the images that a start would prefer to `kept`; without one, all of them.
-fn set_images_aside(runtime: &Runtime, dir: &Path, kept: Option<&Image>) -> io::Result<()> {
-    let (names, kept) =
-        (image_file::names(runtime.disk.as_ref(), dir)?, kept.map(|image| image_file::path(dir, image)));
-    set_aside(runtime, dir, names.iter().filter(|name| Some(dir.join(name)) > kept))
+/// Renames all images, so that the node reads its metadata from the log.
+pub(super) fn set_images_aside(runtime: &Runtime, dir: &Path) -> io::Result<()> {
+    set_aside(runtime, dir, image_file::names(runtime.disk.as_ref(), dir)?.iter())
 }
 
 fn set_aside<'a>(runtime: &Runtime, dir: &Path, names: impl Iterator<Item = &'a String>) -> io::Result<()> {
@@ -201,7 +219,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_backup_replaces_newer_images_also_in_a_repetition() {
+    async fn a_prepared_backup_replaces_no_image_before_the_node_joins_a_generation() {
         let (runtime, root) = (Runtime::real(), tempfile::tempdir().unwrap());
         let mut metadata = TestMetadata::with_brokers(1, &[]);
         let backup = metadata.image.clone();
@@ -212,10 +230,16 @@ mod tests {
         for _ in 0..2 {
             let next = NextGeneration::Begin(&generation, &backup);
             enter_generation(&runtime, root.path(), &mut [], next).await.unwrap();
-            assert_eq!(newest_image(&runtime, root.path()).unwrap(), *backup);
+            assert_eq!(newest_image(&runtime, root.path()).unwrap(), *metadata.image);
+            assert_eq!(
+                Prepared::load(&*runtime.disk, root.path()).unwrap().unwrap().origin,
+                Some(backup.clone())
+            );
+            assert_eq!(generation_file::load(&*runtime.disk, root.path()).unwrap(), None);
         }
         enter_generation(&runtime, root.path(), &mut [], NextGeneration::Join(&generation)).await.unwrap();
         assert_eq!(newest_image(&runtime, root.path()).unwrap(), Image::default());
+        assert!(Prepared::load(&*runtime.disk, root.path()).unwrap().is_none());
         assert_eq!(generation_file::load(&*runtime.disk, root.path()).unwrap(), Some(generation));
     }
 }

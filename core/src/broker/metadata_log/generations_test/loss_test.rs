@@ -2,14 +2,17 @@
 
 use super::*;
 use crate::{
-    broker::{BrokerState, metadata_log::image_file},
+    broker::{
+        BrokerState,
+        metadata_log::{image_file, prepared::Prepared},
+    },
     ids::NodeId,
     metadata::{generation::Generation, report::Stage},
     runtime::{read_file, replace_file},
 };
 
-/// Gives the stopped node 1 the record of a generation that continues its image.
-fn recover(cluster: &SimulatedCluster, voters: &[i32], survivors: &[i32]) {
+/// Prepares a generation that continues the image of the stopped node 1.
+fn recover(cluster: &SimulatedCluster, voters: &[i32], survivors: &[i32]) -> Generation {
     let image = image_file::load(&cluster.disks[&1], dir()).unwrap();
     let voters = voters.iter().map(|node| (NodeId(*node), format!("node{node}:9093"))).collect();
     let next = Generation {
@@ -19,7 +22,13 @@ fn recover(cluster: &SimulatedCluster, voters: &[i32], survivors: &[i32]) {
         ..Generation::after(&image).unwrap()
     };
     let record = next.decide_after_loss(&image, survivors.iter().copied().map(NodeId).collect()).unwrap();
-    generation_file::store(&cluster.disks[&1], dir(), &record).unwrap();
+    let prepared = Prepared { record: Arc::new(record.clone()), origin: Some(Arc::new(image)) };
+    prepared.store(&cluster.disks[&1], dir()).unwrap();
+    record
+}
+
+fn is_prepared(cluster: &SimulatedCluster, node: i32) -> bool {
+    Prepared::load(&cluster.disks[&node], dir()).unwrap().is_some()
 }
 
 async fn assert_rejected(cluster: &mut SimulatedCluster, node: i32, reason: &str) {
@@ -41,6 +50,7 @@ async fn survivors_follow_a_recovery_and_returning_voters_are_rejected() {
         assert_rejected(&mut cluster, node, "without this node").await;
     }
     assert_eq!(cluster.logs.files(1), [1, 2], "the lost log is kept");
+    assert!(!is_prepared(&cluster, 1));
     assert!(generation_file::load(&cluster.disks[&1], dir()).unwrap().unwrap().log_id.is_some());
 }
 
@@ -50,11 +60,77 @@ async fn an_old_majority_with_a_controller_ends_when_it_reaches_the_recovered_no
     cluster.kill(1);
     settle(&cluster).await;
     recover(&cluster, &[1], &[1, 4]);
+    cluster.cut(1);
+    cluster.network.cut("node4", "node1");
     cluster.start(1).await;
+    eventually(&cluster, "it serves", || stored_number(&cluster, 1)).await;
+    cluster.network.heal_all();
     let leader = cluster.controller();
     assert_rejected(&mut cluster, leader, "without this node").await;
     assert_rejected(&mut cluster, 5 - leader, "without this node").await;
     assert_rejected(&mut cluster, 4, "this node has applied index").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recovery_that_has_never_served_is_abandoned_beside_the_running_cluster() {
+    let mut cluster = cluster().await;
+    cluster.kill(1);
+    settle(&cluster).await;
+    recover(&cluster, &[1], &[1]);
+    cluster.start(1).await;
+    runs_in(&cluster, 1).await;
+    assert!(!is_prepared(&cluster, 1));
+    assert_eq!(cluster.logs.files(1), [1], "the new backend has not started");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recovery_that_waits_for_a_voter_is_abandoned_when_the_old_majority_returns() {
+    let mut cluster = cluster().await;
+    (1..=4).for_each(|node| cluster.kill(node));
+    recover(&cluster, &[1, 5, 6], &[1]);
+    cluster.start(1).await;
+    eventually(&cluster, "it waits", || (cluster.logs.files(1) == [1, 2]).then_some(())).await;
+    for node in 2..=4 {
+        cluster.start(node).await;
+    }
+    runs_in(&cluster, 1).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn rejected_voters_never_run_the_old_log_again_and_can_be_recovered() {
+    let mut cluster = cluster().await;
+    (1..=4).for_each(|node| cluster.kill(node));
+    recover(&cluster, &[1], &[1]);
+    cluster.start(1).await;
+    runs_in(&cluster, 2).await;
+    for node in [2, 3] {
+        cluster.start(node).await;
+        assert_rejected(&mut cluster, node, "without this node").await;
+        cluster.disks[&node].crash(Crash::PowerLoss);
+        cluster.disks[&node].heal();
+    }
+    cluster.kill(1);
+    for node in [2, 3] {
+        cluster.in_recovery = Some(node);
+        cluster.start(node).await;
+    }
+    settle(&cluster).await;
+    for report in [2, 3].map(|node| cluster.broker(node).generation_report().unwrap()) {
+        assert_eq!((report.stage, report.controller, report.number), (Stage::Recovery, None, 2));
+        assert!(report.problem.unwrap().contains("consensus rejoin"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_with_an_intact_log_run_although_they_are_started_for_a_recovery() {
+    let mut cluster = cluster().await;
+    (1..=4).for_each(|node| cluster.kill(node));
+    for node in 1..=4 {
+        cluster.in_recovery = Some(node);
+        cluster.start(node).await;
+    }
+    runs_in(&cluster, 1).await;
+    assert_eq!(cluster.broker(1).generation_report().unwrap().stage, Stage::Running);
 }
 
 #[tokio::test(start_paused = true)]
@@ -91,7 +167,7 @@ async fn an_empty_leader_fetches_the_origin() {
 async fn a_generation_file_that_is_cut_short_or_has_a_flipped_bit_is_rejected() {
     let mut cluster = cluster().await;
     cluster.kill(1);
-    recover(&cluster, ALL, ALL);
+    generation_file::store(&cluster.disks[&1], dir(), &recover(&cluster, ALL, ALL)).unwrap();
     let (disk, path) = (&cluster.disks[&1], dir().join(generation_file::NAME));
     let intact = read_file(disk, &path, 1000).unwrap();
     for at in 0..intact.len() {

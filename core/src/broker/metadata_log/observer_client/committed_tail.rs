@@ -90,7 +90,7 @@ impl CommittedTail {
         };
         let response = self.shared.observe(&client, &request, LONG_POLL_WAIT + RESPONSE_TIMEOUT).await;
         let response = response.map_err(|error| self.shared.failed(node, &error.to_string()))?;
-        self.check_log_id(response.log_id)?;
+        self.check_log_id(node, response.log_id)?;
         let leader = self.update_state(node, &response);
         match response.content {
             ObserveContent::Entries(entries) => {
@@ -142,8 +142,9 @@ impl CommittedTail {
         Ok(self.client.insert(connected).clone())
     }
 
-    /// Stops this observer if the voter's log belongs to another cluster or generation.
-    fn check_log_id(&self, log_id: LogId) -> Result<(), String> {
+    /// Rejects a voter whose log belongs to another cluster or generation. That stops an observer that has just started. Any
+    /// other continues to serve its image, which may be the only one: an emptied controller has bootstrapped a new cluster.
+    fn check_log_id(&self, node: NodeId, log_id: LogId) -> Result<(), String> {
         let mut state = self.shared.state.lock();
         if log_id == LogId::default() {
             return Ok(());
@@ -152,9 +153,18 @@ impl CommittedTail {
         if own == log_id {
             return Ok(());
         }
+        if state.contact.is_some() || state.has_taken_part {
+            drop(state);
+            let problem = format!(
+                "it has the metadata log {log_id} of another cluster, this node has {own}: if it has lost its data, run \
+                 'quorate consensus recover', see docs/recovery.md"
+            );
+            return Err(self.shared.failed(node, &problem));
+        }
         let fatal = format!(
-            "the controllers have the metadata log {log_id}, this node has {own}: correct controller.quorum.voters, or, after a \
-             restore of etcd, run 'quorate consensus accept-restore FILE' (FILE is this node's configuration) on this node too"
+            "the controllers have the metadata log {log_id}, this node has {own}: correct controller.quorum.voters. After a \
+             restore of etcd, run 'quorate consensus accept-restore FILE' (FILE is this node's configuration) on this node too. \
+             If the controllers have lost their data, start this node with --recovery, and see docs/recovery.md"
         );
         state.status.fatal = Some(fatal.clone());
         drop(state);

@@ -119,6 +119,7 @@ impl Observer {
             problems: self.configured.keys().map(not_contacted).collect(),
             next_voter: 0,
             observed: LogIndex(0),
+            has_taken_part: false,
         };
         let Self { runtime, hello, configured, .. } = self;
         let shared = Arc::new(Shared {
@@ -182,6 +183,8 @@ struct State {
     next_voter: usize,
     /// The last entry read from a voter.
     observed: LogIndex,
+    /// The backend of this node has taken part in its quorum.
+    has_taken_part: bool,
 }
 
 impl State {
@@ -272,7 +275,8 @@ impl ObserverHandle {
 
     /// Removes the observer file if this node's own log, committed up to `committed`, contains all entries read from voters.
     pub(crate) fn caught_up(&self, committed: LogIndex) {
-        let state = self.shared.state.lock();
+        let mut state = self.shared.state.lock();
+        state.has_taken_part = true;
         if committed >= state.observed {
             self.shared.file.current.send_if_modified(|current| current.take().is_some());
         }

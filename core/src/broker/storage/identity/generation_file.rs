@@ -19,8 +19,12 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 /// # Errors
 /// IO errors; [`io::ErrorKind::InvalidData`] if the file is damaged.
 pub fn load(disk: &dyn Disk, metadata_dir: &Path) -> io::Result<Option<Generation>> {
-    let path = metadata_dir.join(NAME);
-    let bytes = match read_file(disk, &path, FILE_BYTES_MAX) {
+    load_from(disk, &metadata_dir.join(NAME))
+}
+
+/// As [`load`], for any file in this format.
+pub(crate) fn load_from(disk: &dyn Disk, path: &Path) -> io::Result<Option<Generation>> {
+    let bytes = match read_file(disk, path, FILE_BYTES_MAX) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         read => read?,
     };
@@ -35,13 +39,18 @@ pub fn load(disk: &dyn Disk, metadata_dir: &Path) -> io::Result<Option<Generatio
 /// # Errors
 /// IO errors.
 pub fn store(disk: &dyn Disk, metadata_dir: &Path, record: &Generation) -> io::Result<()> {
-    replace_file(disk, &metadata_dir.join(NAME), &encode(record))
+    store_at(disk, &metadata_dir.join(NAME), record)
+}
+
+/// As [`store`], for any file in this format.
+pub(crate) fn store_at(disk: &dyn Disk, path: &Path, record: &Generation) -> io::Result<()> {
+    replace_file(disk, path, &encode(record))
 }
 
 /// Checks that the disk accepts such a file, and leaves the present one unchanged.
 pub(crate) fn probe(disk: &dyn Disk, metadata_dir: &Path, record: &Generation) -> io::Result<()> {
     let path = metadata_dir.join(PROBE);
-    replace_file(disk, &path, &encode(record))?;
+    store_at(disk, &path, record)?;
     disk.remove_file(&path)
 }
 

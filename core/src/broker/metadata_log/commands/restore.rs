@@ -1,0 +1,63 @@
+//! `quorate consensus restore`: continues the image of a backup in a new generation. It runs on every controller, and each
+//! computes the same record.
+
+use std::{iter, sync::Arc};
+
+use super::{
+    node::{CommandError, Plan, StoppedNode},
+    recover::lower_bound,
+    survey::Survey,
+};
+use crate::metadata::{Image, generation::Generation, recovery, report::NodeReport};
+
+impl StoppedNode {
+    /// Checks that the [restored generation](recovery::plan_restore) can replace that of each node. Other controllers may have
+    /// started it already. This one must not have: it would keep its later entries.
+    ///
+    /// # Errors
+    /// If the cluster runs, or has used the generation's number.
+    pub async fn plan_restore(
+        &self,
+        generation: Generation,
+        backup: Arc<Image>,
+        without: &[i32],
+    ) -> Result<Plan, CommandError> {
+        let mut survey = Survey::new(self, without);
+        survey.collect().await;
+        survey.check_complete()?;
+        let is_other = |report: &NodeReport| !is_in(report.generation.as_ref(), &generation);
+        let own = self.describe(self.succession.record());
+        let nodes: Vec<_> = iter::once(own).chain(survey.nodes()).collect();
+        let reports = nodes.iter().map(|node| node.report.clone()).filter(is_other);
+        let entered =
+            Some(self.settled()).filter(|own| is_other(own) || own.image_generation >= generation.number);
+        reports.chain(entered).try_for_each(|report| recovery::check_replaces(&generation, &report))?;
+        let registry = self.open_registry(&generation.backend).await?;
+        if let Some(registry) = &registry {
+            registry.check_cluster(generation.cluster)?;
+            let started = registry.found.started.as_ref().map(lower_bound).filter(is_other);
+            if let Some(NodeReport { number, .. }) =
+                started.filter(|started| started.number >= generation.number)
+            {
+                return Err(CommandError::Refused(format!(
+                    "{} has another generation {number}: use the same backup, backend, voters and options on every \
+                     controller. To restore again, add --generation {} on all of them",
+                    generation.backend,
+                    number.saturating_add(1)
+                )));
+            }
+        }
+        Ok(Plan { generation, origin: backup, nodes, remotes: survey.remotes(), registry })
+    }
+
+    /// Returns whether `generation` would replace data of this node, and is not prepared on it yet.
+    #[must_use]
+    pub fn needs_consent(&self, generation: &Generation) -> bool {
+        let latest = self.succession.record().or(self.record.as_ref());
+        !self.settled().cluster.is_empty() && !is_in(latest.map(AsRef::as_ref), generation)
+    }
+}
+
+fn is_in(record: Option<&Generation>, generation: &Generation) -> bool {
+    record.is_some_and(|own| Generation { log_id: None, ..own.clone() } == *generation)
+}

@@ -1,0 +1,99 @@
+//! Requests the reports and images of the other controllers.
+
+use std::{collections::BTreeSet, future::ready, sync::Arc, time::Duration};
+
+use futures_util::{Stream, StreamExt as _, stream::FuturesUnordered};
+
+use super::{MetadataLog, record, remote_node::RemoteNode};
+use crate::{
+    ids::NodeId,
+    metadata::{
+        Image,
+        generation::Generation,
+        report::{Description, NodeReport},
+    },
+    runtime::NodeListener,
+};
+
+/// Time for a controller to accept a connection and respond: enough for a handshake and a login over a slow network.
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+const IMAGE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Finds the image with which a generation begins: on this node, on any controller that has it, or in the registry.
+pub(super) async fn fetch_origin(log: &MetadataLog, record: &Generation) -> Option<Arc<Image>> {
+    let prepared = log.succession.lock().origin().cloned();
+    if let Some(origin) = prepared.filter(|origin| record::continues(record, origin)) {
+        return Some(origin);
+    }
+    let mut nodes = describe(log, endpoints(log, |_| true), REQUEST_TIMEOUT);
+    while let Some((remote, Description { report, .. })) = nodes.next().await {
+        if has_origin(&report, record)
+            && let Some(origin) = fetch_from(&remote, record).await
+        {
+            return Some(origin);
+        }
+    }
+    let registry = log.registry().await.ok().flatten().filter(|_| record.follows_loss())?;
+    registry.origin(record.id).await.ok().filter(|origin| record::continues(record, origin))
+}
+
+pub(super) fn has_origin(report: &NodeReport, record: &Generation) -> bool {
+    record.origin.is_some_and(|origin| origin.index.0 == report.index)
+}
+
+pub(super) async fn fetch_from(remote: &RemoteNode, record: &Generation) -> Option<Arc<Image>> {
+    let fetched = remote.image(IMAGE_TIMEOUT).await;
+    let image = fetched
+        .inspect_err(|error| tracing::warn!(%error, "the metadata image of a controller was not fetched"));
+    image.ok().filter(|image| record::continues(record, image))
+}
+
+/// The descriptions of the controllers that respond in time, the fastest first.
+pub(super) fn describe(
+    log: &MetadataLog,
+    endpoints: BTreeSet<String>,
+    timeout: Duration,
+) -> impl Stream<Item = (RemoteNode, Description)> + Unpin {
+    let requests = endpoints.into_iter().map(|endpoint| async move {
+        let response = describe_one(log, &endpoint, timeout).await;
+        response
+            .inspect_err(|error| tracing::debug!(%endpoint, %error, "the controller's generation is unknown"))
+            .ok()
+    });
+    requests.collect::<FuturesUnordered<_>>().filter_map(ready)
+}
+
+/// Connects to a controller listener and requests the node's description. `timeout` includes the lookup of the host name.
+pub(super) async fn describe_one(
+    log: &MetadataLog,
+    endpoint: &str,
+    timeout: Duration,
+) -> Result<(RemoteNode, Description), String> {
+    let runtime = &log.node.runtime;
+    let request = async {
+        let remote = RemoteNode::connect(runtime, NodeListener::Controller, endpoint, timeout).await?;
+        remote.description(timeout).await.map(|description| (remote, description))
+    };
+    let response = runtime.clock.timeout(timeout, request).await;
+    response.map_err(|_| format!("request to {endpoint} timed out"))?.map_err(|error| error.to_string())
+}
+
+/// The listeners of the other controllers in the configuration, the record, the backend and the image. Bootstrap servers
+/// have no id.
+pub(super) fn endpoints(log: &MetadataLog, is_wanted: impl Fn(Option<NodeId>) -> bool) -> BTreeSet<String> {
+    let Some(source) = log.current.backends.source() else { return BTreeSet::new() };
+    let recorded = log.current.record().map(|record| record.voters.clone()).unwrap_or_default();
+    let voters =
+        [log.node.config.voters.clone(), recorded, log.controller_listeners(log.consensus.status().voters)];
+    let active = log
+        .node
+        .image()
+        .controller
+        .as_ref()
+        .map(|active| (active.node, format!("{}:{}", active.host, active.port)));
+    let known = voters.into_iter().flatten().chain(active).map(|(node, endpoint)| (Some(node), endpoint));
+    let all = known.chain(source.bootstrap_servers().into_iter().map(|endpoint| (None, endpoint)));
+    all.filter(|(node, _)| *node != Some(log.node.id()) && is_wanted(*node))
+        .map(|(_, endpoint)| endpoint)
+        .collect()
+}
