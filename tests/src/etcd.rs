@@ -303,6 +303,16 @@ impl EtcdServer {
         self.restart();
     }
 
+    /// Starts the server again without any data.
+    ///
+    /// # Panics
+    /// If it does not start.
+    pub fn wipe(&mut self) {
+        self.kill();
+        self.restores += 1;
+        self.restart();
+    }
+
     /// As [`EtcdServer::restore`], for all members of a cluster.
     ///
     /// # Panics

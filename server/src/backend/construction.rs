@@ -121,14 +121,12 @@ impl<'a> BackendContext<'a> {
 
     #[cfg(feature = "etcd")]
     fn etcd(&self, selected: &SelectedBackend) -> Result<Box<dyn Consensus>, String> {
-        use quorate_consensus_etcd::{Continuation, Etcd, EtcdConfig};
+        use quorate_consensus_etcd::{Etcd, EtcdConfig};
 
         let config = self.etcd_config(selected)?;
         let etcd = match self.record {
             None => Etcd::new(EtcdConfig { generation: self.unrecorded_generation, ..config }),
-            Some(&Generation { cluster, number, id, ref loss, .. }) => {
-                Etcd::continuing(config, Continuation { cluster, number, id, is_after_loss: loss.is_some() })
-            }
+            Some(record) => Etcd::continuing(config, super::etcd_registry::continuation(record)),
         };
         Ok(Box::new(etcd.map_err(|error| error.to_string())?))
     }

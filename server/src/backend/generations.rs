@@ -1,9 +1,11 @@
 //! The backends of a running node, one for each generation of the metadata log.
 
-use std::{io, ops::Range};
+use std::{io, ops::Range, sync::Arc};
 
 use parking_lot::Mutex;
 use quorate_consensus::{Consensus, ids::DirectoryId, runtime::Runtime};
+#[cfg(feature = "etcd")]
+use quorate_core::broker::metadata_log::registry::Registry;
 use quorate_core::{
     broker::{
         metadata_log::backends::Backends,
@@ -52,6 +54,12 @@ impl NodeBackends {
             first_generation: dirs.first().map_or(1, |dir| dir.generation),
             conflict,
         }
+    }
+
+    /// The backends of a node on which a command runs. They read its configuration once.
+    pub(crate) fn of_stopped_node(config: &ServerConfig, runtime: &Runtime, dirs: &[MetaProperties]) -> Self {
+        let loaded = config.clone();
+        Self::new(config, Arc::new(move || Ok(loaded.clone())), runtime, Routes::default(), dirs, None)
     }
 
     /// Reads the keys of the backends again, so that a switch needs no restart.
@@ -119,5 +127,20 @@ impl Backends for NodeBackends {
 
     fn bootstrap_servers(&self) -> Vec<String> {
         self.config.bootstrap_servers.iter().map(ToString::to_string).collect()
+    }
+
+    fn stores_votes(&self, kind: &str) -> bool {
+        selection::stores_votes(kind)
+    }
+
+    #[cfg(feature = "etcd")]
+    fn registry(&self, name: Option<&str>) -> Result<Option<Arc<dyn Registry>>, String> {
+        let all = self.latest.lock().clone();
+        // A recovery onto another backend has changed `consensus`, and has left the keys of etcd.
+        let is_etcd = all.resolve(&all.name).name == "etcd";
+        let has_endpoints = all.option(crate::config::consensus_keys::ETCD_ENDPOINTS).is_some();
+        let name = name.unwrap_or(if !is_etcd && has_endpoints { "etcd" } else { &all.name });
+        let registry = super::etcd_registry(&self.config, &all, name, &self.runtime)?;
+        Ok(registry.map(|registry| Arc::new(registry) as Arc<dyn Registry>))
     }
 }

@@ -1,6 +1,8 @@
 //! Selects and constructs the consensus backend. No other module names one.
 
 mod construction;
+#[cfg(feature = "etcd")]
+mod etcd_registry;
 mod generations;
 #[cfg(feature = "plugin")]
 mod plugin;
@@ -12,21 +14,20 @@ mod standalone;
 pub(crate) use self::standalone::{StandaloneContext, standalone};
 pub(crate) use self::{construction::BackendContext, generations::NodeBackends, selection::names};
 
-/// Prepares `quorate consensus accept-restore`, for a cluster whose etcd was restored from an old backup.
+/// Returns the registry of the backend with this name in `all`, if that is etcd.
 ///
 /// # Errors
-/// If the backend is not etcd, or a configured value is invalid.
+/// If a configured value is invalid.
 #[cfg(feature = "etcd")]
-pub(crate) fn restore(
+pub(crate) fn etcd_registry(
     config: &crate::config::ServerConfig,
+    all: &crate::config::consensus::ConsensusConfig,
+    name: &str,
     runtime: &quorate_consensus::runtime::Runtime,
-) -> Result<quorate_consensus_etcd::restore::Restore, String> {
-    let name = &config.consensus.name;
-    if config.consensus.resolve(name).name != "etcd" {
-        return Err(format!(
-            "consensus={name}: accept-restore is for consensus=etcd only; this backend keeps the metadata log on the nodes"
-        ));
+) -> Result<Option<etcd_registry::EtcdRegistry>, String> {
+    if all.resolve(name).name != "etcd" {
+        return Ok(None);
     }
-    let etcd = BackendContext::new(config, None, runtime).etcd_config(&selection::configured(config)?)?;
-    quorate_consensus_etcd::restore::Restore::new(&etcd)
+    let etcd = BackendContext::new(config, None, runtime).etcd_config(&selection::find(all, name)?)?;
+    etcd_registry::EtcdRegistry::new(etcd).map(Some)
 }

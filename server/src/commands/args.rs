@@ -98,8 +98,8 @@ pub(crate) struct ServerArgs {
     /// Validate the configuration, print every effective value with its origin, and exit
     #[arg(long)]
     pub(crate) check: bool,
-    /// Start without the consensus backend, whose log is lost or damaged: serve this node's metadata to 'quorate consensus
-    /// recover', and continue in the generation that it begins
+    /// Neither bootstrap a cluster nor exit if the metadata log is lost or damaged: serve this node's metadata to 'quorate
+    /// consensus recover', and continue in the generation that it begins. With an intact log, the node runs as usual
     #[arg(long, conflicts_with = "check")]
     pub(crate) recovery: bool,
     /// Kill this process when its parent process, which has this id, ends
@@ -127,9 +127,9 @@ pub(crate) struct AcceptLossArgs {
     /// Also accept the loss of the only voter's metadata log, before `quorate consensus recover` or `restore`
     #[arg(long)]
     pub(crate) recovery: bool,
-    /// The configuration file of this node, which must not be running
+    /// The configuration file of this node, which must not be running. Optional if the environment configures it
     #[arg(value_name = "FILE")]
-    pub(crate) file: PathBuf,
+    pub(crate) file: Option<PathBuf>,
     /// A config that overrides the file and the environment; may be repeated
     #[arg(long = "override", value_name = "KEY=VALUE")]
     pub(crate) overrides: Vec<String>,

@@ -31,7 +31,7 @@ pub(crate) fn run(command: &LogDirsCommand) -> Result<(), Failure> {
 
 /// Removes missing log directories from the node's `meta.properties`, after which their replicas count as lost.
 fn accept_loss(args: &AcceptLossArgs) -> Result<(), Failure> {
-    let (settings, config) = server::load(Some(&args.file), &args.overrides, config::environment())?;
+    let (settings, config) = server::load(args.file.as_deref(), &args.overrides, config::environment())?;
     for note in &settings.notes {
         errorln!("quorate: {note}");
     }

@@ -11,7 +11,7 @@ mod ignored_keys;
 mod keys;
 mod origin;
 mod secret_files;
-mod secrets;
+pub(crate) mod secrets;
 pub(crate) mod security;
 mod security_keys;
 mod server_config;

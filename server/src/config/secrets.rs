@@ -10,6 +10,11 @@ fn secret_keys() -> impl Iterator<Item = &'static str> {
     keys.map(|key| key.name).chain([".password"])
 }
 
+/// Returns whether the value of a key is secret.
+pub(crate) fn is_secret(name: &str) -> bool {
+    secret_keys().any(|end| name.ends_with(end))
+}
+
 /// Cuts an unknown key after the name of a secret: without a `=`, the value is a part of the key.
 pub(super) fn shown_key(name: &str) -> String {
     let end = secret_keys().filter_map(|key| Some(name.find(key)? + key.len())).min();

@@ -177,7 +177,9 @@ pub(crate) fn all_warnings(progress: &Progress) -> Vec<Warning> {
     let is_near_quota = status.and_then(|status| status.store).is_some_and(|store| store.warning_percent > 0);
     let store = if is_near_quota { Runbook::StoreNearQuota } else { Runbook::NoActiveController };
     let volatile = status.filter(|status| status.has_volatile_entries);
+    let running = progress.generation.as_ref().filter(|report| report.stage == Stage::Running);
     let derived = with_runbooks(vec![
+        (Runbook::Voters, running.and_then(|report| report.problem.clone())),
         (store, status.and_then(store_warning)),
         (Runbook::NoActiveController, progress.leader.leaderless.map(|_| NO_CONTROLLER.to_owned())),
         (Runbook::HangingDisk, volatile.map(|_| METADATA_DISK.to_owned())),
@@ -212,7 +214,10 @@ fn state_and_reason(progress: &Progress) -> (State, Option<String>) {
     let is_tolerated =
         leader.changes > 0 && leader.leaderless.is_some_and(|gap| gap < LEADERLESS_GRACE_PERIOD);
     match progress.generation.as_ref().map(|report| (report.stage, report)) {
-        Some((Stage::Recovery, _)) => return (State::Recovery, Some(RECOVERY.to_owned())),
+        Some((Stage::Recovery, NodeReport { problem, .. })) => {
+            let cause = problem.as_ref().map(|problem| format!("; {problem}")).unwrap_or_default();
+            return (State::Recovery, Some(format!("{RECOVERY}{cause}")));
+        }
         // The pause of a switch counts as an election.
         Some((Stage::Adopting, NodeReport { number, problem, .. }))
             if leader.leaderless.is_some() && !is_tolerated =>

@@ -3,10 +3,13 @@
 use std::io;
 
 use quorate_consensus::runtime::Runtime;
-use quorate_core::broker::storage::{
-    directory_lock::{self, DirectoryLocks, LockError},
-    log_dirs,
-    meta_properties::{MetaError, MetaProperties},
+use quorate_core::broker::{
+    StorageState,
+    storage::{
+        directory_lock::{self, DirectoryLocks, LockError},
+        log_dirs,
+        meta_properties::{MetaError, MetaProperties},
+    },
 };
 
 use crate::{
@@ -35,6 +38,16 @@ pub(crate) fn open_recorded(
         .map_or_else(|_| config.consensus.name.clone(), |found| found.recorded_name);
     let directories = (config.log_dirs.as_slice(), config.metadata_dir.as_path());
     log_dirs::open_any_backend(runtime, directories, config.node, &kind).map_err(log_dir_failure)
+}
+
+/// Returns the identity of the log directories.
+pub(crate) fn storage_state(dirs: &[MetaProperties]) -> StorageState {
+    StorageState {
+        cluster: dirs.iter().find_map(|dir| dir.cluster),
+        generation: dirs.first().map_or(1, |dir| dir.generation),
+        directories: dirs.iter().map(|dir| dir.directory).collect(),
+        ..StorageState::default()
+    }
 }
 
 /// The failure for a log directory that cannot be used.

@@ -38,12 +38,15 @@ pub(crate) fn kind(config: &ServerConfig) -> Result<String, Failure> {
     }
 }
 
-/// Opens the log directories for the start of the backend.
-pub(super) fn open_dirs(config: &ServerConfig, runtime: &Runtime) -> Result<Vec<MetaProperties>, Failure> {
-    let mut dirs = directories::open_recorded(config, runtime)?;
+/// Prepares the log directories for the start of the backend.
+pub(super) fn prepare_dirs(
+    config: &ServerConfig,
+    runtime: &Runtime,
+    dirs: &mut [MetaProperties],
+) -> Result<(), Failure> {
     match record(config)? {
-        None => log_dirs::check_generations(&dirs),
-        Some(record) => log_dirs::repair(runtime, &mut dirs, &config.metadata_dir, &record),
+        None => log_dirs::check_generations(dirs),
+        Some(record) => log_dirs::repair(runtime, dirs, &config.metadata_dir, &record),
     }
     .map_err(directories::log_dir_failure)?;
     // The construction of the backend repeats this, and cannot distinguish the exit codes.
@@ -53,7 +56,7 @@ pub(super) fn open_dirs(config: &ServerConfig, runtime: &Runtime) -> Result<Vec<
         log_dirs::voter_id(runtime, &config.metadata_dir, first.directory)
             .map_err(|error| metadata_failure(config, &error))?;
     }
-    Ok(dirs)
+    Ok(())
 }
 
 /// Returns why the generation of `dirs` must not start: `consensus` selects a backend that this node has never had. That is a

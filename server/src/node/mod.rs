@@ -18,7 +18,7 @@ use quorate_client::terminal::signals::{ProcessSignal, Signals};
 use quorate_consensus::runtime::{Runtime, TaskScope};
 use quorate_core::{
     broker::{
-        Broker, StorageState,
+        Broker,
         config::BrokerConfig,
         start::{Bound, Constructed, StartError, Started},
         storage::{log_dirs, meta_properties::MetaProperties, start::LogDirectoryError},
@@ -50,7 +50,7 @@ use crate::{
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
     Normal,
-    /// The node starts no backend before the next generation.
+    /// The node waits for the next generation if it has no metadata, or if its backend does not run.
     Recovery,
 }
 
@@ -99,14 +99,15 @@ pub(crate) fn run(
     let (network, logins) = network::with_logins(config, security.credentials);
     let runtime = Runtime { network, ..Runtime::real() };
     let _locks = lock(config, &runtime)?;
-    let dirs = match mode {
-        Mode::Normal => generation::open_dirs(config, &runtime)?,
-        Mode::Recovery => open_recorded(config, &runtime)?,
+    let mut dirs = open_recorded(config, &runtime)?;
+    let conflict = match generation::prepare_dirs(config, &runtime, &mut dirs) {
+        Ok(()) => generation::conflict(config, &dirs)?,
+        Err(Failure::Config(problem)) if mode == Mode::Recovery => Some(problem),
+        Err(failure) => return Err(failure),
     };
     let audit = security.listeners.audit.clone();
     open_audit_file(&audit, &config.security.properties).map_err(Failure::config)?;
     let routes = peers::Routes::default();
-    let conflict = if mode == Mode::Normal { generation::conflict(config, &dirs)? } else { None };
     let backends =
         Arc::new(NodeBackends::new(config, load.clone(), &runtime, routes.clone(), &dirs, conflict));
     let broker_config = BrokerConfig { backend, ..config.broker_config() };
@@ -193,12 +194,7 @@ fn serve_health_check(status: Arc<NodeStatus>, scope: &TaskScope) {
 
 /// Starts the broker and runs it until a shutdown signal or a fatal error.
 async fn run_broker(node: Bound, dirs: Vec<MetaProperties>, mut node_io: NodeIo) -> Result<(), Failure> {
-    let storage_state = StorageState {
-        cluster: dirs.iter().find_map(|dir| dir.cluster),
-        generation: dirs.first().map_or(1, |dir| dir.generation),
-        directories: dirs.iter().map(|dir| dir.directory).collect(),
-        ..StorageState::default()
-    };
+    let storage_state = directories::storage_state(&dirs);
     let broker = node.broker().clone();
     let started = tokio::select! { biased;
         started = node.start(storage_state) => started.map_err(|error| start_failure(&error))?,

@@ -23,9 +23,9 @@ pub(crate) enum ConsensusCommand {
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct StoppedNodeArgs {
-    /// The configuration file of this node, which must not be running
+    /// The configuration file of this node, which must not be running. Optional if the environment configures it
     #[arg(value_name = "FILE")]
-    pub(crate) file: PathBuf,
+    pub(crate) file: Option<PathBuf>,
     /// A config that overrides the file and the environment; may be repeated
     #[arg(long = "override", value_name = "KEY=VALUE")]
     pub(crate) overrides: Vec<String>,
@@ -44,11 +44,12 @@ pub(crate) struct RecoverArgs {
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RestoreArgs {
-    /// A file of `quorate consensus backup`
+    /// A file of `quorate consensus backup`, or - for the standard input
     #[arg(value_name = "BACKUP")]
     pub(crate) backup: PathBuf,
-    /// The configuration file of this controller, which must not be running. --dry-run verifies a backup without it
-    #[arg(value_name = "FILE", required_unless_present = "dry_run")]
+    /// The configuration file of this controller, which must not be running. Optional if the environment configures it.
+    /// Without it, --dry-run only verifies the backup
+    #[arg(value_name = "FILE")]
     pub(crate) file: Option<PathBuf>,
     /// A config that overrides the file and the environment; may be repeated
     #[arg(long = "override", value_name = "KEY=VALUE")]

@@ -1,29 +1,20 @@
 //! The stopped node on which a command runs.
 
-use std::{collections::BTreeMap, io, path::Path, sync::Arc};
+use std::{path::Path, sync::Arc};
 
 use quorate_consensus::{NodeId, runtime::Runtime};
 use quorate_core::{
     broker::{
-        metadata_log::{
-            record,
-            stopped_node::{self, NextGeneration},
-        },
-        storage::{
-            directory_lock::DirectoryLocks, generation_file, log_dirs, meta_properties::MetaProperties,
-        },
+        RemoteNode,
+        metadata_log::commands::{CommandError, Plan, StoppedNode},
+        storage::{directory_lock::DirectoryLocks, meta_properties::MetaProperties},
     },
-    metadata::{
-        Image,
-        configs::keys::INTER_BROKER_LISTENER_NAME,
-        generation::Generation,
-        recovery::NewLog,
-        report::{NodeReport, Stage},
-    },
+    metadata::{Image, configs::keys::INTER_BROKER_LISTENER_NAME, generation::Generation, recovery::NewLog},
 };
 
+use super::summary;
 use crate::{
-    backend::{BackendContext, selection},
+    backend::{BackendContext, NodeBackends, selection},
     commands::server,
     config::{self, ServerConfig},
     node::{self, directories},
@@ -35,17 +26,13 @@ pub(super) struct LocalNode {
     pub(super) config: ServerConfig,
     pub(super) runtime: Runtime,
     pub(super) dirs: Vec<MetaProperties>,
-    /// The newest image on the disk.
-    pub(super) image: Arc<Image>,
-    /// The record of the node's generation, if that has one.
-    pub(super) generation: Option<Generation>,
-    pub(super) is_record_damaged: bool,
+    pub(super) node: StoppedNode,
     _locks: DirectoryLocks,
 }
 
 /// Reads a node's configuration as `quorate server` does.
-pub(super) fn load_config(file: &Path, overrides: &[String]) -> Result<ServerConfig, Failure> {
-    let (settings, mut config) = server::load(Some(file), overrides, config::environment())?;
+pub(super) fn load_config(file: Option<&Path>, overrides: &[String]) -> Result<ServerConfig, Failure> {
+    let (settings, mut config) = server::load(file, overrides, config::environment())?;
     for note in &settings.notes {
         errorln!("quorate: {note}");
     }
@@ -56,25 +43,30 @@ pub(super) fn load_config(file: &Path, overrides: &[String]) -> Result<ServerCon
     Ok(config)
 }
 
-/// Returns the controller listeners of `controller.quorum.voters`.
-pub(super) fn configured_voters(config: &ServerConfig) -> BTreeMap<NodeId, String> {
-    config.voters.iter().map(|(node, endpoint)| (*node, endpoint.to_string())).collect()
+/// Returns the backend and the voters in a node's configuration.
+pub(super) fn configured_log(config: &ServerConfig) -> Result<NewLog, Failure> {
+    let selected = selection::configured(config).map_err(Failure::Config)?;
+    Ok(NewLog { backend: selected.name, kind: selected.recorded_name, controllers: config.voter_addresses() })
 }
 
-/// Returns the backend and the voters in a controller's configuration.
-pub(super) fn configured_log(config: &ServerConfig) -> Result<NewLog, Failure> {
-    if !config.roles.controller {
-        return Err(Failure::config(
-            "this node is not a controller: run the command on one. If this node is rejected afterwards, run 'quorate \
-             consensus rejoin FILE' here",
-        ));
+pub(super) fn check_controller(config: &ServerConfig) -> Result<(), Failure> {
+    if config.roles.controller {
+        return Ok(());
     }
-    let selected = selection::configured(config).map_err(Failure::Config)?;
-    Ok(NewLog {
-        backend: selected.name,
-        kind: selected.recorded_name,
-        controllers: configured_voters(config),
-    })
+    Err(Failure::config(
+        "this node is not a controller: run the command on one. If this node is rejected afterwards, run 'quorate consensus \
+         rejoin FILE' here",
+    ))
+}
+
+pub(super) fn print_lease_wait(leader: NodeId) {
+    outputln!("Waiting for the lease of node {leader} in etcd to expire. If that node is running, stop it.");
+}
+
+impl From<CommandError> for Failure {
+    fn from(error: CommandError) -> Self {
+        Self::new(error)
+    }
 }
 
 impl LocalNode {
@@ -103,13 +95,11 @@ impl LocalNode {
     fn open(runtime: Runtime, config: ServerConfig) -> Result<Self, Failure> {
         let _locks = directories::lock(&config, &runtime)?;
         let dirs = directories::open_recorded(&config, &runtime)?;
-        let image = stopped_node::newest_image(&runtime, &config.metadata_dir).map_err(Failure::new)?;
-        let (stored, is_record_damaged) = match generation_file::load(&*runtime.disk, &config.metadata_dir) {
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => (None, true),
-            stored => (stored.map_err(Failure::new)?, false),
-        };
-        let generation = record::latest(stored, &image).map(Arc::unwrap_or_clone);
-        Ok(Self { config, runtime, dirs, image: Arc::new(image), generation, is_record_damaged, _locks })
+        let backends = Arc::new(NodeBackends::of_stopped_node(&config, &runtime, &dirs));
+        let kind = dirs.first().map(MetaProperties::backend).unwrap_or_default();
+        let storage = directories::storage_state(&dirs);
+        let node = StoppedNode::open(runtime.clone(), config.broker_config(), backends, storage, kind);
+        Ok(Self { node: node.map_err(Failure::new)?, config, runtime, dirs, _locks })
     }
 
     /// Checks that the node can construct the backend of a generation.
@@ -119,33 +109,15 @@ impl LocalNode {
         context.construct(&selected).map(drop).map_err(Failure::Config)
     }
 
-    /// Returns the implementation of the backend that the node has run last.
-    pub(super) fn backend_kind(&self) -> &str {
-        let recorded = self.generation.as_ref().map(|generation| generation.kind.as_str());
-        recorded.or(self.dirs.first().map(MetaProperties::backend)).unwrap_or_default()
+    pub(super) async fn print_unknown_logs(
+        &self,
+        remotes: &[(NodeId, RemoteNode)],
+        image: &Image,
+    ) -> Result<(), Failure> {
+        summary::print_unknown_logs(&self.config, &self.runtime, remotes, image).await
     }
 
-    /// Returns the report that the node would send.
-    pub(super) fn report(&self) -> NodeReport {
-        let mut report = NodeReport::of(self.config.node, &self.image);
-        let of_dirs = self.dirs.iter().filter_map(|dir| Some((dir.cluster?, dir.generation)));
-        for (cluster, number) in of_dirs.chain(self.generation.iter().map(|one| (one.cluster, one.number))) {
-            (report.cluster, report.number) = (cluster.as_bytes().to_vec(), number.max(report.number));
-        }
-        let lacks_votes = log_dirs::lacks_votes(&self.runtime, &self.config.metadata_dir).unwrap_or(true);
-        NodeReport {
-            generation: self.generation.clone(),
-            is_controller: self.config.roles.controller,
-            stage: if lacks_votes { Stage::Recovery } else { Stage::Running },
-            ..report
-        }
-    }
-
-    pub(super) async fn enter(&mut self, next: NextGeneration<'_>) -> Result<(), Failure> {
-        let entered =
-            stopped_node::enter_generation(&self.runtime, &self.config.metadata_dir, &mut self.dirs, next);
-        entered.await.map_err(|error| {
-            Failure::new(format!("metadata.log.dir or log.dirs cannot be written: {error}; correct that, and repeat this command"))
-        })
+    pub(super) async fn prepare(&self, plan: &Plan) -> Result<(), Failure> {
+        Ok(self.node.prepare(plan, print_lease_wait).await?)
     }
 }

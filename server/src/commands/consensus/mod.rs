@@ -3,14 +3,12 @@
 #[cfg(feature = "etcd")]
 mod accept_restore;
 pub(super) mod args;
-#[cfg(feature = "etcd")]
-mod etcd_log;
 mod local_node;
+mod lost_changes;
 mod recover;
 mod rejoin;
 mod restore;
 mod summary;
-mod survey;
 
 use self::args::ConsensusCommand;
 use crate::process::exit::Failure;

@@ -1,19 +1,31 @@
 //! Prints what a new generation keeps and what it may lose, and asks the operator to accept that.
 
 use std::{
+    collections::BTreeMap,
     fmt::Display,
     io::{self, BufRead as _, Read as _},
+    time::Duration,
 };
 
+use futures_util::future::join_all;
 use quorate_client::terminal::plural::plural;
+use quorate_consensus::{NodeId, runtime::Runtime};
 use quorate_core::{
-    broker::metadata_log::stopped_node,
-    metadata::{Image, generation::Generation, image::Partition, restore},
+    broker::{RemoteNode, storage::stored_logs},
+    metadata::{
+        Image,
+        generation::Generation,
+        image::Partition,
+        lost_topics::{self, StoredLog},
+        restore,
+    },
 };
 
-use super::{args::LossArgs, local_node::LocalNode};
-use crate::process::exit::Failure;
+use super::args::LossArgs;
+use crate::{config::ServerConfig, process::exit::Failure};
 
+/// Time for a node to read the ids of all its partition directories.
+const LOGS_TIMEOUT: Duration = Duration::from_secs(30);
 /// Items that a list names.
 const LISTED_MAX: usize = 20;
 /// More than any valid answer has.
@@ -60,15 +72,34 @@ pub(super) fn print_plan(generation: &Generation, image: &Image) -> Result<(), F
     Ok(())
 }
 
-/// Prints the partition directories of the node that `image` does not place there.
-pub(super) fn print_unknown_replicas(local: &LocalNode, image: &Image) -> Result<(), Failure> {
-    let mut names = Vec::new();
-    for dir in &local.config.log_dirs {
-        let unknown = stopped_node::unknown_replicas(&local.runtime, dir, local.config.node, image);
-        names.extend(unknown.map_err(|error| Failure::new(format!("{}: {error}", dir.display())))?);
-    }
+/// Prints the logs of this node and of `remotes` that `image` lacks, and the directories that it places on other nodes.
+pub(super) async fn print_unknown_logs(
+    config: &ServerConfig,
+    runtime: &Runtime,
+    remotes: &[(NodeId, RemoteNode)],
+    image: &Image,
+) -> Result<(), Failure> {
+    let own = stored_logs(runtime, &config.log_dirs).map_err(Failure::new)?;
+    let is_elsewhere = |log: &&StoredLog| {
+        !log.is_stray && image.partition(log.partition()).is_some_and(|known| !known.has_replica(config.node))
+    };
+    let names = own.iter().filter(is_elsewhere).map(|log| format!("{}-{}", log.topic, log.partition().index));
     print_list("Unknown replicas on this node, which its start renames to -stray", names);
+    let mut logs = BTreeMap::from([(config.node, own)]);
+    let requests = remotes.iter().map(async |(node, remote)| (*node, remote.logs(LOGS_TIMEOUT).await));
+    for (node, listed) in join_all(requests).await {
+        match listed {
+            Ok(listed) => drop(logs.insert(node, listed)),
+            Err(error) => outputln!("Node {node} has not listed its logs: {error}"),
+        }
+    }
+    let lost = lost_topics::find(image, &logs);
+    print_list("Logs that the metadata lacks, which 'quorate topic adopt' returns after the start", lost);
     Ok(())
+}
+
+pub(super) fn print_pause() {
+    outputln!("Retention and compaction are paused until you run 'quorate consensus resume-cleanup'.");
 }
 
 pub(super) fn confirm(args: &LossArgs) -> Result<(), Failure> {
@@ -85,7 +116,7 @@ pub(super) fn confirm(args: &LossArgs) -> Result<(), Failure> {
 }
 
 /// Prints a line, unless there are no items.
-fn print_list(title: &str, items: impl IntoIterator<Item: Display>) {
+pub(super) fn print_list(title: &str, items: impl IntoIterator<Item: Display>) {
     let mut items = items.into_iter();
     let listed: Vec<String> = items.by_ref().take(LISTED_MAX).map(|item| item.to_string()).collect();
     match items.count() {

@@ -142,6 +142,11 @@ pub(super) fn stray_dirs(cluster: &mut Cluster, id: u32) -> Vec<PathBuf> {
     paths.filter(|path| path.to_string_lossy().ends_with("-stray")).collect()
 }
 
+/// Waits until a node has a stray directory, and returns all.
+pub(super) fn wait_for_strays(cluster: &mut Cluster, id: u32) -> Vec<PathBuf> {
+    wait_for("a stray directory", TIMEOUT, || Some(stray_dirs(cluster, id)).filter(|dirs| !dirs.is_empty()))
+}
+
 /// A cluster whose etcd was restored from a backup that contains one of its two topics.
 struct RestoredCluster {
     members: Vec<EtcdServer>,
@@ -196,9 +201,9 @@ fn after_a_restore_all_brokers_stop_and_accept_restore_recovers_every_acknowledg
     assert!(first.ok && first.stdout.contains("generation 2"), "{first:?}");
     let again = accept_restore(&mut site.cluster, 1);
     assert!(again.ok && again.stdout.contains("Nothing to do"), "{again:?}");
-    // A node without the new generation stops.
+    // A node on which the command has not run does not start the new generation.
     site.cluster.node(2).start();
-    wait_for_fatal_error(&mut site.cluster, 2, "generation 2");
+    wait_for_fatal_error(&mut site.cluster, 2, "rewound");
     for id in [2, 3] {
         assert!(accept_restore(&mut site.cluster, id).ok);
     }
@@ -294,12 +299,15 @@ fn killed_brokers_detect_a_restore_and_retain_partitions_that_the_metadata_has_l
     }
     start_with_fatal_error(&mut cluster, 2, "rewound");
     for id in &ids {
-        assert!(accept_restore(&mut cluster, *id).ok);
-        let stray = stray_dirs(&mut cluster, *id);
-        assert!(stray.len() == 1 && stray[0].to_string_lossy().contains("/later-0."), "{stray:?}");
+        let accepted = accept_restore(&mut cluster, *id);
+        assert!(accepted.ok && accepted.stdout.contains("later"), "{accepted:?}");
     }
     ids.iter().for_each(|id| cluster.node(*id).start());
     cluster.wait_ready();
+    for id in &ids {
+        let stray = wait_for_strays(&mut cluster, *id);
+        assert!(stray.len() == 1 && stray[0].to_string_lossy().contains("/later-0."), "{stray:?}");
+    }
     assert_eq!(topics(&cluster), ["early", "known"]);
     for topic in ["early", "known"] {
         assert_eq!(consume(&cluster, topic), values(topic, 20));

@@ -12,7 +12,7 @@ use quorate_tests::{
 
 use super::brokers::{
     SHORT_LEASE, TIMEOUT, accept_restore, committed_index, consume, new_cluster, produce, stray_dirs, topics,
-    values, wait_for_fatal_error,
+    values, wait_for_fatal_error, wait_for_strays,
 };
 
 /// A client with all permissions.
@@ -137,22 +137,21 @@ fn a_node_with_a_diverged_log_stops_and_accept_restore_continues_with_its_metada
         accepted.ok && accepted.stdout.contains("diverged") && accepted.stdout.contains("generation 2"),
         "{accepted:?}"
     );
-    cluster.node(2).start();
-    wait_for_fatal_error(&mut cluster, 2, "generation 2");
     for id in [2, 3] {
         let adopted = accept_restore(&mut cluster, id);
         assert!(adopted.ok && adopted.stdout.contains("was started after the restore"), "{adopted:?}");
         assert!(!adopted.stdout.contains("is in use"), "{adopted:?}");
-        // The partitions of the abandoned log.
-        let stray = stray_dirs(&mut cluster, id);
-        assert!(!stray.is_empty(), "{adopted:?}");
-        assert!(stray.iter().all(|dir| dir.to_string_lossy().contains("/diverged-")), "{stray:?}");
     }
-    assert_eq!(stray_dirs(&mut cluster, 1), Vec::<std::path::PathBuf>::new());
     for id in cluster.ids() {
         cluster.node(id).start();
     }
     cluster.wait_ready();
+    for id in [2, 3] {
+        // The partitions of the abandoned log.
+        let stray = wait_for_strays(&mut cluster, id);
+        assert!(stray.iter().all(|dir| dir.to_string_lossy().contains("/diverged-")), "{stray:?}");
+    }
+    assert_eq!(stray_dirs(&mut cluster, 1), Vec::<std::path::PathBuf>::new());
     assert_eq!(topics(&cluster), ["early", "lost"]);
     assert_eq!(consume(&cluster, "early"), values("early", 50));
     assert_eq!(consume(&cluster, "lost"), values("lost", 20));

@@ -34,6 +34,12 @@ fn a_topic_returns_with_its_records_offsets_and_transactions() {
     let id =
         |cluster: &Cluster| client(cluster, "topic describe payments").split("  ").nth(1).unwrap().to_owned();
     let before = id(&cluster);
+    assert_prints(
+        &cluster,
+        1,
+        "restore metadata.backup server.properties --dry-run",
+        "payments (1 partition on node",
+    );
     restore(&mut cluster);
 
     let transactions = || cluster.quorate(&["transaction", "list"], "").stdout;
@@ -99,14 +105,21 @@ fn the_runbook_adopts_a_topic_that_only_absent_nodes_had() {
     cluster.node(1).terminate();
     cluster.create_topic("payments", 1, 2);
     produce(&cluster, "payments", "a");
-    (2..=3).for_each(|id| cluster.node(id).kill());
+    for id in 2..=3 {
+        cluster.node(id).terminate();
+    }
     assert_prints(&cluster, 1, "recover server.properties --yes", "in generation 2.");
     cluster.node(1).start();
     cluster.wait_ready();
     assert_fails(&cluster, "topic adopt --all", "--without NODE");
     assert_eq!(client(&cluster, "topic adopt --all --without 2 --without 3"), "nothing to adopt\n");
     for id in [2, 3] {
-        assert_prints(&cluster, id, "rejoin server.properties", "generation 2");
+        assert_prints(
+            &cluster,
+            id,
+            "rejoin server.properties",
+            "topic payments: 1 partition(s) here, 0 in the cluster",
+        );
         cluster.node(id).start();
         cluster.wait_ready();
     }

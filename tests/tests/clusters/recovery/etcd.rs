@@ -1,9 +1,7 @@
 //! Losses of etcd.
 
-use std::time::Duration;
-
 use quorate_tests::{
-    cluster::{Backend, Cluster, http_get, wait_for},
+    cluster::{Backend, Cluster},
     etcd::EtcdServer,
 };
 
@@ -41,17 +39,15 @@ async fn a_cluster_survives_an_emptied_etcd() {
 #[test]
 fn an_emptied_controller_does_not_recover_a_log_that_etcd_has() {
     let etcd = EtcdServer::start();
-    let mut cluster = switched_to(&etcd);
+    let configs = format!("{CONFIGS}consensus.etcd.endpoints=http://{}\n", etcd.address());
+    let mut cluster = with_orders(Cluster::prepare_apart(1, 1, &Backend::Raftrs, &configs), 1);
+    client(&cluster, "consensus switch --to etcd");
     client(&cluster, "consensus finalize");
-    cluster.node(2).terminate();
-    wipe(&mut cluster, &[1, 3]);
+    wipe(&mut cluster, &[1]);
     cluster.node(1).set("consensus", "etcd");
-    cluster.node(2).start_with_flags(&["--recovery"]);
-    let port = cluster.node(2).http_port();
-    wait_for("node 2", Duration::from_secs(60), || {
-        http_get(port, "/readyz").ok().filter(|(_, body)| body.contains("recovery"))
-    });
-    assert_refused(&cluster, 1, "recover server.properties --yes --without 3", "etcd still has it");
+    let recover =
+        format!("recover server.properties --yes --broker 127.0.0.1:{}", cluster.node(2).port() + 3);
+    assert_refused(&cluster, 1, &recover, "etcd still has it");
 }
 
 #[test]

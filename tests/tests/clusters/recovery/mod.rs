@@ -4,7 +4,9 @@
 mod adoption;
 mod backups;
 mod etcd;
+mod mistakes;
 mod pause;
 mod raft;
 mod runbook;
 mod steps;
+mod without_volumes;

@@ -18,7 +18,7 @@ use super::{
 use crate::{
     cluster::{
         ADD_LISTENER, AttemptError, ClusterClient, LACKS_LISTENER, PartitionDescription, TopicDescription,
-        describe_quorum::{describe_request, is_missing, metadata_partition, warnings},
+        describe_quorum::{describe_request, is_missing, metadata_partition, tagged_report, warnings},
     },
     commands::reassign::stopped_brokers,
     disks::{Disks, FREE_SPACE, MIB},
@@ -42,9 +42,16 @@ pub(super) async fn controller(cluster: &mut ClusterClient, brokers: &[Broker]) 
     let quorum = cluster.retry(async |cluster| {
         let quorum = cluster.send_to_controller(&describe_request()).await?;
         let partition = metadata_partition(&quorum).map_err(AttemptError::Retriable)?;
-        Ok((partition.clone(), warnings(&quorum).next()))
+        Ok((
+            partition.clone(),
+            warnings(&quorum).next(),
+            tagged_report(&quorum).and_then(|report| report.problem),
+        ))
     });
-    let (quorum, warning) = quorum.await.map_err(|error| Problem::new(error, START_CONTROLLERS))?;
+    let (quorum, warning, fault) = quorum.await.map_err(|error| Problem::new(error, START_CONTROLLERS))?;
+    if let Some(fault) = fault {
+        return Err(Problem::new(fault, "see the log of the active controller, and docs/recovery.md"));
+    }
     let summary = format!("node {} is active", quorum.leader_id.0);
     Ok(match (missing_voter(&quorum), warning.or_else(|| differing_key(&quorum, brokers))) {
         (Some(voter), _) => Passed::warning(format!(
