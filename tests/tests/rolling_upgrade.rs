@@ -46,6 +46,7 @@ fn upgrade(backend: &Backend, name: &str) {
     cluster.create_topic("steps", 1, 3);
     cluster.create_topic("old", 1, 3);
     assert!(cluster.quorate(&["produce", "old"], "first").ok);
+    fill_transactions(&cluster);
     let old_version = finalized(&cluster, FEATURE);
 
     // The first node returns to the old release once, as it can until the last node is upgraded.
@@ -102,16 +103,21 @@ fn group_continues(cluster: &Cluster, value: &str) {
     assert_eq!(client("consume steps --group readers --max 1 --follow", "").trim_end(), value);
 }
 
-/// Appends an aborted and a committed transaction to a log of the last release.
-fn transactions_work(cluster: &Cluster) {
-    assert_eq!(finalized(cluster, "transaction.version"), 2);
+/// Appends an aborted and a committed transaction of three records each.
+fn fill_transactions(cluster: &Cluster) {
     let mut fill = Command::new(installed("bin/quorate-go-client"));
     let filled = run(fill.args(["fill-transactions", &cluster.bootstrap(), "old", "2", "3"]), "", TIMEOUT);
     assert!(filled.ok, "{filled:?}\n{}", cluster.logs());
+}
+
+/// Continues a log with transactions of the last release.
+fn transactions_work(cluster: &Cluster) {
+    assert_eq!(finalized(cluster, "transaction.version"), 2);
+    fill_transactions(cluster);
     let count =
         |isolation| cluster.quorate(&["consume", "old", "--isolation", isolation], "").stdout.lines().count();
-    wait_for("the committed records", TIMEOUT, || (count("read_committed") == 4).then_some(()));
-    assert_eq!(count("read_uncommitted"), 7);
+    wait_for("the committed records", TIMEOUT, || (count("read_committed") == 7).then_some(()));
+    assert_eq!(count("read_uncommitted"), 13);
 }
 
 fn finalized(cluster: &Cluster, feature: &str) -> u32 {

@@ -13,12 +13,16 @@ use std::{
 use bytes::BufMut as _;
 use quorate_tests::{
     clients::{CODECS, Client},
-    cluster::{Backend, Cluster, quorate, run, wait_for},
+    cluster::{Backend, Cluster, Node, Output, quorate, run, wait_for},
     etcd::EtcdServer,
 };
 
 /// The archives are older than any retention.
 const KEYS: &str = "offsets.retention.minutes=2147483647\n";
+/// Users log in on another listener, see [`add_sasl_listener`].
+const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+                          super.users=User:ANONYMOUS\nsasl.enabled.mechanisms=SCRAM-SHA-512\n";
+const SASL_PORT_OFFSET: u16 = 5;
 
 #[test]
 fn the_data_of_0bdf069_opens_on_raftrs() {
@@ -50,6 +54,21 @@ fn the_data_of_17e99db_opens_on_etcd() {
     check_groups_and_all_else(&mut open("17e99db", "etcd").0);
 }
 
+#[test]
+fn the_data_of_ff88fa7_opens_on_raftrs() {
+    check_users_and_all_else(&mut open("ff88fa7", "raftrs").0, "raftrs");
+}
+
+#[test]
+fn the_data_of_ff88fa7_opens_on_openraft() {
+    check_users_and_all_else(&mut open("ff88fa7", "openraft").0, "openraft");
+}
+
+#[test]
+fn the_data_of_ff88fa7_opens_on_etcd() {
+    check_users_and_all_else(&mut open("ff88fa7", "etcd").0, "etcd");
+}
+
 /// Starts the nodes on an archive. Node 3 has lost its metadata image, so that it reads what the backend has stored.
 fn open(release: &str, backend: &str) -> (Cluster, Option<EtcdServer>) {
     let mut etcd = (backend == "etcd").then(EtcdServer::start);
@@ -65,11 +84,91 @@ fn open(release: &str, backend: &str) -> (Cluster, Option<EtcdServer>) {
     if let Some(etcd) = &mut etcd {
         etcd.restore(&cluster.directory().join("etcd.db"));
     }
+    let has_users = cluster.directory().join("metadata.backup").exists();
+    if has_users {
+        cluster.ids().into_iter().for_each(|id| add_sasl_listener(cluster.node(id)));
+    }
     let images = files(&cluster.node(3).data(), |name| name.starts_with("image-"));
     assert!(!images.is_empty());
     images.iter().for_each(|image| fs::remove_file(image).unwrap());
-    start(&mut cluster);
+    if has_users && etcd.is_some() {
+        // etcd has the recorded addresses of the controllers until an election, and rejects an empty node with others.
+        [1, 2].into_iter().for_each(|id| cluster.node(id).start());
+        cluster.controller();
+        cluster.node(3).start();
+        cluster.wait_ready();
+    } else {
+        start(&mut cluster);
+    }
     (cluster, etcd)
+}
+
+fn add_sasl_listener(node: &Node) {
+    let listener = format!("\nlisteners=SASL_PLAINTEXT://127.0.0.1:{},", node.port() + SASL_PORT_OFFSET);
+    node.configure(|text| {
+        let text = text.replace("protocol.map=", "protocol.map=SASL_PLAINTEXT:SASL_PLAINTEXT,");
+        text.replace("\nlisteners=", &listener) + AUTHORIZER
+    });
+}
+
+fn check_users_and_all_else(cluster: &mut Cluster, backend: &str) {
+    let status = client(cluster, "consensus status", "");
+    assert!(status.contains(backend) && status.contains("generation 2 "), "{status}");
+    check_users(cluster);
+    check_transactions(cluster);
+    check_groups_and_all_else(cluster);
+
+    cluster.ids().into_iter().for_each(|id| cluster.node(id).kill());
+    let backup = cluster.directory().join("metadata.backup");
+    for id in cluster.ids() {
+        let files = [&backup, cluster.node(id).properties()].map(|path| path.to_str().unwrap());
+        let restored = quorate(&["consensus", "restore", files[0], files[1], "--yes"], "");
+        assert!(restored.ok, "{restored:?}");
+    }
+    start(cluster);
+    assert!(client(cluster, "consensus status", "").contains("generation 12 "));
+    check_users(cluster);
+    assert_eq!(client(cluster, "consume latest --max 1 --follow", ""), "acknowledged");
+}
+
+/// alice is in the origin of the generation, and bob in its log.
+fn check_users(cluster: &mut Cluster) {
+    let address = format!("127.0.0.1:{}", cluster.node(3).port() + SASL_PORT_OFFSET);
+    let file = cluster.directory().join("client.properties");
+    let run_as = |user: &str, password_of: &str, command: &str| -> Output {
+        let login = format!(
+            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\nsasl.jaas.config=\
+             org.apache.kafka.common.security.scram.ScramLoginModule required \
+             username=\"{user}\" password=\"secret-of-{password_of}\";\n"
+        );
+        fs::write(&file, login).unwrap();
+        let options = ["--timeout", "45", "-b", &address, "--command-config", file.to_str().unwrap()];
+        quorate(&Vec::from_iter(command.split(' ').chain(options)), "value")
+    };
+    for (user, command) in [("alice", "produce alice"), ("bob", "consume bob")] {
+        let allowed = run_as(user, user, command);
+        assert!(allowed.ok, "{allowed:?}");
+    }
+    for (user, command) in [("alice", "consume bob"), ("bob", "produce bob")] {
+        let denied = run_as(user, user, command);
+        assert!(!denied.ok && denied.stderr.contains("permission denied"), "{denied:?}");
+    }
+    let refused = run_as("alice", "bob", "produce alice");
+    assert!(!refused.ok && refused.stderr.contains("password"), "{refused:?}");
+    assert!(client(cluster, "quota list", "").contains("consumer_byte_rate"));
+}
+
+/// The open transaction times out. Its offset of the group `classic` must not take effect.
+fn check_transactions(cluster: &Cluster) {
+    let read = "consume transactions --follow --isolation";
+    assert_eq!(client(cluster, &format!("{read} read_committed --max 2"), ""), "committed later");
+    assert_eq!(
+        client(cluster, &format!("{read} read_uncommitted --max 4"), ""),
+        "committed aborted open later"
+    );
+    wait_for("the end of the transaction", Duration::from_mins(1), || {
+        client(cluster, "transaction describe job", "").contains("CompleteAbort").then_some(())
+    });
 }
 
 fn check_groups_and_all_else(cluster: &mut Cluster) {
