@@ -1,5 +1,5 @@
-//! The batches from which a replica that copies the log rebuilds the state of each live producer: the last one with data has
-//! its sequence number, and the last marker its epoch.
+//! The batches from which a replica that copies the log rebuilds the state of each live producer: the last one with data of its
+//! current epoch has its sequence number, and the last marker its epoch.
 
 use std::collections::BTreeMap;
 
@@ -39,11 +39,13 @@ impl LastBatches {
     /// True if the batch may be the last one of its kind.
     pub(super) fn contains(&self, header: &BatchHeader) -> bool {
         let Some(last) = self.0.get(&header.producer_id) else { return false };
-        let known = if header.attributes.is_control() { last.marker.max(last.data) } else { last.data };
-        match known {
-            Some(known) => header.last_offset() >= known,
-            // The coordinator has fenced the earlier epochs of a transactional producer, so no truncation revives them.
-            None => !header.attributes.is_transactional() || header.producer_epoch == last.epoch,
-        }
+        // The coordinator has fenced the earlier epochs of a transactional producer, so no truncation revives them.
+        let is_fenced = header.attributes.is_transactional() && header.producer_epoch != last.epoch;
+        let known = match header.attributes.is_control() {
+            true => last.marker.max(last.data),
+            false if is_fenced => return false,
+            false => last.data,
+        };
+        known.map_or(!is_fenced, |known| header.last_offset() >= known)
     }
 }
