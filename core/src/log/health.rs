@@ -17,7 +17,9 @@ use crate::runtime::ErrorClass;
 #[derive(Debug, Default)]
 pub struct DiskHealth {
     full: AtomicBool,
+    full_for_cleanup: AtomicBool,
     full_for_internal_topics: AtomicBool,
+    full_for_internal_cleanup: AtomicBool,
     spare_bytes: AtomicU64,
     /// True if the failure may have been a failed sync.
     in_doubt: AtomicBool,
@@ -29,6 +31,17 @@ pub struct DiskHealth {
     has_progress: AtomicBool,
     begun_bytes: AtomicU64,
     completed_bytes: AtomicU64,
+}
+
+/// Determines how much of `quorate.log.reserve.bytes` an append may use. A later class may use more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AppendClass {
+    Records,
+    /// Records that let a log shrink: tombstones, and those that a follower lacks before a marker.
+    Cleanup,
+    InternalTopics,
+    /// [`Self::Cleanup`] in an internal topic, markers, and the records of the transaction coordinator.
+    InternalCleanup,
 }
 
 /// Determines the time that a call may take.
@@ -95,6 +108,23 @@ impl DiskHealth {
     /// Sets [`DiskHealth::is_full_for_internal_topics`]; returns true if it changed.
     pub fn set_full_for_internal_topics(&self, full: bool) -> bool {
         self.full_for_internal_topics.swap(full, Ordering::Relaxed) != full
+    }
+
+    pub(crate) fn is_full_for(&self, class: AppendClass) -> bool {
+        self.flag_of(class).load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_full_for(&self, class: AppendClass, full: bool) {
+        self.flag_of(class).store(full, Ordering::Relaxed);
+    }
+
+    fn flag_of(&self, class: AppendClass) -> &AtomicBool {
+        match class {
+            AppendClass::Records => &self.full,
+            AppendClass::Cleanup => &self.full_for_cleanup,
+            AppendClass::InternalTopics => &self.full_for_internal_topics,
+            AppendClass::InternalCleanup => &self.full_for_internal_cleanup,
+        }
     }
 
     /// Sets the space that segments may preallocate until the next call. Partitions that grow at the same rate take their
@@ -197,7 +227,10 @@ impl DiskHealth {
     pub(crate) fn record_error(&self, path: &Path, error: &io::Error) {
         match ErrorClass::of(error) {
             ErrorClass::NoSpace => {
-                self.set_full_for_internal_topics(true);
+                for class in [AppendClass::Cleanup, AppendClass::InternalTopics, AppendClass::InternalCleanup]
+                {
+                    self.set_full_for(class, true);
+                }
                 if self.set_full(true) {
                     tracing::error!(
                         "{}: {error}: disk full; in a log directory, produce requests are rejected until there is free space; \

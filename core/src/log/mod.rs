@@ -83,8 +83,8 @@ pub use file_names::{
     renamed_dir_name,
 };
 pub use file_system_sync::FileSystemSync;
-pub(crate) use health::CallKind;
 pub use health::DiskHealth;
+pub(crate) use health::{AppendClass, CallKind};
 pub use leader_epoch_cache::{EpochCheckpointError, EpochEntry, LeaderEpochCache};
 pub use log::{Log, LogContext, LogDirState};
 pub(crate) use partition_dir::read_leader_epoch;

@@ -72,7 +72,12 @@ impl Log {
     /// # Errors
     /// The disk failed. The active segment stays active.
     pub fn roll_if_disk_full(&mut self) -> Result<bool, DiskFailure> {
-        let is_large = self.segments.last().is_some_and(|active| active.size() >= FULL_DISK_ROLL_BYTES);
+        self.roll_if_disk_full_from(FULL_DISK_ROLL_BYTES)
+    }
+
+    /// As [`Log::roll_if_disk_full`], for an active segment of at least `bytes`.
+    pub(crate) fn roll_if_disk_full_from(&mut self, bytes: u32) -> Result<bool, DiskFailure> {
+        let is_large = self.segments.last().is_some_and(|active| active.size() >= bytes);
         if !(is_large && self.is_compacted() && self.health().is_full() && self.is_usable()) {
             return Ok(false);
         }

@@ -26,13 +26,7 @@ impl Replica {
         if state.is_stopped() {
             return Ok(None);
         }
-        match state.log.roll_if_disk_full() {
-            Ok(true) => state.snapshot_producers_if_due(),
-            Ok(false) => {}
-            Err(failure) => {
-                tracing::warn!("the active segment cannot be rolled for the log cleaner: {failure}")
-            }
-        }
+        state.roll_for_log_cleaner();
         let limit = state.last_stable();
         state.log.dirty_part(limit, self.clock.wall_ms())
     }

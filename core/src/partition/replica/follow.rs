@@ -9,7 +9,7 @@ use crate::{
     log::{AppendError, ReadError, TruncateError},
     partition::follower::{ReplicationError, check_replicated, high_watermark},
     protocol::{
-        batch::BatchHeader,
+        batch::{BatchHeader, MemoryRecords},
         fetch_response::{EpochEndOffset, FetchedPartition},
     },
 };
@@ -69,7 +69,7 @@ pub enum FollowError {
     /// The replica has another leader epoch or log end by now: the response is discarded.
     #[error("the fetch position is stale")]
     StalePosition,
-    /// The reserve is for deletions and the metadata log.
+    /// The reserve is for the metadata log, and for appends that free space.
     #[error("less than quorate.log.reserve.bytes is free in the log directory")]
     DiskFull,
     /// The records of the response are invalid.
@@ -127,17 +127,22 @@ impl Replica {
         let first = response.batch_around(position.offset);
         let from = first.map_or(position.offset, |first| first.base_offset);
         // Checksums are computed without the lock, because nothing else appends to a follower.
-        let records = check_replicated(response.records, from, position.last_epoch, position.leader_epoch)?;
+        let mut records =
+            check_replicated(response.records, from, position.last_epoch, position.leader_epoch)?;
         let mut guard = self.state.lock();
         let state = &mut *guard;
         state.check_following(position)?;
         let lag = |state: &State| response.high_watermark.0.saturating_sub(state.log.end_offset().0);
-        if state.is_disk_full() && !records.headers().is_empty() {
+        let bytes = state.bytes_with_space(&records);
+        if bytes == 0 && !records.headers().is_empty() {
             self.traffic.set_follower_lag(lag(state));
             // A higher log start offset lets retention free space.
             state.follow_offsets(response);
             self.advance_and_notify(guard, self.clock.now());
             return Err(FollowError::DiskFull);
+        }
+        if let Some(prefix) = records.bytes().get(..bytes).filter(|_| bytes < records.bytes().len()) {
+            records = MemoryRecords::parse(prefix, |_| Ok::<_, ReplicationError>(()))?;
         }
         if let Some(first) = first {
             let _truncating = Truncating::begin(self);

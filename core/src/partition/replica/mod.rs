@@ -17,6 +17,7 @@ mod prefetch;
 mod produce;
 mod producers;
 mod read;
+mod reserve;
 mod retention;
 mod sync;
 mod transactions;
@@ -35,7 +36,7 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::{
     ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionEpoch, PartitionId},
     log::{Log, ReadError, Unusable, producer_states::ProducerStates},
-    metadata::{image::Partition, internal_topics::is_internal},
+    metadata::image::Partition,
     protocol::fetch_response::EpochEndOffset,
     runtime::{Clock, Moment},
 };
@@ -51,6 +52,7 @@ pub use list_offsets::{FoundOffset, ListError, OffsetSpec};
 pub use local_read::LocalRead;
 pub use produce::{AckError, Acks, AppendedBatch, ProduceError};
 pub use read::{FetchError, FetchQuery, LogReadResult, NotServed, Reader};
+use reserve::ReserveUse;
 pub use sync::FullSync;
 use sync::SyncBacklog;
 pub use transactions::AppendedMarkers;
@@ -155,7 +157,7 @@ struct State {
     cleaned_end: Option<EpochEndOffset>,
     full_sync: Option<FullSync>,
     backlog: SyncBacklog,
-    is_internal: bool,
+    reserve: ReserveUse,
     /// The partition epoch in the image of the settings, see [`Replica::reconfigure`].
     settings_epoch: PartitionEpoch,
 }
@@ -211,7 +213,7 @@ impl Replica {
             cleaned_end: None,
             full_sync: None,
             backlog: SyncBacklog::default(),
-            is_internal: is_internal(&topic),
+            reserve: ReserveUse::of(&topic),
             settings_epoch: PartitionEpoch(0),
         };
         let progress = watch::Sender::new(state.progress());
@@ -512,11 +514,6 @@ impl State {
     /// one may belong to a new topic with the same name.
     fn is_stopped(&self) -> bool {
         matches!(self.role, Role::Closed(_) | Role::Removed)
-    }
-
-    fn is_disk_full(&self) -> bool {
-        let health = self.log.health();
-        if self.is_internal { health.is_full_for_internal_topics() } else { health.is_full() }
     }
 
     fn leader_epoch(&self) -> LeaderEpoch {

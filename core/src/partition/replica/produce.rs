@@ -386,7 +386,7 @@ impl State {
         let mut written = self.begin_append(acks)?;
         let is_log_append_time = produced.header.attributes.is_log_append_time();
         written.append_time_ms = is_log_append_time.then_some(produced.header.max_timestamp);
-        if self.is_disk_full() {
+        if !self.has_space_for(&produced.bytes) {
             return Err(ProduceError::DiskFull);
         }
         if let Ok(SequenceCheck::Duplicate(before)) = sequence {

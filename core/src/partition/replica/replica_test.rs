@@ -159,7 +159,10 @@ impl Bench {
         let LogReadResult { high_watermark, log_start, removed_tombstones_end, cleaned_end, .. } = result;
         let from_leader =
             FetchedData { records: &records, high_watermark, log_start, removed_tombstones_end, cleaned_end };
-        follower.append_as_follower(&position, &from_leader).unwrap();
+        match follower.append_as_follower(&position, &from_leader) {
+            Err(FollowError::DiskFull) => return Ok(false),
+            appended => appended.unwrap(),
+        }
         Ok(!records.is_empty())
     }
 

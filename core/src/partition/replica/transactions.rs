@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use super::{Acks, AppendedBatch, ProduceError, Replica, Role, State};
 use crate::{
     ids::{LeaderEpoch, Offset, ProducerId},
-    log::{AppendError, producer_states::OpenTransaction},
+    log::{AppendClass, AppendError, producer_states::OpenTransaction},
     partition::{
         transactions::{
             IdleSince, LeaderPosition, TransactionError, VerificationGuard, check_markers, open_epoch,
@@ -91,8 +91,7 @@ impl Replica {
         if new.is_empty() {
             return Ok(AppendedMarkers { results, written: AppendedBatch { is_duplicate: true, ..written } });
         }
-        // Markers may use the reserve: an open transaction blocks consumers and the log cleaner.
-        if state.log.health().is_full_for_internal_topics() {
+        if state.log.health().is_full_for(AppendClass::InternalCleanup) {
             return Err(ProduceError::DiskFull);
         }
         let end = written.base_offset.0.checked_add_unsigned(new.len() as u64);

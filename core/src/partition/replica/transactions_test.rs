@@ -18,6 +18,9 @@ use crate::{
     runtime::TaskScope,
 };
 
+#[path = "reserve_test.rs"]
+mod reserve;
+
 const P: ProducerId = ProducerId(7);
 const Q: ProducerId = ProducerId(8);
 
@@ -89,6 +92,39 @@ fn replace_with_empty(bench: &mut Bench, node: NodeId) {
     let log = Log::create("/data/empty-0".as_ref(), TopicId::default(), bench.settings.log, &context(bench));
     replace(bench, node, log);
     bench.apply_state();
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_log_cleaner_keeps_an_emptied_batch_only_of_the_current_epoch() {
+    for (version, epoch, emptied) in [(V2, 6, 0), (V0, 5, 2)] {
+        let mut bench = bench();
+        bench.settings.log =
+            LogConfig { compaction: Some(CompactionConfig::default()), ..LogConfig::default() };
+        bench.leader().reconfigure(bench.settings, bench.state.partition_epoch);
+        let put = |key: &[u8]| {
+            let batch = BatchBuilder::new(Codec::None.into()).simple(1_000_000, Some(key), Some(b"value"));
+            bench.leader().append_as_leader(&batch.build().unwrap(), Acks::All).unwrap();
+        };
+        put(b"first");
+        [P, Q].into_iter().for_each(|producer| write(&bench, producer, 5, 0));
+        assert_eq!(
+            end(&bench, &[P, Q].map(|producer| Marker { version, ..marker(producer, epoch, Commit) })),
+            [OK; 2]
+        );
+        put(b"key");
+        bench.catch_up().await;
+        bench.leader().with_log(|log, _| {
+            log.health().set_full(true);
+            assert!(log.roll_if_disk_full_from(1).unwrap());
+        });
+        let throttler = Throttler::new(bench.clock.clone(), TaskScope::single_threaded());
+        let map = MapLimits { bytes_max: 1 << 20, load_factor: 0.9 };
+        bench.leader().clean(map, &Rng::seeded(1), &throttler).await.unwrap().unwrap();
+        let log = bench.log_of(NODES[0]);
+        let headers = Vec::from_iter(Batches::of(&log).map(|batch| *batch.unwrap().header()));
+        assert_eq!(headers.iter().filter(|header| header.count == 0).count(), emptied, "{version:?}");
+        assert_eq!(headers.iter().filter(|header| header.attributes.is_control()).count(), 2);
+    }
 }
 
 #[tokio::test(start_paused = true)]

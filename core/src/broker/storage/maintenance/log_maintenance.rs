@@ -24,7 +24,7 @@ use crate::{
             sync::full_sync::sync_replicas,
         },
     },
-    log::{DeletedSegments, Log, SyncScope},
+    log::{AppendClass, DeletedSegments, Log, SyncScope},
     partition::replica::Replica,
     runtime::{Disk, is_out_of_descriptors, is_path_error, replace_file, watch},
 };
@@ -344,7 +344,7 @@ pub(crate) async fn monitor_disk(node: Arc<NodeContext>, directory: Arc<LogDirec
 }
 
 /// Marks the disk as full or not, and logs a change. Internal topics may use most of the reserve, so that groups can read the
-/// records that must be deleted.
+/// records that must be deleted. The other classes of appends that free space have limits above and below theirs.
 fn compare_with_reserve(directory: &LogDirectory, free: u64, reserve: u64) {
     let (path, health) = (directory.path.display(), &directory.shared.health);
     health.set_spare_bytes(free.saturating_sub(reserve).saturating_sub(NEARLY_FULL_BYTES));
@@ -363,6 +363,8 @@ fn compare_with_reserve(directory: &LogDirectory, free: u64, reserve: u64) {
         }
     }
     let metadata_reserve = (reserve / 4).min(METADATA_RESERVE_BYTES_MAX);
+    health.set_full_for(AppendClass::Cleanup, free < 2 * metadata_reserve);
+    health.set_full_for(AppendClass::InternalCleanup, free < metadata_reserve / 2);
     if health.set_full_for_internal_topics(free < metadata_reserve) && free < metadata_reserve {
         tracing::error!(
             target: LOGGER,

@@ -162,6 +162,18 @@ async fn a_full_disk_rejects_records_until_space_is_free() {
     test.disk.set_capacity(Some(60 << 20));
     test.after(2).await;
     assert!(test.directory.shared.health.is_full_for_internal_topics(), "less than a quarter is free");
+    for (capacity, expected) in
+        [(130, [false, false]), (120, [true, false]), (40, [true, false]), (30, [true, true])]
+    {
+        test.disk.set_capacity(Some(capacity << 20));
+        test.after(2).await;
+        let classes = [AppendClass::Cleanup, AppendClass::InternalCleanup];
+        assert_eq!(
+            classes.map(|class| test.directory.shared.health.is_full_for(class)),
+            expected,
+            "{capacity} MiB"
+        );
+    }
     test.disk.set_capacity(None);
     test.after(2).await;
     assert!(!test.directory.shared.health.is_full());
