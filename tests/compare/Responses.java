@@ -23,8 +23,10 @@ final class Responses {
     /** Fields that identify an element of an array. The protocol does not define the order of such elements. */
     private static final List<String> KEYS = List.of(
         "name", "topic", "topicName", "resourceName", "groupId", "key", "feature", "apiKey", "index", "partition",
-        "partitionIndex", "partitionId", "topicId", "principal", "user", "mechanism", "entity", "entityType", "tokenId",
+        "partitionIndex", "partitionId", "topicId", "principal", "user", "mechanism", "entity", "tokenId",
         "transactionalId");
+    /** Arrays whose order programs rely on. */
+    private static final Set<String> ORDERED = Set.of("synonyms", "entity", "values");
     /** The timestamps in scenarios are lower, so a higher one is from the clock of a node. */
     private static final long CLOCK_MS_MIN = 1_000_000_000_000L;
 
@@ -41,7 +43,7 @@ final class Responses {
         if (json.isArray() && (json.isEmpty() || json.get(0).isObject())) {
             List<JsonNode> elements = new ArrayList<>();
             json.forEach(element -> elements.add(normalize(field, element, variables)));
-            return field.equals("synonyms") ? inOrder(elements) : byKey(elements);
+            return ORDERED.contains(field) ? inOrder(elements) : byKey(elements);
         }
         if (field.equals("mechanisms")) {
             return inOrder(json.valueStream().sorted(Comparator.comparing(JsonNode::asText)).toList());

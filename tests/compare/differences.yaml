@@ -356,13 +356,6 @@
   kafka: NONE
   quorate: INVALID_PRINCIPAL_TYPE
 
-- section: Requests that a correct client does not send
-  quote: an entity type twice
-  request: "AlterClientQuotas: entity, a type twice"
-  field: "*+"
-  kafka: absent
-  quorate: present
-
 - section: SaslHandshake, SaslAuthenticate
   quote: fails at the last step
   request: "SaslAuthenticate: an unknown SCRAM *"

@@ -5,6 +5,7 @@ use quorate_metadata::{
     Image,
     internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE},
 };
+use quorate_protocol::java_hash;
 
 /// The partition of `__consumer_offsets` that a group belongs to; `None` before the creation of the topic.
 #[must_use]
@@ -26,10 +27,8 @@ fn partition_of_key(image: &Image, topic: &str, key: &str) -> Option<PartitionId
 
 /// The index of a key's partition: Java's hash of the id.
 fn partition_for(key: &str, partitions: i32) -> i32 {
-    let hash =
-        key.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
     // As in Kafka, the absolute value of the smallest number is 0.
-    hash.checked_abs().unwrap_or(0) % partitions.max(1)
+    java_hash::of_string(key).checked_abs().unwrap_or(0) % partitions.max(1)
 }
 
 #[cfg(test)]

@@ -24,6 +24,7 @@ pub mod frame;
 pub mod generations;
 pub mod header;
 pub mod internal;
+pub mod java_hash;
 pub mod lost_topics;
 pub mod memory_pool;
 pub mod newer_bodies;

@@ -19,7 +19,10 @@ use crate::{
     },
     security::{
         authorizer::denial_message,
-        quota::wire::{self, Filter},
+        quota::{
+            order,
+            wire::{self, Filter},
+        },
     },
 };
 
@@ -41,7 +44,9 @@ fn handle(handlers: &Handlers, _: &ConnectionContext, request: &Request) -> Resu
     };
     let image = handlers.broker.image_arc();
     let entries = image.security.quotas.iter().filter(|(entity, _)| filter.matches(entity)).map(entry);
-    Ok(request.respond(&DescribeClientQuotasResponse::default().with_entries(Some(entries.collect()))))
+    let mut entries = Vec::from_iter(entries);
+    order::sort_descriptions(&mut entries);
+    Ok(request.respond(&DescribeClientQuotasResponse::default().with_entries(Some(entries))))
 }
 
 fn entry((entity, quotas): (&QuotaEntity, &Quotas)) -> EntryData {

@@ -3,6 +3,7 @@
 //! The metadata has the limits by entity. A node's [`QuotaTable`] has the usage, and returns the [`Quota`] of a client, which
 //! turns amounts into throttle times.
 
+pub mod order;
 mod precedence;
 mod rate;
 mod table;

@@ -1,6 +1,6 @@
 //! AlterClientQuotas (KIP-546), forwarded to the active controller.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     client_request::{ClientRequest, run_parts},
@@ -25,7 +25,10 @@ use crate::{
             text,
         },
     },
-    security::quota::wire::{self, InvalidQuota},
+    security::quota::{
+        order,
+        wire::{self, InvalidQuota},
+    },
 };
 
 pub(super) const API: Declaration<ForwardedHandler> = Declaration {
@@ -58,20 +61,22 @@ impl Forwarded for AlterClientQuotasRequest {
             });
         let results: Vec<Result<Option<LogIndex>, RequestError>> = run_parts(parts).await;
         let index = results.iter().filter_map(|result| *result.as_ref().ok()?).max();
-        let entries =
-            request.entries.iter().zip(results).map(|(entry, result)| response(entry, result.err().as_ref()));
+        let entries = request.entries.iter().zip(results).map(|(entry, result)| {
+            // Of an entity type that is given twice, the last name counts.
+            let parts = BTreeMap::from_iter(entry.entity.iter().map(|part| (&part.entity_type, part)));
+            response(parts.into_values(), result.err().as_ref())
+        });
         // An entity that the request names twice has one result.
         let mut names = BTreeSet::new();
         let name = |part: &EntityData| (part.entity_type.clone(), part.entity_name.clone());
         let unique = entries.filter(|entry| names.insert(entry.entity.iter().map(name).collect::<Vec<_>>()));
-        ControllerResponse {
-            body: AlterClientQuotasResponse::default().with_entries(unique.collect()),
-            index,
-        }
+        let mut entries = Vec::from_iter(unique);
+        order::sort_results(&mut entries);
+        ControllerResponse { body: AlterClientQuotasResponse::default().with_entries(entries), index }
     }
 
     fn error_response(&self, error: &RequestError) -> Self::Response {
-        let entries = self.entries.iter().map(|entry| response(entry, Some(error)));
+        let entries = self.entries.iter().map(|entry| response(&entry.entity, Some(error)));
         AlterClientQuotasResponse::default().with_entries(entries.collect())
     }
 }
@@ -97,8 +102,11 @@ fn invalid(error: &InvalidQuota) -> RequestError {
     RequestError::new(error.code(), error.to_string())
 }
 
-fn response(entry: &alter_client_quotas_request::EntryData, error: Option<&RequestError>) -> EntryData {
-    let entity = entry.entity.iter().map(|part| {
+fn response<'a>(
+    parts: impl IntoIterator<Item = &'a alter_client_quotas_request::EntityData>,
+    error: Option<&RequestError>,
+) -> EntryData {
+    let entity = parts.into_iter().map(|part| {
         EntityData::default()
             .with_entity_type(part.entity_type.clone())
             .with_entity_name(part.entity_name.clone())

@@ -55,6 +55,56 @@ async fn valid_changes_are_described_by_the_broker_that_has_received_them() {
     assert_eq!(described().await, [(None, 1.5)]);
 }
 
+/// The expected orders are those of Kafka 4.4.
+#[tokio::test(start_paused = true)]
+async fn entities_and_values_have_the_order_of_kafka() {
+    let [producer, consumer, request, mutation] =
+        ["producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"];
+    let entry = |parts: &[(&str, Option<&str>)], keys: &[&str]| {
+        let part = |&(kind, name): &(&str, Option<&str>)| {
+            EntityData::default().with_entity_type(text(kind)).with_entity_name(name.map(text))
+        };
+        let ops = keys.iter().map(|key| OpData::default().with_key(text(*key)).with_value(5.0));
+        EntryData::default().with_entity(parts.iter().map(part).collect()).with_ops(ops.collect())
+    };
+    let entries = vec![
+        entry(&[("user", Some("ann")), ("client-id", Some("app"))], &[producer, consumer, request, mutation]),
+        entry(&[("user", Some("bob"))], &[producer, request]),
+        entry(&[("client-id", None)], &[producer, consumer, mutation]),
+        entry(&[("user", None), ("client-id", Some("x"))], &[producer]),
+        entry(&[("user", Some("zed"))], &[request, mutation]),
+        entry(&[("client-id", Some("app"))], &[producer, consumer]),
+        entry(&[("user", Some("eve"))], &[producer]),
+    ];
+    let expected: [(&str, &[&str]); 7] = [
+        ("app ann", &[producer, consumer, mutation, request]),
+        ("zed", &[mutation, request]),
+        ("x -", &[producer]),
+        ("eve", &[producer]),
+        ("bob", &[request, producer]),
+        ("app", &[consumer, producer]),
+        ("-", &[consumer, mutation, producer]),
+    ];
+    let cluster = SimulatedCluster::of_three().await;
+    let client = connect(&cluster);
+    let altered = client.call(AlterClientQuotasRequest::default().with_entries(entries)).await.entries;
+    let described = client.call(DescribeClientQuotasRequest::default()).await.entries.unwrap();
+    assert_eq!([altered.len(), described.len()], [expected.len(); 2]);
+    for ((altered, described), (names, keys)) in altered.iter().zip(&described).zip(expected) {
+        assert!(
+            altered.entity.iter().map(|part| part.entity_name.as_deref().unwrap_or("-")).eq(names.split(' '))
+        );
+        assert!(
+            described
+                .entity
+                .iter()
+                .map(|part| part.entity_name.as_deref().unwrap_or("-"))
+                .eq(names.split(' '))
+        );
+        assert_eq!(Vec::from_iter(described.values.iter().map(|value| value.key.as_str())), keys, "{names}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn mutations_are_rejected_until_the_debt_is_paid_off() {
     let cluster = SimulatedCluster::of_three().await;
