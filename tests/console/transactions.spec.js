@@ -18,7 +18,7 @@ test("the transaction that blocks a partition is found and aborted", { tag: "@ma
   await expect(tableRows(page, "Open transactions").getByRole("cell")).toContainText(["0", "2", "holder", "Ongoing"]);
   await follow(page, "Abort");
   await confirm(page, "holder");
-  await expect(page.getByRole("main")).toContainText("CompleteAbort");
+  await expect(page.getByRole("main")).toContainText("Empty");
   await expect.poll(() => committed(cluster, "held")).toBe("before\nafter\n");
   await page.goto("/transactions?q=holder&open=on");
   await expect(page.getByText("No matches")).toBeVisible();
@@ -34,7 +34,7 @@ test("a hostile id stays text, also in the command that aborts it", async ({ pag
   await follow(page, "Abort");
   await cluster.shell(await shownCommand(page));
   await follow(page, "Cancel");
-  await expect(page.getByRole("main")).toContainText("CompleteAbort");
+  await expect(page.getByRole("main")).toContainText("Empty");
 });
 
 test.describe(() => {

@@ -2,7 +2,7 @@
 
 use quorate_protocol::{
     bodies::{
-        DescribeTransactionsRequest, EndTxnRequest, TransactionalId,
+        DescribeTransactionsRequest, InitProducerIdRequest, TransactionalId,
         describe_transactions_response::TransactionState, text,
     },
     errors::ErrorCode,
@@ -22,8 +22,8 @@ pub async fn describe(cluster: &mut ClusterClient, id: &str) -> Result<Transacti
     Ok(described)
 }
 
-/// Aborts the ongoing transaction of an id in all its partitions, as a timeout does: the epoch is bumped, so that the producer
-/// cannot commit a part of it.
+/// Aborts the ongoing transaction of an id in all its partitions, and fences its producer, as the start of another one does.
+/// After a timeout or an EndTxn, the producer could continue with its next transaction.
 pub async fn abort(cluster: &mut ClusterClient, id: &str) -> Result<(), String> {
     let key = CoordinatorKey::Transaction(id);
     let described = cluster.retry(async |cluster| describe(cluster, id).await).await?;
@@ -36,20 +36,29 @@ pub async fn abort(cluster: &mut ClusterClient, id: &str) -> Result<(), String> 
         }
         state => return Err(format!("{key} has no ongoing transaction: its state is {state}")),
     }
-    // Every attempt has the same epoch, so that a retry does not abort the next transaction.
-    let request = EndTxnRequest::default()
-        .with_transactional_id(described.transactional_id)
-        .with_producer_id(described.producer_id)
-        .with_producer_epoch(described.producer_epoch)
-        .with_committed(false);
-    let aborted =
-        cluster.retry(async |cluster| match ErrorCode(key.call(cluster, &request).await?.error_code) {
-            ErrorCode::PRODUCER_FENCED
-            | ErrorCode::INVALID_TXN_STATE
-            | ErrorCode::INVALID_PRODUCER_ID_MAPPING => {
-                Err(AttemptError::Fatal(format!("{key}: the transaction has ended meanwhile")))
+    let mut request = InitProducerIdRequest::default()
+        .with_transactional_id(Some(described.transactional_id))
+        .with_transaction_timeout_ms(described.transaction_timeout_ms);
+    let fenced = cluster.retry(async |cluster| {
+        let error = ErrorCode(key.call(cluster, &request).await?.error_code);
+        match error {
+            // `transaction.max.timeout.ms` was lowered. No transaction will use this timeout.
+            ErrorCode::INVALID_TRANSACTION_TIMEOUT => {
+                request.transaction_timeout_ms = 1;
+                Err(AttemptError::Retriable(format!("{key}: {error}")))
             }
-            error => key.check(error, None),
-        });
-    aborted.await
+            // The coordinator waits for markers.
+            ErrorCode::CONCURRENT_TRANSACTIONS => {
+                match describe(cluster, id).await?.transaction_state.as_str() {
+                    "PrepareAbort" => Ok(()),
+                    "PrepareCommit" | "CompleteCommit" => {
+                        Err(AttemptError::Fatal(format!("{key}: the transaction has ended meanwhile")))
+                    }
+                    _ => Err(AttemptError::Retriable(format!("{key}: {error}"))),
+                }
+            }
+            _ => key.check(error, None),
+        }
+    });
+    fenced.await
 }

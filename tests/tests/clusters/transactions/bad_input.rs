@@ -51,6 +51,7 @@ fn invalid_and_delayed_requests_change_nothing() {
     delayed_requests(&Producer::start(&cluster, "delayed"));
     older_clients(&Producer::start(&cluster, "older"));
     deleted_topic(&Producer::start(&cluster, "deleted"));
+    aborted_by_operator(&Producer::start(&cluster, "aborted"), &cluster);
     moved_coordinator(&Producer::start(&cluster, "moved"), &mut cluster);
 }
 
@@ -122,6 +123,16 @@ fn deleted_topic(producer: &Producer) {
     assert_eq!(kept.end(5, true).expect("a commit").produce(12, 0), Ok(4));
 }
 
+/// The producer reacts to its failed send as applications do: it aborts, to obtain the epoch for its next transaction.
+fn aborted_by_operator(producer: &Producer, cluster: &Cluster) {
+    assert_eq!(producer.produce(12, 0), Ok(0));
+    let aborted = cluster.quorate(&["transaction", "abort", producer.name], "");
+    assert!(aborted.ok, "{aborted:?}");
+    producer.await_offsets(2, 2);
+    assert_eq!(producer.produce(12, 1), Err(ErrorCode::INVALID_PRODUCER_EPOCH));
+    assert_eq!(producer.end(5, false).err(), Some(ErrorCode::PRODUCER_FENCED));
+}
+
 fn moved_coordinator(producer: &Producer, cluster: &mut Cluster) {
     let later = Producer { topic: "delayed", ..producer.clone() };
     assert_eq!(producer.produce(12, 0), Ok(0));
@@ -136,7 +147,7 @@ fn moved_coordinator(producer: &Producer, cluster: &mut Cluster) {
 
 /// Writes to partition 0 of a topic, with a new connection for each request.
 #[derive(Clone)]
-struct Producer {
+pub(super) struct Producer {
     bootstrap: String,
     name: &'static str,
     topic: &'static str,
@@ -146,7 +157,7 @@ struct Producer {
 
 impl Producer {
     /// Creates a topic and a transactional id of the same name.
-    fn start(cluster: &Cluster, name: &'static str) -> Self {
+    pub(super) fn start(cluster: &Cluster, name: &'static str) -> Self {
         cluster.create_topic(name, 1, 3);
         let new = Self { bootstrap: cluster.bootstrap(), name, topic: name, id: ProducerId(-1), epoch: -1 };
         new.coordinator();
@@ -157,7 +168,7 @@ impl Producer {
         Self { id: ProducerId(given.producer_id.0), epoch: given.producer_epoch, ..new }
     }
 
-    fn coordinator(&self) -> u32 {
+    pub(super) fn coordinator(&self) -> u32 {
         let request = FindCoordinatorRequest::default().with_key(text(self.name)).with_key_type(1);
         self.call(&request, 3, |found| (found.error_code, found.node_id.0.unsigned_abs()))
             .expect("a coordinator")
@@ -208,7 +219,7 @@ impl Producer {
         })
     }
 
-    fn add_partition(&self) -> Result<(), ErrorCode> {
+    pub(super) fn add_partition(&self) -> Result<(), ErrorCode> {
         let topic =
             AddPartitionsToTxnTopic::default().with_name(topic_name(self.topic)).with_partitions(vec![0]);
         let request = AddPartitionsToTxnRequest::default()
@@ -221,14 +232,17 @@ impl Producer {
         })
     }
 
-    /// Returns the producer with the epoch of the response.
-    fn end(&self, version: i16, commits: bool) -> Result<Self, ErrorCode> {
-        let request = EndTxnRequest::default()
+    pub(super) fn end_request(&self, commits: bool) -> EndTxnRequest {
+        EndTxnRequest::default()
             .with_transactional_id(text(self.name).into())
             .with_producer_id(self.id.0.into())
             .with_producer_epoch(self.epoch)
-            .with_committed(commits);
-        self.call(&request, version, |ended| {
+            .with_committed(commits)
+    }
+
+    /// Returns the producer with the epoch of the response.
+    pub(super) fn end(&self, version: i16, commits: bool) -> Result<Self, ErrorCode> {
+        self.call(&self.end_request(commits), version, |ended| {
             (ended.error_code, Self { epoch: ended.producer_epoch, ..self.clone() })
         })
     }
@@ -250,7 +264,7 @@ impl Producer {
         });
     }
 
-    fn call<R: RequestBody, T>(
+    pub(super) fn call<R: RequestBody, T>(
         &self,
         request: &R,
         version: i16,

@@ -20,7 +20,7 @@ pub(super) const ACTION: Action = Action {
 };
 
 const WARNING: &str = "The transaction that is ongoing when you confirm is aborted in all its partitions. Consumers with \
-                       read_committed skip its records, and its producer cannot commit it.";
+                       read_committed skip its records, and its producer is fenced: it has to start again.";
 
 async fn page(context: &mut Context, form: Form) -> Result<Page, Error> {
     let id = context.params.required("id")?;
