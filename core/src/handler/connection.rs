@@ -12,7 +12,12 @@
 //!
 //! On a multiplexed connection of another broker, no request waits for an earlier one, and responses are sent as they complete.
 
-use std::{future::poll_fn, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    future::poll_fn,
+    net::SocketAddr,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 
@@ -293,6 +298,7 @@ impl ConnectionLoop {
             // producer with acks=0 may send and close; a waiting Fetch or JoinGroup is cancelled.
             Ok(None) | Err(FrameError::Io(_) | FrameError::Truncated) => {
                 self.open = false;
+                self.context.is_closed.store(true, Ordering::Relaxed);
                 self.pending.cancel_on_close();
                 Ok(())
             }

@@ -28,7 +28,7 @@ use crate::{
         internal::{ConnectionPurpose, HelloRequest},
         memory_pool::MemoryPermit,
         outgoing::OutgoingFrame,
-        primitives::Malformed,
+        primitives::{Malformed, STRING_BYTES_MAX},
         response_errors::ResponseErrors,
     },
     runtime::Moment,
@@ -50,6 +50,8 @@ pub struct ConnectionContext {
     pub software: OnceLock<(String, String)>,
     /// Orders connections: a later one has a higher number.
     pub(super) number: u64,
+    /// Set when the peer has closed its side. Its last requests are still served.
+    pub(super) is_closed: std::sync::atomic::AtomicBool,
     principal: OnceLock<Principal>,
     /// Set by a SASL login. The connection loop has the sessions of re-authentications.
     pub(super) first_session: OnceLock<Session>,
@@ -79,6 +81,7 @@ impl ConnectionContext {
             hello: OnceLock::new(),
             software: OnceLock::new(),
             number: next_connection_number(),
+            is_closed: false.into(),
             principal: OnceLock::new(),
             first_session: OnceLock::new(),
             client_id: OnceLock::new(),
@@ -235,7 +238,12 @@ impl Request {
 
     /// The client's name for itself; empty if it has none, and after [`Request::without_body`].
     pub(super) fn client_id(&self) -> Cow<'_, str> {
-        String::from_utf8_lossy(header::read_client_id(&self.frame).unwrap_or_default())
+        let mut id = String::from_utf8_lossy(header::read_client_id(&self.frame).unwrap_or_default());
+        // A replacement character is longer than an invalid byte, and no client reads a response with a longer string.
+        if let Cow::Owned(id) = &mut id {
+            id.truncate(id.floor_char_boundary(STRING_BYTES_MAX));
+        }
+        id
     }
 
     /// Decodes the body.

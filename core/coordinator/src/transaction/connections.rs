@@ -2,18 +2,25 @@
 //!
 //! Their transactions share an epoch, so a delayed EndTxn would end the next transaction, and a delayed AddPartitionsToTxn would
 //! begin one. A request is only overtaken if the producer has abandoned its connection and retried on a newer one. So a request
-//! is late if its connection is older than that of the last EndTxn. If another node was the coordinator in between, that
-//! EndTxn may have reached it, so the connections of this node's earlier leadership count as older too.
+//! is late if its connection is older than that of the last EndTxn. A client with a pool of connections may use an older one on
+//! purpose. Therefore the error is retriable, and a connection gets it once: an abandoned connection has no retry.
 //!
-//! A client with a pool of connections may use an older one on purpose. Therefore the error is retriable, and a connection gets
-//! it once: an abandoned connection has no retry. kafkajs retries no EndTxn, so no other connection may get the error.
+//! If another node was the coordinator in between, the last EndTxn may have reached it, so a connection of this node's earlier
+//! leadership may be abandoned too. It may also be the only one of kafkajs, which retries no EndTxn. Only the socket shows the
+//! difference, so the node gets [`UNCONFIRMED_CONNECTION`].
 
 use std::{
     collections::BTreeMap,
     sync::atomic::{AtomicU64, Ordering::Relaxed},
 };
 
+use quorate_protocol::errors::ErrorCode;
+
 use super::metadata::TransactionalId;
+
+/// The error for the first request on a connection of an earlier leadership. The node repeats the request if the client has not
+/// closed the connection.
+pub const UNCONFIRMED_CONNECTION: ErrorCode = ErrorCode::NETWORK_EXCEPTION;
 
 /// The number of rejections that are remembered.
 const REJECTED_MAX: usize = 8;
@@ -50,8 +57,8 @@ impl ConnectionOrder {
 
     /// No request is late before the first transaction of a producer epoch.
     pub(super) fn of(&mut self, id: &TransactionalId, is_first_transaction: bool) -> &mut Connections {
-        let newest = if is_first_transaction { 0 } else { self.first };
-        self.by_id.entry(id.clone()).or_insert(Connections { newest, rejected: Vec::new() })
+        let first = if is_first_transaction { 0 } else { self.first };
+        self.by_id.entry(id.clone()).or_insert(Connections { first, newest: 0, rejected: Vec::new() })
     }
 
     pub(super) fn remove(&mut self, id: &str) {
@@ -62,7 +69,9 @@ impl ConnectionOrder {
 /// The connections of one producer epoch to this node.
 #[derive(Debug)]
 pub(super) struct Connections {
-    /// The newest connection with a successful EndTxn, or an upper bound for it.
+    /// See [`ConnectionOrder::first`].
+    first: u64,
+    /// The newest connection with a successful EndTxn.
     newest: u64,
     rejected: Vec<u64>,
 }
@@ -74,15 +83,19 @@ impl Connections {
         self.rejected.retain(|rejected| *rejected >= connection);
     }
 
-    /// Returns whether a request on this connection may change the state.
-    pub(super) fn admit(&mut self, connection: u64) -> bool {
-        if connection >= self.newest || self.rejected.contains(&connection) {
-            return true;
+    /// Checks that a request on this connection may change the state.
+    pub(super) fn admit(&mut self, connection: u64) -> Result<(), ErrorCode> {
+        if connection >= self.newest.max(self.first) || self.rejected.contains(&connection) {
+            return Ok(());
         }
         if self.rejected.len() == REJECTED_MAX {
             self.rejected.remove(0);
         }
         self.rejected.push(connection);
-        false
+        Err(if connection < self.newest {
+            ErrorCode::CONCURRENT_TRANSACTIONS
+        } else {
+            UNCONFIRMED_CONNECTION
+        })
     }
 }

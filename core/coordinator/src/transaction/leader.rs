@@ -182,8 +182,8 @@ impl Leader {
             let is_first_transaction =
                 table.get(id).is_some_and(|entry| entry.metadata.state == TransactionState::Empty);
             let connections = self.connections.of(id, is_first_transaction);
-            if writes && !connections.admit(connection) {
-                return Err(ErrorCode::CONCURRENT_TRANSACTIONS);
+            if writes {
+                connections.admit(connection)?;
             }
             if is_end {
                 connections.transaction_ended(connection);

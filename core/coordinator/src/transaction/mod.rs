@@ -30,7 +30,7 @@ mod shard;
 mod table;
 
 pub use config::TransactionConfig;
-pub use connections::Resignation;
+pub use connections::{Resignation, UNCONFIRMED_CONNECTION};
 pub use shard::TransactionShard;
 
 pub use crate::partitioning::partition_of_transaction;

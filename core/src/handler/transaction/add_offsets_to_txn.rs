@@ -61,5 +61,5 @@ async fn add(
         version: TransactionVersion::V0,
         connection: Some(context.number),
     };
-    handlers.call_transaction(id, call).await
+    handlers.call_transaction_from(context, id, call).await
 }

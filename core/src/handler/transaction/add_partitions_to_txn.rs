@@ -60,7 +60,7 @@ fn begin(
     let (handlers, context) = (handlers.clone(), context.clone());
     Ok(PendingResponse::later(async move {
         let response = if request.version < BATCHED {
-            serve_client(&handlers, &request, requested, context.number).await
+            serve_client(&handlers, &request, requested, &context).await
         } else {
             serve_broker(&handlers, &context, &request, &requested).await
         };
@@ -72,7 +72,7 @@ async fn serve_client(
     handlers: &Handlers,
     request: &Request,
     requested: AddPartitionsToTxnRequest,
-    connection: u64,
+    connection: &ConnectionContext,
 ) -> AddPartitionsToTxnResponse {
     let transaction = AddPartitionsToTxnTransaction::default()
         .with_transactional_id(requested.v3_and_below_transactional_id)
@@ -127,7 +127,7 @@ impl<'a> Addition<'a> {
         Self { request, transaction, topics }
     }
 
-    async fn run(&self, handlers: &Handlers, caller: &Caller, connection: Option<u64>) -> Results {
+    async fn run(&self, handlers: &Handlers, caller: &Caller, client: Option<&ConnectionContext>) -> Results {
         let id = caller.check(Operation::Write, &self.transaction.transactional_id)?;
         if !handlers.broker.is_image_loaded() {
             return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
@@ -150,8 +150,12 @@ impl<'a> Addition<'a> {
                 .collect());
         }
         let version = TransactionVersion::of_request(ApiKey::ADD_PARTITIONS_TO_TXN, self.request.version);
+        let connection = client.map(|client| client.number);
         let call = AddPartitions { transactional_id, producer, partitions, version, connection };
-        handlers.call_transaction(id, call).await?;
+        match client {
+            Some(client) => handlers.call_transaction_from(client, id, call).await?,
+            None => handlers.call_transaction(id, call).await?,
+        }
         Ok(vec![Ok(()); count])
     }
 

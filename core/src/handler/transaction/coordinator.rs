@@ -1,9 +1,17 @@
 //! Sends requests to the coordinator of a transactional id. Handlers reach one only through this module, and so only through
 //! a check of their caller.
 
+use std::{sync::atomic::Ordering, time::Duration};
+
 use crate::{
-    coordinator::transaction::request::{Call, Producer},
-    handler::{handlers::Handlers, request::Request},
+    coordinator::transaction::{
+        UNCONFIRMED_CONNECTION,
+        request::{Call, Producer},
+    },
+    handler::{
+        handlers::Handlers,
+        request::{ConnectionContext, Request},
+    },
     ids::ProducerId,
     metadata::version,
     protocol::{
@@ -15,7 +23,29 @@ use crate::{
     security::authorizer::Allowed,
 };
 
+/// A client closes a connection that it abandons, and the end of the connection follows a delayed request within this time.
+const CLOSE_DELAY_MAX: Duration = Duration::from_millis(500);
+
 impl Handlers {
+    /// As [`Self::call_transaction`], for a request that the coordinator may take for a late one by its `connection`.
+    pub(super) async fn call_transaction_from<C: Call + Clone>(
+        &self,
+        connection: &ConnectionContext,
+        id: Allowed<&TransactionalId>,
+        call: C,
+    ) -> Result<C::Response, ErrorCode> {
+        let checked = TransactionalId::clone(&id);
+        let mut result = self.call_transaction(id, call.clone()).await;
+        while result.as_ref().err() == Some(&UNCONFIRMED_CONNECTION) {
+            self.broker.runtime.clock.sleep(CLOSE_DELAY_MAX).await;
+            if connection.is_closed.load(Ordering::Relaxed) {
+                return Err(ErrorCode::CONCURRENT_TRANSACTIONS);
+            }
+            result = self.broker.call_transaction(checked.as_str(), call.clone()).await;
+        }
+        result
+    }
+
     pub(super) async fn call_transaction<C: Call>(
         &self,
         id: Allowed<&TransactionalId>,

@@ -34,9 +34,9 @@ fn begin(
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: EndTxnRequest = request.decode()?;
-    let (handlers, connection) = (handlers.clone(), context.number);
+    let (handlers, context) = (handlers.clone(), context.clone());
     Ok(PendingResponse::later(async move {
-        let result = end(&handlers, &request, &requested, connection).await;
+        let result = end(&handlers, &request, &requested, &context).await;
         let Producer { id, epoch } = result.unwrap_or(UNKNOWN_PRODUCER);
         let response = EndTxnResponse::default().with_error_code(error_code(&request, &result));
         request.respond(&response.with_producer_id(id.0.into()).with_producer_epoch(epoch))
@@ -47,7 +47,7 @@ async fn end(
     handlers: &Handlers,
     request: &Request,
     requested: &EndTxnRequest,
-    connection: u64,
+    context: &ConnectionContext,
 ) -> Result<Producer, ErrorCode> {
     let id = request.caller.check(Operation::Write, &requested.transactional_id)?;
     let call = EndTransaction {
@@ -55,7 +55,7 @@ async fn end(
         producer: producer(requested.producer_id, requested.producer_epoch),
         result: TransactionResult::from_committed(requested.committed),
         version: TransactionVersion::of_request(ApiKey::END_TXN, request.version),
-        connection: Some(connection),
+        connection: Some(context.number),
     };
-    handlers.call_transaction(id, call).await
+    handlers.call_transaction_from(context, id, call).await
 }

@@ -5,5 +5,6 @@ mod commands;
 pub(crate) mod copy_clients;
 mod copy_job;
 mod index_files;
+mod kept_connections;
 mod offsets;
 mod read_committed;

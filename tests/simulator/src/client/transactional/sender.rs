@@ -55,13 +55,15 @@ impl Sender {
         None
     }
 
-    /// Sends a request that the network delays. As after a timeout, later requests use a new connection.
+    /// Sends a request that the network delays. As after a timeout, the connection is closed behind it, and later requests use
+    /// a new one.
     pub(super) async fn send_late(&mut self, session: &Session, request: &Request) {
         let Some((connection, _)) = self.leader(request.destination()).await else { return };
         self.client.disconnect(connection.endpoint());
         let (session, request) = (session.clone(), request.clone());
+        let clock = self.client.clock.clone();
         self.client.delay(async move {
-            let _ = session.send(&connection, &request).await;
+            let _ = clock.timeout(Duration::from_millis(1), session.send(&connection, &request)).await;
         });
     }
 
