@@ -36,7 +36,11 @@ pub(super) fn send<R: RequestBody>(address: &str, request: &R) -> Option<R::Resp
 }
 
 /// Sends a request to each node in turn, until a response has no retriable error.
-fn call<R: RequestBody>(cluster: &Cluster, request: &R, error: fn(&R::Response) -> i16) -> R::Response {
+pub(super) fn call<R: RequestBody>(
+    cluster: &Cluster,
+    request: &R,
+    error: fn(&R::Response) -> i16,
+) -> R::Response {
     let send = |address: &str| send(address, request);
     let is_final = |response: &R::Response| !RETRIABLE.contains(&ErrorCode(error(response)));
     wait_for("the coordinator", TIMEOUT, || cluster.bootstrap().split(',').filter_map(send).find(is_final))

@@ -28,6 +28,7 @@ mod kafka_configuration;
 mod limits;
 mod matrix;
 mod monitoring;
+mod odd_values;
 mod outage;
 mod procedures;
 mod quickstart;

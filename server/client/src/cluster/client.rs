@@ -18,6 +18,7 @@ use super::{
     error::{ADD_LISTENER, AttemptError, LACKS_LISTENER, error_text},
     metadata::{TopicDescription, describe, topics_request},
     pool::{Pool, SelectedBroker},
+    topic_lookup::look_up_topics,
 };
 use crate::config::ClientConfig;
 
@@ -315,16 +316,11 @@ impl ClusterClient {
         &mut self,
         names: impl IntoIterator<Item = &'n String>,
     ) -> Result<Vec<TopicDescription>, AttemptError> {
-        let request = topics_request(Some(names.into_iter().cloned().collect()));
-        let mut descriptions = Vec::new();
-        for (name, described) in self.metadata(&request).await? {
-            match described {
-                Ok(topic) => descriptions.push(topic),
-                Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {}
-                Err(error) => return Err(AttemptError::new(error, &format!("topic '{name}'"), None)),
-            }
-        }
-        Ok(descriptions)
+        let (topics, hidden) = look_up_topics(self, names).await?;
+        let denied = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
+        hidden
+            .first()
+            .map_or(Ok(topics), |name| Err(AttemptError::new(denied, &format!("topic '{name}'"), None)))
     }
 
     /// The ids of all brokers that are not fenced.

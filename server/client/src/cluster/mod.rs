@@ -11,6 +11,7 @@ mod metadata;
 mod own_apis;
 mod pool;
 mod rejection;
+mod topic_lookup;
 
 pub(crate) use self::{
     change::Change,
@@ -27,3 +28,4 @@ pub use self::{
     error::AttemptError,
     metadata::{PartitionDescription, TopicDescription},
 };
+pub(crate) use topic_lookup::look_up_topics;

@@ -7,7 +7,7 @@ use super::{
     offsets::{Offsets, offsets_by_topic},
 };
 use crate::{
-    cluster::{AttemptError, ClusterClient, TopicDescription},
+    cluster::{AttemptError, ClusterClient, TopicDescription, look_up_topics},
     offsets::{Isolation, LATEST, LedPartitions, request_offsets},
 };
 
@@ -60,18 +60,18 @@ impl TotalLag {
 }
 
 /// Requests the lag of all partitions of the topics that a group consumes: those with committed offsets, and those that are
-/// assigned to members.
+/// assigned to members. Also returns the assigned topics that the client may not describe.
 ///
 /// # Errors
 /// [`AttemptError`].
-pub(super) async fn partitions(
+pub(crate) async fn partitions(
     cluster: &mut ClusterClient,
     group: &Group,
-) -> Result<Vec<PartitionLag>, AttemptError> {
+) -> Result<(Vec<PartitionLag>, Vec<String>), AttemptError> {
     let committed = offsets_by_topic(cluster, &group.name, Isolation::ReadUncommitted).await?;
     let names = consumed_topics(&group.members, &committed);
-    let topics = cluster.existing_topics(names.iter().copied()).await?;
-    Ok(LogEnds::request(cluster, &topics).await?.lags(&names, &committed))
+    let (topics, hidden) = look_up_topics(cluster, names.iter().copied()).await?;
+    Ok((LogEnds::request(cluster, &topics).await?.lags(&names, &committed), hidden))
 }
 
 pub(super) fn consumed_topics<'a>(members: &'a [Member], committed: &'a Offsets) -> BTreeSet<&'a String> {

@@ -266,9 +266,13 @@ async fn assign(
 ) -> Result<Vec<SyncGroupRequestAssignment>, AttemptError> {
     let mut members = BTreeMap::new();
     for member in &joined.members {
-        let topics = Subscription::decode_topics(&member.metadata).map_err(|error| {
-            AttemptError::Fatal(format!("member {}: invalid subscription: {error}", &*member.member_id))
-        })?;
+        let topics = Subscription::decode_topics(&member.metadata).unwrap_or_else(|error| {
+            crate::errorln!(
+                "quorate: member {} gets no partitions: invalid subscription: {error}",
+                &*member.member_id
+            );
+            BTreeSet::new()
+        });
         members.insert(member.member_id.to_string(), (topics, TopicPartitions::new()));
     }
     let names: BTreeSet<String> =

@@ -20,6 +20,7 @@ use crate::cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT};
 
 pub(crate) use self::{
     coordinator::{call_coordinator, coordinator},
+    lag::partitions,
     offsets::fetch_offsets,
 };
 pub use self::{
@@ -61,15 +62,19 @@ pub async fn list(cluster: &mut ClusterClient) -> Result<GroupList, AttemptError
     Ok(GroupList { groups, is_complete })
 }
 
-/// Describes a group and all partitions of the topics that it consumes. An unknown group is an error.
+/// Describes a group and all partitions of the topics that it consumes, if the client may describe them. An unknown group
+/// is an error.
 pub async fn describe_with_lag(
     cluster: &mut ClusterClient,
     name: &str,
 ) -> Result<(Group, Vec<PartitionLag>), AttemptError> {
-    let unknown = || AttemptError::new(ErrorCode::GROUP_ID_NOT_FOUND, &format!("group '{name}'"), None);
-    let group = describe_group(cluster, name).await?.ok_or_else(unknown)?;
-    let partitions = lag::partitions(cluster, &group).await?;
+    let group = describe_group(cluster, name).await?.ok_or_else(|| unknown(name))?;
+    let (partitions, _) = partitions(cluster, &group).await?;
     Ok((group, partitions))
+}
+
+pub(crate) fn unknown(name: &str) -> AttemptError {
+    AttemptError::new(ErrorCode::GROUP_ID_NOT_FOUND, &format!("group '{name}'"), None)
 }
 
 /// Deletes a group without members, with its committed offsets.

@@ -13,7 +13,7 @@ use super::{
     offsets::{Offsets, fetch_at},
 };
 use crate::{
-    cluster::{AttemptError, ClusterClient, Coordinator, TopicDescription, endpoint, topics_request},
+    cluster::{AttemptError, ClusterClient, Coordinator, endpoint, look_up_topics},
     offsets::Isolation,
 };
 
@@ -57,8 +57,8 @@ pub async fn reports(
     names: &[String],
 ) -> Result<impl Iterator<Item = (String, Result<Report, ErrorCode>)> + use<>, AttemptError> {
     let states = states(cluster, names).await?;
-    let consumed = states.iter().flat_map(|(_, state)| state).flat_map(State::topics).collect();
-    let (topics, hidden) = describe_topics(cluster, consumed).await?;
+    let consumed: BTreeSet<_> = states.iter().flat_map(|(_, state)| state).flat_map(State::topics).collect();
+    let (topics, hidden) = look_up_topics(cluster, consumed).await?;
     let ends = LogEnds::request(cluster, &topics).await?;
     let report = move |state: State| {
         let topics = state.topics();
@@ -96,23 +96,4 @@ async fn states(
         }
     }
     Ok(states)
-}
-
-/// Returns the topics that exist, and the names of those that the client may not describe.
-async fn describe_topics(
-    cluster: &mut ClusterClient,
-    names: BTreeSet<&String>,
-) -> Result<(Vec<TopicDescription>, Vec<String>), AttemptError> {
-    let (mut topics, mut hidden) = (Vec::new(), Vec::new());
-    for (name, topic) in cluster.metadata(&topics_request(Some(names.into_iter().cloned().collect()))).await?
-    {
-        match topic {
-            Ok(topic) => topics.push(topic),
-            Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => hidden.push(name),
-            // The leader of a classic group can assign any name.
-            Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::INVALID_TOPIC_EXCEPTION) => {}
-            Err(error) => return Err(AttemptError::new(error, &format!("topic '{name}'"), None)),
-        }
-    }
-    Ok((topics, hidden))
 }

@@ -4,6 +4,9 @@ use std::fmt::Write as _;
 
 use super::escape::escaped;
 
+/// A wider cell shifts only the rest of its own row. The longest topic name fits.
+const WIDTH_MAX: usize = 256;
+
 /// Formats rows below a header. Control characters, which names from other clients may contain, are escaped before the
 /// columns are measured.
 pub(crate) fn table<const COLUMNS: usize>(header: [&str; COLUMNS], rows: &[[String; COLUMNS]]) -> String {
@@ -13,7 +16,7 @@ pub(crate) fn table<const COLUMNS: usize>(header: [&str; COLUMNS], rows: &[[Stri
     let mut widths = [0; COLUMNS];
     for row in &rows {
         for (width, cell) in widths.iter_mut().zip(row) {
-            *width = cell.chars().count().max(*width);
+            *width = cell.chars().count().clamp(*width, WIDTH_MAX);
         }
     }
     let mut text = String::new();
@@ -37,6 +40,13 @@ pub(crate) fn list<'a>(nodes: impl IntoIterator<Item = &'a i32>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_huge_cell_is_complete_and_does_not_widen_all_rows() {
+        let rows = [["\0".repeat(30_000), "1".to_owned()], ["orders".to_owned(), "2".to_owned()]];
+        let lengths = Vec::from_iter(table(["ID", "N"], &rows).lines().map(str::len));
+        assert_eq!(lengths, [WIDTH_MAX + 3, 150_003, WIDTH_MAX + 3]);
+    }
 
     #[test]
     fn columns_are_aligned_and_control_characters_escaped() {

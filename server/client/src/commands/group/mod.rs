@@ -10,9 +10,9 @@ use quorate_protocol::bodies::list_groups_response::ListedGroup;
 
 use super::args::{GroupCommand, GroupDeleteArgs, GroupDescribeArgs, GroupListArgs};
 use crate::{
-    cluster::ClusterClient,
+    cluster::{AttemptError, ClusterClient},
     groups::{self, GroupList},
-    terminal::table::table,
+    terminal::{plural::plural, table::table},
 };
 
 /// Runs the command.
@@ -53,16 +53,46 @@ async fn list_groups(cluster: &mut ClusterClient) -> Result<BTreeMap<String, Lis
     Ok(groups)
 }
 
+/// Describes each group. The error of one does not hide the others.
 async fn describe(args: &GroupDescribeArgs, mut cluster: ClusterClient) -> Result<(), String> {
     let names = if args.groups.is_empty() {
         list_groups(&mut cluster).await?.into_keys().collect()
     } else {
         args.groups.clone()
     };
+    let (is_listed, mut problems) = (args.groups.is_empty(), Vec::new());
     for name in names {
-        let (group, partitions) =
-            cluster.retry(async |cluster| groups::describe_with_lag(cluster, &name).await).await?;
-        output!("{}", describe::description(&group, &partitions));
+        let mut has_timed_out = false;
+        let printed = cluster.retry(async |cluster| {
+            let printed = print_description(cluster, &name, is_listed).await;
+            has_timed_out = matches!(printed, Err(AttemptError::Retriable(_)));
+            printed
+        });
+        problems.extend(printed.await.err());
+        // Each further group could take as long.
+        if has_timed_out {
+            break;
+        }
+    }
+    report(problems)
+}
+
+async fn print_description(
+    cluster: &mut ClusterClient,
+    name: &str,
+    is_listed: bool,
+) -> Result<(), AttemptError> {
+    let Some(group) = groups::describe_group(cluster, name).await? else {
+        // A listed group may have ended meanwhile.
+        return if is_listed { Ok(()) } else { Err(groups::unknown(name)) };
+    };
+    let (partitions, hidden) = groups::partitions(cluster, &group).await?;
+    output!("{}", describe::description(&group, &partitions));
+    if let Some(first) = hidden.first() {
+        let topics = plural(hidden.len(), "topic");
+        errorln!(
+            "quorate: the lag of group '{name}' lacks {topics} that you may not describe, such as '{first}'"
+        );
     }
     Ok(())
 }
@@ -76,6 +106,11 @@ async fn delete(args: &GroupDeleteArgs, mut cluster: ClusterClient) -> Result<()
             Err(problem) => problems.push(problem),
         }
     }
+    report(problems)
+}
+
+/// Prints all problems but the last, which is the command's error.
+fn report(mut problems: Vec<String>) -> Result<(), String> {
     let last = problems.pop();
     problems.iter().for_each(|problem| errorln!("quorate: {problem}"));
     last.map_or(Ok(()), Err)
