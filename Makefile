@@ -106,6 +106,10 @@ tools: deps ## Kafka's command line tools, and MirrorMaker 2 between Apache Kafk
 	tests/install.sh mirror-maker
 	$(ECOSYSTEM) mirror_maker
 
+.PHONY: certificates
+certificates: deps ## compares the verdicts on generated certificates with a broker and a client of Apache Kafka
+	$(ECOSYSTEM) certificates::
+
 .PHONY: console-test screenshots
 CONSOLE = $(TEST) --test cli --test clusters console::the_flows -- --nocapture
 console-test: deps ## every browser flow of the console, open and secured (FLOWS=topics.spec.js selects some)

@@ -29,6 +29,7 @@ with_static_options() {
 compile() (
     cd "$root"
     require musl-gcc musl-tools
+    require perl perl
     [ -d "$(rustc --print target-libdir --target "$static_target")" ] ||
         fail "the Rust target is missing: run 'rustup target add $static_target'"
     cargo build --release --locked --target-dir target --bin quorate

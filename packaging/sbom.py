@@ -53,6 +53,13 @@ def main():
             dependencies[ancestors[-1]].add(reference)
         ancestors.append(reference)
     application = components.pop(ancestors[0]) | {"type": "application"}
+    # The build of openssl-sys compiles the sources that another crate carries.
+    for (name, version), checksum in locked.items():
+        if name == "openssl-src":
+            sources = component(name, version, "Apache-2.0", checksum)
+            components[sources["bom-ref"]] = sources
+            dependencies[sources["bom-ref"]] = set()
+            dependencies[application["bom-ref"]].add(sources["bom-ref"])
     bom = {
         "bomFormat": "CycloneDX",
         "specVersion": "1.5",

@@ -45,7 +45,7 @@ again() {
 system_packages() {
     missing=
     for pair in kcat:kcat mvn:maven javac:default-jdk-headless cc:gcc make:make strace:strace openssl:openssl \
-        ip:iproute2 faketime:faketime xz:xz-utils npm:npm; do
+        ip:iproute2 faketime:faketime xz:xz-utils npm:npm perldoc:perl; do
         command -v "${pair%%:*}" >/dev/null 2>&1 || missing="$missing ${pair##*:}"
     done
     command -v "${CHROMIUM:-chromium-headless-shell}" >/dev/null 2>&1 || command -v chromium >/dev/null 2>&1 ||

@@ -15,3 +15,4 @@ pub mod scenarios;
 pub mod security;
 pub mod test_clusters;
 pub mod token_server;
+pub mod verdicts;

@@ -42,7 +42,7 @@ impl Acceptor {
     /// Reads the `ssl.*` keys of a listener, and its stores.
     ///
     /// # Errors
-    /// If a key cannot be honoured, or peers would refuse the certificate.
+    /// If a key cannot be honoured, or a store is unusable.
     pub fn read(properties: &Properties, authentication: Authentication) -> Result<Self, InvalidProperty> {
         Ok(Self { context: Reloadable::read(properties, Role::Server(authentication))? })
     }
@@ -50,7 +50,8 @@ impl Acceptor {
     /// As [`Self::read`], with the connector to the same listener of other nodes. A reload of either renews both.
     ///
     /// # Errors
-    /// Also if that connector could not connect to this listener at `advertised_host`.
+    /// Also if that connector could not connect to this listener. A certificate without `advertised_host` is only among
+    /// the [`Self::warnings`].
     pub fn read_with_connector(
         properties: &Properties,
         authentication: Authentication,
@@ -87,7 +88,13 @@ impl Acceptor {
     #[must_use]
     pub fn own_principal(&self) -> Option<Principal> {
         let context = self.context.current();
-        context.connect_to(&context, None).ok()?
+        context.connect_to(&context).ok()?
+    }
+
+    /// The faults that Kafka starts with too: a certificate that some peers will refuse, or trust in every public CA.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<InvalidProperty> {
+        self.context.warnings()
     }
 
     #[must_use]

@@ -24,7 +24,7 @@ impl Connector {
     /// Reads the `ssl.*` keys of a Java or librdkafka client. Without a trust store it trusts the system's CAs.
     ///
     /// # Errors
-    /// If a key cannot be honoured, or servers would refuse the certificate.
+    /// If a key cannot be honoured, or a store is unusable.
     pub fn read(properties: &Properties) -> Result<Self, InvalidProperty> {
         Ok(Self { context: Reloadable::read(properties, Role::Client)?, is_anonymous: false })
     }
@@ -75,6 +75,12 @@ impl Connector {
     /// As [`Self::reload`].
     pub fn reload_from(&self, properties: &Properties) -> Result<bool, InvalidProperty> {
         self.context.reload(Some(properties))
+    }
+
+    /// The faults for which servers may refuse the certificate.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<InvalidProperty> {
+        self.context.warnings()
     }
 
     #[must_use]

@@ -52,7 +52,7 @@ fn dotted(encoded: &[u8]) -> Option<String> {
 }
 
 /// Decodes a string. Replacing invalid bytes would give different names the same principal.
-fn text(value: &Any<'_>) -> Option<String> {
+pub(crate) fn text(value: &Any<'_>) -> Option<String> {
     match value.tag() {
         _ if value.class() != Class::Universal => None,
         Tag::Utf8String

@@ -1,8 +1,8 @@
 //! The faults of a handshake, each with its remedy.
 
-use std::io;
+use std::{fmt::Display, io, sync::Arc};
 
-use rustls::{AlertDescription, CertificateError, Error};
+use rustls::{AlertDescription, CertificateError, Error, OtherError};
 
 /// Why a TLS connection has failed. The peer's text is escaped in the message.
 #[derive(Debug, thiserror::Error)]
@@ -38,10 +38,7 @@ pub enum HandshakeError {
          the listener trusts"
     )]
     CertificateMissing,
-    #[error(
-        "the peer's certificate is not acceptable ({0}); issue it as X.509 v3 with CA:FALSE and the extended key \
-         usage of its role"
-    )]
+    #[error("the peer's certificate is not acceptable: {0}")]
     InvalidCertificate(String),
     /// The peer refuses the local certificate.
     #[error("the peer has refused this side's certificate: {0}")]
@@ -68,8 +65,7 @@ impl HandshakeError {
 
     fn of_certificate(error: CertificateError) -> Self {
         match error {
-            // A signature is bad if another CA has the name of a trusted one.
-            CertificateError::UnknownIssuer | CertificateError::BadSignature => Self::UnknownAuthority,
+            CertificateError::UnknownIssuer => Self::UnknownAuthority,
             CertificateError::Expired | CertificateError::ExpiredContext { .. } => Self::Expired,
             CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => Self::NotYetValid,
             CertificateError::NotValidForNameContext { expected, .. } => {
@@ -92,7 +88,7 @@ impl HandshakeError {
             }
             Alert::BadCertificate | Alert::CertificateUnknown | Alert::UnsupportedCertificate => {
                 Self::Refused(
-                    "check the peer's trust store, and the certificate's host names and extended key usage",
+                    "its log has the reason; check its trust store, and the certificate's names and key usages",
                 )
             }
             Alert::HandshakeFailure | Alert::ProtocolVersion | Alert::InsufficientSecurity => {
@@ -101,6 +97,11 @@ impl HandshakeError {
             _ => Self::Protocol(format!("alert {alert:?}")),
         }
     }
+}
+
+/// The error of a verifier that becomes [`HandshakeError::InvalidCertificate`].
+pub(crate) fn unacceptable(reason: impl Display) -> CertificateError {
+    CertificateError::Other(OtherError(Arc::new(io::Error::other(reason.to_string()))))
 }
 
 impl From<Error> for HandshakeError {

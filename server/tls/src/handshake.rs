@@ -66,13 +66,12 @@ pub(crate) async fn as_client(
     Ok(session)
 }
 
-/// Returns the session of the server.
+/// Returns the session of the server. The client must not check the host.
 pub(crate) fn in_memory(
     client: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
-    host: &str,
 ) -> Result<Session, HandshakeError> {
-    let mut client = client_session(client, host)?;
+    let mut client = client_session(client, "localhost")?;
     let mut server = Session::from(ServerConnection::new(server)?);
     while client.wants_write() {
         transfer(&mut client, &mut server)?;
@@ -86,10 +85,13 @@ pub(crate) fn peer_certificate(session: &Session) -> Result<Option<Certificate>,
     parsed.transpose().map_err(|error| HandshakeError::InvalidCertificate(error.to_string()))
 }
 
+/// A certificate has an IPv6 address without brackets and zone.
+pub(crate) fn bare_host(host: &str) -> &str {
+    host.trim_matches(['[', ']']).split('%').next().unwrap_or_default()
+}
+
 fn client_session(config: Arc<ClientConfig>, host: &str) -> Result<Session, HandshakeError> {
-    // A certificate has an IPv6 address without brackets and zone.
-    let bare = host.trim_matches(['[', ']']).split('%').next().unwrap_or_default();
-    let name = ServerName::try_from(bare.to_owned()).map_err(|_| {
+    let name = ServerName::try_from(bare_host(host).to_owned()).map_err(|_| {
         io::Error::new(
             io::ErrorKind::InvalidInput,
             format!("{host:?} is neither a DNS name nor an IP address"),

@@ -16,8 +16,10 @@ mod error;
 mod handshake;
 mod pem;
 mod principal_mapping;
+mod signatures;
 mod stores;
 mod stream;
+mod verification;
 
 pub use acceptor::{Accepted, Acceptor};
 pub use authority::{Authority, IssueError, Issued};

@@ -3,9 +3,10 @@
 mod client;
 mod server;
 mod settings;
-mod verifier;
+mod warnings;
 
 use std::{
+    cell::LazyCell,
     fmt, io,
     sync::{Arc, OnceLock},
 };
@@ -18,11 +19,12 @@ use rustls::ClientConfig;
 
 pub use self::server::Authentication;
 pub(crate) use self::server::ClientAuth;
-use self::{server::Server, settings::Settings};
+use self::{server::Server, settings::Settings, warnings::Fault};
 use crate::{
     error::HandshakeError,
     handshake,
-    stores::{KeyStore, Sources, TrustStore},
+    stores::{KeyStore, Sources, TRUST_STORE_LOCATION, TrustStore},
+    verification::ServerVerifier,
 };
 
 /// The earliest expiry of a certificate in each configured store, in milliseconds since 1970.
@@ -57,8 +59,9 @@ pub(crate) struct Context {
     properties: Properties,
     sources: Sources,
     settings: Settings,
-    key_store: Option<KeyStore>,
-    trust_store: Option<TrustStore>,
+    key_store: Option<Arc<KeyStore>>,
+    /// The configured store, or else the system's CAs if the role verifies peers.
+    trust_store: Option<Arc<TrustStore>>,
     server: Option<Server>,
     client: Option<Arc<ClientConfig>>,
     anonymous_client: OnceLock<Result<Arc<ClientConfig>, InvalidProperty>>,
@@ -78,6 +81,23 @@ impl Reloadable {
         self.current.load_full()
     }
 
+    pub(crate) fn warnings(&self) -> Vec<InvalidProperty> {
+        let (context, mut warnings) = (self.current(), Vec::new());
+        if let Some(store) = &context.key_store {
+            let faults = context.faults(&self.role, Clock::system().wall_ms());
+            warnings.extend(faults.iter().map(|fault| store.invalid(fault)));
+        }
+        if context.sources.trust_store.is_none()
+            && context.client_auth().is_some_and(|mode| mode != ClientAuth::None)
+        {
+            let reason = format!(
+                "without a trust store, a client certificate of any public CA logs in; set {TRUST_STORE_LOCATION}"
+            );
+            warnings.push(context.properties.invalid(server::CLIENT_AUTH, reason));
+        }
+        warnings
+    }
+
     pub(crate) fn reload(&self, properties: Option<&Properties>) -> Result<bool, InvalidProperty> {
         let mut requested = self.requested.lock();
         if let Some(properties) = properties {
@@ -85,9 +105,10 @@ impl Reloadable {
         }
         let (old, sources) = (self.current(), Sources::read(&requested)?);
         let changed = sources != old.sources;
-        let has_expired_authority =
-            old.expiry.trust_store_ms.is_some_and(|ms| ms < Clock::system().wall_ms());
-        if changed || has_expired_authority || *requested != old.properties {
+        let is_expiry_outdated = old.expiry.trust_store_ms.is_some_and(|ms| {
+            old.trust_store.as_ref().and_then(|store| store.expiry_ms(Clock::system().wall_ms())) != Some(ms)
+        });
+        if changed || is_expiry_outdated || *requested != old.properties {
             let new = Context::new(&requested, sources, &self.role)?;
             new.check_replaces(&old, &self.role)?;
             self.current.store(Arc::new(new));
@@ -114,12 +135,11 @@ impl Context {
     /// Also trusts the listener's own chain: its trust store may be missing, or have only the CA of clients.
     pub(crate) fn anonymous_client(&self) -> io::Result<Arc<ClientConfig>> {
         let build = || {
-            let trusted = self.trust_store.clone().or_else(|| TrustStore::of_system(&self.properties).ok());
-            let chain = self.key_store.as_ref().map(|store| store.key.cert.as_slice());
-            let trusted = trusted
-                .unwrap_or_else(TrustStore::empty)
-                .with(chain.unwrap_or_default(), Clock::system().wall_ms());
-            client::config(&self.properties, &self.settings, None, Some(&trusted))
+            let trusted = self.trust_store.as_deref().cloned().unwrap_or_else(TrustStore::of_system);
+            let entries = self.key_store.iter().flat_map(|store| store.entries());
+            let store = Arc::new(entries.fold(trusted, |trusted, entry| trusted.with(&entry.key.cert)));
+            let verifier = ServerVerifier { store, checks_host: self.settings.checks_host };
+            client::config(&self.properties, &self.settings, None, verifier)
         };
         self.anonymous_client.get_or_init(build).clone().map_err(io::Error::other)
     }
@@ -127,21 +147,33 @@ impl Context {
     fn new(properties: &Properties, sources: Sources, role: &Role) -> Result<Self, InvalidProperty> {
         let (settings, now_ms) = (Settings::read(properties)?, Clock::system().wall_ms());
         let key_store = sources.key_store.as_ref().map(|source| KeyStore::parse(source, properties, now_ms));
-        let trust_store =
-            sources.trust_store.as_ref().map(|source| TrustStore::parse(source, properties, now_ms));
-        let (key_store, trust_store) = (key_store.transpose()?, trust_store.transpose()?);
-        let (keys, trusted) = (key_store.as_ref(), trust_store.as_ref());
-        let server = |authentication| Server::new(properties, &settings, authentication, keys, trusted);
-        let client = || client::config(properties, &settings, keys, trusted);
+        let configured = sources.trust_store.as_ref().map(|source| TrustStore::parse(source, properties));
+        let (key_store, configured) =
+            (key_store.transpose()?.map(Arc::new), configured.transpose()?.map(Arc::new));
+        let keys = key_store.as_ref();
+        let trusted =
+            LazyCell::new(|| configured.clone().unwrap_or_else(|| Arc::new(TrustStore::of_system())));
+        let server =
+            |authentication| Server::new(properties, &settings, authentication, keys, || trusted.clone());
+        let client = || {
+            if trusted.is_empty() {
+                let reason =
+                    "the system has no CA certificates; set this key, or install the package ca-certificates";
+                return Err(properties.invalid(TRUST_STORE_LOCATION, reason));
+            }
+            let verifier = ServerVerifier { store: trusted.clone(), checks_host: settings.checks_host };
+            client::config(properties, &settings, keys, verifier)
+        };
         let (server, client) = match *role {
             Role::Client => (None, Some(client()?)),
             Role::Server(authentication) => (Some(server(authentication)?), None),
             Role::Peer { authentication, .. } => (Some(server(authentication)?), Some(client()?)),
         };
         let expiry = Expiry {
-            key_store_ms: keys.map(|store| store.expiry_ms),
-            trust_store_ms: trusted.map(|store| store.expiry_ms),
+            key_store_ms: keys.map(|store| store.expiry_ms(now_ms)),
+            trust_store_ms: configured.as_ref().and_then(|store| store.expiry_ms(now_ms)),
         };
+        let trust_store = LazyCell::get(&trusted).or(configured.as_ref()).cloned();
         let context = Self {
             expiry,
             properties: properties.clone(),
@@ -153,7 +185,7 @@ impl Context {
             client,
             anonymous_client: OnceLock::new(),
         };
-        context.check_as_client(role)?;
+        context.check_as_peer(role)?;
         Ok(context)
     }
 
@@ -161,15 +193,16 @@ impl Context {
         self.server.as_ref().map(|server| server.client_auth)
     }
 
-    fn check_as_client(&self, role: &Role) -> Result<(), InvalidProperty> {
-        let (Some(key_store), Some(_)) = (&self.key_store, &self.client) else { return Ok(()) };
-        if self.client_auth() != Some(ClientAuth::None) {
-            client::check_certificate(key_store)?;
-        }
-        let Role::Peer { host, .. } = role else { return Ok(()) };
-        self.connect_to(self, host.as_deref())
-            .map(drop)
-            .map_err(|error| key_store.invalid(format!("would be refused by the other nodes: {error}")))
+    /// As in Kafka, a listener for nodes must pass a handshake with itself.
+    fn check_as_peer(&self, role: &Role) -> Result<(), InvalidProperty> {
+        let (Some(key_store), Role::Peer { .. }) = (&self.key_store, role) else { return Ok(()) };
+        self.connect_to(self).map(drop).map_err(|error| {
+            let faults = self.faults(role, Clock::system().wall_ms());
+            match faults.iter().find(|fault| !matches!(fault, Fault::WrongHost(_))) {
+                Some(fault) => key_store.invalid(fault),
+                None => key_store.invalid(format!("would be refused by the other nodes: {error}")),
+            }
+        })
     }
 
     /// Kafka's rules for a reload: ACLs and clients keep working, and so do nodes that still have the old stores.
@@ -178,7 +211,12 @@ impl Context {
             return Err(self.properties.invalid(server::CLIENT_AUTH, "a change needs a restart"));
         }
         let (Some(store), Some(old_store)) = (&self.key_store, &old.key_store) else { return Ok(()) };
-        let (after, before) = (&store.certificate, &old_store.certificate);
+        let now_ms = Clock::system().wall_ms();
+        let known = old.faults(role, now_ms);
+        if let Some(fault) = self.faults(role, now_ms).iter().find(|fault| !known.contains(fault)) {
+            return Err(store.invalid(fault));
+        }
+        let (after, before) = (&store.first.certificate, &old_store.first.certificate);
         if after.subject != before.subject && !self.settings.allows_subject_change {
             let remedy = "keep the subject, or set ssl.allow.dn.changes=true";
             return Err(store.invalid(format!("would replace {:?}; {remedy}", before.subject)));
@@ -190,10 +228,10 @@ impl Context {
             return Err(store.invalid(format!("lacks the subject alternative name {lost:?}; {remedy}")));
         }
         // After an expiry there is nothing left to be compatible with.
-        if !matches!(role, Role::Peer { .. }) || old.connect_to(old, None).is_err() {
+        if !matches!(role, Role::Peer { .. }) || old.connect_to(old).is_err() {
             return Ok(());
         }
-        self.connect_to(old, None).and_then(|_| old.connect_to(self, None)).map(drop).map_err(|error| {
+        self.connect_to(old).and_then(|_| old.connect_to(self)).map(drop).map_err(|error| {
             store.invalid(format!(
                 "would cut off nodes with the current stores ({error}); first add a new CA on all nodes, \
                  then replace the certificates, then remove the old CA"
@@ -201,16 +239,12 @@ impl Context {
         })
     }
 
-    /// Runs a handshake in memory, with `host` or else with a host of the server's certificate. Returns the client's
-    /// principal.
-    pub(crate) fn connect_to(
-        &self,
-        other: &Self,
-        host: Option<&str>,
-    ) -> Result<Option<Principal>, HandshakeError> {
-        let listed = other.key_store.as_ref().and_then(|store| store.certificate.hosts.first());
-        let host = host.or(listed.map(String::as_str)).unwrap_or("localhost").replace('*', "any");
+    /// Runs a handshake in memory, without a check of the host. Returns the client's principal.
+    pub(crate) fn connect_to(&self, other: &Self) -> Result<Option<Principal>, HandshakeError> {
+        let store = self.trust_store.clone().unwrap_or_default();
+        let mut client = Arc::unwrap_or_clone(self.client()?);
+        client.dangerous().set_certificate_verifier(Arc::new(ServerVerifier { store, checks_host: false }));
         let server = other.server()?;
-        server.principal(&handshake::in_memory(self.client()?, server.config.clone(), &host)?)
+        server.principal(&handshake::in_memory(Arc::new(client), server.config.clone())?)
     }
 }

@@ -8,15 +8,13 @@ use rustls::{
     server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier},
 };
 
-use super::{
-    settings::{CIPHER_SUITES, Settings, choice},
-    verifier::ClientVerifier,
-};
+use super::settings::{CIPHER_SUITES, Settings, choice};
 use crate::{
     error::HandshakeError,
     handshake,
     principal_mapping::MappingRules,
-    stores::{KEY_STORE_LOCATION, KeyStore, TRUST_STORE_LOCATION, TrustStore},
+    stores::{KEY_STORE_LOCATION, KeyStore, TrustStore},
+    verification::ClientVerifier,
 };
 
 pub(super) const CLIENT_AUTH: &str = "ssl.client.auth";
@@ -50,8 +48,8 @@ impl Server {
         properties: &Properties,
         settings: &Settings,
         authentication: Authentication,
-        key_store: Option<&KeyStore>,
-        trust_store: Option<&TrustStore>,
+        key_store: Option<&Arc<KeyStore>>,
+        trust_store: impl FnOnce() -> Arc<TrustStore>,
     ) -> Result<Self, InvalidProperty> {
         let key_store = key_store.ok_or_else(|| {
             properties.invalid(
@@ -59,15 +57,15 @@ impl Server {
                 "a TLS listener needs a key store; `quorate secure` generates one",
             )
         })?;
-        check_certificate(key_store, settings)?;
+        check_suites(key_store, settings)?;
         let mapping = MappingRules::parse(properties.get(MAPPING_RULES).unwrap_or("DEFAULT"))
             .map_err(|error| properties.invalid(MAPPING_RULES, error))?;
         let client_auth = ClientAuth::read(properties, authentication)?;
         let mut config = ServerConfig::builder_with_provider(settings.provider.clone())
             .with_protocol_versions(&settings.versions)
             .map_err(|error| properties.invalid(CIPHER_SUITES, error))?
-            .with_client_cert_verifier(client_auth.verifier(properties, settings, trust_store)?)
-            .with_cert_resolver(key_store.resolver());
+            .with_client_cert_verifier(client_auth.verifier(trust_store))
+            .with_cert_resolver(key_store.clone());
         config.ignore_client_order = true;
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
@@ -95,40 +93,20 @@ impl ClientAuth {
         Ok(choice(properties, CLIENT_AUTH, &choices)?.filter(|_| applies).unwrap_or(Self::None))
     }
 
-    fn verifier(
-        self,
-        properties: &Properties,
-        settings: &Settings,
-        trust_store: Option<&TrustStore>,
-    ) -> Result<Arc<dyn ClientCertVerifier>, InvalidProperty> {
-        if self == Self::None {
-            return Ok(WebPkiClientVerifier::no_client_auth());
+    fn verifier(self, trust_store: impl FnOnce() -> Arc<TrustStore>) -> Arc<dyn ClientCertVerifier> {
+        match self {
+            Self::None => WebPkiClientVerifier::no_client_auth(),
+            _ => Arc::new(ClientVerifier { store: trust_store(), is_required: self == Self::Required }),
         }
-        let trust_store = trust_store.ok_or_else(|| {
-            let reason =
-                format!("client certificates need a trust store; set {TRUST_STORE_LOCATION} to their CA");
-            properties.invalid(CLIENT_AUTH, reason)
-        })?;
-        Ok(Arc::new(ClientVerifier::new(trust_store.clone(), settings, self == Self::Required)))
     }
 }
 
-fn check_certificate(key_store: &KeyStore, settings: &Settings) -> Result<(), InvalidProperty> {
-    let algorithm = key_store.key.key.algorithm();
-    let fault = if !key_store.certificate.for_servers {
-        "lacks the extended key usage serverAuth; issue it with extendedKeyUsage=serverAuth,clientAuth"
-    } else if settings.checks_host && key_store.certificate.hosts.is_empty() {
-        "has no subject alternative name; issue it with subjectAltName=DNS:HOST, or set an empty \
-         ssl.endpoint.identification.algorithm here and in the clients"
-    } else if !settings
-        .provider
-        .cipher_suites
-        .iter()
-        .any(|suite| suite.usable_for_signature_algorithm(algorithm))
+fn check_suites(key_store: &KeyStore, settings: &Settings) -> Result<(), InvalidProperty> {
+    let suites = &settings.provider.cipher_suites;
+    let mut algorithms = key_store.entries().map(|entry| entry.key.key.algorithm());
+    if algorithms.any(|algorithm| suites.iter().any(|suite| suite.usable_for_signature_algorithm(algorithm)))
     {
-        "has a type of key that fits no suite of ssl.cipher.suites; add one"
-    } else {
         return Ok(());
-    };
-    Err(key_store.invalid(fault))
+    }
+    Err(key_store.invalid("has a type of key that fits no suite of ssl.cipher.suites; add one"))
 }

@@ -20,9 +20,9 @@ const OLD_SUITES: [&str; 5] = ["_CBC_", "TLS_DHE_", "TLS_ECDH_", "TLS_RSA_", "_S
 
 /// Keys that select nothing here, with the values that ask for no more than what is done anyway.
 const FIXED: [(&str, &[&str]); 10] = [
-    ("ssl.keystore.type", &["PEM", "PKCS12", "JKS"]),
-    ("ssl.truststore.type", &["PEM", "PKCS12", "JKS"]),
-    ("ssl.protocol", &["TLS", "TLSv1.2", "TLSv1.3"]),
+    ("ssl.keystore.type", &["PEM", "PKCS12", "JKS", "JCEKS"]),
+    ("ssl.truststore.type", &["PEM", "PKCS12", "JKS", "JCEKS"]),
+    ("ssl.protocol", &["SSL", "TLS", "TLSv1.2", "TLSv1.3"]),
     ("ssl.provider", &["SunJSSE"]),
     ("ssl.engine.factory.class", &["org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"]),
     ("ssl.keymanager.algorithm", &["SunX509", "NewSunX509", "PKIX"]),

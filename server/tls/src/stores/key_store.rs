@@ -1,33 +1,46 @@
-//! The local key and its certificates, with the checks that peers would make.
+//! The local keys and their certificates.
 
 use std::{fmt::Display, sync::Arc};
 
 use p12_keystore::error::Error as Pkcs12Error;
 use quorate_security::{InvalidProperty, Properties};
 use rustls::{
-    Error,
-    crypto::ring::sign::any_supported_type,
+    SignatureScheme,
+    client::ResolvesClientCert,
     pki_types::PrivateKeyDer,
-    sign::{CertifiedKey, SingleCertAndKey},
+    server::{ClientHello, ResolvesServerCert},
+    sign::CertifiedKey,
 };
-use x509_parser::time::ASN1Time;
 use zeroize::Zeroizing;
 
 use super::{
-    pkcs12::{self, Chain},
+    Chain, jks, pkcs12,
     source::{Content, KeySources, Origin, certificates, non_empty},
 };
-use crate::{certificate::Certificate, pem::Section};
+use crate::{
+    certificate::{Certificate, Side},
+    pem::Section,
+    signatures,
+};
 
 const STORE_PASSWORD: &str = "ssl.keystore.password";
 const KEY_PASSWORD: &str = "ssl.key.password";
+const NO_KEY: &str = "no private key; a key store needs a key and its certificate";
 
+#[derive(Debug)]
 pub(crate) struct KeyStore {
+    /// The entry that checks and messages refer to. One that a server can present comes first.
+    pub(crate) first: Entry,
+    others: Vec<Entry>,
+    origin: Origin,
+}
+
+#[derive(Debug)]
+pub(crate) struct Entry {
     pub(crate) key: Arc<CertifiedKey>,
     pub(crate) certificate: Certificate,
-    /// The earliest expiry in the chain.
-    pub(crate) expiry_ms: i64,
-    origin: Origin,
+    /// The rest of the chain.
+    issuers: Vec<Certificate>,
 }
 
 impl KeyStore {
@@ -36,92 +49,116 @@ impl KeyStore {
         properties: &Properties,
         now_ms: i64,
     ) -> Result<Self, InvalidProperty> {
-        let (key, chain) = decode(sources, properties)?;
-        let (key, origin) = (Zeroizing::new(key), sources.chain.origin.clone());
-        let parsed: Result<Vec<_>, _> = chain.iter().map(|der| Certificate::from_der(der)).collect();
-        let parsed = parsed.map_err(|error| origin.invalid(error))?;
-        let certificate =
-            parsed.first().ok_or_else(|| origin.invalid("no certificate; append that of the key"))?;
-        // A chain may end with an expired cross-signature that no peer needs.
-        let expiries = parsed.iter().map(|link| link.validity.not_after_ms).filter(|ms| *ms >= now_ms);
-        let key = any_supported_type(&key).map_err(|_| {
-            sources
-                .key
-                .invalid("unsupported key; use RSA with 2048 to 4096 bits, ECDSA P-256 or P-384, or Ed25519")
-        })?;
-        let store = Self {
-            key: Arc::new(CertifiedKey::new(chain, key)),
-            certificate: certificate.clone(),
-            expiry_ms: expiries.fold(certificate.validity.not_after_ms, i64::min),
-            origin,
-        };
-        match store.fault(now_ms) {
-            Some(fault) => Err(store.invalid(fault)),
-            None => Ok(store),
+        let parsed =
+            decode(sources, properties)?.into_iter().map(|(key, chain)| Entry::new(key, chain, sources));
+        let (mut entries, mut fault) = (Vec::new(), None);
+        // An unusable key, such as one for DSA, matters only if there is no other.
+        for entry in parsed {
+            entries.extend(entry.map_err(|error| fault = Some(error)).ok());
         }
+        entries.sort_by_key(|Entry { certificate, .. }| {
+            (!certificate.validity.contains(now_ms), certificate.missing_usage(Side::Server).is_some())
+        });
+        let mut entries = entries.into_iter();
+        let first = entries.next().ok_or_else(|| fault.unwrap_or_else(|| sources.key.invalid(NO_KEY)))?;
+        Ok(Self { first, others: entries.collect(), origin: sources.chain.origin.clone() })
     }
 
-    pub(crate) fn resolver(&self) -> Arc<SingleCertAndKey> {
-        Arc::new(self.key.clone().into())
+    pub(crate) fn entries(&self) -> impl Iterator<Item = &Entry> + Clone {
+        [&self.first].into_iter().chain(&self.others)
+    }
+
+    /// The earliest expiry in the chains. A store may have an expired key or cross-signature that no peer needs.
+    pub(crate) fn expiry_ms(&self, now_ms: i64) -> i64 {
+        let expiries = self.entries().flat_map(Entry::chain).map(|link| link.validity.not_after_ms);
+        expiries.filter(|ms| *ms >= now_ms).fold(self.first.certificate.validity.not_after_ms, i64::min)
     }
 
     /// Returns an error that begins with the file and "the certificate NAME".
     pub(crate) fn invalid(&self, fault: impl Display) -> InvalidProperty {
-        self.origin.invalid(format!("the certificate {:?} {fault}", self.certificate.subject))
-    }
-
-    fn fault(&self, now_ms: i64) -> Option<String> {
-        let Certificate { version, is_authority, validity, .. } = self.certificate;
-        Some(match self.key.keys_match() {
-            _ if version < 3 => format!(
-                "is X.509 v{version}; issue it as v3, with extensions: openssl x509 -req -extfile FILE"
-            ),
-            Err(Error::InconsistentKeys(_)) => {
-                "does not match the key; put the key's own certificate first".to_owned()
-            }
-            Err(error) => format!("is not acceptable ({error}); issue it again"),
-            _ if is_authority => "is that of a CA; issue one with basicConstraints=CA:FALSE".to_owned(),
-            _ if validity.not_after_ms < now_ms => {
-                format!("expired on {}; renew it", date(validity.not_after_ms))
-            }
-            _ if validity.not_before_ms > now_ms => {
-                format!("is not valid before {}; check the clock", date(validity.not_before_ms))
-            }
-            Ok(()) => return None,
-        })
+        self.origin.invalid(about(&self.first.certificate, fault))
     }
 }
 
-fn date(ms: i64) -> String {
-    ASN1Time::from_timestamp(ms / 1000).map_or_else(|_| format!("{ms} ms"), |time| time.to_string())
+impl ResolvesServerCert for KeyStore {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let usable = self.entries().find(|entry| entry.can_sign(hello.signature_schemes()));
+        Some(usable.unwrap_or(&self.first).key.clone())
+    }
+}
+
+impl ResolvesClientCert for KeyStore {
+    /// Prefers a certificate from one of the server's CAs. With another one, the server's alert names the fault.
+    fn resolve(&self, authorities: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        let rank = |entry: &&Entry| {
+            let is_known = entry.chain().any(|link| authorities.contains(&link.issuer_der.as_slice()));
+            (!entry.can_sign(schemes), !is_known, entry.certificate.missing_usage(Side::Client).is_some())
+        };
+        self.entries().min_by_key(rank).map(|entry| entry.key.clone())
+    }
+
+    fn has_certs(&self) -> bool {
+        true
+    }
+}
+
+impl Entry {
+    fn new(key: PrivateKeyDer<'static>, chain: Chain, sources: &KeySources) -> Result<Self, InvalidProperty> {
+        let (key, file) = (Zeroizing::new(key), &sources.chain);
+        let parsed: Result<Vec<_>, _> = chain.iter().map(|der| Certificate::from_der(der)).collect();
+        let mut parsed = parsed.map_err(|error| file.invalid(error))?.into_iter();
+        let certificate =
+            parsed.next().ok_or_else(|| file.invalid("no certificate; append that of the key"))?;
+        let key = signatures::signing_key(&key).map_err(|fault| sources.key.invalid(fault))?;
+        if !signatures::is_pair(&*key, &certificate.public_key) {
+            let fault = "does not match the key; put the key's own certificate first";
+            return Err(file.invalid(about(&certificate, fault)));
+        }
+        Ok(Self { key: Arc::new(CertifiedKey::new(chain, key)), certificate, issuers: parsed.collect() })
+    }
+
+    fn chain(&self) -> impl Iterator<Item = &Certificate> {
+        [&self.certificate].into_iter().chain(&self.issuers)
+    }
+
+    fn can_sign(&self, schemes: &[SignatureScheme]) -> bool {
+        self.key.key.choose_scheme(schemes).is_some()
+    }
+}
+
+fn about(certificate: &Certificate, fault: impl Display) -> String {
+    format!("the certificate {:?} {fault}", certificate.subject)
 }
 
 fn decode(
     sources: &KeySources,
     properties: &Properties,
-) -> Result<(PrivateKeyDer<'static>, Chain), InvalidProperty> {
+) -> Result<Vec<(PrivateKeyDer<'static>, Chain)>, InvalidProperty> {
     let KeySources { key, chain } = sources;
-    match (key.content(properties, STORE_PASSWORD)?, chain.content(properties, STORE_PASSWORD)?) {
-        (Content::Pem(sections), Content::Pem(chain)) => {
-            let decoded = decode_key(&sections, non_empty(properties, KEY_PASSWORD));
-            Ok((decoded.map_err(|reason| key.invalid(reason))?, certificates(&chain)))
+    let (password, key_password) =
+        (non_empty(properties, STORE_PASSWORD), non_empty(properties, KEY_PASSWORD));
+    let keys = match (key.content(properties, STORE_PASSWORD)?, chain.content(properties, STORE_PASSWORD)?) {
+        (Content::Pem(sections), Content::Pem(chain)) => decode_key(&sections, key_password)
+            .map(|key| vec![(key, certificates(&chain))])
+            .map_err(str::to_owned),
+        (Content::Pkcs12(store), _) if key == chain => pkcs12::keys(store, password, key_password)
+            .map_err(|error| pkcs12::explain(&error, STORE_PASSWORD)),
+        (Content::Jks(store), _) if key == chain => {
+            jks::keys(store, password, key_password).map_err(|error| error.explain(STORE_PASSWORD))
         }
-        (Content::Pkcs12(store), _) if key == chain => {
-            let keys = pkcs12::keys(store, non_empty(properties, STORE_PASSWORD));
-            let keys = keys.map_err(|error| key.invalid(pkcs12::explain(&error, STORE_PASSWORD)))?;
-            only_key(keys).map_err(|reason| key.invalid(reason))
-        }
-        _ => Err(key.invalid("key and certificate must be PEM; for PKCS12 set ssl.keystore.location")),
-    }
+        _ => Err("key and certificate must be PEM; for PKCS12 or JKS set ssl.keystore.location".to_owned()),
+    };
+    keys.map_err(|reason| key.invalid(reason))
 }
 
 fn decode_key(
     sections: &[Section<'_>],
     password: Option<&str>,
 ) -> Result<PrivateKeyDer<'static>, &'static str> {
-    let Section { label, der } =
-        only_key(sections.iter().filter(|section| section.label.ends_with("PRIVATE KEY")))?;
+    let mut keys = sections.iter().filter(|section| section.label.ends_with("PRIVATE KEY"));
+    let Section { label, der } = keys.next().ok_or(NO_KEY)?;
     match *label {
+        _ if keys.next().is_some() => Err("several private keys in PEM; keep only one"),
         "RSA PRIVATE KEY" => Ok(PrivateKeyDer::Pkcs1(der.to_vec().into())),
         "EC PRIVATE KEY" => Ok(PrivateKeyDer::Sec1(der.to_vec().into())),
         "ENCRYPTED PRIVATE KEY" => pkcs12::decrypt_key(der, password.unwrap_or_default()).map_err(|error| match error {
@@ -131,14 +168,5 @@ fn decode_key(
             _ => "the key is encrypted, and ssl.key.password is missing or wrong",
         }),
         _ => Ok(PrivateKeyDer::Pkcs8(der.to_vec().into())),
-    }
-}
-
-fn only_key<T>(keys: impl IntoIterator<Item = T>) -> Result<T, &'static str> {
-    let mut keys = keys.into_iter();
-    match (keys.next(), keys.next()) {
-        (Some(key), None) => Ok(key),
-        (None, _) => Err("no private key; a key store needs a key and its certificate"),
-        _ => Err("several private keys; keep only one"),
     }
 }

@@ -42,7 +42,7 @@ pub(crate) struct Source {
 }
 
 /// The key and the file of a store, for errors.
-#[derive(Clone, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct Origin {
     key: String,
     path: Option<String>,
@@ -51,6 +51,8 @@ pub(super) struct Origin {
 pub(super) enum Content<'a> {
     Pem(Vec<Section<'a>>),
     Pkcs12(&'a [u8]),
+    /// Also JCEKS.
+    Jks(&'a [u8]),
 }
 
 /// An empty value unsets a key, so that a listener can cancel a bare one.
@@ -121,10 +123,7 @@ impl Source {
         password_key: &str,
     ) -> Result<Content<'_>, InvalidProperty> {
         match self.bytes.as_slice() {
-            [0xFE, 0xED, 0xFE, 0xED, ..] | [0xCE, 0xCE, 0xCE, 0xCE, ..] => Err(self.invalid(
-                "the old formats JKS and JCEKS are not supported; convert the file: \
-                 keytool -importkeystore -srckeystore OLD -destkeystore NEW -deststoretype PKCS12",
-            )),
+            bytes @ ([0xFE, 0xED, 0xFE, 0xED, ..] | [0xCE, 0xCE, 0xCE, 0xCE, ..]) => Ok(Content::Jks(bytes)),
             // A sequence with a length in the long form, which no UTF-8 text begins with.
             bytes @ [0x30, 0x80..=0x84, ..] => Ok(Content::Pkcs12(bytes)),
             bytes => {
@@ -134,7 +133,7 @@ impl Source {
                     sections.extend(pem::sections(chunk.valid()).map_err(|error| self.invalid(error))?);
                 }
                 if sections.is_empty() {
-                    return Err(self.invalid("the content is empty, or neither PEM nor PKCS12"));
+                    return Err(self.invalid("the content is empty, or neither PEM nor PKCS12 nor JKS"));
                 }
                 if non_empty(properties, password_key).is_some() {
                     let reason =

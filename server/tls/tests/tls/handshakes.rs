@@ -1,14 +1,21 @@
 //! Principals, and the errors of both sides.
 
-use std::{process::Stdio, time::Duration};
+use std::{process::Stdio, sync::Arc, time::Duration};
 
 use quorate_consensus::runtime::{Clock, Connection};
 use quorate_security::Principal;
 use quorate_tls::{Acceptor, Authentication, HandshakeError, Validity, is_client_hello};
+use rustls::{
+    ClientConfig, RootCertStore, ServerConfig,
+    crypto::ring,
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
+    sign::{CertifiedKey, SingleCertAndKey},
+};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
 };
+use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::fixture::{EXPIRED, Fixture, assert_fails, connect, connect_to, sockets};
 
@@ -190,17 +197,17 @@ async fn a_trusted_certificate_that_is_no_ca_cannot_sign_others() {
         let admin = "keystore.location=admin.pem";
         for store in ["truststore.location=bob.crt", "truststore.location=both.crt"] {
             let mutual = fixture.acceptor(&format!("client.auth=required {store}"));
-            assert_fails(connect(&fixture.connector(admin), &mutual).await.server, "unknown CA");
+            assert_fails(connect(&fixture.connector(admin), &mutual).await.server, "may not sign");
             assert_fails(
                 connect(&fixture.connector(store), &fixture.acceptor(admin)).await.client,
-                "unknown CA",
+                "may not sign",
             );
         }
     }
 }
 
 #[tokio::test]
-async fn a_certificate_in_the_trust_store_needs_no_ca_but_its_host_and_validity() {
+async fn a_certificate_in_the_trust_store_needs_its_host_but_no_ca_and_no_validity() {
     let fixture = Fixture::new();
     let acceptor = fixture.acceptor("client.auth=required truststore.location=alice.crt");
     let connector = fixture.connector(&format!("{ALICE} truststore.location=node.crt"));
@@ -209,5 +216,32 @@ async fn a_certificate_in_the_trust_store_needs_no_ca_but_its_host_and_validity(
     let future = Validity { not_before_ms: Validity::days(1).not_after_ms, not_after_ms: i64::MAX };
     fixture.save("alice", &fixture.authority.issue_user("alice", future).unwrap());
     fixture.run("cat alice.crt >> ca.crt");
-    assert_fails(s_client(&fixture, "").await.0, "not valid yet");
+    assert_eq!(s_client(&fixture, "").await.0.unwrap(), Some(Principal::user("CN=alice")));
+}
+
+/// Presents a certificate, and signs with another key.
+#[tokio::test]
+async fn a_certificate_without_its_key_is_refused() {
+    let fixture = Fixture::new();
+    let provider = Arc::new(ring::default_provider());
+    let key =
+        provider.key_provider.load_private_key(PrivateKeyDer::from_pem_file(fixture.path("ca.key")).unwrap());
+    let read = |name| CertificateDer::from_pem_file(fixture.path(name)).unwrap();
+    let stolen = Arc::new(SingleCertAndKey::from(CertifiedKey::new(vec![read("node.crt")], key.unwrap())));
+    for version in rustls::ALL_VERSIONS {
+        let mut roots = RootCertStore::empty();
+        roots.add(read("ca.crt")).unwrap();
+        let config = ClientConfig::builder_with_provider(provider.clone()).with_protocol_versions(&[version]);
+        let config = config.unwrap().with_root_certificates(roots).with_client_cert_resolver(stolen.clone());
+        let (acceptor, (client, server)) = (fixture.acceptor("client.auth=required"), sockets().await);
+        let client = TlsConnector::from(Arc::new(config)).connect("localhost".try_into().unwrap(), client);
+        assert_fails(tokio::join!(client, acceptor.accept(server)).1, "not signed with its key");
+
+        let config = ServerConfig::builder_with_provider(provider.clone()).with_protocol_versions(&[version]);
+        let config = config.unwrap().with_no_client_auth().with_cert_resolver(stolen.clone());
+        let (connector, (client, server)) = (fixture.connector(""), sockets().await);
+        let server = TlsAcceptor::from(Arc::new(config)).accept(TcpStream::from_std(server).unwrap());
+        let client = connector.connect(Connection::Tcp(client), "localhost:1");
+        assert_fails(tokio::join!(client, server).0, "not signed with its key");
+    }
 }

@@ -68,7 +68,7 @@ async fn the_authority_of_nodes_is_replaced_in_three_steps_and_then_refused() {
 }
 
 #[tokio::test]
-async fn an_expired_certificate_can_be_renewed_and_an_expired_authority_is_dropped() {
+async fn an_expired_certificate_can_be_renewed_and_an_expired_authority_leaves_the_expiry() {
     let (fixture, clock) = (Fixture::new(), Clock::system());
     let brief = Validity { not_before_ms: 0, not_after_ms: clock.wall_ms() + 5000 };
     fixture.renew("node", &HOSTS, brief);

@@ -1,9 +1,9 @@
 //! Formats of stores, and the faults that are found at load.
 
-use quorate_security::Properties;
+use quorate_security::{Principal, Properties};
 use quorate_tls::{Acceptor, Authentication, Authority, Certificate, Validity};
 
-use crate::fixture::{EXPIRED, Fixture, HOSTS, assert_fails};
+use crate::fixture::{EXPIRED, Fixture, HOSTS, assert_fails, connect};
 
 /// Writes `node.pem` for the key in `node.key`.
 fn sign(fixture: &Fixture, options: &str) {
@@ -37,9 +37,12 @@ fn pem_is_read_inline_from_windows_and_with_the_keys_of_librdkafka() {
 #[test]
 fn keys_are_read_as_pkcs1_sec1_and_encrypted_pkcs8() {
     let fixture = Fixture::new();
-    for generate in
-        ["genrsa -traditional 2048", "genpkey -algorithm ed25519", "ecparam -genkey -name secp384r1"]
-    {
+    for generate in [
+        "genrsa -traditional 2048",
+        "genpkey -algorithm ed448",
+        "genpkey -algorithm ed25519",
+        "ecparam -genkey -name secp384r1",
+    ] {
         fixture.run(&format!("openssl {generate} > node.key"));
         sign(&fixture, "");
         fixture.peer("").expect(generate);
@@ -87,7 +90,7 @@ fn stores_of_openssl_are_read() {
 }
 
 #[test]
-fn stores_of_keytool_are_read_under_the_name_jks_but_not_the_old_format() {
+fn stores_of_keytool_are_read_in_each_format() {
     let fixture = Fixture::new();
     fixture.run(
         "k() { keytool -noprompt -storepass swordfish \"$@\"; }
@@ -96,12 +99,62 @@ fn stores_of_keytool_are_read_under_the_name_jks_but_not_the_old_format() {
            openssl x509 -req -CA ca.pem -copy_extensions copy | cat - ca.crt > chain
          k -importcert -keystore keys.jks -file chain
          k -importcert -keystore trust.jks -file ca.crt
-         k -importcert -keystore old.jks -file ca.crt -storetype JKS",
+         for type in JKS JCEKS; do
+           k -importcert -keystore trust.$type -file ca.crt -storetype $type
+           k -importkeystore -srckeystore keys.jks -srcstorepass swordfish -srcalias mykey \\
+             -destkeystore keys.$type -deststoretype $type -destkeypass swordfish2
+         done",
     );
     let stores =
         "keystore.type=JKS keystore.location=keys.jks keystore.password=swordfish key.password=swordfish";
     fixture.peer(&format!("{stores} truststore.location=trust.jks truststore.password=swordfish")).unwrap();
-    assert_fails(fixture.peer("truststore.location=old.jks"), "-deststoretype PKCS12");
+    for kind in ["JKS", "JCEKS"] {
+        let stores = format!(
+            "keystore.type={kind} keystore.location=keys.{kind} keystore.password=swordfish key.password=swordfish2 \
+             truststore.location=trust.{kind}"
+        );
+        fixture.peer(&stores).unwrap();
+        for (pair, expected) in [
+            ("key.password=", "ssl.key.password is missing or wrong"),
+            ("keystore.password=other", "ssl.keystore.password is wrong"),
+            ("truststore.password=other", "ssl.truststore.password is wrong"),
+        ] {
+            assert_fails(fixture.peer(&format!("{stores} {pair}")), expected);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_store_may_have_several_keys_with_their_own_password() {
+    let (fixture, other) = (Fixture::new(), Authority::generate("other", Validity::days(1)).unwrap());
+    fixture.save("other", &other.issue_user("alice", Validity::days(1)).unwrap());
+    fixture.write(
+        "Merge.java",
+        r#"class Merge {
+            public static void main(String[] names) throws Exception {
+                char[] password = "swordfish".toCharArray();
+                var all = java.security.KeyStore.getInstance("PKCS12");
+                all.load(null, null);
+                for (String name : names) {
+                    var one = java.security.KeyStore.getInstance(new java.io.File(name), password);
+                    all.setKeyEntry(name, one.getKey("1", password), "key".toCharArray(), one.getCertificateChain("1"));
+                }
+                all.store(new java.io.FileOutputStream("all"), password);
+            }
+        }"#,
+    );
+    fixture.run(
+        "for name in other node; do openssl pkcs12 -export -passout pass:swordfish -in $name.pem -out $name; done
+         java -Dkeystore.pkcs12.keyPbeIterationCount=1 Merge.java other node",
+    );
+    let store = "keystore.location=all keystore.password=swordfish";
+    assert_fails(fixture.peer(store), "set ssl.key.password");
+    let (acceptor, connector) = fixture.peer(&format!("{store} key.password=key")).unwrap();
+    assert_eq!(acceptor.own_principal(), Some(Principal::user("CN=node")));
+    fixture.write("clients.crt", &other.pem().certificate);
+    let outcome =
+        connect(&connector, &fixture.acceptor("client.auth=required truststore.location=clients.crt")).await;
+    assert_eq!(outcome.server.unwrap().0, Some(Principal::user("CN=alice")));
 }
 
 #[test]
@@ -127,7 +180,7 @@ fn a_certificate_that_peers_would_refuse_is_named_with_its_file() {
         );
     };
     for (extension, fault) in [
-        ("basicConstraints=CA:TRUE", "is that of a CA"),
+        ("keyUsage=keyEncipherment", "lacks the key usage digitalSignature"),
         ("extendedKeyUsage=clientAuth", "lacks the extended key usage serverAuth"),
         ("extendedKeyUsage=serverAuth", "lacks the extended key usage clientAuth"),
     ] {
@@ -137,28 +190,35 @@ fn a_certificate_that_peers_would_refuse_is_named_with_its_file() {
     fixture.peer("client.auth=none").unwrap();
     fixture.run("cat alice.key node.crt > node.pem");
     fails("does not match the key");
-    // Since OpenSSL 3.2, version 1 needs an option.
-    fixture.run(
-        "r() { openssl req -config /dev/null -key node.key -subj /CN=node -out node.crt $1; }
-         r -x509v1 || r -x509; cat node.key node.crt > node.pem",
-    );
-    fails("is X.509 v1");
-    for (hosts, validity, fault) in [
-        (&HOSTS[..], EXPIRED, "expired on Jan  2 00:00:00 1970"),
-        (&HOSTS, Validity { not_before_ms: i64::MAX, not_after_ms: i64::MAX }, "is not valid before"),
-        (&["other"], Validity::days(1), "would be refused by the other nodes"),
-        (&[], Validity::days(1), "has no subject alternative name"),
+    for (validity, fault) in [
+        (EXPIRED, "expired on Jan  2 00:00:00 1970"),
+        (Validity { not_before_ms: i64::MAX, not_after_ms: i64::MAX }, "is not valid before"),
     ] {
-        fixture.renew("node", hosts, validity);
+        fixture.renew("node", &HOSTS, validity);
         fails(fault);
     }
-    fixture.peer("endpoint.identification.algorithm=").unwrap();
+}
+
+#[test]
+fn a_fault_that_kafka_starts_with_is_a_warning_but_fails_a_reload() {
+    let fixture = Fixture::new();
+    let warns =
+        |acceptor: Acceptor, fault| assert_fails(acceptor.warnings().pop().map_or(Ok(()), Err), fault);
+    let (listener, peer) = (fixture.acceptor(""), fixture.peer("allow.san.changes=true").unwrap().0);
+    assert_eq!((listener.warnings(), peer.warnings()), (vec![], vec![]));
+    warns(fixture.acceptor("client.auth=required truststore.location="), "any public CA");
+    fixture.renew("node", &HOSTS, EXPIRED);
+    warns(fixture.acceptor(""), "expired on");
+    assert_fails(listener.reload(), "expired on");
+    fixture.renew("node", &["other"], Validity::days(1));
+    warns(fixture.peer("").unwrap().0, r#"not valid for the host "localhost""#);
+    assert_fails(peer.reload(), "not valid for the host");
+    assert_eq!(fixture.peer("endpoint.identification.algorithm=").unwrap().0.warnings(), []);
 }
 
 #[test]
 fn a_key_that_cannot_be_honoured_is_refused() {
     let fixture = Fixture::new();
-    fixture.save("old", Authority::generate("old", EXPIRED).unwrap().pem());
     fixture.run("cat node.pem alice.pem > two; head -n 2 node.pem > cut; truncate -s 9M large");
     for (pairs, expected) in [
         ("keystore.location=", "needs a key store"),
@@ -173,8 +233,7 @@ fn a_key_that_cannot_be_honoured_is_refused() {
         ("keystore.location= keystore.key=swordfish keystore.certificate.chain=x", "neither PEM nor PKCS12"),
         ("keystore.password=swordfish", "a PEM store has no password"),
         ("keystore.type=PKCS11", "use PEM or PKCS12 or JKS"),
-        ("truststore.location=", "need a trust store"),
-        ("truststore.location=old.crt", "every certificate has expired"),
+        ("truststore.location=node.key", "no certificate"),
         ("client.auth=yes", "use none or requested or required"),
         ("enabled.protocols=TLSv1.1", "only TLSv1.2 and TLSv1.3"),
         ("cipher.suites=TLS_RSA_WITH_AES_128_CBC_SHA", "choose from TLS_AES_"),

@@ -16,3 +16,4 @@ mod scale;
 mod secrets;
 mod tls;
 mod users;
+mod verdicts;
