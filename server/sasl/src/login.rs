@@ -16,8 +16,6 @@ use crate::{
     token_source::TokenSource,
 };
 
-const CONTROLLER_KEY: &str = "sasl.mechanism.controller.protocol";
-
 /// A mechanism with the credentials of a client or a node.
 #[derive(Debug)]
 pub struct Login(Credentials);
@@ -56,10 +54,6 @@ impl Login {
     pub fn of_listener(listener: &Properties, mechanism_key: &str) -> Result<Self, InvalidProperty> {
         config::check_node_keys(listener)?;
         let mechanism = read_mechanism(listener, mechanism_key, Mechanism::Plain)?;
-        if mechanism_key == CONTROLLER_KEY && matches!(mechanism, Mechanism::Scram(_)) {
-            let reason = "SCRAM users are in the metadata, which a node receives only after this login: use PLAIN or mutual TLS";
-            return Err(listener.invalid(mechanism_key, reason));
-        }
         let module = login_module::of_listener(listener, mechanism)?.unwrap_or_default();
         Self::read(mechanism, &listener.of_mechanism(mechanism.name()), &module)
     }

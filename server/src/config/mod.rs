@@ -8,6 +8,7 @@ pub(crate) mod container;
 pub(crate) mod endpoints;
 mod former_keys;
 mod ignored_keys;
+mod jaas_file;
 mod keys;
 mod origin;
 mod secret_files;

@@ -1,21 +1,20 @@
 //! The security protocols of a node's listeners, and the configs for TLS, SASL and the authorizer.
 
-use std::{collections::BTreeMap, fs};
+use std::collections::BTreeMap;
 
 use quorate_core::{
     metadata::{
         command::SecurityProtocol,
         configs::{self, Key, keys},
     },
-    security::{Properties, jaas},
+    security::{Properties, jaas, sasl},
 };
 
 use super::{
     endpoints::{self, items},
-    keys::{BACKEND_PREFIX, find},
+    keys::{BACKEND_PREFIX, find, normalized},
     origin::ConfigError,
-    properties,
-    security_keys::CLASS_KEYS,
+    security_keys::{CLASS_KEYS, RESTRICTIONS},
     settings::Settings,
 };
 
@@ -33,6 +32,8 @@ pub(crate) struct SecurityConfig {
     pub(crate) controller_listener: String,
     /// `quorate.http.ssl.enable`.
     pub(crate) has_https: bool,
+    /// The warnings about security configs that have no effect in Kafka either, by key. `properties` lacks those.
+    pub(crate) ignored: BTreeMap<String, String>,
     has_authorizer: bool,
     /// The protocols of the node's own listeners and of `controller_listener`.
     protocols: BTreeMap<String, SecurityProtocol>,
@@ -41,7 +42,7 @@ pub(crate) struct SecurityConfig {
 }
 
 impl SecurityConfig {
-    /// Reads the settings of a node with `listeners`. If it is secured, each security config without effect is an error.
+    /// Reads the settings of a node with `listeners`. If it is secured, a protection without effect is an error.
     pub(super) fn read<'a>(
         settings: &Settings,
         listeners: impl Iterator<Item = &'a str>,
@@ -58,6 +59,7 @@ impl SecurityConfig {
             properties: Properties::default(),
             controller_listener: controller.unwrap_or_default(),
             has_https: text(keys::QUORATE_HTTP_SSL_ENABLE) == "true",
+            ignored: BTreeMap::new(),
             has_authorizer: !text(keys::AUTHORIZER_CLASS_NAME).is_empty(),
             protocols: names.map(|name| (name.clone(), mapped(&name).unwrap_or_default())).collect(),
             map: map.clone(),
@@ -74,15 +76,23 @@ impl SecurityConfig {
         if config.is_secured() || config.has_https {
             errors.extend(settings.unhonoured.iter().cloned());
             for (name, setting) in settings.all_set() {
-                let problem =
-                    foreign_class(name, &setting.value).or_else(|| config.prefix_problem(name, &map));
-                errors.extend(problem.map(|problem| settings.error(name, problem)));
+                let unused = config.prefix_problem(name, &map).or_else(|| sasl::config::why_ignored(name));
+                match unused.map(|problem| settings.error(name, problem)) {
+                    Some(error) if config.misses_its_listener(name, &setting.value) => errors.push(error),
+                    Some(warning) => {
+                        _ = config.ignored.insert(name.to_owned(), format!("{warning}; ignored"))
+                    }
+                    None => errors.extend(
+                        foreign_class(name, &setting.value).map(|problem| settings.error(name, problem)),
+                    ),
+                }
             }
         }
         let jaas_file = settings.jaas_file.as_ref().filter(|_| config.uses(SecurityProtocol::has_sasl));
-        let jaas_text =
-            jaas_file.and_then(|path| read_jaas_file(path).map_err(|error| errors.push(error)).ok());
-        let own = settings.all_set().filter(|(key, _)| !key.starts_with(BACKEND_PREFIX));
+        let jaas_text = jaas_file.and_then(|file| file.read().map_err(|error| errors.push(error)).ok());
+        let own = settings
+            .all_set()
+            .filter(|(key, _)| !key.starts_with(BACKEND_PREFIX) && !config.ignored.contains_key(*key));
         let own = own.map(|(key, setting)| (key, setting.value.clone()));
         config.properties = own.chain(jaas_text.map(|text| (jaas::FILE_KEY, text))).collect();
         config
@@ -100,6 +110,21 @@ impl SecurityConfig {
     /// Returns true if a listener that the node has or connects to has such a protocol.
     pub(crate) fn uses(&self, is_such: impl Fn(SecurityProtocol) -> bool) -> bool {
         self.protocols.values().copied().any(is_such)
+    }
+
+    /// Returns true if an unused key restricts a secured listener of this node, whose name its prefix misspells.
+    fn misses_its_listener(&self, name: &str, value: &str) -> bool {
+        let Some((prefix, key)) = configs::listener_key(name) else { return false };
+        let bare = prefix.rsplit_once('.').filter(|(_, last)| MECHANISMS.contains(last));
+        let meant = normalized(bare.map_or(prefix, |(listener, _)| listener));
+        let applies =
+            if key.name.starts_with("ssl.") { SecurityProtocol::has_tls } else { SecurityProtocol::has_sasl };
+        RESTRICTIONS.contains(&key.name)
+            && !["", "none"].contains(&value)
+            && self
+                .protocols
+                .iter()
+                .any(|(listener, protocol)| normalized(listener) == meant && applies(*protocol))
     }
 
     /// Returns why no listener reads a prefixed key. One that only `map` has belongs to nodes of another role.
@@ -137,9 +162,4 @@ fn foreign_class(name: &str, value: &str) -> Option<String> {
     let key = find(name).filter(|key| CLASS_KEYS.contains(&key.name))?;
     (!value.is_empty() && Some(value) != key.default)
         .then(|| "Java classes are not loaded: remove the config".to_owned())
-}
-
-fn read_jaas_file(path: &str) -> Result<String, ConfigError> {
-    let failed = |error| ConfigError::general(format!("the JAAS file of KAFKA_OPTS: {path}: {error}"));
-    fs::read(path).map(|bytes| properties::decode(&bytes)).map_err(failed)
 }

@@ -1,4 +1,4 @@
-//! Decides which keys concern security. A secured node ignores none of them; an open one warns, as it has no use for them.
+//! Decides which keys concern security. A secured node does not start if ignoring one would lose a protection.
 
 use quorate_core::metadata::configs::{self, Key, LISTENER_PREFIX};
 
@@ -7,6 +7,16 @@ use super::{ignored_keys, keys::normalized};
 /// Keys that name Java classes. The readers of TLS, SASL and the authorizer check their own.
 pub(super) const CLASS_KEYS: [&str; 3] =
     ["client.quota.callback.class", "principal.builder.class", "security.providers"];
+
+/// Keys without which a listener admits more peers, or weaker encryption.
+pub(super) const RESTRICTIONS: [&str; 6] = [
+    "sasl.enabled.mechanisms",
+    "ssl.cipher.suites",
+    "ssl.client.auth",
+    "ssl.enabled.protocols",
+    "ssl.truststore.certificates",
+    "ssl.truststore.location",
+];
 
 const FAMILIES: [&str; 6] = ["authorizer.", "delegation.token.", "principal.", "sasl.", "security.", "ssl."];
 
@@ -18,6 +28,15 @@ pub(super) fn is_inert_if_open(key: &Key, name: &str) -> bool {
     (name.starts_with(LISTENER_PREFIX) || configs::security_keys().any(|other| other.name == key.name))
         && !key.name.starts_with("quorate.")
         && !requests.contains(&key.name)
+}
+
+/// Returns true if an unknown key, after any prefix, is a misspelling of one of [`RESTRICTIONS`] that is not set.
+pub(super) fn misspells_restriction(name: &str, is_set: impl Fn(&str) -> bool) -> bool {
+    let mut splits = name.match_indices('.').map(|(at, _)| at + 1).chain([0]).map(|at| name.split_at(at));
+    splits.any(|(prefix, rest)| {
+        let near = configs::nearest(&normalized(rest), 0, RESTRICTIONS.into_iter());
+        near.is_some_and(|near| near == rest || !is_set(&format!("{prefix}{near}")))
+    })
 }
 
 /// Returns true if an unknown key seems to be meant as a security config of the broker.

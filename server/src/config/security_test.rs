@@ -26,12 +26,12 @@ fn read(text: &str, environment: &[(&str, &str)]) -> Result<(ServerConfig, Strin
 }
 
 #[test]
-fn a_security_config_without_effect_stops_only_a_secured_node() {
+fn a_protection_without_effect_stops_only_a_secured_node() {
     for (line, error) in [
         ("ssl.client.aut=required", "did you mean 'ssl.client.auth'"),
         ("ssl.client.auth=yes", "expected one of"),
         ("sl.client.auth=required", "unknown key"),
-        ("super.user=User:a", "did you mean 'super.users'"),
+        ("ssl.truststore.locaton=/a", "did you mean 'ssl.truststore.location'"),
         ("allow.everyone.if.no.acl.found=no", "true or false"),
         ("ssl.keystore.password=${vault:a:b}", "unknown config provider"),
         ("principal.builder.class=com.example.Builder", "Java classes"),
@@ -40,15 +40,47 @@ fn a_security_config_without_effect_stops_only_a_secured_node() {
         ("listeners.name.out.ssl.client.auth=required", "unknown key"),
         ("listener.name.OUT.ssl.client.auth=required", "in lower case"),
         ("listener.name.out.plain.ssl.client.auth=required", "is not a listener"),
-        ("listener.name.out.plane.sasl.jaas.config=x", "is not a listener"),
-        ("listener.name.in.ssl.client.auth=required", "no effect with IN:PLAINTEXT"),
-        ("listener.name.http.ssl.client.auth=required", "quorate.http.ssl.enable"),
     ] {
         assert_eq!(read(&format!("{OPEN}{line}"), &[]).err(), None, "{line}");
         let found = read(&format!("{SECURED}{line}"), &[]).map(drop).expect_err(line);
         assert!(found.contains(error) && found.contains("f:4"), "{line}: {found}");
     }
     assert!(read(SECURED, &[("KAFKA_SSL_CLIENT_AUT", "required")]).is_err());
+}
+
+#[test]
+fn a_config_that_kafka_ignores_and_that_loses_no_protection_is_a_warning() {
+    for (line, warning) in [
+        ("super.user=User:a", "did you mean 'super.users'"),
+        ("ssl.keystore.credentials=file", "unknown key"),
+        ("ssl.client.aut=required\nssl.client.auth=required", "unknown key"),
+        ("sasl.kerberos.service.name=kafka", "Kerberos"),
+        ("sasl.kerberos.keytab=/a", "unknown key"),
+        ("sasl.jaas.config=x", "only with the prefix"),
+        ("listener.name.out.gssapi.sasl.login.class=x.Login", "Kerberos"),
+        ("listener.name.out.plain.sasl.server.max.receive.size=1", "whole listener"),
+        ("listener.name.out.plane.sasl.jaas.config=x", "is not a listener"),
+        ("listener.name.absent.ssl.client.auth=required", "is not a listener"),
+        ("listener.name.OUT.ssl.client.auth=none", "is not a listener"),
+        ("listener.name.in.ssl.client.auth=required", "no effect with IN:PLAINTEXT"),
+        ("listener.name.http.ssl.client.auth=required", "quorate.http.ssl.enable"),
+    ] {
+        let (config, printed) = read(&format!("{SECURED}{line}"), &[]).expect(line);
+        assert!(printed.contains(warning), "{line}");
+        assert!(config.security.ignored.keys().all(|key| config.security.properties.get(key).is_none()));
+    }
+}
+
+#[test]
+fn system_properties_are_expanded_in_the_jaas_file() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, r#"KafkaServer { Module required password="${a.b}!"; };"#).unwrap();
+    let options =
+        format!(r#"-Da.b=old -Da.b=x"\y -Djava.security.auth.login.config={}"#, file.path().display());
+    let (config, printed) = read(SECURED, &[("KAFKA_OPTS", &options)]).unwrap();
+    let sections = jaas::parse_file(config.security.properties.get(jaas::FILE_KEY).unwrap()).unwrap();
+    assert_eq!(sections[0].1[0].option("password"), Some(r#"x"\y!"#));
+    assert!(!printed.contains(r#"x\""#));
 }
 
 #[test]

@@ -18,7 +18,9 @@ use quorate_core::metadata::{
 use super::{
     consensus_keys, container,
     endpoints::items,
-    former_keys, ignored_keys, keys,
+    former_keys, ignored_keys,
+    jaas_file::JaasFile,
+    keys,
     origin::{Assignment, ConfigError, ConfigErrors, Origin},
     properties::{self, Property},
     secret_files, secrets, security_keys,
@@ -66,10 +68,9 @@ pub(crate) struct Settings {
     set: BTreeMap<String, Setting>,
     /// Warnings to log once at startup, such as keys without effect and unknown variables.
     pub(crate) notes: Vec<String>,
-    /// The ignored security configs. They are among the notes, and errors if the node turns out to be secured.
+    /// The ignored configs that may request a protection. They are among the notes, and errors if the node turns out to be secured.
     pub(super) unhonoured: Vec<ConfigError>,
-    /// The path of the JAAS file in `KAFKA_OPTS`.
-    pub(super) jaas_file: Option<String>,
+    pub(super) jaas_file: Option<JaasFile>,
 }
 
 impl Settings {
@@ -78,7 +79,7 @@ impl Settings {
     /// # Errors
     /// All rejected keys, malformed values and unresolvable placeholders, not only the first.
     pub(crate) fn gather(sources: &Sources<'_>) -> Result<Self, ConfigErrors> {
-        let mut gathered = Self { jaas_file: variables::jaas_file(&sources.environment), ..Self::default() };
+        let mut gathered = Self { jaas_file: JaasFile::of(&sources.environment), ..Self::default() };
         let mut errors = Vec::new();
         let mut assignments = gathered.read_file(sources, &mut errors);
         for (variable, file) in &sources.environment {
@@ -311,14 +312,15 @@ impl Settings {
     /// Warns about a key that is no config. Kafka ignores all of them, so a file may have any.
     fn ignore(&mut self, assignment: &Assignment, is_set: impl Fn(&str) -> bool) -> Result<(), String> {
         let Assignment { key, origin, .. } = assignment;
-        let is_rejected = keys::is_unsafe_to_ignore(key, is_set)
+        let is_rejected = keys::is_unsafe_to_ignore(key, &is_set)
             || (*origin == Origin::Flag && !former_keys::was_accepted(key));
         let problem = match ignored_keys::reason(key) {
             None if is_rejected => return Err(keys::unknown(key)),
-            _ if security_keys::resembles(key) => {
+            _ if security_keys::resembles(key) && security_keys::misspells_restriction(key, &is_set) => {
                 self.note_unhonoured(origin.clone(), keys::unknown(key));
                 return Ok(());
             }
+            _ if security_keys::resembles(key) => keys::unknown(key),
             Some(reason) => format!("{} {reason}", secrets::shown_key(key)),
             None => keys::unknown(key),
         };

@@ -3,7 +3,9 @@
 use super::{
     container,
     endpoints::{self, Endpoint},
-    ignored_keys, keys,
+    ignored_keys,
+    jaas_file::{JVM_OPTIONS, JaasFile},
+    keys,
     origin::{Assignment, Origin},
     secret_files, security_keys,
 };
@@ -11,8 +13,6 @@ use super::{
 pub(crate) const KAFKA_PREFIX: &str = "KAFKA_";
 /// The prefixes of the variables. A later one overrides an earlier one.
 pub(crate) const PREFIXES: [&str; 2] = [KAFKA_PREFIX, "QUORATE_"];
-
-const JVM_OPTIONS: &str = "KAFKA_OPTS";
 
 /// Returns the configs in the environment. Unknown keys are added to `notes`, because other programs use the prefixes too.
 /// Those that resemble a key which protects records are returned, and judged like the keys of a file.
@@ -28,7 +28,7 @@ pub(super) fn read(environment: &[(String, String)], notes: &mut Vec<String>) ->
                 None if is_service_variable(name) || variable == "QUORATE_COMMAND_CONFIG" => {}
                 None if variable == container::VARIABLE => {}
                 None if secret_files::key_of(variable).is_some() => {}
-                None if variable == JVM_OPTIONS && jaas_file(environment).is_some() => {}
+                None if variable == JVM_OPTIONS && JaasFile::of(environment).is_some() => {}
                 None if keys::misspells_protection(&key_of(name), |_| false)
                     || security_keys::resembles(&key_of(name)) =>
                 {
@@ -42,16 +42,6 @@ pub(super) fn read(environment: &[(String, String)], notes: &mut Vec<String>) ->
         notes.push(format!("environment CLUSTER_ID: {}; ignored", ignored_reason("CLUSTER_ID")));
     }
     assignments
-}
-
-/// The path of the JAAS file among the options of the JVM.
-pub(super) fn jaas_file(environment: &[(String, String)]) -> Option<String> {
-    let (_, options) = environment.iter().find(|(variable, _)| variable == JVM_OPTIONS)?;
-    let mut options = options.split_whitespace().rev().map(|option| option.trim_matches(['"', '\'']));
-    let path = options.find_map(|option| option.strip_prefix("-Djava.security.auth.login.config="))?;
-    // With a second `=`, Java reads no other file.
-    let path = path.trim_start_matches(['=', '"', '\'']);
-    Some(path.strip_prefix("file:").unwrap_or(path).to_owned())
 }
 
 /// The image's default of `listeners`: those of `KAFKA_ADVERTISED_LISTENERS`, on all interfaces.

@@ -1,6 +1,8 @@
 //! Reloads the key and trust stores of a node. Open connections keep their keys, and after an error the previous stores stay
 //! in use.
 
+use std::collections::BTreeSet;
+
 use parking_lot::Mutex;
 use quorate_core::{handler::KeyStores, security::Properties};
 use quorate_tls::{Acceptor, Connector, Expiry};
@@ -82,6 +84,15 @@ impl Certificates {
             },
             error: error.lock().clone(),
         })
+    }
+
+    /// The faults of the stores that do not prevent a start. Listeners with the same store have them once.
+    pub(crate) fn warnings(&self) -> BTreeSet<String> {
+        let warnings = self.listeners.iter().flat_map(|listener| match &listener.stores {
+            Stores::Accepting(acceptor) => acceptor.warnings(),
+            Stores::Connecting(connector) => connector.warnings(),
+        });
+        warnings.map(|warning| warning.to_string()).collect()
     }
 
     pub(crate) fn errors(&self) -> impl Iterator<Item = String> {

@@ -6,7 +6,7 @@ use quorate_client::dial::Dialer;
 use quorate_core::{
     broker::security::Security,
     metadata::configs::keys,
-    security::{FirstUsers, InvalidProperty, Properties, Secret, authorizer::NodePrincipal},
+    security::{FirstUsers, InvalidProperty, Properties, Secret, authorizer::NodePrincipal, sasl::Mechanism},
 };
 use quorate_sasl::{KeyFetcher, Login};
 use quorate_tls::{Acceptor, Authentication, Connector};
@@ -62,6 +62,7 @@ impl NodeSecurity {
             tls.insert(listener.name.clone(), loader.listener(&listener.name, &listener.advertised.host)?);
         }
         let https = (security.has_https && config.http.is_some()).then(|| loader.https()).transpose()?;
+        check_controller_mechanism(config)?;
         let peer_ids = Arc::new(PeerIds::new(NodePrincipal::read(properties)?));
         let credentials = Credentials {
             inter_broker: loader
@@ -79,6 +80,18 @@ impl NodeSecurity {
             listeners: ListenerSecurity { tls, https, certificates, audit, peer_ids, key_fetchers, console },
         })
     }
+}
+
+/// The users of SCRAM are in the metadata log, which several voters have only after they have logged in to each other.
+fn check_controller_mechanism(config: &ServerConfig) -> Result<(), InvalidProperty> {
+    let (security, key) = (&config.security, keys::SASL_MECHANISM_CONTROLLER_PROTOCOL.name);
+    let properties = security.properties.of_listener(&security.controller_listener);
+    let is_scram = properties.get(key).is_some_and(|name| matches!(name.parse(), Ok(Mechanism::Scram(_))));
+    if is_scram && config.voters.len() > 1 && security.protocol(&security.controller_listener).has_sasl() {
+        let reason = "SCRAM users are in the metadata, which several controllers have only after this login: use PLAIN or mutual TLS";
+        return Err(properties.invalid(key, reason));
+    }
+    Ok(())
 }
 
 fn key_fetchers(config: &ServerConfig, security: &Security) -> Result<Vec<KeyFetcher>, InvalidProperty> {

@@ -21,7 +21,8 @@ use crate::{
 /// If controllers with the same configs would reject this node.
 pub(super) fn check(config: &ServerConfig, security: &NodeSecurity) -> Result<Vec<String>, String> {
     let check = Check { config, security };
-    let mut warnings = Vec::new();
+    let mut warnings: Vec<String> = config.security.ignored.values().cloned().collect();
+    warnings.extend(security.listeners.certificates.warnings());
     let controllers =
         check.own_principal(&config.security.controller_listener, &security.credentials.controller);
     match controllers {

@@ -1,4 +1,4 @@
-//! Kafka's `sasl.*` keys: reads their values, and refuses those that would have no effect.
+//! Kafka's `sasl.*` keys: reads their values, refuses Java classes, and finds the keys that have no effect.
 
 use std::{str::FromStr, time::Duration};
 
@@ -14,10 +14,6 @@ const LISTENER_KEYS: &[&str] = &[
     "sasl.mechanism.inter.broker.protocol",
     "sasl.server.max.receive.size",
 ];
-
-/// The beginnings of keys that request no protection, so that a warning suffices where they have no effect.
-const TUNING_KEYS: &[&str] =
-    &["sasl.login.refresh.", "sasl.login.retry.", "sasl.oauthbearer.scope.claim.name"];
 
 pub(super) const PACKAGE: &str = "org.apache.kafka.common.security.";
 
@@ -55,12 +51,29 @@ const CLASS_KEYS: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Checks Kafka's `sasl.*` keys in a node's file, with any prefix. The reader of the file refuses misspelt ones.
+/// Checks that the `sasl.*` keys in a node's file, with any prefix, need no Java class.
 pub fn check_node_keys(properties: &Properties) -> Result<(), InvalidProperty> {
     for (key, value) in properties.entries().filter(|(_, value)| !value.is_empty()) {
         check_node_key(key, value).map_err(|reason| InvalidProperty { key: key.to_owned(), reason })?;
     }
     Ok(())
+}
+
+/// Returns why a node, like Kafka, does not read a `sasl.*` key with this prefix.
+#[must_use]
+pub fn why_ignored(name: &str) -> Option<String> {
+    let (prefix, key) = node_key(name)?;
+    let has_mechanism = prefix.rsplit_once('.').is_some_and(|(_, last)| last.parse::<Mechanism>().is_ok());
+    let reason = if prefix.ends_with(".gssapi") {
+        KERBEROS
+    } else if key == "sasl.jaas.config" && !has_mechanism {
+        "a node reads this key only with the prefix listener.name.LISTENER.MECHANISM., in lower case"
+    } else if LISTENER_KEYS.contains(&key) && has_mechanism {
+        "this key holds for the whole listener: remove the mechanism from its prefix"
+    } else {
+        return None;
+    };
+    Some(reason.to_owned())
 }
 
 /// Checks that a client's file needs no Java class.
@@ -109,26 +122,16 @@ pub fn missing_mechanism(key: &str, example: Mechanism) -> InvalidProperty {
     InvalidProperty { key: key.to_owned(), reason }
 }
 
+/// Splits a name into the listener's prefix and the key.
+fn node_key(name: &str) -> Option<(&str, &'static str)> {
+    let (prefix, key) =
+        configs::listener_key(name).or_else(|| Some(("", configs::broker_key(name).ok()?)))?;
+    key.name.starts_with("sasl.").then_some((prefix, key.name))
+}
+
 fn check_node_key(name: &str, value: &str) -> Result<(), String> {
-    let found = configs::listener_key(name).or_else(|| Some(("", configs::broker_key(name).ok()?)));
-    let Some((prefix, key)) = found.filter(|(_, key)| key.name.starts_with("sasl.")) else { return Ok(()) };
-    if let Some((_, built_in)) = CLASS_KEYS.iter().find(|(name, _)| *name == key.name) {
-        return check_class(value, built_in);
-    }
-    let has_mechanism = prefix.rsplit_once('.').is_some_and(|(_, last)| last.parse::<Mechanism>().is_ok());
-    let is_unsupported = configs::ignored_reason(key.name).is_some() && key.default != Some(value);
-    if prefix.ends_with(".gssapi") || (is_unsupported && key.name.starts_with("sasl.kerberos.")) {
-        Err(format!("{KERBEROS}: remove this line"))
-    } else if is_unsupported && !TUNING_KEYS.iter().any(|start| key.name.starts_with(start)) {
-        Err("this key is not supported and would have no effect: remove this line".to_owned())
-    } else if key.name == "sasl.jaas.config" && !has_mechanism {
-        Err("a node reads this key only with the prefix listener.name.LISTENER.MECHANISM., in lower case"
-            .to_owned())
-    } else if LISTENER_KEYS.contains(&key.name) && has_mechanism {
-        Err("this key holds for the whole listener: remove the mechanism from its prefix".to_owned())
-    } else {
-        Ok(())
-    }
+    let classes = node_key(name).and_then(|(_, key)| CLASS_KEYS.iter().find(|(name, _)| *name == key));
+    classes.map_or(Ok(()), |(_, built_in)| check_class(value, built_in))
 }
 
 fn check_class(class: &str, built_in: &[&str]) -> Result<(), String> {

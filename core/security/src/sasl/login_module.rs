@@ -42,7 +42,8 @@ pub fn own_account(listener: &Properties, mechanism_key: &str) -> Option<(Princi
 #[must_use]
 pub fn missing(properties: &Properties, mechanism: Mechanism, options: &str) -> InvalidProperty {
     let class = class(mechanism);
-    properties.invalid(KEY, format!("{mechanism} needs a value such as: {class} required {options};"))
+    let reason = format!("{mechanism} needs a value such as: {class} required {options};");
+    InvalidProperty { key: properties.prefixed(KEY), reason }
 }
 
 fn from_line(line: &str, mechanism: Mechanism) -> Result<Module, String> {
@@ -64,7 +65,9 @@ fn from_file(file: &str, own_section: &str, mechanism: Mechanism) -> Result<Opti
         mechanism_of(module)?;
         // Taken literally, the name of the property would be the password.
         if module.options.values().any(|value| value.expose().contains("${")) {
-            return Err(format!("Java's system properties, ${{NAME}}, are not expanded: use {KEY} instead"));
+            return Err(
+                "a system property, ${NAME}, is not expanded: add -DNAME=VALUE to KAFKA_OPTS".to_owned()
+            );
         }
         if module.class == class(mechanism) {
             merged.get_or_insert_with(|| module.clone()).options.extend(module.options.clone());

@@ -55,6 +55,9 @@ fn the_modules_of_a_section_share_the_account_of_the_node_but_no_users() {
 #[test]
 fn keys_that_request_no_protection_are_accepted() {
     read("sasl.oauthbearer.scope.claim.name=scp\nP.sasl.login.refresh.buffer.seconds=60").unwrap();
+    read("sasl.kerberos.service.name=kafka\nP.gssapi.sasl.jaas.config=x\nP.sasl.jaas.config=x").unwrap();
+    read("P.plain.sasl.server.max.receive.size=1\nsasl.oauthbearer.assertion.private.key.passphrase=x")
+        .unwrap();
 }
 
 #[test]
@@ -63,15 +66,14 @@ fn configs_that_cannot_be_honoured_are_refused_without_their_values() {
     for (lines, expected) in [
         ("sasl.enabled.mechanisms=", "listener.name.sasl.sasl.enabled.mechanisms=SCRAM-SHA-512"),
         ("sasl.enabled.mechanisms=SCRAM-SHA-256,GSSAPI", "Kerberos"),
-        ("sasl.kerberos.service.name=kafka", "Kerberos"),
-        ("P.gssapi.sasl.jaas.config=swordfish", "Kerberos"),
         ("P.scram-sha-512.sasl.jaas.config=x.Krb5LoginModule required;", "Kerberos"),
         ("P.scram-sha-512.sasl.jaas.config=swordfish required;", "unknown login module"),
         ("sasl.enabled.mechanisms=PLAIN", "listener.name.sasl.plain.sasl.jaas.config: PLAIN needs"),
-        ("P.sasl.jaas.config=swordfish", "only with the prefix"),
-        ("P.plain.sasl.server.max.receive.size=1", "whole listener"),
+        (
+            "sasl.enabled.mechanisms=PLAIN\nsasl.jaas.config=swordfish",
+            "sasl.plain.sasl.jaas.config: PLAIN needs",
+        ),
         ("P.plain.sasl.server.callback.handler.class=x.Ldap", "Java classes"),
-        ("sasl.oauthbearer.assertion.private.key.passphrase=swordfish", "no effect"),
         ("connections.max.reauth.ms=-1", "expected a number"),
         ("sasl.enabled.mechanisms=OAUTHBEARER", "unsecured JWTs"),
         (oauth, "expected.audience"),

@@ -1,10 +1,11 @@
 //! Records over TLS, and the key store of a running node.
 
-use std::{fs, io::Write as _, net::TcpStream, process::Command, time::Duration};
+use std::{fs, io::Write as _, net::TcpStream, os::unix::fs::symlink, process::Command, time::Duration};
 
 use quorate_tests::{
     clients::Client,
     cluster::{Backend, Cluster, http_get, run, wait_for},
+    security::{ADMIN, password},
 };
 use quorate_tls::{Authority, Certificate, Validity};
 use rustix::process::Signal;
@@ -35,7 +36,7 @@ fn large_records_are_replicated_and_consumed_over_both_versions() {
 }
 
 #[test]
-fn an_expired_certificate_stops_a_start_but_not_a_running_node() {
+fn an_expired_certificate_is_a_warning_at_the_start_and_replaces_no_valid_one() {
     let mut cluster = Cluster::prepare(1, &Backend::Raftrs).secured();
     let (authority, store) =
         (Authority::generate("ca", Validity::days(1)).unwrap(), cluster.directory().join("client.pem"));
@@ -49,13 +50,12 @@ fn an_expired_certificate_stops_a_start_but_not_a_running_node() {
     node.set("listener.name.client.ssl.keystore.location", store.to_str().unwrap());
     issue(expired);
     node.start();
-    assert!(node.wait_exit(TIMEOUT).is_some_and(|code| code != 0));
-    assert!(
-        node.log_tail().contains(r#"client.pem": the certificate "CN=broker" expired"#),
-        "{}",
-        node.log_tail()
-    );
+    node.wait_ready();
+    node.kill();
+    let logs = cluster.logs();
+    assert!(logs.contains(r#"client.pem": the certificate "CN=broker" expired"#), "{logs}");
 
+    let node = cluster.node(1);
     issue(first);
     node.start();
     node.wait_ready();
@@ -77,6 +77,72 @@ fn an_expired_certificate_stops_a_start_but_not_a_running_node() {
             assert_eq!(Certificate::from_pem(&output.stdout).unwrap().validity.not_after_ms, served);
         }
     }
+}
+
+/// Kubernetes replaces both files of a secret at once, through a link to their directory.
+#[test]
+fn a_key_and_a_certificate_from_a_config_provider_are_renewed_without_a_signal() {
+    let mut cluster = Cluster::prepare(1, &Backend::Raftrs).secured();
+    let (authority, secret) =
+        (Authority::generate("ca", Validity::days(1)).unwrap(), cluster.directory().join("secret"));
+    let publish = |not_after_ms: i64| {
+        let issued = authority
+            .issue_node("broker", &["127.0.0.1"], Validity { not_before_ms: 0, not_after_ms })
+            .unwrap();
+        let version = secret.join(not_after_ms.to_string());
+        fs::create_dir_all(&version).unwrap();
+        fs::write(version.join("tls.key"), issued.key.expose()).unwrap();
+        fs::write(version.join("tls.crt"), issued.certificate).unwrap();
+        symlink(version, secret.join("..next")).unwrap();
+        fs::rename(secret.join("..next"), secret.join("..data")).unwrap();
+    };
+    let [first, renewed] = [6_000_000_000_000, 7_000_000_000_000];
+    publish(first);
+    let node = cluster.node(1);
+    node.set("config.providers", "dir");
+    node.set("config.providers.dir.class", "org.apache.kafka.common.config.provider.DirectoryConfigProvider");
+    node.set("listener.name.client.ssl.keystore.location", "");
+    for (key, file) in [("key", "tls.key"), ("certificate.chain", "tls.crt")] {
+        symlink(format!("..data/{file}"), secret.join(file)).unwrap();
+        node.set(
+            &format!("listener.name.client.ssl.keystore.{key}"),
+            &format!("${{dir:{}:{file}}}", secret.display()),
+        );
+    }
+    node.start();
+    node.wait_ready();
+    let served = || {
+        let output =
+            run(Command::new("openssl").args(["s_client", "-connect", &node.address()]), "", TIMEOUT);
+        Certificate::from_pem(&output.stdout).unwrap().validity.not_after_ms
+    };
+    assert_eq!(served(), first);
+    publish(renewed);
+    wait_for("the reload", TIMEOUT, || node.log_tail().find("certificates reloaded"));
+    assert_eq!(served(), renewed);
+}
+
+#[test]
+fn a_sole_controller_admits_brokers_with_scram() {
+    let login = format!(
+        "org.apache.kafka.common.security.scram.ScramLoginModule required username=\"{ADMIN}\" password=\"{}\";",
+        password(ADMIN)
+    );
+    let configs = format!(
+        "listener.security.protocol.map=CLIENT:SASL_SSL,MUTUAL:SSL,INTERNAL:SSL,CONTROLLER:SASL_SSL\n\
+         listener.name.controller.sasl.enabled.mechanisms=SCRAM-SHA-256\nsasl.mechanism.controller.protocol=SCRAM-SHA-256\n\
+         listener.name.controller.scram-sha-256.sasl.jaas.config={login}\nquorate.node.principal=\n"
+    );
+    let mut cluster = Cluster::prepare_apart(1, 1, &Backend::Raftrs, &configs).secured();
+    for id in cluster.ids() {
+        cluster.node(id).start();
+    }
+    cluster.wait_ready();
+    cluster.create_topic("first", 1, 1);
+    cluster.node(1).kill();
+    cluster.node(1).start();
+    cluster.wait_ready();
+    cluster.create_topic("second", 1, 1);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Security configs of Java and Kerberos. A secured node does not start with a value that it would have to honour.
+//! Security configs of Java and Kerberos. A secured node does not start with a Java class that it would have to load.
 
 use super::{
     super::{

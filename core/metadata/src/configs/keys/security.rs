@@ -84,7 +84,7 @@ keys! {
     SASL_LOGIN_REFRESH_WINDOW_FACTOR: String =
         key("sasl.login.refresh.window.factor", ANY_DOUBLE, Some("0.8"), ReadOnly);
 
-    /// SASL mechanism with which this node logs in to controllers. It cannot be SCRAM.
+    /// SASL mechanism with which this node logs in to controllers. SCRAM needs a sole controller.
     SASL_MECHANISM_CONTROLLER_PROTOCOL: String =
         key("sasl.mechanism.controller.protocol", Text, Some("GSSAPI"), ReadOnly);
 
@@ -212,10 +212,10 @@ keys! {
     /// File with the private key and the certificate of this node. It is reloaded when it changes.
     SSL_KEYSTORE_LOCATION: Option<String> = key("ssl.keystore.location", Text, None, ReadOnly);
 
-    /// Password of a PKCS12 key store.
+    /// Password of a PKCS12 or JKS key store.
     SSL_KEYSTORE_PASSWORD: Option<String> = key("ssl.keystore.password", Password, None, ReadOnly);
 
-    /// PEM or PKCS12. JKS stands for PKCS12, which keytool writes under that name.
+    /// PEM, PKCS12, JKS or JCEKS. The content of the store decides its format.
     SSL_KEYSTORE_TYPE: String = key("ssl.keystore.type", Text, Some("JKS"), ReadOnly);
 
     /// Rules that map the subject of a client's certificate to a user name.
@@ -231,7 +231,7 @@ keys! {
     /// File with the certificates of the trusted authorities. It is reloaded when it changes.
     SSL_TRUSTSTORE_LOCATION: Option<String> = key("ssl.truststore.location", Text, None, ReadOnly);
 
-    /// Password of a PKCS12 trust store.
+    /// Password of a PKCS12 or JKS trust store.
     SSL_TRUSTSTORE_PASSWORD: Option<String> = key("ssl.truststore.password", Password, None, ReadOnly);
 
     /// As ssl.keystore.type, for the trust store.
