@@ -10,8 +10,8 @@ use tokio::{io::AsyncWriteExt as _, net::TcpStream, runtime::Builder};
 
 fn properties(verdicts: &Verdicts, own: &Case) -> Properties {
     Properties::from_iter([
-        ("ssl.keystore.location", own.key_store.to_str().unwrap()),
-        ("ssl.truststore.location", verdicts.trust_store.to_str().unwrap()),
+        ("ssl.keystore.location", own.key_store.to_str().expect("UTF-8")),
+        ("ssl.truststore.location", verdicts.trust_store.to_str().expect("UTF-8")),
         ("ssl.client.auth", "required"),
     ])
 }
@@ -26,7 +26,7 @@ fn handshake(
         Builder::new_current_thread()
             .enable_all()
             .build()
-            .unwrap()
+            .expect("a runtime")
             .block_on(own)
             .map_err(|error| error.to_string())
     })
