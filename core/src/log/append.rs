@@ -67,6 +67,7 @@ struct Extent {
     first_offset: Offset,
     last_offset: Offset,
     max_timestamp: i64,
+    has_gap: bool,
 }
 
 impl Log {
@@ -79,6 +80,9 @@ impl Log {
         self.check_usable()?;
         let extent = self.check_batches(batches, pieces)?;
         self.create_dir().map_err(|error| self.failure(error))?;
+        if extent.has_gap {
+            self.gaps.mark(&self.files, extent.last_offset.plus(1)).map_err(|error| self.failure(error))?;
+        }
         // Limits the entries that wait in memory after a failed write.
         self.aborted.write(&self.files).map_err(|error| self.failure(error))?;
         let rolled = self.roll_for(&extent)?;
@@ -105,9 +109,10 @@ impl Log {
             return Err(BatchError::Incomplete { have, need: HEADER_BYTES }.into());
         };
         let (mut end, mut latest) = (self.end, self.latest_epoch());
-        let (mut need, mut max_timestamp) = (0, NO_TIMESTAMP);
+        let (mut need, mut max_timestamp, mut has_gap) = (0, NO_TIMESTAMP, false);
         for header in batches {
             check_order(header, end, latest)?;
+            has_gap |= header.base_offset > end;
             (end, latest) = (header.next_offset(), Some(header.leader_epoch));
             need += header.size_bytes;
             max_timestamp = max_timestamp.max(header.max_timestamp);
@@ -119,7 +124,7 @@ impl Log {
         let fits =
             need <= SEGMENT_BYTES_MAX as usize && last_offset.0 - first_offset.0 <= i64::from(i32::MAX);
         let size = u32::try_from(need).ok().filter(|_| fits).ok_or(AppendError::TooLarge { bytes: need })?;
-        Ok(Extent { size, first_offset, last_offset, max_timestamp })
+        Ok(Extent { size, first_offset, last_offset, max_timestamp, has_gap })
     }
 
     fn write_batches(
@@ -181,7 +186,7 @@ impl Log {
     /// Rolls the log if the active segment cannot take the batches, for the same five reasons as Kafka. Returns the base
     /// offset of the new segment.
     fn roll_for(&mut self, extent: &Extent) -> Result<Option<Offset>, AppendError> {
-        let Extent { size, first_offset, last_offset, max_timestamp } = *extent;
+        let Extent { size, first_offset, last_offset, max_timestamp, .. } = *extent;
         let now = self.clock.wall_ms();
         let age_max = self.config.segment_ms.saturating_sub(self.jitter_ms());
         let (active, files, config) = self.active();

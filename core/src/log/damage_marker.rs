@@ -2,8 +2,8 @@
 
 use std::io;
 
-use super::{Log, Unusable, files::Files};
-use crate::{ids::Offset, runtime::replace_file};
+use super::{Log, Unusable, files::Files, scan::ScanError};
+use crate::{ids::Offset, protocol::batch::BatchError, runtime::replace_file};
 
 /// An empty file: the log is damaged. After a power cut, recovery would otherwise treat an invalid batch above the recovery point
 /// as a torn tail and truncate committed records.
@@ -21,6 +21,23 @@ impl Log {
             && error.kind() != io::ErrorKind::NotFound
         {
             tracing::warn!("{}: cannot remove this file: {error}", path.display());
+        }
+    }
+
+    /// Takes the log out of service because its last leader epoch is damaged: the leader has a lower one after it. Recovery cannot
+    /// detect that in the last batch, as no checksum covers the epoch.
+    pub(crate) fn mark_last_epoch_damaged(&mut self) {
+        let Some(start) = self.epochs.latest().map(|latest| latest.start).filter(|start| *start < self.end)
+        else {
+            return;
+        };
+        let at = self.segment_of(start);
+        if self.is_usable()
+            && let Ok(Some(first)) =
+                self.with_segment(at, |segment, files, config| segment.locate(files, config, start))
+        {
+            let reason = BatchError::Offsets { base: start.0, delta: first.header.last_offset_delta };
+            self.record_scan_error(at, ScanError::Corrupt { position: first.position, reason });
         }
     }
 

@@ -69,8 +69,14 @@ pub(super) fn written_end(
     if last == base {
         let mut header = [0; HEADER_BYTES];
         file.read_at(&mut header, u64::from(position))?;
-        let damaged = BatchHeader::parse(&header).ok().filter(|header| header.base_offset == readable_end);
-        (from, written) = (position, damaged.map(end_of));
+        // With a valid checksum, the base offset is the damaged field.
+        let is_valid = |header: &BatchHeader| {
+            BatchScanner::new(&*file, position, size, SCAN_BYTES).check(position, header).is_ok()
+        };
+        let damaged = BatchHeader::parse(&header).ok();
+        let damaged = damaged.filter(|header| header.base_offset == readable_end || is_valid(header));
+        written = damaged.map(|header| end_of(BatchHeader { base_offset: readable_end, ..header }));
+        from = position.saturating_add(1);
     }
     while let Some((found, _)) = find_batch(&*file, from, size, readable_end.max(last))? {
         let mut scan = BatchScanner::new(&*file, found, size, SCAN_BYTES);

@@ -13,13 +13,15 @@ use super::{
     file_cache::FileCache,
     files::Files,
     health::DiskHealth,
+    intact::ResumePoints,
+    kept::KeptSegments,
     leader_epoch_cache::LeaderEpochCache,
     partition_dir::DirState,
     recent_batches::RecentBatches,
     scan::{BatchScanner, SCAN_BYTES, ScanError},
     segment::Segment,
     state::{
-        Availability, CacheEstimate, Checkpointed, Compaction, Durability, FailedRead, NewestSnapshot,
+        Availability, CacheEstimate, Checkpointed, Compaction, Durability, FailedRead, Gaps, NewestSnapshot,
         WalState,
     },
     transactions::AbortedTransactions,
@@ -78,6 +80,9 @@ pub struct Log {
     pub(super) compaction: Compaction,
     pub(super) snapshot: NewestSnapshot,
     pub(super) cache: CacheEstimate,
+    pub(super) gaps: Gaps,
+    pub(super) kept: KeptSegments,
+    pub(super) resume_points: ResumePoints,
 }
 
 impl Log {
@@ -340,16 +345,21 @@ impl Log {
         }
     }
 
-    /// The end of the batches with valid headers before `position`, as a position and an offset. A lookup starts at an index
-    /// entry, and so may have passed over earlier damage.
+    /// The end of the valid batches before `position`, as a position and an offset. A lookup starts at an index entry, and so may
+    /// have passed over earlier damage. A damaged length or base offset may only show in the next batch.
     pub(super) fn valid_end(&self, at: usize, position: u32) -> (u32, Offset) {
         let Some(segment) = self.segments.get(at) else { return (0, self.start) };
         let mut end = (0, segment.base());
         let Ok(file) = segment.file(&self.files) else { return end };
-        let mut scan = BatchScanner::new(&*file, 0, position, SCAN_BYTES);
+        let mut scan = BatchScanner::new(&*file, 0, segment.size().max(position), SCAN_BYTES);
         // A truncation and the next append read the page at which the file ends.
         while let Ok(Some((found, header))) = scan.next()
+            && found + header.size_bytes as u32 <= position
+            && header.base_offset >= end.1
+            // Deleted records need not be intact.
+            && (header.next_offset() <= self.start || scan.check(found, &header).is_ok())
             && scan.is_end_readable()
+            && !matches!(scan.check_offset(found, &header, end.1), Err(ScanError::Corrupt { .. }))
         {
             end = (found + header.size_bytes as u32, header.next_offset());
         }

@@ -13,7 +13,8 @@
 //! - Everything below the *synced end* survives a power cut. The *recovery point* is raised together with synced
 //!   indexes; recovery trusts everything below it and reads only the rest.
 //! - Above the recovery point recovery keeps the longest valid prefix and truncates a torn tail. Below it an invalid
-//!   batch is [`Damage`]: it is reported, left in place and never served.
+//!   batch is [`Damage`]: it is reported, left in place and never served. A truncation because of damage keeps the bytes
+//!   in other files until the log has their records again.
 //! - Each segment ends where the next one begins. Inside of a segment, the log [`cleaner`] leaves gaps between offsets.
 //! - The directory is created with the first batch. Files are opened on first use, through [`FileCache`].
 
@@ -37,6 +38,8 @@ mod health;
 mod index;
 mod index_file;
 mod index_recovery;
+mod intact;
+mod kept;
 mod last_append;
 mod leader_epoch_cache;
 #[expect(clippy::module_inception, reason = "the file holds the module's main type")]
@@ -67,6 +70,9 @@ mod sync;
 mod testing;
 mod transactions;
 mod truncate;
+mod unchecked_fields;
+#[cfg(test)]
+mod unchecked_fields_test;
 mod unreadable;
 #[cfg(test)]
 mod unreadable_test;

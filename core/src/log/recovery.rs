@@ -10,7 +10,7 @@
 //! leader epoch beyond the metadata; a batch that the disk cannot read; and a log that was marked as damaged before.
 //!
 //! Any other invalid batch is truncated. Unless the log just ends inside of it, it may have been acknowledged after the last
-//! checkpoint: see [`RecoveryReport::may_lack_records`].
+//! checkpoint: its bytes are kept, and see [`RecoveryReport::may_lack_records`].
 
 use std::{io, path::Path};
 
@@ -22,6 +22,8 @@ use super::{
     file_names::{DELETED, FileKind, parse_file_name},
     files::Files,
     index_recovery::resume_at,
+    intact::ResumePoints,
+    kept::KeptSegments,
     leader_epoch_cache::LeaderEpochCache,
     log::{Log, LogContext},
     partition_dir::{DirState, read_topic_id, write_topic_id},
@@ -30,7 +32,7 @@ use super::{
     scan::{BatchScanner, SCAN_BYTES, ScanError, find_batch},
     segment::{SEGMENT_BYTES_MAX, Segment},
     state::{
-        Availability, CacheEstimate, Checkpointed, Compaction, Durability, FailedRead, NewestSnapshot,
+        Availability, CacheEstimate, Checkpointed, Compaction, Durability, FailedRead, Gaps, NewestSnapshot,
         WalState,
     },
     transactions::AbortedTransactions,
@@ -57,7 +59,7 @@ impl Log {
         let has_committed = options.page_cache == PageCache::Kept || options.is_complete;
         let expected_end = if has_committed { high_watermark } else { Offset::default() };
         let report = RecoveryReport { high_watermark, ..RecoveryReport::default() };
-        let mut loader = LogLoader { log, options, expected_end, report };
+        let mut loader = LogLoader { log, options, expected_end, has_gaps: false, report };
         match loader.run() {
             Ok(()) => Ok((loader.log, loader.report)),
             Err(LoadError::Error(error)) => Err(error),
@@ -112,6 +114,9 @@ impl Log {
             compaction: Compaction::new(options.first_dirty.unwrap_or_default()),
             snapshot: NewestSnapshot::default(),
             cache: CacheEstimate::new(context.clock.now()),
+            gaps: Gaps::default(),
+            kept: KeptSegments::default(),
+            resume_points: ResumePoints::default(),
         }
     }
 }
@@ -132,10 +137,12 @@ type SegmentSizes = Vec<(Offset, u32)>;
 
 pub(super) struct LogLoader {
     pub(super) log: Log,
-    options: RecoveryOptions,
+    pub(super) options: RecoveryOptions,
     /// The log had all records below, synced or not. A log that ends earlier has lost some, since the page cache
     /// survived, the replica is complete, or the WAL has their entries.
     expected_end: Offset,
+    /// A batch above the recovery point follows a gap.
+    pub(super) has_gaps: bool,
     pub(super) report: RecoveryReport,
 }
 
@@ -156,6 +163,7 @@ impl LogLoader {
             names = disk.list(dir)?;
         }
         let (mut found, unindexed) = self.segments(&names)?;
+        self.log.kept = KeptSegments::load(&self.log.files, &names)?;
         self.remove_deleted_segments(&mut found)?;
         let first = found.first().map_or(self.options.log_start.unwrap_or_default(), |(base, _)| *base);
         let mut recovery_point = self.options.recovery_point.unwrap_or_default();
@@ -275,7 +283,7 @@ impl LogLoader {
                 return Ok(false);
             }
             self.log.end = self.log.end.max(*base);
-            let checked = self.check_segment(*base, *size, trusted);
+            let checked = self.check_segment((*base, *size), found.get(at + 1).copied(), trusted);
             let (position, reason) = match checked {
                 Ok(()) => continue,
                 Err(ScanError::Io(error)) => return Err(error.into()),
@@ -290,8 +298,11 @@ impl LogLoader {
             }
             let behind = !is_never_torn && self.has_batches_after(found, at, position)?;
             if !is_never_torn && self.log.end >= trusted.max(self.expected_end) && self.may_be_torn(behind) {
-                self.cut(found, at, position, reason, behind)?;
-                return Ok(true);
+                match self.check_batch_before(position) {
+                    Ok(()) => return self.cut(found, at, position, reason, behind).map(|()| true),
+                    Err(ScanError::Io(error)) => return Err(error.into()),
+                    Err(ScanError::Corrupt { .. }) => {}
+                }
             }
             self.report_damage(*base, position, reason, failed_read);
             return Ok(false);
@@ -320,15 +331,20 @@ impl LogLoader {
         base == self.log.end || (base > self.log.end && is_far(before, base))
     }
 
-    /// Checks one segment and adds it to the log.
-    fn check_segment(&mut self, base: Offset, size: u32, trusted: Offset) -> Result<(), ScanError> {
+    /// Checks one segment and adds it to the log. `later` is the next one.
+    fn check_segment(
+        &mut self,
+        (base, size): (Offset, u32),
+        later: Option<(Offset, u32)>,
+        trusted: Offset,
+    ) -> Result<(), ScanError> {
         let mut segment = Segment::existing(base, size, self.log.clock.wall_ms());
         let from = self.resume_position(&mut segment, trusted)?;
         self.log.segments.push(segment);
         let file = self.log.files.open(base, FileKind::Log)?;
         let mut scan = BatchScanner::new(&*file, from, size, SCAN_BYTES);
         while let Some((position, header)) = scan.next()? {
-            scan.check_offset(position, &header, self.log.end)?;
+            self.check_against_successor(&mut scan, (position, &header), later, trusted)?;
             if header.base_offset >= trusted {
                 scan.check(position, &header)?;
                 self.report.checked_bytes += header.size_bytes as u64;
@@ -433,7 +449,10 @@ impl LogLoader {
                 files.mark_incomplete()?;
                 self.report.may_lack_records = true;
             }
+            let id = self.log.keep_tail(*base, position, self.log.end)?;
+            self.log.keep_segments(id, base.plus(1))?;
         }
+        let files = &self.log.files;
         for (base, _) in found.iter().skip(at + 1).rev() {
             remove_segment(files, *base)?;
         }
@@ -475,8 +494,6 @@ impl LogLoader {
         let mut segment = Segment::existing(base, size, self.log.clock.wall_ms());
         segment.restart_indexes(&self.log.files)?;
         self.log.segments.push(segment);
-        let (position, end) = self.log.valid_end(at, position);
-        self.log.end = end;
         self.report_damage(base, position, reason, failed_read);
         Ok(())
     }
@@ -484,10 +501,13 @@ impl LogLoader {
     fn report_damage(
         &mut self,
         base: Offset,
-        position: u32,
+        mut position: u32,
         reason: String,
         failed_read: Option<FailedRead>,
     ) {
+        if self.log.segments.last().is_some_and(|segment| segment.base() == base) {
+            (position, self.log.end) = self.log.valid_end(self.log.segments.len() - 1, position);
+        }
         let file = self.log.files.path(base, FileKind::Log);
         let damage = Damage { file, position, offset: self.log.end, reason };
         tracing::error!("the log is damaged, and this replica is out of service: {damage}");
@@ -529,6 +549,9 @@ impl LogLoader {
         if log.is_usable() {
             // Records that were lost with the page cache are not expected again at the next start.
             log.checkpointed.lower(&log.files, log.end)?;
+            if self.has_gaps || Gaps::is_marked(&log.files)? {
+                log.gaps.mark(&log.files, log.end)?;
+            }
         }
         log.validate();
         Ok(())

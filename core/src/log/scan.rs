@@ -106,18 +106,26 @@ impl<'a> BatchScanner<'a> {
         if header.base_offset <= expected {
             return Ok(());
         }
-        let behind = self.position;
-        let next = self.next();
-        self.position = behind;
-        match next {
-            Ok(Some((_, next))) if next.base_offset < header.next_offset() => {
-                let (base, delta) = (header.base_offset.0, header.last_offset_delta);
-                Err(ScanError::Corrupt { position, reason: BatchError::Offsets { base, delta } })
-            }
-            // Other errors of the next batch are reported when the scan reaches it.
-            Ok(_) | Err(ScanError::Corrupt { .. }) => Ok(()),
-            Err(error) => Err(error),
+        if self.peek()?.is_some_and(|next| next.base_offset < header.next_offset()) {
+            let (base, delta) = (header.base_offset.0, header.last_offset_delta);
+            return Err(ScanError::Corrupt { position, reason: BatchError::Offsets { base, delta } });
         }
+        Ok(())
+    }
+
+    /// The header of the next batch; `None` at the end, or if it is invalid: that is reported when the scan reaches it.
+    pub(super) fn peek(&mut self) -> Result<Option<BatchHeader>, ScanError> {
+        let position = self.position;
+        let next = self.next();
+        self.position = position;
+        match next {
+            Err(ScanError::Corrupt { .. }) => Ok(None),
+            next => Ok(next?.map(|(_, header)| header)),
+        }
+    }
+
+    pub(super) fn is_at_end(&self) -> bool {
+        self.position >= self.end
     }
 
     /// Returns true if the last byte of the batch that [`BatchScanner::next`] returned last can be read.

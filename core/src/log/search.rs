@@ -11,7 +11,7 @@ use super::{
     scan::{BatchScanner, LOOKUP_BYTES, SCAN_BYTES, ScanError},
     segment::{BatchPosition, MaxTimestamp, Segment},
 };
-use crate::ids::Offset;
+use crate::{ids::Offset, protocol::batch::BatchError};
 
 impl Segment {
     /// Returns the first batch that ends at `offset` or later; `None` past the last batch.
@@ -93,18 +93,42 @@ impl Segment {
         }
         let file = self.file(files)?;
         let mut scan = BatchScanner::new(&*file, start, self.size(), LOOKUP_BYTES);
-        let mut first = start > 0;
+        let (mut previous, mut found) = (None::<BatchPosition>, None);
         while let Some((position, header)) = scan.next()? {
-            let outside = header.base_offset < self.base() || header.base_offset > offset;
-            if first && outside {
+            let is_indexed = start > 0 && position == start;
+            if is_indexed && !(self.base()..=offset).contains(&header.base_offset) {
                 return Ok(None);
             }
-            if header.last_offset() >= offset {
-                return Ok(Some(Some(BatchPosition { position, header })));
+            let expected = previous.map_or(self.base(), |previous| previous.header.next_offset());
+            if header.base_offset < expected {
+                let reason =
+                    BatchError::Offsets { base: header.base_offset.0, delta: header.last_offset_delta };
+                return Err(ScanError::Corrupt { position, reason });
             }
-            first = false;
+            if header.last_offset() >= offset {
+                if !is_indexed || header.last_offset() > offset {
+                    scan.check_offset(position, &header, expected)?;
+                }
+                found = Some(BatchPosition { position, header });
+                break;
+            }
+            previous = Some(BatchPosition { position, header });
         }
-        Ok(Some(None))
+        // A damaged length or base offset of the previous batch looks like a gap that the log cleaner has left.
+        let is_in_gap = found.is_none_or(|found| found.header.base_offset > offset);
+        let is_unverified =
+            |batch: &BatchPosition| self.verified.first_unverified(batch.position) == batch.position;
+        if let Some(BatchPosition { position, header }) =
+            previous.filter(|batch| is_in_gap && is_unverified(batch))
+        {
+            if let Some(indexes) = self.open_indexes().filter(|_| position == start)
+                && indexes.position_before(files, self.relative_clamped(header.last_offset()))? < start
+            {
+                return Ok(None);
+            }
+            scan.check(position, &header)?;
+        }
+        Ok(Some(found))
     }
 
     /// As [`Segment::max_timestamp`], from the batch with offset `from` on; `None` if it is below `at_least`. Scans these

@@ -7,6 +7,7 @@ use thiserror::Error;
 use super::{
     error::{DiskFailure, SegmentError, Unusable},
     file_names::{FileKind, parse_file_name},
+    intact::ResumePoints,
     log::Log,
     segment::Segment,
 };
@@ -37,6 +38,11 @@ impl Log {
     /// # Errors
     /// [`TruncateError`].
     pub fn truncate_to(&mut self, end: Offset) -> Result<Offset, TruncateError> {
+        self.truncate(end, false)
+    }
+
+    /// As [`Log::truncate_to`]. With `keeps`, the truncated bytes stay in kept segments.
+    pub(crate) fn truncate(&mut self, end: Offset, keeps: bool) -> Result<Offset, TruncateError> {
         self.check_usable()?;
         if end >= self.end {
             // A leader epoch without records is removed as well.
@@ -54,27 +60,36 @@ impl Log {
         // In a gap left by compaction the log ends with the previous batch, as recovery would find it.
         let end =
             self.with_segment(at, |segment, files, config| segment.end_before(files, config, position, end))?;
-        self.cut(at, position, end)?;
+        if keeps {
+            self.cut_and_keep(at, position, end)?
+        } else {
+            self.cut(at, position, end)?
+        }
         Ok(self.end)
     }
 
-    /// Deletes all records and starts the log at `start`. The change is synced.
+    /// Deletes all records and starts the log at `start`. The change is synced. During a repair, records that will be fetched
+    /// again are kept until then.
     ///
     /// # Errors
     /// [`TruncateError`].
     pub fn truncate_fully_and_start_at(&mut self, start: Offset) -> Result<(), TruncateError> {
         self.check_usable()?;
         self.create_dir().map_err(|source| self.failure(source))?;
+        let is_kept = self.has_kept_segments() && start < self.end;
+        let kept = is_kept.then(|| self.keep_all()).transpose().map_err(|source| self.failure(source))?;
         self.void_wal_entries()?;
         self.checkpointed.lower(&self.files, self.start.min(start)).map_err(|source| self.failure(source))?;
         let snapshots = self.list_snapshots().map_err(|source| self.failure(source))?;
+        if let Some(id) = kept {
+            self.keep_segments(id, Offset(0)).map_err(|source| self.fail_log(source))?;
+        }
         self.recreate_files(start, &snapshots).map_err(|source| self.fail_log(source))?;
         Ok(())
     }
 
     /// Truncates a damaged log at the invalid batch, so that it can be fetched from another replica again. Returns the
-    /// new log end offset. This is the only function that removes damaged records; without another replica all records
-    /// after them are lost.
+    /// new log end offset. The truncated bytes stay in kept segments until the log has their records again.
     ///
     /// # Errors
     /// [`TruncateError::Disk`], or [`TruncateError::Unusable`] if the log [is unreadable](Log::is_unreadable).
@@ -88,8 +103,7 @@ impl Log {
             .iter()
             .position(|segment| self.files.path(segment.base(), FileKind::Log) == damage.file);
         let at = at.ok_or_else(|| self.failure(io::ErrorKind::NotFound.into()))?;
-        self.remove_segments_behind_damage().map_err(|source| self.failure(source))?;
-        self.cut(at, damage.position, damage.offset.min(self.end))?;
+        self.cut_and_keep(at, damage.position, damage.offset.min(self.end))?;
         self.availability.repaired();
         self.files.unmark_damaged();
         Ok(self.end)
@@ -97,11 +111,32 @@ impl Log {
 
     /// Truncates segment `at` to `position`, which is offset `end`, and removes all later segments.
     pub(super) fn cut(&mut self, at: usize, position: u32, end: Offset) -> Result<(), DiskFailure> {
+        self.prepare_cut(end)?;
+        self.truncate_files(at, position, end).map_err(|source| self.fail_log(source))
+    }
+
+    /// As [`Log::cut`], after the bytes are durable in kept segments.
+    fn cut_and_keep(&mut self, at: usize, position: u32, end: Offset) -> Result<(), DiskFailure> {
+        let base = self.segments.get(at).map_or(self.start, Segment::base);
+        let id = self.keep_tail(base, position, end).map_err(|source| self.failure(source))?;
+        self.prepare_cut(end)?;
+        // A damaged log serves nothing, so its segments may be missing until the next attempt.
+        let renamed =
+            self.keep_segments(id, base.plus(1)).and_then(|()| self.remove_segments_behind_damage());
+        renamed
+            .map_err(|source| if self.is_usable() { self.fail_log(source) } else { self.failure(source) })?;
+        self.truncate_files(at, position, end).map_err(|source| self.fail_log(source))
+    }
+
+    fn prepare_cut(&mut self, end: Offset) -> Result<(), DiskFailure> {
         self.void_wal_entries()?;
         self.checkpointed.lower(&self.files, end).map_err(|source| self.failure(source))?;
+        // A batch that the log cleaner has left after a gap may become the last one.
+        if self.is_compacted() && end > self.recovery_point() && end < self.active_start() {
+            self.gaps.mark(&self.files, end).map_err(|source| self.failure(source))?;
+        }
         // Before the first change of the segments: a lack of file descriptors is then no reason to fail the log.
-        self.remove_snapshots(|at| at > end).map_err(|source| self.failure(source))?;
-        self.truncate_files(at, position, end).map_err(|source| self.fail_log(source))
+        self.remove_snapshots(|at| at > end).map_err(|source| self.failure(source))
     }
 
     fn truncate_files(&mut self, at: usize, position: u32, end: Offset) -> io::Result<()> {
@@ -140,7 +175,7 @@ impl Log {
         Ok(())
     }
 
-    /// Removes segments after the damaged one, which recovery has left in the directory.
+    /// Removes the remaining files of the segments after the damaged one, which recovery has not added to the log.
     fn remove_segments_behind_damage(&mut self) -> io::Result<()> {
         let last = self.segments.last().map_or(self.end, Segment::base);
         let names = self.files.disk.list(&self.files.dir)?;
@@ -170,6 +205,7 @@ impl Log {
         self.aborted.truncated(end);
         self.epochs.truncate_to(end);
         self.recent.clear();
+        self.resume_points = ResumePoints::default();
     }
 
     /// Returns the recovery point for the checkpoint that is about to be written with `high_watermark`. The files may
@@ -191,6 +227,12 @@ impl Log {
     ) -> Result<(), DiskFailure> {
         let is_reached = recovery_point <= self.recovery_point() && high_watermark <= self.end;
         let max = recovery_point.max(high_watermark);
-        self.checkpointed.finish_write(&self.files, max, is_reached).map_err(|source| self.failure(source))
+        self.checkpointed
+            .finish_write(&self.files, max, is_reached)
+            .map_err(|source| self.failure(source))?;
+        if is_reached {
+            self.gaps.checkpointed(&self.files, recovery_point).map_err(|source| self.failure(source))?;
+        }
+        Ok(())
     }
 }

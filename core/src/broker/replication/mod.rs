@@ -11,6 +11,7 @@ pub(crate) mod moves;
 pub(crate) mod partitions;
 pub(crate) mod quota;
 mod reconciler;
+mod repairs;
 pub(crate) mod replica_state;
 
 #[cfg(test)]
@@ -66,5 +67,6 @@ impl Replication {
         tasks.spawn_thread("replica-fetcher", fetcher::run(self.clone()));
         tasks.spawn_thread("alter-partition", alter_partition::run(self.clone()));
         self.node.spawn_disk_thread("durability", durability_changes::run(self.clone()));
+        self.node.spawn_disk_thread("log-repair", repairs::run(self.clone()));
     }
 }

@@ -11,7 +11,7 @@ use std::{
 
 use parking_lot::{Mutex, RwLock};
 
-use super::{dormant::DormantReplicas, load_queue::LoadQueue, moves::Moves};
+use super::{dormant::DormantReplicas, load_queue::LoadQueue, moves::Moves, repairs::Repairs};
 use crate::{
     broker::storage::{Replicas, layout::log_directory::LogDirectory},
     ids::{LogIndex, NodeId, PartitionId, TopicId},
@@ -36,6 +36,7 @@ pub struct Partitions {
     pub(crate) first_records: Arc<FirstRecords>,
     outages: Arc<Outages>,
     pub(crate) moves: Moves,
+    pub(super) repairs: Repairs,
     /// Leader replicas with an AlterPartition request to send.
     pub(crate) alter_partition: Arc<WorkQueue<Arc<Replica>>>,
     /// Followers with a new fetch position or another leader.

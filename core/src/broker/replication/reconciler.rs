@@ -72,6 +72,7 @@ pub(crate) async fn run(replication: Arc<Replication>, stored: Vec<PartitionName
                 removed.into_iter().for_each(|(name, result)| reconciler.complete_removal(&name, result));
             }
             switch = replication.partitions.moves.switches.next() => reconciler.switch(switch),
+            partition = replication.partitions.repairs.copied.next() => reconciler.continue_repair(partition),
             evictions = replication.partitions.evictions.take() => {
                 evictions.into_iter().flatten().for_each(|partition| reconciler.evict(partition));
             }
@@ -409,6 +410,18 @@ impl Reconciler {
         replica.apply_partition_state(placed.partition, active(placed.image));
         if replica.is_replaceable() {
             self.handle(&(replica.topic.clone(), placed.id.index), Event::Replaceable(placed));
+        } else if replica.has_repair_work() {
+            self.replication.partitions.repairs.requested.push(replica.clone());
+        }
+    }
+
+    fn continue_repair(&mut self, id: PartitionId) {
+        let image = self.applied.clone();
+        if let Some(replica) = self.replication.partitions.get(id)
+            && let Some(topic) = image.topics.get(&id.topic)
+            && let Some(placed) = Placement::in_topic(&image, self.node.id(), topic, id.index)
+        {
+            self.apply_state(&replica, placed);
         }
     }
 

@@ -6,6 +6,7 @@ mod cache;
 mod checkpointed;
 mod compaction;
 mod durability;
+mod gaps;
 mod newest_snapshot;
 mod wal;
 
@@ -15,5 +16,6 @@ pub(super) use checkpointed::Checkpointed;
 pub(super) use compaction::Compaction;
 pub(super) use durability::Durability;
 pub use durability::{SyncPoint, SyncScope};
+pub(super) use gaps::Gaps;
 pub(super) use newest_snapshot::NewestSnapshot;
 pub(super) use wal::WalState;

@@ -183,8 +183,26 @@ impl WalReader<'_> {
             }),
         };
         if let Some(problem) = problem {
+            self.keep_damaged(path, &content);
             self.damage.get_or_insert_with(|| format!("{}: {problem}", path.display()));
         }
         Ok(())
+    }
+
+    /// Copies a damaged file before the write-back reuses it: after a power cut, its entries may be in no segment. The copy
+    /// replaces an earlier one. Without space for it, the node still starts.
+    fn keep_damaged(&self, path: &Path, content: &[u8]) {
+        let WalOptions { disk, page_cache, rewrite, .. } = self.options;
+        if content.is_empty() || (*page_cache == PageCache::Kept && !rewrite) {
+            return;
+        }
+        let kept = path.with_extension("wal.damaged");
+        match replace_file(&**disk, &kept, content) {
+            Ok(()) => tracing::warn!("{}: kept the damaged write-ahead log in this file", kept.display()),
+            Err(error) => {
+                tracing::warn!("{}: the damaged write-ahead log was not kept: {error}", kept.display());
+                let _ = disk.remove_file(&path.with_extension("wal.damaged.tmp"));
+            }
+        }
     }
 }

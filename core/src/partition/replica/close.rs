@@ -8,7 +8,7 @@ use crate::log::DiskFailure;
 
 impl Replica {
     /// Stops the replica until [`Replica::resume`], so that its log stays as it is. Returns false if it is not in service,
-    /// or waits for the result of an AlterPartition request, which its successor would not receive.
+    /// waits for the result of an AlterPartition request, which its successor would not receive, or needs its kept segments.
     pub fn close(self: &Arc<Self>) -> bool {
         let mut state = self.state.lock();
         let is_settled = match &state.role {
@@ -16,7 +16,8 @@ impl Replica {
             Role::Follower(_) => true,
             Role::None | Role::Closed(_) | Role::Removed => false,
         };
-        if !is_settled || state.log.unusable().is_some() || state.damage_recovery.may_lack_records {
+        let is_in_repair = state.damage_recovery.may_lack_records || state.may_restore();
+        if !is_settled || state.log.unusable().is_some() || is_in_repair {
             return false;
         }
         state.role = Role::Closed(Box::new(std::mem::replace(&mut state.role, Role::None)));

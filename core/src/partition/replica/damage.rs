@@ -1,5 +1,6 @@
 //! Recovery of a replica with a damaged log. The replica is out of service and withdraws from ISR and ELR. Once it is in
-//! neither and another replica leads, its log is truncated at the damage and fetched from the leader.
+//! neither and another replica leads, its log is truncated at the damage and fetched from the leader. The truncated bytes are
+//! kept until then, see [`super::repair`].
 //!
 //! A replica whose log is readable but may lack acknowledged records withdraws too. While the partition has no leader, every
 //! replica reports its log, so that the longest one can be elected.
@@ -27,7 +28,7 @@ use crate::{
     runtime::Moment,
 };
 
-use super::{Replica, Role, State};
+use super::{Replica, Role, State, last_copy::WithdrawalDelay, repair::RepairWork};
 
 /// A leader withdraws when its reads have failed for this time.
 const READ_RETRY_TIME: Duration = Duration::from_secs(5);
@@ -48,6 +49,8 @@ pub(super) struct DamageRecovery {
     recovered_end: Option<Option<EpochEndOffset>>,
     /// The log is readable and may lack acknowledged records. The replica does not lead before it has withdrawn.
     pub(super) may_lack_records: bool,
+    pub(super) work: RepairWork,
+    pub(super) delay: WithdrawalDelay,
 }
 
 /// The steps from damage to its repair.
@@ -68,7 +71,7 @@ enum Stage {
 pub(super) struct Membership {
     /// `None` before the first state.
     version: Option<(LeaderEpoch, PartitionEpoch)>,
-    in_isr_or_elr: bool,
+    pub(super) in_isr_or_elr: bool,
     /// The replica is the only one in ISR and ELR, or was when it left them.
     was_last_complete: bool,
     /// The partition has no other replica.
@@ -78,10 +81,15 @@ pub(super) struct Membership {
     /// See [`Partition::consistent`].
     pub(super) is_consistent: bool,
     /// See [`Partition::awaits_log_summary`].
-    is_summary_awaited: bool,
+    pub(super) is_summary_awaited: bool,
 }
 
 impl Membership {
+    /// Returns whether the partition has other replicas, and only this one is in ISR or ELR.
+    pub(super) fn is_last_of_several(self) -> bool {
+        self.in_isr_or_elr && self.was_last_complete && !self.is_sole
+    }
+
     fn next(self, node: NodeId, partition: &Partition) -> Self {
         let in_isr_or_elr = partition.is_complete(node);
         let is_alone = partition.isr.iter().chain(&partition.elr).all(|other| *other == node);
@@ -184,7 +192,11 @@ impl Replica {
             *stage = Stage::Replaceable;
             return;
         }
+        if state.is_copying() || (can_refetch && state.awaits_copy()) {
+            return;
+        }
         let truncated = state.log.truncate_at_damage();
+        (state.damage_recovery.work, state.damage_recovery.delay) = Default::default();
         match truncated.map(|_| self.reload_producers(state)) {
             Ok(Ok(())) => {
                 (state.damage_recovery.stage, state.damage_recovery.recovered_end) = (Stage::Trusted, None);
@@ -216,6 +228,8 @@ impl Replica {
         );
         if can_refetch {
             state.damage_recovery.stage = Stage::Replaceable;
+        } else {
+            state.damage_recovery.delay = WithdrawalDelay::after_failed_truncation();
         }
     }
 }
@@ -274,9 +288,9 @@ impl State {
     /// Returns whether the replica must withdraw: it is in ISR or ELR, or its leader knows a fetch from before the
     /// damage.
     fn must_withdraw(&self) -> bool {
-        let DamageRecovery { stage, membership, may_lack_records, .. } = self.damage_recovery;
+        let DamageRecovery { stage, membership, may_lack_records, delay, .. } = self.damage_recovery;
         // If no other replica can lead and the log is unreadable, there is nothing to recover.
-        let can_recover = !membership.is_sole || self.can_be_truncated();
+        let can_recover = (!membership.is_sole || self.can_be_truncated()) && !delay.is_running();
         may_lack_records
             || (self.is_damaged() && can_recover && (membership.in_isr_or_elr || stage == Stage::Trusted))
     }
@@ -288,7 +302,8 @@ impl State {
         let is_durable = || self.log.unusable().is_some() || self.ack_end(settings) == self.log.end_offset();
         version.is_some()
             && self.damage_recovery.requested != version
-            && ((is_summary_awaited && is_durable()) || self.must_withdraw())
+            && ((is_summary_awaited && is_durable() && !self.restores_before_election())
+                || self.must_withdraw())
     }
 
     /// Returns the request to withdraw or to report the log, once.

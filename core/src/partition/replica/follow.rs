@@ -127,10 +127,20 @@ impl Replica {
         let first = response.batch_around(position.offset);
         let from = first.map_or(position.offset, |first| first.base_offset);
         // Checksums are computed without the lock, because nothing else appends to a follower.
-        let mut records =
-            check_replicated(response.records, from, position.last_epoch, position.leader_epoch)?;
+        let records = check_replicated(response.records, from, position.last_epoch, position.leader_epoch);
         let mut guard = self.state.lock();
         let state = &mut *guard;
+        if let Err(ReplicationError::EpochFell { last, .. }) = records
+            && last == position.last_epoch
+            && state.check_following(position).is_ok()
+            && BatchHeader::parse(response.records).is_ok_and(|first| first.leader_epoch < last)
+        {
+            state.log.mark_last_epoch_damaged();
+        }
+        let mut records = match records {
+            Ok(records) => records,
+            Err(error) => return Err(self.append_failed(guard, error.into())),
+        };
         state.check_following(position)?;
         let lag = |state: &State| response.high_watermark.0.saturating_sub(state.log.end_offset().0);
         let bytes = state.bytes_with_space(&records);

@@ -11,12 +11,14 @@ mod fetch_watchers;
 mod follow;
 mod future_log;
 mod isolation;
+mod last_copy;
 mod list_offsets;
 mod local_read;
 mod prefetch;
 mod produce;
 mod producers;
 mod read;
+mod repair;
 mod reserve;
 mod retention;
 mod sync;
@@ -52,6 +54,7 @@ pub use list_offsets::{FoundOffset, ListError, OffsetSpec};
 pub use local_read::LocalRead;
 pub use produce::{AckError, Acks, AppendedBatch, ProduceError};
 pub use read::{FetchError, FetchQuery, LogReadResult, NotServed, Reader};
+pub(crate) use repair::RepairStep;
 use reserve::ReserveUse;
 pub use sync::FullSync;
 use sync::SyncBacklog;
@@ -467,6 +470,7 @@ impl Replica {
     fn advance_and_notify(self: &Arc<Self>, mut guard: MutexGuard<'_, State>, now: Moment) {
         let (settings, _wakeups) = (self.settings.load(), wakeups::defer());
         guard.tolerate_failed_read(now);
+        guard.delay_withdrawal(now);
         guard.advance(&settings, now);
         let has_alter_partition = matches!(&guard.role, Role::Leader(leader) if leader.has_alter_partition());
         if has_alter_partition || guard.has_report(&settings) {

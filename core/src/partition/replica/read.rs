@@ -233,7 +233,7 @@ impl Replica {
         let FetchQuery { from, max_bytes, at_least_one, .. } = *query;
         let request = ReadRequest { from, below, max_bytes, at_least_one };
         let slice = match (&query.reader, &mut result.aborted) {
-            (Reader::Replica { .. }, _) => state.log.read(request),
+            (Reader::Replica { .. }, _) => state.read_for_follower(request),
             (_, Some(aborted)) => state.log.read_committed(request, aborted),
             (_, None) => state.log.read_records(request),
         };
@@ -342,7 +342,11 @@ impl State {
 
     fn check_reader(&self, query: &FetchQuery) -> Result<(), FetchError> {
         if !matches!(query.reader, Reader::ConsumerOfAnyReplica) {
-            self.leading(query.leader_epoch)?;
+            let is_follower = matches!(query.reader, Reader::Replica { .. });
+            match self.leading(query.leader_epoch) {
+                Err(NotServed::OutOfService) if is_follower && self.serves_intact_batches() => {}
+                leader => _ = leader?,
+            }
         } else if self.leading_or_following(query.leader_epoch)?.is_none()
             && query.from >= self.log.start_offset()
             && !matches!(self.divergence(query), Ok(None))

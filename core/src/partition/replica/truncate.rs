@@ -92,7 +92,8 @@ impl Replica {
                 position.leader_epoch
             );
         }
-        let end = state.log.truncate_to(point)?;
+        // During a repair, the leader may lack these records because of damage too.
+        let end = state.log.truncate(point, state.may_restore())?;
         self.after_truncation(state)?;
         drop(truncating);
         self.advance_and_notify(guard, self.clock.now());

@@ -356,6 +356,7 @@ impl PartitionState {
 
     fn apply(&mut self, requested: &Position, fetched: &FetchedPartition) -> Result<(), String> {
         if !fetched.error.is_none() {
+            self.replica.fetch_failed(requested, fetched.error);
             return Err(fetched.error.to_string());
         }
         let done = self.follow(requested, fetched);

@@ -3,3 +3,4 @@
 mod damage_test;
 mod lost_records_test;
 mod missing_data_test;
+mod repair_test;

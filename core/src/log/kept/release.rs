@@ -1,0 +1,158 @@
+//! Deletes the kept segments whose records the log has again.
+
+use std::{io, path::PathBuf, sync::Arc};
+
+use super::{KeptName, epochs_path};
+use crate::{
+    ids::Offset,
+    log::{
+        Log,
+        file_names::DELETED,
+        intact::{ValidBatch, ValidBatches},
+    },
+    runtime::{Disk, Open},
+};
+
+/// An operator has this time to save the records that a log in service lacks.
+const UNREPLACED_DAYS: i64 = 30;
+const DAY_MS: i64 = 24 * 60 * 60 * 1000;
+
+/// The end of a kept segment. A log with these batches has all earlier ones too.
+#[derive(Clone)]
+pub(super) struct LastBatches {
+    /// The last two with valid checksums. With one, a producer's retry at the same offset would count as the same log.
+    batches: Vec<ValidBatch>,
+    /// The offset at which invalid bytes follow them.
+    damaged: Option<Offset>,
+    is_reported: bool,
+}
+
+/// The search for the last batches of a kept segment, which needs no lock.
+pub(crate) struct KeptScan {
+    name: KeptName,
+    disk: Arc<dyn Disk>,
+    path: PathBuf,
+    result: io::Result<LastBatches>,
+}
+
+impl KeptScan {
+    /// Blocks until the segment is read.
+    pub(crate) fn run(&mut self) {
+        self.result = self.last_batches();
+    }
+
+    fn last_batches(&self) -> io::Result<LastBatches> {
+        let file = self.disk.open(&self.path, Open::Read)?;
+        let size = u32::try_from(file.len()?).unwrap_or(u32::MAX);
+        let (mut all, mut last) = (ValidBatches::new(&*file, 0, size, self.name.base), [None, None]);
+        while let Some(batch) = all.next()? {
+            last = [last[1], Some(batch)];
+        }
+        let (position, end) =
+            last[1].map_or((0, self.name.base), |last| (last.end_position(), last.header.next_offset()));
+        let batches = last.into_iter().flatten().collect();
+        Ok(LastBatches { batches, damaged: (position < size).then_some(end), is_reported: false })
+    }
+}
+
+impl Log {
+    /// Returns the scan of a kept segment that the log has reached, if one is due.
+    pub(crate) fn begin_kept_scan(&self) -> Option<KeptScan> {
+        let is_due = |name: &KeptName| self.is_usable() && name.base <= self.synced_end().max(self.start);
+        let (name, _) = self.kept.segments.iter().find(|(name, last)| last.is_none() && is_due(name))?;
+        let result = Err(io::ErrorKind::Interrupted.into());
+        Some(KeptScan {
+            name: *name,
+            disk: self.files.disk.clone(),
+            path: name.path(&self.files.dir),
+            result,
+        })
+    }
+
+    pub(crate) fn finish_kept_scan(&mut self, KeptScan { name, path, result, .. }: KeptScan) {
+        match result {
+            Ok(last) => _ = self.kept.segments.insert(name, Some(last)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => self.delete_kept(name),
+            Err(error) => {
+                tracing::warn!("{}: {error}; the file stays for {UNREPLACED_DAYS} days", path.display());
+                let unknown =
+                    LastBatches { batches: Vec::new(), damaged: Some(Offset(i64::MAX)), is_reported: true };
+                self.kept.segments.insert(name, Some(unknown));
+            }
+        }
+    }
+
+    /// Deletes the scanned segments whose records are synced and committed in the log, or deleted from it. Others expire only in a complete
+    /// replica: the partition has then continued without their records.
+    pub(crate) fn release_kept_segments(&mut self, high_watermark: Offset, is_complete: bool) {
+        // A restored batch may still be truncated until it is committed.
+        let end = self.synced_end().min(high_watermark).max(self.start);
+        let now_ms = self.clock.wall_ms();
+        for (name, last) in self.kept.segments.clone() {
+            let is_expired = is_complete && now_ms.saturating_sub(name.id) >= UNREPLACED_DAYS * DAY_MS;
+            let is_replaced = last.as_ref().is_some_and(|last| self.has_replaced(last, end));
+            if !self.is_usable() {
+                return;
+            }
+            if is_expired || is_replaced {
+                self.delete_kept(name);
+            } else if let Some(last) = last.filter(|last| is_complete && !last.is_reported)
+                && last.batches.last().is_some_and(|batch| batch.header.next_offset() <= end)
+                && last.damaged.is_none_or(|damaged| damaged < end)
+            {
+                tracing::warn!(
+                    "{} has records that the log lacks: they were not committed, or an unclean election has lost them. The file \
+                     is deleted {UNREPLACED_DAYS} days after the repair; kafka-dump-log.sh --print-data-log reads it",
+                    name.path(&self.files.dir).display()
+                );
+                self.kept.segments.insert(name, Some(LastBatches { is_reported: true, ..last }));
+            }
+        }
+    }
+
+    fn has_replaced(&mut self, last: &LastBatches, end: Offset) -> bool {
+        last.damaged.is_none_or(|damaged| damaged < end)
+            && last
+                .batches
+                .iter()
+                .rev()
+                .all(|batch| self.has_epoch_of(batch, end) || self.has_checksum_of(batch, end))
+    }
+
+    /// Also true for a batch that retention or the log cleaner has removed.
+    fn has_epoch_of(&self, ValidBatch { header, previous_end, .. }: &ValidBatch, end: Offset) -> bool {
+        let is_same_epoch = self.epochs.epoch_for_offset(header.last_offset()) == Some(header.leader_epoch);
+        previous_end.is_none_or(|previous| previous <= header.base_offset)
+            && header.next_offset() <= end
+            && (is_same_epoch || header.next_offset() <= self.start)
+    }
+
+    /// Recognizes a batch whose base offset or leader epoch is damaged.
+    fn has_checksum_of(&mut self, ValidBatch { header, previous_end, .. }: &ValidBatch, end: Offset) -> bool {
+        [Some(header.base_offset), *previous_end].into_iter().flatten().any(|offset| {
+            if !self.is_usable() || !(self.start..end).contains(&offset) {
+                return false;
+            }
+            let at = self.segment_of(offset);
+            let found = self.with_segment(at, |segment, files, config| segment.locate(files, config, offset));
+            found.ok().flatten().is_some_and(|found| found.header.crc == header.crc)
+        })
+    }
+
+    /// The deletion is not synced: a file that returns is deleted again. So is one that stays after an error, at the next start.
+    fn delete_kept(&mut self, name: KeptName) {
+        let (disk, dir) = (&self.files.disk, &self.files.dir);
+        let (path, deleted) = (name.path(dir), dir.join(name.file_name() + DELETED));
+        self.kept.segments.remove(&name);
+        // On a full disk the rename may fail.
+        let renamed = disk.rename(&path, &deleted).map(|()| self.shared.deleted_files.push(deleted));
+        match renamed.or_else(|_| disk.remove_file(&path)) {
+            Ok(()) => tracing::info!("{}: deleted this kept segment", path.display()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return tracing::warn!("{}: cannot remove this file: {error}", path.display()),
+        }
+        if !self.kept.has_id(name.id) {
+            let _ = disk.remove_file(&epochs_path(dir, name.id));
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! Reads the kept batches that continue a log.
+//!
+//! Two logs that have the same leader epoch at an offset are equal up to it. So once the leader has replaced the damaged batch,
+//! the kept batches after it give the log that this replica had before. The next fetch truncates those that have diverged.
+
+use std::io;
+
+use bytes::Bytes;
+
+use super::{KeptName, epochs_path};
+use crate::{
+    ids::Offset,
+    log::{LeaderEpochCache, Log, epoch_recovery::EPOCH_BYTES_MAX, intact::DamagedFile},
+    protocol::batch::{BatchHeader, Batches},
+    runtime::{Open, read_file},
+};
+
+impl Log {
+    /// Returns intact kept batches that begin at the log end offset; `None` if there is none.
+    pub(crate) fn read_kept(&mut self, max_bytes: u32) -> io::Result<Option<Bytes>> {
+        // The kept batches may have records whose tombstones the leader has removed, or lack tombstones of the fetched ones.
+        if !self.is_usable() || self.removed_tombstones_end() > self.end {
+            return Ok(None);
+        }
+        let mut names: Vec<KeptName> =
+            self.kept.segments.keys().rev().copied().filter(|name| name.base <= self.end).collect();
+        names.dedup_by_key(|name| name.id);
+        for name in names {
+            match self.read_kept_segment(name, max_bytes) {
+                Ok(None) => {}
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                read => return read,
+            }
+        }
+        Ok(None)
+    }
+
+    fn read_kept_segment(&mut self, name: KeptName, max_bytes: u32) -> io::Result<Option<Bytes>> {
+        let (disk, dir) = (&*self.files.disk, &self.files.dir);
+        let text = read_file(disk, &epochs_path(dir, name.id), EPOCH_BYTES_MAX)?;
+        let epochs = LeaderEpochCache::decode(&String::from_utf8_lossy(&text)).unwrap_or_default();
+        let last = Offset(self.end.0 - 1);
+        if epochs.epoch_for_offset(last).is_none_or(|kept| self.epochs.epoch_for_offset(last) != Some(kept)) {
+            return Ok(None);
+        }
+        let path = name.path(dir);
+        let file =
+            DamagedFile { file: disk.open(&path, Open::Read)?, path, base: name.base, epochs: &epochs };
+        let Some(region) = file.read(&mut self.resume_points, self.end, max_bytes)? else { return Ok(None) };
+        let bytes: Bytes = region.read()?;
+        let (mut end, mut length) = (self.end, 0);
+        for batch in Batches::of(&bytes).map_while(Result::ok) {
+            let header = batch.header();
+            if header.base_offset != end || is_cleaned(header) {
+                break;
+            }
+            (end, length) = (header.next_offset(), length + header.size_bytes);
+        }
+        Ok((length > 0).then(|| bytes.slice(..length)))
+    }
+}
+
+/// Replicas clean their logs at different times, so their cleaned batches must not be mixed.
+fn is_cleaned(header: &BatchHeader) -> bool {
+    i64::from(header.count) != i64::from(header.last_offset_delta) + 1
+}
