@@ -149,6 +149,7 @@ impl SimulatedCluster {
     pub(super) fn replace_disk(&mut self, node: NodeId) {
         self.checker.records.forget(node);
         self.checker.restarts.forget(node);
+        self.checker.repairs.forget();
         if let Some(machine) = self.machines.get_mut(&node) {
             machine.replace_disk(&self.shared);
         }

@@ -37,6 +37,8 @@ pub(super) struct ExpectedMetadata {
     pub(super) leaders: BTreeMap<(PartitionId, LeaderEpoch), NodeId>,
     /// Partitions with an unclean election for which [`may_lose_records`] holds: records that clients know of may be lost.
     unclean: BTreeSet<PartitionId>,
+    /// Partitions of which all replicas were damaged at once. Any unclean election may lose their records.
+    damaged: BTreeSet<PartitionId>,
 }
 
 /// Two successive images.
@@ -55,6 +57,11 @@ impl ExpectedMetadata {
     /// Returns whether the partition may have lost records by an unclean election.
     pub(super) fn is_unclean(&self, id: PartitionId) -> bool {
         self.unclean.contains(&id)
+    }
+
+    /// Records that all replicas of a partition are damaged.
+    pub(super) fn permit_loss(&mut self, id: PartitionId) {
+        self.damaged.insert(id);
     }
 
     /// Returns the record of the last decided generation.
@@ -118,7 +125,8 @@ impl ExpectedMetadata {
             self.leaders.entry((id, partition.leader_epoch)).or_insert(partition.leader);
             let before = image.partition(id);
             if before.is_some_and(|before| {
-                is_unclean_election(before, partition) && may_lose_records(next, id, before)
+                is_unclean_election(before, partition)
+                    && (may_lose_records(next, id, before) || self.damaged.contains(&id))
             }) {
                 self.unclean.insert(id);
             }

@@ -155,7 +155,7 @@ async fn interrupt_creation(cluster: &mut SimulatedCluster) -> Result<(), Violat
 }
 
 /// Shuts a node down cleanly. Invariants are checked meanwhile.
-async fn stop(cluster: &mut SimulatedCluster, node: NodeId) -> Result<(), Violation> {
+pub(super) async fn stop(cluster: &mut SimulatedCluster, node: NodeId) -> Result<(), Violation> {
     let shared = cluster.shared.clone();
     let Some(machine) = cluster.machines.get_mut(&node).filter(|machine| machine.process.is_some()) else {
         return Ok(());

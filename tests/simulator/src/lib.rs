@@ -10,6 +10,7 @@ mod cluster;
 mod expected;
 mod faults;
 pub mod invariants;
+mod log_damage;
 mod logs;
 mod machine_faults;
 mod node;

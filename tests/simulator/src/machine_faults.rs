@@ -1,21 +1,11 @@
-//! Faults of disks and clocks. A fault that loses synced records hits one replica at a time, while all others are
-//! complete, because replication survives no more.
+//! Faults of disks and clocks. A fault that loses synced records begins while all replicas are complete.
 
-use std::{
-    ops::Range,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{path::Path, time::Duration};
 
 use quorate_consensus::{
     NodeId,
-    ids::PartitionId,
-    runtime::{
-        Disk as _, read_file,
-        simulated::{Crash, Fault, SimulatedDisk},
-    },
+    runtime::simulated::{Crash, Fault, SimulatedDisk},
 };
-use quorate_core::protocol::batch::Batches;
 
 use super::{
     Violation,
@@ -23,6 +13,7 @@ use super::{
     expected::partitions,
     faults::{STEP, advance, heal, start_node},
     invariants::{self, ensure},
+    log_damage::damage_replica,
     node::DataLoss,
 };
 
@@ -30,9 +21,6 @@ use super::{
 pub(super) const RECORDS: &str = "/data/records";
 
 const WAL_HEADER_BYTES: u64 = 44;
-
-/// The bytes of a batch with its base offset and its leader epoch. No checksum covers them, so only the next batch shows damage.
-const UNCHECKED_BYTES: [Range<usize>; 2] = [0..8, 12..16];
 
 /// Maximum step of a wall clock in milliseconds. A timestamp may be an hour ahead of the broker's clock.
 const STEP_MS: u64 = 600_000;
@@ -75,7 +63,7 @@ pub(super) async fn inject(cluster: &mut SimulatedCluster, node: NodeId) -> Resu
             return Ok(());
         }
         7 if is_fully_replicated(cluster)? => return replace_disk(cluster, node).await,
-        8 if is_fully_replicated(cluster)? => return corrupt_log(cluster, node, &disk).await,
+        8 if is_fully_replicated(cluster)? => return damage_replica(cluster, node).await,
         9 if is_fully_replicated(cluster)? => return corrupt_wal(cluster, node, &disk).await,
         _ => return Ok(()),
     };
@@ -93,6 +81,7 @@ pub(super) fn slow_down_syncs(cluster: &mut SimulatedCluster, node: NodeId) {
 pub(super) fn fail_next_sync(cluster: &mut SimulatedCluster, node: NodeId) {
     let Some(machine) = cluster.machines.get(&node) else { return };
     machine.disk.inject(if cluster.rng.below(2) == 0 { ".log" } else { ".wal" }, Fault::FailSync, 1);
+    cluster.checker.repairs.forget();
     cluster.note(format!("node {node}: the next sync of records fails"));
 }
 
@@ -143,23 +132,6 @@ fn is_fully_replicated(cluster: &SimulatedCluster) -> Result<bool, Violation> {
     Ok(true)
 }
 
-/// Ends a process, or cuts the power of its node or of all nodes, and flips a bit in one of its logs.
-async fn corrupt_log(
-    cluster: &mut SimulatedCluster,
-    node: NodeId,
-    disk: &SimulatedDisk,
-) -> Result<(), Violation> {
-    let Some((id, dir)) = any_log(cluster, node) else { return Ok(()) };
-    match cluster.rng.below(3) {
-        0 => cluster.crash(node, Crash::Process).await,
-        _ => cut_power(cluster, node).await,
-    }
-    let Some((path, position)) = any_position(cluster, disk, &dir) else { return Ok(()) };
-    flip_bit(cluster, node, disk, (&path, position))?;
-    cluster.checker.restarts.log_corrupted(node, id);
-    Ok(())
-}
-
 /// Cuts the power, and flips a bit in the header of a WAL file of the node, which loses all of its entries.
 async fn corrupt_wal(
     cluster: &mut SimulatedCluster,
@@ -169,7 +141,8 @@ async fn corrupt_wal(
     cut_power(cluster, node).await;
     let path = Path::new(RECORDS).join(format!("quorate.{}.wal", cluster.rng.below(2)));
     let position = cluster.rng.below(WAL_HEADER_BYTES);
-    flip_bit(cluster, node, disk, (&path, position))?;
+    flip_bit(cluster, node, disk, (&path, position), cluster.rng.below(8) as u8)?;
+    cluster.checker.repairs.forget();
     cluster.machines.entry(node).and_modify(|machine| machine.lost.any_record = true);
     cluster.checker.restarts.forget(node);
     Ok(())
@@ -183,40 +156,16 @@ pub(super) async fn cut_power(cluster: &mut SimulatedCluster, node: NodeId) {
     }
 }
 
-fn flip_bit(
+pub(super) fn flip_bit(
     cluster: &mut SimulatedCluster,
     node: NodeId,
     disk: &SimulatedDisk,
     (path, position): (&Path, u64),
+    bit: u8,
 ) -> Result<(), Violation> {
-    let bit = u8::try_from(cluster.rng.below(8)).unwrap_or(0);
-    cluster.note(format!("node {node}: a bit flips at {position} in {}", path.display()));
+    cluster.note(format!("node {node}: bit {bit} flips at {position} in {}", path.display()));
     let flipped = disk.flip_bit(path, position, bit);
     flipped.map_err(|error| Violation::new(38, format!("{}: {error}", path.display())))
-}
-
-/// Returns a random replica of a node, and its directory.
-fn any_log(cluster: &SimulatedCluster, node: NodeId) -> Option<(PartitionId, PathBuf)> {
-    let replicas = cluster.machines.get(&node)?.process.as_ref()?.broker.partitions.all();
-    let replica = replicas.get(usize::try_from(cluster.rng.below(replicas.len() as u64)).ok()?)?;
-    Some((replica.partition, replica.with_log(|log, _| log.dir().to_owned())))
-}
-
-/// Returns a random position in a random segment.
-fn any_position(cluster: &SimulatedCluster, disk: &SimulatedDisk, dir: &Path) -> Option<(PathBuf, u64)> {
-    let below = |count: usize| usize::try_from(cluster.rng.below(count as u64)).ok();
-    let mut names = disk.list(dir).ok()?;
-    names.retain(|name| name.ends_with(".log"));
-    let path = dir.join(names.get(below(names.len())?)?);
-    let bytes = read_file(disk, &path, u64::MAX).ok()?;
-    let sizes: Vec<usize> =
-        Batches::of(&bytes).map_while(Result::ok).map(|batch| batch.header().size_bytes).collect();
-    let (last, before) = sizes.split_last()?;
-    let last_start: usize = before.iter().sum();
-    let position = below(last_start + last)?;
-    let in_last = position.checked_sub(last_start);
-    let is_unchecked = in_last.is_some_and(|at| UNCHECKED_BYTES.iter().any(|bytes| bytes.contains(&at)));
-    (!is_unchecked).then_some((path, position as u64))
 }
 
 /// Ends processes that have failed. The only reason for that is a failed sync.

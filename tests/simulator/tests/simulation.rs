@@ -63,6 +63,16 @@ fn each_fault_occurs_at_its_step_of_a_switch() {
     assert!(counts.iter().map(|counts| counts.changes).sum::<u64>() >= 1000, "{counts:?}");
 }
 
+/// Damage needs complete replicas, which are rare among random faults.
+#[test]
+fn damaged_logs_are_repaired_without_destroying_an_intact_copy() {
+    let scenario = Some(Scenario::DamagedLogs);
+    let reports = parallel::map(2200..2210, |seed| run(Options { scenario, ..Options::of(seed) }));
+    reports.iter().for_each(|report| assert!(report.violation.is_none(), "{report}"));
+    let flips = reports.iter().flat_map(|report| &report.faults).filter(|(_, fault)| fault.ends_with(".log"));
+    assert!(flips.count() >= 20);
+}
+
 /// A run loses its log only if its replicas become complete between the other faults.
 #[test]
 fn logs_are_recovered_and_old_voters_rejoin() {

@@ -53,6 +53,7 @@
 //! | 44 | indexes, epochs and producer ids grow across generations, also beyond lost ones | `generations` | `EpochRestarts`, `ReusesLostEpochs` |
 //! | 45 | a node keeps the source's files until the switch is finalized, and never starts a removed backend | `generations` | `RemovesSourceEarly` |
 //! | 46 | a node that has missed a recovery is rejected until it rejoins | `recovery` | `AdmitsOldVoters` |
+//! | 50 | a repair destroys no acknowledged record that has an intact copy on some disk | `repairs` | `DeletesKeptSegments` |
 
 mod compaction;
 pub(super) mod convergence;
@@ -60,6 +61,7 @@ mod generations;
 pub(super) mod metadata;
 mod reassignment;
 pub(super) mod records;
+pub(super) mod repairs;
 mod restarts;
 mod scan;
 mod transaction_scan;
@@ -123,6 +125,7 @@ pub(super) struct CheckerState {
     generations: generations::Observed,
     pub(super) metadata: metadata::Observed,
     pub(super) records: records::Observed,
+    pub(super) repairs: repairs::Observed,
     pub(super) restarts: restarts::Observed,
     reassignment: reassignment::Observed,
     checks: u64,
@@ -143,9 +146,11 @@ pub(super) fn check(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
         return Err(suspected.violation);
     }
     records::check_progress(cluster)?;
+    repairs::forget_removed(cluster);
     cluster.checker.checks += 1;
     if cluster.checker.checks.is_multiple_of(CHECKS_PER_SCAN) {
         records::scan(cluster)?;
+        repairs::check(cluster)?;
     }
     let history = cluster.history.lock().violation.clone();
     history.map_or(Ok(()), Err)

@@ -457,7 +457,7 @@ impl Observed {
     }
 
     /// A log that is out of service may be truncated at the damage.
-    fn out_of_service(&mut self, node: NodeId, id: PartitionId) {
+    pub(super) fn out_of_service(&mut self, node: NodeId, id: PartitionId) {
         self.scans.remove(&(node, id));
         if let Some((_, _, usable)) = self.last.get_mut(&(node, id)) {
             *usable = false;

@@ -95,6 +95,13 @@ pub(super) fn step(cluster: &mut SimulatedCluster, before: &Image, after: &Image
             check_registration(cluster, new.node, new.incarnation, after)?;
         }
     }
+    // A replica may find its damage, withdraw and be truncated between two checks. Its withdrawal begins a leader epoch.
+    for &(node, id) in &cluster.checker.restarts.corrupted {
+        let (Some(old), Some(new)) = (before.partition(id), after.partition(id)) else { continue };
+        if new.leader_epoch > old.leader_epoch && new.has_lost_log(node) {
+            cluster.checker.records.out_of_service(node, id);
+        }
+    }
     let incomplete: Vec<_> = cluster.checker.restarts.incomplete.iter().copied().collect();
     for (node, id) in incomplete {
         let (Some(old), Some(new)) = (before.partition(id), after.partition(id)) else {

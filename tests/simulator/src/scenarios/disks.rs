@@ -6,6 +6,7 @@ use crate::{
     Violation,
     cluster::SimulatedCluster,
     faults::advance,
+    log_damage::{damage_all_replicas, damage_replica},
     machine_faults::{self, restore_replication},
 };
 
@@ -16,6 +17,14 @@ pub(super) async fn fail_sync(cluster: &mut SimulatedCluster, node: NodeId) -> R
         machine_faults::cut_power(cluster, node).await;
     }
     Ok(())
+}
+
+pub(super) async fn damage_logs(cluster: &mut SimulatedCluster, node: NodeId) -> Result<(), Violation> {
+    match restore_replication(cluster).await? {
+        true if cluster.rng.below(3) == 0 => damage_replica(cluster, node).await,
+        true => damage_all_replicas(cluster, node).await,
+        false => Ok(()),
+    }
 }
 
 pub(super) async fn replace(cluster: &mut SimulatedCluster, node: NodeId) -> Result<(), Violation> {

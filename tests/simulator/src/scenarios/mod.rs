@@ -30,6 +30,8 @@ pub enum Scenario {
     FailedSync,
     /// A node restarts at once with an empty disk.
     ReplacedDisk,
+    /// A bit flips in one replica of a partition, or in each.
+    DamagedLogs,
     /// Reassignments move leaders and coordinators, while a slow disk keeps their requests in flight.
     SlowReassignments,
     /// An operator switches the consensus backend repeatedly, with this fault or with any.
@@ -54,6 +56,7 @@ impl Scenario {
         // No other choice has this modulus, so each scenario meets all of them.
         match seed % 17 {
             1 | 4 | 8 | 12 => Some(Self::Switch(None)),
+            3 => Some(Self::DamagedLogs),
             5 | 13 => Some(Self::Recovery),
             2 | 10 => OTHERS.get(Rng::seeded(seed ^ 0x5CE7).below(OTHERS.len() as u64) as usize).copied(),
             _ => None,
@@ -83,6 +86,7 @@ impl Scenario {
             Bug::BringsDeletedBack => Some(Self::AbsentFollower),
             Bug::UnfencedStaysOut => Some(Self::LostHeartbeats),
             Bug::SilentRejoins => Some(Self::ReplicationCut),
+            Bug::DeletesKeptSegments => Some(Self::DamagedLogs),
             Bug::IgnoresFailedSyncs => Some(Self::FailedSync),
             Bug::ReplacesAtOnce => Some(Self::ReplacedDisk),
             _ => None,
@@ -105,6 +109,7 @@ impl Scenario {
             Self::LostHeartbeats => followers::lose_heartbeats(cluster, node).await,
             Self::Recovery => recovery::play(cluster, node).await,
             Self::Switch(aim) => switch::play(cluster, aim).await,
+            Self::DamagedLogs => disks::damage_logs(cluster, node).await,
             Self::ReplacedDisk => disks::replace(cluster, node).await,
         }
     }
