@@ -67,10 +67,19 @@ impl RemoteNode {
         timeout: Duration,
     ) -> Result<Self, RemoteError> {
         let client = Client::connect_node(runtime, listener, endpoint, CLIENT_ID, timeout).await?;
-        if client.supported_level(FEATURE, timeout).await? < MetadataVersion::Generations.level() {
-            return Err(RemoteError::EarlierRelease);
-        }
-        Ok(Self { client, tasks: runtime.tasks.clone() })
+        let node = Self { client, tasks: runtime.tasks.clone() };
+        node.require(MetadataVersion::Generations, timeout).await?;
+        Ok(node)
+    }
+
+    /// Checks that the node supports a metadata version.
+    pub(super) async fn require(
+        &self,
+        version: MetadataVersion,
+        timeout: Duration,
+    ) -> Result<(), RemoteError> {
+        let is_supported = self.client.supported_level(FEATURE, timeout).await? >= version.level();
+        if is_supported { Ok(()) } else { Err(RemoteError::EarlierRelease) }
     }
 
     /// Requests the node's report. The caller checks its cluster id.
@@ -95,9 +104,7 @@ impl RemoteNode {
         topics: Vec<String>,
         timeout: Duration,
     ) -> Result<(NodeId, Vec<StoredLog>), RemoteError> {
-        if self.client.supported_level(FEATURE, timeout).await? < MetadataVersion::Adoptions.level() {
-            return Err(RemoteError::EarlierRelease);
-        }
+        self.require(MetadataVersion::Adoptions, timeout).await?;
         let response = self.client.call(&ListLogsRequest { topics }, timeout).await?;
         check(response.error, response.message)?;
         Ok((

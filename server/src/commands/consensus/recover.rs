@@ -44,11 +44,11 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
 }
 
 fn print_node(Description { report, holdings, .. }: &Description) {
-    let records = if holdings.lacks_records { ", no records" } else { "" };
+    let records = if holdings.lacks_records { "no records, " } else { "" };
     match report {
         NodeReport { node, image_generation: 0, .. } => outputln!("Node {node}: no metadata"),
         NodeReport { node, image_generation, index, .. } => {
-            outputln!("Node {node}: metadata of generation {image_generation} up to index {index}{records}");
+            outputln!("Node {node}: {records}metadata of generation {image_generation} up to index {index}");
         }
     }
 }

@@ -53,6 +53,7 @@ impl StoppedNode {
         let mut reports = survivors(&nodes, &image)?;
         recovery::check_no_majority(&reports)?;
         survey.check_complete()?;
+        survey.check_releases().await?;
         let Some(bootstrap) = image.bootstrap else {
             return Err(CommandError::Refused(
                 "no node that responds has metadata: start the surviving nodes with 'quorate server --recovery FILE', name \

@@ -25,6 +25,7 @@ impl StoppedNode {
         let mut survey = Survey::new(self, without);
         survey.collect().await;
         survey.check_complete()?;
+        survey.check_releases().await?;
         let is_other = |report: &NodeReport| !is_in(report.generation.as_ref(), &generation);
         let own = self.describe(self.succession.record());
         let nodes: Vec<_> = iter::once(own).chain(survey.nodes()).collect();

@@ -12,7 +12,7 @@ use super::node::{CommandError, StoppedNode};
 use crate::{
     broker::metadata_log::remote_node::{RemoteError, RemoteNode},
     ids::NodeId,
-    metadata::{Image, recovery, report::Description},
+    metadata::{Image, recovery, report::Description, version::MetadataVersion},
     protocol::{endpoint::Endpoint, errors::ErrorCode},
     runtime::NodeListener,
 };
@@ -119,6 +119,17 @@ impl<'a> Survey<'a> {
              the brokers' inter.broker.listener.name and its credentials. Repeat the command{}",
             alternative.unwrap_or_default()
         )))
+    }
+
+    /// Checks that every node can read the first image of a new generation.
+    pub(super) async fn check_releases(&self) -> Result<(), CommandError> {
+        for (node, (_, remote)) in &self.responses {
+            let supported = remote.require(MetadataVersion::Adoptions, REQUEST_TIMEOUT).await;
+            if let Err(error @ RemoteError::EarlierRelease) = supported {
+                return Err(CommandError::Refused(format!("node {node}: {error}")));
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn nodes(&self) -> impl Iterator<Item = Description> {
