@@ -43,7 +43,8 @@ pub enum RecoveryError {
     )]
     MajorityRemains(Vec<i32>),
     #[error(
-        "node {0} belongs to another cluster: correct the configuration, or empty the directories of that node"
+        "node {0} belongs to another cluster: correct the configuration. If that node has no records that you need, empty its \
+         directories"
     )]
     OtherCluster(i32),
     #[error(

@@ -141,12 +141,12 @@ fn survivors(nodes: &[Description], image: &Image) -> Result<Vec<NodeReport>, Co
         let own = report.generation.as_ref().filter(|own| own.number == report.image_generation);
         own.zip(image.generation.as_deref()).is_some_and(|(own, chosen)| record::have_diverged(own, chosen))
     };
-    let is_foreign = |report: &NodeReport| {
-        !report.cluster.is_empty()
-            && cluster(image).is_some_and(|cluster| report.cluster != cluster.as_bytes())
-    };
-    if let Some(node) = nodes.iter().find(|node| is_foreign(&node.report)) {
-        return Err(RecoveryError::OtherCluster(node.report.node).into());
+    // The local node comes first. An emptied controller may have bootstrapped another cluster, whose index is higher.
+    let mut members = nodes.iter().map(|node| &node.report).filter(|report| !report.cluster.is_empty());
+    if let Some(foreign) =
+        members.next().and_then(|first| members.find(|other| other.cluster != first.cluster))
+    {
+        return Err(RecoveryError::OtherCluster(foreign.node).into());
     }
     if let Some(local) = nodes.first().filter(|local| is_rival(&local.report)) {
         return Err(CommandError::Refused(format!(
