@@ -45,7 +45,7 @@ impl SimulatedCluster {
         network.set_delay(Duration::ZERO..Duration::from_millis(3));
         let voters: BTreeMap<_, _> =
             (1..=3).map(NodeId).map(|node| (node, format!("{}:{CONTROLLER_PORT}", name(node)))).collect();
-        let logs = Arc::new(MetadataLogs::new(clock.clone(), tasks.clone(), seed, voters.clone()));
+        let logs = Arc::new(MetadataLogs::new(clock.clone(), tasks.clone(), options, voters.clone()));
         let shared = Shared { clock, network, logs, seed, has_transactions, voters, tasks };
         let machines = shared.voters.keys().map(|&node| (node, Machine::new(&shared, node))).collect();
         let history = client::start(&shared, options.scenario, &topics::of_run(options));
@@ -163,12 +163,17 @@ impl SimulatedCluster {
 
     /// Cuts a node off from the others, for requests and for consensus.
     pub(super) fn cut_off(&mut self, node: NodeId) {
+        self.cut_links(node);
+        self.shared.logs.cut(node);
+    }
+
+    /// Cuts a node off from the others, but not from an external store.
+    pub(super) fn cut_links(&mut self, node: NodeId) {
         for other in self.nodes().into_iter().filter(|&other| other != node) {
             self.shared.network.cut(&name(node), &name(other));
             self.shared.network.cut(&name(other), &name(node));
         }
         self.note(format!("node {node} is cut off"));
-        self.shared.logs.cut(node);
     }
 
     /// Heals the network, and the delivery of entries.

@@ -7,7 +7,7 @@ use quorate_consensus::{NodeId, runtime::simulated::Crash};
 use tokio::sync::oneshot::error::TryRecvError;
 
 use super::{
-    Options, Violation,
+    Options, Scenario, Violation,
     cluster::SimulatedCluster,
     invariants, machine_faults,
     node::{name, reset_sync_delay},
@@ -26,6 +26,9 @@ const CONVERGENCE_TIMEOUT_MS: u64 = 60_000;
 pub(super) async fn run(cluster: &mut SimulatedCluster, options: Options) -> Result<(), Violation> {
     for node in cluster.nodes() {
         start_node(cluster, node).await?;
+    }
+    if let Some(scenario @ Scenario::TiredOperator(_)) = options.scenario {
+        return scenario.play(cluster).await;
     }
     let end = cluster.shared.clock.now().plus(Duration::from_millis(options.faulty_ms));
     while cluster.shared.clock.now() < end {

@@ -7,6 +7,8 @@
 
 mod client;
 mod cluster;
+mod commands;
+mod config;
 mod expected;
 mod faults;
 pub mod invariants;
@@ -21,7 +23,7 @@ use std::fmt;
 
 pub use invariants::Violation;
 pub use quorate_core::planted::{BUGS, Bug};
-pub use scenarios::{Aim, Scenario};
+pub use scenarios::{Aim, Mistake, Scenario};
 
 /// Options of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,6 +103,14 @@ pub struct Counts {
     pub recoveries: u64,
     /// Nodes that have rejoined after one.
     pub rejoins: u64,
+    /// Generations that have served with the image of a backup.
+    pub restores: u64,
+    /// Runs of `accept-restore` that have prepared a generation.
+    pub acceptances: u64,
+    /// Commands that have failed, or were interrupted.
+    pub failed_commands: u64,
+    /// Nodes that a later generation has rejected.
+    pub rejections: u64,
 }
 
 impl fmt::Display for Report {

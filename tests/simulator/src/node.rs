@@ -21,29 +21,30 @@ use quorate_consensus::{
 };
 use quorate_core::{
     broker::{
-        BoundListeners, Broker, BrokerConfig, StorageState,
-        config::{ClusterDefaults, ListenerConfig, ListenerPurpose, Timings},
+        BoundListeners, Broker, StorageState,
+        config::{ListenerConfig, ListenerPurpose},
         security::Security,
         start::{Constructed, Started},
+        storage::{generation_file, log_dirs, meta_properties::MetaProperties},
     },
     controller::MissingDirectories,
     handler::{Handlers, serve},
-    metadata::{
-        command::SecurityProtocol,
-        image::{Configs, DurabilityLevel, Endpoint, ProcessRoles},
-    },
+    metadata::{command::SecurityProtocol, image::Endpoint},
 };
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
-use crate::logs::{MetadataLogs, NodeBackends};
+use crate::{
+    config::config,
+    logs::{Location, MetadataLogs, NodeBackends},
+};
 
 /// Port of the inter-broker listener on every machine.
 pub(super) const INTER_BROKER_PORT: u16 = 9094;
 pub(super) const CONTROLLER_PORT: u16 = 9093;
 
 /// Listeners for clients, brokers and controllers, the same on every machine.
-const PORTS: [(&str, ListenerPurpose, u16); 3] = [
+pub(super) const PORTS: [(&str, ListenerPurpose, u16); 3] = [
     ("PLAINTEXT", ListenerPurpose::Client, 9092),
     ("INTERNAL", ListenerPurpose::InterBroker, INTER_BROKER_PORT),
     ("CONTROLLER", ListenerPurpose::Controller, CONTROLLER_PORT),
@@ -51,6 +52,9 @@ const PORTS: [(&str, ListenerPurpose, u16); 3] = [
 
 /// Metadata directory of every node.
 pub(super) const METADATA: &str = "/data/metadata";
+
+/// The name and the kind of the configured backend.
+pub(super) const BACKEND: &str = "memory";
 
 /// Unix time at which every run starts.
 pub(super) const WALL_MS: i64 = 1_790_000_000_000;
@@ -193,6 +197,39 @@ impl Machine {
         }
     }
 
+    /// Opens the log directories as the server does. Only runs whose backend has a known location keep `meta.properties`.
+    pub(super) fn open_dirs(
+        &self,
+        shared: &Shared,
+        runtime: &Runtime,
+    ) -> Result<Vec<MetaProperties>, String> {
+        self.disk.mount(&PathBuf::from("/data")).map_err(|error| error.to_string())?;
+        if shared.logs.location == Location::Opaque {
+            return Ok(Vec::new());
+        }
+        let config = config(self.node, shared);
+        log_dirs::open_any_backend(runtime, (&config.log_dirs, &config.metadata_dir), self.node, BACKEND)
+            .map_err(|error| error.to_string())
+    }
+
+    /// Returns the identity of the log directories.
+    pub(super) fn storage_state(&self, dirs: &[MetaProperties]) -> StorageState {
+        let mut state = StorageState {
+            cluster: self.cluster,
+            directories: vec![self.directory],
+            ..StorageState::default()
+        };
+        if let Some(dir) = dirs.first() {
+            (state.cluster, state.generation, state.directories) =
+                (dir.cluster, dir.generation, vec![dir.directory]);
+        }
+        if self.disk_number > 0 {
+            // The operator confirms the loss.
+            state.missing_directories = MissingDirectories::Lost { intact: Vec::new() };
+        }
+        state
+    }
+
     /// Returns the reason why the process has failed.
     pub(super) fn fatal(&self) -> Option<String> {
         self.process.as_ref()?.broker.fatal().borrow().clone()
@@ -205,7 +242,13 @@ impl Machine {
         let name = name(self.node);
         let runtime = self.runtime(shared);
         let tasks = runtime.tasks.clone();
-        self.disk.mount(&PathBuf::from("/data")).map_err(|error| error.to_string())?;
+        let mut dirs = self.open_dirs(shared, &runtime)?;
+        if !dirs.is_empty()
+            && let Ok(Some(record)) = generation_file::load(&self.disk, METADATA.as_ref())
+        {
+            log_dirs::repair(&runtime, &mut dirs, METADATA.as_ref(), &record)
+                .map_err(|error| error.to_string())?;
+        }
         let backends = Arc::new(NodeBackends { logs: shared.logs.clone(), node: self.node });
         let mut constructed = Constructed::with_backends(
             config(self.node, shared),
@@ -224,18 +267,12 @@ impl Machine {
             let bound = runtime.network.listen(address).map_err(|error| error.to_string())?;
             tasks.spawn(accept(bound, listener.clone(), handlers.clone(), tasks.clone()));
         }
-        let mut storage_state = StorageState {
-            cluster: self.cluster,
-            directories: vec![self.directory],
-            ..StorageState::default()
-        };
-        if self.disk_number > 0 {
-            // The operator confirms the loss.
-            storage_state.missing_directories = MissingDirectories::Lost { intact: Vec::new() };
-        }
-        let started = constructed.bound(listeners(&name)).start(storage_state).await;
+        let started = constructed.bound(listeners(&name)).start(self.storage_state(&dirs)).await;
         match started {
             Ok(started) => {
+                if !dirs.is_empty() {
+                    tasks.spawn(log_dirs::follow_generations(broker.clone(), dirs));
+                }
                 let shutdown_tasks = TaskScope::single_threaded();
                 self.process = Some(Process { broker, tasks, shutdown_tasks, started: Some(started) });
                 Ok(())
@@ -307,57 +344,6 @@ fn listeners(host: &str) -> BoundListeners {
     BoundListeners {
         endpoints: PORTS.iter().filter(|port| Some(*port) != controller).map(endpoint).collect(),
         controller: controller.map(|(_, _, port)| (host.to_owned(), *port)),
-    }
-}
-
-fn config(node: NodeId, shared: &Shared) -> BrokerConfig {
-    let listener = |(name, purpose, _): &(&str, ListenerPurpose, u16)| ListenerConfig {
-        name: (*name).to_owned(),
-        protocol: SecurityProtocol::Plaintext,
-        purpose: *purpose,
-    };
-    let file = [
-        ("min.insync.replicas", "2"),
-        ("default.replication.factor", "3"),
-        ("num.partitions", "2"),
-        ("replica.lag.time.max.ms", "1000"),
-        ("log.retention.check.interval.ms", "400"),
-        ("log.cleaner.backoff.ms", "200"),
-        ("quorate.log.reserve.bytes", "20000"),
-        // Files that are reused all the time, files that hold seconds of records, and none.
-        (
-            "quorate.log.wal.bytes",
-            match shared.seed % 8 {
-                0..3 => "131072",
-                3..7 => "2097152",
-                _ => "0",
-            },
-        ),
-        ("offsets.topic.num.partitions", "1"),
-        ("transaction.state.log.num.partitions", "1"),
-        ("transaction.max.timeout.ms", &TRANSACTION_AGE_MAX.as_millis().to_string()),
-        ("group.initial.rebalance.delay.ms", "100"),
-        ("group.consumer.assignment.interval.ms", "100"),
-        ("group.consumer.session.timeout.ms", "1000"),
-        ("group.consumer.min.session.timeout.ms", "1000"),
-        ("group.consumer.heartbeat.interval.ms", "100"),
-        ("group.consumer.min.heartbeat.interval.ms", "100"),
-        ("group.min.session.timeout.ms", "500"),
-    ];
-    BrokerConfig {
-        node,
-        roles: ProcessRoles { broker: true, controller: true },
-        listeners: PORTS.iter().map(listener).collect(),
-        inter_broker_listener: "INTERNAL".to_owned(),
-        has_backend_listeners: false,
-        voters: shared.voters.clone(),
-        rack: None,
-        log_dirs: vec![PathBuf::from("/data/records")],
-        metadata_dir: PathBuf::from(METADATA),
-        backend: "memory".to_owned(),
-        bootstrap: ClusterDefaults { durability: DurabilityLevel::Synced, defaults: Configs::new() },
-        file: file.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
-        timings: Timings::default(),
     }
 }
 

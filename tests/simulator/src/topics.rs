@@ -93,6 +93,7 @@ pub(super) fn of_run(Options { seed, has_transactions, scenario, .. }: Options) 
         Some(Scenario::StalledReplication) => topics.extend([BRIEF, LATEST]),
         Some(Scenario::AbsentFollower) => topics.push(LATEST),
         Some(Scenario::LostHeartbeats) => topics.push(SPARSE),
+        Some(Scenario::TiredOperator(_)) => return vec![ORDERS, BRIEF],
         Some(Scenario::ReplicationCut) => topics.push(LOOSE),
         _ => topics.extend(others.into_iter().filter(|_| rng.below(5) < 2)),
     }

@@ -3,27 +3,25 @@
 
 mod parallel;
 
-use quorate_simulator::{Aim, Options, Scenario, run};
+use quorate_simulator::{Aim, Counts, Options, Scenario, run};
 
-/// Returns the seeds of `SIMULATION_SEEDS=FIRST+COUNT`; `17+1` is seed 17 alone. With `SIMULATION_LOG`, the log lines
+/// Returns the seeds in a variable such as `SIMULATION_SEEDS=FIRST+COUNT`; `17+1` is seed 17 alone. With `SIMULATION_LOG`, the log lines
 /// of all nodes are printed.
-fn seeds() -> std::ops::Range<u64> {
-    let text = std::env::var("SIMULATION_SEEDS").unwrap_or_else(|_| "0+100".to_owned());
-    let (first, count) = text.split_once('+').expect("SIMULATION_SEEDS is FIRST+COUNT");
+fn seeds(variable: &str, default: &str) -> std::ops::Range<u64> {
+    if std::env::var_os("SIMULATION_LOG").is_some() {
+        let subscriber = tracing_subscriber::fmt().with_max_level(tracing::Level::DEBUG);
+        // Another test may have installed it.
+        let _ = subscriber.without_time().with_ansi(false).try_init();
+    }
+    let text = std::env::var(variable).unwrap_or_else(|_| default.to_owned());
+    let (first, count) = text.split_once('+').expect("the seeds are FIRST+COUNT");
     let first: u64 = first.parse().expect("a number");
     first..first + count.parse::<u64>().expect("a number")
 }
 
 #[test]
 fn no_invariant_is_violated_in_a_hundred_seeds() {
-    if std::env::var_os("SIMULATION_LOG").is_some() {
-        tracing_subscriber::fmt()
-            .with_max_level(tracing::Level::DEBUG)
-            .without_time()
-            .with_ansi(false)
-            .init();
-    }
-    let reports = parallel::map(seeds(), |seed| {
+    let reports = parallel::map(seeds("SIMULATION_SEEDS", "0+100"), |seed| {
         let report = run(Options::of(seed));
         println!("{report}");
         report
@@ -82,4 +80,25 @@ fn logs_are_recovered_and_old_voters_rejoin() {
     let counts: Vec<_> = reports.iter().map(|report| report.counts).collect();
     assert!(counts.iter().map(|counts| counts.recoveries).sum::<u64>() >= 5, "{counts:?}");
     assert!(counts.iter().any(|counts| counts.rejoins > 0), "{counts:?}");
+}
+
+/// Many commands of a tired operator fail. `OPERATOR_SEEDS=FIRST+COUNT` runs other seeds of this scenario.
+#[test]
+fn each_command_of_a_tired_operator_succeeds_sometimes() {
+    let options = |seed| Options { scenario: Some(Scenario::TiredOperator(None)), ..Options::of(seed) };
+    let reports = parallel::map(seeds("OPERATOR_SEEDS", "2200+10"), |seed| {
+        let report = run(options(seed));
+        println!("{report}");
+        report
+    });
+    let broken: Vec<u64> = reports.iter().filter(|one| one.violation.is_some()).map(|one| one.seed).collect();
+    assert_eq!(broken, [0; 0], "REPRODUCE: OPERATOR_SEEDS=<seed>+1");
+    let counts = reports.iter().map(|report| {
+        let Counts { recoveries, restores, acceptances, rejoins, rejections, failed_commands, .. } =
+            report.counts;
+        [recoveries, restores, acceptances, rejoins, rejections, failed_commands]
+    });
+    let counts: Vec<_> = counts.collect();
+    assert!((0..6).all(|kind| counts.iter().any(|of_run| of_run[kind] > 0)), "{counts:?}");
+    assert_eq!(run(options(reports[0].seed)), reports[0], "the run is not repeatable");
 }

@@ -67,7 +67,7 @@ impl Admin {
         }
     }
 
-    async fn configure(&mut self, topic: &str, name: &str, value: &str) {
+    pub(super) async fn configure(&mut self, topic: &str, name: &str, value: &str) {
         let Some(client) = self.client.any_broker().await else { return };
         let config = AlterableConfig::default().with_name(text(name)).with_value(Some(text(value)));
         let resource = AlterConfigsResource::default()

@@ -68,6 +68,10 @@ pub(super) fn start(shared: &Shared, scenario: Option<Scenario>, topics: &[Topic
         let producer = producer::Producer::new(number, topics.to_vec(), client, history.clone());
         shared.tasks.spawn(producer.run());
     }
+    // The other clients rely on a single history.
+    if matches!(scenario, Some(Scenario::TiredOperator(_))) {
+        return history;
+    }
     let mut number = 100;
     for topic in topics {
         for index in 0..topic.partitions {
@@ -122,6 +126,17 @@ pub(super) fn start(shared: &Shared, scenario: Option<Scenario>, topics: &[Topic
         shared.tasks.spawn(configurer::run(ClusterClient::new(shared, "configurer", 95), history.clone()));
     }
     history
+}
+
+/// Changes a config of a topic. The request is repeated, because a broker may be down.
+pub(super) fn configure(shared: &Shared, topic: Topic, (name, value): (&'static str, &'static str)) {
+    let client = ClusterClient::new(shared, "admin", 99);
+    let mut admin = admin::Admin::new(Vec::new(), client, SharedHistory::default());
+    shared.tasks.spawn(async move {
+        for _ in 0..16 {
+            admin.configure(topic.name, name, value).await;
+        }
+    });
 }
 
 /// Returns an operator whose random choices depend on `number`.

@@ -4,6 +4,8 @@
 //! 15, 17, 18, 19, 27, 28 and 39 are not asserted for that partition any more. After one in `__transaction_state`,
 //! transactions need not be atomic, but they must still end.
 //!
+//! The history may fork in a run of [`Scenario::TiredOperator`](crate::Scenario), which asserts only 47 to 49, 51 and 52 after its first fault.
+//!
 //! | nr | invariant | asserted in | planted bugs that it finds |
 //! |---|---|---|---|
 //! | 1 | the leader has every acknowledged record | `records`, consumers | `ElectsAnybody` |
@@ -53,7 +55,12 @@
 //! | 44 | indexes, epochs and producer ids grow across generations, also beyond lost ones | `generations` | `EpochRestarts`, `ReusesLostEpochs` |
 //! | 45 | a node keeps the source's files until the switch is finalized, and never starts a removed backend | `generations` | `RemovesSourceEarly` |
 //! | 46 | a node that has missed a recovery is rejected until it rejoins | `recovery` | `AdmitsOldVoters` |
+//! | 47 | no command destroys an acknowledged record that has survived on a disk | `surviving_records` | `TruncatesAfterLoss`, `KeepsOldRetention` |
+//! | 48 | a rejected node never serves its generation again | `succession` | `ForgetsRejection` |
+//! | 49 | a generation that has not served replaces no running cluster | `succession` | `StartsWithoutVerdict` |
 //! | 50 | a repair destroys no acknowledged record that has an intact copy on some disk | `repairs` | `DeletesKeptSegments` |
+//! | 51 | of two rivals that reach each other or one registry, at most one serves | `succession` | `IgnoresRivals` |
+//! | 52 | after any commands, an operator who follows the messages restores the cluster | `tired_operator` | |
 
 mod compaction;
 pub(super) mod convergence;
@@ -64,6 +71,8 @@ pub(super) mod records;
 pub(super) mod repairs;
 mod restarts;
 mod scan;
+pub(super) mod succession;
+pub(super) mod surviving_records;
 mod transaction_scan;
 pub(super) mod transactions;
 

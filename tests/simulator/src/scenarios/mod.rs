@@ -7,9 +7,11 @@ mod invisible_records;
 mod recovery;
 pub(crate) mod replication_cut;
 mod switch;
+mod tired_operator;
 
 use quorate_consensus::runtime::Rng;
 pub use switch::Aim;
+pub use tired_operator::Mistake;
 
 use crate::{Bug, Violation, cluster::SimulatedCluster, faults::heal, machine_faults::slow_down_syncs};
 
@@ -38,6 +40,9 @@ pub enum Scenario {
     Switch(Option<Aim>),
     /// The metadata log is lost and recovered, in every other seed amid switches.
     Recovery,
+    /// An operator runs the commands for a loss of the metadata log at random, after this mistake or any. This takes the
+    /// whole run.
+    TiredOperator(Option<Mistake>),
 }
 
 /// The scenarios that share an eighth of the seeds.
@@ -58,6 +63,7 @@ impl Scenario {
             1 | 4 | 8 | 12 => Some(Self::Switch(None)),
             3 => Some(Self::DamagedLogs),
             5 | 13 => Some(Self::Recovery),
+            7 => Some(Self::TiredOperator(None)),
             2 | 10 => OTHERS.get(Rng::seeded(seed ^ 0x5CE7).below(OTHERS.len() as u64) as usize).copied(),
             _ => None,
         }
@@ -82,6 +88,12 @@ impl Scenario {
             | Bug::EpochRestarts
             | Bug::RemovesSourceEarly => Some(Self::Switch(None)),
             Bug::ReusesLostEpochs | Bug::AdmitsOldVoters => Some(Self::Recovery),
+            Bug::KeepsOldRetention => Some(Self::TiredOperator(Some(Mistake::OutdatedImage))),
+            Bug::TruncatesAfterLoss | Bug::ForgetsRejection => {
+                Some(Self::TiredOperator(Some(Mistake::IgnoredMajority)))
+            }
+            Bug::StartsWithoutVerdict => Some(Self::TiredOperator(Some(Mistake::UnusedRecovery))),
+            Bug::IgnoresRivals => Some(Self::TiredOperator(Some(Mistake::Rivals))),
             Bug::TakesLateMarkers => Some(Self::SlowReassignments),
             Bug::BringsDeletedBack => Some(Self::AbsentFollower),
             Bug::UnfencedStaysOut => Some(Self::LostHeartbeats),
@@ -108,6 +120,7 @@ impl Scenario {
             Self::AbsentFollower => followers::miss_tombstones(cluster, node).await,
             Self::LostHeartbeats => followers::lose_heartbeats(cluster, node).await,
             Self::Recovery => recovery::play(cluster, node).await,
+            Self::TiredOperator(first) => tired_operator::play(cluster, first).await,
             Self::Switch(aim) => switch::play(cluster, aim).await,
             Self::DamagedLogs => disks::damage_logs(cluster, node).await,
             Self::ReplacedDisk => disks::replace(cluster, node).await,

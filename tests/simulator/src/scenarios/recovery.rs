@@ -1,21 +1,15 @@
-//! The metadata log is lost, and an operator continues the newest surviving image, as `quorate consensus recover` does.
+//! The metadata log is lost, and an operator continues the newest surviving image with `quorate consensus recover`.
 //! Every partition keeps a complete replica, so no acknowledged record of a `synced` topic may be lost.
 
-use std::{fmt::Display, path::Path, sync::Arc, time::Duration};
+use std::{fmt::Display, path::Path, time::Duration};
 
 use quorate_consensus::{NodeId, runtime::simulated::Crash};
 use quorate_core::{
-    broker::{
-        metadata_log::{
-            record,
-            stopped_node::{self, NextGeneration},
-        },
-        storage::generation_file,
-    },
+    broker::metadata_log::stopped_node,
     metadata::{
         Image,
         generation::Generation,
-        recovery::{self, NewLog},
+        recovery,
         report::{NodeReport, Stage},
     },
 };
@@ -23,6 +17,7 @@ use quorate_core::{
 use crate::{
     Violation,
     cluster::SimulatedCluster,
+    commands::{Command, Outcome, Terminal},
     faults::{STEP, advance, advance_until, start_node},
     invariants::ensure,
     machine_faults::restore_replication,
@@ -95,10 +90,12 @@ async fn recover(cluster: &mut SimulatedCluster, local: NodeId) -> Result<(), Vi
         reports(cluster).all(|report| report.controller.is_none())
     })
     .await?;
-    let (generation, origin) = plan(cluster, local)?;
-    cluster.note(format!("node {local} begins generation {} from index {}", generation.number, origin.index));
-    enter(cluster, local, NextGeneration::Begin(&generation, &origin)).await?;
-    cluster.expected.recover(generation.clone());
+    let Outcome::Prepared(generation) =
+        run(cluster, local, &Command::Recover { without: Vec::new() }).await?
+    else {
+        return Err(failed("no generation is prepared"));
+    };
+    cluster.expected.recover(Generation::clone(&generation));
     start_node(cluster, local).await?;
     if let Some(&node) = generation.voters.keys().nth(cluster.rng.below(6) as usize) {
         advance(cluster, cluster.random_duration(0, 1000)).await?;
@@ -116,27 +113,7 @@ async fn recover(cluster: &mut SimulatedCluster, local: NodeId) -> Result<(), Vi
     Ok(())
 }
 
-/// Returns the next generation and its origin.
-fn plan(cluster: &SimulatedCluster, local: NodeId) -> Result<(Generation, Arc<Image>), Violation> {
-    let stored = Arc::new(stored_image(cluster, local)?);
-    let file = generation_file::load(&machine(cluster, local)?.disk, Path::new(METADATA)).map_err(failed)?;
-    let mut own = NodeReport { is_controller: true, ..NodeReport::of(local, &stored) };
-    if let Some(record) = record::latest(file, &stored) {
-        (own.number, own.generation) = (record.number, Some(Generation::clone(&record)));
-    }
-    let reports: Vec<_> = [own].into_iter().chain(reports(cluster)).collect();
-    let newest = recovery::newest(&reports).map_or(local, |report| NodeId(report.node));
-    let image =
-        machine(cluster, newest)?.process.as_ref().map_or(stored, |process| process.broker.image_arc());
-    let log = NewLog {
-        backend: "memory".into(),
-        kind: "memory".into(),
-        controllers: cluster.shared.voters.clone(),
-    };
-    Ok((recovery::plan_recovery(&reports, &image, log, cluster.rng.uuid()).map_err(failed)?, image))
-}
-
-/// Starts an old voter, which must exit, and then runs `quorate consensus rejoin` on it.
+/// Starts an old voter, which must exit at every start, and then runs `quorate consensus rejoin` on it.
 async fn rejoin(cluster: &mut SimulatedCluster, node: NodeId) -> Result<(), Violation> {
     advance(cluster, cluster.random_duration(0, 2000)).await?;
     let deadline = cluster.shared.clock.now().plus(STEP_TIMEOUT);
@@ -149,8 +126,12 @@ async fn rejoin(cluster: &mut SimulatedCluster, node: NodeId) -> Result<(), Viol
     let is_rejected = error.as_ref().is_some_and(|error| error.contains("quorate consensus rejoin"));
     ensure!(46, is_rejected, "node {node} has missed the recovery, and is not rejected: {error:?}");
     cluster.crash(node, Crash::Process).await;
-    let generation = cluster.expected.newest().generation.clone().ok_or_else(|| failed("no record"))?;
-    enter(cluster, node, NextGeneration::Join(&generation)).await?;
+    cluster.cut_off(node);
+    let error = cluster.start(node).await.err();
+    ensure!(46, error.is_some(), "node {node} was rejected, and starts when it reaches no other node");
+    cluster.crash(node, Crash::Process).await;
+    cluster.heal_links();
+    run(cluster, node, &Command::Rejoin).await?;
     cluster.counts.rejoins += 1;
     start_node(cluster, node).await
 }
@@ -165,9 +146,10 @@ fn stored_image(cluster: &SimulatedCluster, node: NodeId) -> Result<Image, Viola
     stopped_node::newest_image(&runtime, Path::new(METADATA)).map_err(failed)
 }
 
-async fn enter(cluster: &SimulatedCluster, node: NodeId, next: NextGeneration<'_>) -> Result<(), Violation> {
-    let runtime = machine(cluster, node)?.runtime(&cluster.shared);
-    stopped_node::enter_generation(&runtime, Path::new(METADATA), &mut [], next).await.map_err(failed)
+async fn run(cluster: &mut SimulatedCluster, node: NodeId, command: &Command) -> Result<Outcome, Violation> {
+    let outcome = Terminal::open(cluster, node).map_err(failed)?.run(command).await.map_err(failed)?;
+    cluster.note(format!("node {node}: {command}: {outcome}"));
+    Ok(outcome)
 }
 
 fn machine(cluster: &SimulatedCluster, node: NodeId) -> Result<&Machine, Violation> {

@@ -1,0 +1,68 @@
+//! The configuration of every node.
+
+use std::path::PathBuf;
+
+use quorate_consensus::NodeId;
+use quorate_core::{
+    broker::{
+        BrokerConfig,
+        config::{ClusterDefaults, ListenerConfig, ListenerPurpose, Timings},
+    },
+    metadata::{
+        command::SecurityProtocol,
+        image::{Configs, DurabilityLevel, ProcessRoles},
+    },
+};
+
+use crate::node::{BACKEND, METADATA, PORTS, Shared, TRANSACTION_AGE_MAX};
+
+pub(super) fn config(node: NodeId, shared: &Shared) -> BrokerConfig {
+    let listener = |(name, purpose, _): &(&str, ListenerPurpose, u16)| ListenerConfig {
+        name: (*name).to_owned(),
+        protocol: SecurityProtocol::Plaintext,
+        purpose: *purpose,
+    };
+    let file = [
+        ("min.insync.replicas", "2"),
+        ("default.replication.factor", "3"),
+        ("num.partitions", "2"),
+        ("replica.lag.time.max.ms", "1000"),
+        ("log.retention.check.interval.ms", "400"),
+        ("log.cleaner.backoff.ms", "200"),
+        ("quorate.log.reserve.bytes", "20000"),
+        // Files that are reused all the time, files that hold seconds of records, and none.
+        (
+            "quorate.log.wal.bytes",
+            match shared.seed % 8 {
+                0..3 => "131072",
+                3..7 => "2097152",
+                _ => "0",
+            },
+        ),
+        ("offsets.topic.num.partitions", "1"),
+        ("transaction.state.log.num.partitions", "1"),
+        ("transaction.max.timeout.ms", &TRANSACTION_AGE_MAX.as_millis().to_string()),
+        ("group.initial.rebalance.delay.ms", "100"),
+        ("group.consumer.assignment.interval.ms", "100"),
+        ("group.consumer.session.timeout.ms", "1000"),
+        ("group.consumer.min.session.timeout.ms", "1000"),
+        ("group.consumer.heartbeat.interval.ms", "100"),
+        ("group.consumer.min.heartbeat.interval.ms", "100"),
+        ("group.min.session.timeout.ms", "500"),
+    ];
+    BrokerConfig {
+        node,
+        roles: ProcessRoles { broker: true, controller: true },
+        listeners: PORTS.iter().map(listener).collect(),
+        inter_broker_listener: "INTERNAL".to_owned(),
+        has_backend_listeners: false,
+        voters: shared.voters.clone(),
+        rack: None,
+        log_dirs: vec![PathBuf::from("/data/records")],
+        metadata_dir: PathBuf::from(METADATA),
+        backend: BACKEND.to_owned(),
+        bootstrap: ClusterDefaults { durability: DurabilityLevel::Synced, defaults: Configs::new() },
+        file: file.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+        timings: Timings::default(),
+    }
+}

@@ -1,0 +1,275 @@
+//! The metadata logs of a run: one memory cluster for each generation, also for the target of a cancelled switch.
+
+mod backend;
+mod store;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    ops::Range,
+    sync::Arc,
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use quorate_consensus::{
+    Consensus, LogId, NodeId, Resume,
+    memory::{Memory, MemoryCluster, MemoryConfig},
+    runtime::{Clock, Moment, Rng, Runtime, TaskScope},
+};
+use quorate_core::{
+    broker::metadata_log::{backends::Backends, registry::Registry},
+    metadata::generation::Generation,
+    planted::{Bug, is_planted},
+};
+use uuid::Uuid;
+
+pub(super) use self::store::StoreBackup;
+use self::{
+    backend::{Backend, observer},
+    store::{Records, StoreRegistry},
+};
+use crate::{Options, Scenario};
+
+/// The largest entry after the first generation: enough for any command, but not for most images.
+pub(super) const ENTRY_BYTES_MAX: usize = 2048;
+
+/// A member of each log that never compacts it, so that the checks can read every entry.
+const ARCHIVE: NodeId = NodeId(0);
+
+/// The place where the backend of a run keeps its logs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Location {
+    /// Unknown to the nodes, as with a plugin. A majority of the voters must run, and needs no disks.
+    Opaque,
+    /// On the disks of the voters, as with Raft.
+    Voters,
+    /// In an external [store] with a registry, as with etcd.
+    Store,
+}
+
+impl Location {
+    fn of_run(Options { seed, scenario, .. }: Options) -> Self {
+        match scenario {
+            Some(Scenario::TiredOperator(_)) if seed.is_multiple_of(2) => Self::Voters,
+            Some(Scenario::TiredOperator(_)) => Self::Store,
+            _ => Self::Opaque,
+        }
+    }
+}
+
+pub(super) struct MetadataLogs {
+    pub(super) location: Location,
+    clock: Clock,
+    tasks: TaskScope,
+    seed: u64,
+    /// Stands in for the record that the first generation lacks.
+    first: Generation,
+    logs: Mutex<BTreeMap<Uuid, Log>>,
+    cut_off: Arc<Mutex<BTreeSet<NodeId>>>,
+    records: Arc<Mutex<Records>>,
+    /// Counts the times that logs were destroyed. A log that replaces one has another id.
+    erasures: Mutex<u64>,
+    /// The time at which a node has first started the backend of each generation, or has claimed it in the registry.
+    begun: Mutex<BTreeMap<Uuid, (Moment, Arc<Generation>)>>,
+}
+
+#[derive(Clone)]
+pub(super) struct Log {
+    /// The record with which the log was created, which may be undecided.
+    pub(super) record: Arc<Generation>,
+    pub(super) consensus: MemoryCluster,
+    /// The state of each node that has started the backend on its current disk.
+    pub(super) files: BTreeMap<NodeId, Files>,
+    /// No node reaches the log any more.
+    is_lost: bool,
+    /// The nodes whose disks were replaced while they had files of this log.
+    emptied: BTreeSet<NodeId>,
+}
+
+/// The state of a backend's files on a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Files {
+    Present,
+    Removed,
+    /// The backend was started again after the removal. A real one would have forgotten its votes.
+    Recreated,
+}
+
+impl MetadataLogs {
+    pub(super) fn new(
+        clock: Clock,
+        tasks: TaskScope,
+        options: Options,
+        voters: BTreeMap<NodeId, String>,
+    ) -> Self {
+        let first = Generation { number: 1, voters, ..Generation::default() };
+        let (location, seed) = (Location::of_run(options), options.seed);
+        let (logs, cut_off, records, erasures, begun) = Default::default();
+        Self { location, clock, tasks, seed, first, logs, cut_off, records, erasures, begun }
+    }
+
+    /// Returns the log of a generation, and creates it at the first call.
+    pub(super) fn of(&self, generation: Option<&Generation>) -> MemoryCluster {
+        self.with_log(generation, |log| log.consensus.clone())
+    }
+
+    /// Returns the logs that are not lost.
+    pub(super) fn all(&self) -> Vec<Log> {
+        self.logs.lock().values().filter(|log| !log.is_lost).cloned().collect()
+    }
+
+    /// Returns the generations that nodes have begun, with the time of that.
+    pub(super) fn begun(&self) -> Vec<(Moment, Arc<Generation>)> {
+        self.begun.lock().values().cloned().collect()
+    }
+
+    /// Returns the number of times that logs were destroyed or rewound.
+    pub(super) fn erasures(&self) -> u64 {
+        *self.erasures.lock()
+    }
+
+    pub(super) fn kill(&self, node: NodeId) {
+        for log in self.logs.lock().values() {
+            self.members(node).for_each(|member| log.consensus.kill(member));
+        }
+    }
+
+    /// Cuts a node off in all logs, also in those that are created later.
+    pub(super) fn cut(&self, node: NodeId) {
+        self.cut_off.lock().insert(node);
+        for log in self.logs.lock().values() {
+            self.members(node).for_each(|member| log.consensus.cut(member));
+        }
+    }
+
+    pub(super) fn lose_all(&self) {
+        for log in self.logs.lock().values_mut() {
+            log.is_lost = true;
+            self.first.voters.keys().for_each(|node| log.consensus.cut(*node));
+        }
+    }
+
+    pub(super) fn has_cut(&self) -> bool {
+        !self.cut_off.lock().is_empty()
+    }
+
+    pub(super) fn heal(&self, node: NodeId) {
+        self.cut_off.lock().remove(&node);
+        for log in self.all() {
+            self.members(node).for_each(|member| log.consensus.heal(member));
+            log.consensus.release(node);
+        }
+    }
+
+    /// Forgets the files of a node whose disk was replaced. Its entries remain, unless the voters store them.
+    pub(super) fn forget_files(&self, node: NodeId) {
+        let mut logs = self.logs.lock();
+        for log in logs.values_mut() {
+            if log.files.remove(&node).is_some() && log.consensus.committed().0 > 0 {
+                log.emptied.insert(node);
+            }
+        }
+        if self.location == Location::Voters {
+            logs.retain(|_, log| log.record.voters.keys().any(|voter| !log.emptied.contains(voter)));
+            *self.erasures.lock() += 1;
+        }
+    }
+
+    /// Returns the ids under which a node may take part in a log.
+    fn members(&self, node: NodeId) -> impl Iterator<Item = NodeId> {
+        [node].into_iter().chain((self.location == Location::Voters).then(|| observer(node)))
+    }
+
+    fn begin(&self, record: &Generation) {
+        self.begun.lock().entry(record.id).or_insert_with(|| (self.clock.now(), Arc::new(record.clone())));
+    }
+
+    /// Restores of one backup have the same id. Different sets of voters bootstrap different logs for it.
+    fn key(&self, record: &Generation) -> Uuid {
+        let voters = record.voters.keys().filter(|_| self.location == Location::Voters);
+        Uuid::from_u128(voters.fold(record.id.as_u128(), |key, voter| key ^ (1 << voter.0)))
+    }
+
+    fn with_log<T>(&self, generation: Option<&Generation>, access: impl FnOnce(&mut Log) -> T) -> T {
+        let record = generation.unwrap_or(&self.first);
+        access(self.logs.lock().entry(self.key(record)).or_insert_with(|| self.create(record)))
+    }
+
+    fn create(&self, record: &Generation) -> Log {
+        let ((high, low), erasures) = (self.key(record).as_u64_pair(), self.erasures());
+        let voters = low ^ record.id.as_u64_pair().1;
+        let rng = Rng::seeded(self.seed ^ 0x3E3 ^ high ^ (voters << 32) ^ (erasures << 48));
+        let timed = |timeout_ms| MemoryConfig {
+            voters: record.voters.clone(),
+            delay: Duration::from_micros(500)..Duration::from_millis(4),
+            yields_uncommitted: is_planted(Bug::YieldsUncommitted),
+            ..MemoryConfig::timed(0, Duration::from_millis(timeout_ms))
+        };
+        let config = match record.number {
+            1 if erasures == 0 => timed(500),
+            _ => MemoryConfig {
+                log_id: LogId(rng.uuid().into_bytes()),
+                max_entry_bytes: ENTRY_BYTES_MAX,
+                // A late node reads the copy of the image in some logs, and a snapshot in others.
+                catch_up_entries: rng.below(2) * 10_000,
+                ..timed(50 << rng.below(4))
+            },
+        };
+        let consensus = match self.location {
+            Location::Store => self.create_in_store(config, rng, record),
+            Location::Opaque | Location::Voters => MemoryCluster::new(config, self.clock.clone(), rng),
+        };
+        self.cut_off.lock().iter().for_each(|node| consensus.cut(*node));
+        let archive = Box::new(Memory::new(&consensus, ARCHIVE));
+        self.tasks.spawn(async move { drop(archive.start(Resume::default()).await) });
+        let (files, emptied) = Default::default();
+        Log { record: Arc::new(record.clone()), consensus, files, is_lost: false, emptied }
+    }
+}
+
+/// The backends of one node. Every name is a kind of its own.
+pub(super) struct NodeBackends {
+    pub(super) logs: Arc<MetadataLogs>,
+    pub(super) node: NodeId,
+}
+
+impl Backends for NodeBackends {
+    fn construct(
+        &self,
+        generation: Option<&Generation>,
+        runtime: Runtime,
+    ) -> Result<Box<dyn Consensus>, String> {
+        generation.into_iter().for_each(|record| self.logs.begin(record));
+        if self.logs.location != Location::Opaque {
+            return Ok(Box::new(Backend::new(&self.logs, self.node, generation, &runtime)?));
+        }
+        Ok(self.logs.with_log(generation, |log| {
+            let files = log.files.entry(self.node).or_insert(Files::Present);
+            if *files == Files::Removed {
+                *files = Files::Recreated;
+            }
+            Box::new(Memory::new(&log.consensus, self.node))
+        }))
+    }
+
+    fn kind(&self, name: &str) -> Result<String, String> {
+        Ok(name.to_owned())
+    }
+
+    fn remove(&self, numbers: Range<u64>) -> io::Result<()> {
+        for log in self.logs.logs.lock().values_mut().filter(|log| numbers.contains(&log.record.number)) {
+            log.files.entry(self.node).and_modify(|files| *files = Files::Removed);
+        }
+        Ok(())
+    }
+
+    fn stores_votes(&self, _: &str) -> bool {
+        self.logs.location == Location::Voters
+    }
+
+    fn registry(&self, _: Option<&str>) -> Result<Option<Arc<dyn Registry>>, String> {
+        let registry = StoreRegistry { logs: self.logs.clone(), node: self.node };
+        Ok((self.logs.location == Location::Store).then(|| Arc::new(registry) as Arc<dyn Registry>))
+    }
+}
