@@ -5,8 +5,8 @@
 
 use super::{handlers::Handlers, request::ConnectionContext};
 use crate::{
-    broker::{Broker, ControllerLocation},
-    metadata::{Image, command::SecurityProtocol},
+    broker::Broker,
+    metadata::{Image, command::SecurityProtocol, report::Stage},
     protocol::apis::ListenerPurposes,
     security::{
         Principal,
@@ -55,11 +55,11 @@ fn may_be_node(broker: &Broker, context: &ConnectionContext, operation: Operatio
     if context.purposes.intersects(ListenerPurposes::CONTROLLER) {
         return true;
     }
-    // Clients may share this listener. Only a recovery fetches an image here, and only while no controller is active.
+    // Clients may share this listener. Only a recovery fetches an image here, and the operator has started this node for one.
     context.purposes.intersects(ListenerPurposes::INTER_BROKER)
         && operation == Operation::ClusterAction
         && broker.security.own_account(&context.listener).is_none()
-        && *broker.controller_location().borrow() == ControllerLocation::Unknown
+        && broker.generation_report().is_some_and(|report| report.stage == Stage::Recovery)
 }
 
 /// True if no listener of this node or of a broker has TLS or SASL, so that no principal could have a grant.

@@ -114,7 +114,7 @@ async fn a_cluster_without_acls_does_not_open_its_image_to_users() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn anonymous_peers_of_a_broker_get_the_hashes_only_in_an_open_cluster_or_for_a_recovery() {
+async fn anonymous_peers_of_a_broker_get_the_hashes_only_in_an_open_cluster() {
     let everyone: fn(&BrokerConfig) -> Security =
         |_| security(&[("allow.everyone.if.no.acl.found", "true"), ("super.users", "")]);
     let none: fn(&BrokerConfig) -> Security = |_| Security::default();
@@ -136,7 +136,7 @@ async fn anonymous_peers_of_a_broker_get_the_hashes_only_in_an_open_cluster_or_f
         };
         let backup = connect(&handlers, "INTERNAL", "ANONYMOUS").call(&BackupImageRequest {}, 0).await;
         assert_eq!(backup.error != ErrorCode::CLUSTER_AUTHORIZATION_FAILED, is_open);
-        assert!(gets_image("INTERNAL").await);
+        assert_eq!(gets_image("INTERNAL").await, is_open, "an election is no recovery");
         broker.locate_controller(ControllerLocation::Local { epoch: Epoch(1) });
         assert_eq!((gets_image("INTERNAL").await, gets_image("CONTROLLER").await), (is_open, true));
     }

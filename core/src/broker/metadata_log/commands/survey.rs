@@ -163,7 +163,8 @@ impl<'a> Survey<'a> {
         let image = remote.image(IMAGE_TIMEOUT).await;
         image.map_err(|error| {
             CommandError::Unavailable(format!(
-                "node {node} has not sent its metadata: {error}; repeat the command"
+                "node {node} has not sent its metadata: {error}. Repeat the command; after a denial, first restart that node \
+                 with --recovery"
             ))
         })
     }
