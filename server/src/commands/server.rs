@@ -48,6 +48,11 @@ pub(crate) fn run(args: &ServerArgs) -> Result<(), Failure> {
     // They contain the secrets.
     drop(settings);
     let mode = if args.recovery { Mode::Recovery } else { Mode::Normal };
+    // A pipe has no second content, and a named one would block.
+    if args.file.as_ref().is_some_and(|file| !file.is_file()) {
+        let first = config.clone();
+        return node::run(&config, mode, log_filter, Arc::new(move || Ok(first.clone())));
+    }
     let args = args.clone();
     let reload = move || match load(args.file.as_deref(), &args.all_overrides(), config::environment()) {
         Ok((_, config)) => Ok(config),

@@ -75,10 +75,13 @@ impl SecurityConfig {
         }
         if config.is_secured() || config.has_https {
             errors.extend(settings.unhonoured.iter().cloned());
+            let is_set = |key: &str| settings.all_set().any(|(name, _)| name == key);
             for (name, setting) in settings.all_set() {
                 let unused = config.prefix_problem(name, &map).or_else(|| sasl::config::why_ignored(name));
                 match unused.map(|problem| settings.error(name, problem)) {
-                    Some(error) if config.misses_its_listener(name, &setting.value) => errors.push(error),
+                    Some(error) if config.misses_its_listener(name, &setting.value, is_set) => {
+                        errors.push(error)
+                    }
                     Some(warning) => {
                         _ = config.ignored.insert(name.to_owned(), format!("{warning}; ignored"))
                     }
@@ -113,18 +116,24 @@ impl SecurityConfig {
     }
 
     /// Returns true if an unused key restricts a secured listener of this node, whose name its prefix misspells.
-    fn misses_its_listener(&self, name: &str, value: &str) -> bool {
+    fn misses_its_listener(&self, name: &str, value: &str, is_set: impl Fn(&str) -> bool) -> bool {
         let Some((prefix, key)) = configs::listener_key(name) else { return false };
         let bare = prefix.rsplit_once('.').filter(|(_, last)| MECHANISMS.contains(last));
         let meant = normalized(bare.map_or(prefix, |(listener, _)| listener));
         let applies =
             if key.name.starts_with("ssl.") { SecurityProtocol::has_tls } else { SecurityProtocol::has_sasl };
+        // One edit only: INTERNAL and EXTERNAL are two apart.
+        let is_near = |listener: &str| {
+            let has_own =
+                [format!("listener.name.{}.{}", listener.to_lowercase(), key.name), key.name.to_owned()];
+            strsim::osa_distance(&normalized(listener), &meant) == 1
+                && !has_own.iter().any(|name| is_set(name))
+        };
         RESTRICTIONS.contains(&key.name)
             && !["", "none"].contains(&value)
-            && self
-                .protocols
-                .iter()
-                .any(|(listener, protocol)| normalized(listener) == meant && applies(*protocol))
+            && self.protocols.iter().any(|(listener, protocol)| {
+                (normalized(listener) == meant || is_near(listener)) && applies(*protocol)
+            })
     }
 
     /// Returns why no listener reads a prefixed key. One that only `map` has belongs to nodes of another role.

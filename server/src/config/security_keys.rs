@@ -8,12 +8,15 @@ use super::{ignored_keys, keys::normalized};
 pub(super) const CLASS_KEYS: [&str; 3] =
     ["client.quota.callback.class", "principal.builder.class", "security.providers"];
 
-/// Keys without which a listener admits more peers, or weaker encryption.
-pub(super) const RESTRICTIONS: [&str; 6] = [
+/// Keys without which a listener admits more peers, for longer or under other names, or weaker encryption.
+pub(super) const RESTRICTIONS: [&str; 9] = [
+    "connections.max.reauth.ms",
     "sasl.enabled.mechanisms",
+    "sasl.oauthbearer.sub.claim.name",
     "ssl.cipher.suites",
     "ssl.client.auth",
     "ssl.enabled.protocols",
+    "ssl.principal.mapping.rules",
     "ssl.truststore.certificates",
     "ssl.truststore.location",
 ];

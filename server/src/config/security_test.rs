@@ -39,6 +39,8 @@ fn a_protection_without_effect_stops_only_a_secured_node() {
         ("listener.name.out.ssl.client.aut=required", "did you mean 'listener.name.out.ssl.client.auth'"),
         ("listeners.name.out.ssl.client.auth=required", "unknown key"),
         ("listener.name.OUT.ssl.client.auth=required", "in lower case"),
+        ("listener.name.otu.ssl.client.auth=required", "is not a listener"),
+        ("ssl.principal.mapping.rule=DEFAULT", "did you mean 'ssl.principal.mapping.rules'"),
         ("listener.name.out.plain.ssl.client.auth=required", "is not a listener"),
     ] {
         assert_eq!(read(&format!("{OPEN}{line}"), &[]).err(), None, "{line}");

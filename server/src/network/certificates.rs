@@ -22,6 +22,8 @@ pub(crate) struct Certificates {
     listeners: Vec<Listener>,
     /// The configs of the node. Locked during a reload.
     properties: Mutex<Properties>,
+    /// The reason why the configs, which may have stores and passwords, were not read again.
+    config_error: Mutex<Option<String>>,
 }
 
 #[derive(Debug)]
@@ -43,7 +45,7 @@ pub(crate) struct CertificateStatus {
 impl Certificates {
     pub(crate) fn new(properties: Properties, stores: impl Iterator<Item = (String, Stores)>) -> Self {
         let listeners = stores.map(|(name, stores)| Listener { name, stores, error: Mutex::default() });
-        Self { listeners: listeners.collect(), properties: properties.into() }
+        Self { listeners: listeners.collect(), properties: properties.into(), config_error: Mutex::default() }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -54,6 +56,12 @@ impl Certificates {
     pub(crate) fn update_properties(&self, update: impl FnOnce(&Properties) -> Properties) {
         let mut properties = self.properties.lock();
         *properties = update(&properties);
+    }
+
+    /// The error itself may quote the file, so only the log has it.
+    pub(crate) fn set_config_failed(&self, has_failed: bool) {
+        let problem = "the configuration cannot be read again, so its certificates and secrets are not renewed: see the log";
+        *self.config_error.lock() = has_failed.then(|| problem.to_owned());
     }
 
     /// Blocks to read the files. [`Certificates::status`] has the errors.
@@ -82,7 +90,7 @@ impl Certificates {
                 Stores::Accepting(acceptor) => acceptor.expiry(),
                 Stores::Connecting(connector) => connector.expiry(),
             },
-            error: error.lock().clone(),
+            error: error.lock().clone().or_else(|| self.config_error.lock().clone()),
         })
     }
 
@@ -96,13 +104,17 @@ impl Certificates {
     }
 
     pub(crate) fn errors(&self) -> impl Iterator<Item = String> {
-        self.status().filter_map(|status| status.error)
+        self.store_errors().chain(self.config_error.lock().clone())
+    }
+
+    fn store_errors(&self) -> impl Iterator<Item = String> {
+        self.listeners.iter().filter_map(|listener| listener.error.lock().clone())
     }
 }
 
 impl KeyStores for Certificates {
     fn reload_now(&self) -> Result<(), String> {
         self.reload();
-        self.errors().next().map_or(Ok(()), Err)
+        self.store_errors().next().map_or(Ok(()), Err)
     }
 }

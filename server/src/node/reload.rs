@@ -42,11 +42,11 @@ impl Reloader {
                     certificates.update_properties(|old| with_secrets(old, &new.security.properties));
                     logins.reload(&broker, &new.security.properties);
                 });
-                // A configuration from a pipe fails each time.
                 let error = loaded.err();
                 if let Some(new) = error.as_ref().filter(|_| error != last_error) {
                     warn!("the previous secrets of the configuration stay in use: {new}");
                 }
+                certificates.set_config_failed(error.is_some());
                 last_error = error;
                 certificates.reload();
             }

@@ -150,13 +150,17 @@ impl Loader<'_> {
         } else {
             (name == config.inter_broker_listener).then_some(advertised_host)
         };
-        let acceptor = if host_for_nodes.is_some() {
-            let (acceptor, connector) =
-                Acceptor::read_with_connector(&properties, authentication, host_for_nodes)?;
-            self.connectors.insert(name.to_owned(), connector);
-            acceptor
-        } else {
-            Acceptor::read(&properties, authentication)?
+        // Such a node connects to no other, so its certificate need not be one that it would accept.
+        let is_sole_controller = !config.roles.broker && config.voters.len() == 1;
+        let acceptor = match host_for_nodes
+            .map(|host| Acceptor::read_with_connector(&properties, authentication, Some(host)))
+        {
+            Some(Ok((acceptor, connector))) => {
+                self.connectors.insert(name.to_owned(), connector);
+                acceptor
+            }
+            Some(Err(error)) if !is_sole_controller => return Err(error),
+            _ => Acceptor::read(&properties, authentication)?,
         };
         Ok(self.accepting(name, acceptor, &properties))
     }

@@ -23,7 +23,7 @@ use self::{server::Server, settings::Settings, warnings::Fault};
 use crate::{
     error::HandshakeError,
     handshake,
-    stores::{KeyStore, Sources, TRUST_STORE_LOCATION, TrustStore},
+    stores::{KeyStore, Sources, TRUST_STORE_LOCATION, TRUST_STORE_PASSWORD, TrustStore, non_empty},
     verification::ServerVerifier,
 };
 
@@ -173,6 +173,11 @@ impl Context {
             key_store_ms: keys.map(|store| store.expiry_ms(now_ms)),
             trust_store_ms: configured.as_ref().and_then(|store| store.expiry_ms(now_ms)),
         };
+        let verifies_clients = server.as_ref().is_some_and(|server| server.client_auth != ClientAuth::None);
+        if configured.is_none() && verifies_clients && non_empty(properties, TRUST_STORE_PASSWORD).is_some() {
+            return Err(properties
+                .invalid(TRUST_STORE_LOCATION, format!("is missing, and {TRUST_STORE_PASSWORD} is set")));
+        }
         let trust_store = LazyCell::get(&trusted).or(configured.as_ref()).cloned();
         let context = Self {
             expiry,
@@ -209,6 +214,12 @@ impl Context {
     fn check_replaces(&self, old: &Self, role: &Role) -> Result<(), InvalidProperty> {
         if self.client_auth() != old.client_auth() {
             return Err(self.properties.invalid(server::CLIENT_AUTH, "a change needs a restart"));
+        }
+        // An emptied file of a config provider would leave the CAs of the system.
+        if old.sources.trust_store.is_some() && self.sources.trust_store.is_none() {
+            return Err(self
+                .properties
+                .invalid(TRUST_STORE_LOCATION, "the trust store is empty: its removal needs a restart"));
         }
         let (Some(store), Some(old_store)) = (&self.key_store, &old.key_store) else { return Ok(()) };
         let now_ms = Clock::system().wall_ms();

@@ -8,6 +8,6 @@ mod trust_store;
 
 pub(crate) use key_store::KeyStore;
 pub(crate) use source::{KEY_STORE_LOCATION, Sources, TRUST_STORE_LOCATION, non_empty};
-pub(crate) use trust_store::TrustStore;
+pub(crate) use trust_store::{TRUST_STORE_PASSWORD, TrustStore};
 
 type Chain = Vec<rustls::pki_types::CertificateDer<'static>>;

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::certificate::Certificate;
 
-const PASSWORD: &str = "ssl.truststore.password";
+pub(crate) const TRUST_STORE_PASSWORD: &str = "ssl.truststore.password";
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TrustStore {
@@ -23,13 +23,14 @@ pub(crate) struct TrustStore {
 
 impl TrustStore {
     pub(crate) fn parse(source: &Source, properties: &Properties) -> Result<Self, InvalidProperty> {
-        let password = non_empty(properties, PASSWORD);
-        let all = match source.content(properties, PASSWORD)? {
+        let password = non_empty(properties, TRUST_STORE_PASSWORD);
+        let all = match source.content(properties, TRUST_STORE_PASSWORD)? {
             Content::Pem(sections) => Ok(certificates(&sections)),
-            Content::Pkcs12(store) => {
-                pkcs12::trusted(store, password).map_err(|error| pkcs12::explain(&error, PASSWORD))
+            Content::Pkcs12(store) => pkcs12::trusted(store, password)
+                .map_err(|error| pkcs12::explain(&error, TRUST_STORE_PASSWORD)),
+            Content::Jks(store) => {
+                jks::trusted(store, password).map_err(|error| error.explain(TRUST_STORE_PASSWORD))
             }
-            Content::Jks(store) => jks::trusted(store, password).map_err(|error| error.explain(PASSWORD)),
         };
         let mut store = Self::default();
         for der in all.map_err(|reason| source.invalid(reason))? {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_consensus::runtime::{Clock, Connection};
-use quorate_tls::{Authority, Validity};
+use quorate_tls::{Acceptor, Authentication, Authority, Validity};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::fixture::{Fixture, HOSTS, assert_fails, connect, sockets};
@@ -34,6 +34,16 @@ async fn an_unusable_store_is_reported_until_it_is_mended_and_the_old_one_serves
     fixture.write("node.pem", intact);
     assert_eq!(acceptor.reload(), Ok(false));
     assert_fails(acceptor.reload_from(&fixture.node("client.auth=required")), "needs a restart");
+}
+
+#[test]
+fn a_trust_store_is_never_replaced_by_the_cas_of_the_system_by_accident() {
+    let fixture = Fixture::new();
+    let acceptor = fixture.acceptor("client.auth=required");
+    let without = "client.auth=required keystore.type=PEM keystore.location=node.pem";
+    assert_fails(acceptor.reload_from(&fixture.properties(without)), "its removal needs a restart");
+    let with_password = fixture.properties(&format!("{without} truststore.password=swordfish"));
+    assert_fails(Acceptor::read(&with_password, Authentication::Certificate), "is missing, and");
 }
 
 #[test]
