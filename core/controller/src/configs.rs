@@ -7,7 +7,7 @@ use quorate_metadata::{
     configs::{
         AddressLimits, ConfigError, ConfigScope, Configs, Key, Kind, affects_flushes, broker_key,
         broker_keys, broker_setting, client_metrics_keys, conflict, flush_conflict, group_conflict,
-        group_key, items, listener_key, request_scope,
+        group_key, items, keys, listener_key, request_scope,
         resource_type::{BROKER, CLIENT_METRICS, GROUP, TOPIC},
         topic_key, topic_setting,
     },
@@ -89,7 +89,9 @@ impl ConfigPlanner<'_> {
             }
         }
         if plan.deletes_others {
+            // The pause after a loss ends only by its name.
             let set = self.overrides(&target).into_iter().flat_map(Configs::keys);
+            let set = set.filter(|name| *name != keys::QUORATE_LOG_CLEANUP_PAUSED.name);
             let others = set.filter(|name| !plan.changes.iter().any(|(changed, ..)| changed == *name));
             let deleted: Vec<_> =
                 others.map(|name| change(name, ConfigOperation::Delete, String::new())).collect();

@@ -271,6 +271,17 @@ fn alter_configs_replaces_all_configs_of_a_resource() {
 }
 
 #[test]
+fn alter_configs_does_not_end_the_pause_of_the_cleanup() {
+    let (mut metadata, file) = (TestMetadata::with_brokers(1, &[]), Configs::default());
+    for change in [("quorate.log.cleanup.paused", SET, Some("true")), ("log.cleaner.threads", SET, Some("2"))]
+    {
+        let plan = ConfigPlan { deletes_others: true, ..plan(BROKER, "", &[change]) };
+        assert_eq!(alter(&mut metadata, &file, &[plan]), [ErrorCode::NONE]);
+    }
+    assert!(quorate_metadata::settings::is_cleanup_paused(&metadata.image));
+}
+
+#[test]
 fn changes_are_checked_together_with_the_existing_configs() {
     let mut metadata = metadata();
     let mut change = |plan| alter(&mut metadata, &Configs::new(), &[plan])[0];

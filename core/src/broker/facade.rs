@@ -367,6 +367,12 @@ impl Broker {
         Ok(lost_topics::without_lost_topics(&parts.replication, topics).await)
     }
 
+    /// Returns whether new partitions of these topics would take the place of some that are still to adopt.
+    pub(crate) async fn hides_lost_logs(&self, topics: Vec<String>) -> bool {
+        let Ok(replication) = self.started_replication() else { return false };
+        lost_topics::hides_lost_logs(replication, topics).await
+    }
+
     fn started_replication(&self) -> Result<&Replication, RequestError> {
         let starting = || RequestError::new(ErrorCode::BROKER_NOT_AVAILABLE, "the node is starting");
         Ok(&self.parts.get().ok_or_else(starting)?.replication)

@@ -8,14 +8,19 @@ use super::{
 };
 use crate::{
     broker::{
-        ForwardError,
+        Broker, ForwardError,
         controller::{
             forwarded::ForwardedHandler,
             requester::{BrokerAccess, Requester},
         },
     },
     controller::{RequestError, no_authorizer},
-    protocol::apis::{ListenerPurposes, StartupWait},
+    metadata::settings::is_cleanup_paused,
+    protocol::{
+        apis::{ApiKey, ListenerPurposes, StartupWait},
+        bodies::CreatePartitionsRequest,
+        errors::ErrorCode,
+    },
     security::Principal,
 };
 
@@ -41,6 +46,9 @@ pub(super) fn begin(
     let needs_broker =
         wait == StartupWait::Unfenced && !context.purposes.intersects(ListenerPurposes::CONTROLLER);
     Ok(PendingResponse::later(async move {
+        if let Err(error) = check_lost_partitions(&broker, &request).await {
+            return request.respond_up_to(&*body.failed(&error, request.version), body.newest_version());
+        }
         let forwarded = async {
             if needs_broker {
                 startup::wait_until_unfenced(&broker, deadline.since(broker.runtime.clock.now())).await;
@@ -55,6 +63,20 @@ pub(super) fn begin(
             forwarded.await.unwrap_or_else(|error| body.failed(&request_error(&error), request.version));
         request.respond_up_to(&*response, body.newest_version())
     }))
+}
+
+/// Rejects CreatePartitions for a topic whose lost partitions have logs: they could not be adopted afterwards.
+async fn check_lost_partitions(broker: &Broker, request: &Request) -> Result<(), RequestError> {
+    let is_guarded = request.api.key == ApiKey::CREATE_PARTITIONS && is_cleanup_paused(&broker.image());
+    let Some(Ok(requested)) = is_guarded.then(|| request.decode::<CreatePartitionsRequest>()) else {
+        return Ok(());
+    };
+    if !broker.hides_lost_logs(requested.topics.iter().map(|topic| topic.name.to_string()).collect()).await {
+        return Ok(());
+    }
+    let message = "brokers may have logs of further partitions from before the loss of metadata: start all brokers and run \
+                   'quorate topic adopt' first, or end the pause with 'quorate consensus resume-cleanup'";
+    Err(RequestError::new(ErrorCode::POLICY_VIOLATION, message))
 }
 
 /// The error for the client of a request that was not forwarded.

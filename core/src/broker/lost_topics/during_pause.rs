@@ -1,5 +1,5 @@
 //! Protects lost topics during the pause of the cleanup. The internal ones are adopted without a command, and no automatic
-//! creation takes the name of any.
+//! creation or new partition takes the place of any.
 
 use std::{sync::Arc, time::Duration};
 
@@ -106,6 +106,16 @@ pub(crate) async fn may_have_lost_logs(replication: &Replication, partitions: &[
         survey.lost.iter().any(|lost| *lost.name == **topic && lost.logs.contains_key(index))
     };
     partitions.iter().any(has_log) || survey.missing_brokers(|broker| survey.is_absent(broker)).is_some()
+}
+
+/// Returns whether new partitions of these topics would take the place of lost ones.
+pub(crate) async fn hides_lost_logs(replication: &Replication, names: Vec<String>) -> bool {
+    if !is_protecting(&replication.node.image()) {
+        return false;
+    }
+    let survey = Survey::of(replication, &names).await;
+    survey.lost.iter().any(|lost| lost.known_partitions > 0 && names.contains(&lost.name))
+        || survey.missing_brokers(|broker| survey.is_absent(broker)).is_some()
 }
 
 /// Returns whether a topic is lost or may be. Adopts an internal one, and logs the remedy otherwise.

@@ -9,6 +9,6 @@ mod survey;
 
 pub(super) use self::{
     adoption::adopt_topics,
-    during_pause::{adopt_internal_topics, may_have_lost_logs, without_lost_topics},
+    during_pause::{adopt_internal_topics, hides_lost_logs, may_have_lost_logs, without_lost_topics},
     survey::local_logs,
 };

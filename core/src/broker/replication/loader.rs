@@ -17,7 +17,7 @@ use super::{
 use crate::{
     broker::{
         settings::StorageSettings,
-        storage::layout::{log_directory::LogDirectory, partition_dirs::Found},
+        storage::layout::{log_directory::LogDirectory, partition_dirs::Found, strays},
     },
     log::{Log, OpenError, ReadError, RecoveryOptions, partition_dir_name, wal::Replayed},
     metadata::{Image, image::Partition},
@@ -214,9 +214,14 @@ impl Loader {
         // the losses of earlier processes.
         let image = self.replication.node.image_arc();
         let known = image.partition(partition);
+        let start_of_stray = || {
+            let disk = &*self.replication.node.runtime.disk;
+            (placed == Some((partition, true)))
+                .then(|| strays::read_log_start(disk, &path(&directory, load)))?
+        };
         let options = RecoveryOptions {
             recovery_point: checkpoint.recovery_point,
-            log_start: checkpoint.log_start,
+            log_start: checkpoint.log_start.or_else(start_of_stray),
             high_watermark: checkpoint.high_watermark,
             first_dirty: checkpoint.first_dirty,
             replayed_end,

@@ -204,6 +204,24 @@ impl PartitionDirs {
         Ok(existing)
     }
 
+    /// Keeps the log start offset of each directory that [`PartitionDirs::rename`] will make a stray for an adoption.
+    pub(crate) fn keep_log_start(
+        &self,
+        name: &PartitionName,
+        disposal: Disposal,
+        image: &Image,
+    ) -> io::Result<()> {
+        for (directory, path) in self.existing(name)? {
+            if let Some(start) =
+                directory.checkpoints.get(&name.0, name.1).log_start.filter(|start| start.0 > 0)
+                && self.suffix(directory, name, &path, disposal, image).is_ok_and(|suffix| suffix == STRAY)
+            {
+                strays::keep_log_start(self.disk(), &path, start)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Renames the directories of a name so that they no longer count as a partition's, without a sync. Adds the new
     /// paths of those to delete to `deleted`.
     ///

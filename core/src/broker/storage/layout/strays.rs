@@ -9,7 +9,7 @@ use std::{
 use parking_lot::Mutex;
 
 use crate::{
-    ids::PartitionId,
+    ids::{Offset, PartitionId},
     log::{
         parse_partition_dir_name, parse_renamed_dir_name, partition_dir_name, read_leader_epoch,
         read_topic_id,
@@ -24,6 +24,9 @@ pub(crate) const STRAY: &str = "-stray";
 const TOPIC_NAME: &str = "topic-name";
 /// More than the longest name of a topic.
 const TOPIC_NAME_BYTES_MAX: u64 = 256;
+
+/// The file with the log start offset, which the checkpoints lose when a directory becomes a stray.
+const LOG_START: &str = "log-start-offset";
 
 /// The paths of the strays by partition, so that the placement of a replica needs no access to the disk.
 #[derive(Default)]
@@ -96,4 +99,15 @@ pub(crate) fn read_topic_name(disk: &dyn Disk, stray: &Path, start: &str) -> Opt
         String::from_utf8(read_file(disk, &stray.join(TOPIC_NAME), TOPIC_NAME_BYTES_MAX).ok()?).ok()?;
     (name.starts_with(start) && parse_partition_dir_name(&partition_dir_name(&name, 0)).is_some())
         .then_some(name)
+}
+
+/// Stores the log start offset in `dir`, so that an adoption returns no record that DeleteRecords has removed.
+pub(crate) fn keep_log_start(disk: &dyn Disk, dir: &Path, start: Offset) -> io::Result<()> {
+    replace_file(disk, &dir.join(LOG_START), start.0.to_string().as_bytes())
+}
+
+/// Reads the offset that [`keep_log_start`] has stored.
+pub(crate) fn read_log_start(disk: &dyn Disk, dir: &Path) -> Option<Offset> {
+    let bytes = read_file(disk, &dir.join(LOG_START), 32).ok()?;
+    str::from_utf8(&bytes).ok()?.parse().ok().map(Offset)
 }

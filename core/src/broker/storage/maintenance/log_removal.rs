@@ -16,6 +16,7 @@ use crate::{
         },
     },
     log::wal::{WalEntries, WalNumber},
+    metadata::settings::is_cleanup_paused,
     partition::work_queue::WorkQueue,
     runtime::ErrorClass,
 };
@@ -100,6 +101,13 @@ fn remove(
     names: &BTreeMap<PartitionName, Disposal>,
 ) -> io::Result<Vec<(PartitionName, Result<(), String>)>> {
     let (dirs, disk, image) = (&storage.dirs, &*storage.node.runtime.disk, storage.node.image_arc());
+    for (name, disposal) in names.iter().filter(|_| is_cleanup_paused(&image)) {
+        if let Err(error) = dirs.keep_log_start(name, *disposal, &image)
+            && ErrorClass::of(&error) == ErrorClass::Failed
+        {
+            return Err(error);
+        }
+    }
     // Checkpoints first, because an entry without a directory counts as a lost log. On a full disk this fails, and the
     // directories are deleted all the same, to free space.
     let mut result = Ok(());
