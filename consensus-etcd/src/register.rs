@@ -119,6 +119,15 @@ impl Register {
         }
     }
 
+    /// Returns whether the prefix has a first log that no recovery has given up.
+    ///
+    /// # Errors
+    /// [`RestoreError`].
+    pub async fn has_first_log(&self) -> Result<bool, RestoreError> {
+        let first = self.log_state(&self.keys).await?;
+        Ok(first.id.is_some() && first.owner.is_none_or(|(owner, _)| !owner.is_after_loss))
+    }
+
     /// Keeps empty controllers from bootstrapping another cluster under a prefix that lacks the first log of this one.
     ///
     /// They may have done so already, after etcd was emptied. A log with this node's controllers is such a one, and remains

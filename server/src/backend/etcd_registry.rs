@@ -57,8 +57,11 @@ impl EtcdRegistry {
 impl Registry for EtcdRegistry {
     async fn read(&self) -> Result<Registered, String> {
         let (bytes, revision) = self.register.read().await.map_err(|error| error.to_string())?;
-        Registered::decode(&bytes, revision)
-            .map_err(|error| format!("{error}: delete the key {}/0/generations in etcd", self.config.prefix))
+        // Controllers elect no leader without the registry. The next active one writes it again.
+        Registered::decode(&bytes, revision).or_else(|error| {
+            tracing::warn!("{}/0/generations in etcd is ignored: {error}", self.config.prefix);
+            Registered::decode(&[], revision).map_err(|error| error.to_string())
+        })
     }
 
     async fn write(&self, next: &Registered, origin: Option<Arc<Image>>) -> Result<bool, String> {
@@ -78,7 +81,9 @@ impl Registry for EtcdRegistry {
     }
 
     async fn has_log(&self, image: &Image) -> Result<bool, String> {
-        let Some(bootstrap) = image.bootstrap else { return Ok(false) };
+        let Some(bootstrap) = image.bootstrap else {
+            return self.register.has_first_log().await.map_err(|error| error.to_string());
+        };
         let (node, cluster, generation) = (self.config.node, Some(bootstrap.cluster), bootstrap.generation);
         let stored = StoredState { node, cluster, generation, index: image.index, chain: image.chain };
         match self.log(image.generation.as_deref())?.check(&stored).await {

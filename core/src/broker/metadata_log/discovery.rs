@@ -8,13 +8,15 @@ use futures_util::StreamExt as _;
 use super::{
     MetadataLog,
     controllers::{self, REQUEST_TIMEOUT},
+    launch,
     prepared::{self, Verdict},
-    publication, record,
+    record,
     registry::{Registered, Registry},
     remote_node::RemoteNode,
 };
 use crate::{
     broker::node::ControllerLocation,
+    ids::NodeId,
     metadata::{
         Image,
         generation::Generation,
@@ -37,6 +39,8 @@ pub(super) enum Step {
     StartBackend,
     /// Give up the prepared generation, for this reason.
     Abandon(String),
+    /// Stop the backend, for this reason: the store has lost entries of its log.
+    Halt(String),
 }
 
 /// A generation that has served, and replaces the current one.
@@ -47,7 +51,7 @@ pub(super) struct Successor {
 }
 
 /// A registry with its content; `None` if the backend has none.
-type RegistryRead = Result<Option<(Arc<dyn Registry>, Registered)>, String>;
+pub(super) type RegistryRead = Result<Option<(Arc<dyn Registry>, Registered)>, String>;
 
 /// Runs one round over all known controllers.
 pub(super) async fn once(log: &MetadataLog) -> Option<Step> {
@@ -118,6 +122,7 @@ async fn round(log: &MetadataLog, endpoints: BTreeSet<String>, timeout: Duration
         };
         let Some((remote, node)) = next else { break };
         if is_confirmed(log, &node.report) {
+            log.has_read_registry.send_replace(true);
             return None;
         }
         if let Some(step) = follow(log, &remote, &node.report).await {
@@ -136,10 +141,41 @@ async fn round(log: &MetadataLog, endpoints: BTreeSet<String>, timeout: Duration
         return Some(Step::Enter(Successor { record: Arc::new(started.clone()), origin: None }));
     }
     note_rival(log, &nodes, started);
-    match &own.prepared {
-        Some(prepared) => decide(log, prepared, &nodes, registry).await,
-        None => find_prepared(log, &nodes, registered).map(Step::Prepare),
+    let step = match &own.prepared {
+        Some(prepared) => launch::decide(log, prepared, &nodes, &registry).await,
+        None => match (find_prepared(log, &nodes, registered), &registry) {
+            (Some(record), _) => Some(Step::Prepare(record)),
+            (None, Ok(Some((store, registered)))) => compare_store(log, &**store, registered, timeout).await,
+            (None, _) => None,
+        },
+    };
+    if registry.is_ok() {
+        log.has_read_registry.send_replace(true);
     }
+    step
+}
+
+/// Stops a log that a recovery has found incomplete, and starts one that was only thought lost.
+async fn compare_store(
+    log: &MetadataLog,
+    store: &dyn Registry,
+    registered: &Registered,
+    timeout: Duration,
+) -> Option<Step> {
+    let (image, is_running) = (log.node.image_arc(), log.current.backend().is_some());
+    if let Some(waiting) = registered.recovery_of(&image) {
+        let reason = format!(
+            "{} has lost entries of the metadata log, and generation {} is prepared there without this node: run 'quorate \
+             consensus accept-restore FILE' here too (FILE is this node's configuration), or start the nodes on which it is prepared",
+            waiting.backend, waiting.number
+        );
+        return is_running.then_some(Step::Halt(reason));
+    }
+    let is_waiting =
+        log.recovery.is_waiting() && !is_running && log.succession.lock().superseded_by.is_none();
+    let has_log =
+        is_waiting && log.node.runtime.clock.timeout(timeout, store.has_log(&image)).await == Ok(Ok(true));
+    has_log.then_some(Step::StartBackend)
 }
 
 async fn read_registry(log: &MetadataLog, timeout: Duration) -> RegistryRead {
@@ -204,33 +240,15 @@ fn find_prepared(
     candidates.max_by_key(|record| prepared::priority(record)).cloned().map(Arc::new)
 }
 
-/// Returns the step of a node with a prepared generation.
-async fn decide(
-    log: &MetadataLog,
-    prepared: &Generation,
-    nodes: &[Description],
-    registry: RegistryRead,
-) -> Option<Step> {
-    let found = registry.as_ref().ok().and_then(Option::as_ref);
-    let started = match prepared::judge(prepared, nodes, found.map(|(_, registered)| registered)) {
-        Verdict::Abandon(reason) => return Some(Step::Abandon(reason)),
-        _ if log.current.backend().is_some() => return None,
-        Verdict::Wait(reason) => Err(reason),
-        Verdict::Start => match registry {
-            Ok(Some((registry, registered))) => publication::claim(&*registry, &registered, prepared).await,
-            other => other.map(drop),
-        },
-    };
-    let problem = started.err();
-    log.adoption.send_modify(|progress| progress.problem.clone_from(&problem));
-    problem.is_none().then_some(Step::StartBackend)
-}
-
 /// Records whether another recovery of this cluster has served too. Only the operator can choose between the two.
 fn note_rival(log: &MetadataLog, nodes: &[Description], started: Option<&Generation>) {
     let own = log.position();
     let reported = nodes.iter().filter_map(|Description { report, .. }| {
-        let record = report.generation.as_ref().filter(|record| record::has_served(record))?;
+        // A survivor of this node's recovery is about to follow it.
+        let record = report.generation.as_ref().filter(|record| record::has_served(record));
+        let record = record.filter(|record| {
+            !own.record.as_ref().is_some_and(|own| record::has_considered(own, record, NodeId(report.node)))
+        })?;
         Some((format!("node {}", report.node), record))
     });
     let mut all = reported.chain(started.map(|record| (log.backend_name(), record)));

@@ -80,8 +80,9 @@ pub(super) async fn run(log: &MetadataLog, store: mpsc::Sender<ToStore>) {
 
 /// Never returns. No controller becomes active before the first round of discovery, or in a log without its first image.
 async fn announce_leaders<T>(log: &MetadataLog) -> T {
-    // `log` has both senders.
+    // `log` has the senders.
     let _ = log.has_discovered.subscribe().wait_for(|has_discovered| *has_discovered).await;
+    let _ = log.has_read_registry.subscribe().wait_for(|has_read| *has_read).await;
     let _ = log.node.applied().wait_for(|_| log.has_adopted()).await;
     log.current.announce_leaders().await;
     pending().await
@@ -144,6 +145,10 @@ async fn proceed(log: &MetadataLog, mut step: Option<Step>) -> Result<(), StartE
             Some(Step::Prepare(record)) => return prepare(log, record).await,
             Some(Step::StartBackend) => return start_backend(log).await,
             Some(Step::Abandon(reason)) => abandon(log, &reason).await.map(|()| true)?,
+            Some(Step::Halt(reason)) => {
+                log.current.backends.retain(|_| false).await;
+                return Err(StartError::Foreign(reason));
+            }
             None => false,
         };
         step = start_own(log, has_abandoned).await?;
@@ -200,6 +205,8 @@ async fn enter(log: &MetadataLog, Successor { record, origin }: Successor) -> Re
         settle(log, &record).await.map_err(StartError::Storage)?;
     }
     log.current.enter(Some(record.clone()));
+    // The record is from the registry, or from a node or a barrier that is ahead of it.
+    log.has_read_registry.send_replace(true);
     if let Some(origin) = origin {
         log.request_ids.skip_to(origin.index);
         log.node.publish(adoption::share(origin, &log.node.image()));
@@ -240,9 +247,10 @@ async fn supersede(log: &MetadataLog, record: Arc<Generation>) {
 async fn prepare(log: &MetadataLog, record: Arc<Generation>) -> Result<(), StartError> {
     tracing::info!(generation = record.number, backend = record.backend, "following a prepared generation");
     log.current.backends.retain(|_| false).await;
-    let prepared = Prepared { record: record.clone(), origin: None };
+    let prepared =
+        Prepared { record: record.clone(), origin: None, created_ms: log.node.runtime.clock.wall_ms() };
     durable_record::write_prepared(log, &prepared).await.map_err(StartError::Storage)?;
-    log.succession.lock().prepared = Some(prepared);
+    log.succession.lock().set_prepared(Some(prepared));
     log.current.enter(Some(record));
     log.recovery.end();
     log.has_discovered.send_replace(false);
@@ -252,17 +260,14 @@ async fn prepare(log: &MetadataLog, record: Arc<Generation>) -> Result<(), Start
 /// Returns to the state in which the node would start without its prepared generation.
 async fn abandon(log: &MetadataLog, reason: &str) -> Result<(), StartError> {
     let Position { record, prepared: Some(prepared), .. } = log.position() else { return Ok(()) };
-    tracing::warn!(
-        "the prepared generation {} is abandoned, and has changed nothing: {reason}",
-        prepared.number
-    );
+    tracing::warn!("the prepared generation {} is not used: {reason}", prepared.number);
     log.current.backends.retain(|_| false).await;
     log.in_directory(succession::remove_prepared)
         .await
         .map_err(|error| StartError::Storage(error.to_string()))?;
     log.abandoned.lock().insert(prepared.id);
     log.has_discovered.send_replace(false);
-    log.succession.lock().prepared = None;
+    log.succession.lock().set_prepared(None);
     log.current.enter(record);
     if log.recovery.is_requested {
         log.recovery.wait(&format!("generation {} is abandoned: {reason}", prepared.number));

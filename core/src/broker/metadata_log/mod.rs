@@ -12,6 +12,7 @@ mod durable_image;
 mod durable_record;
 pub(super) mod generations;
 pub(crate) mod image_file;
+mod launch;
 mod new_log;
 pub mod observer_client;
 pub mod observer_server;
@@ -89,6 +90,8 @@ pub struct MetadataLog {
     registry: Mutex<Option<KnownRegistry>>,
     /// The first round of [`discovery`] is over.
     has_discovered: watch::Sender<bool>,
+    /// A round has read the registry, or has shown that the node need not.
+    has_read_registry: watch::Sender<bool>,
     adoption: watch::Sender<CopyProgress>,
     target: Mutex<Option<Arc<Target>>>,
 }
@@ -111,6 +114,8 @@ impl MetadataLog {
         let (node, request_ids) = (storage.node.clone(), RequestIds::default());
         request_ids.skip_to(node.image().index);
         let has_discovered = watch::Sender::new(backends.source().is_none());
+        let has_read_registry =
+            watch::Sender::new(backends.source().is_none() || !node.config.roles.controller);
         let prepared = succession.prepared.as_ref().map(|prepared| prepared.record.clone());
         let recovery = RecoveryMode::new(is_recovery, prepared.is_some());
         let record = prepared.or_else(|| stored_record(&node));
@@ -131,6 +136,7 @@ impl MetadataLog {
             rival: Mutex::default(),
             registry: Mutex::default(),
             has_discovered,
+            has_read_registry,
             adoption: watch::Sender::default(),
             target: Mutex::default(),
         })
@@ -167,7 +173,7 @@ impl MetadataLog {
 
     fn position(&self) -> Position {
         let (image, storage) = (self.node.image(), &self.run.previous.storage);
-        let Succession { prepared, superseded_by } = self.succession.lock().clone();
+        let Succession { prepared, superseded_by, .. } = self.succession.lock().clone();
         let current = if prepared.is_some() { stored_record(&self.node) } else { self.current.record() };
         // After a loss, only the record in the image has the log id.
         let record =

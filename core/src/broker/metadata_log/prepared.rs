@@ -23,7 +23,7 @@ use crate::{
     runtime::{Disk, read_file},
 };
 
-/// The file in the metadata directory: a CRC-32C, the length of the record in 4 bytes, the record, and the origin if the node
+/// The file in the metadata directory: a CRC-32C, the time of creation in 8 bytes, the length of the record in 4 bytes, the record, and the origin if the node
 /// has it.
 pub(super) const NAME: &str = "quorate.generation.prepared";
 
@@ -32,6 +32,8 @@ pub(crate) struct Prepared {
     pub(super) record: Arc<Generation>,
     /// `None` on a voter that has found the generation on another node.
     pub(super) origin: Option<Arc<Image>>,
+    /// The time at which this node has got it, in ms since the Unix epoch.
+    pub(super) created_ms: i64,
 }
 
 impl Prepared {
@@ -56,17 +58,23 @@ impl Prepared {
     fn encode(&self) -> Vec<u8> {
         let (record, origin) = (self.record.encode(), self.origin.clone().map(snapshot::encode));
         let length = u32::try_from(record.len()).unwrap_or(u32::MAX).to_be_bytes();
-        let body = [length.as_slice(), &record, &origin.unwrap_or_default()].concat();
+        let body = [self.created_ms.to_be_bytes().as_slice(), &length, &record, &origin.unwrap_or_default()]
+            .concat();
         [crc_fast::crc32_iscsi(&body).to_be_bytes().as_slice(), &body].concat()
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
         let (crc, body) = bytes.split_first_chunk()?;
-        let (length, rest) =
+        let (created, rest) =
             body.split_first_chunk().filter(|_| *crc == crc_fast::crc32_iscsi(body).to_be_bytes())?;
+        let (length, rest) = rest.split_first_chunk()?;
         let (record, origin) = rest.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)?;
         let origin = if origin.is_empty() { None } else { Some(Arc::new(snapshot::decode(origin).ok()?)) };
-        Some(Self { record: Arc::new(Generation::decode(record).ok()?), origin })
+        Some(Self {
+            record: Arc::new(Generation::decode(record).ok()?),
+            origin,
+            created_ms: i64::from_be_bytes(*created),
+        })
     }
 }
 
@@ -94,13 +102,14 @@ pub(super) enum Verdict {
 /// Decides from the state of the other controllers, and from the registry if the generation's backend has one.
 pub(super) fn judge(own: &Generation, nodes: &[Description], registered: Option<&Registered>) -> Verdict {
     let is_own = |record: &Generation| record::descends(record, own);
-    let records = || nodes.iter().filter_map(|node| node.report.generation.as_ref());
-    let is_claimed = registered.is_some_and(|registered| registered.started.as_ref().is_some_and(is_own));
-    if is_claimed || records().any(|record| is_own(record) && record::has_served(record)) {
+    if has_begun(own, nodes, registered) {
         return Verdict::Start;
     }
     if registered.is_some_and(|registered| !registered.prepared.as_ref().is_some_and(is_own)) {
-        return Verdict::Abandon(format!("{} has replaced or dropped it", own.backend));
+        return Verdict::Abandon(format!(
+            "{} holds the result of a later run of the command, or none",
+            own.backend
+        ));
     }
     let others = nodes.iter().filter(|Description { report, .. }| match &report.generation {
         Some(record) => record.cluster == own.cluster && !is_own(record),
@@ -109,6 +118,14 @@ pub(super) fn judge(own: &Generation, nodes: &[Description], registered: Option<
     let objections = others.clone().filter_map(|node| objection(own, &node.report, registered.is_some()));
     let (abandon, wait): (Vec<_>, Vec<_>) = objections.partition(|one| matches!(one, Verdict::Abandon(_)));
     abandon.into_iter().chain(majority(own, others)).chain(wait).next().unwrap_or(Verdict::Start)
+}
+
+/// Whether the generation has served on another node, or is claimed in the registry.
+pub(super) fn has_begun(own: &Generation, nodes: &[Description], registered: Option<&Registered>) -> bool {
+    let served =
+        nodes.iter().filter_map(|node| node.report.generation.as_ref()).filter(|one| record::has_served(one));
+    let claimed = registered.and_then(|registered| registered.started.as_ref());
+    served.chain(claimed).any(|record| record::descends(record, own))
 }
 
 /// Orders rivals. One that was planned with knowledge of the other has the higher rank.

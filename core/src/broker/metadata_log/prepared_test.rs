@@ -99,9 +99,10 @@ fn the_registry_decides_between_the_generations_on_its_backend() {
 fn the_file_is_read_as_it_was_written_and_every_change_is_detected() {
     let rng = Rng::seeded(1);
     for origin in [None, Some(image())] {
-        let bytes = Prepared { record: Arc::new(recovery(1)), origin: origin.clone() }.encode();
+        let bytes =
+            Prepared { record: Arc::new(recovery(1)), origin: origin.clone(), created_ms: 7 }.encode();
         let read = Prepared::decode(&bytes).unwrap();
-        assert_eq!((&*read.record, read.origin), (&recovery(1), origin));
+        assert_eq!((&*read.record, read.origin, read.created_ms), (&recovery(1), origin, 7));
         for at in 0..bytes.len() {
             let mut flipped = bytes.clone();
             flipped[at] ^= 1 << rng.below(8);

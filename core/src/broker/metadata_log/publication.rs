@@ -34,7 +34,7 @@ pub(super) async fn run(log: &MetadataLog) {
     }
 }
 
-/// Also drops the prepared generation: the log that it would replace is in use.
+/// Also drops a prepared restore: the log that it would replace is in use.
 async fn publish(log: &MetadataLog) -> Result<(), String> {
     let Some(registry) = log.registry().await? else { return Ok(()) };
     let (found, image) = (registry.read().await?, log.node.image_arc());
@@ -45,7 +45,11 @@ async fn publish(log: &MetadataLog) -> Result<(), String> {
             || own.is_some_and(|own| record::are_rivals(own, started))
     });
     let next = Registered { started: own.cloned().or(found.started.clone()), prepared: None, ..found };
-    if is_replaced || found.is_foreign(bootstrap.cluster) || next == found {
+    if is_replaced
+        || found.recovery_of(&image).is_some()
+        || found.is_foreign(bootstrap.cluster)
+        || next == found
+    {
         return Ok(());
     }
     registry.write(&next, None).await?.then_some(()).ok_or_else(|| CHANGED.to_owned())

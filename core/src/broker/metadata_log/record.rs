@@ -43,13 +43,27 @@ pub(super) fn descends(record: &Generation, ancestor: &Generation) -> bool {
     record.id == ancestor.id || (record.loss == ancestor.loss && record.number > ancestor.number)
 }
 
-/// Whether two recoveries or restores have replaced the same log. They use the same leader epochs for different records.
+/// Whether two recoveries have replaced the same log, so that neither has the records of the other. A restore is no rival of a
+/// generation with fewer losses: it replaces that on purpose.
 pub(super) fn are_rivals(one: &Generation, other: &Generation) -> bool {
-    // Two restores of one backup differ only in their logs.
-    let is_other_log =
-        one.id != other.id || one.log_id.zip(other.log_id).is_some_and(|(one, other)| one != other);
-    let is_other_loss = one.loss != other.loss || (one.number == other.number && is_other_log);
-    (one.cluster, one.losses) == (other.cluster, other.losses) && one.losses > 0 && is_other_loss
+    if one.cluster != other.cluster || one.losses.min(other.losses) == 0 {
+        return false;
+    }
+    if one.losses == other.losses {
+        // Two restores of one backup differ only in their logs.
+        let is_other_log =
+            one.id != other.id || one.log_id.zip(other.log_id).is_some_and(|(one, other)| one != other);
+        return one.loss != other.loss || (one.number == other.number && is_other_log);
+    }
+    let (earlier, later) = if one.losses < other.losses { (one, other) } else { (other, one) };
+    let (Some(earlier), Some(later)) = (&earlier.loss, &later.loss) else { return false };
+    // The indexes of a generation begin at least 2³² after its origin.
+    !later.is_from_backup && earlier != later && later.origin.0.abs_diff(earlier.origin.0) < 1 << 32
+}
+
+/// Whether the recovery of `later` has counted `node`, which is in `earlier`, among its survivors.
+pub(super) fn has_considered(later: &Generation, earlier: &Generation, node: NodeId) -> bool {
+    later.losses > earlier.losses && later.loss.as_ref().is_some_and(|loss| loss.survivors.contains(&node))
 }
 
 /// Whether `own` is a rival of `other`, or of the generation that `other` continues after one more loss.
@@ -115,7 +129,11 @@ impl Position {
 
     /// Whether the node has data of a rival of `other`.
     pub(super) fn is_rival(&self, other: &Generation) -> bool {
-        self.cluster.is_some() && self.record.as_ref().is_some_and(|own| are_rivals(own, other))
+        self.cluster.is_some()
+            && self
+                .record
+                .as_ref()
+                .is_some_and(|own| are_rivals(own, other) && !has_considered(other, own, self.node))
     }
 
     /// Whether another node is in the generation of this one, and has an active controller.
@@ -199,6 +217,27 @@ mod tests {
         assert!(own.is_rival(&rival) && !own.precedes(&rival));
         assert!(
             own.is_rival(&Generation { id: Uuid::max(), ..record(3, 1) }) && !own.is_rival(&record(3, 1))
+        );
+    }
+
+    #[test]
+    fn a_recovery_with_more_losses_is_a_rival_unless_it_continues_or_has_considered_this_one() {
+        let later = |origin, is_from_backup| {
+            let loss = Loss {
+                number: 5,
+                origin: LogIndex(origin),
+                survivors: [NodeId(2)].into(),
+                is_from_backup,
+                ..Loss::default()
+            };
+            Generation { loss: Some(loss), ..record(5, 2) }
+        };
+        let is_rival = |node, other| position(node, Some(record(3, 1))).is_rival(&other);
+        assert!(is_rival(1, later(9, false)) && are_rivals(&later(9, false), &record(3, 1)));
+        assert!(
+            !is_rival(1, later(15 + (1 << 32), false))
+                && !is_rival(1, later(9, true))
+                && !is_rival(2, later(9, false))
         );
     }
 

@@ -46,7 +46,7 @@ pub trait Registry: Send + Sync + 'static {
     /// Returns the node that leads the log of a generation.
     async fn leader(&self, generation: Option<&Generation>) -> Result<Option<NodeId>, String>;
 
-    /// Returns whether the store has the log of `image`, with all of its entries.
+    /// Returns whether the store has the log of `image`, with all of its entries. For an empty image, any first log counts.
     async fn has_log(&self, image: &Image) -> Result<bool, String>;
 }
 
@@ -73,6 +73,15 @@ impl Registered {
     pub(super) fn waiting(&self) -> Option<&Generation> {
         let started = self.started.as_ref().map(|started| started.id);
         self.prepared.as_ref().filter(|prepared| Some(prepared.id) != started)
+    }
+
+    /// Returns the waiting generation if it shows that this store has lost entries of the log of `image`. A restore does not: it
+    /// may replace an intact log.
+    pub(super) fn recovery_of(&self, image: &Image) -> Option<&Generation> {
+        let (waiting, cluster) = (self.waiting()?, image.bootstrap?.cluster);
+        let (origin, loss) = (waiting.origin?, waiting.loss.as_ref()?);
+        let is_continued = origin.log_id == image.log_id || origin.index > image.index;
+        (waiting.cluster == cluster && is_continued && !loss.is_from_backup).then_some(waiting)
     }
 
     /// Returns whether a record is of a cluster other than this one.

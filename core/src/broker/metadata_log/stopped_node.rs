@@ -68,7 +68,12 @@ fn prepare(runtime: &Runtime, dir: &Path, generation: &Generation, origin: &Arc<
         let copy = image_file::path(dir, &own).with_added_extension("replaced");
         prepared::replace_private_file(disk, &copy, &snapshot::encode(Arc::new(own)))?;
     }
-    Prepared { record: Arc::new(generation.clone()), origin: Some(origin.clone()) }.store(disk, dir)?;
+    Prepared {
+        record: Arc::new(generation.clone()),
+        origin: Some(origin.clone()),
+        created_ms: runtime.clock.wall_ms(),
+    }
+    .store(disk, dir)?;
     for name in [generation_file::NAME, succession::SUPERSEDED].map(str::to_owned) {
         let loaded = generation_file::load_from(disk, &dir.join(&name));
         if loaded.is_err_and(|error| error.kind() == io::ErrorKind::InvalidData) {

@@ -47,7 +47,9 @@ async fn accept(mut local: LocalNode) -> Result<(), Failure> {
     local.node.accept(&acceptance, &mut local.dirs, print_lease_wait).await?;
     match acceptance {
         Acceptance::Prepare(plan) => {
-            reason.iter().for_each(|reason| outputln!("Found: {reason}."));
+            reason
+                .iter()
+                .for_each(|reason| outputln!("Found: {}.", reason.split(';').next().unwrap_or_default()));
             print_prepared(&local, &plan).await?;
         }
         Acceptance::Join(generation) => {
@@ -70,8 +72,8 @@ async fn accept(mut local: LocalNode) -> Result<(), Failure> {
         ),
         _ => {
             return Err(Failure::new(format!(
-                "nothing to accept: etcd contains all metadata of this node, up to index {}; start the node. If another \
-                 node reports that its log was rewound or has diverged, run this command on that node first, then here again",
+                "nothing to accept: etcd contains all metadata of this node, up to index {}. If another node reports \
+                 that its log was rewound or has diverged, run this command on that node first, then here again",
                 stored.index
             )));
         }
@@ -89,7 +91,7 @@ async fn print_prepared(local: &LocalNode, Plan { generation, origin, .. }: &Pla
         );
     }
     local.print_unknown_logs(&[], origin).await?;
-    outputln!("This node has adopted generation {number}.");
+    outputln!("This node takes part in generation {number}.");
     let has_run = |node| generation.loss.as_ref().is_some_and(|loss| loss.survivors.contains(node));
     let others = origin.brokers.keys().chain(local.config.voters.keys());
     let others: BTreeSet<_> = others.filter(|node| **node != local.config.node && !has_run(node)).collect();

@@ -35,7 +35,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
         }
         local.prepare(&plan).await?;
         outputln!(
-            "This node is in generation {}. Start it: the running nodes follow.",
+            "Generation {} is prepared. Start this node: the running nodes follow.",
             plan.generation.number
         );
         summary::print_pause();

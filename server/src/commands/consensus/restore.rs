@@ -60,7 +60,7 @@ pub(super) fn run(args: &RestoreArgs) -> Result<(), Failure> {
         }
         local.prepare(&plan).await?;
         outputln!(
-            "This node is in generation {}. Run the same command on every voter, then start all nodes.",
+            "Generation {} is prepared. Run the same command on every voter, then start all nodes.",
             plan.generation.number
         );
         summary::print_pause();

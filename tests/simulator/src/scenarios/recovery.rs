@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// Time for the nodes to detect the loss, to elect a controller, or to reject an old voter.
-const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+const STEP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The state, during a recovery, of a node other than the one that runs the command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

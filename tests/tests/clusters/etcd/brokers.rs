@@ -201,9 +201,9 @@ fn after_a_restore_all_brokers_stop_and_accept_restore_recovers_every_acknowledg
     assert!(first.ok && first.stdout.contains("generation 2"), "{first:?}");
     let again = accept_restore(&mut site.cluster, 1);
     assert!(again.ok && again.stdout.contains("Nothing to do"), "{again:?}");
-    // A node on which the command has not run does not start the new generation.
+    // A node without the new generation stops.
     site.cluster.node(2).start();
-    wait_for_fatal_error(&mut site.cluster, 2, "rewound");
+    wait_for_fatal_error(&mut site.cluster, 2, "generation 2");
     for id in [2, 3] {
         assert!(accept_restore(&mut site.cluster, id).ok);
     }

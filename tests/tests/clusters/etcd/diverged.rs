@@ -137,6 +137,8 @@ fn a_node_with_a_diverged_log_stops_and_accept_restore_continues_with_its_metada
         accepted.ok && accepted.stdout.contains("diverged") && accepted.stdout.contains("generation 2"),
         "{accepted:?}"
     );
+    cluster.node(2).start();
+    wait_for_fatal_error(&mut cluster, 2, "generation 2");
     for id in [2, 3] {
         let adopted = accept_restore(&mut cluster, id);
         assert!(adopted.ok && adopted.stdout.contains("was started after the restore"), "{adopted:?}");

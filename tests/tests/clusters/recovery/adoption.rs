@@ -1,9 +1,9 @@
 //! Adoptions of topics whose logs have survived a loss of metadata.
 
-use std::thread;
+use std::{fs, thread};
 
 use quorate_tests::{
-    clients::transact,
+    clients::{kafka_tool, transact},
     cluster::{Backend, Cluster, wait_for},
 };
 
@@ -72,7 +72,7 @@ fn an_adoption_waits_for_all_brokers_and_for_a_free_name() {
     client(&cluster, "topic alter orders --partitions 2");
     client(&cluster, "produce orders --partition 1 --acks all --value b");
     (1..=3).for_each(|id| cluster.node(id).kill());
-    assert_prints(&cluster, 1, "restore metadata.backup server.properties --yes", "generation 11");
+    assert_prints(&cluster, 1, "restore metadata.backup server.properties --yes", "Generation 11");
     cluster.node(1).start();
     cluster.node(1).wait_ready();
     for id in [2, 3] {
@@ -83,6 +83,7 @@ fn an_adoption_waits_for_all_brokers_and_for_a_free_name() {
             assert_fails(&cluster, "topic adopt --all", "broker 3 is not running");
         }
     }
+    assert_fails(&cluster, "topic alter orders --partitions 2", "quorate topic adopt");
     cluster.create_topic("single", 1, 2);
     produce(&cluster, "single", "new");
     assert_fails(&cluster, "topic adopt singel", "no broker has a log");
@@ -104,11 +105,17 @@ fn the_runbook_adopts_a_topic_that_only_absent_nodes_had() {
     let mut cluster = start(&Backend::Raftrs, "");
     cluster.node(1).terminate();
     cluster.create_topic("payments", 1, 2);
-    produce(&cluster, "payments", "a");
+    produce(&cluster, "payments", "deleted\na");
+    let file = cluster.directory().join("offsets.json");
+    fs::write(&file, r#"{"version":1,"partitions":[{"topic":"payments","partition":0,"offset":1}]}"#)
+        .unwrap();
+    let arguments =
+        ["--bootstrap-server", &cluster.node(2).address(), "--offset-json-file", file.to_str().unwrap()];
+    assert!(kafka_tool("org.apache.kafka.tools.DeleteRecordsCommand", &arguments, "").ok);
     for id in 2..=3 {
         cluster.node(id).terminate();
     }
-    assert_prints(&cluster, 1, "recover server.properties --yes", "in generation 2.");
+    assert_prints(&cluster, 1, "recover server.properties --yes", "Generation 2 is prepared.");
     cluster.node(1).start();
     cluster.wait_ready();
     assert_fails(&cluster, "topic adopt --all", "--without NODE");

@@ -92,7 +92,7 @@ fn the_only_voter_is_restored_with_the_records_on_its_other_disk() {
         )
         .ok
     );
-    assert_prints(&cluster, 1, &format!("{RESTORE} --yes"), "in generation 11.");
+    assert_prints(&cluster, 1, &format!("{RESTORE} --yes"), "Generation 11 is prepared.");
     start_all(&mut cluster);
     assert_continues(&cluster, "a");
 }

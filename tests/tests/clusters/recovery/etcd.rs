@@ -73,11 +73,30 @@ async fn the_restore_of_an_etcd_is_accepted_after_a_switch_to_it() {
         assert_refused(&cluster, 1, "accept-restore server.properties", "set consensus=etcd");
         for id in 1..=3 {
             cluster.node(id).set("consensus", "etcd");
-            assert_prints(&cluster, id, "accept-restore server.properties", "adopted generation 3");
+            assert_prints(&cluster, id, "accept-restore server.properties", "takes part in generation 3");
         }
         start_all(&mut cluster);
         assert_continues(&cluster, "a");
         client(&cluster, "consensus switch --to openraft");
         assert_records(&cluster, "later", "b");
     }
+}
+
+#[tokio::test]
+async fn a_restore_of_etcd_is_accepted_without_a_node_that_is_down() {
+    let mut etcd = EtcdServer::start();
+    let mut cluster = start(&Backend::etcd(&etcd.address()), "consensus.etcd.lease.ttl.s=2\n");
+    let backup = etcd.back_up().await;
+    cluster.create_topic("later", 1, 3);
+    (1..=3).for_each(|id| _ = cluster.node(id).terminate());
+    etcd.restore(&backup);
+    (2..=3).for_each(|id| {
+        assert_prints(&cluster, id, "accept-restore server.properties", "takes part in generation 2")
+    });
+    (2..=3).for_each(|id| cluster.node(id).start());
+    cluster.wait_ready();
+    assert_continues(&cluster, "a");
+    // Without a running node, etcd has the generation.
+    (2..=3).for_each(|id| cluster.node(id).kill());
+    assert_prints(&cluster, 1, "rejoin server.properties", "in generation 2 on etcd");
 }

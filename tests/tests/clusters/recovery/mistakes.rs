@@ -17,7 +17,7 @@ fn prepared_alone() -> Cluster {
     let mut cluster = start(&Backend::Raftrs, "");
     (2..=3).for_each(|id| cluster.node(id).kill());
     cluster.node(1).terminate();
-    assert_prints(&cluster, 1, RECOVER, "in generation 2.");
+    assert_prints(&cluster, 1, RECOVER, "Generation 2 is prepared.");
     cluster
 }
 
@@ -55,7 +55,7 @@ fn rejected_voters_do_not_revive_the_old_cluster_and_can_replace_the_recovered_o
         cluster.node(id).start_with_flags(&["--recovery"]);
         wait_for_readiness(&mut cluster, id, "\"recovery\"");
     }
-    assert_prints(&cluster, 2, RECOVER, "in generation 3.");
+    assert_prints(&cluster, 2, RECOVER, "Generation 3 is prepared.");
     cluster.node(2).start();
     cluster.wait_ready();
     assert_continues(&cluster, "a");
@@ -67,7 +67,7 @@ fn recoveries_on_every_stopped_controller_give_one_cluster() {
     let mut cluster = start(&Backend::etcd(&etcd.address()), "");
     (1..=3).for_each(|id| cluster.node(id).kill());
     etcd.wipe();
-    (1..=3).for_each(|id| assert_prints(&cluster, id, RECOVER, "in generation 2."));
+    (1..=3).for_each(|id| assert_prints(&cluster, id, RECOVER, "Generation 2 is prepared."));
     start_all(&mut cluster);
     assert_continues(&cluster, "a");
     // The flag is left in the service's definition.
@@ -80,7 +80,7 @@ fn recoveries_on_every_stopped_controller_give_one_cluster() {
 #[test]
 fn two_recoveries_that_have_both_served_keep_their_records_and_fail_the_doctor() {
     let mut cluster = prepared_alone();
-    assert_prints(&cluster, 2, RECOVER, "in generation 2.");
+    assert_prints(&cluster, 2, RECOVER, "Generation 2 is prepared.");
     let bootstrap = |cluster: &mut Cluster, id| cluster.node(id).address();
     for id in 1..=2 {
         cluster.node(id).start();
@@ -151,7 +151,7 @@ fn a_node_without_a_file_is_restored_from_a_pipe() {
     let mut shell = Command::new("sh");
     shell.args(["-c", "cat metadata.backup | \"$0\" consensus restore - --yes"]).arg(binary());
     let restored = run(shell.envs(variables).current_dir(cluster.directory()), "", TIMEOUT);
-    assert!(restored.ok && restored.stdout.contains("in generation 11."), "{restored:?}");
+    assert!(restored.ok && restored.stdout.contains("Generation 11 is prepared."), "{restored:?}");
     start_all(&mut cluster);
     assert_continues(&cluster, "a");
 }

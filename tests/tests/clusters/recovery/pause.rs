@@ -17,7 +17,7 @@ fn an_outdated_retention_deletes_nothing_until_the_operator_ends_the_pause() {
     client(&cluster, "topic alter brief --config retention.ms=-1");
     wipe(&mut cluster, &[2, 3]);
     cluster.node(1).set("log.retention.check.interval.ms", "10");
-    assert_prints(&cluster, 1, "recover server.properties --yes", "in generation 2.");
+    assert_prints(&cluster, 1, "recover server.properties --yes", "Generation 2 is prepared.");
     cluster.node(1).start();
     cluster.wait_ready();
 

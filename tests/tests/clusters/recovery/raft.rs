@@ -59,7 +59,7 @@ fn old_voters_are_rejected_and_keep_the_records_that_the_cluster_lacks() {
     assert_refused(&cluster, 3, "rejoin server.properties", "start the recovered cluster first");
     assert_refused(&cluster, 1, "recover server.properties", "not confirmed");
     assert_prints(&cluster, 1, "recover server.properties --dry-run", "may be lost: orders-0");
-    assert_prints(&cluster, 1, "recover server.properties --yes", "in generation 2.");
+    assert_prints(&cluster, 1, "recover server.properties --yes", "Generation 2 is prepared.");
     cluster.node(1).start();
     cluster.wait_ready();
     assert_continues(&cluster, "a");

@@ -36,7 +36,7 @@ fn a_broker_serves_beside_the_new_cluster_of_an_empty_controller_until_it_is_rec
     wipe(&mut cluster, &[1]);
     let recover =
         format!("recover server.properties --yes --broker 127.0.0.1:{}", cluster.node(2).port() + 3);
-    assert_prints(&cluster, 1, &recover, "in generation 2.");
+    assert_prints(&cluster, 1, &recover, "Generation 2 is prepared.");
     // The directory of the command does not outlast it either.
     for records in ["ab", "abz"] {
         wipe(&mut cluster, &[1]);
@@ -44,4 +44,14 @@ fn a_broker_serves_beside_the_new_cluster_of_an_empty_controller_until_it_is_rec
         cluster.wait_ready();
         assert_continues(&cluster, records);
     }
+}
+
+#[test]
+fn an_empty_controller_that_waits_for_a_recovery_runs_the_log_that_etcd_has() {
+    let etcd = EtcdServer::start();
+    let mut cluster = with_orders(Cluster::prepare_apart(1, 1, &Backend::etcd(&etcd.address()), CONFIGS), 1);
+    wipe(&mut cluster, &[1]);
+    cluster.node(1).start_with_flags(&["--recovery"]);
+    cluster.wait_ready();
+    assert_continues(&cluster, "a");
 }

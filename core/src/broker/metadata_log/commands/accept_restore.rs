@@ -13,7 +13,8 @@ use crate::{
     broker::{metadata_log::stopped_node, storage::meta_properties::MetaProperties},
     ids::NodeId,
     metadata::{
-        generation::Generation,
+        Image,
+        generation::{Generation, Loss},
         recovery::{self, NewLog},
     },
 };
@@ -73,8 +74,7 @@ impl StoppedNode {
         let mut reports: Vec<_> = [node.as_survivor()].into_iter().chain(started.map(lower_bound)).collect();
         waiting.iter().for_each(|waiting| add_participants(&mut reports, waiting, &[]));
         let mut generation = recovery::plan_recovery(&reports, &origin, log, id)?;
-        // The other nodes have not run the command yet, and elections wait for their logs.
-        generation.loss.iter_mut().for_each(|loss| loss.absent.clear());
+        generation.loss.iter_mut().for_each(|loss| wait_for_complete_replicas(loss, &origin));
         let (nodes, registry) = (vec![node], Some(registry));
         Ok(Acceptance::Prepare(Box::new(Plan { generation, origin, nodes, remotes: Vec::new(), registry })))
     }
@@ -99,6 +99,16 @@ impl StoppedNode {
                 }
                 Ok(())
             }
+        }
+    }
+}
+
+/// A node on which the command has not run may be down, or next in turn. So it is not absent if it has the only complete replicas.
+fn wait_for_complete_replicas(loss: &mut Loss, origin: &Image) {
+    for partition in origin.topics.values().flat_map(|topic| &topic.partitions) {
+        let complete = || partition.isr.iter().chain(&partition.elr);
+        if !complete().any(|node| loss.survivors.contains(node)) {
+            loss.absent.retain(|absent| !complete().any(|node| node == absent));
         }
     }
 }

@@ -35,7 +35,7 @@ pub enum Rejoin {
     Join {
         /// The generation of the cluster.
         generation: Box<Generation>,
-        /// The metadata that replaces the node's.
+        /// The metadata that replaces the node's; empty if no node runs.
         image: Arc<Image>,
         /// The generation has voters, and this node is none of them.
         lacks_vote: bool,
@@ -54,6 +54,13 @@ impl StoppedNode {
         let running = survey.nodes().map(|node| node.report).filter(|report| report.controller.is_some());
         let Some(report) = running.max_by_key(|report| (recovery::losses(report), report.number)) else {
             survey.check_complete()?;
+            if let Some(generation) = self.superseding_in_registry().await? {
+                return Ok(Rejoin::Join {
+                    generation: generation.into(),
+                    image: Arc::default(),
+                    lacks_vote: false,
+                });
+            }
             return Err(CommandError::Refused(
                 "no node of controller.quorum.voters has an active controller: start the recovered cluster first".to_owned(),
             ));
@@ -101,6 +108,22 @@ impl StoppedNode {
         Ok(stopped_node::enter_generation(&self.runtime, &self.config.metadata_dir, dirs, next).await?)
     }
 
+    /// Returns the later generation in the backend's store, whose log needs no running node.
+    async fn superseding_in_registry(&self) -> Result<Option<Generation>, CommandError> {
+        let own = self.position();
+        let backend =
+            self.succession.superseded_by.as_ref().map_or(&self.config.backend, |record| &record.backend);
+        let registry = self.open_registry(backend).await.ok().flatten();
+        let started = registry.and_then(|registry| registry.found.started);
+        let is_latest = |started: &Generation| {
+            own.superseded_by.as_ref().is_none_or(|known| known.rank() <= started.rank())
+        };
+        match started.filter(|started| own.precedes_loss(started) && is_latest(started)) {
+            Some(started) => Ok(self.has_to_rejoin(&started)?.then_some(started)),
+            None => Ok(None),
+        }
+    }
+
     /// The running nodes may be an old majority that has not reached the recovered ones.
     fn check_not_superseded(&self, running: &NodeReport) -> Result<(), CommandError> {
         let own = self.describe(self.succession.superseded_by.as_ref()).report;
@@ -119,7 +142,11 @@ impl StoppedNode {
 
     pub(super) fn has_to_rejoin(&self, running: &Generation) -> Result<bool, CommandError> {
         let own = self.settled();
-        if self.image.generation.as_deref().is_some_and(|served| record::have_diverged(served, running)) {
+        let has_diverged = |served: &Generation| {
+            record::have_diverged(served, running)
+                && !record::has_considered(running, served, self.config.node)
+        };
+        if self.image.generation.as_deref().is_some_and(has_diverged) {
             let unused = own.number.max(running.number).saturating_add(1);
             return Err(RecoveryError::OtherHistory { own: own.number, unused }.into());
         }

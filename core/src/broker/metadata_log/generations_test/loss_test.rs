@@ -22,7 +22,11 @@ fn recover(cluster: &SimulatedCluster, voters: &[i32], survivors: &[i32]) -> Gen
         ..Generation::after(&image).unwrap()
     };
     let record = next.decide_after_loss(&image, survivors.iter().copied().map(NodeId).collect()).unwrap();
-    let prepared = Prepared { record: Arc::new(record.clone()), origin: Some(Arc::new(image)) };
+    let prepared = Prepared {
+        record: Arc::new(record.clone()),
+        origin: Some(Arc::new(image)),
+        created_ms: cluster.clock.wall_ms(),
+    };
     prepared.store(&cluster.disks[&1], dir()).unwrap();
     record
 }
@@ -94,6 +98,27 @@ async fn a_recovery_that_waits_for_a_voter_is_abandoned_when_the_old_majority_re
         cluster.start(node).await;
     }
     runs_in(&cluster, 1).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recovery_without_the_majority_waits_for_its_start_and_expires() {
+    for (age, delay) in
+        [(Duration::ZERO, Duration::from_secs(2)), (Duration::from_hours(1), Duration::from_secs(20))]
+    {
+        let mut cluster = cluster().await;
+        (1..=4).for_each(|node| cluster.kill(node));
+        recover(&cluster, &[1], &[1]);
+        let mut prepared = Prepared::load(&cluster.disks[&1], dir()).unwrap().unwrap();
+        Arc::make_mut(&mut prepared.record).loss.as_mut().unwrap().absent = [NodeId(2), NodeId(3)].into();
+        prepared.created_ms -= i64::try_from(age.as_millis()).unwrap();
+        prepared.store(&cluster.disks[&1], dir()).unwrap();
+        cluster.start(1).await;
+        cluster.clock.sleep(delay).await;
+        for node in 2..=4 {
+            cluster.start(node).await;
+        }
+        runs_in(&cluster, 1).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]

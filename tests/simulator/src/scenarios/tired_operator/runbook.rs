@@ -25,7 +25,7 @@ use crate::{
 /// Enough to recover on each node in turn, and to rejoin the others after each attempt.
 const ATTEMPTS: usize = 8;
 /// Time for the nodes to find each other's generations, and to elect a controller.
-const START_TIMEOUT: Duration = Duration::from_secs(7);
+const START_TIMEOUT: Duration = Duration::from_secs(12);
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// Above the numbers of all generations that a run can have.
 const UNUSED_NUMBER: u64 = 100;
