@@ -21,6 +21,7 @@ pub struct DiskHealth {
     full_for_internal_topics: AtomicBool,
     full_for_internal_cleanup: AtomicBool,
     spare_bytes: AtomicU64,
+    cleanup_floor: AtomicU64,
     /// True if the failure may have been a failed sync.
     in_doubt: AtomicBool,
     failure: OnceLock<String>,
@@ -37,7 +38,7 @@ pub struct DiskHealth {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AppendClass {
     Records,
-    /// Records that let a log shrink: tombstones, and those that a follower lacks before a marker.
+    /// Records that let a log shrink: tombstones, and those that a follower lacks before a marker or has in kept segments.
     Cleanup,
     InternalTopics,
     /// [`Self::Cleanup`] in an internal topic, markers, and the records of the transaction coordinator.
@@ -125,6 +126,15 @@ impl DiskHealth {
             AppendClass::InternalTopics => &self.full_for_internal_topics,
             AppendClass::InternalCleanup => &self.full_for_internal_cleanup,
         }
+    }
+
+    /// The free space that writes of [`AppendClass::Cleanup`] leave.
+    pub(super) fn cleanup_floor(&self) -> u64 {
+        self.cleanup_floor.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_cleanup_floor(&self, bytes: u64) {
+        self.cleanup_floor.store(bytes, Ordering::Relaxed);
     }
 
     /// Sets the space that segments may preallocate until the next call. Partitions that grow at the same rate take their

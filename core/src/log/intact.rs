@@ -14,6 +14,7 @@ use std::{
 use super::{
     FetchDataInfo, Log, ReadError, ReadRequest, Unusable,
     file_names::FileKind,
+    index::Indexes,
     leader_epoch_cache::LeaderEpochCache,
     scan::{BatchScanner, SCAN_BYTES, ScanError, find_batch},
 };
@@ -107,6 +108,9 @@ pub(super) struct DamagedFile<'a> {
     pub(super) path: PathBuf,
     pub(super) file: Arc<dyn DiskFile>,
     pub(super) base: Offset,
+    /// The base offset of the next file, which confirms the offset of the last batch.
+    pub(super) next_base: Option<Offset>,
+    pub(super) is_compacted: bool,
     pub(super) epochs: &'a LeaderEpochCache,
 }
 
@@ -150,13 +154,30 @@ impl DamagedFile<'_> {
         }))
     }
 
+    /// Adds a resume point after the batch at `position`, which an index has for an offset before `from`.
+    fn resume_after(&self, resume: &mut ResumePoints, position: u32, from: Offset) -> io::Result<()> {
+        let size = u32::try_from(self.file.len()?).unwrap_or(u32::MAX);
+        if let Some(batch) = ValidBatches::new(&*self.file, position, size, self.base).next()?
+            && let end = batch.header.next_offset()
+            && (batch.position == position && self.base < end && end <= from)
+            && batch.next_base.is_some_and(|next| next == end || (self.is_compacted && next > end))
+        {
+            resume.insert(&self.path, (end, batch.end_position()));
+        }
+        Ok(())
+    }
+
     /// The last intact batch ends at `end`.
     fn is_intact(&self, batch: &ValidBatch, end: Offset, follows_damage: bool) -> bool {
         let (base, next) = (batch.header.base_offset, batch.header.next_offset());
         // The log cleaner leaves gaps on both sides.
-        let fits_next = |next_base: Offset| next_base == next || (!follows_damage && next_base > next);
+        let follows_valid =
+            !batch.follows_damage && batch.previous_end.is_some_and(|previous| previous <= base);
+        let may_precede_gap = !follows_damage || (self.is_compacted && follows_valid);
+        let fits_next = |next_base: Offset| next_base == next || (may_precede_gap && next_base > next);
         base >= end
-            && (batch.previous_end == Some(base) || batch.next_base.is_some_and(fits_next))
+            && (batch.previous_end == Some(base)
+                || batch.next_base.map_or(self.next_base == Some(next), fits_next))
             && self.epochs.is_valid_at(base, batch.header.leader_epoch)
     }
 }
@@ -177,15 +198,34 @@ impl Log {
         if request.from >= self.end {
             return Ok(FetchDataInfo::default());
         }
-        let base =
-            self.segments.get(self.segment_of(request.from)).map_or(self.start, |segment| segment.base());
+        let at = self.segment_of(request.from);
+        let base = self.segments.get(at).map_or(self.start, |segment| segment.base());
+        let next_base = self.segments.get(at + 1).map(|next| next.base());
+        let (path, is_compacted) = (self.files.path(base, FileKind::Log), self.is_compacted());
+        let is_resumed =
+            self.resume_points.before(&path, request.from).is_some_and(|(end, _)| end == request.from);
+        let indexed = if is_resumed { None } else { self.indexed_position(at, Offset(request.from.0 - 1)) };
         let read = self.files.open(base, FileKind::Log).and_then(|file| {
-            let file =
-                DamagedFile { path: self.files.path(base, FileKind::Log), file, base, epochs: &self.epochs };
+            let file = DamagedFile { path, file, base, next_base, is_compacted, epochs: &self.epochs };
+            if let Some(position) = indexed {
+                file.resume_after(&mut self.resume_points, position, request.from)?;
+            }
             file.read(&mut self.resume_points, request.from, request.max_bytes)
         });
         let region = read.map_err(|source| self.failure(source))?.ok_or(reason)?;
         let fits = request.at_least_one || region.length <= request.max_bytes as usize;
         Ok(FetchDataInfo { region: fits.then_some(region), has_more: true })
+    }
+
+    /// Returns the position in the last index entry of segment `at` up to `offset`. The index of a damaged log is not rebuilt.
+    fn indexed_position(&self, at: usize, offset: Offset) -> Option<u32> {
+        let segment = self.segments.get(at)?;
+        let look_up =
+            |indexes: &Indexes| indexes.position_before(&self.files, segment.relative_clamped(offset)).ok();
+        let position = match segment.open_indexes() {
+            Some(indexes) => look_up(indexes),
+            None => look_up(&Indexes::open(segment.base(), &self.files, segment.size()).ok()??),
+        };
+        position.filter(|position| *position > 0)
     }
 }

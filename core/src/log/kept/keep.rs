@@ -1,50 +1,17 @@
 //! Makes the kept segments durable before a truncation.
 
-use std::{
-    io::{self, IoSlice},
-    ops::Range,
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::{io, path::Path};
 
-use super::{KeptName, epochs_path};
+use super::{KeptName, copy::TailCopy, epochs_path, tombstones_path};
 use crate::{
     ids::Offset,
     log::{
         Damage, Log, Unusable,
         file_names::{FileKind, parse_file_name},
-        scan::SCAN_BYTES,
+        offset_file,
     },
-    runtime::{DiskFile, Open, replace_file},
+    runtime::{Open, replace_file},
 };
-
-/// A copy is synced in steps of this size, so that no sync looks like a hanging disk.
-const SYNC_BYTES: u64 = 16 << 20;
-
-/// The copy of a segment from its invalid batch on. It needs no lock, as a damaged log does not change.
-pub(crate) struct TailCopy {
-    name: KeptName,
-    source: Arc<dyn DiskFile>,
-    range: Range<u64>,
-    temporary: PathBuf,
-    target: Arc<dyn DiskFile>,
-}
-
-impl TailCopy {
-    /// Blocks until the copy is synced.
-    pub(crate) fn run(&self) -> io::Result<()> {
-        let mut buffer = vec![0; SCAN_BYTES];
-        self.target.set_len(0)?;
-        for at in self.range.clone().step_by(SCAN_BYTES) {
-            let (read, position) = (self.source.read_at(&mut buffer, at)?, at - self.range.start);
-            self.target.write_at(&mut [IoSlice::new(buffer.get(..read).unwrap_or_default())], position)?;
-            if position > 0 && position.is_multiple_of(SYNC_BYTES) {
-                self.target.sync_now()?;
-            }
-        }
-        self.target.sync_now()
-    }
-}
 
 impl Log {
     /// The bytes that [`Log::truncate_at_damage`] would copy first.
@@ -54,24 +21,26 @@ impl Log {
         size.unwrap_or(0).saturating_sub(damage.position.into())
     }
 
-    /// Begins the copy for [`Log::truncate_at_damage`]; `None` if there is nothing to copy.
+    /// Begins the copy for [`Log::truncate_at_damage`]; `None` if there is nothing to copy. It may use as much of the
+    /// reserve as other writes that free space.
     pub(crate) fn begin_tail_copy(&self) -> io::Result<Option<TailCopy>> {
         let Some(Unusable::Damaged(Damage { file, position, offset, .. })) = self.unusable() else {
             return Ok(None);
         };
-        self.begin_copy(file, *position, *offset)
+        self.begin_copy(file, *position, *offset, self.health().cleanup_floor())
     }
 
     /// Records the `result` of [`TailCopy::run`].
     pub(crate) fn finish_tail_copy(&mut self, copy: &TailCopy, result: io::Result<()>) -> io::Result<()> {
-        let (disk, dir) = (&self.files.disk, &self.files.dir);
-        let renamed = result
-            .and_then(|()| self.write_kept_epochs(copy.name.id))
-            .and_then(|()| disk.rename(&copy.temporary, &copy.name.path(dir)));
-        // If the removal fails too, the next start repeats it.
-        renamed.inspect_err(|_| _ = disk.remove_file(&copy.temporary))?;
-        self.kept.segments.insert(copy.name, None);
-        self.kept.copied = Some(copy.name);
+        let renamed = result.and_then(|()| self.write_kept_state(copy.first.id)).and_then(|()| {
+            copy.written.iter().try_for_each(|name| {
+                self.files.disk.rename(&copy.temporary(*name), &name.path(&self.files.dir))?;
+                self.kept.segments.insert(*name, None);
+                Ok(())
+            })
+        });
+        renamed.inspect_err(|_| copy.discard())?;
+        self.kept.copied = Some(copy.first);
         Ok(())
     }
 
@@ -82,8 +51,9 @@ impl Log {
         if self.is_usable() {
             self.kept.copied = None;
         }
-        if let Some(copy) = self.begin_copy(&self.files.path(base, FileKind::Log), position, end)? {
-            self.finish_tail_copy(&copy, copy.run())?;
+        if let Some(mut copy) = self.begin_copy(&self.files.path(base, FileKind::Log), position, end, 0)? {
+            let result = copy.run();
+            self.finish_tail_copy(&copy, result)?;
         }
         let id = self.kept.copied.map_or_else(|| self.kept.next_id(self.clock.wall_ms()), |copied| copied.id);
         self.prepare_segments(id, base.plus(1))?;
@@ -118,32 +88,38 @@ impl Log {
         Ok(())
     }
 
-    fn begin_copy(&self, path: &Path, position: u32, base: Offset) -> io::Result<Option<TailCopy>> {
+    fn begin_copy(
+        &self,
+        path: &Path,
+        position: u32,
+        base: Offset,
+        left_free: u64,
+    ) -> io::Result<Option<TailCopy>> {
         let (disk, dir) = (&self.files.disk, &self.files.dir);
         if self.kept.copied.is_some() || !disk.exists(path)? {
             return Ok(None);
         }
         let source = disk.open(path, Open::Read)?;
-        let range = u64::from(position)..source.len()?;
+        let range = position..u32::try_from(source.len()?).unwrap_or(u32::MAX);
         if range.is_empty() {
             return Ok(None);
         }
-        let bytes = range.end - range.start;
-        if disk.free_bytes(dir)? < bytes {
-            let problem = format!("the disk has no space for a copy of the {bytes} bytes to truncate");
+        let needed = u64::from(range.end - range.start) + left_free;
+        if disk.free_bytes(dir)? < needed {
+            let problem = format!("the copy of the bytes to truncate needs {needed} bytes of free space");
             return Err(io::Error::new(io::ErrorKind::StorageFull, problem));
         }
-        let name = KeptName { id: self.kept.next_id(self.clock.wall_ms()), base };
-        let temporary = dir.join(name.file_name() + ".tmp");
-        let target = disk.open(&temporary, Open::Write)?;
-        Ok(Some(TailCopy { name, source, range, temporary, target }))
+        let first = KeptName { id: self.kept.next_id(self.clock.wall_ms()), base };
+        let limit = self.stored_segments(base.plus(1))?.into_iter().min().unwrap_or(Offset(i64::MAX));
+        let (disk, dir) = (disk.clone(), dir.clone());
+        Ok(Some(TailCopy { disk, dir, source, range, first, limit, written: Vec::new() }))
     }
 
     /// Syncs the segments from `from` on: no later sync and no replay of the WAL reaches a renamed one.
     fn prepare_segments(&self, id: i64, from: Offset) -> io::Result<()> {
         let bases = self.stored_segments(from)?;
         if !bases.is_empty() && !self.kept.has_id(id) {
-            self.write_kept_epochs(id)?;
+            self.write_kept_state(id)?;
         }
         let synced = bases.partition_point(|base| *base <= self.recovery_point()).saturating_sub(1);
         for base in bases.iter().skip(synced) {
@@ -152,7 +128,11 @@ impl Log {
         Ok(())
     }
 
-    fn write_kept_epochs(&self, id: i64) -> io::Result<()> {
+    fn write_kept_state(&self, id: i64) -> io::Result<()> {
+        let removed_end = self.removed_tombstones_end();
+        if removed_end > Offset(0) {
+            offset_file::write(&*self.files.disk, &tombstones_path(&self.files.dir, id), removed_end)?;
+        }
         replace_file(&*self.files.disk, &epochs_path(&self.files.dir, id), self.epochs.encode().as_bytes())
     }
 

@@ -5,7 +5,7 @@ use std::{ops::Range, path::PathBuf, time::Duration};
 use crate::{
     ids::Offset,
     log::{
-        Log, ReadRequest, RecoveryOptions, SyncScope,
+        CompactionConfig, Log, LogConfig, ReadRequest, RecoveryOptions, SyncScope,
         testing::{Bench, append, batch, known, read_all, sync},
     },
     runtime::{Disk as _, read_file, simulated::Crash},
@@ -198,4 +198,87 @@ async fn a_damaged_log_returns_the_intact_batches_on_both_sides_of_the_damage() 
         let expected = [Some(records(5..16).into()), Some(records(1..4).into()), None];
         assert!([read(5), read(1), read(4)] == expected, "byte {byte}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_tail_is_restored_and_deleted_piece_by_piece() {
+    let mut bench = Bench::new(1);
+    bench.config = LogConfig::default();
+    let (mut log, _) = bench.open(RecoveryOptions::unknown());
+    let mut large = batch(0, 1, 1, 1000, 1 << 20);
+    let mut fill = |log: &mut Log, end: i64| {
+        for offset in log.end_offset().0..end {
+            large[..8].copy_from_slice(&offset.to_be_bytes());
+            append(log, &[&large]).unwrap();
+        }
+    };
+    fill(&mut log, 20);
+    sync(&mut log, SyncScope::Full).await;
+    bench.disk.flip_bit(&files(&bench, ".log")[0], 3 << 19, 0).unwrap();
+    let (mut log, _) = bench.crash(log, Crash::Process, known(20));
+    assert!(log.read(request(1)).is_err());
+    log.truncate_at_damage().unwrap();
+    fill(&mut log, 17);
+    sync(&mut log, SyncScope::Batches).await;
+    release(&mut log, false);
+    let kept = files(&bench, ".kept-");
+    assert!(kept.len() == 1 && read_file(&bench.disk, &kept[0], 4 << 20).is_ok(), "{kept:?}");
+    assert!(log.ends_before_kept_segments());
+    assert_eq!(restore(&mut log), 20);
+    assert!(!log.ends_before_kept_segments());
+}
+
+/// Appends the batches of a compacted log that has every third offset.
+fn fill_with_gaps(log: &mut Log, batches: Range<i64>) {
+    batches.for_each(|number| _ = append(log, &[&record(3 * number, 1)]).unwrap());
+}
+
+/// A compacted log of three segments with damage in its batch 4, at offset 12.
+async fn damaged_with_gaps(removed_tombstones_end: i64) -> (Bench, Log) {
+    let mut bench = Bench::new(1);
+    bench.config.compaction = Some(CompactionConfig::default());
+    let (mut log, _) = bench.open(RecoveryOptions::unknown());
+    fill_with_gaps(&mut log, 0..END);
+    append(&mut log, &[&record(118, 1)]).unwrap();
+    log.raise_removed_tombstones_end(Offset(removed_tombstones_end)).unwrap();
+    sync(&mut log, SyncScope::Full).await;
+    bench.disk.flip_bit(&files(&bench, ".log")[0], 4 * BATCH_BYTES + 80, 0).unwrap();
+    let (mut log, _) = bench.crash(log, Crash::Process, known(119));
+    assert!(log.read(request(12)).is_err());
+    (bench, log)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_compacted_log_is_served_and_restored_across_its_gaps() {
+    let (_bench, mut log) = damaged_with_gaps(0).await;
+    let batches = |numbers: Range<i64>| Vec::from_iter(numbers.flat_map(|number| record(3 * number, 1)));
+    assert!(log.read_intact(request(10)).is_err());
+    assert!(log.read_intact(request(22)).unwrap().region.unwrap().read().unwrap() == batches(8..16));
+    log.truncate_at_damage().unwrap();
+    assert_eq!(restore(&mut log), 10, "the damaged batch is no gap");
+    fill_with_gaps(&mut log, 4..8);
+    assert_eq!(restore(&mut log), 119);
+    assert!(read_all(&mut log, 0, 118) == batches(0..END));
+}
+
+#[tokio::test(start_paused = true)]
+async fn kept_batches_that_may_lack_a_tombstone_are_not_restored_after_a_full_truncation() {
+    let (mut bench, mut log) = damaged_with_gaps(30).await;
+    log.truncate_at_damage().unwrap();
+    log.truncate_fully_and_start_at(Offset(0)).unwrap();
+    let (mut log, _) = bench.crash(log, Crash::PowerLoss, known(0));
+    for (fetched, restored_end) in [(0..8, 22), (8..11, 119)] {
+        fill_with_gaps(&mut log, fetched);
+        assert_eq!(restore(&mut log), restored_end);
+    }
+    sync(&mut log, SyncScope::Batches).await;
+    release(&mut log, true);
+    assert!(files(&bench, "kept").is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_of_a_damaged_log_begins_at_the_index_entry() {
+    let (bench, mut log) = damaged(1, &[(4, 80)]).await;
+    bench.disk.break_sector(&files(&bench, ".log")[1], 0).unwrap();
+    assert!(log.read_intact(request(30)).unwrap().region.unwrap().read().unwrap() == records(30..32));
 }

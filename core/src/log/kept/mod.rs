@@ -2,13 +2,15 @@
 //! records, because the replica that the log is fetched from may be damaged too.
 //!
 //! ```text
-//!  00000000000000000020.kept-<id>.log    the damaged segment, from the invalid batch at offset 20 on: a copy
+//!  00000000000000000020.kept-<id>.log    the damaged segment, from the invalid batch at offset 20 on: a copy, in one or more files
 //!  00000000000000004711.kept-<id>.log    each later segment: renamed
 //!  kept-<id>.epochs                      the leader epochs of the log at that time
+//!  kept-<id>.tombstones                  the end of its removed tombstones, if it had any
 //! ```
 //! The id is the time of the truncation in ms. The files are durable before the log changes (`keep`), can be appended to the log
 //! again (`restore`), and are deleted when the log has their records (`release`).
 
+mod copy;
 mod keep;
 #[cfg(test)]
 mod kept_test;
@@ -52,6 +54,10 @@ fn epochs_path(dir: &Path, id: i64) -> PathBuf {
     dir.join(format!("kept-{id}.epochs"))
 }
 
+fn tombstones_path(dir: &Path, id: i64) -> PathBuf {
+    dir.join(format!("kept-{id}.tombstones"))
+}
+
 /// The kept segments of a log.
 #[derive(Default)]
 pub(super) struct KeptSegments {
@@ -62,12 +68,14 @@ pub(super) struct KeptSegments {
 }
 
 impl KeptSegments {
-    /// Finds the segments among the `names` in a directory, and removes leader epochs that belong to none.
+    /// Finds the segments among the `names` in a directory, and removes the other files that belong to none.
     pub(super) fn load(files: &Files, names: &[String]) -> io::Result<Self> {
         let segments = names.iter().filter_map(|name| Some((KeptName::parse(name)?, None))).collect();
         let kept = Self { segments, copied: None };
         for name in names {
-            let id = name.strip_prefix("kept-").and_then(|rest| rest.strip_suffix(".epochs")?.parse().ok());
+            let id = name.strip_prefix("kept-").and_then(|rest| {
+                rest.strip_suffix(".epochs").or_else(|| rest.strip_suffix(".tombstones"))?.parse().ok()
+            });
             if id.is_some_and(|id| !kept.has_id(id)) {
                 files.disk.remove_file(&files.dir.join(name))?;
             }

@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf, sync::Arc};
 
-use super::{KeptName, epochs_path};
+use super::{KeptName, epochs_path, tombstones_path};
 use crate::{
     ids::Offset,
     log::{
@@ -56,6 +56,16 @@ impl KeptScan {
 }
 
 impl Log {
+    /// Returns whether the log has not reached the end of a kept segment: appends then lead to its deletion.
+    pub(crate) fn ends_before_kept_segments(&self) -> bool {
+        let is_ahead = |last: &LastBatches| {
+            let has_later_batch =
+                last.batches.last().is_some_and(|batch| batch.header.next_offset() > self.end);
+            !last.is_reported && (has_later_batch || last.damaged.is_some_and(|damaged| damaged >= self.end))
+        };
+        self.kept.segments.values().any(|last| last.as_ref().is_none_or(is_ahead))
+    }
+
     /// Returns the scan of a kept segment that the log has reached, if one is due.
     pub(crate) fn begin_kept_scan(&self) -> Option<KeptScan> {
         let is_due = |name: &KeptName| self.is_usable() && name.base <= self.synced_end().max(self.start);
@@ -153,6 +163,7 @@ impl Log {
         }
         if !self.kept.has_id(name.id) {
             let _ = disk.remove_file(&epochs_path(dir, name.id));
+            let _ = disk.remove_file(&tombstones_path(dir, name.id));
         }
     }
 }

@@ -2,21 +2,24 @@
 //!
 //! Two logs that have the same leader epoch at an offset are equal up to it. So once the leader has replaced the damaged batch,
 //! the kept batches after it give the log that this replica had before. The next fetch truncates those that have diverged.
+//!
+//! Replicas clean their logs at different times. Their batches can be mixed, as after a change of the leader, from the offset on at
+//! which neither has removed a tombstone.
 
 use std::io;
 
 use bytes::Bytes;
 
-use super::{KeptName, epochs_path};
+use super::{KeptName, epochs_path, tombstones_path};
 use crate::{
     ids::Offset,
-    log::{LeaderEpochCache, Log, epoch_recovery::EPOCH_BYTES_MAX, intact::DamagedFile},
+    log::{LeaderEpochCache, Log, epoch_recovery::EPOCH_BYTES_MAX, intact::DamagedFile, offset_file},
     protocol::batch::{BatchHeader, Batches},
     runtime::{Open, read_file},
 };
 
 impl Log {
-    /// Returns intact kept batches that begin at the log end offset; `None` if there is none.
+    /// Returns intact kept batches that continue the log; `None` if there is none.
     pub(crate) fn read_kept(&mut self, max_bytes: u32) -> io::Result<Option<Bytes>> {
         // The kept batches may have records whose tombstones the leader has removed, or lack tombstones of the fetched ones.
         if !self.is_usable() || self.removed_tombstones_end() > self.end {
@@ -44,23 +47,39 @@ impl Log {
             return Ok(None);
         }
         let path = name.path(dir);
-        let file =
-            DamagedFile { file: disk.open(&path, Open::Read)?, path, base: name.base, epochs: &epochs };
+        let next = self.kept.segments.keys().find(|next| next.id == name.id && next.base > name.base);
+        let file = DamagedFile {
+            file: disk.open(&path, Open::Read)?,
+            path,
+            base: name.base,
+            next_base: next.map(|next| next.base),
+            is_compacted: self.is_compacted(),
+            epochs: &epochs,
+        };
+        let may_be_cleaned = self.is_compacted() && self.kept_tombstones_end(name.id)? <= self.end;
         let Some(region) = file.read(&mut self.resume_points, self.end, max_bytes)? else { return Ok(None) };
         let bytes: Bytes = region.read()?;
         let (mut end, mut length) = (self.end, 0);
         for batch in Batches::of(&bytes).map_while(Result::ok) {
             let header = batch.header();
-            if header.base_offset != end || is_cleaned(header) {
+            let is_whole = header.base_offset == end && !is_cleaned(header);
+            if header.base_offset < end || !(is_whole || may_be_cleaned) {
                 break;
             }
             (end, length) = (header.next_offset(), length + header.size_bytes);
         }
         Ok((length > 0).then(|| bytes.slice(..length)))
     }
+
+    /// Returns [`Log::removed_tombstones_end`] from before the truncation. A full truncation resets that of the log.
+    fn kept_tombstones_end(&self, id: i64) -> io::Result<Offset> {
+        match offset_file::read(&*self.files.disk, &tombstones_path(&self.files.dir, id)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Offset(0)),
+            end => Ok(end?.unwrap_or(Offset(i64::MAX))),
+        }
+    }
 }
 
-/// Replicas clean their logs at different times, so their cleaned batches must not be mixed.
 fn is_cleaned(header: &BatchHeader) -> bool {
     i64::from(header.count) != i64::from(header.last_offset_delta) + 1
 }

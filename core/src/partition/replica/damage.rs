@@ -18,7 +18,7 @@ use parking_lot::MutexGuard;
 
 use crate::{
     ids::{LeaderEpoch, NodeId, PartitionEpoch},
-    log::{RecoveryReport, Unusable},
+    log::{RecoveryReport, TruncateError, Unusable},
     metadata::image::Partition,
     partition::{
         isr::{AlterPartition, AlterPartitionResult, FollowUp, awaits_metadata},
@@ -214,6 +214,13 @@ impl Replica {
                 }
             }
             Ok(Err(error)) => self.replace_unrepaired(state, can_refetch, &error),
+            Err(TruncateError::Disk(failure))
+                if can_refetch
+                    && state.can_be_truncated()
+                    && failure.source.kind() == io::ErrorKind::StorageFull =>
+            {
+                self.await_space(state, &failure.source);
+            }
             Err(error) => self.replace_unrepaired(state, can_refetch, &error),
         }
     }

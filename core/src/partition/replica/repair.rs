@@ -1,7 +1,7 @@
 //! The long steps of a repair, which a task of the node runs: the copy of a damaged segment before its truncation, the restore of
 //! kept batches that no leader delivers, and the deletion of kept segments.
 
-use std::sync::Arc;
+use std::{io, sync::Arc, time::Duration};
 
 use parking_lot::MutexGuard;
 
@@ -10,6 +10,7 @@ use crate::{
     ids::{LeaderEpoch, Offset},
     partition::follower::check_replicated,
     protocol::errors::ErrorCode,
+    runtime::Moment,
 };
 
 /// A larger rest of a damaged segment is copied by the repair task, so that no election waits for it.
@@ -17,6 +18,9 @@ const INLINE_COPY_BYTES_MAX: u64 = 1 << 20;
 
 /// One step restores this much under the lock.
 const RESTORE_BYTES: u32 = 1 << 20;
+
+/// A repair without disk space is repeated after this time.
+const SPACE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The work that waits for [`Replica::repair_step`].
 #[derive(Clone, Copy, Debug, Default)]
@@ -33,6 +37,8 @@ enum CopyState {
     #[default]
     None,
     Requested,
+    /// The disk had no space. The next attempt is due at this time.
+    AwaitsSpace(Moment),
     /// The truncation repeats a copy that has failed, and handles the error.
     Ended,
 }
@@ -42,7 +48,7 @@ enum CopyState {
 pub(crate) enum RepairStep {
     /// The replica has no kept segments.
     Done,
-    /// The kept segments wait for their replacement.
+    /// The kept segments wait for their replacement, or the copy for space.
     Waiting,
     /// Another step is due at once.
     Progress,
@@ -72,9 +78,8 @@ impl Replica {
         if guard.is_stopped() || !guard.has_repair_work() {
             return RepairStep::Done;
         }
-        let step = if guard.damage_recovery.work.copy == CopyState::Requested {
-            self.copy_damaged_segment(&mut guard);
-            RepairStep::Copied
+        let step = if guard.is_copy_pending() {
+            self.copy_damaged_segment(&mut guard)
         } else if self.restore_kept_batches(&mut guard) {
             RepairStep::Progress
         } else {
@@ -86,20 +91,45 @@ impl Replica {
         step
     }
 
-    fn copy_damaged_segment(&self, state: &mut MutexGuard<'_, State>) {
+    fn copy_damaged_segment(&self, state: &mut MutexGuard<'_, State>) -> RepairStep {
+        let before = state.damage_recovery.work.copy;
+        if matches!(before, CopyState::AwaitsSpace(due) if self.clock.now() < due) {
+            return RepairStep::Waiting;
+        }
+        state.damage_recovery.work.copy = CopyState::Requested;
         let copied = state.log.begin_tail_copy().and_then(|copy| {
-            let Some(copy) = copy else { return Ok(()) };
+            let Some(mut copy) = copy else { return Ok(()) };
             let result = MutexGuard::unlocked(state, || copy.run());
-            if state.is_stopped() { Ok(()) } else { state.log.finish_tail_copy(&copy, result) }
+            if state.is_stopped() {
+                copy.discard();
+                return Ok(());
+            }
+            state.log.finish_tail_copy(&copy, result)
         });
-        if let Err(error) = copied {
-            tracing::warn!(
-                "{}-{}: the damaged segment was not copied: {error}",
-                self.topic,
-                self.partition.index
-            );
+        match copied {
+            Ok(()) => {}
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+                state.damage_recovery.work.copy = before;
+                self.await_space(state, &error);
+                return RepairStep::Waiting;
+            }
+            Err(error) => {
+                let (topic, index) = (&self.topic, self.partition.index);
+                tracing::warn!("{topic}-{index}: the damaged segment was not copied: {error}");
+            }
         }
         state.damage_recovery.work.copy = CopyState::Ended;
+        RepairStep::Copied
+    }
+
+    /// Has the repair repeated later. An empty log beside the damaged one would need even more space.
+    pub(super) fn await_space(&self, state: &mut State, error: &io::Error) {
+        let copy = &mut state.damage_recovery.work.copy;
+        if !matches!(copy, CopyState::AwaitsSpace(_)) {
+            let (topic, index) = (&self.topic, self.partition.index);
+            tracing::error!("{topic}-{index}: the repair of the damaged log waits for disk space: {error}");
+        }
+        *copy = CopyState::AwaitsSpace(self.clock.now().plus(SPACE_RETRY_INTERVAL));
     }
 
     /// Appends kept batches if the leader cannot deliver the next one, or before the log takes part in an election. Returns
@@ -133,14 +163,15 @@ impl Replica {
         state: &mut State,
         epoch: LeaderEpoch,
     ) -> Result<(), Box<dyn std::error::Error>> {
-        if state.is_disk_full() {
-            return Err("less than quorate.log.reserve.bytes is free in the log directory".into());
+        if !state.has_space_to_restore() {
+            return Err("the log directory has too little free space".into());
         }
         let _truncating = Truncating::begin(self);
         let Some(bytes) = state.log.read_kept(RESTORE_BYTES)? else { return Ok(()) };
         let last_epoch = state.log.latest_epoch().unwrap_or(LeaderEpoch::NONE);
         state.append_records(&check_replicated(&bytes, state.log.end_offset(), last_epoch, epoch)?)?;
-        // No log cleaner has removed records from these batches.
+        self.expire_producers_before_gap(&mut state.producers);
+        // How far these batches were cleaned is unknown.
         state.cleaned_end = None;
         Ok(())
     }
@@ -165,7 +196,7 @@ fn release_kept_segments(state: &mut MutexGuard<'_, State>, has_durable_settings
 
 impl State {
     fn has_repair_work(&self) -> bool {
-        self.damage_recovery.work.copy == CopyState::Requested || self.log.has_kept_segments()
+        self.is_copy_pending() || self.log.has_kept_segments()
     }
 
     /// Requests the copy of a large damaged segment. Returns whether the truncation has to wait for it.
@@ -174,7 +205,11 @@ impl State {
         if *copy == CopyState::None && self.log.damaged_bytes_to_copy() > INLINE_COPY_BYTES_MAX {
             *copy = CopyState::Requested;
         }
-        self.is_copying()
+        self.is_copy_pending()
+    }
+
+    fn is_copy_pending(&self) -> bool {
+        matches!(self.damage_recovery.work.copy, CopyState::Requested | CopyState::AwaitsSpace(_))
     }
 
     pub(super) fn is_copying(&self) -> bool {

@@ -1,7 +1,7 @@
 //! Decides which appends may use `quorate.log.reserve.bytes` of a full disk: those without which no space is freed.
 //!
 //! An open transaction blocks the log cleaner, and the consumers that would delete what they have read. Its marker has to reach
-//! every replica, and so have the records before it.
+//! every replica, and so have the records before it. A kept segment is deleted only when its records are fetched again.
 
 use super::State;
 use crate::{
@@ -45,6 +45,11 @@ impl State {
         self.log.health().is_full_for(self.reserve.refused)
     }
 
+    /// Returns whether a follower has space to append batches of its kept segments.
+    pub(super) fn has_space_to_restore(&self) -> bool {
+        !self.log.health().is_full_for(self.reserve.cleanup)
+    }
+
     /// Returns whether a leader has space for a valid batch.
     pub(super) fn has_space_for(&mut self, batch: &[u8]) -> bool {
         if !self.log.health().is_full_for(self.reserve.ordinary) {
@@ -61,11 +66,11 @@ impl State {
             (self.reserve.full_since, self.reserve.refused) = (None, self.reserve.ordinary);
             return records.bytes().len();
         }
-        let awaits_marker = self.awaits_marker();
+        let frees_space = self.awaits_marker() || self.log.ends_before_kept_segments();
         let mut bytes = 0;
         for batch in records.batches() {
             let class = match self.classify(&batch) {
-                class if awaits_marker && class == self.reserve.ordinary => self.reserve.cleanup,
+                class if frees_space && class == self.reserve.ordinary => self.reserve.cleanup,
                 class => class,
             };
             if self.log.health().is_full_for(class) {

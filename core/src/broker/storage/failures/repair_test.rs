@@ -111,3 +111,26 @@ async fn a_follower_repairs_a_last_batch_whose_leader_epoch_is_too_large() {
     cluster.start(follower).await;
     cluster.assert_repaired([leader, follower], &["a", "b", "c", "d"].map(String::from)).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_repair_waits_for_space_and_fetches_its_records_into_the_reserve() {
+    // The reconciler copies a small rest of a segment. A large one would fit, but exhaust the disk.
+    for (bytes, free) in [(50_000, 400_000), (140_000, 2 << 20)] {
+        let (cluster, expected, [_, follower]) =
+            SimulatedCluster::with_unnoticed_damage(bytes, [&[], &[1]]).await;
+        let disk = &cluster.disks[&follower];
+        let has =
+            |dir: &str, part: &str| disk.list(Path::new(dir)).unwrap().iter().any(|name| name.contains(part));
+        disk.set_capacity(Some(disk.used_bytes() + free));
+        cluster.clock.sleep(Duration::from_secs(15)).await;
+        cluster.verify(follower);
+        cluster.clock.sleep(Duration::from_secs(10)).await;
+        assert!(!has("/data", "stray") && !has(DIR, "kept"), "{bytes}");
+
+        disk.set_capacity(Some(disk.used_bytes() + (200 << 20)));
+        cluster.clock.sleep(Duration::from_secs(30)).await;
+        let replica = cluster.replica(follower).unwrap();
+        assert!(replica.with_log(|log, _| log.health().is_full()));
+        assert!(values(&replica) == expected && !has(DIR, "kept"), "{bytes}");
+    }
+}

@@ -363,7 +363,9 @@ fn compare_with_reserve(directory: &LogDirectory, free: u64, reserve: u64) {
         }
     }
     let metadata_reserve = (reserve / 4).min(METADATA_RESERVE_BYTES_MAX);
-    health.set_full_for(AppendClass::Cleanup, free < 2 * metadata_reserve);
+    let cleanup_floor = 2 * metadata_reserve;
+    health.set_cleanup_floor(cleanup_floor);
+    health.set_full_for(AppendClass::Cleanup, free < cleanup_floor);
     health.set_full_for(AppendClass::InternalCleanup, free < metadata_reserve / 2);
     if health.set_full_for_internal_topics(free < metadata_reserve) && free < metadata_reserve {
         tracing::error!(
