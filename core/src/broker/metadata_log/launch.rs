@@ -64,8 +64,7 @@ async fn judge_missing(
     let is_missing =
         |node: &NodeId| *node != log.node.id() && nodes.iter().all(|one| one.report.node != node.0);
     let is_absent = |node: &&NodeId| own.loss.as_ref().is_some_and(|loss| loss.absent.contains(node));
-    let lacks_majority =
-        voters.keys().filter(is_absent).filter(|node| is_missing(node)).count() * 2 > voters.len();
+    let lacks_majority = voters.keys().filter(is_absent).count() * 2 > voters.len();
     let Some((created_ms, waited)) = log.succession.lock().age(runtime.clock.now()) else {
         return Verdict::Start;
     };
