@@ -61,6 +61,12 @@ impl Coordinator {
                 Arc::make_mut(configs).insert(key.to_owned(), value.to_owned());
                 self.decide(|shard, context| shard.image_changed(&before, context));
             }
+            words => self.run_topic_change(words),
+        }
+    }
+
+    fn run_topic_change(&mut self, words: &[&str]) {
+        match words {
             ["topic", topic, "is", "deleted"] => {
                 let before = self.image.clone();
                 let id = self.image.names.remove(*topic).unwrap();

@@ -34,7 +34,7 @@ impl Script {
             }
             ["cleanup", verb @ ("pauses" | "resumes")] => {
                 let paused = ("quorate.log.cleanup.paused".to_owned(), (verb == "pauses").to_string());
-                driver.image.cluster_configs = std::sync::Arc::new([paused].into());
+                driver.image.cluster_configs = Arc::new([paused].into());
             }
             ["markers", "are", "written"] => driver.acknowledge_markers(),
             ["replication", verb @ ("stops" | "resumes")] => driver.is_replicating = verb == "resumes",
