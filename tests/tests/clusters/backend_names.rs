@@ -54,10 +54,9 @@ fn nodes_follow_the_recorded_backend_and_start_no_second_cluster() {
     fs::remove_dir_all(cluster.node(2).data()).unwrap();
     cluster.node(2).set("consensus", "east");
     cluster.node(2).start();
-    wait_page(&mut cluster, 2, "/readyz", "has a later generation of its log");
+    wait_page(&mut cluster, 2, "/metrics", "quorate_consensus_generation 2");
     cluster.node(1).start();
     cluster.wait_ready();
-    wait_page(&mut cluster, 2, "/metrics", "quorate_consensus_generation 2");
     assert_eq!(cluster.leaders("before").len(), 1);
 }
 

@@ -39,14 +39,15 @@ async fn valid_changes_are_described_by_the_broker_that_has_received_them() {
     let client = connect(&cluster);
     let described = async || {
         let entries = client.call(DescribeClientQuotasRequest::default()).await.entries.unwrap();
+        let entries = entries.iter().map(|entry| (entry.entity[0].entity_name.clone(), entry.values[0].value));
+        let mut entries: Vec<_> = entries.collect();
+        entries.sort_by(|one, other| one.0.cmp(&other.0));
         entries
-            .iter()
-            .map(|entry| (entry.entity[0].entity_name.clone(), entry.values[0].value))
-            .collect::<Vec<_>>()
     };
     let twice = (Some("c"), Some(1.0));
     let request = alter(&[(None, Some(1.5)), (Some("a"), Some(2.0)), (Some("b"), Some(0.0)), twice, twice]);
-    let expected = [OK, OK, ErrorCode::INVALID_REQUEST, ErrorCode::INVALID_REQUEST];
+    // The response has Kafka's order of the entities.
+    let expected = [OK, ErrorCode::INVALID_REQUEST, OK, ErrorCode::INVALID_REQUEST];
     assert_eq!(client.codes(request.clone().with_validate_only(true)).await, expected);
     assert_eq!(described().await, []);
     assert_eq!(client.codes(request).await, expected);
