@@ -74,7 +74,7 @@ fn assign(cluster: &Cluster, group: &str, assignment: Bytes) {
         .with_group_id(join.group_id)
         .with_member_id(joined.member_id)
         .with_generation_id(joined.generation_id)
-        .with_protocol_type(joined.protocol_type)
+        .with_protocol_type(Some(join.protocol_type))
         .with_protocol_name(joined.protocol_name)
         .with_assignments(vec![own.with_assignment(assignment)]);
     assert_eq!(call(cluster, &sync, |response| response.error_code).error_code, 0);

@@ -63,23 +63,29 @@ fn check_records_during_outage(cluster: &Cluster) {
     }
 }
 
-/// Restarts a broker without an active controller. It serves its last metadata image.
+/// Restarts a broker without an active controller. It serves its last metadata image, but trusts no SCRAM password in it.
 fn check_restart_during_outage(cluster: &mut Cluster, id: u32) {
     let node = cluster.node(id);
     node.kill();
     node.start();
     let (port, http) = (node.port(), node.http_port());
     let address = node.address();
-    if !cluster.is_secured() {
-        wait_for("ApiVersions", TIMEOUT, || api_versions(port).ok());
-    }
-    let listed = wait_within(TIMEOUT, || {
+    let list = || {
         let mut kcat = cluster.client(Client::Kcat);
         kcat.args(["-L", "-b", &address, "-t", "steady", "-m", "5"]);
         let out = run(&mut kcat, "", TIMEOUT);
         (out.ok && out.stdout.contains("\"steady\" with 1 partitions")).then_some(())
-    });
-    assert!(listed.is_some(), "no metadata: {}", cluster.node(id).log_tail());
+    };
+    let listed = if cluster.is_secured() {
+        wait_for("the start", TIMEOUT, || {
+            http_get(http, "/readyz").ok().filter(|(_, page)| page.contains("\"backend\""))
+        });
+        list()
+    } else {
+        wait_for("ApiVersions", TIMEOUT, || api_versions(port).ok());
+        wait_within(TIMEOUT, list)
+    };
+    assert_eq!(listed.is_some(), !cluster.is_secured(), "{}", cluster.node(id).log_tail());
     assert_eq!(http_get(http, "/livez").unwrap().0, 200);
     let (status, page) = http_get(http, "/readyz").unwrap();
     assert_eq!(status, 503, "{page}");
