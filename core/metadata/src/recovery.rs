@@ -43,8 +43,8 @@ pub enum RecoveryError {
     )]
     MajorityRemains(Vec<i32>),
     #[error(
-        "node {0} belongs to another cluster: correct the configuration. If that node has no records that you need, empty its \
-         directories"
+        "node {0} belongs to another cluster: stop it, or correct the configuration. If it has no records that you need, empty \
+         its directories"
     )]
     OtherCluster(i32),
     #[error(

@@ -39,7 +39,8 @@ async fn valid_changes_are_described_by_the_broker_that_has_received_them() {
     let client = connect(&cluster);
     let described = async || {
         let entries = client.call(DescribeClientQuotasRequest::default()).await.entries.unwrap();
-        let entries = entries.iter().map(|entry| (entry.entity[0].entity_name.clone(), entry.values[0].value));
+        let entries =
+            entries.iter().map(|entry| (entry.entity[0].entity_name.clone(), entry.values[0].value));
         let mut entries: Vec<_> = entries.collect();
         entries.sort_by(|one, other| one.0.cmp(&other.0));
         entries

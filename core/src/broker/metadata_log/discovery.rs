@@ -163,7 +163,8 @@ async fn compare_store(
     timeout: Duration,
 ) -> Option<Step> {
     let (image, is_running) = (log.node.image_arc(), log.current.backend().is_some());
-    if let Some(waiting) = registered.recovery_of(&image) {
+    // Before the adoption, the image is that of another backend's log.
+    if let Some(waiting) = registered.recovery_of(&image).filter(|_| log.has_adopted()) {
         let reason = format!(
             "{} has lost entries of the metadata log, and generation {} is prepared there without this node: run 'quorate \
              consensus accept-restore FILE' here too (FILE is this node's configuration), or start the nodes on which it is prepared",
@@ -173,8 +174,16 @@ async fn compare_store(
     }
     let is_waiting =
         log.recovery.is_waiting() && !is_running && log.succession.lock().superseded_by.is_none();
-    let has_log =
-        is_waiting && log.node.runtime.clock.timeout(timeout, store.has_log(&image)).await == Ok(Ok(true));
+    // A node that has rejoined has the record, and no image.
+    let has_rejoined = image.bootstrap.is_none()
+        && registered
+            .started
+            .as_ref()
+            .zip(log.current.record())
+            .is_some_and(|(started, own)| started.id == own.id);
+    let has_log = is_waiting
+        && (has_rejoined
+            || log.node.runtime.clock.timeout(timeout, store.has_log(&image)).await == Ok(Ok(true)));
     has_log.then_some(Step::StartBackend)
 }
 

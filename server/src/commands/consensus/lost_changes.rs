@@ -15,7 +15,7 @@ use crate::config::secrets::is_secret;
 pub(super) fn print(own: &Image, generation: &Generation, current: &Image) {
     let is_newer = generation.loss.as_ref().is_some_and(|loss| own.index > loss.origin);
     let differences = differences(own, current);
-    if is_newer && current.bootstrap.is_some() && !differences.is_empty() {
+    if is_newer && !differences.is_empty() {
         outputln!("This node has newer metadata than the recovery had. Repeat the changes that you need:");
         differences.iter().for_each(|line| outputln!("  {line}"));
     }

@@ -17,7 +17,9 @@ use crate::process::exit::Failure;
 pub(super) fn run(args: &StoppedNodeArgs) -> Result<(), Failure> {
     LocalNode::run(load_config(args.file.as_deref(), &args.overrides)?, async |mut local| {
         let plan = local.node.plan_rejoin().await?;
-        if let Rejoin::Join { generation, image, .. } = &plan {
+        if let Rejoin::Join { generation, image, .. } = &plan
+            && image.bootstrap.is_some()
+        {
             lost_changes::print(local.node.image(), generation, image);
             local.print_unknown_logs(&[], image).await?;
         }

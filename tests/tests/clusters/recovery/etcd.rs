@@ -87,7 +87,7 @@ async fn a_restore_of_etcd_is_accepted_without_a_node_that_is_down() {
     let mut etcd = EtcdServer::start();
     let mut cluster = start(&Backend::etcd(&etcd.address()), "consensus.etcd.lease.ttl.s=2\n");
     let backup = etcd.back_up().await;
-    cluster.create_topic("later", 1, 3);
+    cluster.create_topic("one-on-each", 3, 1);
     (1..=3).for_each(|id| _ = cluster.node(id).terminate());
     etcd.restore(&backup);
     (2..=3).for_each(|id| {
@@ -99,4 +99,6 @@ async fn a_restore_of_etcd_is_accepted_without_a_node_that_is_down() {
     // Without a running node, etcd has the generation.
     (2..=3).for_each(|id| cluster.node(id).kill());
     assert_prints(&cluster, 1, "rejoin server.properties", "in generation 2 on etcd");
+    cluster.node(1).start_with_flags(&["--recovery"]);
+    cluster.wait_ready();
 }

@@ -103,11 +103,13 @@ impl StoppedNode {
     }
 }
 
-/// A node on which the command has not run may be down, or next in turn. So it is not absent if it has the only complete replicas.
+/// A node on which the command has not run may be down, or next in turn. It is not absent if an incomplete replica would lead.
 fn wait_for_complete_replicas(loss: &mut Loss, origin: &Image) {
     for partition in origin.topics.values().flat_map(|topic| &topic.partitions) {
         let complete = || partition.isr.iter().chain(&partition.elr);
-        if !complete().any(|node| loss.survivors.contains(node)) {
+        let survives = |node: &NodeId| loss.survivors.contains(node);
+        // A partition without any survivor waits for all its brokers anyway.
+        if partition.replicas.iter().any(survives) && !complete().any(survives) {
             loss.absent.retain(|absent| !complete().any(|node| node == absent));
         }
     }

@@ -141,8 +141,12 @@ fn survivors(nodes: &[Description], image: &Image) -> Result<Vec<NodeReport>, Co
         let own = report.generation.as_ref().filter(|own| own.number == report.image_generation);
         own.zip(image.generation.as_deref()).is_some_and(|(own, chosen)| record::have_diverged(own, chosen))
     };
-    // The local node comes first. An emptied controller may have bootstrapped another cluster, whose index is higher.
-    let mut members = nodes.iter().map(|node| &node.report).filter(|report| !report.cluster.is_empty());
+    // An emptied controller may have bootstrapped another cluster, whose index is higher. So the local node decides, or a broker.
+    let local = nodes.first().map(|node| node.report.node);
+    let mut members: Vec<_> =
+        nodes.iter().map(|node| &node.report).filter(|report| !report.cluster.is_empty()).collect();
+    members.sort_by_key(|report| (Some(report.node) != local, report.is_controller));
+    let mut members = members.into_iter();
     if let Some(foreign) =
         members.next().and_then(|first| members.find(|other| other.cluster != first.cluster))
     {
