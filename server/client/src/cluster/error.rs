@@ -97,7 +97,9 @@ pub(crate) fn error_text(error: ErrorCode, subject: &str, message: Option<&str>)
         ErrorCode::UNSTABLE_OFFSET_COMMIT => {
             format!("{subject} has offsets in an open transaction; see 'quorate transaction list --open'")
         }
-        ErrorCode::COORDINATOR_LOAD_IN_PROGRESS => format!("{subject}: its coordinator is loading"),
+        ErrorCode::COORDINATOR_LOAD_IN_PROGRESS => format!(
+            "{subject}: its coordinator is loading; if that lasts, check that enough brokers are running for min.insync.replicas"
+        ),
         ErrorCode::INVALID_GROUP_ID => format!("{subject}: the group id is empty"),
         ErrorCode::MESSAGE_TOO_LARGE => format!("{subject}: a record exceeds max.message.bytes"),
         ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER => format!(
