@@ -17,6 +17,8 @@ use crate::topics::{OFFSETS, Topic};
 const TARGETS: [&[i32]; 10] =
     [&[1, 2], &[2, 1], &[1, 3], &[3, 1], &[2, 3], &[3, 2], &[1, 2, 3], &[3, 2, 1], &[], &[]];
 
+const UNTHROTTLED_BYTES_PER_SECOND: u64 = 1 << 30;
+
 pub(super) async fn run(mut topics: Vec<Topic>, mut client: ClusterClient, history: SharedHistory) {
     if !topics.contains(&OFFSETS) {
         topics.push(OFFSETS);
@@ -47,6 +49,24 @@ pub(super) async fn run(mut topics: Vec<Topic>, mut client: ClusterClient, histo
         // After a short pause, a replica may return while its log is being removed.
         let pause_ms_max = if rng.below(2) == 0 { 20 } else { 1200 };
         client.clock.sleep(Duration::from_millis(1 + rng.below(pause_ms_max))).await;
+    }
+    for side in ["leader", "follower"] {
+        lift_throttle(&mut client, side).await;
+    }
+}
+
+/// A throttle below the rate of writes keeps a replica out of the ISR for good, so it ends with the faults.
+async fn lift_throttle(client: &mut ClusterClient, side: &str) {
+    let request = throttle(&[], side, UNTHROTTLED_BYTES_PER_SECOND);
+    loop {
+        if let Some(broker) = client.any_broker().await {
+            match broker.call(&request, REQUEST_TIMEOUT).await {
+                Ok(response) if response.responses.iter().all(|result| result.error_code == 0) => return,
+                Ok(_) => {}
+                Err(_) => client.disconnect(broker.endpoint()),
+            }
+        }
+        client.clock.sleep(Duration::from_millis(100)).await;
     }
 }
 
