@@ -345,7 +345,9 @@ impl LogLoader {
         let mut scan = BatchScanner::new(&*file, from, size, SCAN_BYTES);
         while let Some((position, header)) = scan.next()? {
             self.check_against_successor(&mut scan, (position, &header), later, trusted)?;
-            if header.base_offset >= trusted {
+            // The last offset of a batch is trusted only if it agrees with the recovery point.
+            let ends_early = later.is_none() && scan.is_at_end() && header.next_offset() < trusted;
+            if header.next_offset() > trusted || ends_early {
                 scan.check(position, &header)?;
                 self.report.checked_bytes += header.size_bytes as u64;
             }

@@ -8,7 +8,7 @@ use super::{
     read::ReadError,
     scan::{BatchScanner, SCAN_BYTES, ScanError},
 };
-use crate::ids::Offset;
+use crate::{ids::Offset, protocol::batch::BatchError};
 
 impl Log {
     /// Rebuilds the state of all producers from the newest snapshot and the batches after it. Removes snapshots beyond
@@ -125,8 +125,15 @@ impl Log {
         let file = segment.file(&self.files)?;
         let mut scan = BatchScanner::new(&*file, found.position, segment.size(), SCAN_BYTES);
         let (mut end, mut bytes) = (segment.base().max(range.start), 0);
-        while let Some((position, header)) = scan.next()?.filter(|(_, header)| header.base_offset < range.end)
-        {
+        while let Some((position, header)) = scan.next()? {
+            // A damaged offset would end the replay, without the producers of all later batches.
+            if header.next_offset() > self.end {
+                let (base, delta) = (header.base_offset.0, header.last_offset_delta);
+                return Err(ScanError::Corrupt { position, reason: BatchError::Offsets { base, delta } });
+            }
+            if header.base_offset >= range.end {
+                break;
+            }
             producers.note_gap(end, &header);
             (end, bytes) = (header.next_offset(), bytes + header.size_bytes as u64);
             if !header.attributes.is_control() {

@@ -99,6 +99,35 @@ async fn the_end_of_a_log_with_a_damaged_last_offset_is_known() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_damaged_last_offset_delta_does_not_move_the_end_of_the_log() {
+    // The delta of the last batch, which has two records, grows or shrinks.
+    for (byte, bit) in [(24, 6), (26, 0)] {
+        let mut bench = Bench::new(1);
+        let (mut log, _) = bench.open(RecoveryOptions::unknown());
+        append(&mut log, &[&record(0), &batch(1, 2, EPOCH, 1001, 67)]).unwrap();
+        sync(&mut log, SyncScope::Full).await;
+        let (path, position) = place(1);
+        bench.disk.flip_bit(&path, position + byte, bit).unwrap();
+        let (mut log, _) = bench.crash(log, Crash::Process, known(3));
+        assert!(log.unusable().is_some(), "byte {byte}");
+        assert_eq!(log.truncate_at_damage().unwrap(), Offset(1), "byte {byte}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_base_offset_does_not_end_the_replay_of_producers_silently() {
+    let mut bench = Bench::new(1);
+    let (mut log, _) = bench.open(RecoveryOptions::unknown());
+    (0..BATCHES).for_each(|offset| _ = append(&mut log, &[&record(offset)]).unwrap());
+    sync(&mut log, SyncScope::Full).await;
+    let (path, position) = place(3);
+    bench.disk.flip_bit(&path, position + 5, 1).unwrap();
+    let (mut log, _) = bench.crash(log, Crash::Process, known(BATCHES));
+    assert!(log.load_producer_states().is_err());
+    assert_eq!(log.truncate_at_damage().unwrap(), Offset(3));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_replicated_gap_before_the_last_batch_is_no_damage() {
     let mut bench = Bench::new(1);
     let marker = bench.dir.join("offset-gaps");

@@ -225,6 +225,8 @@ async fn a_flipped_bit_outside_of_the_checksum_ends_a_pass_at_its_batch() {
         ["a", "b", "a"].into_iter().for_each(|key| put(&mut log, key, Some("2")));
         seal(&mut log);
         sync(&mut log, SyncScope::Full).await;
+        // Without it, the replay of the producers would find the damage before the pass.
+        log.write_producer_snapshot(&ProducerStates::default(), log.end_offset()).unwrap();
         bench.disk.flip_bit(&bench.dir.join("00000000000000000000.log"), 2 * size + byte, bit).unwrap();
         let cleaned = clean_to(&mut log, Offset(4), 1 << 20).await;
         let Err(CleanError::Corrupt { position, .. }) = cleaned else { panic!("byte {byte}: {cleaned:?}") };
