@@ -71,7 +71,15 @@ pub(super) async fn start_node(cluster: &mut SimulatedCluster, node: NodeId) -> 
     if let Some(machine) = cluster.machines.get(&node) {
         machine.disk.set_capacity(None);
     }
-    let started = cluster.start(node).await;
+    let mut started = cluster.start(node).await;
+    // An injected failure of a sync may hit the start, which the supervisor repeats.
+    if let Some(machine) = cluster.machines.get_mut(&node).filter(|_| started.is_err())
+        && machine.disk.failed_syncs() > machine.failed_syncs
+    {
+        (machine.failed_syncs, machine.lost.any_record) = (machine.disk.failed_syncs(), true);
+        cluster.crash(node, Crash::Process).await;
+        started = cluster.start(node).await;
+    }
     started.map_err(|error| Violation::new(40, format!("node {node} does not start: {error}")))
 }
 
