@@ -272,14 +272,16 @@ impl LogLoader {
         for (at, (base, size)) in found.iter().enumerate().skip(resume) {
             if at > resume && !self.follows(found, at) {
                 let reason = format!(
-                    "the segment starts at offset {base}, but the previous one ends at {}",
+                    "a segment starts at offset {base}, but the previous one ends at {}",
                     self.log.end
                 );
                 if self.log.end >= self.expected_end && self.may_be_torn(true) {
                     self.cut(found, at, 0, reason, false)?;
                     return Ok(true);
                 }
-                self.report_damage(*base, 0, reason, None);
+                // The repair truncates a segment of the log, and keeps all later ones.
+                let (previous, size) = found.get(at - 1).copied().unwrap_or((*base, 0));
+                self.report_damage(previous, size, reason, None);
                 return Ok(false);
             }
             self.log.end = self.log.end.max(*base);

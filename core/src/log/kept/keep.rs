@@ -109,6 +109,10 @@ impl Log {
             let problem = format!("the copy of the bytes to truncate needs {needed} bytes of free space");
             return Err(io::Error::new(io::ErrorKind::StorageFull, problem));
         }
+        // A restore takes the offsets between a kept segment's name and its first batch for a gap of the log cleaner. Those
+        // between the log end and a later segment were lost instead.
+        let segment = path.file_name().and_then(|name| parse_file_name(name.to_str()?));
+        let base = segment.map_or(base, |(segment_base, _)| base.max(segment_base));
         let first = KeptName { id: self.kept.next_id(self.clock.wall_ms()), base };
         let limit = self.stored_segments(base.plus(1))?.into_iter().min().unwrap_or(Offset(i64::MAX));
         let (disk, dir) = (disk.clone(), dir.clone());

@@ -8,7 +8,7 @@ use crate::{
         CompactionConfig, Log, LogConfig, ReadRequest, RecoveryOptions, SyncScope,
         testing::{Bench, append, batch, known, read_all, sync},
     },
-    runtime::{Disk as _, read_file, simulated::Crash},
+    runtime::{Disk as _, Open, read_file, simulated::Crash},
 };
 
 const BATCH_BYTES: u64 = 121;
@@ -259,6 +259,27 @@ async fn a_compacted_log_is_served_and_restored_across_its_gaps() {
     fill_with_gaps(&mut log, 4..8);
     assert_eq!(restore(&mut log), 119);
     assert!(read_all(&mut log, 0, 118) == batches(0..END));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_lost_end_of_a_segment_is_no_gap_of_a_compacted_log() {
+    // Above the recovery point the loss is a torn tail, and below it damage.
+    for recovery_point in [0, 14] {
+        let mut bench = Bench::new(1);
+        bench.config.compaction = Some(CompactionConfig::default());
+        let (mut log, _) = bench.open(RecoveryOptions::unknown());
+        fill(&mut log, END, 1);
+        sync(&mut log, SyncScope::Full).await;
+        let first = bench.disk.open(&files(&bench, ".log")[0], Open::Write).unwrap();
+        first.set_len(12 * BATCH_BYTES).and_then(|()| first.sync_now()).unwrap();
+        let (mut log, _) = bench.crash(log, Crash::PowerLoss, known(recovery_point));
+        log.truncate_at_damage().unwrap();
+        for (fetched_end, restored_end) in [(12, 12), (15, 15), (16, END)] {
+            fill(&mut log, fetched_end, 1);
+            assert_eq!(restore(&mut log), restored_end, "recovery point {recovery_point}");
+        }
+        assert!(read_all(&mut log, 0, END) == records(0..END));
+    }
 }
 
 #[tokio::test(start_paused = true)]
