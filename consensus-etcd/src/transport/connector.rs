@@ -3,9 +3,9 @@
 use std::{future::ready, io, time::Duration};
 
 use etcd_client::{BalancedChannelBuilder, Channel, Client, ConnectOptions, Error};
-use hyper::Uri;
 use hyper_util::rt::TokioIo;
 use quorate_consensus::runtime::Runtime;
+use quorate_http::Uri;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     sync::mpsc,

@@ -1,11 +1,7 @@
 //! The status of a member: from the RPC `Status`, or from its HTTP pages where that needs the root role (etcd 3.6.0 to
 //! 3.6.11, 3.5.28 to 3.5.31, and 3.4 from 3.4.42).
 
-use bytes::Bytes;
 use etcd_client::StatusResponse;
-use http_body_util::{BodyExt as _, Empty, Limited};
-use hyper::{Request, client::conn::http1};
-use hyper_util::rt::TokioIo;
 
 use super::connector::{Connector, Target};
 use crate::quota::QuotaUsage;
@@ -80,15 +76,8 @@ async fn get(
     path: &str,
 ) -> Result<String, Box<dyn std::error::Error + Send + Sync>> {
     let stream = connector.open(target, b"http/1.1").await.map_err(|failure| failure.error)?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    let request = Request::get(path).header("host", &target.address).body(Empty::<Bytes>::new())?;
-    // The connection ends when the sender is dropped.
-    let exchange = async move {
-        let body = sender.send_request(request).await?.into_body();
-        let body = Limited::new(body, PAGE_BYTES_MAX).collect().await?.to_bytes();
-        Ok(String::from_utf8_lossy(&body).into_owned())
-    };
-    futures_util::future::join(exchange, connection).await.0
+    let body = quorate_http::get(stream, &target.address, path).await?.body(PAGE_BYTES_MAX).await?;
+    Ok(String::from_utf8_lossy(&body).into_owned())
 }
 
 #[cfg(test)]

@@ -10,12 +10,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::{Method, Request, StatusCode, body::Incoming, client::conn::http1, header};
-use hyper_util::rt::TokioIo;
 use quorate_consensus::runtime::{Clock, Network as _, RealNetwork, TaskScope};
+use quorate_http::{Method, Request, StatusCode, header, http};
+use quorate_metadata::configs::{Key, keys};
 use quorate_security::{
-    InvalidProperty, Properties, Secret,
+    InvalidProperty, Properties, Secret, client_keys,
     jaas::Module,
     sasl::{config, login_module},
 };
@@ -25,7 +24,7 @@ use crate::url::{self, Url};
 
 /// A key set with certificate chains has some tens of kilobytes.
 const CONTENT_BYTES_MAX: usize = 1 << 20;
-/// As in Kafka's requests for keys.
+/// As in Kafka's requests for keys. The two timeouts declare no default, because DescribeConfigs returns none for them.
 const TIMEOUT_MS_DEFAULT: u64 = 20_000;
 /// As in Java.
 const REDIRECTS_MAX: usize = 20;
@@ -70,15 +69,12 @@ impl Endpoint {
         }
         let url = Url::parse(url).ok_or_else(invalid)?;
         let tls = url.has_tls.then(|| connector(properties, module)).transpose()?;
+        let timeout = |key: &Key| config::milliseconds(properties, key.name, TIMEOUT_MS_DEFAULT);
         Ok(Self::Http(Box::new(HttpEndpoint {
             url,
             tls,
-            connect_timeout: config::milliseconds(
-                properties,
-                "sasl.login.connect.timeout.ms",
-                TIMEOUT_MS_DEFAULT,
-            )?,
-            read_timeout: config::milliseconds(properties, "sasl.login.read.timeout.ms", TIMEOUT_MS_DEFAULT)?,
+            connect_timeout: timeout(keys::SASL_LOGIN_CONNECT_TIMEOUT_MS)?,
+            read_timeout: timeout(keys::SASL_LOGIN_READ_TIMEOUT_MS)?,
         })))
     }
 
@@ -134,15 +130,7 @@ impl HttpEndpoint {
             if let Some(tls) = &self.tls {
                 connection = tls.connect(connection, &url.address).await?;
             }
-            let (mut sender, driver) = http1::handshake(TokioIo::new(connection)).await?;
-            let response =
-                async { read_response(url, sender.send_request(self.request(url, form)?).await?).await };
-            let mut response = std::pin::pin!(response);
-            tokio::select! { biased;
-                response = &mut response => response,
-                // An error of the connection also fails a response that is incomplete.
-                _ = driver => response.await,
-            }
+            read_response(url, quorate_http::send(connection, self.request(url, form)?).await?).await
         };
         clock
             .timeout(self.read_timeout, exchange)
@@ -150,14 +138,14 @@ impl HttpEndpoint {
             .map_err(|_| "no response within sasl.login.read.timeout.ms")?
     }
 
-    fn request(&self, url: &Url, form: Option<&Form>) -> hyper::http::Result<Request<Full<Bytes>>> {
+    fn request(&self, url: &Url, form: Option<&Form>) -> http::Result<Request<Bytes>> {
         let mut request = Request::builder()
             .uri(url.target())
             .header(header::HOST, url.authority())
             .header(header::USER_AGENT, "quorate")
             .header(header::CACHE_CONTROL, "no-cache");
         let Some(form) = form else {
-            return request.header(header::ACCEPT, "application/json, */*").body(Full::default());
+            return request.header(header::ACCEPT, "application/json, */*").body(Bytes::new());
         };
         if url.address.eq_ignore_ascii_case(&self.url.address) {
             request = request.header(header::AUTHORIZATION, form.authorization.expose());
@@ -171,11 +159,10 @@ impl HttpEndpoint {
     }
 }
 
-async fn read_response(url: &Url, response: hyper::Response<Incoming>) -> Fetched<Response> {
+async fn read_response(url: &Url, response: quorate_http::Response) -> Fetched<Response> {
     let status = response.status();
     if matches!(status, StatusCode::OK | StatusCode::CREATED) {
-        let content = Limited::new(response.into_body(), CONTENT_BYTES_MAX).collect().await?;
-        return Ok(Response::Content(content.to_bytes()));
+        return Ok(Response::Content(response.body(CONTENT_BYTES_MAX).await?));
     }
     let location = response.headers().get(header::LOCATION).filter(|_| status.is_redirection());
     let location = location.and_then(|location| url.join(location.to_str().ok()?));
@@ -186,8 +173,8 @@ async fn read_response(url: &Url, response: hyper::Response<Incoming>) -> Fetche
 }
 
 fn connector(properties: &Properties, module: &Module) -> Result<Connector, InvalidProperty> {
-    // librdkafka's key for the authority of the identity provider.
-    let authority = properties.get("https.ca.location").map(|path| ("ssl.ca.location", path));
+    let authority =
+        properties.get(client_keys::HTTPS_CA_LOCATION).map(|path| (client_keys::SSL_CA_LOCATION, path));
     let options = module.options_after("").chain(authority).collect();
     Connector::read(&options).map_err(|error| properties.invalid(login_module::KEY, error))
 }

@@ -1,6 +1,6 @@
 //! The URLs of an identity provider.
 
-use hyper::Uri;
+use quorate_http::Uri;
 
 /// A URL of HTTP or HTTPS without a user name.
 #[derive(Clone)]
