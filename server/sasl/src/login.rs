@@ -6,6 +6,7 @@ use quorate_consensus::runtime::{Clock, Connection, Rng, TaskScope};
 use quorate_metadata::security::ScramMechanism;
 use quorate_security::{
     InvalidProperty, Properties, Secret,
+    client_keys::{SASL_MECHANISM, SASL_MECHANISMS, SASL_PASSWORD, SASL_USERNAME},
     jaas::Module,
     sasl::{Mechanism, config, login_module, oauth, plain, scram},
 };
@@ -40,8 +41,7 @@ impl Login {
     /// Reads a client's file, with the keys of Java or librdkafka.
     pub fn of_client(properties: &Properties) -> Result<Self, InvalidProperty> {
         config::check_client_classes(properties)?;
-        let key =
-            if properties.get("sasl.mechanisms").is_some() { "sasl.mechanisms" } else { "sasl.mechanism" };
+        let key = if properties.get(SASL_MECHANISMS).is_some() { SASL_MECHANISMS } else { SASL_MECHANISM };
         let mechanism = read_mechanism(properties, key, Mechanism::Scram(ScramMechanism::Sha512))?;
         Self::read(
             mechanism,
@@ -142,8 +142,8 @@ impl Account {
             module.option(option).or_else(|| properties.get(key)).filter(|text| !text.is_empty())
         };
         Some(Self {
-            user: value("username", "sasl.username")?.to_owned(),
-            password: Secret::new(value("password", "sasl.password")?),
+            user: value("username", SASL_USERNAME)?.to_owned(),
+            password: Secret::new(value("password", SASL_PASSWORD)?),
             is_token: module.option("tokenauth").is_some_and(|flag| flag.eq_ignore_ascii_case("true")),
         })
     }
@@ -194,7 +194,7 @@ async fn exchange_token(
         return Ok(last);
     }
     if let Some(source) = source {
-        source.discard().await;
+        source.discard();
     }
     // The server sends its error code after this acknowledgement.
     requests::authenticate(connection, "\x01").await?;

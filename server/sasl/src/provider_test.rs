@@ -127,7 +127,26 @@ async fn a_granted_token_is_reused_until_it_is_rejected() {
             "{request}"
         );
         assert!(requests.is_empty());
-        source.discard().await;
+        source.discard();
+    }
+}
+
+#[tokio::test]
+async fn a_login_that_is_suspended_or_cancelled_neither_blocks_nor_cancels_the_request() {
+    for is_cancelled in [false, true] {
+        let (source, mut requests) = token_source(&[granted(&jwt(100))]).await;
+        let mut first = Some(Box::pin(source.token(0)));
+        tokio::select! { biased;
+            _ = first.as_mut().unwrap() => panic!("the provider has not run yet"),
+            () = std::future::ready(()) => {}
+        }
+        first.take_if(|_| is_cancelled);
+        let second = async {
+            requests.recv().await;
+            source.token(0).await
+        };
+        let token = Clock::system().timeout(Duration::from_secs(20), second).await.unwrap();
+        assert_eq!((token.unwrap().expose(), requests.len()), (jwt(100).as_str(), 0));
     }
 }
 
@@ -155,7 +174,7 @@ async fn a_token_outlasts_a_provider_that_fails_or_hangs_until_it_expires() {
     for (now_ms, count) in [(0, 1), (80_000, 2), (89_000, 2), (90_000, 3)] {
         assert_eq!((source.token(now_ms).await.unwrap().expose(), requests.len()), (token.as_str(), count));
     }
-    source.discard().await;
+    source.discard();
     assert_eq!((source.token(99_000).await.unwrap().expose(), requests.len()), (token.as_str(), 4));
     assert!(source.token(100_000).await.unwrap_err().contains("503"));
 }

@@ -1,21 +1,23 @@
 //! The access token of a client: from a file, or by the client credentials grant (RFC 6749, section 4.4).
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use quorate_consensus::runtime::Clock;
+use parking_lot::Mutex;
+use quorate_consensus::runtime::{Clock, TaskScope};
+use quorate_metadata::configs::{Key, keys};
 use quorate_security::{
-    InvalidProperty, Properties, Secret,
+    InvalidProperty, Properties, Secret, client_keys,
     jaas::Module,
     sasl::{config, oauth},
 };
 use serde_json::Value;
-use tokio::sync::Mutex;
+use tokio::sync::watch;
 
 use crate::endpoint::{Endpoint, Form};
 
-const URL_KEY: &str = "sasl.oauthbearer.token.endpoint.url";
-const REFRESH_KEY: &str = "sasl.login.refresh.window.factor";
+const URL_KEY: &str = keys::SASL_OAUTHBEARER_TOKEN_ENDPOINT_URL.key.name;
+const REFRESH_KEY: &Key = &keys::SASL_LOGIN_REFRESH_WINDOW_FACTOR.key;
 /// A login that has a valid token waits this long for the next one. It is below the login timeout of nodes.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause after a failed refresh, as in Kafka.
@@ -25,14 +27,34 @@ const REFRESH_BACKOFF_MS: i64 = 10_000;
 pub(crate) struct TokenSource {
     /// SASL extensions (KIP-342), which some services need beside the token.
     pub(crate) extensions: Vec<(String, String)>,
+    provider: Provider,
+}
+
+#[derive(Debug)]
+enum Provider {
+    /// Read at each login.
+    File(Endpoint),
+    Grant(Arc<Grant>),
+}
+
+/// The tokens of one client. A request runs in a task of its own, so it continues when its login times out or is not polled, and
+/// concurrent logins share it.
+#[derive(Debug)]
+struct Grant {
     endpoint: Endpoint,
-    /// `None` for a file, which is read at each login.
-    grant: Option<Form>,
+    form: Form,
     /// The part of its lifetime for which a token is reused.
     refresh_factor: f64,
-    /// The lock lets concurrent logins share one request.
-    cached: Mutex<Option<CachedToken>>,
+    state: Mutex<GrantState>,
 }
+
+#[derive(Debug, Default)]
+struct GrantState {
+    cached: Option<CachedToken>,
+    in_flight: Option<PendingToken>,
+}
+
+type PendingToken = watch::Receiver<Option<Result<Secret, String>>>;
 
 /// Times are in milliseconds since 1970.
 #[derive(Debug)]
@@ -46,63 +68,99 @@ struct CachedToken {
 impl TokenSource {
     pub(crate) fn read(properties: &Properties, module: &Module) -> Result<Self, InvalidProperty> {
         let endpoint = Endpoint::read(properties, URL_KEY, module)?;
-        let grant =
+        let form =
             matches!(endpoint, Endpoint::Http(_)).then(|| read_grant(properties, module)).transpose()?;
-        let refresh_factor = config::number(properties, REFRESH_KEY, 0.8)?;
+        let refresh_factor = config::number_of(properties, REFRESH_KEY)?;
         if !(0.5..=1.0).contains(&refresh_factor) {
-            return Err(properties.invalid(REFRESH_KEY, "expected a number from 0.5 to 1.0"));
+            return Err(properties.invalid(REFRESH_KEY.name, "expected a number from 0.5 to 1.0"));
         }
-        let listed =
-            config::list(properties, "sasl.oauthbearer.extensions").filter_map(|pair| pair.split_once('='));
+        let listed = config::list(properties, client_keys::SASL_OAUTHBEARER_EXTENSIONS)
+            .filter_map(|pair| pair.split_once('='));
         let extensions = module.options_after("extension_").chain(listed);
         let extensions = extensions.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-        Ok(Self { extensions, endpoint, grant, refresh_factor, cached: Mutex::default() })
+        let provider = match form {
+            Some(form) => {
+                Provider::Grant(Arc::new(Grant { endpoint, form, refresh_factor, state: Mutex::default() }))
+            }
+            None => Provider::File(endpoint),
+        };
+        Ok(Self { extensions, provider })
     }
 
     /// The client id, and a value that changes with the client secret; `None` for a file.
     pub(crate) fn client(&self) -> Option<(&str, &Secret)> {
-        self.grant.as_ref().map(|grant| (grant.client.as_str(), &grant.authorization))
+        let Provider::Grant(grant) = &self.provider else { return None };
+        Some((&grant.form.client, &grant.form.authorization))
     }
 
     /// Returns a token. While the provider fails, that is the last one until it expires.
     pub(crate) async fn token(&self, now_ms: i64) -> Result<Secret, String> {
-        let Some(grant) = &self.grant else {
-            return checked(&String::from_utf8_lossy(&self.endpoint.fetch(None).await?));
-        };
-        let mut cached = self.cached.lock().await;
-        let Some(valid) = cached.as_mut().filter(|cached| now_ms < cached.expiry_ms) else {
-            return Ok(cached.insert(self.request(grant, now_ms).await?).token.clone());
-        };
-        let is_rejected = std::mem::take(&mut valid.is_rejected);
-        if is_rejected || now_ms >= valid.refresh_ms {
-            // Set first, because the caller may cancel the request.
-            valid.refresh_ms = now_ms.saturating_add(REFRESH_BACKOFF_MS);
-            let request = self.request(grant, now_ms);
-            let refreshed = if is_rejected {
-                request.await
-            } else {
-                let response = Clock::system().timeout(REFRESH_TIMEOUT, request).await;
-                response.unwrap_or_else(|_| Err(format!("no response within {REFRESH_TIMEOUT:?}")))
-            };
-            match refreshed {
-                Ok(next) => *valid = next,
-                Err(reason) => {
-                    tracing::warn!("no new token from {URL_KEY}, the last one stays in use: {reason}")
-                }
+        match &self.provider {
+            Provider::File(file) => checked(&String::from_utf8_lossy(&file.fetch(None).await?)),
+            Provider::Grant(grant) => {
+                let mut pending = grant.token(now_ms);
+                let token = pending.wait_for(Option::is_some).await.ok().and_then(|token| token.clone());
+                token.ok_or("the process stops")?
             }
         }
-        Ok(valid.token.clone())
     }
 
     /// Replaces a token that a server has rejected at the next login. Other servers may still accept it.
-    pub(crate) async fn discard(&self) {
-        if let Some(cached) = self.cached.lock().await.as_mut() {
+    pub(crate) fn discard(&self) {
+        if let Provider::Grant(grant) = &self.provider
+            && let Some(cached) = &mut grant.state.lock().cached
+        {
             cached.is_rejected = true;
         }
     }
+}
 
-    async fn request(&self, grant: &Form, now_ms: i64) -> Result<CachedToken, String> {
-        let response = self.endpoint.fetch(Some(grant)).await?;
+impl Grant {
+    fn token(self: &Arc<Self>, now_ms: i64) -> PendingToken {
+        let mut state = self.state.lock();
+        // The task may have ended with the runtime of its thread.
+        if let Some(pending) = state.in_flight.as_ref().filter(|pending| pending.has_changed().is_ok()) {
+            return pending.clone();
+        }
+        let mut timeout = None;
+        if let Some(valid) = state.cached.as_mut().filter(|cached| now_ms < cached.expiry_ms) {
+            if !std::mem::take(&mut valid.is_rejected) {
+                if now_ms < valid.refresh_ms {
+                    return watch::channel(Some(Ok(valid.token.clone()))).1;
+                }
+                timeout = Some(REFRESH_TIMEOUT);
+            }
+            valid.refresh_ms = now_ms.saturating_add(REFRESH_BACKOFF_MS);
+        }
+        let (grant, (sender, pending)) = (self.clone(), watch::channel(None));
+        TaskScope::threaded().spawn(async move {
+            sender.send_replace(Some(grant.refresh(now_ms, timeout).await));
+        });
+        state.in_flight.insert(pending).clone()
+    }
+
+    async fn refresh(&self, now_ms: i64, timeout: Option<Duration>) -> Result<Secret, String> {
+        let response = match timeout {
+            Some(timeout) => Clock::system()
+                .timeout(timeout, self.request(now_ms))
+                .await
+                .unwrap_or_else(|_| Err(format!("no response within {timeout:?}"))),
+            None => self.request(now_ms).await,
+        };
+        let mut state = self.state.lock();
+        state.in_flight = None;
+        match (response, state.cached.as_ref().filter(|cached| now_ms < cached.expiry_ms)) {
+            (Ok(next), _) => Ok(state.cached.insert(next).token.clone()),
+            (Err(reason), Some(valid)) => {
+                tracing::warn!("no new token from {URL_KEY}, the last one stays in use: {reason}");
+                Ok(valid.token.clone())
+            }
+            (Err(reason), None) => Err(reason),
+        }
+    }
+
+    async fn request(&self, now_ms: i64) -> Result<CachedToken, String> {
+        let response = self.endpoint.fetch(Some(&self.form)).await?;
         let response = oauth::parse_json(&response).ok_or("the response is not JSON")?;
         let mut tokens =
             ["access_token", "id_token"].into_iter().filter_map(|name| response.get(name)?.as_str());
@@ -127,19 +185,28 @@ fn stated_lifetime_ms(response: &Value) -> Option<i64> {
 }
 
 fn read_grant(properties: &Properties, module: &Module) -> Result<Form, InvalidProperty> {
-    let encodes = config::flag(properties, "sasl.oauthbearer.header.urlencode")?;
+    let encodes = config::flag(properties, client_keys::SASL_OAUTHBEARER_HEADER_URLENCODE)?;
     // Java's key, its older JAAS option, and librdkafka's key.
-    let credential = |name: &str, option: &str| {
-        let key = format!("sasl.oauthbearer.client.credentials.client.{name}");
-        let value = config::text(properties, &key).or_else(|| module.option(option));
-        let value = value.or_else(|| config::text(properties, &format!("sasl.oauthbearer.client.{name}")));
+    let credential = |key: &Key, option: &str, librdkafka_key: &str| {
+        let value = config::text(properties, key.name).or_else(|| module.option(option));
+        let value = value.or_else(|| config::text(properties, librdkafka_key));
         let value =
-            value.ok_or_else(|| properties.invalid(&key, format!("not set, but {URL_KEY} needs it")))?;
+            value.ok_or_else(|| properties.invalid(key.name, format!("not set, but {URL_KEY} needs it")))?;
         Ok(if encodes { url_encoded(value.trim(), "") } else { value.trim().to_owned() })
     };
-    let client = credential("id", "clientId")?;
-    let pair = Secret::new(format!("{client}:{}", credential("secret", "clientSecret")?));
-    let scope = config::text(properties, "sasl.oauthbearer.scope").or_else(|| module.option("scope"));
+    let client = credential(
+        keys::SASL_OAUTHBEARER_CLIENT_CREDENTIALS_CLIENT_ID,
+        "clientId",
+        client_keys::SASL_OAUTHBEARER_CLIENT_ID,
+    )?;
+    let secret = credential(
+        keys::SASL_OAUTHBEARER_CLIENT_CREDENTIALS_CLIENT_SECRET,
+        "clientSecret",
+        client_keys::SASL_OAUTHBEARER_CLIENT_SECRET,
+    )?;
+    let pair = Secret::new(format!("{client}:{secret}"));
+    let scope =
+        config::text(properties, keys::SASL_OAUTHBEARER_SCOPE.name).or_else(|| module.option("scope"));
     // By default Kafka sends the scope as it is, so its users encode it themselves.
     let kept = if encodes { "" } else { "%+&=" };
     let scope = scope.map(str::trim).filter(|scope| !scope.is_empty());
