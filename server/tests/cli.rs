@@ -8,10 +8,7 @@ use std::{
     net::{TcpListener, TcpStream},
     path::Path,
     process::{Child, Command, Output, Stdio},
-    sync::{
-        atomic::{AtomicU16, Ordering},
-        mpsc::{Receiver, channel},
-    },
+    sync::mpsc::{Receiver, channel},
     time::{Duration, Instant},
 };
 
@@ -221,12 +218,7 @@ fn the_help_lists_the_commands_and_exit_codes() {
 
 /// Finds free ports for three nodes of `quorate dev` and returns the first.
 fn free_ports() -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    // Below the ephemeral ports. Each test process has its own range.
-    let start = 20_000 + u16::try_from(std::process::id() % 100).unwrap() * 100;
-    let next = || start + NEXT.fetch_add(30, Ordering::Relaxed) % 2000;
-    let free = |port: &u16| (0..30).all(|offset| TcpListener::bind(("127.0.0.1", port + offset)).is_ok());
-    std::iter::repeat_with(next).find(free).unwrap()
+    quorate_tests::cluster::free_ports(30)
 }
 
 /// A running `quorate dev` whose nodes are ready.

@@ -11,7 +11,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    cluster::{Cluster, Output, installed, run},
+    cluster::{Cluster, Output, installed, program, run},
     security::{ADMIN, Login},
 };
 
@@ -85,7 +85,7 @@ impl Client {
             Self::Python => python("confluent_driver.py"),
             Self::Java => java("Driver"),
             Self::Go => Command::new(installed("bin/quorate-go-client")),
-            Self::Kcat => Command::new("kcat"),
+            Self::Kcat => program("kcat"),
         }
     }
 
@@ -194,7 +194,7 @@ pub fn java(class: &str) -> Command {
 /// A Java program with options of the JVM.
 #[must_use]
 pub fn jvm(options: &[&str], class: &str) -> Command {
-    let mut java = Command::new("java");
+    let mut java = program("java");
     let jars: PathBuf = installed("java/jars").join("*");
     let path = format!("{}:{}", installed("java/classes").display(), jars.display());
     java.args(options).args(["-cp", &path, class]);
@@ -215,7 +215,7 @@ pub fn kafka_tool(class: &str, args: &[&str], input: &str) -> Output {
 /// # Panics
 /// If kcat fails.
 pub fn kcat_produce(bootstrap: &str, topic: &str, partition: usize, extra: &[&str], lines: &str) {
-    let mut kcat = Command::new("kcat");
+    let mut kcat = program("kcat");
     kcat.args(["-P", "-b", bootstrap, "-t", topic, "-p", &partition.to_string(), "-K:", "-X", "acks=all"]);
     let out = run(kcat.args(extra), lines, CLIENT_TIMEOUT);
     assert!(out.ok, "kcat failed to produce: {}", out.stderr);

@@ -8,7 +8,7 @@ use std::{
     fmt::Write as _,
     fs,
     io::{Read as _, Write as _},
-    net::{TcpListener, TcpStream},
+    net::TcpStream,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     time::{Duration, Instant},
@@ -20,6 +20,8 @@ use tempfile::TempDir;
 pub use crate::{
     backend::Backend,
     command::{Background, Output, run},
+    dependencies::{installed, program},
+    ports::free_ports,
 };
 use crate::{clients::Client, namespace::Namespace, security::Credentials};
 
@@ -284,7 +286,7 @@ impl Node {
         self.log_start = fs::metadata(&self.log).map_or(0, |log| usize::try_from(log.len()).unwrap_or(0));
         let mut command = match &self.namespace {
             Some(namespace) => {
-                let mut command = Command::new("ip");
+                let mut command = program("ip");
                 command.args(["netns", "exec", namespace]).arg(binary);
                 command
             }
@@ -493,17 +495,6 @@ pub fn quorate(arguments: &[&str], input: &str) -> Output {
     run(Command::new(binary()).args(arguments), input, Duration::from_secs(60))
 }
 
-/// The path of a program that `tests/install.sh` has installed in `.deps`.
-///
-/// # Panics
-/// If it is missing.
-#[must_use]
-pub fn installed(path: &str) -> PathBuf {
-    let at = Path::new(env!("CARGO_MANIFEST_DIR")).join("../.deps").join(path);
-    assert!(at.exists(), "{} is missing: run `make deps`", at.display());
-    at
-}
-
 /// Polls until `poll` returns a value.
 ///
 /// # Panics
@@ -539,27 +530,6 @@ pub fn http_get(port: u16, path: &str) -> std::io::Result<(u16, String)> {
     let status = response.split(' ').nth(1).and_then(|code| code.parse().ok()).unwrap_or(0);
     let body = response.split_once("\r\n\r\n").map_or("", |(_, body)| body).to_owned();
     Ok((status, body))
-}
-
-/// Finds `count` consecutive free ports and returns the first.
-///
-/// # Panics
-/// If there are none.
-#[must_use]
-pub fn free_ports(count: u16) -> u16 {
-    use std::sync::atomic::{AtomicU16, Ordering};
-    // Below the ephemeral ports. Tests and test processes start at different ports.
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let start = 10_000 + u16::try_from(std::process::id() % 180).expect("small") * 100;
-    for _ in 0..200 {
-        let step = NEXT.fetch_add(count.next_multiple_of(10), Ordering::Relaxed);
-        let base = 10_000 + (start - 10_000 + step) % 20_000;
-        let free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-        if (base..base + count).all(free) {
-            return base;
-        }
-    }
-    panic!("no {count} consecutive free ports");
 }
 
 /// Sends ApiVersions (version 0) to a port. Returns key, minimum and maximum version of each API.

@@ -14,7 +14,7 @@ use etcd_client::Client;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::cluster::{free_ports, wait_for};
+use crate::cluster::{free_ports, installed, wait_for};
 
 /// A release of etcd.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,14 +32,11 @@ impl Release {
     /// If it is not installed.
     #[must_use]
     pub fn binary(self) -> PathBuf {
-        let deps = Path::new(env!("CARGO_MANIFEST_DIR")).join("../.deps");
-        let binary = match (self, std::env::var_os("ETCD_BINARY")) {
+        match (self, std::env::var_os("ETCD_BINARY")) {
             (Self::Current, Some(named)) => named.into(),
-            (Self::Current, None) => deps.join("bin/etcd"),
-            (Self::Oldest, _) => deps.join("etcd-floor/usr/bin/etcd"),
-        };
-        assert!(binary.exists(), "{} is missing; run tests/install.sh", binary.display());
-        binary
+            (Self::Current, None) => installed("bin/etcd"),
+            (Self::Oldest, _) => installed("etcd-floor/usr/bin/etcd"),
+        }
     }
 }
 

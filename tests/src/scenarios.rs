@@ -1,8 +1,8 @@
 //! The Java programs in `tests/compare`, which play scenarios of requests.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
-use crate::cluster::installed;
+use crate::cluster::{installed, program};
 
 /// The settings that the scenarios need.
 pub const PROPERTIES: &str = include_str!("../compare/server.properties");
@@ -18,12 +18,12 @@ pub fn run(class: &str, arguments: impl IntoIterator<Item = String>) -> bool {
     let class_path = format!("{}:{}/*", classes.path().display(), installed("java/jars").display());
     let files = fs::read_dir(root.join("tests/compare")).expect("the programs");
     let files = files.map(|file| file.expect("a directory entry").path());
-    let mut javac = Command::new("javac");
+    let mut javac = program("javac");
     javac.args(["-proc:none", "-cp", &class_path, "-d"]).arg(classes.path());
     javac.args(files.filter(|file| file.extension().is_some_and(|extension| extension == "java")));
     assert!(javac.status().expect("javac").success());
 
-    let mut java = Command::new("java");
+    let mut java = program("java");
     java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", &class_path, class]);
     java.args(arguments).current_dir(root).status().expect("java").success()
 }

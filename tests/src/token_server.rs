@@ -3,7 +3,6 @@
 use std::{
     io::{self, BufRead as _, BufReader, Read as _, Write as _},
     net::{SocketAddr, TcpListener, TcpStream},
-    process::Command,
     sync::Arc,
     thread,
     time::Duration,
@@ -20,6 +19,8 @@ use ring::{
     signature::{RSA_PKCS1_SHA256, RsaKeyPair, RsaPublicKeyComponents},
 };
 use serde_json::json;
+
+use crate::cluster::program;
 
 /// The first secret of every client. Its id becomes the subject of its token.
 pub const CLIENT_SECRET: &str = "token-server-secret";
@@ -184,7 +185,7 @@ fn client_of(authorization: &str, secret: &str) -> Option<String> {
 
 /// `ring` generates no RSA keys.
 fn generate_key() -> RsaKeyPair {
-    let output = Command::new("openssl").args(["genpkey", "-algorithm", "RSA", "-outform", "DER"]).output();
+    let output = program("openssl").args(["genpkey", "-algorithm", "RSA", "-outform", "DER"]).output();
     let der = output.expect("openssl").stdout;
     RsaKeyPair::from_der(&der).or_else(|_| RsaKeyPair::from_pkcs8(&der)).expect("an RSA key")
 }

@@ -13,7 +13,7 @@ use std::{
 
 use quorate_tests::{
     backend::copied_library,
-    cluster::binary,
+    cluster::{binary, program},
     etcd::{EtcdServer, Release},
     test_clusters::library::{build_c_example, build_fixture},
 };
@@ -280,7 +280,7 @@ fn a_failed_run_writes_junit_xml_that_a_parser_reads() {
     assert_eq!(out.status.code(), Some(1));
     let script = "import sys, xml.etree.ElementTree as tree\n\
                   for result in tree.parse(sys.argv[1]).findall('*/testcase/*'): print(result.tag, result.get('message'))";
-    let parsed = Command::new("python3").args(["-c", script]).arg(&xml).output().expect("Python runs");
+    let parsed = program("python3").args(["-c", script]).arg(&xml).output().expect("Python runs");
     let text = String::from_utf8_lossy(&parsed.stdout);
     assert!(text.starts_with("skipped cut: <\"&\\u{1}]]>\nfailure "), "{parsed:?}");
     assert!(text.contains("there is a node already"), "{text}");

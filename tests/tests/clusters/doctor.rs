@@ -7,7 +7,7 @@ use std::{
 };
 
 use quorate_tests::{
-    cluster::{Backend, Cluster, Output, binary, free_ports, quorate, run, wait_for, wait_within},
+    cluster::{Backend, Cluster, Output, binary, free_ports, program, quorate, run, wait_for, wait_within},
     kafka::Kafka,
 };
 use rustix::process::{Pid, Signal, kill_process};
@@ -157,7 +157,7 @@ fn a_full_disk_is_named() {
 fn clock_skew_is_found_in_both_directions() {
     let cluster = started(1, "");
     for (offset, finding) in [("+2h", "s behind the clock"), ("-2h", "s ahead of the clock")] {
-        let mut command = Command::new("faketime");
+        let mut command = program("faketime");
         command.args(["-m", "--exclude-monotonic", "-f", offset]).arg(binary());
         let out = run(command.args(["doctor", &cluster.bootstrap()]), "", TIMEOUT);
         assert_failure(&out, "clocks", "NTP");

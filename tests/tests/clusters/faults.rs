@@ -13,7 +13,7 @@ use std::{
 use quorate_core::protocol::bodies::ApiVersionsRequest;
 use quorate_tests::{
     clients::{Client, Record, kafka_tool, kcat_produce},
-    cluster::{Backend, Cluster, binary, http_get, run, wait_for, wait_within},
+    cluster::{Backend, Cluster, binary, http_get, program, run, wait_for, wait_within},
     etcd::EtcdServer,
 };
 
@@ -211,7 +211,7 @@ fn a_failed_fsync_stops_the_node_and_the_others_continue() {
     };
     all(&cluster, 0);
     let pid = cluster.node(3).pid().to_string();
-    let mut strace = Command::new("strace")
+    let mut strace = program("strace")
         .args([
             "-f",
             "-q",
@@ -251,7 +251,7 @@ fn only_the_controller_listener_has_connections_while_an_append_hangs() {
     let produce = || Client::Python.produce(&address, "slow", 0, "none", &records(1));
     produce();
     let (trace, log) = (node.data().with_extension("trace"), node.data().with_extension("strace"));
-    let mut strace = Command::new("strace")
+    let mut strace = program("strace")
         .args([
             "-f",
             "-e",
@@ -321,7 +321,7 @@ fn a_full_disk_rejects_writes_and_serves_reads() {
             lines.push('\n');
         }
         run(
-            Command::new("kcat").args([
+            program("kcat").args([
                 "-P",
                 "-b",
                 &address,
@@ -354,7 +354,7 @@ fn a_full_disk_rejects_writes_and_serves_reads() {
     cluster.create_topic("again", 1, 1);
     wait_for("space for records", Duration::from_secs(90), || {
         let out = run(
-            Command::new("kcat").args(["-P", "-b", &address, "-t", "again", "-X", "message.timeout.ms=2000"]),
+            program("kcat").args(["-P", "-b", &address, "-t", "again", "-X", "message.timeout.ms=2000"]),
             "small\n",
             Duration::from_secs(20),
         );

@@ -10,7 +10,7 @@ use std::{
 
 use quorate_tests::{
     clients::{kafka_tool, kcat_produce},
-    cluster::{Backend, Cluster, quorate, run, wait_for},
+    cluster::{Backend, Cluster, program, quorate, run, wait_for},
 };
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -104,7 +104,7 @@ fn kcat_continues_at_its_commits_and_kafkas_tools_decode_them() {
     for value in ["first\n", "second\n"] {
         kcat_produce(&bootstrap, "orders", 0, &[], &format!("k:{value}"));
         let args = ["-b", &bootstrap, "-X", "auto.offset.reset=earliest", "-e", "-G", "billing", "orders"];
-        assert_eq!(run(Command::new("kcat").args(args), "", Duration::from_secs(60)).stdout, value);
+        assert_eq!(run(program("kcat").args(args), "", Duration::from_secs(60)).stdout, value);
     }
     let prints = |class: &str, args: &str, expected: &str| {
         let args: Vec<&str> = args.split(' ').collect();

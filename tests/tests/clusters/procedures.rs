@@ -4,7 +4,7 @@ use std::{fs, process::Command, time::Duration};
 
 use quorate_tests::{
     clients::kafka_tool,
-    cluster::{Backend, Cluster, http_get, quorate, run, wait_for},
+    cluster::{Backend, Cluster, http_get, program, quorate, run, wait_for},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -127,7 +127,7 @@ fn a_group_consumes_and_commits_while_all_disks_are_below_the_reserve() {
     }
     let args = ["-b", &bootstrap, "-X", "auto.offset.reset=earliest", "-e", "-G", "billing", "orders"];
     for expected in ["a\n", ""] {
-        let consumed = run(Command::new("kcat").args(args), "", 2 * TIMEOUT);
+        let consumed = run(program("kcat").args(args), "", 2 * TIMEOUT);
         assert!(consumed.ok && consumed.stdout == expected, "{consumed:?}");
     }
 }

@@ -4,7 +4,7 @@ use std::{fs, process::Command};
 
 use quorate_tests::{
     clients::{Client, python, script},
-    cluster::{installed, run},
+    cluster::{installed, program, run},
 };
 
 use super::{
@@ -134,7 +134,7 @@ impl Driver {
     pub(super) fn version(&self) -> String {
         let (text, before) = match self.version {
             Version::Pinned(file, before) => (fs::read_to_string(script(file)).unwrap(), before),
-            Version::OfKcat => (run(Command::new("kcat").arg("-V"), "", TIMEOUT).stdout, "Version"),
+            Version::OfKcat => (run(program("kcat").arg("-V"), "", TIMEOUT).stdout, "Version"),
         };
         let (_, rest) = text.split_once(before).unwrap();
         let number = rest.chars().skip_while(|c| !c.is_ascii_digit());
@@ -143,7 +143,7 @@ impl Driver {
 }
 
 fn node(file: &str) -> Command {
-    let mut node = Command::new("node");
+    let mut node = program("node");
     node.env("NODE_PATH", installed("node/node_modules")).arg(script("node").join(file));
     node
 }

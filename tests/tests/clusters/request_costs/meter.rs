@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_tests::cluster::{Cluster, run, wait_for};
+use quorate_tests::cluster::{Cluster, program, run, wait_for};
 
 use super::TIMEOUT;
 
@@ -55,7 +55,7 @@ impl Meter {
             pids.push(node.pid());
         }
         cluster.wait_ready();
-        let mut strace = Command::new("strace");
+        let mut strace = program("strace");
         // A filter on the status keeps each call on one line.
         strace
             .args(["-f", "-e", TRACED, "-e", "raw=all", "-e", "status=successful,failed", "-o"])

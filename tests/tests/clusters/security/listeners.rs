@@ -1,10 +1,10 @@
 //! Secured listeners: connections before the login, renewed certificates, and HTTP.
 
-use std::{fs, net::TcpStream, process::Command, time::Duration};
+use std::{fs, net::TcpStream, time::Duration};
 
 use quorate_tests::{
     clients::{Client, kafka_tool},
-    cluster::{Backend, Cluster, api_versions, http_get, run, wait_for},
+    cluster::{Backend, Cluster, api_versions, http_get, program, run, wait_for},
     security::{ADMIN, Login, password},
 };
 use rustix::process::Signal;
@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The PEM of the certificate that a listener presents, without its first and last line.
 fn presented(address: &str) -> String {
-    let printed = run(Command::new("openssl").args(["s_client", "-connect", address]), "", TIMEOUT).stdout;
+    let printed = run(program("openssl").args(["s_client", "-connect", address]), "", TIMEOUT).stdout;
     printed.split("-----").nth(2).expect(&printed).to_owned()
 }
 
@@ -98,13 +98,13 @@ fn http_beyond_loopback_shows_only_the_status_of_probes_without_a_permitted_user
     let get = |path: &str, login: Option<(&str, &str)>| {
         let header = login.map_or_else(String::new, |(user, owner)| {
             let encoded = run(
-                Command::new("openssl").args(["base64", "-A"]),
+                program("openssl").args(["base64", "-A"]),
                 &format!("{user}:{}", password(owner)),
                 TIMEOUT,
             );
             format!("Authorization: Basic {}\r\n", encoded.stdout.trim())
         });
-        let mut client = Command::new("openssl");
+        let mut client = program("openssl");
         client.args(["s_client", "-quiet", "-connect", &format!("127.0.0.1:{port}")]);
         let response = run(&mut client, &format!("GET {path} HTTP/1.0\r\n{header}\r\n"), TIMEOUT).stdout;
         let (head, body) = response.split_once("\r\n\r\n").unwrap_or_default();

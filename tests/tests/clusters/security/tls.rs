@@ -1,10 +1,10 @@
 //! Records over TLS, and the key store of a running node.
 
-use std::{fs, io::Write as _, net::TcpStream, os::unix::fs::symlink, process::Command, time::Duration};
+use std::{fs, io::Write as _, net::TcpStream, os::unix::fs::symlink, time::Duration};
 
 use quorate_tests::{
     clients::Client,
-    cluster::{Backend, Cluster, http_get, run, wait_for},
+    cluster::{Backend, Cluster, http_get, program, run, wait_for},
     security::{ADMIN, password},
 };
 use quorate_tls::{Authority, Certificate, Validity};
@@ -69,11 +69,8 @@ fn an_expired_certificate_is_a_warning_at_the_start_and_replaces_no_valid_one() 
             (metrics.lines().any(is_failure) == failed).then_some(())
         });
         for version in ["-tls1_2", "-tls1_3"] {
-            let output = run(
-                Command::new("openssl").args(["s_client", version, "-connect", &node.address()]),
-                "",
-                TIMEOUT,
-            );
+            let output =
+                run(program("openssl").args(["s_client", version, "-connect", &node.address()]), "", TIMEOUT);
             assert_eq!(Certificate::from_pem(&output.stdout).unwrap().validity.not_after_ms, served);
         }
     }
@@ -112,8 +109,7 @@ fn a_key_and_a_certificate_from_a_config_provider_are_renewed_without_a_signal()
     node.start();
     node.wait_ready();
     let served = || {
-        let output =
-            run(Command::new("openssl").args(["s_client", "-connect", &node.address()]), "", TIMEOUT);
+        let output = run(program("openssl").args(["s_client", "-connect", &node.address()]), "", TIMEOUT);
         Certificate::from_pem(&output.stdout).unwrap().validity.not_after_ms
     };
     assert_eq!(served(), first);

@@ -10,14 +10,14 @@ use pipeline::{Pipeline, Source, TIMEOUT};
 use postgres::Postgres;
 use quorate_tests::{
     clients::script,
-    cluster::{free_ports, installed, run},
+    cluster::{free_ports, installed, program, run},
 };
 
 /// The class path has the application's sources too, for their configuration files.
 fn java(application: &str, class: &str) -> Command {
     let directory = format!("applications/{application}");
     let path = format!("{0}:{0}/*:{1}", installed(&directory).display(), script(&directory).display());
-    let mut java = Command::new("java");
+    let mut java = program("java");
     java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx1g"]);
     // A killed JVM leaves its temporary files behind.
     java.args(["-Djava.io.tmpdir=.", "-Dorg.slf4j.simpleLogger.showDateTime=true", "-cp", &path, class]);
@@ -58,7 +58,7 @@ fn connect_with_debezium_captures_each_row_once() {
     worker.env("REST_URL", &url).env("PGPORT", postgres.port());
     pipeline.start("worker", &mut worker);
 
-    let mut curl = Command::new("curl");
+    let mut curl = program("curl");
     curl.args(["--silent", "--show-error", "--fail-with-body", "--noproxy", "127.0.0.1"]);
     curl.args(["--retry", "200", "--retry-delay", "1", "--retry-all-errors"]);
     curl.args(["--header", "Content-Type: application/json", "--upload-file"]);
