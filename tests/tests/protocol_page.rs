@@ -1,8 +1,8 @@
 //! Generates `docs/protocol.md` from the table that dispatches requests.
 
 use quorate_core::{
-    handler,
-    protocol::apis::{APIS, Api, ListenerPurposes},
+    handler::{self, APIS},
+    protocol::apis::{Api, ListenerPurposes},
 };
 use quorate_tests::generated::assert_current;
 
@@ -11,12 +11,12 @@ const INTRODUCTION: &str = "\
 
 <!-- Generated from the declarations of the APIs by tests/tests/protocol_page.rs. -->
 
-Quorate serves each of these APIs in all stable versions of Apache Kafka 4.4. [Differences from Kafka](differences.md) lists
-the responses that differ. The APIs of [missing features](differences.md#missing-features) are not served and not advertised.
+Quorate serves the APIs below in every version that is stable in Apache Kafka 4.4. It does not serve or advertise the APIs of
+[missing features](differences.md#missing-features). [Differences from Kafka](differences.md) lists the responses that differ.
 
-- A request for another API or version closes the connection. Only ApiVersions responds with `UNSUPPORTED_VERSION`.
-- Produce is advertised from version 0, as in Kafka, because librdkafka before 2.11 would otherwise not compress.
-- Permissions apply on nodes with an [authorizer](acls.md). Without one, the ACL APIs respond with `SECURITY_DISABLED`.
+- An unsupported API or version closes the connection. Only ApiVersions returns `UNSUPPORTED_VERSION` instead.
+- As in Kafka, Produce is advertised from version 0. Otherwise librdkafka before 2.11 would not compress.
+- Only nodes with an [authorizer](acls.md) check permissions. Without one, the ACL APIs return `SECURITY_DISABLED`.
 - Tools with `--bootstrap-controller` (KIP-919) can use the APIs of the controller listener.
 
 ## For clients and tools
@@ -25,7 +25,7 @@ the responses that differ. The APIs of [missing features](differences.md#missing
 const INTERNAL: &str = "\
 ## For nodes, `quorate consensus` and the console
 
-These are not advertised. Nodes of Quorate and of Kafka cannot form one cluster.
+These APIs are not advertised. Quorate nodes and Kafka nodes cannot form one cluster.
 ";
 
 #[test]
