@@ -2,6 +2,7 @@
 
 pub mod audit;
 pub mod authorizer;
+pub mod client_keys;
 pub mod delegation;
 mod first_users;
 pub mod jaas;

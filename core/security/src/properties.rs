@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeMap, fmt::Display, sync::Arc};
 
+use quorate_metadata::configs::Key;
+
 use crate::Secret;
 
 /// Configs as one listener reads them: a key with its prefix overrides the bare key. `Debug` shows no value.
@@ -47,6 +49,18 @@ impl Properties {
         self.find(key).map(|(_, value)| value.expose().trim())
     }
 
+    /// Returns the value, or the declared default if the key is not set. A key without a default is then empty.
+    #[must_use]
+    pub fn get_or_default(&self, key: &Key) -> &str {
+        self.get(key.name).or(key.default).unwrap_or_default()
+    }
+
+    /// As [`Properties::get_or_default`], but an empty value selects the default too.
+    #[must_use]
+    pub fn non_empty_or_default(&self, key: &Key) -> &str {
+        self.get(key.name).filter(|value| !value.is_empty()).or(key.default).unwrap_or_default()
+    }
+
     /// Returns the value only if its key has the longest prefix.
     #[must_use]
     pub fn get_prefixed(&self, key: &str) -> Option<&str> {
@@ -85,6 +99,8 @@ impl Properties {
 
 #[cfg(test)]
 mod tests {
+    use quorate_metadata::configs::keys::SSL_CLIENT_AUTH;
+
     use super::*;
 
     #[test]
@@ -96,6 +112,19 @@ mod tests {
         let scram = listener.of_mechanism("SCRAM-SHA-256");
         assert_eq!((scram.get("a"), scram.get("b"), scram.get_prefixed("a")), (Some("3"), Some("2"), None));
         assert_eq!(scram.invalid("a", "wrong").to_string(), "listener.name.out.a: wrong");
+    }
+
+    #[test]
+    fn the_declared_default_replaces_a_missing_value_and_on_request_an_empty_one() {
+        let cases =
+            [(None, ["none", "none"]), (Some(" "), ["", "none"]), (Some("required"), ["required"; 2])];
+        for (value, expected) in cases {
+            let file = Properties::from_iter(value.map(|value| (SSL_CLIENT_AUTH.name, value)));
+            assert_eq!(
+                [file.get_or_default(SSL_CLIENT_AUTH), file.non_empty_or_default(SSL_CLIENT_AUTH)],
+                expected
+            );
+        }
     }
 
     #[test]

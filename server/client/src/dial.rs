@@ -6,10 +6,8 @@ use async_trait::async_trait;
 use quorate_consensus::runtime::{Clock, Connection, Elapsed, Listener, Network, RealNetwork};
 use quorate_metadata::command::SecurityProtocol;
 use quorate_sasl::Login;
-use quorate_security::{InvalidProperty, Properties};
+use quorate_security::{InvalidProperty, Properties, client_keys::SECURITY_PROTOCOL};
 use quorate_tls::{Certificate, Connector};
-
-const PROTOCOL: &str = "security.protocol";
 
 /// A broker closes a connection that has not logged in after this time.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -37,9 +35,9 @@ impl Dialer {
     /// # Errors
     /// The first config that cannot be honoured.
     pub fn of_client(properties: &Properties) -> Result<Self, InvalidProperty> {
-        let protocol = SecurityProtocol::from_name(properties.get(PROTOCOL).unwrap_or("PLAINTEXT"));
+        let protocol = SecurityProtocol::from_name(properties.get(SECURITY_PROTOCOL).unwrap_or("PLAINTEXT"));
         let protocol = protocol.ok_or_else(|| {
-            properties.invalid(PROTOCOL, "expected PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")
+            properties.invalid(SECURITY_PROTOCOL, "expected PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")
         })?;
         Ok(Self {
             tls: protocol.has_tls().then(|| Connector::read(properties)).transpose()?,

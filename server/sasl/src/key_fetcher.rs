@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use quorate_consensus::runtime::{Backoff, Clock, TaskScope};
+use quorate_metadata::configs::{Key, keys};
 use quorate_security::{
     InvalidProperty,
     sasl::{
@@ -28,13 +29,11 @@ pub struct KeyFetcher {
 impl KeyFetcher {
     /// Checks the configs, without access to the endpoint.
     pub fn new(listener: &str, validator: &Arc<Validator>) -> Result<Self, InvalidProperty> {
-        let duration = |name: &str, default| {
-            let key = format!("sasl.oauthbearer.jwks.endpoint.{name}");
-            config::milliseconds(&validator.properties, &key, default)
-                .map(|duration| duration.max(BACKOFF_MIN))
+        let duration = |key: &Key| {
+            config::milliseconds_of(&validator.properties, key).map(|duration| duration.max(BACKOFF_MIN))
         };
         let endpoint = Endpoint::read(&validator.properties, JWKS_URL_KEY, &validator.module)?;
-        let mut refresh_interval = duration("refresh.ms", 3_600_000)?;
+        let mut refresh_interval = duration(keys::SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS)?;
         // Kafka reads a file again when it has changed, so a key that was removed or replaced does not last an hour.
         if matches!(endpoint, Endpoint::File(_)) {
             refresh_interval = refresh_interval.min(FETCH_INTERVAL_MIN);
@@ -45,8 +44,8 @@ impl KeyFetcher {
             endpoint,
             refresh_interval,
             backoff: Backoff::new(
-                duration("retry.backoff.ms", 100)?,
-                duration("retry.backoff.max.ms", 10_000)?,
+                duration(keys::SASL_OAUTHBEARER_JWKS_ENDPOINT_RETRY_BACKOFF_MS)?,
+                duration(keys::SASL_OAUTHBEARER_JWKS_ENDPOINT_RETRY_BACKOFF_MAX_MS)?,
             ),
         })
     }

@@ -56,7 +56,7 @@ pub(crate) fn unknown(name: &str) -> String {
 
 /// Keys whose absence puts records at risk. Each is followed by the keys that can take its place.
 const PROTECTIONS: [&[&str]; 14] = [
-    &["authorizer.class.name"],
+    &[keys::AUTHORIZER_CLASS_NAME.key.name],
     &[keys::CONSENSUS.key.name],
     &[keys::CONTROLLER_QUORUM_VOTERS.key.name],
     &[keys::DEFAULT_REPLICATION_FACTOR.key.name],

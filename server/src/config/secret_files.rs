@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use quorate_core::metadata::configs::keys;
+
 use super::{
     origin::{Assignment, ConfigError, Origin},
     properties,
@@ -10,11 +12,11 @@ use super::{
 pub(super) const DIRECTORY: &str = "/etc/kafka/secrets";
 
 const VARIABLES: [(&str, &str); 5] = [
-    ("KAFKA_SSL_KEYSTORE_FILENAME", "ssl.keystore.location"),
-    ("KAFKA_SSL_KEYSTORE_CREDENTIALS", "ssl.keystore.password"),
-    ("KAFKA_SSL_KEY_CREDENTIALS", "ssl.key.password"),
-    ("KAFKA_SSL_TRUSTSTORE_FILENAME", "ssl.truststore.location"),
-    ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", "ssl.truststore.password"),
+    ("KAFKA_SSL_KEYSTORE_FILENAME", keys::SSL_KEYSTORE_LOCATION.key.name),
+    ("KAFKA_SSL_KEYSTORE_CREDENTIALS", keys::SSL_KEYSTORE_PASSWORD.key.name),
+    ("KAFKA_SSL_KEY_CREDENTIALS", keys::SSL_KEY_PASSWORD.key.name),
+    ("KAFKA_SSL_TRUSTSTORE_FILENAME", keys::SSL_TRUSTSTORE_LOCATION.key.name),
+    ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", keys::SSL_TRUSTSTORE_PASSWORD.key.name),
 ];
 
 pub(super) fn key_of(variable: &str) -> Option<&'static str> {

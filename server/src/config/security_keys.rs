@@ -1,6 +1,6 @@
 //! Decides which keys concern security. A secured node does not start if ignoring one would lose a protection.
 
-use quorate_core::metadata::configs::{self, Key, LISTENER_PREFIX};
+use quorate_core::metadata::configs::{self, Key, LISTENER_PREFIX, keys};
 
 use super::{ignored_keys, keys::normalized};
 
@@ -10,15 +10,15 @@ pub(super) const CLASS_KEYS: [&str; 3] =
 
 /// Keys without which a listener admits more peers, for longer or under other names, or weaker encryption.
 pub(super) const RESTRICTIONS: [&str; 9] = [
-    "connections.max.reauth.ms",
-    "sasl.enabled.mechanisms",
-    "sasl.oauthbearer.sub.claim.name",
-    "ssl.cipher.suites",
-    "ssl.client.auth",
-    "ssl.enabled.protocols",
-    "ssl.principal.mapping.rules",
-    "ssl.truststore.certificates",
-    "ssl.truststore.location",
+    keys::CONNECTIONS_MAX_REAUTH_MS.key.name,
+    keys::SASL_ENABLED_MECHANISMS.key.name,
+    keys::SASL_OAUTHBEARER_SUB_CLAIM_NAME.key.name,
+    keys::SSL_CIPHER_SUITES.key.name,
+    keys::SSL_CLIENT_AUTH.key.name,
+    keys::SSL_ENABLED_PROTOCOLS.key.name,
+    keys::SSL_PRINCIPAL_MAPPING_RULES.key.name,
+    keys::SSL_TRUSTSTORE_CERTIFICATES.key.name,
+    keys::SSL_TRUSTSTORE_LOCATION.key.name,
 ];
 
 const FAMILIES: [&str; 6] = ["authorizer.", "delegation.token.", "principal.", "sasl.", "security.", "ssl."];
@@ -26,8 +26,7 @@ const FAMILIES: [&str; 6] = ["authorizer.", "delegation.token.", "principal.", "
 /// Returns true if `key`, which the file has as `name`, is a config of Kafka that has no effect on an open node. The
 /// other security configs themselves request a protection.
 pub(super) fn is_inert_if_open(key: &Key, name: &str) -> bool {
-    let requests =
-        [configs::keys::AUTHORIZER_CLASS_NAME.name, configs::keys::SECURITY_INTER_BROKER_PROTOCOL.name];
+    let requests = [keys::AUTHORIZER_CLASS_NAME.name, keys::SECURITY_INTER_BROKER_PROTOCOL.name];
     (name.starts_with(LISTENER_PREFIX) || configs::security_keys().any(|other| other.name == key.name))
         && !key.name.starts_with("quorate.")
         && !requests.contains(&key.name)

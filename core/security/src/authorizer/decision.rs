@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use quorate_metadata::security::Acl;
+use quorate_metadata::{configs::keys, security::Acl};
 
 /// The rule that allows or denies an operation, in the order of precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,9 +27,9 @@ impl Decision<'_> {
 impl fmt::Display for Decision<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::SuperUser => formatter.write_str("super.users"),
+            Self::SuperUser => formatter.write_str(keys::SUPER_USERS.name),
             Self::Deny(acl) | Self::Allow(acl) => acl.fmt(formatter),
-            Self::AllowEveryone => formatter.write_str("allow.everyone.if.no.acl.found"),
+            Self::AllowEveryone => formatter.write_str(keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND.name),
             Self::NoAcl => formatter.write_str("no ACL"),
         }
     }

@@ -1,10 +1,10 @@
 //! Binds node ids to principals, so that the credentials of one node cannot be used to pose as another.
 
 use quorate_consensus::ids::NodeId;
+use quorate_metadata::configs::keys::QUORATE_NODE_PRINCIPAL;
 
 use crate::{InvalidProperty, Principal, Properties};
 
-const KEY: &str = "quorate.node.principal";
 const PLACEHOLDER: &str = "{id}";
 
 /// The principal of each node, such as `User:node-{id}`.
@@ -20,11 +20,12 @@ impl NodePrincipal {
     /// # Errors
     /// The value is not a user's principal, or is the same for all nodes.
     pub fn read(properties: &Properties) -> Result<Option<Self>, InvalidProperty> {
-        let Some(pattern) = properties.get(KEY).filter(|pattern| !pattern.is_empty()) else {
+        let Some(pattern) = properties.get(QUORATE_NODE_PRINCIPAL.name).filter(|pattern| !pattern.is_empty())
+        else {
             return Ok(None);
         };
         let reason = "expected a principal with the node id once, such as User:node-{id}";
-        Self::parse(pattern).map(Some).ok_or_else(|| properties.invalid(KEY, reason))
+        Self::parse(pattern).map(Some).ok_or_else(|| properties.invalid(QUORATE_NODE_PRINCIPAL.name, reason))
     }
 
     pub(super) fn parse(pattern: &str) -> Option<Self> {
@@ -54,7 +55,8 @@ mod tests {
 
     #[test]
     fn a_principal_matches_only_its_own_id() {
-        let read = |value| NodePrincipal::read(&Properties::from_iter([(KEY, value)]));
+        let read =
+            |value| NodePrincipal::read(&Properties::from_iter([(QUORATE_NODE_PRINCIPAL.name, value)]));
         let nodes = read("User:CN=n{id},O=x").unwrap().unwrap();
         let mut principal = Principal::user("CN=n1,O=x");
         assert!(nodes.matches(&principal, NodeId(1)) && !nodes.matches(&principal, NodeId(11)));

@@ -3,17 +3,16 @@
 use std::net::IpAddr;
 
 use hashbrown::HashSet;
-use quorate_metadata::security::{
-    Acl, Acls, AddressBits, Operation, PatternType, PermissionType, ResourceType, WILDCARD,
-    WILDCARD_PRINCIPAL,
+use quorate_metadata::{
+    configs::keys,
+    security::{
+        Acl, Acls, AddressBits, Operation, PatternType, PermissionType, ResourceType, WILDCARD,
+        WILDCARD_PRINCIPAL,
+    },
 };
 
 use super::{decision::Decision, node_principal::NodePrincipal, resource::Resource};
 use crate::{InvalidProperty, Principal, Properties};
-
-const CLASS_NAME: &str = "authorizer.class.name";
-const SUPER_USERS: &str = "super.users";
-const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 /// Kafka's authorizer with ZooKeeper, which has the same semantics.
@@ -44,24 +43,25 @@ impl Authorizer {
     /// # Errors
     /// The first config that cannot be honoured.
     pub fn read(properties: &Properties) -> Result<Option<Self>, InvalidProperty> {
-        match properties.get(CLASS_NAME).unwrap_or_default() {
+        match properties.get_or_default(keys::AUTHORIZER_CLASS_NAME) {
             "" => return Ok(None),
             STANDARD_AUTHORIZER | ACL_AUTHORIZER => {}
             _ => {
                 let reason =
                     format!("Java classes cannot be loaded; for Kafka's ACLs, set {STANDARD_AUTHORIZER}");
-                return Err(properties.invalid(CLASS_NAME, reason));
+                return Err(properties.invalid(keys::AUTHORIZER_CLASS_NAME.name, reason));
             }
         }
-        let allows_everyone = properties.get(ALLOW_EVERYONE).unwrap_or("false").to_ascii_lowercase().parse();
+        let key = keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND;
+        let allows_everyone = properties.get_or_default(key).to_ascii_lowercase().parse();
         let allows_everyone =
-            allows_everyone.map_err(|_| properties.invalid(ALLOW_EVERYONE, "expected true or false"))?;
-        let authorizer = Self::new(properties.get(SUPER_USERS).unwrap_or_default(), allows_everyone);
+            allows_everyone.map_err(|_| properties.invalid(key.name, "expected true or false"))?;
+        let authorizer = Self::new(properties.get_or_default(keys::SUPER_USERS), allows_everyone);
         let is_one_user =
             |user: &String| user.strip_prefix("User:").is_some_and(|name| !name.contains(",User:"));
         if !authorizer.super_users.iter().all(is_one_user) {
             let reason = "expected principals separated by semicolons, such as User:admin;User:node-1";
-            return Err(properties.invalid(SUPER_USERS, reason));
+            return Err(properties.invalid(keys::SUPER_USERS.name, reason));
         }
         Ok(Some(authorizer))
     }

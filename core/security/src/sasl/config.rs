@@ -2,17 +2,17 @@
 
 use std::{str::FromStr, time::Duration};
 
-use quorate_metadata::configs;
+use quorate_metadata::configs::{self, Key, keys};
 
 use super::mechanism::{KERBEROS, Mechanism};
 use crate::{InvalidProperty, Properties};
 
 /// Keys that hold for all mechanisms of a listener.
 const LISTENER_KEYS: &[&str] = &[
-    "sasl.enabled.mechanisms",
-    "sasl.mechanism.controller.protocol",
-    "sasl.mechanism.inter.broker.protocol",
-    "sasl.server.max.receive.size",
+    keys::SASL_ENABLED_MECHANISMS.key.name,
+    keys::SASL_MECHANISM_CONTROLLER_PROTOCOL.key.name,
+    keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL.key.name,
+    keys::SASL_SERVER_MAX_RECEIVE_SIZE.key.name,
 ];
 
 pub(super) const PACKAGE: &str = "org.apache.kafka.common.security.";
@@ -21,7 +21,7 @@ pub(super) const PACKAGE: &str = "org.apache.kafka.common.security.";
 const CLASS_KEYS: &[(&str, &[&str])] = &[
     ("sasl.client.callback.handler.class", &[]),
     (
-        "sasl.login.callback.handler.class",
+        keys::SASL_LOGIN_CALLBACK_HANDLER_CLASS.key.name,
         &[
             "oauthbearer.OAuthBearerLoginCallbackHandler",
             "oauthbearer.secured.OAuthBearerLoginCallbackHandler",
@@ -29,7 +29,7 @@ const CLASS_KEYS: &[(&str, &[&str])] = &[
     ),
     ("sasl.login.class", &[]),
     (
-        "sasl.oauthbearer.jwt.retriever.class",
+        keys::SASL_OAUTHBEARER_JWT_RETRIEVER_CLASS.key.name,
         &[
             "oauthbearer.ClientCredentialsJwtRetriever",
             "oauthbearer.DefaultJwtRetriever",
@@ -37,11 +37,11 @@ const CLASS_KEYS: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "sasl.oauthbearer.jwt.validator.class",
+        keys::SASL_OAUTHBEARER_JWT_VALIDATOR_CLASS.key.name,
         &["oauthbearer.BrokerJwtValidator", "oauthbearer.DefaultJwtValidator"],
     ),
     (
-        "sasl.server.callback.handler.class",
+        keys::SASL_SERVER_CALLBACK_HANDLER_CLASS.key.name,
         &[
             "oauthbearer.OAuthBearerValidatorCallbackHandler",
             "oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
@@ -66,7 +66,7 @@ pub fn why_ignored(name: &str) -> Option<String> {
     let has_mechanism = prefix.rsplit_once('.').is_some_and(|(_, last)| last.parse::<Mechanism>().is_ok());
     let reason = if prefix.ends_with(".gssapi") {
         KERBEROS
-    } else if key == "sasl.jaas.config" && !has_mechanism {
+    } else if key == keys::SASL_JAAS_CONFIG.name && !has_mechanism {
         "a node reads this key only with the prefix listener.name.LISTENER.MECHANISM., in lower case"
     } else if LISTENER_KEYS.contains(&key) && has_mechanism {
         "this key holds for the whole listener: remove the mechanism from its prefix"
@@ -100,19 +100,34 @@ pub fn list<'a>(properties: &'a Properties, key: &str) -> impl Iterator<Item = &
     properties.get(key).unwrap_or_default().split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
-pub fn number<T: FromStr>(properties: &Properties, key: &str, default: T) -> Result<T, InvalidProperty> {
-    let number = text(properties, key).map_or(Ok(default), str::parse);
-    number.map_err(|_| properties.invalid(key, "expected a number that is not negative"))
+/// Reads a number with its declared default.
+pub fn number_of<T: FromStr>(properties: &Properties, key: &Key) -> Result<T, InvalidProperty> {
+    parse_number(properties, key.name, properties.non_empty_or_default(key))
 }
 
+/// Reads a duration with its declared default.
+pub fn milliseconds_of(properties: &Properties, key: &Key) -> Result<Duration, InvalidProperty> {
+    number_of(properties, key).map(Duration::from_millis)
+}
+
+/// Reads a boolean with its declared default.
+pub(super) fn flag_of(properties: &Properties, key: &Key) -> Result<bool, InvalidProperty> {
+    parse_flag(properties, key.name, properties.non_empty_or_default(key))
+}
+
+/// Reads a number that has no declared default.
+pub fn number<T: FromStr>(properties: &Properties, key: &str, default: T) -> Result<T, InvalidProperty> {
+    text(properties, key).map_or(Ok(default), |value| parse_number(properties, key, value))
+}
+
+/// Reads a duration that has no declared default.
 pub fn milliseconds(properties: &Properties, key: &str, default: u64) -> Result<Duration, InvalidProperty> {
     number(properties, key, default).map(Duration::from_millis)
 }
 
 /// Reads a boolean whose default is false.
 pub fn flag(properties: &Properties, key: &str) -> Result<bool, InvalidProperty> {
-    let flag = text(properties, key).map_or(Ok(false), |value| value.to_lowercase().parse());
-    flag.map_err(|_| properties.invalid(key, "expected true or false"))
+    text(properties, key).map_or(Ok(false), |value| parse_flag(properties, key, value))
 }
 
 /// Returns the error for a missing mechanism, with the line to add.
@@ -120,6 +135,14 @@ pub fn flag(properties: &Properties, key: &str) -> Result<bool, InvalidProperty>
 pub fn missing_mechanism(key: &str, example: Mechanism) -> InvalidProperty {
     let reason = format!("not set, and the default {KERBEROS}: add a line such as {key}={example}");
     InvalidProperty { key: key.to_owned(), reason }
+}
+
+fn parse_number<T: FromStr>(properties: &Properties, key: &str, value: &str) -> Result<T, InvalidProperty> {
+    value.parse().map_err(|_| properties.invalid(key, "expected a number that is not negative"))
+}
+
+fn parse_flag(properties: &Properties, key: &str, value: &str) -> Result<bool, InvalidProperty> {
+    value.to_lowercase().parse().map_err(|_| properties.invalid(key, "expected true or false"))
 }
 
 /// Splits a name into the listener's prefix and the key.

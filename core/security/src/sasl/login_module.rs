@@ -1,5 +1,7 @@
 //! Finds the JAAS login module of a mechanism.
 
+use quorate_metadata::configs::keys;
+
 use super::{
     config::{self, PACKAGE},
     mechanism::{KERBEROS, Mechanism},
@@ -9,7 +11,7 @@ use crate::{
     jaas::{self, FILE_KEY, Module},
 };
 
-pub const KEY: &str = "sasl.jaas.config";
+pub const KEY: &str = keys::SASL_JAAS_CONFIG.key.name;
 const SERVER_SECTION: &str = "KafkaServer";
 
 /// Reads a client's `sasl.jaas.config`.

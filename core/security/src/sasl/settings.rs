@@ -2,14 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use quorate_metadata::security::ScramMechanism;
+use quorate_metadata::{configs::keys, security::ScramMechanism};
 
 use super::{config, exchange::Exchange, login_module, mechanism::Mechanism, oauth::Validator, plain};
 use crate::{InvalidProperty, Properties};
-
-const MECHANISMS_KEY: &str = "sasl.enabled.mechanisms";
-/// Fits the largest tokens of common identity providers.
-const FRAME_BYTES_DEFAULT: usize = 64 << 10;
 
 #[derive(Debug)]
 pub struct ListenerSettings {
@@ -34,22 +30,25 @@ impl ListenerSettings {
     /// Reads the configs of a listener with SASL.
     pub fn read(listener: &Properties) -> Result<Self, InvalidProperty> {
         config::check_node_keys(listener)?;
+        let key = keys::SASL_ENABLED_MECHANISMS.name;
         let mut mechanisms: Vec<EnabledMechanism> = Vec::new();
-        for name in config::list(listener, MECHANISMS_KEY) {
-            let mechanism =
-                name.parse().map_err(|reason: String| listener.invalid(MECHANISMS_KEY, reason))?;
+        for name in config::list(listener, key) {
+            let mechanism = name.parse().map_err(|reason: String| listener.invalid(key, reason))?;
             if mechanisms.iter().all(|enabled| enabled.mechanism != mechanism) {
                 mechanisms.push(EnabledMechanism::read(listener, mechanism)?);
             }
         }
         if mechanisms.is_empty() {
             let example = Mechanism::Scram(ScramMechanism::Sha512);
-            return Err(config::missing_mechanism(&listener.prefixed(MECHANISMS_KEY), example));
+            return Err(config::missing_mechanism(&listener.prefixed(key), example));
         }
         Ok(Self {
             mechanisms,
-            frame_bytes_max: config::number(listener, "sasl.server.max.receive.size", FRAME_BYTES_DEFAULT)?,
-            failure_delay: config::milliseconds(listener, "connection.failed.authentication.delay.ms", 100)?,
+            frame_bytes_max: config::number_of(listener, keys::SASL_SERVER_MAX_RECEIVE_SIZE)?,
+            failure_delay: config::milliseconds_of(
+                listener,
+                keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS,
+            )?,
         })
     }
 
@@ -83,7 +82,7 @@ impl EnabledMechanism {
                 Exchange::oauth(Validator::read(&properties, module.unwrap_or_default())?)
             }
         };
-        let lifetime_max = config::milliseconds(&properties, "connections.max.reauth.ms", 0)?;
+        let lifetime_max = config::milliseconds_of(&properties, keys::CONNECTIONS_MAX_REAUTH_MS)?;
         Ok(Self { mechanism, exchange, lifetime_max: Some(lifetime_max).filter(|max| !max.is_zero()) })
     }
 }

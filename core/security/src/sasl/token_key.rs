@@ -1,6 +1,7 @@
 //! The secret from which the passwords of delegation tokens are derived (KIP-48). The metadata holds no such password.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use quorate_metadata::configs::keys;
 use ring::{digest::SHA512_OUTPUT_LEN, hmac};
 
 use crate::{Properties, Secret};
@@ -13,7 +14,7 @@ impl TokenKey {
     /// Returns `None` if delegation tokens are disabled.
     #[must_use]
     pub fn read(properties: &Properties) -> Option<Self> {
-        let key = properties.get("delegation.token.secret.key");
+        let key = properties.get(keys::DELEGATION_TOKEN_SECRET_KEY.name);
         key.filter(|key| !key.is_empty()).map(|key| Self(Secret::new(key)))
     }
 

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use quorate_metadata::configs::keys;
 use quorate_security::{InvalidProperty, Properties};
 use rustls::{ClientConfig, client::Resumption};
 
-use super::settings::{CIPHER_SUITES, Settings};
+use super::settings::Settings;
 use crate::{stores::KeyStore, verification::ServerVerifier};
 
 pub(super) fn config(
@@ -16,7 +17,7 @@ pub(super) fn config(
 ) -> Result<Arc<ClientConfig>, InvalidProperty> {
     let builder = ClientConfig::builder_with_provider(settings.provider.clone())
         .with_protocol_versions(&settings.versions)
-        .map_err(|error| properties.invalid(CIPHER_SUITES, error))?
+        .map_err(|error| properties.invalid(keys::SSL_CIPHER_SUITES.name, error))?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
     let mut config = match key_store {

@@ -14,6 +14,7 @@ use std::{
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use quorate_consensus::runtime::Clock;
+use quorate_metadata::configs::keys::{SSL_CLIENT_AUTH, SSL_TRUSTSTORE_LOCATION, SSL_TRUSTSTORE_PASSWORD};
 use quorate_security::{InvalidProperty, Principal, Properties};
 use rustls::ClientConfig;
 
@@ -23,7 +24,7 @@ use self::{server::Server, settings::Settings, warnings::Fault};
 use crate::{
     error::HandshakeError,
     handshake,
-    stores::{KeyStore, Sources, TRUST_STORE_LOCATION, TRUST_STORE_PASSWORD, TrustStore, non_empty},
+    stores::{KeyStore, Sources, TrustStore, non_empty},
     verification::ServerVerifier,
 };
 
@@ -91,9 +92,10 @@ impl Reloadable {
             && context.client_auth().is_some_and(|mode| mode != ClientAuth::None)
         {
             let reason = format!(
-                "without a trust store, a client certificate of any public CA logs in; set {TRUST_STORE_LOCATION}"
+                "without a trust store, a client certificate of any public CA logs in; set {}",
+                SSL_TRUSTSTORE_LOCATION.name
             );
-            warnings.push(context.properties.invalid(server::CLIENT_AUTH, reason));
+            warnings.push(context.properties.invalid(SSL_CLIENT_AUTH.name, reason));
         }
         warnings
     }
@@ -159,7 +161,7 @@ impl Context {
             if trusted.is_empty() {
                 let reason =
                     "the system has no CA certificates; set this key, or install the package ca-certificates";
-                return Err(properties.invalid(TRUST_STORE_LOCATION, reason));
+                return Err(properties.invalid(SSL_TRUSTSTORE_LOCATION.name, reason));
             }
             let verifier = ServerVerifier { store: trusted.clone(), checks_host: settings.checks_host };
             client::config(properties, &settings, keys, verifier)
@@ -174,9 +176,14 @@ impl Context {
             trust_store_ms: configured.as_ref().and_then(|store| store.expiry_ms(now_ms)),
         };
         let verifies_clients = server.as_ref().is_some_and(|server| server.client_auth != ClientAuth::None);
-        if configured.is_none() && verifies_clients && non_empty(properties, TRUST_STORE_PASSWORD).is_some() {
-            return Err(properties
-                .invalid(TRUST_STORE_LOCATION, format!("is missing, and {TRUST_STORE_PASSWORD} is set")));
+        if configured.is_none()
+            && verifies_clients
+            && non_empty(properties, SSL_TRUSTSTORE_PASSWORD.name).is_some()
+        {
+            return Err(properties.invalid(
+                SSL_TRUSTSTORE_LOCATION.name,
+                format!("is missing, and {} is set", SSL_TRUSTSTORE_PASSWORD.name),
+            ));
         }
         let trust_store = LazyCell::get(&trusted).or(configured.as_ref()).cloned();
         let context = Self {
@@ -213,13 +220,14 @@ impl Context {
     /// Kafka's rules for a reload: ACLs and clients keep working, and so do nodes that still have the old stores.
     fn check_replaces(&self, old: &Self, role: &Role) -> Result<(), InvalidProperty> {
         if self.client_auth() != old.client_auth() {
-            return Err(self.properties.invalid(server::CLIENT_AUTH, "a change needs a restart"));
+            return Err(self.properties.invalid(SSL_CLIENT_AUTH.name, "a change needs a restart"));
         }
         // An emptied file of a config provider would leave the CAs of the system.
         if old.sources.trust_store.is_some() && self.sources.trust_store.is_none() {
-            return Err(self
-                .properties
-                .invalid(TRUST_STORE_LOCATION, "the trust store is empty: its removal needs a restart"));
+            return Err(self.properties.invalid(
+                SSL_TRUSTSTORE_LOCATION.name,
+                "the trust store is empty: its removal needs a restart",
+            ));
         }
         let (Some(store), Some(old_store)) = (&self.key_store, &old.key_store) else { return Ok(()) };
         let now_ms = Clock::system().wall_ms();

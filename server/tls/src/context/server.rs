@@ -2,23 +2,21 @@
 
 use std::sync::Arc;
 
+use quorate_metadata::configs::keys;
 use quorate_security::{InvalidProperty, Principal, Properties};
 use rustls::{
     ServerConfig,
     server::{NoServerSessionStorage, WebPkiClientVerifier, danger::ClientCertVerifier},
 };
 
-use super::settings::{CIPHER_SUITES, Settings, choice};
+use super::settings::{Settings, choice};
 use crate::{
     error::HandshakeError,
     handshake,
     principal_mapping::MappingRules,
-    stores::{KEY_STORE_LOCATION, KeyStore, TrustStore},
+    stores::{KeyStore, TrustStore},
     verification::ClientVerifier,
 };
-
-pub(super) const CLIENT_AUTH: &str = "ssl.client.auth";
-const MAPPING_RULES: &str = "ssl.principal.mapping.rules";
 
 /// The source of the principals of a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,17 +51,17 @@ impl Server {
     ) -> Result<Self, InvalidProperty> {
         let key_store = key_store.ok_or_else(|| {
             properties.invalid(
-                KEY_STORE_LOCATION,
+                keys::SSL_KEYSTORE_LOCATION.name,
                 "a TLS listener needs a key store; `quorate secure` generates one",
             )
         })?;
         check_suites(key_store, settings)?;
-        let mapping = MappingRules::parse(properties.get(MAPPING_RULES).unwrap_or("DEFAULT"))
-            .map_err(|error| properties.invalid(MAPPING_RULES, error))?;
+        let mapping = MappingRules::parse(properties.get_or_default(keys::SSL_PRINCIPAL_MAPPING_RULES))
+            .map_err(|error| properties.invalid(keys::SSL_PRINCIPAL_MAPPING_RULES.name, error))?;
         let client_auth = ClientAuth::read(properties, authentication)?;
         let mut config = ServerConfig::builder_with_provider(settings.provider.clone())
             .with_protocol_versions(&settings.versions)
-            .map_err(|error| properties.invalid(CIPHER_SUITES, error))?
+            .map_err(|error| properties.invalid(keys::SSL_CIPHER_SUITES.name, error))?
             .with_client_cert_verifier(client_auth.verifier(trust_store))
             .with_cert_resolver(key_store.clone());
         config.ignore_client_order = true;
@@ -87,10 +85,12 @@ impl Server {
 
 impl ClientAuth {
     fn read(properties: &Properties, authentication: Authentication) -> Result<Self, InvalidProperty> {
+        let key = keys::SSL_CLIENT_AUTH;
         let choices = [("none", Self::None), ("requested", Self::Requested), ("required", Self::Required)];
         let applies =
-            authentication == Authentication::Certificate || properties.get_prefixed(CLIENT_AUTH).is_some();
-        Ok(choice(properties, CLIENT_AUTH, &choices)?.filter(|_| applies).unwrap_or(Self::None))
+            authentication == Authentication::Certificate || properties.get_prefixed(key.name).is_some();
+        let chosen = choice(properties, key.name, properties.non_empty_or_default(key), &choices)?;
+        Ok(if applies { chosen } else { Self::None })
     }
 
     fn verifier(self, trust_store: impl FnOnce() -> Arc<TrustStore>) -> Arc<dyn ClientCertVerifier> {

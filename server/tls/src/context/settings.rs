@@ -2,7 +2,11 @@
 
 use std::sync::Arc;
 
-use quorate_security::{InvalidProperty, Properties};
+use quorate_metadata::configs::{
+    Key,
+    keys::{self, SSL_CIPHER_SUITES, SSL_ENABLED_PROTOCOLS},
+};
+use quorate_security::{InvalidProperty, Properties, client_keys};
 use rustls::{
     SupportedCipherSuite, SupportedProtocolVersion,
     crypto::{CryptoProvider, ring},
@@ -11,25 +15,21 @@ use rustls::{
 
 use crate::stores::non_empty;
 
-pub(super) const CIPHER_SUITES: &str = "ssl.cipher.suites";
-const ENABLED_PROTOCOLS: &str = "ssl.enabled.protocols";
-const ENDPOINT_IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
-
 /// Parts of the names of Java's suites that rustls omits.
 const OLD_SUITES: [&str; 5] = ["_CBC_", "TLS_DHE_", "TLS_ECDH_", "TLS_RSA_", "_SCSV"];
 
 /// Keys that select nothing here, with the values that ask for no more than what is done anyway.
 const FIXED: [(&str, &[&str]); 10] = [
-    ("ssl.keystore.type", &["PEM", "PKCS12", "JKS", "JCEKS"]),
-    ("ssl.truststore.type", &["PEM", "PKCS12", "JKS", "JCEKS"]),
-    ("ssl.protocol", &["SSL", "TLS", "TLSv1.2", "TLSv1.3"]),
+    (keys::SSL_KEYSTORE_TYPE.key.name, &["PEM", "PKCS12", "JKS", "JCEKS"]),
+    (keys::SSL_TRUSTSTORE_TYPE.key.name, &["PEM", "PKCS12", "JKS", "JCEKS"]),
+    (keys::SSL_PROTOCOL.key.name, &["SSL", "TLS", "TLSv1.2", "TLSv1.3"]),
     ("ssl.provider", &["SunJSSE"]),
     ("ssl.engine.factory.class", &["org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"]),
     ("ssl.keymanager.algorithm", &["SunX509", "NewSunX509", "PKIX"]),
     ("ssl.trustmanager.algorithm", &["PKIX", "SunX509"]),
     ("ssl.secure.random.implementation", &["SHA1PRNG", "NativePRNG", "NativePRNGNonBlocking", "DRBG"]),
-    ("enable.ssl.certificate.verification", &["true"]),
-    ("ssl.crl.location", &[]),
+    (client_keys::ENABLE_SSL_CERTIFICATE_VERIFICATION, &["true"]),
+    (client_keys::SSL_CRL_LOCATION, &[]),
 ];
 
 pub(super) struct Settings {
@@ -44,38 +44,36 @@ pub(super) struct Settings {
 impl Settings {
     pub(super) fn read(properties: &Properties) -> Result<Self, InvalidProperty> {
         for (key, values) in FIXED {
-            choice(properties, key, &values.iter().map(|value| (*value, ())).collect::<Vec<_>>())?;
+            if let Some(value) = non_empty(properties, key) {
+                choice(properties, key, value, &values.iter().map(|value| (*value, ())).collect::<Vec<_>>())?;
+            }
         }
         let (mut versions, mut cipher_suites) = (versions(properties)?, suites(properties)?);
         cipher_suites.retain(|suite| versions.contains(&suite.version()));
         versions.retain(|version| cipher_suites.iter().any(|suite| suite.version() == *version));
         if versions.is_empty() {
-            return Err(
-                properties.invalid(CIPHER_SUITES, format!("no suite fits {ENABLED_PROTOCOLS}; add one"))
-            );
+            let reason = format!("no suite fits {}; add one", SSL_ENABLED_PROTOCOLS.name);
+            return Err(properties.invalid(SSL_CIPHER_SUITES.name, reason));
         }
-        let flag = |key| Ok(choice(properties, key, &[("true", true), ("false", false)])?.unwrap_or(false));
-        // `none` is librdkafka's word for Java's empty value.
-        let checks_host = choice(properties, ENDPOINT_IDENTIFICATION, &[("https", true), ("none", false)])?;
         Ok(Self {
             provider: Arc::new(CryptoProvider { cipher_suites, ..ring::default_provider() }),
             versions,
-            checks_host: checks_host.unwrap_or(properties.get(ENDPOINT_IDENTIFICATION).is_none()),
-            allows_subject_change: flag("ssl.allow.dn.changes")?,
-            allows_host_loss: flag("ssl.allow.san.changes")?,
+            checks_host: checks_host(properties)?,
+            allows_subject_change: flag(properties, keys::SSL_ALLOW_DN_CHANGES)?,
+            allows_host_loss: flag(properties, keys::SSL_ALLOW_SAN_CHANGES)?,
         })
     }
 }
 
-/// Reads a key with a fixed set of values, in any case.
+/// Parses the value of a key with a fixed set of values, in any case.
 pub(super) fn choice<T: Copy>(
     properties: &Properties,
     key: &str,
+    value: &str,
     choices: &[(&str, T)],
-) -> Result<Option<T>, InvalidProperty> {
-    let Some(value) = non_empty(properties, key) else { return Ok(None) };
+) -> Result<T, InvalidProperty> {
     if let Some((_, chosen)) = choices.iter().find(|(name, _)| name.eq_ignore_ascii_case(value)) {
-        return Ok(Some(*chosen));
+        return Ok(*chosen);
     }
     let names: Vec<_> = choices.iter().map(|(name, _)| *name).collect();
     let remedy =
@@ -83,14 +81,26 @@ pub(super) fn choice<T: Copy>(
     Err(properties.invalid(key, format!("{value:?} is not supported; {remedy}")))
 }
 
+fn flag(properties: &Properties, key: &Key) -> Result<bool, InvalidProperty> {
+    choice(properties, key.name, properties.non_empty_or_default(key), &[("true", true), ("false", false)])
+}
+
+fn checks_host(properties: &Properties) -> Result<bool, InvalidProperty> {
+    let key = keys::SSL_ENDPOINT_IDENTIFICATION_ALGORITHM;
+    let value = properties.get_or_default(key);
+    // `none` is librdkafka's word for Java's empty value.
+    Ok(!value.is_empty() && choice(properties, key.name, value, &[("https", true), ("none", false)])?)
+}
+
 fn list(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
 fn versions(properties: &Properties) -> Result<Vec<&'static SupportedProtocolVersion>, InvalidProperty> {
-    let unsupported = || properties.invalid(ENABLED_PROTOCOLS, "only TLSv1.2 and TLSv1.3 are supported");
+    let unsupported =
+        || properties.invalid(SSL_ENABLED_PROTOCOLS.name, "only TLSv1.2 and TLSv1.3 are supported");
     let mut versions = Vec::new();
-    for name in list(non_empty(properties, ENABLED_PROTOCOLS).unwrap_or("TLSv1.2,TLSv1.3")) {
+    for name in list(properties.non_empty_or_default(SSL_ENABLED_PROTOCOLS)) {
         match name {
             "TLSv1.2" => versions.push(&TLS12),
             "TLSv1.3" => versions.push(&TLS13),
@@ -104,7 +114,7 @@ fn versions(properties: &Properties) -> Result<Vec<&'static SupportedProtocolVer
 
 fn suites(properties: &Properties) -> Result<Vec<SupportedCipherSuite>, InvalidProperty> {
     let all = || ring::ALL_CIPHER_SUITES.iter().copied();
-    let Some(names) = non_empty(properties, CIPHER_SUITES) else {
+    let Some(names) = non_empty(properties, SSL_CIPHER_SUITES.name) else {
         // AES-128 has 10 rounds, AES-256 has 14.
         let (fast, others): (Vec<_>, Vec<_>) = all().partition(|suite| iana_name(*suite).contains("AES_128"));
         return Ok([fast, others].concat());
@@ -112,7 +122,10 @@ fn suites(properties: &Properties) -> Result<Vec<SupportedCipherSuite>, InvalidP
     let find = |name| {
         all().find(|suite| iana_name(*suite) == name).ok_or_else(|| {
             let supported = all().map(iana_name).collect::<Vec<_>>().join(", ");
-            properties.invalid(CIPHER_SUITES, format!("{name:?} is not supported; choose from {supported}"))
+            properties.invalid(
+                SSL_CIPHER_SUITES.name,
+                format!("{name:?} is not supported; choose from {supported}"),
+            )
         })
     };
     // The list permits suites, so it is honoured without the older ones as long as another one remains.

@@ -3,6 +3,7 @@
 use std::{fmt::Display, sync::Arc};
 
 use p12_keystore::error::Error as Pkcs12Error;
+use quorate_metadata::configs::keys::{SSL_KEY_PASSWORD, SSL_KEYSTORE_PASSWORD};
 use quorate_security::{InvalidProperty, Properties};
 use rustls::{
     SignatureScheme,
@@ -23,8 +24,6 @@ use crate::{
     signatures,
 };
 
-const STORE_PASSWORD: &str = "ssl.keystore.password";
-const KEY_PASSWORD: &str = "ssl.key.password";
 const NO_KEY: &str = "no private key; a key store needs a key and its certificate";
 
 #[derive(Debug)]
@@ -135,16 +134,18 @@ fn decode(
     properties: &Properties,
 ) -> Result<Vec<(PrivateKeyDer<'static>, Chain)>, InvalidProperty> {
     let KeySources { key, chain } = sources;
+    let password_key = SSL_KEYSTORE_PASSWORD.name;
     let (password, key_password) =
-        (non_empty(properties, STORE_PASSWORD), non_empty(properties, KEY_PASSWORD));
-    let keys = match (key.content(properties, STORE_PASSWORD)?, chain.content(properties, STORE_PASSWORD)?) {
+        (non_empty(properties, password_key), non_empty(properties, SSL_KEY_PASSWORD.name));
+    let keys = match (key.content(properties, password_key)?, chain.content(properties, password_key)?) {
         (Content::Pem(sections), Content::Pem(chain)) => decode_key(&sections, key_password)
             .map(|key| vec![(key, certificates(&chain))])
             .map_err(str::to_owned),
-        (Content::Pkcs12(store), _) if key == chain => pkcs12::keys(store, password, key_password)
-            .map_err(|error| pkcs12::explain(&error, STORE_PASSWORD)),
+        (Content::Pkcs12(store), _) if key == chain => {
+            pkcs12::keys(store, password, key_password).map_err(|error| pkcs12::explain(&error, password_key))
+        }
         (Content::Jks(store), _) if key == chain => {
-            jks::keys(store, password, key_password).map_err(|error| error.explain(STORE_PASSWORD))
+            jks::keys(store, password, key_password).map_err(|error| error.explain(password_key))
         }
         _ => Err("key and certificate must be PEM; for PKCS12 or JKS set ssl.keystore.location".to_owned()),
     };

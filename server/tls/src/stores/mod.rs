@@ -7,7 +7,7 @@ mod source;
 mod trust_store;
 
 pub(crate) use key_store::KeyStore;
-pub(crate) use source::{KEY_STORE_LOCATION, Sources, TRUST_STORE_LOCATION, non_empty};
-pub(crate) use trust_store::{TRUST_STORE_PASSWORD, TrustStore};
+pub(crate) use source::{Sources, non_empty};
+pub(crate) use trust_store::TrustStore;
 
 type Chain = Vec<rustls::pki_types::CertificateDer<'static>>;

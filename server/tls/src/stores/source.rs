@@ -7,17 +7,21 @@ use std::{
     path::Path,
 };
 
-use quorate_security::{InvalidProperty, Properties};
+use quorate_metadata::configs::keys::{
+    SSL_KEYSTORE_CERTIFICATE_CHAIN, SSL_KEYSTORE_KEY, SSL_KEYSTORE_LOCATION, SSL_TRUSTSTORE_CERTIFICATES,
+    SSL_TRUSTSTORE_LOCATION,
+};
+use quorate_security::{
+    InvalidProperty, Properties,
+    client_keys::{
+        SSL_CA_LOCATION, SSL_CA_PEM, SSL_CERTIFICATE_LOCATION, SSL_CERTIFICATE_PEM, SSL_KEY_LOCATION,
+        SSL_KEY_PEM,
+    },
+};
 use rustls::pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
 use crate::pem::{self, Section};
-
-pub(crate) const KEY_STORE_LOCATION: &str = "ssl.keystore.location";
-pub(crate) const TRUST_STORE_LOCATION: &str = "ssl.truststore.location";
-const INLINE_KEY: &str = "ssl.keystore.key";
-const INLINE_CHAIN: &str = "ssl.keystore.certificate.chain";
-const INLINE_TRUSTED: &str = "ssl.truststore.certificates";
 
 /// All public CAs together take 250 KB.
 const STORE_BYTES_MAX: usize = 8 << 20;
@@ -65,31 +69,41 @@ impl Sources {
     pub(crate) fn read(properties: &Properties) -> Result<Self, InvalidProperty> {
         let is_set = |key| non_empty(properties, key).is_some();
         for (file, inline) in [
-            (KEY_STORE_LOCATION, INLINE_KEY),
-            (KEY_STORE_LOCATION, INLINE_CHAIN),
-            (TRUST_STORE_LOCATION, INLINE_TRUSTED),
+            (SSL_KEYSTORE_LOCATION.name, SSL_KEYSTORE_KEY.name),
+            (SSL_KEYSTORE_LOCATION.name, SSL_KEYSTORE_CERTIFICATE_CHAIN.name),
+            (SSL_TRUSTSTORE_LOCATION.name, SSL_TRUSTSTORE_CERTIFICATES.name),
         ] {
             if is_set(file) && is_set(inline) {
                 return Err(properties.invalid(file, format!("{inline} is set too; remove one of them")));
             }
         }
         let first = |keys: &[&str]| keys.iter().find_map(|key| Source::read(properties, key)).transpose();
-        let (key, chain) = match first(&[KEY_STORE_LOCATION])? {
+        let (key, chain) = match first(&[SSL_KEYSTORE_LOCATION.name])? {
             Some(store) => (Some(store.clone()), Some(store)),
             None => (
-                first(&[INLINE_KEY, "ssl.key.location", "ssl.key.pem"])?,
-                first(&[INLINE_CHAIN, "ssl.certificate.location", "ssl.certificate.pem"])?,
+                first(&[SSL_KEYSTORE_KEY.name, SSL_KEY_LOCATION, SSL_KEY_PEM])?,
+                first(&[SSL_KEYSTORE_CERTIFICATE_CHAIN.name, SSL_CERTIFICATE_LOCATION, SSL_CERTIFICATE_PEM])?,
             ),
         };
         let key_store = match (key, chain) {
             (Some(key), Some(chain)) => Some(KeySources { key, chain }),
             (Some(key), None) => {
-                return Err(key.invalid(format!("its certificate is missing; set {INLINE_CHAIN}")));
+                return Err(key.invalid(format!(
+                    "its certificate is missing; set {}",
+                    SSL_KEYSTORE_CERTIFICATE_CHAIN.name
+                )));
             }
-            (None, Some(chain)) => return Err(chain.invalid(format!("its key is missing; set {INLINE_KEY}"))),
+            (None, Some(chain)) => {
+                return Err(chain.invalid(format!("its key is missing; set {}", SSL_KEYSTORE_KEY.name)));
+            }
             (None, None) => None,
         };
-        let trust_store = first(&[TRUST_STORE_LOCATION, INLINE_TRUSTED, "ssl.ca.location", "ssl.ca.pem"])?;
+        let trust_store = first(&[
+            SSL_TRUSTSTORE_LOCATION.name,
+            SSL_TRUSTSTORE_CERTIFICATES.name,
+            SSL_CA_LOCATION,
+            SSL_CA_PEM,
+        ])?;
         Ok(Self { key_store, trust_store })
     }
 }
@@ -97,8 +111,7 @@ impl Sources {
 impl Source {
     fn read(properties: &Properties, key: &str) -> Option<Result<Self, InvalidProperty>> {
         // `probe` is librdkafka's name for the system's CAs.
-        let value =
-            non_empty(properties, key).filter(|value| (key, *value) != ("ssl.ca.location", "probe"))?;
+        let value = non_empty(properties, key).filter(|value| (key, *value) != (SSL_CA_LOCATION, "probe"))?;
         let mut origin = Origin { key: properties.invalid(key, "").key, path: None };
         let mut bytes = Zeroizing::new(Vec::new());
         if !key.ends_with(".location") {
@@ -107,7 +120,7 @@ impl Source {
             return Some(Err(origin.invalid("expected the path of a file, not its content")));
         } else {
             origin.path = Some(value.to_owned());
-            let is_directory = key == "ssl.ca.location" && Path::new(value).is_dir();
+            let is_directory = key == SSL_CA_LOCATION && Path::new(value).is_dir();
             let append = if is_directory { append_directory } else { append_file };
             if let Err(error) = append(Path::new(value), &mut bytes) {
                 return Some(Err(origin.invalid(format!("cannot read the file: {error}"))));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_metadata::configs::keys;
 use quorate_security::{InvalidProperty, Properties};
 use rustls::{DistinguishedName, pki_types::CertificateDer};
 
@@ -10,8 +11,6 @@ use super::{
     source::{Content, Source, certificates, non_empty},
 };
 use crate::certificate::Certificate;
-
-pub(crate) const TRUST_STORE_PASSWORD: &str = "ssl.truststore.password";
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TrustStore {
@@ -23,14 +22,14 @@ pub(crate) struct TrustStore {
 
 impl TrustStore {
     pub(crate) fn parse(source: &Source, properties: &Properties) -> Result<Self, InvalidProperty> {
-        let password = non_empty(properties, TRUST_STORE_PASSWORD);
-        let all = match source.content(properties, TRUST_STORE_PASSWORD)? {
+        let password_key = keys::SSL_TRUSTSTORE_PASSWORD.name;
+        let password = non_empty(properties, password_key);
+        let all = match source.content(properties, password_key)? {
             Content::Pem(sections) => Ok(certificates(&sections)),
-            Content::Pkcs12(store) => pkcs12::trusted(store, password)
-                .map_err(|error| pkcs12::explain(&error, TRUST_STORE_PASSWORD)),
-            Content::Jks(store) => {
-                jks::trusted(store, password).map_err(|error| error.explain(TRUST_STORE_PASSWORD))
+            Content::Pkcs12(store) => {
+                pkcs12::trusted(store, password).map_err(|error| pkcs12::explain(&error, password_key))
             }
+            Content::Jks(store) => jks::trusted(store, password).map_err(|error| error.explain(password_key)),
         };
         let mut store = Self::default();
         for der in all.map_err(|reason| source.invalid(reason))? {

@@ -168,6 +168,7 @@ keys! {
         key("sasl.server.callback.handler.class", Class, None, ReadOnly);
 
     /// Maximum size of a request before the login, in bytes.
+    // The default fits the largest tokens of common identity providers.
     SASL_SERVER_MAX_RECEIVE_SIZE: i64 = key("sasl.server.max.receive.size", ANY_INT, Some("65536"), ReadOnly);
 
     /// Selects the listener of this name for connections between brokers, instead of inter.broker.listener.name.

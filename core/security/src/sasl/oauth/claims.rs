@@ -1,5 +1,6 @@
 //! The checks of a JWT's claims (RFC 7519, section 4.1).
 
+use quorate_metadata::configs::keys;
 use serde_json::Value;
 
 use crate::{
@@ -10,9 +11,9 @@ use crate::{
     },
 };
 
-const AUDIENCE_KEY: &str = "sasl.oauthbearer.expected.audience";
-const ISSUER_KEY: &str = "sasl.oauthbearer.expected.issuer";
-const SUBJECT_KEY: &str = "sasl.oauthbearer.sub.claim.name";
+const AUDIENCE_KEY: &str = keys::SASL_OAUTHBEARER_EXPECTED_AUDIENCE.key.name;
+const ISSUER_KEY: &str = keys::SASL_OAUTHBEARER_EXPECTED_ISSUER.key.name;
+const SUBJECT_KEY: &str = keys::SASL_OAUTHBEARER_SUB_CLAIM_NAME.key.name;
 
 #[derive(Debug)]
 pub(super) struct ExpectedClaims {
@@ -25,20 +26,22 @@ pub(super) struct ExpectedClaims {
 
 impl ExpectedClaims {
     pub(super) fn read(properties: &Properties) -> Result<Self, InvalidProperty> {
-        let clock_skew: u32 = config::number(properties, "sasl.oauthbearer.clock.skew.seconds", 30)?;
+        let clock_skew: u32 = config::number_of(properties, keys::SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS)?;
         let expected = Self {
             audiences: config::list(properties, AUDIENCE_KEY).map(str::to_owned).collect(),
             issuer: config::text(properties, ISSUER_KEY).map(str::to_owned),
-            subject_claim: config::text(properties, SUBJECT_KEY).unwrap_or("sub").to_owned(),
+            subject_claim: properties.non_empty_or_default(keys::SASL_OAUTHBEARER_SUB_CLAIM_NAME).to_owned(),
             clock_skew_ms: i64::from(clock_skew) * 1000,
         };
         for (key, is_missing, waiver) in [
-            (AUDIENCE_KEY, expected.audiences.is_empty(), "sasl.oauthbearer.allow.unverified.audience"),
-            (ISSUER_KEY, expected.issuer.is_none(), "sasl.oauthbearer.allow.unverified.issuer"),
+            (AUDIENCE_KEY, expected.audiences.is_empty(), keys::SASL_OAUTHBEARER_ALLOW_UNVERIFIED_AUDIENCE),
+            (ISSUER_KEY, expected.issuer.is_none(), keys::SASL_OAUTHBEARER_ALLOW_UNVERIFIED_ISSUER),
         ] {
-            if !config::flag(properties, waiver)? && is_missing {
-                let reason =
-                    format!("without it, tokens for other services are accepted: set it, or {waiver}=true");
+            if !config::flag_of(properties, waiver)? && is_missing {
+                let reason = format!(
+                    "without it, tokens for other services are accepted: set it, or {}=true",
+                    waiver.name
+                );
                 return Err(properties.invalid(key, reason));
             }
         }

@@ -1,5 +1,7 @@
 //! The server's side of OAUTHBEARER.
 
+use quorate_metadata::configs::keys;
+
 use super::{claims::ExpectedClaims, key_cache::KeyCache, message};
 use crate::{
     InvalidProperty, Properties,
@@ -11,7 +13,7 @@ use crate::{
     },
 };
 
-pub const JWKS_URL_KEY: &str = "sasl.oauthbearer.jwks.endpoint.url";
+pub const JWKS_URL_KEY: &str = keys::SASL_OAUTHBEARER_JWKS_ENDPOINT_URL.key.name;
 
 /// Validates the tokens of one listener.
 #[derive(Debug)]
