@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Lints the Python, Go, shell and JavaScript files, except those in excluded.txt. `tests/install.sh lint` installs the linters.
+# Lints the Python, Go, shell and JavaScript files and the workflows, except those in excluded.txt.
+# `tests/install.sh lint` installs the linters.
 # shellcheck disable=SC2317 # `lint` calls the linters by name.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -32,7 +33,7 @@ check_exclusions() {
 # Sorts the files into the arrays of their languages. The first line decides for a file without an extension.
 find_files() {
     local file kind
-    python=() typed=() go=() shell=() javascript=()
+    python=() typed=() go=() shell=() javascript=() workflows=()
     while IFS= read -r -d '' file; do
         [ -f "$file" ] || continue
         kind=${file##*/}
@@ -40,11 +41,12 @@ find_files() {
         case $kind in
         *.py | '#!'*python*)
             python+=("$file")
-            [[ /$file == */tests/* ]] || typed+=("$file")
+            [[ /$file == */tests/* && $file != tests/releases/api/* ]] || typed+=("$file")
             ;;
         *.go) go+=("$file") ;;
         *.sh | '#!'*sh) shell+=("$file") ;;
         *.js | *.cjs | *.mjs | '#!'*node) javascript+=("$file") ;;
+        *.yml | *.yaml) [[ $file != .github/workflows/* ]] || workflows+=("$file") ;;
         esac
     done < <(git ls-files -z --cached --others --exclude-standard | grep -zvxFf "$excluded")
 }
@@ -78,6 +80,10 @@ tsc() {
     "$tools/node_modules/.bin/tsc" --project "$1"
 }
 
+actionlint() {
+    .deps/bin/actionlint "$@"
+}
+
 # lint LINTER FILE…
 lint() {
     echo "$1: $(($# - 1)) files"
@@ -92,4 +98,5 @@ lint vet "${go[@]}"
 lint shellcheck "${shell[@]}"
 lint eslint "${javascript[@]}"
 lint tsc server/console/tsconfig.json
+lint actionlint "${workflows[@]}"
 exit "$status"

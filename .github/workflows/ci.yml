@@ -1,0 +1,33 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  ci:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150
+    container:
+      # Debian, because tests/install.sh installs its packages. The toolchain is the `rust-version` of Cargo.toml.
+      image: rust:1.95-bookworm
+      # Tests mount small file systems, create network namespaces and attach strace. The init process reaps killed nodes.
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
+        with:
+          persist-credentials: false
+      - name: Prepare the container
+        # The checkout belongs to the runner's user, and the tests run git in it as root.
+        run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          rustup component add clippy rustfmt
+      - run: .ci/run
