@@ -5,31 +5,43 @@ use parking_lot::Mutex;
 
 pub(super) struct RecoveryMode {
     pub(super) is_requested: bool,
-    /// `Some` while the node waits, with the reason why it runs no backend.
-    waiting: Mutex<Option<Option<String>>>,
+    state: Mutex<State>,
+}
+
+enum State {
+    Running,
+    /// The node waits for a recovery, and its backend has not failed.
+    Waiting,
+    /// The node waits for a recovery, and runs no backend for this reason.
+    Blocked(String),
 }
 
 impl RecoveryMode {
     pub(super) fn new(is_requested: bool, is_prepared: bool) -> Self {
-        Self { is_requested, waiting: Mutex::new((is_requested && !is_prepared).then_some(None)) }
+        let state = if is_requested && !is_prepared { State::Waiting } else { State::Running };
+        Self { is_requested, state: Mutex::new(state) }
     }
 
     pub(super) fn is_waiting(&self) -> bool {
-        self.waiting.lock().is_some()
+        !matches!(*self.state.lock(), State::Running)
     }
 
     pub(super) fn problem(&self) -> Option<String> {
-        self.waiting.lock().clone().flatten()
+        match &*self.state.lock() {
+            State::Blocked(reason) => Some(reason.clone()),
+            State::Running | State::Waiting => None,
+        }
     }
 
     /// Logs a new reason.
     pub(super) fn wait(&self, reason: &str) {
-        if self.waiting.lock().replace(Some(reason.to_owned())).flatten().as_deref() != Some(reason) {
+        let before = std::mem::replace(&mut *self.state.lock(), State::Blocked(reason.to_owned()));
+        if !matches!(before, State::Blocked(logged) if logged == reason) {
             tracing::warn!("waiting for a recovery: {reason}");
         }
     }
 
     pub(super) fn end(&self) {
-        *self.waiting.lock() = None;
+        *self.state.lock() = State::Running;
     }
 }

@@ -1,8 +1,11 @@
-//! Output and signals of a command. The server's own commands use them too.
+//! Output, prompts and signals of a command. The server's own commands use them too.
 
 pub mod escape;
 #[macro_use]
 pub mod output;
+
+// It needs the macros of `output`.
+pub mod confirmation;
 pub mod plural;
 pub mod shell;
 pub mod signals;

@@ -90,7 +90,7 @@ async fn print_prepared(local: &LocalNode, Plan { generation, origin, .. }: &Pla
              lost."
         );
     }
-    local.print_unknown_logs(&[], origin).await?;
+    summary::print_unknown_logs(&local.config, &local.runtime, &[], origin).await?;
     outputln!("This node takes part in generation {number}.");
     let has_run = |node| generation.loss.as_ref().is_some_and(|loss| loss.survivors.contains(node));
     let others = origin.brokers.keys().chain(local.config.voters.keys());

@@ -5,14 +5,12 @@ use std::{path::Path, sync::Arc};
 use quorate_consensus::{NodeId, runtime::Runtime};
 use quorate_core::{
     broker::{
-        RemoteNode,
         metadata_log::commands::{CommandError, Plan, StoppedNode},
         storage::{directory_lock::DirectoryLocks, meta_properties::MetaProperties},
     },
-    metadata::{Image, configs::keys::INTER_BROKER_LISTENER_NAME, generation::Generation, recovery::NewLog},
+    metadata::{configs::keys::INTER_BROKER_LISTENER_NAME, generation::Generation, recovery::NewLog},
 };
 
-use super::summary;
 use crate::{
     backend::{BackendContext, NodeBackends, selection},
     commands::server,
@@ -107,14 +105,6 @@ impl LocalNode {
         let selected = selection::configured(&self.config).map_err(Failure::Config)?;
         let context = BackendContext::new(&self.config, Some(generation), &self.runtime);
         context.construct(&selected).map(drop).map_err(Failure::Config)
-    }
-
-    pub(super) async fn print_unknown_logs(
-        &self,
-        remotes: &[(NodeId, RemoteNode)],
-        image: &Image,
-    ) -> Result<(), Failure> {
-        summary::print_unknown_logs(&self.config, &self.runtime, remotes, image).await
     }
 
     pub(super) async fn prepare(&self, plan: &Plan) -> Result<(), Failure> {

@@ -24,7 +24,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
         local.check_backend(&plan.generation)?;
         plan.nodes.iter().for_each(print_node);
         summary::print_plan(&plan.generation, &plan.origin)?;
-        local.print_unknown_logs(&plan.remotes, &plan.origin).await?;
+        summary::print_unknown_logs(&local.config, &local.runtime, &plan.remotes, &plan.origin).await?;
         if args.loss.dry_run {
             outputln!("Dry run: nothing was changed.");
             return Ok(());

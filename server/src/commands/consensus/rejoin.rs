@@ -6,7 +6,7 @@ use quorate_core::broker::metadata_log::commands::Rejoin;
 use super::{
     args::StoppedNodeArgs,
     local_node::{LocalNode, load_config},
-    lost_changes,
+    lost_changes, summary,
 };
 use crate::process::exit::Failure;
 
@@ -21,7 +21,7 @@ pub(super) fn run(args: &StoppedNodeArgs) -> Result<(), Failure> {
             && image.bootstrap.is_some()
         {
             lost_changes::print(local.node.image(), generation, image);
-            local.print_unknown_logs(&[], image).await?;
+            summary::print_unknown_logs(&local.config, &local.runtime, &[], image).await?;
         }
         local.node.rejoin(&plan, &mut local.dirs).await?;
         match plan {

@@ -48,7 +48,7 @@ pub(super) fn run(args: &RestoreArgs) -> Result<(), Failure> {
     LocalNode::run(config, async |local| {
         local.check_backend(&generation)?;
         let plan = local.node.plan_restore(generation, image, &args.loss.without).await?;
-        local.print_unknown_logs(&plan.remotes, &plan.origin).await?;
+        summary::print_unknown_logs(&local.config, &local.runtime, &plan.remotes, &plan.origin).await?;
         let own = local.node.image().index;
         if own > plan.origin.index {
             outputln!(

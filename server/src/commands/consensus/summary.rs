@@ -1,14 +1,9 @@
 //! Prints what a new generation keeps and what it may lose, and asks the operator to accept that.
 
-use std::{
-    collections::BTreeMap,
-    fmt::Display,
-    io::{self, BufRead as _, Read as _},
-    time::Duration,
-};
+use std::{collections::BTreeMap, fmt::Display, time::Duration};
 
 use futures_util::future::join_all;
-use quorate_client::terminal::plural::plural;
+use quorate_client::terminal::{confirmation, plural::plural};
 use quorate_consensus::{NodeId, runtime::Runtime};
 use quorate_core::{
     broker::{RemoteNode, storage::stored_logs},
@@ -28,8 +23,6 @@ use crate::{config::ServerConfig, process::exit::Failure};
 const LOGS_TIMEOUT: Duration = Duration::from_secs(30);
 /// Items that a list names.
 const LISTED_MAX: usize = 20;
-/// More than any valid answer has.
-const ANSWER_BYTES_MAX: u64 = 64;
 
 /// Describes the content of an image.
 pub(super) fn content(image: &Image) -> String {
@@ -103,16 +96,7 @@ pub(super) fn print_pause() {
 }
 
 pub(super) fn confirm(args: &LossArgs) -> Result<(), Failure> {
-    if args.yes {
-        return Ok(());
-    }
-    outputln!("Type 'yes' to continue:");
-    let mut answer = String::new();
-    let read = io::stdin().lock().take(ANSWER_BYTES_MAX).read_line(&mut answer);
-    if read.is_ok() && answer.trim() == "yes" {
-        return Ok(());
-    }
-    Err(Failure::new("not confirmed, nothing was changed: type 'yes', or add --yes"))
+    if args.yes { Ok(()) } else { confirmation::confirm().map_err(Failure::new) }
 }
 
 /// Prints a line, unless there are no items.

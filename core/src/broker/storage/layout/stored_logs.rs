@@ -80,6 +80,7 @@ fn read(disk: &dyn Disk, path: &Path, name: &str) -> io::Result<Option<StoredLog
     )))
 }
 
+/// Adds the path to every error, unlike `partition_dirs::with_path`, which keeps the code of an error of the disk.
 fn at(path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }

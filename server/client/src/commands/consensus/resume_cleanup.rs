@@ -1,7 +1,5 @@
 //! `quorate consensus resume-cleanup`: shows the effects of the end of the pause that follows a loss of metadata, and ends it.
 
-use std::io::{self, BufRead as _, Read as _};
-
 use quorate_metadata::{
     configs::{keys::QUORATE_LOG_CLEANUP_PAUSED, resource_type::BROKER},
     internal_topics::is_internal,
@@ -18,7 +16,7 @@ use quorate_protocol::{
 use crate::{
     cluster::{AttemptError, ClusterClient},
     commands::{adopt, args::ResumeCleanupArgs},
-    terminal::{escape::escaped, plural::plural},
+    terminal::{confirmation::confirm, escape::escaped, plural::plural},
     topics::{
         self, config_changes,
         retention::{self, Cleanup},
@@ -26,8 +24,6 @@ use crate::{
 };
 
 const SUBJECT: &str = "the pause of the cleanup";
-/// More than any valid answer has.
-const ANSWER_BYTES_MAX: u64 = 64;
 
 pub(super) async fn run(args: &ResumeCleanupArgs, mut cluster: ClusterClient) -> Result<(), String> {
     if !cluster.retry(is_paused).await? {
@@ -122,15 +118,6 @@ fn describe(cleanup: &Cleanup) -> Vec<String> {
         is_compacted.then(|| "compaction keeps only the last record of each key".to_owned()),
     ];
     effects.into_iter().flatten().collect()
-}
-
-fn confirm() -> Result<(), String> {
-    outputln!("Type 'yes' to continue:");
-    let mut answer = String::new();
-    match io::stdin().lock().take(ANSWER_BYTES_MAX).read_line(&mut answer) {
-        Ok(_) if answer.trim() == "yes" => Ok(()),
-        _ => Err("not confirmed, nothing was changed: type 'yes', or add --yes".to_owned()),
-    }
 }
 
 async fn resume(cluster: &mut ClusterClient) -> Result<(), AttemptError> {
