@@ -31,6 +31,7 @@ pub mod restore;
 mod session;
 mod shared;
 #[cfg(any(test, feature = "model"))]
+#[path = "testing/mod.rs"]
 pub mod simulation;
 mod storage;
 mod transport;

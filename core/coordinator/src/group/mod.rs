@@ -20,10 +20,10 @@ mod preference;
 mod record;
 mod regex;
 pub mod request;
-#[cfg(test)]
-mod scenarios;
 mod scope;
 mod shard;
+#[cfg(test)]
+mod tests;
 mod topic_filter;
 mod topic_offsets;
 

@@ -24,10 +24,10 @@ mod record;
 mod record_test;
 pub mod request;
 mod rules;
-#[cfg(test)]
-mod scenarios;
 mod shard;
 mod table;
+#[cfg(test)]
+mod tests;
 
 pub use config::TransactionConfig;
 pub use connections::{Resignation, UNCONFIRMED_CONNECTION};

@@ -25,7 +25,7 @@ mod reassignment_test;
 #[cfg(test)]
 pub(crate) mod replication_test;
 #[cfg(test)]
-mod scenarios;
+mod tests;
 
 use std::sync::Arc;
 

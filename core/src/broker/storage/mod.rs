@@ -12,7 +12,7 @@ pub mod start;
 mod sync;
 
 #[cfg(test)]
-mod failures;
+mod failures_test;
 
 use std::{
     io,

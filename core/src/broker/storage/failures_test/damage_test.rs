@@ -2,6 +2,13 @@
 
 use std::{iter, path::Path, sync::Arc, time::Duration};
 
+use quorate_protocol::bodies::{
+    CreateTopicsRequest, IncrementalAlterConfigsRequest,
+    create_topics_request::{CreatableTopic, CreatableTopicConfig},
+    incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+    text, topic_name,
+};
+
 use crate::{
     broker::{
         cluster_test::{SimulatedCluster, client_identity, live},
@@ -10,12 +17,6 @@ use crate::{
     ids::{LeaderEpoch, NodeId, Offset},
     metadata::Image,
     partition::replica::{FetchError, FetchQuery, LogReadResult, Reader, Replica},
-    protocol::bodies::{
-        CreateTopicsRequest, IncrementalAlterConfigsRequest,
-        create_topics_request::{CreatableTopic, CreatableTopicConfig},
-        incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
-        text, topic_name,
-    },
     runtime::{Disk as _, Open, read_file, simulated::Fault::FailRead},
 };
 

@@ -2,11 +2,12 @@
 
 use std::{path::Path, time::Duration};
 
+use quorate_protocol::batch::Batches;
+
 use crate::{
     broker::{cluster_test::SimulatedCluster, replication::replication_test::values},
     ids::{NodeId, Offset},
     log::ReadRequest,
-    protocol::batch::Batches,
     runtime::{Disk as _, read_file},
 };
 

@@ -14,7 +14,7 @@ use crate::metadata::{
     testing::{TestMetadata, reassignment, script},
 };
 
-const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/broker/replication/scenarios");
+const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/broker/replication/tests");
 const TOPIC: &str = "orders";
 
 #[test]

@@ -2,6 +2,8 @@
 
 use std::{path::Path, sync::Arc};
 
+use quorate_protocol::{builder::BatchBuilder, compression::Codec};
+
 use super::TOPIC;
 use crate::{
     broker::replication::reconciler::active,
@@ -13,7 +15,6 @@ use crate::{
         replica::{FetchError, FetchQuery, FetchedData, LogReadResult, Reader, Replica, WorkQueues},
         settings::Settings,
     },
-    protocol::{builder::BatchBuilder, compression::Codec},
     runtime::{Clock, Rng, simulated::SimulatedDisk},
 };
 

@@ -2,13 +2,14 @@
 
 use std::{io::IoSlice, path::Path, time::Duration};
 
+use quorate_protocol::batch::Batches;
+
 use crate::{
     broker::{
         cluster_test::{SimulatedCluster, live},
         replication::replication_test::values,
     },
     ids::{NodeId, Offset},
-    protocol::batch::Batches,
     runtime::{Disk as _, Open, read_file, simulated::Crash},
 };
 

@@ -12,7 +12,7 @@ use quorate_protocol::transaction::{TransactionResult, TransactionVersion};
 
 use super::driver::{Driver, Event};
 use crate::{
-    Record, RequestId,
+    Call, Record, RequestId,
     transaction::{record, request::*},
 };
 

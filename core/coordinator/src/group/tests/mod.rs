@@ -29,7 +29,7 @@ use uuid::Uuid;
 
 use self::log::Entry;
 use super::{GroupConfig, GroupShard, offsets::OffsetAndMetadata, request::*};
-use crate::{Context, Output, Record, RequestId, Shard as _};
+use crate::{Call, Context, Output, Record, RequestId, Shard as _};
 
 const GROUP: &str = "g";
 
@@ -271,7 +271,7 @@ fn bytes(text: &str) -> Bytes {
 
 #[test]
 fn groups_behave_as_in_the_scenarios() {
-    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/group/scenarios");
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/group/tests");
     let new = || Coordinator::new(GroupConfig::default());
     quorate_metadata::testing::script::check(directory, new, |coordinator, words| {
         coordinator.run(words);

@@ -8,6 +8,12 @@ use std::{
     time::Duration,
 };
 
+use quorate_protocol::{
+    bodies::{CreateTopicsRequest, create_topics_request::CreatableTopic, topic_name},
+    builder::BatchBuilder,
+    compression::Codec,
+};
+
 use crate::{
     broker::{
         StorageState,
@@ -18,11 +24,6 @@ use crate::{
     ids::{DirectoryId, NodeId, Offset, PartitionId},
     metadata::{Image, image::Partition},
     partition::replica::{Acks, Replica},
-    protocol::{
-        bodies::{CreateTopicsRequest, create_topics_request::CreatableTopic, topic_name},
-        builder::BatchBuilder,
-        compression::Codec,
-    },
     runtime::{
         Disk as _, Open,
         simulated::{Fault, SimulatedDisk},

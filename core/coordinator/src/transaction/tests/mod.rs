@@ -7,6 +7,6 @@ mod script;
 
 #[test]
 fn transactions_behave_as_in_the_scenarios() {
-    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/transaction/scenarios");
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/transaction/tests");
     quorate_metadata::testing::script::check(directory, script::Script::default, script::Script::step);
 }
