@@ -8,7 +8,7 @@ use parking_lot::{Mutex, MutexGuard};
 use peak_alloc::PeakAlloc;
 use quorate_core::{
     coordinator::{
-        Context, Output, RequestId, Shard as _,
+        Call, Context, Output, RequestId, Shard as _,
         group::{GroupConfig, GroupShard, offsets::OffsetAndMetadata, request::*},
     },
     ids::{Offset, TopicId},

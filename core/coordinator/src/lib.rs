@@ -9,6 +9,7 @@
 //! The `LOGGER` of a file is its path in `quorate_core`, by which operators set the level.
 #![forbid(unsafe_code)]
 
+mod call;
 pub mod group;
 mod partitioning;
 mod requests;
@@ -27,6 +28,8 @@ use quorate_protocol::{
     errors::ErrorCode,
     transaction::{Marker, TransactionResult},
 };
+
+pub use call::Call;
 
 /// Identifies a request until its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -14,6 +14,7 @@ macro_rules! requests {
         }
 
         /// A request with the type of its response.
+        #[deprecated(since = "0.3.0", note = "use `quorate_coordinator::Call`, which serves every coordinator")]
         pub trait Call {
             type Response;
 
@@ -24,6 +25,7 @@ macro_rules! requests {
         }
 
         $(
+            #[expect(deprecated, reason = "`call` derives the present trait from it")]
             impl Call for $name {
                 type Response = $response;
 

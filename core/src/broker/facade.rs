@@ -9,6 +9,13 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use quorate_consensus::ConsensusHandle;
+use quorate_protocol::{
+    bodies::{self, RequestBody, create_topics_request::CreatableTopic},
+    errors::ErrorCode,
+    header::InternalFields,
+    internal::{ConnectionPurpose, HelloRequest},
+    lost_topics::{AdoptTopicsRequest, AdoptTopicsResponse},
+};
 use tokio::sync::oneshot;
 
 use super::{
@@ -51,20 +58,14 @@ use super::{
 use crate::{
     controller::RequestError,
     coordinator::{
-        group::{GroupShard, partition_of_group, request::Call},
-        transaction::request::Call as TransactionCall,
+        Call,
+        group::{GroupShard, partition_of_group},
+        transaction::TransactionShard,
     },
     ids::{LogIndex, NodeId, PartitionId, ProducerId},
     metadata::{lost_topics::StoredLog, report::NodeReport},
     metrics::HistogramSnapshot,
     partition::replica::Replica,
-    protocol::{
-        bodies::{self, RequestBody, create_topics_request::CreatableTopic},
-        errors::ErrorCode,
-        header::InternalFields,
-        internal::{ConnectionPurpose, HelloRequest},
-        lost_topics::{AdoptTopicsRequest, AdoptTopicsResponse},
-    },
     runtime::{Moment, Runtime, watch},
     security::Principal,
 };
@@ -417,7 +418,11 @@ impl Broker {
     ///
     /// # Errors
     /// The error of the request, or one that makes the client look up the coordinator again.
-    pub async fn call_group<C: Call>(&self, group: &str, request: C) -> Result<C::Response, ErrorCode> {
+    pub async fn call_group<C: Call<GroupShard>>(
+        &self,
+        group: &str,
+        request: C,
+    ) -> Result<C::Response, ErrorCode> {
         let partition = partition_of_group(&self.image(), group).ok_or(ErrorCode::NOT_COORDINATOR)?;
         self.call_group_partition(partition.index, request).await
     }
@@ -432,7 +437,7 @@ impl Broker {
     ///
     /// # Errors
     /// As [`Broker::call_group`].
-    pub async fn call_group_partition<C: Call>(
+    pub async fn call_group_partition<C: Call<GroupShard>>(
         &self,
         index: i32,
         request: C,
@@ -467,7 +472,7 @@ impl Broker {
     ///
     /// # Errors
     /// As [`Broker::call_group`].
-    pub async fn call_transaction<C: TransactionCall>(
+    pub async fn call_transaction<C: Call<TransactionShard>>(
         &self,
         transactional_id: &str,
         request: C,
@@ -479,7 +484,7 @@ impl Broker {
     ///
     /// # Errors
     /// As [`Broker::call_group`].
-    pub async fn call_transaction_partition<C: TransactionCall>(
+    pub async fn call_transaction_partition<C: Call<TransactionShard>>(
         &self,
         index: i32,
         request: C,

@@ -3,16 +3,16 @@
 use std::fmt::Display;
 
 use bytes::Bytes;
+use quorate_protocol::{
+    batch::{Batch, BatchError, Batches},
+    record_filter::DecompressedBatch,
+    records::Records,
+    transaction::MarkerRecord,
+};
 
 use crate::{
     coordinator::{Record, Shard},
     ids::{LeaderEpoch, Offset, ProducerId},
-    protocol::{
-        batch::{Batch, BatchError, Batches},
-        record_filter::DecompressedBatch,
-        records::Records,
-        transaction::MarkerRecord,
-    },
 };
 
 /// The position after the last record that was applied.
@@ -105,21 +105,19 @@ impl<'a, S: Shard> Replay<'a, S> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_protocol::{
+        batch::{BatchHeader, rewrite},
+        builder::BatchBuilder,
+        compression::Codec,
+    };
+
     use super::*;
     use crate::{
         coordinator::{
-            Context, RequestId,
-            group::{
-                GroupConfig, GroupShard,
-                request::{Call as _, ReadMetrics},
-            },
+            Call as _, Context, RequestId,
+            group::{GroupConfig, GroupShard, request::ReadMetrics},
         },
         metadata::Image,
-        protocol::{
-            batch::{BatchHeader, rewrite},
-            builder::BatchBuilder,
-            compression::Codec,
-        },
         runtime::{Moment, Rng},
     };
 

@@ -10,6 +10,7 @@ use std::{
 };
 
 use parking_lot::RwLock;
+use quorate_protocol::{errors::ErrorCode, transaction::Marker};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
@@ -21,11 +22,10 @@ use super::{
 };
 use crate::{
     broker::node::NodeContext,
-    coordinator::{RequestId, Shard},
+    coordinator::{Call, RequestId, Shard},
     ids::{NodeId, PartitionId},
     metadata::configs::keys,
     partition::{replica::Replica, transactions::IdleSince},
-    protocol::{errors::ErrorCode, transaction::Marker},
     runtime::watch,
 };
 
@@ -91,6 +91,17 @@ impl<S: Shard, C: Default> Shards<S, C> {
         let response = response.await.unwrap_or(Err(ErrorCode::NOT_COORDINATOR));
         cancel.is_waiting = false;
         response
+    }
+
+    /// As [`Shards::call`], with the type of the response that belongs to the request.
+    pub(crate) async fn call_partition<R: Call<S>>(
+        &self,
+        node: &NodeContext,
+        index: i32,
+        request: R,
+    ) -> Result<R::Response, ErrorCode> {
+        let response = self.call(node, index, request.into_request(), None).await?;
+        R::response(response).ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)
     }
 
     /// Appends markers to the partition of a shard. Returns the code of each for WriteTxnMarkers, once they are committed.

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{apis::ApiKey, errors::ErrorCode, transaction::TransactionVersion};
+
 use super::{
     Coordinators,
     writes::{VerifiedTransaction, error_code},
@@ -9,13 +11,10 @@ use super::{
 use crate::{
     broker::transactions::{AddPartitions, errors::for_offset_commit},
     coordinator::{
-        group::{
-            partition_of_group,
-            request::{Call as _, CommitOffsets},
-        },
+        Call as _,
+        group::{partition_of_group, request::CommitOffsets},
         transaction::request::Producer,
     },
-    protocol::{apis::ApiKey, errors::ErrorCode, transaction::TransactionVersion},
 };
 
 /// A TxnOffsetCommit request with the offsets that its sender may commit.

@@ -6,6 +6,7 @@ use std::sync::{
 };
 
 use futures_util::future::join_all;
+use quorate_protocol::errors::ErrorCode;
 
 use super::{
     metrics::READ_TIMEOUT,
@@ -13,14 +14,16 @@ use super::{
 };
 use crate::{
     broker::node::NodeContext,
-    coordinator::transaction::{
-        TransactionShard,
-        metrics::{Counters, ShardMetrics},
-        partition_of_transaction,
-        request::{Call, ReadMetrics},
+    coordinator::{
+        Call,
+        transaction::{
+            TransactionShard,
+            metrics::{Counters, ShardMetrics},
+            partition_of_transaction,
+            request::ReadMetrics,
+        },
     },
     metadata::internal_topics::TRANSACTION_STATE,
-    protocol::errors::ErrorCode,
 };
 
 /// The coordinators of transactions on this node.
@@ -52,7 +55,7 @@ impl TransactionShards {
     }
 
     /// Calls the shard of a transactional id.
-    pub(crate) async fn call_id<C: Call>(
+    pub(crate) async fn call_id<C: Call<TransactionShard>>(
         &self,
         node: &NodeContext,
         transactional_id: &str,
@@ -61,17 +64,6 @@ impl TransactionShards {
         let partition =
             partition_of_transaction(&node.image(), transactional_id).ok_or(ErrorCode::NOT_COORDINATOR)?;
         self.call_partition(node, partition.index, request).await
-    }
-
-    /// As [`Shards::call`], with the type of the response that belongs to the request.
-    pub(crate) async fn call_partition<C: Call>(
-        &self,
-        node: &NodeContext,
-        index: i32,
-        request: C,
-    ) -> Result<C::Response, ErrorCode> {
-        let response = self.call(node, index, request.into_request(), None).await?;
-        C::response(response).ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)
     }
 
     pub(crate) async fn metrics(&self, node: &NodeContext) -> TransactionMetrics {

@@ -2,27 +2,35 @@
 
 use std::time::Duration;
 
+use quorate_protocol::{
+    bodies::text,
+    client::Client,
+    errors::ErrorCode,
+    offset_commit::{OffsetCommitPartition, OffsetCommitRequest},
+    offset_fetch::{OffsetFetchGroup, OffsetFetchRequest},
+    topics::TopicRef,
+    transaction::{
+        Marker,
+        TransactionResult::{self, Abort, Commit},
+        TransactionVersion,
+    },
+    txn_offset_commit::TxnOffsetCommitRequest,
+};
+
 use crate::{
     broker::cluster_test::SimulatedCluster,
-    coordinator::transaction::request::{
-        AddPartitions, Call, DescribeTransaction, EndTransaction, InitProducerId, Producer, TransactionState,
+    coordinator::{
+        Call,
+        transaction::{
+            TransactionShard,
+            request::{
+                AddPartitions, DescribeTransaction, EndTransaction, InitProducerId, Producer,
+                TransactionState,
+            },
+        },
     },
     ids::{Offset, PartitionId},
     metadata::internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE},
-    protocol::{
-        bodies::text,
-        client::Client,
-        errors::ErrorCode,
-        offset_commit::{OffsetCommitPartition, OffsetCommitRequest},
-        offset_fetch::{OffsetFetchGroup, OffsetFetchRequest},
-        topics::TopicRef,
-        transaction::{
-            Marker,
-            TransactionResult::{self, Abort, Commit},
-            TransactionVersion,
-        },
-        txn_offset_commit::TxnOffsetCommitRequest,
-    },
     runtime::Runtime,
 };
 
@@ -66,7 +74,7 @@ impl Fixture {
         broker.replica(PartitionId { topic, index: 0 }).unwrap().progress().high_watermark
     }
 
-    async fn call<C: Call>(&self, request: C) -> Result<C::Response, ErrorCode> {
+    async fn call<C: Call<TransactionShard>>(&self, request: C) -> Result<C::Response, ErrorCode> {
         self.cluster.broker(self.leader(TRANSACTION_STATE)).call_transaction(ID, request).await
     }
 

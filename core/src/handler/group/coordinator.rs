@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::errors::ErrorCode;
+
 use crate::{
     broker::{ReservedCall, TransactionalOffsets},
-    coordinator::group::{GroupShard, request::Call},
+    coordinator::{Call, group::GroupShard},
     handler::handlers::Handlers,
-    protocol::errors::ErrorCode,
     security::authorizer::{Allowed, Resource, ResourceType},
 };
 
@@ -35,7 +36,7 @@ impl Resource for Group {
 }
 
 impl Handlers {
-    pub(super) async fn call_group<C: Call>(
+    pub(super) async fn call_group<C: Call<GroupShard>>(
         &self,
         group: &Allowed<Group>,
         request: C,
@@ -44,7 +45,7 @@ impl Handlers {
     }
 
     /// Calls the coordinator of a group whose id must not be empty.
-    pub(super) async fn call_named_group<C: Call>(
+    pub(super) async fn call_named_group<C: Call<GroupShard>>(
         &self,
         group: &Allowed<Group>,
         request: C,

@@ -3,10 +3,17 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
+use quorate_protocol::{
+    batch::{NO_PRODUCER, NO_PRODUCER_EPOCH},
+    bodies::{self, TransactionalId},
+    errors::ErrorCode,
+    transaction::error_for_version,
+};
+
 use crate::{
-    coordinator::transaction::{
-        UNCONFIRMED_CONNECTION,
-        request::{Call, Producer},
+    coordinator::{
+        Call,
+        transaction::{TransactionShard, UNCONFIRMED_CONNECTION, request::Producer},
     },
     handler::{
         handlers::Handlers,
@@ -14,12 +21,6 @@ use crate::{
     },
     ids::ProducerId,
     metadata::version,
-    protocol::{
-        batch::{NO_PRODUCER, NO_PRODUCER_EPOCH},
-        bodies::{self, TransactionalId},
-        errors::ErrorCode,
-        transaction::error_for_version,
-    },
     security::authorizer::Allowed,
 };
 
@@ -28,7 +29,7 @@ const CLOSE_DELAY_MAX: Duration = Duration::from_millis(500);
 
 impl Handlers {
     /// As [`Self::call_transaction`], for a request that the coordinator may take for a late one by its `connection`.
-    pub(super) async fn call_transaction_from<C: Call + Clone>(
+    pub(super) async fn call_transaction_from<C: Call<TransactionShard> + Clone>(
         &self,
         connection: &ConnectionContext,
         id: Allowed<&TransactionalId>,
@@ -46,7 +47,7 @@ impl Handlers {
         result
     }
 
-    pub(super) async fn call_transaction<C: Call>(
+    pub(super) async fn call_transaction<C: Call<TransactionShard>>(
         &self,
         id: Allowed<&TransactionalId>,
         call: C,
