@@ -1,6 +1,6 @@
-//! The crate `quorate_protocol`, and the table of the APIs that a node serves.
+//! The crate `quorate_protocol`, and the former paths of the table of the APIs that a node serves.
 //!
-//! The table is derived from the handlers, so the modules below them use `schemas` instead.
+//! The table is derived from the handlers, so this module is above them. The rest of this crate imports `quorate_protocol`.
 
 pub use quorate_protocol::*;
 
@@ -9,46 +9,29 @@ pub mod apis {
     pub use quorate_protocol::apis::*;
 
     /// Every supported API, sorted by key.
+    #[deprecated(since = "0.3.0", note = "moved to `quorate_core::handler::APIS`")]
     pub const APIS: &[Api] = crate::handler::APIS;
 
+    #[deprecated(since = "0.3.0", note = "moved to `quorate_core::handler::find_api`")]
     #[must_use]
     pub fn find(key: ApiKey) -> Option<&'static Api> {
-        APIS.iter().find(|api| api.key == key)
+        crate::handler::find_api(key)
     }
 }
 
 /// Request and response headers.
 pub mod header {
     pub use quorate_protocol::header::*;
+    use quorate_protocol::{apis::Api, primitives::Reader};
 
-    use super::{
-        apis::{self, Api},
-        primitives::Reader,
-    };
+    use crate::handler::find_api;
 
     /// Like [`decode_request`], with the API in the place of its schema.
+    #[deprecated(since = "0.3.0", note = "use `decode_request` and `quorate_core::handler::find_api`")]
     pub fn read_request<'a>(
         reader: &mut Reader<'a>,
     ) -> Result<(RequestHeader<'a>, &'static Api), HeaderError> {
         let (header, _) = decode_request(reader)?;
-        Ok((header, apis::find(header.key).ok_or(HeaderError::UnknownKey(header.key.0))?))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::apis::*;
-
-    #[test]
-    fn the_table_is_sorted_and_no_version_range_is_empty() {
-        assert!(APIS.windows(2).all(|pair| pair[0].key < pair[1].key));
-        assert!(APIS.iter().all(|api| api.min <= api.max && api.key.name().is_some()));
-    }
-
-    #[test]
-    fn internal_apis_are_not_advertised() {
-        for key in [56, 58, 62, 63, 67].into_iter().chain(32000..=32008) {
-            assert!(!find(ApiKey(key)).unwrap().advertised);
-        }
+        Ok((header, find_api(header.key).ok_or(HeaderError::UnknownKey(header.key.0))?))
     }
 }

@@ -30,7 +30,7 @@ pub fn run(class: &str, arguments: impl IntoIterator<Item = String>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use quorate_core::protocol::apis::APIS;
+    use quorate_core::handler::APIS;
 
     use super::*;
 

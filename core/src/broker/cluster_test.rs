@@ -4,6 +4,19 @@ use std::{collections::BTreeMap, net::SocketAddr, ops::Range, sync::Arc, time::D
 
 use bytes::BytesMut;
 use quorate_consensus::memory::{MemoryCluster, MemoryConfig};
+use quorate_protocol::{
+    apis::ApiKey,
+    bodies::{
+        self, BrokerId, BrokerRegistrationRequest, CreateTopicsRequest, CreateTopicsResponse,
+        DeleteTopicsRequest, IncrementalAlterConfigsRequest,
+        create_topics_request::CreatableTopic,
+        delete_topics_request::DeleteTopicState,
+        incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+        text, topic_name,
+    },
+    errors::ErrorCode,
+    header::InternalFields,
+};
 use uuid::Uuid;
 
 use crate::{
@@ -24,19 +37,6 @@ use crate::{
         Image,
         command::{Command, NoOp, SecurityProtocol},
         image::{Configs, DurabilityLevel, Endpoint, ProcessRoles},
-    },
-    protocol::{
-        apis::ApiKey,
-        bodies::{
-            self, BrokerId, BrokerRegistrationRequest, CreateTopicsRequest, CreateTopicsResponse,
-            DeleteTopicsRequest, IncrementalAlterConfigsRequest,
-            create_topics_request::CreatableTopic,
-            delete_topics_request::DeleteTopicState,
-            incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
-            text, topic_name,
-        },
-        errors::ErrorCode,
-        header::InternalFields,
     },
     runtime::{
         Clock, Listener, Rng, Runtime, TaskScope,

@@ -1,13 +1,12 @@
 //! The partitions, replicas and configs that this broker's settings give to the topics of the coordinators.
 
-use super::{node::NodeContext, settings::InternalTopicSettings};
-use crate::{
-    metadata::{configs::keys, internal_topics::CONSUMER_OFFSETS},
-    protocol::bodies::{
-        create_topics_request::{CreatableTopic, CreatableTopicConfig},
-        text, topic_name,
-    },
+use quorate_protocol::bodies::{
+    create_topics_request::{CreatableTopic, CreatableTopicConfig},
+    text, topic_name,
 };
+
+use super::{node::NodeContext, settings::InternalTopicSettings};
+use crate::metadata::{configs::keys, internal_topics::CONSUMER_OFFSETS};
 
 /// Returns the request for an internal topic, with the configs that Kafka gives it.
 pub(crate) fn creation(node: &NodeContext, name: &str) -> CreatableTopic {

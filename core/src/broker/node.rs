@@ -12,6 +12,7 @@ use std::{
 
 use arc_swap::{ArcSwap, Guard};
 use quorate_consensus::activation::ApplyProgress;
+use quorate_protocol::apis::ApiKey;
 use uuid::Uuid;
 
 use super::{
@@ -28,7 +29,6 @@ use crate::{
         image::Endpoint,
     },
     partition::durable_metadata::DurableMetadata,
-    protocol::apis::ApiKey,
     runtime::{Elapsed, Moment, Runtime, watch},
     security::{
         Principal,

@@ -2,11 +2,12 @@
 
 use std::{net::IpAddr, sync::Arc};
 
+use quorate_protocol::apis::ApiKey;
+
 use super::config::{BrokerConfig, ListenerPurpose};
 use crate::{
     ids::NodeId,
     metadata::{Image, configs::keys},
-    protocol::apis::ApiKey,
     security::{
         FirstUsers, InvalidProperty, Principal, Properties, Secret,
         audit::{Audit, Event},

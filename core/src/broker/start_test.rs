@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use quorate_consensus::{ConsensusHandle, Resume, memory::Memory};
+use quorate_protocol::{bodies::DescribeQuorumRequest, internal::ConnectionPurpose};
 
 use super::*;
 use crate::{
@@ -11,7 +12,6 @@ use crate::{
     },
     ids::{NodeId, ProducerId},
     metadata::{command::SecurityProtocol, image::Endpoint},
-    protocol::{bodies::DescribeQuorumRequest, internal::ConnectionPurpose},
     runtime::{Clock, Rng, TaskScope, simulated::SimulatedDisk},
 };
 

@@ -2,17 +2,18 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use super::{
-    handlers::{Handler, Handlers},
-    request::{CloseReason, ConnectionContext, Request, Response},
-};
-use crate::protocol::{
+use quorate_protocol::{
     apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
     bodies::{
         AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, TopicName,
         alter_replica_log_dirs_response::*,
     },
     errors::ErrorCode,
+};
+
+use super::{
+    handlers::{Handler, Handlers},
+    request::{CloseReason, ConnectionContext, Request, Response},
 };
 
 pub(super) const API: Declaration<Handler> = Declaration {

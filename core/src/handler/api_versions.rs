@@ -1,5 +1,15 @@
 //! ApiVersions (KIP-35, KIP-511, KIP-584, KIP-1242): derived from the table that also dispatches requests.
 
+use quorate_protocol::{
+    apis::{Api, ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{self, ApiVersionsResponse, api_versions_response::*, text},
+    errors::ErrorCode,
+    header::{self, InternalFields},
+    outgoing::OutgoingFrame,
+    primitives::{Malformed, Reader},
+    tags::TAG_OWN_APIS,
+};
+
 use super::{
     handlers::{Handler, Handlers},
     request::{CloseReason, ConnectionContext, Request, Response},
@@ -7,15 +17,6 @@ use super::{
 use crate::{
     ids::{NodeId, base64_id},
     metadata::version::FEATURES,
-    protocol::{
-        apis::{Api, ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{self, ApiVersionsResponse, api_versions_response::*, text},
-        errors::ErrorCode,
-        header::{self, InternalFields},
-        outgoing::OutgoingFrame,
-        primitives::{Malformed, Reader},
-        tags::TAG_OWN_APIS,
-    },
 };
 
 pub(super) const API: Declaration<Handler> = Declaration {

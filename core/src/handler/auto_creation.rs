@@ -3,17 +3,18 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use quorate_protocol::{
+    bodies::{
+        CreateTopicsRequest, CreateTopicsResponse, TopicName, create_topics_request::CreatableTopic,
+        topic_name,
+    },
+    errors::ErrorCode,
+};
+
 use super::{forwarding, handlers::Handlers, internal_topic::InternalTopic, request::ConnectionContext};
 use crate::{
     broker::{controller::requester::Requester, internal_topics},
     metadata::{Image, configs::keys, internal_topics::is_internal},
-    protocol::{
-        bodies::{
-            CreateTopicsRequest, CreateTopicsResponse, TopicName, create_topics_request::CreatableTopic,
-            topic_name,
-        },
-        errors::ErrorCode,
-    },
     security::authorizer::Allowed,
 };
 

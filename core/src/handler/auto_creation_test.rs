@@ -1,15 +1,16 @@
 use std::time::Duration;
 
+use quorate_protocol::{
+    bodies::{MetadataRequest, metadata_request::MetadataRequestTopic, topic_name},
+    client::Client,
+};
+
 use crate::{
     broker::cluster_test::SimulatedCluster,
     ids::NodeId,
     metadata::{
         image::Topic,
         internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE},
-    },
-    protocol::{
-        bodies::{MetadataRequest, metadata_request::MetadataRequestTopic, topic_name},
-        client::Client,
     },
 };
 

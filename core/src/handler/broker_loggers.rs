@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tracing::level_filters::LevelFilter;
-
-use crate::protocol::{
+use quorate_protocol::{
     bodies::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
     errors::ErrorCode,
 };
+use tracing::level_filters::LevelFilter;
 
 /// The logger whose level applies to all that have none.
 pub const ROOT_LOGGER: &str = "root";

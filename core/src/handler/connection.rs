@@ -20,6 +20,13 @@ use std::{
 };
 
 use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use quorate_protocol::{
+    apis::{ApiKey, Pipelining},
+    frame::{Frame, FrameError, FrameReader},
+    header,
+    memory_pool::MemoryPool,
+    outgoing::OutgoingFrame,
+};
 
 use super::{
     connection_timeouts::{self, Waiting},
@@ -32,13 +39,6 @@ use super::{
 };
 use crate::{
     broker::config::{ListenerConfig, ListenerPurpose},
-    protocol::{
-        apis::{ApiKey, Pipelining},
-        frame::{Frame, FrameError, FrameReader},
-        header,
-        memory_pool::MemoryPool,
-        outgoing::OutgoingFrame,
-    },
     runtime::{Clock, Connection, ReadHalf, TaskScope, WriteHalf},
 };
 

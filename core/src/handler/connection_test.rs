@@ -1,6 +1,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_protocol::{
+    apis::{ApiKey, PRODUCE_ADVERTISED_MIN},
+    bodies::{
+        ApiVersionsRequest, DescribeClusterRequest, MetadataRequest, metadata_request::MetadataRequestTopic,
+        text, topic_name,
+    },
+    errors::ErrorCode,
+    primitives::Reader,
+};
 use tokio::io::AsyncWriteExt as _;
 
 use super::super::{
@@ -10,15 +19,6 @@ use super::super::{
 use crate::{
     broker::{Broker, BrokerConfig},
     metadata::image::DurabilityLevel,
-    protocol::{
-        apis::{ApiKey, PRODUCE_ADVERTISED_MIN},
-        bodies::{
-            ApiVersionsRequest, DescribeClusterRequest, MetadataRequest,
-            metadata_request::MetadataRequestTopic, text, topic_name,
-        },
-        errors::ErrorCode,
-        primitives::Reader,
-    },
 };
 
 fn api_versions() -> ApiVersionsRequest {
@@ -43,7 +43,7 @@ async fn pipelined_requests_get_responses_in_order() {
         write
     };
     let receive = async {
-        let mut frames = crate::protocol::frame::FrameReader::new(read, 1 << 20, None);
+        let mut frames = quorate_protocol::frame::FrameReader::new(read, 1 << 20, None);
         for id in 0..2000i32 {
             let frame = frames.next().await.unwrap().unwrap();
             assert_eq!(Reader::new(&frame.bytes).i32(), Ok(id));
@@ -170,7 +170,7 @@ async fn before_the_image_is_loaded_metadata_is_delayed_and_then_closed() {
         let mut peer = Peer::connect(&handlers, "PLAINTEXT");
         let mut body = bytes::BytesMut::new();
         let request = MetadataRequest::default().with_topics(topics);
-        crate::protocol::bodies::encode(&mut body, &request, ApiKey::METADATA, version).unwrap();
+        quorate_protocol::bodies::encode(&mut body, &request, ApiKey::METADATA, version).unwrap();
         peer.send(ApiKey::METADATA, version, 1, &body).await;
         assert_eq!(peer.receive().await, None, "v{version}");
     }

@@ -2,14 +2,13 @@
 
 use std::{pin::pin, time::Duration};
 
-use super::request::CloseReason;
-use crate::{
-    protocol::{
-        memory_pool::MemoryPool,
-        outgoing::{OutgoingFrame, write_frames},
-    },
-    runtime::{Clock, Moment, WriteHalf},
+use quorate_protocol::{
+    memory_pool::MemoryPool,
+    outgoing::{OutgoingFrame, write_frames},
 };
+
+use super::request::CloseReason;
+use crate::runtime::{Clock, Moment, WriteHalf};
 
 /// The maximal interval between two checks of a connection's timeouts.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);

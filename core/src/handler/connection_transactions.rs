@@ -2,12 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use quorate_protocol::errors::ErrorCode;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
-use crate::{
-    ids::{PartitionId, ProducerId},
-    protocol::errors::ErrorCode,
-};
+use crate::ids::{PartitionId, ProducerId};
 
 /// Batches with the same partition, producer and epoch have one series of sequence numbers.
 pub(super) type Series = (PartitionId, ProducerId, i16);

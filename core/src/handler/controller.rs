@@ -1,19 +1,18 @@
 //! Requests of brokers to the active controller, served on the controller listener after a Hello.
 
+use quorate_protocol::{
+    apis::Pipelining,
+    errors::ErrorCode,
+    internal::{ConnectionPurpose, HelloRequest},
+};
+
 use super::{
     handlers::Handlers,
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
-use crate::{
-    broker::controller::{
-        broker_request::BrokerRequestHandler,
-        service::{self, ControllerRequest, Peer, ServeError},
-    },
-    protocol::{
-        apis::Pipelining,
-        errors::ErrorCode,
-        internal::{ConnectionPurpose, HelloRequest},
-    },
+use crate::broker::controller::{
+    broker_request::BrokerRequestHandler,
+    service::{self, ControllerRequest, Peer, ServeError},
 };
 
 pub(super) fn begin(

@@ -2,6 +2,14 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        DeleteRecordsRequest, DeleteRecordsResponse,
+        delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult},
+    },
+    errors::ErrorCode,
+};
 use tokio::sync::oneshot;
 
 use super::{
@@ -13,14 +21,6 @@ use crate::{
     ids::Offset,
     metadata::{image::Topic, internal_topics},
     partition::replica::Progress,
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{
-            DeleteRecordsRequest, DeleteRecordsResponse,
-            delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult},
-        },
-        errors::ErrorCode,
-    },
     runtime::{Moment, watch},
     security::authorizer::{Allowed, Operation},
 };

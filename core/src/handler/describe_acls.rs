@@ -2,6 +2,17 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        DescribeAclsRequest, DescribeAclsResponse,
+        delete_acls_request::DeleteAclsFilter,
+        describe_acls_response::{AclDescription, DescribeAclsResource},
+        text,
+    },
+    errors::ErrorCode,
+};
+
 use super::{
     handlers::{Handler, Handlers},
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
@@ -9,18 +20,6 @@ use super::{
 use crate::{
     controller::{RequestError, acl_filter, no_authorizer},
     metadata::security::{Acl, Acls},
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        bodies::{
-            DescribeAclsRequest, DescribeAclsResponse,
-            delete_acls_request::DeleteAclsFilter,
-            describe_acls_response::{AclDescription, DescribeAclsResource},
-            text,
-        },
-        errors::ErrorCode,
-    },
     security::authorizer::denial_message,
 };
 

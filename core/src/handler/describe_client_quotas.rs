@@ -1,22 +1,21 @@
 //! DescribeClientQuotas (KIP-546), from this node's image.
 
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        DescribeClientQuotasRequest, DescribeClientQuotasResponse,
+        describe_client_quotas_response::{EntityData, EntryData, ValueData},
+        text,
+    },
+    errors::ErrorCode,
+};
+
 use super::{
     handlers::{Handler, Handlers},
     request::{CloseReason, ConnectionContext, Request, Response},
 };
 use crate::{
     metadata::security::{EntityName, QuotaEntity, Quotas},
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        bodies::{
-            DescribeClientQuotasRequest, DescribeClientQuotasResponse,
-            describe_client_quotas_response::{EntityData, EntryData, ValueData},
-            text,
-        },
-        errors::ErrorCode,
-    },
     security::{
         authorizer::denial_message,
         quota::{

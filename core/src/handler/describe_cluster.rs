@@ -3,6 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{DescribeClusterRequest, DescribeClusterResponse, describe_cluster_response::*, text},
+    errors::ErrorCode,
+    tags::TAG_HIDDEN_TOPICS,
+};
 
 use super::{
     authorized_operations, describe_quorum,
@@ -13,16 +19,10 @@ use super::{
 use crate::{
     ids::{NodeId, base64_id},
     metadata::Image,
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{DescribeClusterRequest, DescribeClusterResponse, describe_cluster_response::*, text},
-        errors::ErrorCode,
-        tags::TAG_HIDDEN_TOPICS,
-    },
     security::authorizer::{Caller, Cluster, Operation, denial_message},
 };
 
-pub use crate::protocol::tags::TAG_SHUTTING_DOWN;
+pub use quorate_protocol::tags::TAG_SHUTTING_DOWN;
 
 pub(super) const API: Declaration<Handler> = Declaration {
     key: ApiKey::DESCRIBE_CLUSTER,

@@ -2,6 +2,15 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        DescribeConfigsRequest, DescribeConfigsResponse, WithNulls as _,
+        describe_configs_request::DescribeConfigsResource, describe_configs_response::*, text,
+    },
+    errors::ErrorCode,
+};
+
 use super::{
     handlers::{Handler, Handlers},
     metadata,
@@ -20,14 +29,6 @@ use crate::{
             topic_keys, topic_setting,
         },
         image::{Configs, Topic},
-    },
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{
-            DescribeConfigsRequest, DescribeConfigsResponse, WithNulls as _,
-            describe_configs_request::DescribeConfigsResource, describe_configs_response::*, text,
-        },
-        errors::ErrorCode,
     },
     security::authorizer::{Caller, Operation, config_resource, denial_message},
 };

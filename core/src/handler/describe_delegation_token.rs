@@ -3,6 +3,15 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        DescribeDelegationTokenRequest, DescribeDelegationTokenResponse,
+        describe_delegation_token_response::{DescribedDelegationToken, DescribedDelegationTokenRenewer},
+        text,
+    },
+    errors::ErrorCode,
+};
 
 use super::{
     handlers::{Handler, Handlers},
@@ -10,15 +19,6 @@ use super::{
 };
 use crate::{
     metadata::security::{DelegationToken, Operation, ResourceType},
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{
-            DescribeDelegationTokenRequest, DescribeDelegationTokenResponse,
-            describe_delegation_token_response::{DescribedDelegationToken, DescribedDelegationTokenRenewer},
-            text,
-        },
-        errors::ErrorCode,
-    },
     security::{
         Principal,
         authorizer::Caller,

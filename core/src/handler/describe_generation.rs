@@ -2,14 +2,15 @@
 //!
 //! Nodes find a new generation with it, so it needs no controller, no metadata and no Hello.
 
-use super::{
-    handlers::{Handler, Handlers},
-    request::{CloseReason, ConnectionContext, Request, Response},
-};
-use crate::protocol::{
+use quorate_protocol::{
     apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
     errors::ErrorCode,
     generations::{DescribeGenerationRequest, DescribeGenerationResponse},
+};
+
+use super::{
+    handlers::{Handler, Handlers},
+    request::{CloseReason, ConnectionContext, Request, Response},
 };
 
 pub(super) const API: Declaration<Handler> = Declaration {

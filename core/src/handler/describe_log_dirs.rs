@@ -6,17 +6,18 @@ use std::{
     sync::Arc,
 };
 
-use super::{
-    handlers::{Handler, Handlers},
-    request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
-};
-use crate::protocol::{
+use quorate_protocol::{
     apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
     bodies::{
         DescribeLogDirsRequest, DescribeLogDirsResponse, describe_log_dirs_response::*, text, topic_name,
     },
     errors::ErrorCode,
     newer_bodies,
+};
+
+use super::{
+    handlers::{Handler, Handlers},
+    request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
 
 pub(super) const API: Declaration<Handler> = Declaration {

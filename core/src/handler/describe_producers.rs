@@ -2,6 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        DescribeProducersRequest, DescribeProducersResponse, TopicName, WithNulls as _,
+        describe_producers_response::{PartitionResponse, ProducerState, TopicResponse},
+        text,
+    },
+    errors::ErrorCode,
+};
+
 use super::{
     handlers::{Handler, Handlers},
     metadata,
@@ -11,15 +21,6 @@ use super::{
 use crate::{
     ids::Offset,
     metadata::Image,
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{
-            DescribeProducersRequest, DescribeProducersResponse, TopicName, WithNulls as _,
-            describe_producers_response::{PartitionResponse, ProducerState, TopicResponse},
-            text,
-        },
-        errors::ErrorCode,
-    },
     security::authorizer::{Caller, Operation, denial_message},
 };
 

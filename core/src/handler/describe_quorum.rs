@@ -3,6 +3,15 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    apis::Declaration,
+    bodies::{
+        DescribeQuorumRequest, DescribeQuorumResponse,
+        describe_quorum_request::{PartitionData, TopicData},
+        text, topic_name,
+    },
+    errors::ErrorCode,
+};
 use uuid::Uuid;
 
 use super::{
@@ -19,15 +28,6 @@ use crate::{
     },
     controller::METADATA_TOPIC,
     ids::NodeId,
-    protocol::{
-        apis::Declaration,
-        bodies::{
-            DescribeQuorumRequest, DescribeQuorumResponse,
-            describe_quorum_request::{PartitionData, TopicData},
-            text, topic_name,
-        },
-        errors::ErrorCode,
-    },
     security::authorizer::denial_message,
 };
 

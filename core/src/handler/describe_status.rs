@@ -2,6 +2,15 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    errors::ErrorCode,
+    status::{
+        DescribeStatusRequest, DescribeStatusResponse, ReplicaSize, TOPICS_MAX, TopicList, TopicSearch,
+        TopicSummary, TopicUsage,
+    },
+};
+
 use super::{
     handlers::{Handler, Handlers},
     partitions::{find_named_topic, replica_size, visible_topics},
@@ -11,14 +20,6 @@ use crate::{
     broker::Broker,
     controller::distinct,
     metadata::{Image, image::Topic, internal_topics::is_internal},
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        errors::ErrorCode,
-        status::{
-            DescribeStatusRequest, DescribeStatusResponse, ReplicaSize, TOPICS_MAX, TopicList, TopicSearch,
-            TopicSummary, TopicUsage,
-        },
-    },
     security::authorizer::{Allowed, Caller, Cluster, Operation},
 };
 

@@ -2,6 +2,22 @@
 
 use std::time::Duration;
 
+use quorate_protocol::{
+    bodies::{
+        CreateTopicsRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeQuorumRequest,
+        DescribeTopicPartitionsRequest, InitProducerIdRequest, ListOffsetsRequest, MetadataRequest,
+        OffsetForLeaderEpochRequest, TransactionalId,
+        create_topics_request::CreatableTopic,
+        describe_configs_request::DescribeConfigsResource,
+        describe_quorum_request,
+        describe_topic_partitions_request::{Cursor, TopicRequest},
+        list_offsets_request,
+        metadata_request::MetadataRequestTopic,
+        offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic},
+        text, topic_name,
+    },
+    errors::ErrorCode,
+};
 use uuid::Uuid;
 
 use super::{
@@ -14,22 +30,6 @@ use crate::{
         Image,
         configs::{Configs, Source, topic_keys},
         image::{BrokerRegistration, DurabilityLevel},
-    },
-    protocol::{
-        bodies::{
-            CreateTopicsRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeQuorumRequest,
-            DescribeTopicPartitionsRequest, InitProducerIdRequest, ListOffsetsRequest, MetadataRequest,
-            OffsetForLeaderEpochRequest, TransactionalId,
-            create_topics_request::CreatableTopic,
-            describe_configs_request::DescribeConfigsResource,
-            describe_quorum_request,
-            describe_topic_partitions_request::{Cursor, TopicRequest},
-            list_offsets_request,
-            metadata_request::MetadataRequestTopic,
-            offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic},
-            text, topic_name,
-        },
-        errors::ErrorCode,
     },
 };
 

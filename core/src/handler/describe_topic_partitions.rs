@@ -2,6 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        BrokerId, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, WithNulls as _,
+        describe_topic_partitions_response::*, topic_name,
+    },
+    errors::ErrorCode,
+};
+
 use super::{
     handlers::{Handler, Handlers},
     metadata,
@@ -14,14 +23,6 @@ use crate::{
         Image,
         image::{Partition, Topic},
         internal_topics::is_internal,
-    },
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{
-            BrokerId, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, WithNulls as _,
-            describe_topic_partitions_response::*, topic_name,
-        },
-        errors::ErrorCode,
     },
     security::authorizer::{Allowed, Caller, Operation, ResourceType},
 };

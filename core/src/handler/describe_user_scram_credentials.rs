@@ -2,6 +2,17 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
+        describe_user_scram_credentials_request::UserName,
+        describe_user_scram_credentials_response::{CredentialInfo, DescribeUserScramCredentialsResult},
+        text,
+    },
+    errors::ErrorCode,
+};
+
 use super::{
     handlers::{Handler, Handlers},
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
@@ -9,18 +20,6 @@ use super::{
 use crate::{
     controller::{distinct, duplicates},
     metadata::security::Users,
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        bodies::{
-            DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
-            describe_user_scram_credentials_request::UserName,
-            describe_user_scram_credentials_response::{CredentialInfo, DescribeUserScramCredentialsResult},
-            text,
-        },
-        errors::ErrorCode,
-    },
 };
 
 pub(super) const API: Declaration<Handler> = Declaration {

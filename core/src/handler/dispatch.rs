@@ -2,22 +2,20 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    apis::{ApiKey, Permission, StartupWait},
+    frame::Frame,
+    header,
+    primitives::Reader,
+};
+
 use super::{
     api_versions, controller, forwarding,
     handlers::{Handler, Handlers, Route},
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
     startup,
 };
-use crate::{
-    broker::Broker,
-    protocol::{
-        apis::{ApiKey, Permission, StartupWait},
-        frame::Frame,
-        header,
-        primitives::Reader,
-    },
-    security::authorizer::Caller,
-};
+use crate::{broker::Broker, security::authorizer::Caller};
 
 /// Begins a request. Everything that depends on the order of requests is complete when this returns.
 pub(super) fn begin(

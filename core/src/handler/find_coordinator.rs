@@ -2,6 +2,12 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{FindCoordinatorRequest, FindCoordinatorResponse, find_coordinator_response::Coordinator, text},
+    errors::ErrorCode,
+};
+
 use super::{
     handlers::{Handler, Handlers},
     internal_topic::InternalTopic,
@@ -12,13 +18,6 @@ use crate::{
     metadata::{
         Image,
         version::{self, MetadataVersion},
-    },
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{
-            FindCoordinatorRequest, FindCoordinatorResponse, find_coordinator_response::Coordinator, text,
-        },
-        errors::ErrorCode,
     },
     security::authorizer::{Cluster, Operation, ResourceType, denial_message},
 };

@@ -1,6 +1,12 @@
 //! Forwards requests that change metadata to the active controller. The response is sent once this broker's image
 //! contains the changes, so that a client reads here what it has written here.
 
+use quorate_protocol::{
+    apis::{ApiKey, ListenerPurposes, StartupWait},
+    bodies::CreatePartitionsRequest,
+    errors::ErrorCode,
+};
+
 use super::{
     handlers::Handlers,
     request::{CloseReason, ConnectionContext, PendingResponse, Request},
@@ -16,11 +22,6 @@ use crate::{
     },
     controller::{RequestError, no_authorizer},
     metadata::settings::is_cleanup_paused,
-    protocol::{
-        apis::{ApiKey, ListenerPurposes, StartupWait},
-        bodies::CreatePartitionsRequest,
-        errors::ErrorCode,
-    },
     security::Principal,
 };
 

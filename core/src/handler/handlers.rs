@@ -8,6 +8,11 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use quorate_protocol::{
+    apis::{Api, ApiKey, Permission, Pipelining, StartupWait},
+    errors::ErrorCode,
+    memory_pool::MemoryPool,
+};
 
 use super::{
     broker_loggers::{LoggerError, Loggers},
@@ -25,11 +30,6 @@ use crate::{
     },
     metadata::configs::{Values, keys},
     metrics::RequestMetrics,
-    protocol::{
-        apis::{Api, ApiKey, Permission, Pipelining, StartupWait},
-        errors::ErrorCode,
-        memory_pool::MemoryPool,
-    },
     runtime::Moment,
 };
 

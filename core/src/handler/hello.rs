@@ -1,6 +1,11 @@
 //! Hello (key 32000): identifies the node that opened an internal connection. It is served on internal listeners
 //! only. Replica fetches and requests to the controller must name the node of their connection's Hello.
 
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    errors::ErrorCode,
+    internal::{ConnectionPurpose, HelloRequest, HelloResponse},
+};
 use uuid::Uuid;
 
 use super::{
@@ -11,13 +16,6 @@ use super::{
 use crate::{
     broker::controller::service,
     ids::{BrokerEpoch, NodeId},
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        errors::ErrorCode,
-        internal::{ConnectionPurpose, HelloRequest, HelloResponse},
-    },
     security::{
         Principal,
         audit::{Access, Event},

@@ -4,6 +4,12 @@
 
 use std::{sync::Arc, time::Duration};
 
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    errors::ErrorCode,
+    generations::{BackupImageRequest, FetchImageRequest, IMAGE_BYTES_MAX, ImageResponse, NEEDS_SUPER_USER},
+};
+
 use super::{
     forwarding,
     handlers::{Handler, Handlers},
@@ -14,15 +20,6 @@ use crate::{
     broker::controller::backup_image,
     ids::LogIndex,
     metadata::{Image, snapshot},
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        errors::ErrorCode,
-        generations::{
-            BackupImageRequest, FetchImageRequest, IMAGE_BYTES_MAX, ImageResponse, NEEDS_SUPER_USER,
-        },
-    },
     security::authorizer::Operation,
 };
 

@@ -3,6 +3,16 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    apis::Declaration,
+    bodies::{
+        IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, WithNulls as _,
+        incremental_alter_configs_request::AlterConfigsResource,
+        incremental_alter_configs_response::AlterConfigsResourceResponse, text,
+    },
+    errors::ErrorCode,
+};
+
 use super::{
     broker_loggers, forwarding,
     handlers::{Handler, Handlers},
@@ -12,15 +22,6 @@ use super::{
 use crate::{
     broker::controller::{alter_configs, forwarded::Forwarded as _},
     metadata::configs::resource_type::BROKER_LOGGER,
-    protocol::{
-        apis::Declaration,
-        bodies::{
-            IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, WithNulls as _,
-            incremental_alter_configs_request::AlterConfigsResource,
-            incremental_alter_configs_response::AlterConfigsResourceResponse, text,
-        },
-        errors::ErrorCode,
-    },
     security::authorizer::{Cluster, Operation, denial_message},
 };
 

@@ -1,5 +1,7 @@
 //! The topics in which coordinators keep their state. The leader of a partition is the coordinator of its keys.
 
+use quorate_protocol::errors::ErrorCode;
+
 use crate::{
     broker::Broker,
     metadata::{
@@ -8,7 +10,6 @@ use crate::{
         internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE},
         version,
     },
-    protocol::errors::ErrorCode,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,13 +1,14 @@
 //! Kafka's trigger for a reload of certificates (KIP-226): a request sets the location of a listener's store. Only the
 //! location in force is accepted, so that no request makes a node read another file.
 
+use quorate_protocol::bodies::incremental_alter_configs_request::AlterConfigsResource;
+
 use crate::{
     broker::config::BrokerConfig,
     metadata::{
         command::ConfigOperation,
         configs::{keys, listener_key, resource_type::BROKER},
     },
-    protocol::bodies::incremental_alter_configs_request::AlterConfigsResource,
 };
 
 /// The key and trust stores of the process.

@@ -1,24 +1,21 @@
 //! ListConfigResources (KIP-1142): the resources that can have configs.
 
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        ListConfigResourcesRequest, ListConfigResourcesResponse,
+        list_config_resources_response::ConfigResource, text,
+    },
+    errors::ErrorCode,
+};
+
 use super::{
     handlers::{Handler, Handlers},
     request::{CloseReason, ConnectionContext, Request, Response},
 };
-use crate::{
-    metadata::{
-        Image,
-        configs::resource_type::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC},
-    },
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        bodies::{
-            ListConfigResourcesRequest, ListConfigResourcesResponse,
-            list_config_resources_response::ConfigResource, text,
-        },
-        errors::ErrorCode,
-    },
+use crate::metadata::{
+    Image,
+    configs::resource_type::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC},
 };
 
 pub(super) const API: Declaration<Handler> = Declaration {

@@ -2,6 +2,16 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        ListOffsetsRequest, ListOffsetsResponse,
+        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+        list_offsets_response::*,
+    },
+    errors::ErrorCode,
+};
+
 use super::{
     fetch_session::replica_selector::DEBUGGING_REPLICA,
     handlers::{Handler, Handlers},
@@ -15,15 +25,6 @@ use crate::{
     log::PrefetchTarget,
     metadata::image::Topic,
     partition::replica::{FoundOffset, Isolation, OffsetSpec},
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{
-            ListOffsetsRequest, ListOffsetsResponse,
-            list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
-            list_offsets_response::*,
-        },
-        errors::ErrorCode,
-    },
     security::authorizer::{Allowed, Caller, Operation},
 };
 

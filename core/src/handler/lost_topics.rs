@@ -5,22 +5,18 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    errors::ErrorCode,
+    lost_topics::{AdoptTopicsRequest, AdoptTopicsResponse, ListLogsRequest, ListLogsResponse},
+};
+
 use super::{
     forwarding,
     handlers::{Handler, Handlers},
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
-use crate::{
-    broker::controller::adopt_topics,
-    metadata::lost_topics::StoredLog,
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        errors::ErrorCode,
-        lost_topics::{AdoptTopicsRequest, AdoptTopicsResponse, ListLogsRequest, ListLogsResponse},
-    },
-};
+use crate::{broker::controller::adopt_topics, metadata::lost_topics::StoredLog};
 
 pub(super) const LIST_API: Declaration<Handler> = Declaration {
     key: ApiKey::LIST_LOGS,

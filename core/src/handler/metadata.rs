@@ -3,6 +3,16 @@
 
 use std::{cell::LazyCell, sync::Arc};
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        BrokerId, MetadataRequest, MetadataResponse, WithNulls as _, metadata_request::*,
+        metadata_response::*, text, topic_name,
+    },
+    errors::ErrorCode,
+    topics::{NAME_LENGTH_MAX, TopicRef},
+};
+
 use super::{
     authorized_operations,
     handlers::{Handler, Handlers},
@@ -17,15 +27,6 @@ use crate::{
         configs::keys,
         image::{Endpoint, Partition, Topic},
         internal_topics::is_internal,
-    },
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{
-            BrokerId, MetadataRequest, MetadataResponse, WithNulls as _, metadata_request::*,
-            metadata_response::*, text, topic_name,
-        },
-        errors::ErrorCode,
-        topics::{NAME_LENGTH_MAX, TopicRef},
     },
     security::authorizer::{Allowed, Caller, Operation},
 };

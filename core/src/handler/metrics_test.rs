@@ -1,17 +1,17 @@
 use std::time::Duration;
 
 use bytes::BytesMut;
+use quorate_protocol::{
+    apis::ApiKey,
+    bodies::{MetadataRequest, metadata_request::MetadataRequestTopic, topic_name},
+    errors::ErrorCode,
+    produce::{ProducePartition, ProduceRequest},
+};
 
 use super::*;
 use crate::{
     handler::testing::{Bench, Peer, batch},
     metadata::image::DurabilityLevel,
-    protocol::{
-        apis::ApiKey,
-        bodies::{MetadataRequest, metadata_request::MetadataRequestTopic, topic_name},
-        errors::ErrorCode,
-        produce::{ProducePartition, ProduceRequest},
-    },
 };
 
 fn api(bench: &Bench, key: ApiKey) -> Option<ApiSnapshot> {

@@ -6,7 +6,7 @@
 mod alter_replica_log_dirs;
 mod api_versions;
 #[cfg(test)]
-mod authorization;
+mod authorization_test;
 mod authorized_operations;
 mod auto_creation;
 mod broker_loggers;
@@ -71,11 +71,10 @@ mod unregister_controller;
 
 use std::sync::Arc;
 
+use quorate_protocol::apis::{Api, ApiKey, Declaration, Permission};
+
 use self::handlers::{Handler, Route};
-use crate::{
-    broker::Broker,
-    protocol::apis::{Api, ApiKey, Declaration, Permission},
-};
+use crate::broker::Broker;
 
 pub use broker_loggers::{Loggers, ROOT_LOGGER};
 pub use connection::{serve, serve_with_context};
@@ -146,7 +145,15 @@ const LOCAL_APIS: &[Declaration<Handler>] = &[
 ];
 
 const ROUTES: &[Route] = &routes::merge(LOCAL_APIS);
-pub(crate) const APIS: &[Api] = &routes::apis(ROUTES);
+
+/// Every API that a node serves, sorted by key.
+pub const APIS: &[Api] = &routes::apis(ROUTES);
+
+/// Returns the entry of [`APIS`] with a key.
+#[must_use]
+pub fn find_api(key: ApiKey) -> Option<&'static Api> {
+    APIS.iter().find(|api| api.key == key)
+}
 
 /// Returns the permission that the requests of an API need; `None` if the API is not served.
 #[must_use]
@@ -166,5 +173,23 @@ impl Handlers {
     #[must_use]
     pub fn with_limits(broker: Arc<Broker>, limits: Limits) -> Arc<Self> {
         Self::with_routes(broker, limits, ROUTES)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_table_is_sorted_and_no_version_range_is_empty() {
+        assert!(APIS.windows(2).all(|pair| pair[0].key < pair[1].key));
+        assert!(APIS.iter().all(|api| api.min <= api.max && api.key.name().is_some()));
+    }
+
+    #[test]
+    fn internal_apis_are_not_advertised() {
+        for key in [56, 58, 62, 63, 67].into_iter().chain(32000..=32008) {
+            assert!(!find_api(ApiKey(key)).unwrap().advertised);
+        }
     }
 }

@@ -2,21 +2,18 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    internal::ConnectionPurpose,
+    observe::ObserveRequest,
+};
+
 use super::{
     handlers::{Handler, Handlers},
     password_hashes::may_read_log,
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
-use crate::{
-    broker,
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        internal::ConnectionPurpose,
-        observe::ObserveRequest,
-    },
-};
+use crate::broker;
 
 pub(super) const API: Declaration<Handler> = Declaration {
     key: ApiKey::OBSERVE,

@@ -1,5 +1,15 @@
 //! OffsetForLeaderEpoch (KIP-101, KIP-279, KIP-320): the end offset of a leader epoch in the leader's log.
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
+        offset_for_leader_epoch_request::OffsetForLeaderPartition, offset_for_leader_epoch_response::*,
+    },
+    errors::ErrorCode,
+    fetch_response,
+};
+
 use super::{
     handlers::{Handler, Handlers},
     partitions::{find_named_topic, find_replica},
@@ -8,15 +18,6 @@ use super::{
 use crate::{
     ids::LeaderEpoch,
     metadata::image::Topic,
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{
-            OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
-            offset_for_leader_epoch_request::OffsetForLeaderPartition, offset_for_leader_epoch_response::*,
-        },
-        errors::ErrorCode,
-        fetch_response,
-    },
     security::authorizer::{Allowed, Caller, Cluster, Operation},
 };
 

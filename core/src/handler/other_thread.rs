@@ -3,9 +3,8 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
+use quorate_protocol::apis::ApiKey;
 use tokio::sync::Semaphore;
-
-use crate::protocol::apis::ApiKey;
 
 /// Limits the threads and the memory of one API: DescribeConfigs takes about 20 kB for each topic.
 const RESPONSES_MAX: usize = 2;
@@ -24,11 +23,12 @@ impl LargeResponses {
 mod tests {
     use std::time::Duration;
 
+    use quorate_protocol::bodies::{DescribeLogDirsRequest, MetadataRequest};
+
     use super::*;
     use crate::{
         handler::testing::{Bench, Peer},
         metadata::image::DurabilityLevel,
-        protocol::bodies::{DescribeLogDirsRequest, MetadataRequest},
     };
 
     #[tokio::test(start_paused = true)]

@@ -4,16 +4,17 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use quorate_protocol::{
+    current_leader::{CurrentLeader, NodeEndpoint},
+    errors::ErrorCode,
+    topics::TopicRef,
+};
+
 use crate::{
     broker::Broker,
     ids::{NodeId, PartitionId},
     metadata::{Image, image::Topic},
     partition::replica::Replica,
-    protocol::{
-        current_leader::{CurrentLeader, NodeEndpoint},
-        errors::ErrorCode,
-        topics::TopicRef,
-    },
     security::authorizer::{Allowed, Caller, Operation, ResourceType},
 };
 

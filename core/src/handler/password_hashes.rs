@@ -3,11 +3,12 @@
 //! Nodes do, and principals that an ACL or `super.users` names. Neither the lack of an authorizer nor
 //! `allow.everyone.if.no.acl.found` is such a grant.
 
+use quorate_protocol::apis::ListenerPurposes;
+
 use super::{handlers::Handlers, request::ConnectionContext};
 use crate::{
     broker::Broker,
     metadata::{Image, command::SecurityProtocol, report::Stage},
-    protocol::apis::ListenerPurposes,
     security::{
         Principal,
         authorizer::{Cluster, Decision, Operation},

@@ -11,6 +11,16 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use quorate_protocol::{
+    apis::{Api, ListenerPurposes, Pipelining},
+    bodies::{self, RequestBody, ResponseBody},
+    header::{self, InternalFields},
+    internal::{ConnectionPurpose, HelloRequest},
+    memory_pool::MemoryPermit,
+    outgoing::OutgoingFrame,
+    primitives::{Malformed, STRING_BYTES_MAX},
+    response_errors::ResponseErrors,
+};
 use tokio::sync::oneshot;
 
 use super::connection_quotas::{ClientQuotas, ConnectionQuotas};
@@ -21,16 +31,6 @@ use crate::{
         next_connection_number,
     },
     metrics::RequestTimer,
-    protocol::{
-        apis::{Api, ListenerPurposes, Pipelining},
-        bodies::{self, RequestBody, ResponseBody},
-        header::{self, InternalFields},
-        internal::{ConnectionPurpose, HelloRequest},
-        memory_pool::MemoryPermit,
-        outgoing::OutgoingFrame,
-        primitives::{Malformed, STRING_BYTES_MAX},
-        response_errors::ResponseErrors,
-    },
     runtime::Moment,
     security::{Principal, authorizer::Caller, sasl::Session},
 };

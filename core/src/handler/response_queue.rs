@@ -6,9 +6,9 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use quorate_protocol::apis::Pipelining;
 
 use super::request::{PendingResponse, Response};
-use crate::protocol::apis::Pipelining;
 
 /// Limits the Produce requests of a connection that wait for replicas, and so those that share a sync. Java has five in
 /// flight, librdkafka any number.

@@ -1,15 +1,14 @@
 //! Builds, at compile time, the table that dispatches requests.
 #![expect(clippy::indexing_slicing, reason = "evaluated at compile time")]
 
-use super::handlers::{Handler, Route};
-use crate::{
-    broker::controller::{envelope::FORWARDED_APIS, service::BROKER_APIS},
-    protocol::{
-        apis::{Api, ApiKey, Declaration, ListenerPurposes, Permission, StartupWait},
-        schema::Schema,
-        schemas::SCHEMAS,
-    },
+use quorate_protocol::{
+    apis::{Api, ApiKey, Declaration, ListenerPurposes, Permission, StartupWait},
+    schema::Schema,
+    schemas::SCHEMAS,
 };
+
+use super::handlers::{Handler, Route};
+use crate::broker::controller::{envelope::FORWARDED_APIS, service::BROKER_APIS};
 
 /// Returns the route of each API, sorted by key. One in `local` takes the place of a forwarded one with its key.
 pub(super) const fn merge(local: &[Declaration<Handler>]) -> [Route; SCHEMAS.len()] {

@@ -1,13 +1,14 @@
 //! SaslAuthenticate (KIP-152) without a preceding handshake. `login` serves the others.
 
-use super::{
-    handlers::{Handler, Handlers},
-    request::{CloseReason, ConnectionContext, Request, Response},
-};
-use crate::protocol::{
+use quorate_protocol::{
     apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
     bodies::{SaslAuthenticateRequest, SaslAuthenticateResponse, text},
     errors::ErrorCode,
+};
+
+use super::{
+    handlers::{Handler, Handlers},
+    request::{CloseReason, ConnectionContext, Request, Response},
 };
 
 pub(super) const API: Declaration<Handler> = Declaration {

@@ -1,13 +1,14 @@
 //! SaslHandshake (KIP-43) on a connection that has no login to begin or renew. `login` serves the others.
 
-use super::{
-    handlers::{Handler, Handlers},
-    request::{CloseReason, ConnectionContext, Request, Response},
-};
-use crate::protocol::{
+use quorate_protocol::{
     apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
     bodies::{SaslHandshakeRequest, SaslHandshakeResponse},
     errors::ErrorCode,
+};
+
+use super::{
+    handlers::{Handler, Handlers},
+    request::{CloseReason, ConnectionContext, Request, Response},
 };
 
 pub(super) const API: Declaration<Handler> = Declaration {

@@ -6,8 +6,10 @@
 
 use std::time::Duration;
 
+use quorate_protocol::apis::ListenerPurposes;
+
 use super::request::{CloseReason, ConnectionContext};
-use crate::{broker::Broker, protocol::apis::ListenerPurposes};
+use crate::broker::Broker;
 
 /// Without any image, the connection is closed after this time. It is below the request timeouts of most clients.
 const IMAGE_WAIT_MAX: Duration = Duration::from_secs(20);

@@ -3,23 +3,21 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, PushTelemetryRequest,
+        PushTelemetryResponse, text,
+    },
+    compression::Codec,
+};
 use uuid::Uuid;
 
 use super::{
     handlers::{Handler, Handlers},
     request::{CloseReason, ConnectionContext, Request, Response},
 };
-use crate::{
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{
-            GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, PushTelemetryRequest,
-            PushTelemetryResponse, text,
-        },
-        compression::Codec,
-    },
-    telemetry::{ClientAttributes, ClientSeries, TelemetryStatus},
-};
+use crate::telemetry::{ClientAttributes, ClientSeries, TelemetryStatus};
 
 pub(super) const SUBSCRIBE_API: Declaration<Handler> = Declaration {
     key: ApiKey::GET_TELEMETRY_SUBSCRIPTIONS,

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
+use quorate_protocol::{apis::ApiKey, bodies::PushTelemetryRequest, errors::ErrorCode};
 
 use crate::{
     broker::{Broker, settings::TelemetrySettings},
-    protocol::{apis::ApiKey, bodies::PushTelemetryRequest, errors::ErrorCode},
     telemetry::{self, ClientAttributes, ClientSeries, ClientSubscription, Instances, Push, Subscriptions},
 };
 

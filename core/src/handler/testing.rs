@@ -3,10 +3,18 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
+use quorate_protocol::{
+    apis::ApiKey,
+    bodies::{self, RequestBody, StrBytes},
+    builder::BatchBuilder,
+    compression::Codec,
+    header::{self, InternalFields, RequestHeader},
+    topics::TopicRef,
+};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use uuid::Uuid;
 
-use super::{Handlers, Limits, serve};
+use super::{Handlers, Limits, find_api, serve};
 use crate::{
     broker::{
         Broker, BrokerConfig,
@@ -25,14 +33,6 @@ use crate::{
     partition::{
         replica::{Replica, WorkQueues},
         settings::Settings,
-    },
-    protocol::{
-        apis::{self, ApiKey},
-        bodies::{self, RequestBody, StrBytes},
-        builder::BatchBuilder,
-        compression::Codec,
-        header::{self, InternalFields, RequestHeader},
-        topics::TopicRef,
     },
     runtime::{Clock, Connection, RealDisk, RealNetwork, Rng, Runtime, TaskScope},
 };
@@ -128,7 +128,7 @@ impl Peer {
         bodies::encode(&mut body, request, key, version).unwrap();
         self.send(key, version, 77, &body).await;
         let frame = self.receive().await.expect("an response");
-        let flexible = apis::find(key).unwrap().has_flexible_response_header(version);
+        let flexible = find_api(key).unwrap().has_flexible_response_header(version);
         let (correlation_id, _, body) = header::read_response(frame, flexible).unwrap();
         assert_eq!(correlation_id, 77);
         bodies::decode_response::<R>(body, version).unwrap()
@@ -145,7 +145,7 @@ pub(super) fn framed(key: ApiKey, version: i16, correlation_id: i32, body: &[u8]
         internal_fields: InternalFields::default(),
     };
     let mut frame = BytesMut::new();
-    let flexible = apis::find(key).is_some_and(|api| api.is_flexible(version));
+    let flexible = find_api(key).is_some_and(|api| api.is_flexible(version));
     header::write_request(&mut frame, &header, flexible);
     frame.extend_from_slice(body);
     frame

@@ -6,17 +6,15 @@
 
 use std::{future::poll_fn, sync::Arc, task::Poll, time::Duration};
 
+use quorate_protocol::{apis::ApiKey, frame::Frame, header, throttle_time};
+
 use super::{
     connection_quotas::ClientQuotas,
     dispatch,
     handlers::Handlers,
     request::{ConnectionContext, PendingResponse, Response},
 };
-use crate::{
-    broker::Broker,
-    protocol::{apis::ApiKey, frame::Frame, header, throttle_time},
-    security::quota::QuotaKey,
-};
+use crate::{broker::Broker, security::quota::QuotaKey};
 
 /// A node sends these before it is known as one, and the renewal of a session must not add to a throttle time.
 const EXEMPT_APIS: [ApiKey; 3] = [ApiKey::HELLO, ApiKey::SASL_HANDSHAKE, ApiKey::SASL_AUTHENTICATE];

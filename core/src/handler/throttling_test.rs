@@ -1,6 +1,14 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::BytesMut;
+use quorate_protocol::{
+    apis::ApiKey,
+    bodies::{ApiVersionsRequest, MetadataRequest},
+    client::Client,
+    fetch::{FetchPartition, FetchRequest},
+    internal::{ConnectionPurpose, HelloRequest},
+    produce::{ProducePartition, ProduceRequest},
+};
 use uuid::Uuid;
 
 use crate::{
@@ -12,14 +20,6 @@ use crate::{
         security::{EntityName, QuotaEntity},
     },
     partition::replica::Acks,
-    protocol::{
-        apis::ApiKey,
-        bodies::{ApiVersionsRequest, MetadataRequest},
-        client::Client,
-        fetch::{FetchPartition, FetchRequest},
-        internal::{ConnectionPurpose, HelloRequest},
-        produce::{ProducePartition, ProduceRequest},
-    },
     runtime::{Clock, Connection},
     security::quota::{self, QuotaKey},
 };

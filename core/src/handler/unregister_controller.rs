@@ -3,22 +3,18 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    errors::ErrorCode,
+    newer_bodies,
+};
+
 use super::{
     describe_quorum,
     handlers::{Handler, Handlers},
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
-use crate::{
-    ids::NodeId,
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        errors::ErrorCode,
-        newer_bodies,
-    },
-    security::authorizer::denial_message,
-};
+use crate::{ids::NodeId, security::authorizer::denial_message};
 
 pub(super) const API: Declaration<Handler> = Declaration {
     key: ApiKey::UNREGISTER_CONTROLLER,

@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use quorate_protocol::batch::MemoryRecords;
+
 use super::{
     log::Log,
     producer_states::ProducerStates,
@@ -9,7 +11,7 @@ use super::{
     segment::Segment,
     transactions::{AbortedReader, AbortedTransaction},
 };
-use crate::{ids::Offset, protocol::batch::MemoryRecords};
+use crate::ids::Offset;
 
 impl Log {
     /// Applies the batches of the last append to `producers`, and indexes the transactions that they abort. `end` is the log

@@ -7,6 +7,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
+use quorate_protocol::batch::{BatchError, BatchHeader, HEADER_BYTES, NO_TIMESTAMP};
 use smallvec::SmallVec;
 use thiserror::Error;
 
@@ -17,7 +18,6 @@ use super::{
 };
 use crate::{
     ids::{LeaderEpoch, Offset},
-    protocol::batch::{BatchError, BatchHeader, HEADER_BYTES, NO_TIMESTAMP},
     runtime::DiskFile,
 };
 

@@ -39,6 +39,8 @@ impl Log {
 mod tests {
     use std::{io::IoSlice, time::Duration};
 
+    use quorate_protocol::batch::HEADER_BYTES;
+
     use super::*;
     use crate::{
         ids::LeaderEpoch,
@@ -46,7 +48,6 @@ mod tests {
             LogConfig, PrefetchTarget, ReadPace, ReadRequest,
             testing::{Bench, append, batch, known},
         },
-        protocol::batch::HEADER_BYTES,
         runtime::{Disk as _, Open, RealDisk, Rng},
     };
 

@@ -2,8 +2,10 @@
 
 use std::io;
 
+use quorate_protocol::batch::BatchError;
+
 use super::{Log, Unusable, files::Files, scan::ScanError};
-use crate::{ids::Offset, protocol::batch::BatchError, runtime::replace_file};
+use crate::{ids::Offset, runtime::replace_file};
 
 /// An empty file: the log is damaged. After a power cut, recovery would otherwise treat an invalid batch above the recovery point
 /// as a torn tail and truncate committed records.

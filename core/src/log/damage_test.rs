@@ -259,7 +259,7 @@ fn probe(bench: &Bench, page_cache: PageCache) {
     {
         let bytes = region.read().unwrap();
         let before = from;
-        for batch in crate::protocol::batch::Batches::of(&bytes).map_while(Result::ok) {
+        for batch in quorate_protocol::batch::Batches::of(&bytes).map_while(Result::ok) {
             batch.check_crc().unwrap();
             from = batch.header().next_offset();
         }
@@ -470,7 +470,7 @@ async fn a_segment_whose_indexes_are_not_open_is_truncated_at_its_damage() {
         fill(&mut log, 120);
         sync(&mut log, SyncScope::Full).await;
         let (mut log, _) = bench.crash(log, Crash::Process, known(120));
-        let reason = crate::protocol::batch::BatchError::Offsets { base: 0, delta: 0 };
+        let reason = quorate_protocol::batch::BatchError::Offsets { base: 0, delta: 0 };
         // As the log cleaner does, which reads no index.
         log.handle_scan_error(0, scan::ScanError::Corrupt { position, reason });
         let end = i64::from(position) / 121 * 3;

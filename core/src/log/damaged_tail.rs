@@ -2,19 +2,17 @@
 
 use std::io;
 
+use quorate_protocol::{
+    batch::{BatchError, BatchHeader, HEADER_BYTES},
+    fetch_response::EpochEndOffset,
+};
+
 use super::{
     file_names::{FileKind, parse_file_name},
     files::Files,
     scan::{BatchScanner, SCAN_BYTES, ScanError, find_batch},
 };
-use crate::{
-    ids::Offset,
-    protocol::{
-        batch::{BatchError, BatchHeader, HEADER_BYTES},
-        fetch_response::EpochEndOffset,
-    },
-    runtime::DiskFile,
-};
+use crate::{ids::Offset, runtime::DiskFile};
 
 /// Returns whether the written part of the file ends inside of the batch at `position`, as after an interrupted write. A whole
 /// batch with a damaged length has a valid checksum.

@@ -74,7 +74,7 @@ impl IndexChecker<'_> {
     fn indexed(
         &self,
         entry: OffsetEntry,
-    ) -> Result<Option<(u32, crate::protocol::batch::BatchHeader)>, ScanError> {
+    ) -> Result<Option<(u32, quorate_protocol::batch::BatchHeader)>, ScanError> {
         if entry.offset >= self.relative_recovery_point || entry.position >= self.size || entry.position == 0
         {
             return Ok(None);

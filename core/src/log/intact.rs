@@ -11,6 +11,8 @@ use std::{
     sync::Arc,
 };
 
+use quorate_protocol::{batch::BatchHeader, outgoing::FileRegion};
+
 use super::{
     FetchDataInfo, Log, ReadError, ReadRequest, Unusable,
     file_names::FileKind,
@@ -18,11 +20,7 @@ use super::{
     leader_epoch_cache::LeaderEpochCache,
     scan::{BatchScanner, SCAN_BYTES, ScanError, find_batch},
 };
-use crate::{
-    ids::Offset,
-    protocol::{batch::BatchHeader, outgoing::FileRegion},
-    runtime::DiskFile,
-};
+use crate::{ids::Offset, runtime::DiskFile};
 
 /// Two for each of several readers. With more, all are dropped.
 const RESUME_POINTS_MAX: usize = 64;

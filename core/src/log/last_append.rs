@@ -8,8 +8,9 @@ use std::{
 };
 
 use async_trait::async_trait;
+use quorate_protocol::outgoing::FileRegion;
 
-use crate::{protocol::outgoing::FileRegion, runtime::DiskFile};
+use crate::runtime::DiskFile;
 
 /// Limits the memory of a log, until its next full sync. A record of 1 KiB fits with its headers.
 const BYTES_MAX: usize = 1280;

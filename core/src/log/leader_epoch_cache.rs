@@ -6,12 +6,10 @@
 //! offset  0       120          185      log end
 //! ```
 
+use quorate_protocol::fetch_response::EpochEndOffset;
 use thiserror::Error;
 
-use crate::{
-    ids::{LeaderEpoch, Offset},
-    protocol::fetch_response::EpochEndOffset,
-};
+use crate::ids::{LeaderEpoch, Offset};
 
 pub(super) const EPOCH_FILE: &str = "leader-epoch-checkpoint";
 

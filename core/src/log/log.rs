@@ -6,6 +6,8 @@ use std::{
     sync::{Arc, atomic::AtomicBool},
 };
 
+use quorate_protocol::fetch_response::EpochEndOffset;
+
 use super::{
     config::LogConfig,
     deleted_files::DeletedFiles,
@@ -29,7 +31,6 @@ use super::{
 };
 use crate::{
     ids::{LeaderEpoch, Offset},
-    protocol::fetch_response::EpochEndOffset,
     runtime::{Clock, Disk, ErrorClass},
 };
 

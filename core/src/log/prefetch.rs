@@ -3,6 +3,8 @@
 
 use std::{io, ops::Range};
 
+use quorate_protocol::outgoing::FileRegion;
+
 use super::{
     LeaderEpochCache, Log, LogConfig,
     files::Files,
@@ -12,7 +14,7 @@ use super::{
     transactions::AbortedReader,
     verified_ranges::VerifiedRanges,
 };
-use crate::{ids::Offset, protocol::outgoing::FileRegion, runtime::Moment};
+use crate::{ids::Offset, runtime::Moment};
 
 /// One byte is read at this distance, to wait for the read-ahead without copying the batches.
 const PROBE_BYTES: u64 = 64 << 10;

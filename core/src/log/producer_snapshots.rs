@@ -150,6 +150,8 @@ impl Log {
 
 #[cfg(test)]
 mod tests {
+    use quorate_protocol::{batch::Batch, builder::BatchBuilder, compression::Codec};
+
     use super::*;
     use crate::{
         ids::{LeaderEpoch, ProducerId},
@@ -157,7 +159,6 @@ mod tests {
             RecoveryOptions,
             testing::{Bench, append, small},
         },
-        protocol::{batch::Batch, builder::BatchBuilder, compression::Codec},
         runtime::{Disk as _, simulated::Crash},
     };
 

@@ -10,15 +10,15 @@ use std::{
     time::Duration,
 };
 
+use quorate_protocol::{
+    batch::{Batch, BatchHeader, MemoryRecords, NO_PRODUCER_EPOCH, NO_SEQUENCE, NO_TIMESTAMP},
+    transaction::{Marker, MarkerRecord, TransactionVersion},
+};
 use thiserror::Error;
 
 use super::transactions::{AbortedTransaction, UnstableTransactions};
 use crate::{
     ids::{Offset, ProducerId},
-    protocol::{
-        batch::{Batch, BatchHeader, MemoryRecords, NO_PRODUCER_EPOCH, NO_SEQUENCE, NO_TIMESTAMP},
-        transaction::{Marker, MarkerRecord, TransactionVersion},
-    },
     runtime::Moment,
 };
 

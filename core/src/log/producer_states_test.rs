@@ -1,9 +1,7 @@
 use proptest::prelude::*;
+use quorate_protocol::{batch::Attributes, builder::BatchBuilder, compression::Codec};
 
-use crate::{
-    ids::LeaderEpoch,
-    protocol::{batch::Attributes, builder::BatchBuilder, compression::Codec},
-};
+use crate::ids::LeaderEpoch;
 
 use super::*;
 
@@ -200,7 +198,7 @@ proptest! {
             let header = BatchHeader { producer_id: ProducerId(id), ..batch(0, *sequence, count, offset) };
             prop_assert_eq!(producers.check(&header), Ok(SequenceCheck::Append));
             producers.apply_data(&header);
-            *sequence = crate::protocol::batch::sequence_plus(*sequence, count);
+            *sequence = quorate_protocol::batch::sequence_plus(*sequence, count);
             offset += i64::from(count);
         }
         let read = ProducerStates::decode(&producers.encode()).unwrap();

@@ -2,6 +2,10 @@
 
 use std::io;
 
+use quorate_protocol::{
+    batch::{BatchError, BatchHeader, Batches, HEADER_BYTES},
+    outgoing::FileRegion,
+};
 use thiserror::Error;
 
 use super::{
@@ -11,13 +15,7 @@ use super::{
     scan::{SCAN_BYTES, ScanError},
     segment::{BatchPosition, MaxTimestamp},
 };
-use crate::{
-    ids::Offset,
-    protocol::{
-        batch::{BatchError, BatchHeader, Batches, HEADER_BYTES},
-        outgoing::FileRegion,
-    },
-};
+use crate::ids::Offset;
 
 /// Limits the time for which one read skips emptied batches: about 17,000 of them, as many as a response of Kafka has.
 const SKIPPED_BYTES_MAX: usize = 1 << 20;

@@ -1,5 +1,11 @@
 //! Reads for consumers with `read_committed`. They get the stored batches, and skip those of the listed transactions.
 
+use quorate_protocol::{
+    batch::{BatchHeader, HEADER_BYTES},
+    fetch_response::AbortedTransaction,
+    outgoing::FileRegion,
+};
+
 use super::{
     config::LogConfig,
     files::Files,
@@ -8,14 +14,7 @@ use super::{
     scan::{BatchScanner, LOOKUP_BYTES, ScanError},
     segment::Segment,
 };
-use crate::{
-    ids::Offset,
-    protocol::{
-        batch::{BatchHeader, HEADER_BYTES},
-        fetch_response::AbortedTransaction,
-        outgoing::FileRegion,
-    },
-};
+use crate::ids::Offset;
 
 impl Log {
     /// As [`Log::read_records`] below the last stable offset. Adds the aborted transactions that overlap the result to `aborted`.

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::outgoing::FileRegion;
+
 use super::last_append::LastAppend;
-use crate::{ids::Offset, protocol::outgoing::FileRegion};
+use crate::ids::Offset;
 
 /// Covers a few appends, the usual distance of followers and tailing consumers from the log end.
 const RECENT_MAX: usize = 16;

@@ -14,6 +14,8 @@
 
 use std::{io, path::Path};
 
+use quorate_protocol::batch::{BatchError, BatchHeader};
+
 use super::{
     cleaner::complete_replacement,
     config::LogConfig,
@@ -39,7 +41,6 @@ use super::{
 };
 use crate::{
     ids::{LeaderEpoch, Offset, TopicId},
-    protocol::batch::{BatchError, BatchHeader},
     runtime::is_path_error,
 };
 

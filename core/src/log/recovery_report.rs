@@ -2,13 +2,11 @@
 
 use std::path::PathBuf;
 
+use quorate_protocol::fetch_response::EpochEndOffset;
 use thiserror::Error;
 
 use super::error::{Damage, DiskFailure};
-use crate::{
-    ids::{LeaderEpoch, Offset},
-    protocol::fetch_response::EpochEndOffset,
-};
+use crate::ids::{LeaderEpoch, Offset};
 
 /// The state of unsynced writes when a log is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,13 +2,15 @@
 
 use std::ops::Range;
 
+use quorate_protocol::batch::BatchError;
+
 use super::{
     log::Log,
     producer_states::ProducerStates,
     read::ReadError,
     scan::{BatchScanner, SCAN_BYTES, ScanError},
 };
-use crate::{ids::Offset, protocol::batch::BatchError};
+use crate::ids::Offset;
 
 impl Log {
     /// Rebuilds the state of all producers from the newest snapshot and the batches after it. Removes snapshots beyond

@@ -2,11 +2,11 @@
 
 use std::{io, ops::Range};
 
+use quorate_protocol::batch::{Batch, BatchError, BatchHeader, HEADER_BYTES};
 use thiserror::Error;
 
 use crate::{
     ids::Offset,
-    protocol::batch::{Batch, BatchError, BatchHeader, HEADER_BYTES},
     runtime::{DiskFile, ErrorClass},
 };
 

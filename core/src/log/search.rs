@@ -5,13 +5,15 @@
 
 use std::io;
 
+use quorate_protocol::batch::BatchError;
+
 use super::{
     config::LogConfig,
     files::Files,
     scan::{BatchScanner, LOOKUP_BYTES, SCAN_BYTES, ScanError},
     segment::{BatchPosition, MaxTimestamp, Segment},
 };
-use crate::{ids::Offset, protocol::batch::BatchError};
+use crate::ids::Offset;
 
 impl Segment {
     /// Returns the first batch that ends at `offset` or later; `None` past the last batch.

@@ -2,6 +2,8 @@
 
 use std::{io, ops::Range, sync::Arc};
 
+use quorate_protocol::batch::{BatchError, BatchHeader, NO_TIMESTAMP};
+
 use super::{
     config::LogConfig,
     file_cache::PinnedFile,
@@ -13,11 +15,7 @@ use super::{
     verified_ranges::VerifiedRanges,
     wal::WalNumber,
 };
-use crate::{
-    ids::Offset,
-    protocol::batch::{BatchError, BatchHeader, NO_TIMESTAMP},
-    runtime::DiskFile,
-};
+use crate::{ids::Offset, runtime::DiskFile};
 
 /// The maximum size of a segment: positions in the offset index are `i32`.
 pub(super) const SEGMENT_BYTES_MAX: u32 = i32::MAX as u32;

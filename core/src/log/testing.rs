@@ -2,6 +2,8 @@
 
 use std::{path::PathBuf, sync::Arc};
 
+use quorate_protocol::batch::{BatchError, BatchHeader, Batches, checksum};
+
 use super::{
     AppendError, AppendInfo, FileCache, Log, LogConfig, LogContext, LogDirState, PageCache, ReadRequest,
     RecoveryOptions, RecoveryReport, SyncScope,
@@ -9,7 +11,6 @@ use super::{
 use crate::{
     broker::monitored_disk::MonitoredDisk,
     ids::Offset,
-    protocol::batch::{BatchError, BatchHeader, Batches, checksum},
     runtime::{
         Clock, Disk, RealDisk, Rng,
         simulated::{Crash, SimulatedDisk},

@@ -1,16 +1,15 @@
 //! Checks during recovery of the fields that no checksum covers: base offset, length and leader epoch of a batch. The neighbours
 //! of a batch show their damage. The last batch has the checkpoints and the WAL instead of a successor.
 
+use quorate_protocol::batch::{BatchError, BatchHeader};
+
 use super::{
     file_names::FileKind,
     recovery::LogLoader,
     scan::{BatchScanner, LOOKUP_BYTES, ScanError},
     state::Gaps,
 };
-use crate::{
-    ids::{LeaderEpoch, Offset},
-    protocol::batch::{BatchError, BatchHeader},
-};
+use crate::ids::{LeaderEpoch, Offset};
 
 impl LogLoader {
     /// Checks a batch that follows a gap or begins a leader epoch. Its successor would fail the check of the order instead, and

@@ -2,13 +2,14 @@
 
 use std::{ops::Range, path::PathBuf};
 
+use quorate_protocol::batch::BatchHeader;
+
 use super::{
     testing::{Bench, append, batch, known, read_all, sync},
     *,
 };
 use crate::{
     ids::{LeaderEpoch, Offset},
-    protocol::batch::BatchHeader,
     runtime::{Disk as _, simulated::Crash},
 };
 

@@ -1,13 +1,13 @@
 //! Decisions of a follower about a leader's Fetch response: where to truncate its log, which batches to append, and its
 //! high watermark. All functions are pure.
 
+use quorate_protocol::batch::{BatchError, MemoryRecords};
+use quorate_protocol::fetch_response::EpochEndOffset;
 use thiserror::Error;
 
 use crate::{
     ids::{LeaderEpoch, Offset},
     log::LeaderEpochCache,
-    protocol::batch::{BatchError, MemoryRecords},
-    protocol::fetch_response::EpochEndOffset,
 };
 
 /// Returns the offset to which a follower truncates its log after a leader has reported a diverging epoch (KIP-279).

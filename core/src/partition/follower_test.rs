@@ -1,9 +1,7 @@
 use proptest::prelude::*;
+use quorate_protocol::{builder::BatchBuilder, compression::Codec};
 
-use crate::{
-    log::EpochEntry,
-    protocol::{builder::BatchBuilder, compression::Codec},
-};
+use crate::log::EpochEntry;
 
 use super::*;
 

@@ -4,13 +4,14 @@
 //! current members, and the one that may join. The high watermark waits for all of them, whether or not the controller
 //! has applied the change. If the outcome of a request is unknown, the maximal ISR stays until newer metadata arrives.
 
+use quorate_protocol::errors::ErrorCode;
+
 use crate::{
     ids::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch},
     metadata::{
         image::{Nodes, Partition},
         longest_log::LogSummary,
     },
-    protocol::errors::ErrorCode,
 };
 
 /// In-sync replicas of a partition, as its leader knows them.

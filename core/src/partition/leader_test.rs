@@ -1,6 +1,7 @@
+use quorate_protocol::errors::ErrorCode;
 use smallvec::smallvec;
 
-use crate::{ids::PartitionEpoch, protocol::errors::ErrorCode};
+use crate::ids::PartitionEpoch;
 
 use super::*;
 

@@ -2,6 +2,11 @@
 
 use std::time::Duration;
 
+use quorate_protocol::{
+    compression::{Codec, Compression},
+    validate::{BatchRules, TimestampType},
+};
+
 use crate::{
     ids::NodeId,
     log::{CompactionConfig, LogConfig},
@@ -13,10 +18,6 @@ use crate::{
         },
         image::{Configs, DurabilityLevel, Topic},
         settings,
-    },
-    protocol::{
-        compression::{Codec, Compression},
-        validate::{BatchRules, TimestampType},
     },
 };
 

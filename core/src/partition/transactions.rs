@@ -5,16 +5,16 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use quorate_protocol::{
+    batch::BatchHeader,
+    errors::ErrorCode,
+    transaction::{Marker, TransactionVersion},
+};
 use thiserror::Error;
 
 use crate::{
     ids::{LeaderEpoch, Offset, PartitionId, ProducerId},
     log::producer_states::ProducerStates,
-    protocol::{
-        batch::BatchHeader,
-        errors::ErrorCode,
-        transaction::{Marker, TransactionVersion},
-    },
     runtime::Moment,
 };
 

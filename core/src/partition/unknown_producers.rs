@@ -9,7 +9,9 @@
 
 use std::{cmp::Ordering, collections::BTreeMap, time::Duration};
 
-use crate::{ids::ProducerId, protocol::batch::BatchHeader, runtime::Moment};
+use quorate_protocol::batch::BatchHeader;
+
+use crate::{ids::ProducerId, runtime::Moment};
 
 /// Time after which a producer has given up a batch that it has not retried: the default of `delivery.timeout.ms`.
 const RETRY_TIMEOUT: Duration = Duration::from_mins(2);
@@ -74,8 +76,9 @@ impl Attempt {
 
 #[cfg(test)]
 mod tests {
+    use quorate_protocol::{builder::BatchBuilder, compression::Codec};
+
     use super::*;
-    use crate::protocol::{builder::BatchBuilder, compression::Codec};
 
     const CONNECTION: ProducingSince = ProducingSince(Moment(1));
     const NOW: Moment = Moment(10);

@@ -3,6 +3,7 @@
 #![cfg(test)]
 
 mod config;
+mod former_paths;
 mod node;
 mod probes;
 mod stopped;

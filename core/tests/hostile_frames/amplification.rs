@@ -2,9 +2,10 @@
 
 use bytes::{Bytes, BytesMut};
 use quorate_core::{
+    handler::find_api,
     metadata::configs::resource_type::{BROKER, GROUP},
     protocol::{
-        apis::{self, ApiKey},
+        apis::ApiKey,
         bodies::{describe_configs_request::DescribeConfigsResource, *},
         errors::ErrorCode,
         header,
@@ -101,5 +102,5 @@ async fn send(node: &Node, key: ApiKey, version: i16, body: &[u8]) -> Bytes {
     let response = peer.receive().await.unwrap();
     let cost = ALLOCATIONS.peak_usage().saturating_sub(before);
     assert!(cost <= MEMORY_MAX, "{key} used {cost} bytes of memory");
-    header::read_response(response, apis::find(key).unwrap().has_flexible_response_header(version)).unwrap().2
+    header::read_response(response, find_api(key).unwrap().has_flexible_response_header(version)).unwrap().2
 }

@@ -35,7 +35,7 @@ pub(crate) fn seeds(node: &Node, api: &Api, version: i16, topic: TopicId) -> Vec
         let request = request.replace("{topic}", &topic.0.simple().to_string());
         let frame = from_hexadecimal(&format!("{:04x}{version:04x}00000000{request}", api.key.0));
         let mut reader = Reader::new(&frame);
-        header::read_request(&mut reader).unwrap();
+        header::decode_request(&mut reader).unwrap();
         Seed { body: reader.rest().to_vec(), is_exact: source == "scenarios" }
     };
     lines.map(seed).collect()

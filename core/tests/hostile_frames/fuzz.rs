@@ -7,11 +7,14 @@ use quorate_consensus::{
     ids::{LogIndex, Offset, TopicId},
     runtime::Rng,
 };
-use quorate_core::protocol::{
-    apis::{APIS, Api, ApiKey},
-    batch, header,
-    produce::ProduceRequest,
-    schema, schemas,
+use quorate_core::{
+    handler::APIS,
+    protocol::{
+        apis::{Api, ApiKey},
+        batch, header,
+        produce::ProduceRequest,
+        schema, schemas,
+    },
 };
 
 use super::{

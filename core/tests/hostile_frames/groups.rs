@@ -3,17 +3,20 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use quorate_core::protocol::{
-    apis::{self, ApiKey},
-    bodies::{
-        self, FindCoordinatorRequest, GroupId, JoinGroupRequest, JoinGroupResponse, RequestBody, StrBytes,
-        join_group_request::JoinGroupRequestProtocol, text, topic_name,
+use quorate_core::{
+    handler::find_api,
+    protocol::{
+        apis::ApiKey,
+        bodies::{
+            self, FindCoordinatorRequest, GroupId, JoinGroupRequest, JoinGroupResponse, RequestBody,
+            StrBytes, join_group_request::JoinGroupRequestProtocol, text, topic_name,
+        },
+        errors::ErrorCode,
+        header,
+        offset_commit::{OffsetCommitPartition, OffsetCommitRequest, OffsetCommitResponse},
+        offset_fetch::{OffsetFetchGroup, OffsetFetchRequest, OffsetFetchResponse},
+        topics::TopicRef,
     },
-    errors::ErrorCode,
-    header,
-    offset_commit::{OffsetCommitPartition, OffsetCommitRequest, OffsetCommitResponse},
-    offset_fetch::{OffsetFetchGroup, OffsetFetchRequest, OffsetFetchResponse},
-    topics::TopicRef,
 };
 
 use super::{
@@ -33,7 +36,7 @@ fn frame<R: RequestBody>(body: &R, version: i16) -> BytesMut {
 }
 
 async fn receive(peer: &mut Peer, key: ApiKey, version: i16) -> Bytes {
-    let flexible = apis::find(key).unwrap().has_flexible_response_header(version);
+    let flexible = find_api(key).unwrap().has_flexible_response_header(version);
     header::read_response(peer.receive().await.unwrap(), flexible).unwrap().2
 }
 

@@ -18,7 +18,10 @@ use std::time::Duration;
 use bytes::{BufMut as _, BytesMut};
 use peak_alloc::PeakAlloc;
 use quorate_consensus::runtime::Rng;
-use quorate_core::protocol::apis::{self, APIS, ApiKey};
+use quorate_core::{
+    handler::{APIS, find_api},
+    protocol::apis::ApiKey,
+};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use node::{FIXED_BYTES, Node, exchange, framed, prefixed, request};
@@ -93,7 +96,7 @@ async fn frames_with_invalid_lengths(node: &Node) {
 }
 
 async fn invalid_headers(node: &Node) {
-    let versions = apis::find(ApiKey::API_VERSIONS).unwrap();
+    let versions = find_api(ApiKey::API_VERSIONS).unwrap();
     let mut long = framed(ApiKey::METADATA, 1, 9, &[]);
     long.truncate(8);
     long.put_i16(i16::MAX);
@@ -170,7 +173,7 @@ async fn arrays_without_elements(node: &Node) {
 }
 
 async fn many_elements_and_requests(node: &Node) {
-    let metadata = apis::find(ApiKey::METADATA).unwrap();
+    let metadata = find_api(ApiKey::METADATA).unwrap();
     // Empty topic names of two bytes each, more than a request may have.
     let mut names = BytesMut::new();
     names.put_i32(500_000);

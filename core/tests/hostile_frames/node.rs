@@ -18,13 +18,13 @@ use quorate_core::{
         security::Security,
         start::{Constructed, Started},
     },
-    handler::{self, ConnectionContext, Handlers, Limits},
+    handler::{self, ConnectionContext, Handlers, Limits, find_api},
     metadata::{
         command::SecurityProtocol,
         image::{Configs, DurabilityLevel, Endpoint, ProcessRoles},
     },
     protocol::{
-        apis::{self, Api, ApiKey, ListenerPurposes},
+        apis::{Api, ApiKey, ListenerPurposes},
         header::{self, InternalFields, RequestHeader},
         internal::{ConnectionPurpose, HelloRequest},
     },
@@ -236,7 +236,7 @@ pub(crate) fn framed(key: ApiKey, version: i16, correlation_id: i32, body: &[u8]
         internal_fields: InternalFields::default(),
     };
     let mut frame = BytesMut::new();
-    header::write_request(&mut frame, &header, apis::find(key).is_some_and(|api| api.is_flexible(version)));
+    header::write_request(&mut frame, &header, find_api(key).is_some_and(|api| api.is_flexible(version)));
     frame.extend_from_slice(body);
     frame
 }

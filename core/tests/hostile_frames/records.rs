@@ -4,17 +4,20 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use quorate_consensus::ids::{Offset, TopicId};
-use quorate_core::protocol::{
-    apis::{self, ApiKey},
-    bodies::{self, CreateTopicsRequest, create_topics_request::CreatableTopic, topic_name},
-    builder::BatchBuilder,
-    compression::Codec,
-    errors::ErrorCode,
-    fetch::{FetchPartition, FetchRequest},
-    fetch_response::FetchResponse,
-    header,
-    produce::{ProducePartition, ProduceRequest, ProduceResponse},
-    topics::TopicRef,
+use quorate_core::{
+    handler::find_api,
+    protocol::{
+        apis::ApiKey,
+        bodies::{self, CreateTopicsRequest, create_topics_request::CreatableTopic, topic_name},
+        builder::BatchBuilder,
+        compression::Codec,
+        errors::ErrorCode,
+        fetch::{FetchPartition, FetchRequest},
+        fetch_response::FetchResponse,
+        header,
+        produce::{ProducePartition, ProduceRequest, ProduceResponse},
+        topics::TopicRef,
+    },
 };
 use uuid::Uuid;
 
@@ -26,7 +29,7 @@ pub(crate) const FETCH_VERSION: i16 = 13;
 
 /// Sends a request and returns the response body.
 async fn send_request(node: &Node, key: ApiKey, version: i16, body: &[u8]) -> bytes::Bytes {
-    let api = apis::find(key).unwrap();
+    let api = find_api(key).unwrap();
     let response = exchange(node, api, &request(node, api, version, body)).await.unwrap();
     let (_, _, body) = header::read_response(response, api.has_flexible_response_header(version)).unwrap();
     body

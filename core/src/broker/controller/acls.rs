@@ -3,6 +3,16 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse,
+        create_acls_response::AclCreationResult,
+        delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl},
+        text,
+    },
+};
+
 use super::{
     client_request::{ClientRequest, PARTS_PER_STEP},
     forwarded::{Forwarded, ForwardedHandler},
@@ -12,17 +22,6 @@ use crate::{
     controller::{RequestError, acls_to_delete, requested_acls},
     ids::LogIndex,
     metadata::{Command, CommandOutput, security::Acl, version::MetadataVersion},
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        bodies::{
-            CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse,
-            create_acls_response::AclCreationResult,
-            delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl},
-            text,
-        },
-    },
 };
 
 pub(super) const CREATE_API: Declaration<ForwardedHandler> = Declaration {

@@ -1,5 +1,11 @@
 //! AdoptTopics (key 32008) on the active controller: applies the adoption of one topic, which the client's broker has planned.
 
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    errors::ErrorCode,
+    lost_topics::{AdoptTopicsRequest, AdoptTopicsResponse},
+};
+
 use super::{
     client_request::ClientRequest,
     forwarded::{Forwarded, ForwardedHandler},
@@ -9,13 +15,6 @@ use crate::{
     controller::RequestError,
     ids::LogIndex,
     metadata::{Command, version::MetadataVersion},
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        errors::ErrorCode,
-        lost_topics::{AdoptTopicsRequest, AdoptTopicsResponse},
-    },
 };
 
 pub(crate) const API: Declaration<ForwardedHandler> = Declaration {

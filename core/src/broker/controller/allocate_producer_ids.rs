@@ -1,5 +1,11 @@
 //! AllocateProducerIds (KIP-730): a broker receives its next producer id block.
 
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{AllocateProducerIdsRequest, AllocateProducerIdsResponse, ProducerId},
+    errors::ErrorCode,
+};
+
 use super::{
     broker_request::{BrokerRequest, BrokerRequestHandler},
     request::{ControllerResponse, Peer, RequestContext, ServeError, not_sender, unexpected_result},
@@ -7,13 +13,6 @@ use super::{
 use crate::{
     controller::PRODUCER_ID_BLOCK,
     metadata::{Command, CommandOutput, command::AllocateProducerIds},
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        bodies::{AllocateProducerIdsRequest, AllocateProducerIdsResponse, ProducerId},
-        errors::ErrorCode,
-    },
 };
 
 pub(super) const API: Declaration<BrokerRequestHandler> = Declaration {

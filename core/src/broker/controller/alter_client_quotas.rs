@@ -2,6 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        AlterClientQuotasRequest, AlterClientQuotasResponse, alter_client_quotas_request,
+        alter_client_quotas_response::{EntityData, EntryData},
+        text,
+    },
+};
+
 use super::{
     client_request::{ClientRequest, run_parts},
     forwarded::{Forwarded, ForwardedHandler},
@@ -14,16 +23,6 @@ use crate::{
         Command,
         security::{AlterQuotas, QuotaEntity, QuotaKey},
         version::MetadataVersion,
-    },
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        bodies::{
-            AlterClientQuotasRequest, AlterClientQuotasResponse, alter_client_quotas_request,
-            alter_client_quotas_response::{EntityData, EntryData},
-            text,
-        },
     },
     security::quota::{
         order,

@@ -1,5 +1,15 @@
 //! IncrementalAlterConfigs (KIP-339) and AlterConfigs (KIP-133), forwarded to the active controller.
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
+        IncrementalAlterConfigsResponse, StrBytes, WithNulls as _, alter_configs_response,
+        incremental_alter_configs_response, text,
+    },
+    errors::ErrorCode,
+};
+
 use super::{
     client_request::{ClientRequest, Plan, run_parts},
     forwarded::{Forwarded, ForwardedHandler},
@@ -12,15 +22,6 @@ use crate::{
         Image,
         command::ConfigOperation,
         configs::{ignored_reason, is_dynamic_if_open},
-    },
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{
-            AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
-            IncrementalAlterConfigsResponse, StrBytes, WithNulls as _, alter_configs_response,
-            incremental_alter_configs_response, text,
-        },
-        errors::ErrorCode,
     },
     security::authorizer::{Allowed, Operation, Resource, ResourceType, config_resource},
 };

@@ -1,6 +1,14 @@
 //! AlterPartition (KIP-497): partition leaders change their ISRs.
 
 use prost::Message as _;
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        AlterPartitionRequest, AlterPartitionResponse, BrokerId, alter_partition_request,
+        alter_partition_response::{PartitionData, TopicData},
+    },
+    errors::ErrorCode,
+};
 use uuid::Uuid;
 
 use super::{
@@ -15,16 +23,6 @@ use crate::{
         command::{AlterPartitions, IsrChange, IsrMember},
         image::Partition,
         longest_log::LogSummary,
-    },
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        bodies::{
-            AlterPartitionRequest, AlterPartitionResponse, BrokerId, alter_partition_request,
-            alter_partition_response::{PartitionData, TopicData},
-        },
-        errors::ErrorCode,
     },
 };
 

@@ -1,5 +1,15 @@
 //! AlterPartitionReassignments (KIP-455, KIP-860), forwarded to the active controller.
 
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, WithNulls as _,
+        alter_partition_reassignments_request::ReassignablePartition,
+        alter_partition_reassignments_response::{ReassignablePartitionResponse, ReassignableTopicResponse},
+        text,
+    },
+};
+
 use super::{
     client_request::{ClientRequest, Plan},
     forwarded::{Forwarded, ForwardedHandler},
@@ -12,19 +22,6 @@ use crate::{
         Command, CommandOutput, Image,
         command::{Assignment, ReassignPartitions, TargetAssignment},
         version::{self, MetadataVersion},
-    },
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        bodies::{
-            AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, WithNulls as _,
-            alter_partition_reassignments_request::ReassignablePartition,
-            alter_partition_reassignments_response::{
-                ReassignablePartitionResponse, ReassignableTopicResponse,
-            },
-            text,
-        },
     },
 };
 

@@ -2,6 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
+        alter_user_scram_credentials_request::ScramCredentialUpsertion,
+        alter_user_scram_credentials_response::AlterUserScramCredentialsResult, text,
+    },
+    errors::ErrorCode,
+};
+
 use super::{
     client_request::{ClientRequest, run_parts},
     forwarded::{Forwarded, ForwardedHandler},
@@ -14,17 +24,6 @@ use crate::{
         Command, Rejection,
         security::{AlterUsers, CredentialChange, InvalidCredential, ScramMechanism},
         version::MetadataVersion,
-    },
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        bodies::{
-            AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
-            alter_user_scram_credentials_request::ScramCredentialUpsertion,
-            alter_user_scram_credentials_response::AlterUserScramCredentialsResult, text,
-        },
-        errors::ErrorCode,
     },
     security::sasl::scram,
 };

@@ -1,5 +1,7 @@
 use std::sync::Arc;
 
+use quorate_protocol::{bodies::*, errors::ErrorCode};
+
 use super::{
     requester::Requester,
     testing::{ADDRESS, TIMEOUT, User, create, delete, grow},
@@ -20,7 +22,6 @@ use crate::{
         },
         version::{FEATURE, MetadataVersion},
     },
-    protocol::{bodies::*, errors::ErrorCode},
 };
 
 const OK: ErrorCode = ErrorCode::NONE;

@@ -1,21 +1,17 @@
 //! BackupImage (key 32004) on the active controller: returns the index that a backup must contain. The client's broker adds
 //! its own image, so that no heartbeat waits behind one.
 
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    generations::{BackupImageRequest, ImageResponse},
+};
+
 use super::{
     client_request::ClientRequest,
     forwarded::{Forwarded, ForwardedHandler},
     request::{ControllerResponse, not_controller},
 };
-use crate::{
-    controller::RequestError,
-    metadata::version::MetadataVersion,
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        generations::{BackupImageRequest, ImageResponse},
-    },
-};
+use crate::{controller::RequestError, metadata::version::MetadataVersion};
 
 pub(crate) const API: Declaration<ForwardedHandler> = Declaration {
     key: ApiKey::BACKUP_IMAGE,

@@ -1,5 +1,11 @@
 //! BrokerHeartbeat (KIP-631): renews a broker's session, and fences, unfences or shuts the broker down.
 
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{BrokerHeartbeatRequest, BrokerHeartbeatResponse},
+    errors::ErrorCode,
+};
+
 use super::{
     broker_request::{BrokerRequest, BrokerRequestHandler},
     request::{ControllerResponse, Peer, RequestContext, ServeError, not_sender},
@@ -7,13 +13,6 @@ use super::{
 use crate::{
     controller::Heartbeat,
     ids::{BrokerEpoch, LogIndex, NodeId},
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        bodies::{BrokerHeartbeatRequest, BrokerHeartbeatResponse},
-        errors::ErrorCode,
-    },
 };
 
 pub(super) const API: Declaration<BrokerRequestHandler> = Declaration {

@@ -1,6 +1,11 @@
 //! BrokerRegistration (KIP-631): a process registers as a broker and receives its broker epoch.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{BrokerRegistrationRequest, BrokerRegistrationResponse, broker_registration_request::Listener},
+    errors::ErrorCode,
+};
 use uuid::Uuid;
 
 use super::{
@@ -13,15 +18,6 @@ use crate::{
     metadata::{
         CommandOutput, Image,
         image::{Endpoint, ProcessRoles},
-    },
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        bodies::{
-            BrokerRegistrationRequest, BrokerRegistrationResponse, broker_registration_request::Listener,
-        },
-        errors::ErrorCode,
     },
 };
 

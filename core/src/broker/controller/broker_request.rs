@@ -1,10 +1,11 @@
 //! The handlers of the requests that brokers send to the active controller in their own name.
 
-use super::request::{ControllerRequest, ControllerResponse, Peer, RequestContext, ServeError, Serving};
-use crate::protocol::{
+use quorate_protocol::{
     bodies::{RequestBody, ResponseBody},
     errors::ErrorCode,
 };
+
+use super::request::{ControllerRequest, ControllerResponse, Peer, RequestContext, ServeError, Serving};
 
 /// A broker's request to the active controller.
 pub(super) trait BrokerRequest: RequestBody<Response: ResponseBody> + Send + 'static {

@@ -3,6 +3,7 @@
 
 use futures_util::future::join_all;
 use quorate_consensus::ProposeError;
+use quorate_protocol::{apis::ApiKey, errors::ErrorCode};
 use tokio::sync::OnceCell;
 use uuid::Uuid;
 
@@ -15,7 +16,6 @@ use crate::{
     controller::{RequestError, TopicPlanner},
     ids::LogIndex,
     metadata::{ApplyResult, Command, CommandOutput, Image, apply::validate},
-    protocol::{apis::ApiKey, errors::ErrorCode},
     runtime::Moment,
     security::{audit::Event, authorizer::Caller},
 };

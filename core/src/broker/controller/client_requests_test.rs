@@ -2,19 +2,20 @@
 
 use std::{cell::Cell, time::Duration};
 
+use quorate_protocol::{
+    bodies::{
+        CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest,
+        create_partitions_request::CreatePartitionsTopic, create_topics_request::CreatableTopic,
+        delete_topics_request::DeleteTopicState, topic_name,
+    },
+    errors::ErrorCode,
+};
+
 use super::client_request::PARTS_PER_STEP;
 use crate::{
     broker::cluster_test::{SimulatedCluster, client_identity},
     ids::NodeId,
     metadata::{Command, command::FenceBroker},
-    protocol::{
-        bodies::{
-            CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest,
-            create_partitions_request::CreatePartitionsTopic, create_topics_request::CreatableTopic,
-            delete_topics_request::DeleteTopicState, topic_name,
-        },
-        errors::ErrorCode,
-    },
     runtime::Rng,
 };
 

@@ -2,6 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        CreatePartitionsRequest, CreatePartitionsResponse, TopicName, WithNulls as _,
+        create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic},
+        create_partitions_response::CreatePartitionsTopicResult,
+        text,
+    },
+    errors::ErrorCode,
+};
+
 use super::{
     client_request::{ClientRequest, Plan, run_parts},
     forwarded::{Forwarded, ForwardedHandler},
@@ -12,16 +23,6 @@ use crate::{
     controller::{PartitionsRequest, RequestError, check_added_partitions, duplicates, plan_partitions},
     ids::{LogIndex, NodeId},
     metadata::{Command, Image},
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{
-            CreatePartitionsRequest, CreatePartitionsResponse, TopicName, WithNulls as _,
-            create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic},
-            create_partitions_response::CreatePartitionsTopicResult,
-            text,
-        },
-        errors::ErrorCode,
-    },
     security::authorizer::{Allowed, Operation},
 };
 

@@ -2,6 +2,17 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        CreateTopicsRequest, CreateTopicsResponse, TopicName, WithNulls as _,
+        create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig},
+        create_topics_response::{CreatableTopicConfigs, CreatableTopicResult},
+        text,
+    },
+    errors::ErrorCode,
+};
+
 use super::{
     client_request::{ClientRequest, Plan, run_parts},
     forwarded::{Forwarded, ForwardedHandler},
@@ -15,16 +26,6 @@ use crate::{
         Image,
         configs::{is_internal_key, topic_keys, topic_setting},
         image::{Partitions, Topic},
-    },
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{
-            CreateTopicsRequest, CreateTopicsResponse, TopicName, WithNulls as _,
-            create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig},
-            create_topics_response::{CreatableTopicConfigs, CreatableTopicResult},
-            text,
-        },
-        errors::ErrorCode,
     },
     security::authorizer::{Allowed, Operation},
 };

@@ -3,6 +3,14 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        CreateDelegationTokenRequest, CreateDelegationTokenResponse, ExpireDelegationTokenRequest,
+        ExpireDelegationTokenResponse, RenewDelegationTokenRequest, RenewDelegationTokenResponse, text,
+    },
+    errors::ErrorCode,
+};
 
 use super::{
     client_request::ClientRequest,
@@ -17,14 +25,6 @@ use crate::{
         configs::keys,
         security::{AlterToken, DelegationToken, Operation, ResourceType},
         version::MetadataVersion,
-    },
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{
-            CreateDelegationTokenRequest, CreateDelegationTokenResponse, ExpireDelegationTokenRequest,
-            ExpireDelegationTokenResponse, RenewDelegationTokenRequest, RenewDelegationTokenResponse, text,
-        },
-        errors::ErrorCode,
     },
     security::{
         delegation::{TokenPlanner, check_login, find_token, split_principal},

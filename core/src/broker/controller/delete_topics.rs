@@ -3,6 +3,16 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        self, DeleteTopicsRequest, DeleteTopicsResponse, TopicName, WithNulls as _,
+        delete_topics_request::DeleteTopicState, delete_topics_response::DeletableTopicResult, text,
+        topic_name,
+    },
+    errors::ErrorCode,
+    primitives::Malformed,
+};
 
 use super::{
     client_request::{ClientRequest, Plan, run_parts},
@@ -14,16 +24,6 @@ use crate::{
     controller::{RequestError, duplicates, plan_deletion},
     ids::TopicId,
     metadata::Image,
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{
-            self, DeleteTopicsRequest, DeleteTopicsResponse, TopicName, WithNulls as _,
-            delete_topics_request::DeleteTopicState, delete_topics_response::DeletableTopicResult, text,
-            topic_name,
-        },
-        errors::ErrorCode,
-        primitives::Malformed,
-    },
     security::authorizer::{Allowed, Cluster, Operation, ResourceType},
 };
 

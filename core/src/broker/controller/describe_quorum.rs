@@ -9,6 +9,12 @@ use std::{
 
 use bytes::Bytes;
 use quorate_consensus::Status;
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{DescribeQuorumRequest, DescribeQuorumResponse, describe_quorum_response::*, text, topic_name},
+    errors::ErrorCode,
+    tags::TAG_REPORT,
+};
 use uuid::Uuid;
 
 use super::{
@@ -22,19 +28,9 @@ use crate::{
     controller::{METADATA_TOPIC, RequestError},
     ids::{Epoch, LogIndex, NodeId},
     metadata::{Image, report::NodeReport},
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        bodies::{
-            DescribeQuorumRequest, DescribeQuorumResponse, describe_quorum_response::*, text, topic_name,
-        },
-        errors::ErrorCode,
-        tags::TAG_REPORT,
-    },
 };
 
-pub use crate::protocol::tags::{TAG_CHANGE, TAG_PROBLEM, TAG_WARNING};
+pub use quorate_protocol::tags::{TAG_CHANGE, TAG_PROBLEM, TAG_WARNING};
 
 pub(crate) const API: Declaration<ForwardedHandler> = Declaration {
     key: ApiKey::DESCRIBE_QUORUM,

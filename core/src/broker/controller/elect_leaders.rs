@@ -2,6 +2,16 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        ElectLeadersRequest, ElectLeadersResponse, WithNulls as _,
+        elect_leaders_response::{PartitionResult, ReplicaElectionResult},
+        text, topic_name,
+    },
+    errors::ErrorCode,
+};
+
 use super::{
     client_request::ClientRequest,
     forwarded::{Forwarded, ForwardedHandler},
@@ -11,17 +21,6 @@ use crate::{
     controller::{RequestError, RequestedElection, needed_elections, plan_elections},
     ids::LogIndex,
     metadata::{CommandOutput, apply::ElectionError, command::Election},
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        bodies::{
-            ElectLeadersRequest, ElectLeadersResponse, WithNulls as _,
-            elect_leaders_response::{PartitionResult, ReplicaElectionResult},
-            text, topic_name,
-        },
-        errors::ErrorCode,
-    },
 };
 
 pub(super) const API: Declaration<ForwardedHandler> = Declaration {

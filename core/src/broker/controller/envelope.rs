@@ -1,6 +1,13 @@
 //! Envelope (KIP-590): clients' requests that brokers forward to the active controller.
 
 use bytes::{Bytes, BytesMut};
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{EnvelopeRequest, EnvelopeResponse},
+    errors::ErrorCode,
+    header::{self, InternalFields},
+    primitives::{Malformed, Reader},
+};
 use tokio::sync::{OnceCell, oneshot};
 
 use super::{
@@ -10,18 +17,7 @@ use super::{
     request::{ControllerRequest, ControllerResponse, Peer, RequestContext, ServeError, denied},
     requester::Requester,
 };
-use crate::{
-    broker::metadata_log::request_ids::RequestTag,
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        bodies::{EnvelopeRequest, EnvelopeResponse},
-        errors::ErrorCode,
-        header::{self, InternalFields},
-        primitives::{Malformed, Reader},
-    },
-};
+use crate::broker::metadata_log::request_ids::RequestTag;
 
 pub(super) const API: Declaration<BrokerRequestHandler> = Declaration {
     key: ApiKey::ENVELOPE,

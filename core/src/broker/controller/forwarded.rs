@@ -1,20 +1,16 @@
 //! The handlers of clients' requests that a broker forwards to the active controller, always in the newest version.
 
 use bytes::Bytes;
+use quorate_protocol::{
+    bodies::{self, EncodeError, RequestBody, ResponseBody},
+    primitives::Malformed,
+};
 
 use super::{
     client_request::ClientRequest,
     request::{ControllerRequest, ControllerResponse, Serving},
 };
-use crate::{
-    controller::RequestError,
-    ids::LogIndex,
-    metadata::version::MetadataVersion,
-    protocol::{
-        bodies::{self, EncodeError, RequestBody, ResponseBody},
-        primitives::Malformed,
-    },
-};
+use crate::{controller::RequestError, ids::LogIndex, metadata::version::MetadataVersion};
 
 /// A request that is forwarded. [`Forwarded::serve`] runs on the active controller, the rest on the client's broker.
 pub(crate) trait Forwarded: RequestBody<Response: ResponseBody> + Send + Sync + 'static {

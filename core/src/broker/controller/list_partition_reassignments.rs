@@ -2,6 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        BrokerId, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, WithNulls as _,
+        list_partition_reassignments_response::{OngoingPartitionReassignment, OngoingTopicReassignment},
+        text, topic_name,
+    },
+    errors::ErrorCode,
+};
+
 use super::{
     client_request::ClientRequest,
     forwarded::{Forwarded, ForwardedHandler},
@@ -11,17 +21,6 @@ use crate::{
     controller::RequestError,
     ids::{NodeId, PartitionId},
     metadata::Image,
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        bodies::{
-            BrokerId, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, WithNulls as _,
-            list_partition_reassignments_response::{OngoingPartitionReassignment, OngoingTopicReassignment},
-            text, topic_name,
-        },
-        errors::ErrorCode,
-    },
 };
 
 pub(super) const API: Declaration<ForwardedHandler> = Declaration {

@@ -2,10 +2,11 @@
 
 use std::sync::atomic::{AtomicI32, Ordering::Relaxed};
 
+use quorate_protocol::{errors::ErrorCode, throttle_time};
+
 use super::{client_request::ClientRequest, requester::BrokerAccess};
 use crate::{
     controller::RequestError,
-    protocol::{errors::ErrorCode, throttle_time},
     runtime::Clock,
     security::quota::{Client, Quota, QuotaKey},
 };

@@ -1,18 +1,17 @@
+use quorate_protocol::{
+    bodies::{
+        AlterClientQuotasRequest, DescribeClientQuotasRequest,
+        alter_client_quotas_request::{EntityData, EntryData, OpData},
+        text,
+    },
+    errors::ErrorCode,
+};
+
 use super::{
     requester::Requester,
     testing::{TIMEOUT, User, create, delete, grow},
 };
-use crate::{
-    broker::cluster_test::SimulatedCluster,
-    protocol::{
-        bodies::{
-            AlterClientQuotasRequest, DescribeClientQuotasRequest,
-            alter_client_quotas_request::{EntityData, EntryData, OpData},
-            text,
-        },
-        errors::ErrorCode,
-    },
-};
+use crate::broker::cluster_test::SimulatedCluster;
 
 const OK: ErrorCode = ErrorCode::NONE;
 const EXCEEDED: ErrorCode = ErrorCode::THROTTLING_QUOTA_EXCEEDED;

@@ -5,6 +5,13 @@ use std::{sync::Arc, time::Duration};
 use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use quorate_consensus::ProposeError;
+use quorate_protocol::{
+    apis::ApiKey,
+    bodies::{self, RequestBody, ResponseBody},
+    errors::ErrorCode,
+    header::InternalFields,
+    primitives::Malformed,
+};
 use thiserror::Error;
 use uuid::Uuid;
 
@@ -14,13 +21,6 @@ use crate::{
     controller::RequestError,
     ids::{LogIndex, NodeId},
     metadata::{ApplyResult, Command, CommandOutput, Image},
-    protocol::{
-        apis::ApiKey,
-        bodies::{self, RequestBody, ResponseBody},
-        errors::ErrorCode,
-        header::InternalFields,
-        primitives::Malformed,
-    },
     security::authorizer::denial_message,
 };
 

@@ -6,16 +6,16 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
+use quorate_protocol::{
+    apis::ApiKey,
+    bodies::EnvelopeRequest,
+    header,
+    primitives::{Malformed, Reader, Writer as _},
+};
 
 use crate::{
     broker::security::Security,
     metadata::Image,
-    protocol::{
-        apis::ApiKey,
-        bodies::EnvelopeRequest,
-        header,
-        primitives::{Malformed, Reader, Writer as _},
-    },
     security::{
         Principal,
         authorizer::{Authorizer, Caller},

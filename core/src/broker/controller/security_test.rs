@@ -11,6 +11,17 @@ use std::{
 };
 
 use bytes::Bytes;
+use quorate_protocol::{
+    bodies::{
+        AlterUserScramCredentialsRequest, CreateAclsRequest, CreateDelegationTokenRequest, DeleteAclsRequest,
+        ExpireDelegationTokenRequest, RequestBody,
+        alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion},
+        create_acls_request::AclCreation,
+        delete_acls_request::DeleteAclsFilter,
+        text,
+    },
+    errors::ErrorCode,
+};
 
 use super::{
     client_request::PARTS_PER_STEP,
@@ -23,17 +34,6 @@ use crate::{
         security::Security,
     },
     ids::NodeId,
-    protocol::{
-        bodies::{
-            AlterUserScramCredentialsRequest, CreateAclsRequest, CreateDelegationTokenRequest,
-            DeleteAclsRequest, ExpireDelegationTokenRequest, RequestBody,
-            alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion},
-            create_acls_request::AclCreation,
-            delete_acls_request::DeleteAclsFilter,
-            text,
-        },
-        errors::ErrorCode,
-    },
     runtime::Rng,
     security::{
         FirstUsers, Principal, Properties,

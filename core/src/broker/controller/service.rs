@@ -6,6 +6,13 @@ use bytes::BytesMut;
 use uuid::Uuid;
 
 pub use super::request::{ControllerRequest, Peer, ServeError};
+use quorate_protocol::{
+    apis::{ApiKey, Declaration},
+    errors::ErrorCode,
+    header::InternalFields,
+    internal::{HelloRequest, HelloResponse},
+};
+
 use super::{
     ControllerServer,
     broker_request::BrokerRequestHandler,
@@ -15,12 +22,6 @@ use super::{
 use crate::{
     broker::node::{HasPart, NodeContext},
     ids::base64_id,
-    protocol::{
-        apis::{ApiKey, Declaration},
-        errors::ErrorCode,
-        header::InternalFields,
-        internal::{HelloRequest, HelloResponse},
-    },
 };
 
 /// The APIs that brokers use in their own name.

@@ -3,6 +3,11 @@
 
 use std::collections::BTreeSet;
 
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    generations::{SwitchAction, SwitchBackendRequest, SwitchBackendResponse},
+};
+
 use super::{
     client_request::{ClientRequest, Plan},
     controllers,
@@ -19,12 +24,6 @@ use crate::{
         Image, generation,
         switch::{Switch, SwitchMode, SwitchStep, describe_request},
         version::MetadataVersion,
-    },
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        generations::{SwitchAction, SwitchBackendRequest, SwitchBackendResponse},
     },
 };
 

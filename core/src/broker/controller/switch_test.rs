@@ -2,24 +2,25 @@
 
 use std::time::Duration;
 
+use quorate_protocol::{
+    bodies::{
+        DescribeQuorumRequest, RemoveRaftVoterRequest,
+        describe_quorum_request::{PartitionData, TopicData},
+        topic_name,
+    },
+    generations::{
+        SwitchAction::{self, Cancel, DryRun, Finalize, PrepareOnly, Switch},
+        SwitchBackendRequest,
+    },
+    tags::TAG_REPORT,
+};
+
 use super::describe_quorum::describe_quorum;
 use crate::{
     broker::cluster_test::{SimulatedCluster, client_identity},
     controller::METADATA_TOPIC,
     ids::NodeId,
     metadata::{report::NodeReport, switch::SwitchStep},
-    protocol::{
-        bodies::{
-            DescribeQuorumRequest, RemoveRaftVoterRequest,
-            describe_quorum_request::{PartitionData, TopicData},
-            topic_name,
-        },
-        generations::{
-            SwitchAction::{self, Cancel, DryRun, Finalize, PrepareOnly, Switch},
-            SwitchBackendRequest,
-        },
-        tags::TAG_REPORT,
-    },
 };
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);

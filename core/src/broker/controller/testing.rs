@@ -2,22 +2,23 @@
 
 use std::time::Duration;
 
+use quorate_protocol::{
+    apis::ApiKey,
+    bodies::{
+        self, CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, RequestBody,
+        create_partitions_request::CreatePartitionsTopic, create_topics_request::CreatableTopic,
+        delete_topics_request::DeleteTopicState, topic_name,
+    },
+    client::Client,
+    errors::ErrorCode,
+    header::InternalFields,
+    response_errors::ResponseErrors,
+    schemas,
+};
+
 use crate::{
     broker::cluster_test::SimulatedCluster,
     handler::{self, ConnectionContext, Handlers},
-    protocol::{
-        apis::ApiKey,
-        bodies::{
-            self, CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, RequestBody,
-            create_partitions_request::CreatePartitionsTopic, create_topics_request::CreatableTopic,
-            delete_topics_request::DeleteTopicState, topic_name,
-        },
-        client::Client,
-        errors::ErrorCode,
-        header::InternalFields,
-        response_errors::ResponseErrors,
-        schemas,
-    },
     runtime::Connection,
     security::Principal,
 };

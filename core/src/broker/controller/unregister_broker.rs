@@ -1,5 +1,10 @@
 //! UnregisterBroker (KIP-631), forwarded to the active controller.
 
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{UnregisterBrokerRequest, UnregisterBrokerResponse, WithNulls as _, text},
+};
+
 use super::{
     client_request::{ClientRequest, Plan},
     forwarded::{Forwarded, ForwardedHandler},
@@ -8,12 +13,6 @@ use super::{
 use crate::{
     controller::RequestError,
     metadata::{Command, Image, apply::validate, command::UnregisterBroker},
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        bodies::{UnregisterBrokerRequest, UnregisterBrokerResponse, WithNulls as _, text},
-    },
 };
 
 pub(super) const API: Declaration<ForwardedHandler> = Declaration {

@@ -1,6 +1,15 @@
 //! UpdateFeatures (KIP-584), forwarded to the active controller: raises finalized features, all or none.
 
 use bytes::Bytes;
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        self, UpdateFeaturesRequest, UpdateFeaturesResponse, WithNulls as _, text,
+        update_features_response::UpdatableFeatureResult,
+    },
+    errors::ErrorCode,
+    primitives::Malformed,
+};
 
 use super::{
     client_request::{ClientRequest, Plan},
@@ -15,17 +24,6 @@ use crate::{
         apply::{self, Rejection},
         command::{FeatureLevel, UpdateFeatures},
         version::FEATURES,
-    },
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        bodies::{
-            self, UpdateFeaturesRequest, UpdateFeaturesResponse, WithNulls as _, text,
-            update_features_response::UpdatableFeatureResult,
-        },
-        errors::ErrorCode,
-        primitives::Malformed,
     },
 };
 
@@ -131,11 +129,10 @@ fn plan(image: &Image, request: &UpdateFeaturesRequest) -> Result<Command, Reque
 
 #[cfg(test)]
 mod tests {
+    use quorate_protocol::bodies::update_features_request::FeatureUpdateKey;
+
     use super::*;
-    use crate::{
-        metadata::{testing::TestMetadata, version::FEATURE},
-        protocol::bodies::update_features_request::FeatureUpdateKey,
-    };
+    use crate::metadata::{testing::TestMetadata, version::FEATURE};
 
     #[test]
     fn features_are_only_raised_to_levels_that_all_brokers_support() {

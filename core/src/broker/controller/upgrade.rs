@@ -3,6 +3,10 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
+use quorate_protocol::{
+    bodies::{ApiVersionsRequest, text},
+    client::{Client, ClientError},
+};
 
 use super::{ControllerServer, controllers, first_users};
 use crate::{
@@ -10,10 +14,6 @@ use crate::{
     controller::{UpgradeStep, next_upgrade_step},
     ids::{Epoch, NodeId},
     metadata::{ApplyResult, Command, version},
-    protocol::{
-        bodies::{ApiVersionsRequest, text},
-        client::{Client, ClientError},
-    },
     runtime::NodeListener,
 };
 

@@ -5,6 +5,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_consensus::{MembershipChange, MembershipError, Status};
+use quorate_protocol::{
+    apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        self, AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
+        WithNulls as _, text,
+    },
+    errors::ErrorCode,
+    newer_bodies,
+    primitives::Malformed,
+};
 use uuid::Uuid;
 
 use super::{
@@ -16,18 +26,6 @@ use crate::{
     controller::{RequestError, switch::check_change_of_voters},
     ids::{NodeId, base64_id},
     metadata::Image,
-    protocol::{
-        apis::{
-            ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait,
-        },
-        bodies::{
-            self, AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
-            WithNulls as _, text,
-        },
-        errors::ErrorCode,
-        newer_bodies,
-        primitives::Malformed,
-    },
 };
 
 pub(super) const ADD_API: Declaration<ForwardedHandler> = Declaration {

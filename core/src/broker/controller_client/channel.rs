@@ -1,12 +1,10 @@
 //! The connection from this broker to the active controller.
 
 use parking_lot::Mutex;
+use quorate_protocol::{bodies, client::Client, errors::ErrorCode, primitives::Malformed};
 use thiserror::Error;
 
-use crate::{
-    ids::Epoch,
-    protocol::{bodies, client::Client, errors::ErrorCode, primitives::Malformed},
-};
+use crate::ids::Epoch;
 
 /// A request to the controller has no response.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]

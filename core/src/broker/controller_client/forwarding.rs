@@ -3,6 +3,13 @@
 use std::net::IpAddr;
 
 use bytes::{Bytes, BytesMut};
+use quorate_protocol::{
+    bodies::{EnvelopeRequest, EnvelopeResponse},
+    errors::ErrorCode,
+    header::{self, InternalFields, RequestHeader},
+    primitives::Malformed,
+    schemas,
+};
 
 use super::{ControllerClient, channel::ForwardError, send::known_controller};
 use crate::{
@@ -18,13 +25,6 @@ use crate::{
     controller::RequestError,
     ids::LogIndex,
     metadata::version::{self, MetadataVersion},
-    protocol::{
-        bodies::{EnvelopeRequest, EnvelopeResponse},
-        errors::ErrorCode,
-        header::{self, InternalFields, RequestHeader},
-        primitives::Malformed,
-        schemas,
-    },
     runtime::Moment,
 };
 

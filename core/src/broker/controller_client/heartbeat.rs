@@ -4,6 +4,10 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use quorate_protocol::{
+    bodies::{BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId},
+    errors::ErrorCode,
+};
 
 use super::{ControllerClient, channel::ControllerChannel, lifecycle::BrokerState, registration::register};
 use crate::{
@@ -13,10 +17,6 @@ use crate::{
         storage::identity::broker_epoch_file,
     },
     ids::BrokerEpoch,
-    protocol::{
-        bodies::{BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId},
-        errors::ErrorCode,
-    },
     runtime::{Moment, Runtime},
 };
 

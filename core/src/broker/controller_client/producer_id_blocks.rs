@@ -3,11 +3,10 @@
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
+use quorate_protocol::{bodies::AllocateProducerIdsRequest, errors::ErrorCode};
+
 use super::{ControllerClient, lifecycle::BrokerState, producer_ids::ProducerIds};
-use crate::{
-    protocol::{bodies::AllocateProducerIdsRequest, errors::ErrorCode},
-    runtime::watch::Closed,
-};
+use crate::runtime::watch::Closed;
 
 /// Ids below which the next block is requested: half of a block.
 const AVAILABLE_MIN: i64 = 500;

@@ -1,6 +1,14 @@
 //! Registers this broker with the active controller.
 
 use bytes::Bytes;
+use quorate_protocol::{
+    bodies::{
+        BrokerId, BrokerRegistrationRequest, BrokerRegistrationResponse,
+        broker_registration_request::{Feature, Listener},
+        text,
+    },
+    errors::ErrorCode,
+};
 
 use super::{ControllerClient, channel::ControllerChannel};
 use crate::{
@@ -14,14 +22,6 @@ use crate::{
     },
     ids::{BrokerEpoch, base64_id},
     metadata::{image::Endpoint, version::FEATURES},
-    protocol::{
-        bodies::{
-            BrokerId, BrokerRegistrationRequest, BrokerRegistrationResponse,
-            broker_registration_request::{Feature, Listener},
-            text,
-        },
-        errors::ErrorCode,
-    },
     runtime::{Moment, Runtime},
 };
 

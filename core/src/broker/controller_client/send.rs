@@ -3,6 +3,15 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use quorate_protocol::{
+    bodies::{self, RequestBody},
+    client::{Client, ClientError},
+    errors::ErrorCode,
+    header::InternalFields,
+    internal::{ConnectionPurpose, HelloRequest},
+    primitives::Malformed,
+    schemas,
+};
 use uuid::Uuid;
 
 use super::{
@@ -16,15 +25,6 @@ use crate::{
         storage::previous_run::StorageState,
     },
     ids::{DirectoryId, Epoch, LogIndex, NodeId},
-    protocol::{
-        bodies::{self, RequestBody},
-        client::{Client, ClientError},
-        errors::ErrorCode,
-        header::InternalFields,
-        internal::{ConnectionPurpose, HelloRequest},
-        primitives::Malformed,
-        schemas,
-    },
     runtime::{Elapsed, Moment, NodeListener, Runtime},
 };
 

@@ -2,13 +2,13 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
+use quorate_protocol::{errors::ErrorCode, transaction::Marker};
 use tokio::sync::oneshot;
 
 use crate::{
     coordinator::Shard,
     ids::{LeaderEpoch, Offset},
     partition::{replica::Replica, transactions::IdleSince},
-    protocol::{errors::ErrorCode, transaction::Marker},
 };
 
 /// A request to append markers.

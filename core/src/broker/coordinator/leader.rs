@@ -2,6 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use quorate_protocol::errors::ErrorCode;
+
 use super::{
     incoming_markers::{IncomingMarkers, WriteMarkers},
     outgoing_markers::{OutgoingMarkers, send},
@@ -16,7 +18,6 @@ use crate::{
     ids::{LeaderEpoch, LogIndex, Offset},
     metadata::{Image, diff, settings::is_cleanup_paused},
     partition::replica::Interest,
-    protocol::errors::ErrorCode,
     runtime::Moment,
 };
 

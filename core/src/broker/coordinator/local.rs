@@ -3,6 +3,10 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use quorate_protocol::{
+    errors::ErrorCode,
+    transaction::{Marker, TransactionVersion},
+};
 
 use super::{groups::GroupShards, transactions::TransactionShards};
 use crate::{
@@ -12,10 +16,6 @@ use crate::{
     },
     coordinator::transaction::request::{self, Producer, VerifyPartitions},
     partition::transactions::IdleSince,
-    protocol::{
-        errors::ErrorCode,
-        transaction::{Marker, TransactionVersion},
-    },
 };
 
 pub(super) struct LocalShards {

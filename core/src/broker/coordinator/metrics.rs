@@ -10,21 +10,21 @@ use std::{
 };
 
 use futures_util::future::join_all;
+use quorate_protocol::{
+    bodies::{
+        ListOffsetsRequest, ListOffsetsResponse,
+        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+        topic_name,
+    },
+    client::{Client, ClientError},
+    errors::ErrorCode,
+};
 
 use super::{Coordinators, shards::ShardState};
 use crate::{
     coordinator::group::{metrics::GroupOffset, request::ReadMetrics},
     ids::{NodeId, Offset, PartitionId},
     metadata::Image,
-    protocol::{
-        bodies::{
-            ListOffsetsRequest, ListOffsetsResponse,
-            list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
-            topic_name,
-        },
-        client::{Client, ClientError},
-        errors::ErrorCode,
-    },
     runtime::{Moment, NodeListener},
 };
 

@@ -67,11 +67,10 @@ pub(super) fn send(
 mod tests {
     use std::future::ready;
 
+    use quorate_protocol::transaction::{Marker, TransactionResult, TransactionVersion};
+
     use super::*;
-    use crate::{
-        ids::ProducerId,
-        protocol::transaction::{Marker, TransactionResult, TransactionVersion},
-    };
+    use crate::ids::ProducerId;
 
     #[tokio::test]
     async fn markers_wait_for_their_decision_and_complete_once() {

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use quorate_protocol::errors::ErrorCode;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
@@ -23,7 +24,6 @@ use crate::{
     ids::{LeaderEpoch, Offset},
     metadata::{Image, configs::keys},
     partition::replica::{Interest, LocalRead, Progress, Replica},
-    protocol::errors::ErrorCode,
     runtime::{Moment, watch},
 };
 

@@ -1,15 +1,16 @@
 //! Batches with the records of coordinators.
 
+use quorate_protocol::{
+    batch::HEADER_BYTES,
+    builder::{BatchBuilder, NewRecord},
+    compression::{Codec, CompressionError},
+    errors::ErrorCode,
+};
+
 use crate::{
     coordinator::{Output, Record, RequestId},
     ids::ProducerId,
     partition::replica::{ProduceError, VerificationGuard},
-    protocol::{
-        batch::HEADER_BYTES,
-        builder::{BatchBuilder, NewRecord},
-        compression::{Codec, CompressionError},
-        errors::ErrorCode,
-    },
 };
 
 /// The maximum size of the lengths, timestamp and offset of a record.

@@ -1,5 +1,10 @@
 //! Plans the adoption of lost topics, and sends it to the active controller.
 
+use quorate_protocol::{
+    bodies::{self, create_topics_request::CreatableTopicConfig},
+    lost_topics::{AdoptTopicsRequest, AdoptTopicsResponse, TopicAdoption},
+};
+
 use super::survey::Survey;
 use crate::{
     broker::{
@@ -16,10 +21,6 @@ use crate::{
         internal_topics::is_internal,
         lost_topics::{LostTopic, TopicDefaults},
         version::{self, MetadataVersion},
-    },
-    protocol::{
-        bodies::{self, create_topics_request::CreatableTopicConfig},
-        lost_topics::{AdoptTopicsRequest, AdoptTopicsResponse, TopicAdoption},
     },
 };
 

@@ -3,6 +3,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use quorate_protocol::bodies::create_topics_request::CreatableTopic;
+
 use super::{
     adoption,
     survey::{Survey, local_logs},
@@ -18,7 +20,6 @@ use crate::{
         settings::is_cleanup_paused,
         version::{self, MetadataVersion},
     },
-    protocol::bodies::create_topics_request::CreatableTopic,
 };
 
 const LOGGER: &str = "quorate_core::broker::lost_topics";

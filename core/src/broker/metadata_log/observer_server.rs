@@ -6,12 +6,12 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::{FutureExt as _, StreamExt as _};
 use quorate_consensus::{Committed, Leader, LogId, Snapshot};
+use quorate_protocol::observe::{ObserveContent, ObserveRequest, ObserveResponse};
 
 use super::{MetadataLog, running_backends::Backend, snapshot_chunks::SnapshotChunks};
 use crate::{
     broker::node::HasPart,
     ids::{Epoch, LogIndex},
-    protocol::observe::{ObserveContent, ObserveRequest, ObserveResponse},
 };
 
 /// Limits the wait time of a request.

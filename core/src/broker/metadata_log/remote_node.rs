@@ -2,6 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
+use quorate_protocol::{
+    client::{Client, ClientError},
+    errors::ErrorCode,
+    generations::{DescribeGenerationRequest, FetchImageRequest},
+    lost_topics::ListLogsRequest,
+    primitives::Malformed,
+};
 use thiserror::Error;
 
 use crate::{
@@ -12,13 +19,6 @@ use crate::{
         report::{Description, NodeReport},
         snapshot::{self, DecodeError},
         version::{FEATURE, MetadataVersion},
-    },
-    protocol::{
-        client::{Client, ClientError},
-        errors::ErrorCode,
-        generations::{DescribeGenerationRequest, FetchImageRequest},
-        lost_topics::ListLogsRequest,
-        primitives::Malformed,
     },
     runtime::{NodeListener, Runtime, TaskScope},
 };

@@ -12,12 +12,12 @@ use std::{
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use parking_lot::Mutex;
+use quorate_protocol::primitives::{Malformed, Reader};
 use uuid::Uuid;
 
 use crate::{
     ids::LogIndex,
     metadata::{ApplyResult, CommandOutput},
-    protocol::primitives::{Malformed, Reader},
     runtime::watch,
 };
 

@@ -5,6 +5,13 @@ use std::{collections::BTreeMap, ops::RangeInclusive, sync::Arc, time::Duration}
 
 use bytes::Bytes;
 use prost::Message as _;
+use quorate_protocol::{
+    bodies::{
+        AlterPartitionRequest, AlterPartitionResponse, BrokerId,
+        alter_partition_request::{BrokerState, PartitionData, TopicData},
+    },
+    errors::ErrorCode,
+};
 
 use super::Replication;
 use crate::{
@@ -14,13 +21,6 @@ use crate::{
     partition::{
         isr::{AlterPartition, AlterPartitionResult, FollowUp},
         replica::Replica,
-    },
-    protocol::{
-        bodies::{
-            AlterPartitionRequest, AlterPartitionResponse, BrokerId,
-            alter_partition_request::{BrokerState, PartitionData, TopicData},
-        },
-        errors::ErrorCode,
     },
     runtime::Moment,
 };

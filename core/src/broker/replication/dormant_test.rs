@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use quorate_protocol::{builder::BatchBuilder, compression::Codec};
+
 use super::replication_test::{delete, values};
 use crate::{
     broker::cluster_test::{SimulatedCluster, client_identity, live},
@@ -12,7 +14,6 @@ use crate::{
         version::{FEATURE, MetadataVersion},
     },
     partition::{isr::AlterPartitionResult, replica::Acks},
-    protocol::{builder::BatchBuilder, compression::Codec},
 };
 
 /// Less than the interval of repeated announcements.

@@ -2,6 +2,10 @@
 
 use std::{path::Path, time::Duration};
 
+use quorate_protocol::{
+    bodies::FindCoordinatorRequest, builder::BatchBuilder, client::Client, compression::Codec,
+};
+
 use super::{
     reassignment_test::reassign,
     replication_test::{delete, values},
@@ -19,7 +23,6 @@ use crate::{
     ids::{NodeId, Offset},
     metadata::{Image, configs::resource_type::TOPIC, internal_topics::CONSUMER_OFFSETS},
     partition::replica::Acks,
-    protocol::{bodies::FindCoordinatorRequest, builder::BatchBuilder, client::Client, compression::Codec},
     runtime::{Disk as _, simulated::Fault},
 };
 

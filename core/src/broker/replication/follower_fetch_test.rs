@@ -2,21 +2,22 @@
 
 use std::time::Duration;
 
+use quorate_protocol::{
+    bodies::{
+        BrokerId, ListOffsetsRequest,
+        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+        text, topic_name,
+    },
+    client::Client,
+    errors::ErrorCode,
+    fetch::{FetchPartition, FetchRequest},
+    fetch_response::FetchedPartition,
+    topics::TopicRef,
+};
+
 use crate::{
     broker::{BrokerConfig, cluster_test::SimulatedCluster},
     ids::{LeaderEpoch, NodeId, Offset},
-    protocol::{
-        bodies::{
-            BrokerId, ListOffsetsRequest,
-            list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
-            text, topic_name,
-        },
-        client::Client,
-        errors::ErrorCode,
-        fetch::{FetchPartition, FetchRequest},
-        fetch_response::FetchedPartition,
-        topics::TopicRef,
-    },
     runtime::Runtime,
 };
 

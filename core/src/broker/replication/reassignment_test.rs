@@ -2,6 +2,15 @@
 
 use std::time::Duration;
 
+use quorate_protocol::bodies::{
+    AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, IncrementalAlterConfigsRequest,
+    ListPartitionReassignmentsRequest, RequestBody, UnregisterBrokerRequest,
+    alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
+    create_topics_request::CreatableTopic,
+    incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+    text, topic_name,
+};
+
 use crate::{
     broker::{
         BrokerConfig,
@@ -11,14 +20,6 @@ use crate::{
     metadata::{
         Image,
         configs::resource_type::{BROKER, TOPIC},
-    },
-    protocol::bodies::{
-        AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, IncrementalAlterConfigsRequest,
-        ListPartitionReassignmentsRequest, RequestBody, UnregisterBrokerRequest,
-        alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
-        create_topics_request::CreatableTopic,
-        incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
-        text, topic_name,
     },
 };
 

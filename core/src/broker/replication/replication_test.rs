@@ -2,6 +2,14 @@
 
 use std::{sync::Arc, time::Duration};
 
+use quorate_protocol::{
+    batch::Batches,
+    bodies::{DeleteTopicsRequest, delete_topics_request::DeleteTopicState, topic_name},
+    builder::BatchBuilder,
+    compression::Codec,
+    records::Records,
+};
+
 use crate::{
     broker::{
         BrokerConfig, ClientIdentity,
@@ -10,13 +18,6 @@ use crate::{
     ids::{LeaderEpoch, NodeId, Offset, PartitionId},
     metadata::{Image, image::Partition},
     partition::replica::{Acks, FetchQuery, Reader, Replica},
-    protocol::{
-        batch::Batches,
-        bodies::{DeleteTopicsRequest, delete_topics_request::DeleteTopicState, topic_name},
-        builder::BatchBuilder,
-        compression::Codec,
-        records::Records,
-    },
     runtime::simulated::{Crash, Fault},
 };
 

@@ -2,6 +2,16 @@
 
 use std::{slice, sync::Arc, time::Duration};
 
+use quorate_protocol::{
+    bodies::{
+        AddPartitionsToTxnRequest, TransactionalId,
+        add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction},
+        text, topic_name,
+    },
+    client::ClientError,
+    errors::ErrorCode,
+};
+
 use super::{
     batcher::{BatchedApi, Batcher, Entries, Results, by_topic},
     connections::Connections,
@@ -14,15 +24,6 @@ use crate::{
     coordinator::transaction::partition_of_transaction,
     ids::NodeId,
     metadata::internal_topics::TRANSACTION_STATE,
-    protocol::{
-        bodies::{
-            AddPartitionsToTxnRequest, TransactionalId,
-            add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction},
-            text, topic_name,
-        },
-        client::ClientError,
-        errors::ErrorCode,
-    },
 };
 
 /// No retry begins after this time, which covers the failover of a coordinator. Later ones are left to the client.

@@ -11,12 +11,12 @@ use std::{
 
 use futures_util::{FutureExt as _, StreamExt as _, future::join_all, stream::FuturesUnordered};
 use parking_lot::Mutex;
+use quorate_protocol::{client::ClientError, errors::ErrorCode};
 use tokio::sync::oneshot;
 
 use crate::{
     broker::storage::layout::checkpoints::PartitionName,
     ids::NodeId,
-    protocol::{client::ClientError, errors::ErrorCode},
     runtime::{Clock, TaskScope},
 };
 

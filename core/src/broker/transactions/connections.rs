@@ -6,14 +6,14 @@
 use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
+use quorate_protocol::{
+    client::{Client, ClientError},
+    internal::ConnectionPurpose,
+};
 
 use crate::{
     broker::replication::Replication,
     ids::{BrokerEpoch, NodeId},
-    protocol::{
-        client::{Client, ClientError},
-        internal::ConnectionPurpose,
-    },
     runtime::{NodeListener, Runtime},
 };
 

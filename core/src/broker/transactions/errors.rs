@@ -1,6 +1,6 @@
 //! Translates the errors of AddPartitionsToTxn into those that clients expect in response to their own requests.
 
-use crate::protocol::{
+use quorate_protocol::{
     apis::ApiKey,
     errors::ErrorCode,
     transaction::{TransactionVersion, error_for_version},

@@ -10,6 +10,12 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use quorate_protocol::{
+    errors::ErrorCode,
+    transaction::{Marker, TransactionResult, TransactionVersion},
+    unfinished_transactions::UnfinishedQuery,
+};
+
 use super::{connections::Connections, local::LocalCoordinators};
 use crate::{
     broker::{node::NodeContext, replication::Replication},
@@ -21,11 +27,6 @@ use crate::{
         settings::is_cleanup_paused,
     },
     partition::{replica::Replica, transactions::IdleSince},
-    protocol::{
-        errors::ErrorCode,
-        transaction::{Marker, TransactionResult, TransactionVersion},
-        unfinished_transactions::UnfinishedQuery,
-    },
 };
 
 /// Limits the transactions of one round, and so a request to 80 KB. Further ones wait for the next round.

@@ -2,17 +2,18 @@
 
 use std::{sync::Arc, time::Duration};
 
+use quorate_protocol::{
+    builder::BatchBuilder,
+    compression::Codec,
+    transaction::{TransactionResult, TransactionVersion},
+};
+
 use crate::{
     broker::cluster_test::SimulatedCluster,
     coordinator::transaction::request::{AddPartitions, EndTransaction, InitProducerId, Producer},
     ids::{Offset, PartitionId, ProducerId},
     metadata::internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE},
     partition::{replica::Replica, unknown_producers::ProducingSince},
-    protocol::{
-        builder::BatchBuilder,
-        compression::Codec,
-        transaction::{TransactionResult, TransactionVersion},
-    },
 };
 
 const TIMEOUT_MAX: Duration = Duration::from_secs(10);

@@ -9,17 +9,17 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use quorate_protocol::{
+    errors::ErrorCode,
+    transaction::{Marker, TransactionVersion},
+    write_txn_markers::MarkerFence,
+};
 
 use super::batcher::Entries;
 use crate::{
     broker::node::NodeContext,
     ids::{BrokerEpoch, LeaderEpoch, NodeId, PartitionId},
     metadata::Image,
-    protocol::{
-        errors::ErrorCode,
-        transaction::{Marker, TransactionVersion},
-        write_txn_markers::MarkerFence,
-    },
 };
 
 /// Counts the attempts of this broker that have ended without a response. Their requests may still arrive.

@@ -3,12 +3,10 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use quorate_protocol::{errors::ErrorCode, transaction::Marker};
 
 use crate::{
-    broker::storage::layout::checkpoints::PartitionName,
-    ids::ProducerId,
-    partition::transactions::IdleSince,
-    protocol::{errors::ErrorCode, transaction::Marker},
+    broker::storage::layout::checkpoints::PartitionName, ids::ProducerId, partition::transactions::IdleSince,
 };
 
 /// Adds partitions to a producer's transaction, or verifies that it has them (KIP-890).

@@ -7,6 +7,10 @@ use futures_util::{
     future::{join, join_all},
     stream::FuturesUnordered,
 };
+use quorate_protocol::{
+    bodies::text, client::ClientError, errors::ErrorCode, transaction::Marker,
+    write_txn_markers::WriteTxnMarkersRequest,
+};
 
 use super::{
     batcher::{BatchedApi, Batcher, Entries, REQUEST_PARTITIONS_MAX, Results, by_topic},
@@ -21,10 +25,6 @@ use crate::{
     },
     ids::{NodeId, ProducerId},
     metadata::{Image, settings::is_cleanup_paused},
-    protocol::{
-        bodies::text, client::ClientError, errors::ErrorCode, transaction::Marker,
-        write_txn_markers::WriteTxnMarkersRequest,
-    },
 };
 
 /// The first version with the transaction version of a marker (KIP-1228).

@@ -3,6 +3,12 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt as _, future::join_all};
+use quorate_protocol::{
+    bodies::StrBytes,
+    errors::ErrorCode,
+    transaction::Marker,
+    write_txn_markers::{MarkerFence, WriteTxnMarkersRequest, WriteTxnMarkersResponse},
+};
 
 use super::{batcher::join_without_stragglers, late_markers::SenderGenerations, local::LocalCoordinators};
 use crate::{
@@ -13,12 +19,6 @@ use crate::{
         version::has_transactions,
     },
     partition::replica::{AckError, Acks},
-    protocol::{
-        bodies::StrBytes,
-        errors::ErrorCode,
-        transaction::Marker,
-        write_txn_markers::{MarkerFence, WriteTxnMarkersRequest, WriteTxnMarkersResponse},
-    },
 };
 
 /// The time for which markers wait for the followers: Kafka's default of `request.timeout.ms`.

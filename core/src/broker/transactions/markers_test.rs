@@ -3,6 +3,12 @@
 use std::{pin::pin, time::Duration};
 
 use futures_util::future::{join, join_all};
+use quorate_protocol::{
+    bodies::text,
+    errors::ErrorCode,
+    transaction::{Marker, TransactionResult, TransactionVersion},
+    write_txn_markers::{MarkerFence, WriteTxnMarkersRequest},
+};
 
 use crate::{
     broker::{
@@ -11,12 +17,6 @@ use crate::{
     },
     ids::{LeaderEpoch, NodeId, Offset, PartitionId, ProducerId},
     metadata::Image,
-    protocol::{
-        bodies::text,
-        errors::ErrorCode,
-        transaction::{Marker, TransactionResult, TransactionVersion},
-        write_txn_markers::{MarkerFence, WriteTxnMarkersRequest},
-    },
 };
 
 const PROMPTLY: Duration = Duration::from_millis(200);

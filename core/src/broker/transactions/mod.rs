@@ -36,15 +36,13 @@ pub(crate) use self::{
     marker_writer::response as marker_response,
 };
 pub(crate) use crate::broker::storage::layout::checkpoints::PartitionName;
-use crate::{
-    broker::replication::Replication,
-    ids::NodeId,
-    protocol::{
-        errors::ErrorCode,
-        transaction::Marker,
-        write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse},
-    },
+use quorate_protocol::{
+    errors::ErrorCode,
+    transaction::Marker,
+    write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse},
 };
+
+use crate::{broker::replication::Replication, ids::NodeId};
 
 /// Reaches the transaction coordinators and partition leaders of all brokers, including this one.
 pub(crate) struct TransactionClient {

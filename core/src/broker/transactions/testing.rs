@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
+use quorate_protocol::bodies::{
+    BrokerId, CreateTopicsRequest,
+    create_topics_request::{CreatableReplicaAssignment, CreatableTopic},
+    topic_name,
+};
+
 use crate::{
     broker::cluster_test::{SimulatedCluster, client_identity},
     ids::PartitionId,
     partition::replica::Progress,
-    protocol::bodies::{
-        BrokerId, CreateTopicsRequest,
-        create_topics_request::{CreatableReplicaAssignment, CreatableTopic},
-        topic_name,
-    },
 };
 
 impl SimulatedCluster {

@@ -2,26 +2,27 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
+use quorate_protocol::{
+    apis::ApiKey,
+    bodies::text,
+    errors::ErrorCode,
+    fetch::{FetchPartition, FetchRequest},
+    fetch_response::FetchResponse,
+    header,
+    internal::{ConnectionPurpose, HelloRequest, HelloResponse},
+    topics::TopicRef,
+};
 use uuid::Uuid;
 
 use crate::{
     handler::{
         fetch_session::{fetcher::Fetcher, session::FetchSession},
+        find_api,
         testing::{Bench, LIMITS, Peer, batch},
     },
     ids::{BrokerEpoch, DirectoryId, LeaderEpoch, NodeId, Offset},
     metadata::image::DurabilityLevel,
     partition::replica::Acks,
-    protocol::{
-        apis::{self, ApiKey},
-        bodies::text,
-        errors::ErrorCode,
-        fetch::{FetchPartition, FetchRequest},
-        fetch_response::FetchResponse,
-        header,
-        internal::{ConnectionPurpose, HelloRequest, HelloResponse},
-        topics::TopicRef,
-    },
     security::authorizer::Caller,
 };
 
@@ -36,7 +37,7 @@ impl Peer {
 
     pub(super) async fn fetched(&mut self, version: i16) -> FetchResponse {
         let frame = self.receive().await.expect("an response");
-        let flexible = apis::find(ApiKey::FETCH).unwrap().has_flexible_response_header(version);
+        let flexible = find_api(ApiKey::FETCH).unwrap().has_flexible_response_header(version);
         let (_, _, body) = header::read_response(frame, flexible).unwrap();
         FetchResponse::decode(&body, version).unwrap()
     }

@@ -16,6 +16,15 @@ mod wait_test;
 
 use std::{sync::Arc, time::Duration};
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    errors::ErrorCode,
+    fetch::FetchRequest,
+    fetch_response::{FetchResponse, FetchedPartition},
+    header::InternalFields,
+    internal::ConnectionPurpose,
+    throttle_time,
+};
 use tokio::sync::oneshot;
 
 use super::{
@@ -32,15 +41,6 @@ use crate::{
     broker::ColdRead,
     metadata::configs::keys,
     partition::{replica::Isolation, wakeups},
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        errors::ErrorCode,
-        fetch::FetchRequest,
-        fetch_response::{FetchResponse, FetchedPartition},
-        header::InternalFields,
-        internal::ConnectionPurpose,
-        throttle_time,
-    },
     runtime::Moment,
     security::{
         authorizer::{Caller, Cluster, Operation},

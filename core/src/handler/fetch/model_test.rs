@@ -3,18 +3,19 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use quorate_protocol::{
+    batch::Batches,
+    errors::ErrorCode,
+    fetch::{FetchPartition, FetchRequest},
+    fetch_response::{FetchResponse, FetchedPartition},
+    internal::ConnectionPurpose,
+};
+
 use crate::{
     handler::testing::{Bench, Peer, apply_state, batch},
     ids::{LeaderEpoch, NodeId, Offset},
     metadata::image::DurabilityLevel,
     partition::replica::Acks,
-    protocol::{
-        batch::Batches,
-        errors::ErrorCode,
-        fetch::{FetchPartition, FetchRequest},
-        fetch_response::{FetchResponse, FetchedPartition},
-        internal::ConnectionPurpose,
-    },
     runtime::Rng,
 };
 

@@ -2,25 +2,26 @@
 
 use std::time::Duration;
 
+use quorate_protocol::{
+    batch::Batches,
+    bodies::{
+        DescribeProducersRequest, ListOffsetsRequest, TopicName,
+        describe_producers_request::TopicRequest,
+        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+        text,
+    },
+    builder::BatchBuilder,
+    compression::Codec,
+    fetch::{FetchPartition, FetchRequest},
+    fetch_response::{AbortedTransaction, FetchResponse},
+    transaction::{Marker, TransactionResult, TransactionVersion},
+};
+
 use crate::{
     handler::testing::{Bench, Peer, batch},
     ids::{Offset, ProducerId},
     metadata::image::DurabilityLevel,
     partition::{replica::Acks, unknown_producers::ProducingSince},
-    protocol::{
-        batch::Batches,
-        bodies::{
-            DescribeProducersRequest, ListOffsetsRequest, TopicName,
-            describe_producers_request::TopicRequest,
-            list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
-            text,
-        },
-        builder::BatchBuilder,
-        compression::Codec,
-        fetch::{FetchPartition, FetchRequest},
-        fetch_response::{AbortedTransaction, FetchResponse},
-        transaction::{Marker, TransactionResult, TransactionVersion},
-    },
 };
 
 const VERSION: i16 = 18;

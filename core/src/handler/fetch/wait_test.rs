@@ -3,13 +3,13 @@
 use std::{pin::pin, time::Duration};
 
 use futures_util::FutureExt as _;
+use quorate_protocol::fetch::{FetchPartition, FetchRequest};
 
 use crate::{
     handler::testing::{Bench, Peer, batch},
     ids::Offset,
     metadata::image::DurabilityLevel,
     partition::replica::Acks,
-    protocol::fetch::{FetchPartition, FetchRequest},
 };
 
 const VERSION: i16 = 18;

@@ -5,13 +5,14 @@
 
 use std::{sync::Arc, time::Duration};
 
+use quorate_protocol::fetch::FetchRequest;
+
 use crate::{
     broker::{Broker, settings::SelectorSettings},
     handler::request::ConnectionContext,
     ids::{NodeId, Offset},
     metadata::Image,
     partition::replica::Replica,
-    protocol::fetch::FetchRequest,
 };
 
 /// The first version of Fetch that followers serve.

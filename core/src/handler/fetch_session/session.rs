@@ -17,6 +17,9 @@ use futures_util::{
     FutureExt as _,
     future::{BoxFuture, OptionFuture, Shared},
 };
+use quorate_protocol::{
+    bodies::StrBytes, fetch::FetchPartition, fetch_response::FetchedPartition, topics::TopicRef,
+};
 use slab::Slab;
 
 use super::{
@@ -35,7 +38,6 @@ use crate::{
         replica::{Isolation, Replica},
         work_queue::WorkQueue,
     },
-    protocol::{bodies::StrBytes, fetch::FetchPartition, fetch_response::FetchedPartition, topics::TopicRef},
     runtime::Moment,
     security::authorizer::Caller,
 };

@@ -7,11 +7,11 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use quorate_protocol::{errors::ErrorCode, fetch::FetchRequest, schema::ELEMENTS_MAX};
 
 use super::{fetcher::Fetcher, session::FetchSession};
 use crate::{
     ids::NodeId,
-    protocol::{errors::ErrorCode, fetch::FetchRequest, schema::ELEMENTS_MAX},
     runtime::{Clock, Moment, Rng},
     security::Principal,
 };

@@ -2,6 +2,14 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    errors::ErrorCode,
+    fetch::FetchPartition,
+    fetch_response::FetchedPartition,
+    outgoing::{FramePart, TransferableRecords},
+    topics::TopicRef,
+};
+
 use super::{fetcher::Fetcher, replica_selector::Route};
 use crate::{
     broker::Broker,
@@ -11,13 +19,6 @@ use crate::{
     partition::{
         last_request::LastRequest,
         replica::{FetchError, FetchQuery, FetchWatch, Isolation, LogReadResult, Reader, Replica},
-    },
-    protocol::{
-        errors::ErrorCode,
-        fetch::FetchPartition,
-        fetch_response::FetchedPartition,
-        outgoing::{FramePart, TransferableRecords},
-        topics::TopicRef,
     },
     security::authorizer::{Caller, Operation},
 };

@@ -2,6 +2,17 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId, WithNulls as _,
+        consumer_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions},
+        text, topic_name,
+    },
+    errors::ErrorCode,
+    topics::TopicRef,
+};
+
 use super::coordinator::Group;
 use crate::{
     controller::distinct,
@@ -14,16 +25,6 @@ use crate::{
     },
     ids::PartitionId,
     metadata::Image,
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{
-            ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId, WithNulls as _,
-            consumer_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions},
-            text, topic_name,
-        },
-        errors::ErrorCode,
-        topics::TopicRef,
-    },
     security::authorizer::{Caller, Operation},
 };
 

@@ -2,6 +2,16 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, StrBytes, WithNulls as _,
+        consumer_group_heartbeat_response::{Assignment, TopicPartitions},
+        text,
+    },
+    errors::ErrorCode,
+};
+
 use super::{coordinator::Group, member};
 use crate::{
     coordinator::group::{
@@ -13,15 +23,6 @@ use crate::{
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     ids::{PartitionId, TopicId},
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{
-            ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, StrBytes, WithNulls as _,
-            consumer_group_heartbeat_response::{Assignment, TopicPartitions},
-            text,
-        },
-        errors::ErrorCode,
-    },
     security::authorizer::{Allowed, Caller, Operation, ResourceType},
 };
 

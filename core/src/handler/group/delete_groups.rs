@@ -2,6 +2,12 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{DeleteGroupsRequest, DeleteGroupsResponse, delete_groups_response::DeletableGroupResult},
+    newer_bodies,
+};
+
 use super::coordinator::Group;
 use crate::{
     controller::distinct,
@@ -9,11 +15,6 @@ use crate::{
     handler::{
         handlers::{Handler, Handlers},
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
-    },
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{DeleteGroupsRequest, DeleteGroupsResponse, delete_groups_response::DeletableGroupResult},
-        newer_bodies,
     },
     security::authorizer::Operation,
 };

@@ -2,6 +2,16 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        DescribeGroupsRequest, DescribeGroupsResponse, GroupId, WithNulls as _,
+        describe_groups_response::{DescribedGroup, DescribedGroupMember},
+        text,
+    },
+    errors::ErrorCode,
+};
+
 use super::coordinator::Group;
 use crate::{
     controller::distinct,
@@ -10,15 +20,6 @@ use crate::{
         authorized_operations,
         handlers::{Handler, Handlers},
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
-    },
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{
-            DescribeGroupsRequest, DescribeGroupsResponse, GroupId, WithNulls as _,
-            describe_groups_response::{DescribedGroup, DescribedGroupMember},
-            text,
-        },
-        errors::ErrorCode,
     },
     security::authorizer::{Caller, Operation},
 };

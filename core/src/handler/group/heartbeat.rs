@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{HeartbeatRequest, HeartbeatResponse},
+    errors::ErrorCode,
+};
+
 use super::{coordinator::Group, member};
 use crate::{
     coordinator::group::request::Heartbeat,
     handler::{
         handlers::{Handler, Handlers},
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
-    },
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{HeartbeatRequest, HeartbeatResponse},
-        errors::ErrorCode,
     },
     security::authorizer::Operation,
 };

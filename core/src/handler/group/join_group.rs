@@ -3,6 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        JoinGroupRequest, JoinGroupResponse, StrBytes, WithNulls as _,
+        join_group_response::JoinGroupResponseMember, text,
+    },
+    errors::ErrorCode,
+};
 
 use super::{coordinator::Group, member};
 use crate::{
@@ -10,14 +18,6 @@ use crate::{
     handler::{
         handlers::{Handler, Handlers},
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
-    },
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{
-            JoinGroupRequest, JoinGroupResponse, StrBytes, WithNulls as _,
-            join_group_response::JoinGroupResponseMember, text,
-        },
-        errors::ErrorCode,
     },
     security::authorizer::Operation,
 };

@@ -2,20 +2,21 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        LeaveGroupRequest, LeaveGroupResponse, leave_group_request::MemberIdentity,
+        leave_group_response::MemberResponse,
+    },
+    errors::ErrorCode,
+};
+
 use super::{coordinator::Group, member};
 use crate::{
     coordinator::group::request::LeaveGroup,
     handler::{
         handlers::{Handler, Handlers},
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
-    },
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{
-            LeaveGroupRequest, LeaveGroupResponse, leave_group_request::MemberIdentity,
-            leave_group_response::MemberResponse,
-        },
-        errors::ErrorCode,
     },
     security::authorizer::Operation,
 };

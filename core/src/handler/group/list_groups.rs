@@ -2,19 +2,20 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        GroupId, ListGroupsRequest, ListGroupsResponse, StrBytes, list_groups_response::ListedGroup, text,
+    },
+    errors::ErrorCode,
+};
+
 use crate::{
     coordinator::group::request::ListGroups,
     handler::{
         handlers::{Handler, Handlers},
         internal_topic::InternalTopic,
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
-    },
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{
-            GroupId, ListGroupsRequest, ListGroupsResponse, StrBytes, list_groups_response::ListedGroup, text,
-        },
-        errors::ErrorCode,
     },
     security::authorizer::{Cluster, Operation},
 };

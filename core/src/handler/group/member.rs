@@ -2,10 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use crate::{
-    coordinator::group::request::MemberIdentity, handler::request::ConnectionContext,
-    protocol::bodies::StrBytes,
-};
+use quorate_protocol::bodies::StrBytes;
+
+use crate::{coordinator::group::request::MemberIdentity, handler::request::ConnectionContext};
 
 pub(super) fn identity(member: &StrBytes, instance: Option<&StrBytes>) -> MemberIdentity {
     MemberIdentity { member: (**member).into(), instance: instance.map(|instance| (**instance).into()) }

@@ -2,6 +2,12 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    errors::ErrorCode,
+    offset_commit::{OffsetCommitPartition, OffsetCommitRequest, OffsetCommitResponse},
+};
+
 use super::{coordinator::Group, member};
 use crate::{
     coordinator::group::{
@@ -15,11 +21,6 @@ use crate::{
     },
     ids::BrokerEpoch,
     metadata::image::Topic,
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        errors::ErrorCode,
-        offset_commit::{OffsetCommitPartition, OffsetCommitRequest, OffsetCommitResponse},
-    },
     runtime::Moment,
     security::authorizer::{Allowed, Caller, Operation},
 };

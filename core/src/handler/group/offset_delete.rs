@@ -2,6 +2,15 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        OffsetDeleteRequest, OffsetDeleteResponse,
+        offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic},
+    },
+    errors::ErrorCode,
+};
+
 use super::coordinator::Group;
 use crate::{
     controller::distinct,
@@ -10,14 +19,6 @@ use crate::{
         handlers::{Handler, Handlers},
         partitions::find_named_topic,
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
-    },
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{
-            OffsetDeleteRequest, OffsetDeleteResponse,
-            offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic},
-        },
-        errors::ErrorCode,
     },
     security::authorizer::Operation,
 };

@@ -6,6 +6,13 @@ use std::{
 };
 
 use futures_util::future::join_all;
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::text,
+    errors::ErrorCode,
+    offset_fetch::{FetchedGroup, FetchedOffset, OffsetFetchGroup, OffsetFetchRequest, OffsetFetchResponse},
+    topics::TopicRef,
+};
 
 use super::coordinator::Group;
 use crate::{
@@ -20,15 +27,6 @@ use crate::{
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     metadata::Image,
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::text,
-        errors::ErrorCode,
-        offset_fetch::{
-            FetchedGroup, FetchedOffset, OffsetFetchGroup, OffsetFetchRequest, OffsetFetchResponse,
-        },
-        topics::TopicRef,
-    },
     security::authorizer::{Caller, Operation, ResourceType},
 };
 

@@ -3,6 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{SyncGroupRequest, SyncGroupResponse, WithNulls as _, text},
+    errors::ErrorCode,
+};
 
 use super::{coordinator::Group, member};
 use crate::{
@@ -10,11 +15,6 @@ use crate::{
     handler::{
         handlers::{Handler, Handlers},
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
-    },
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{SyncGroupRequest, SyncGroupResponse, WithNulls as _, text},
-        errors::ErrorCode,
     },
     security::authorizer::Operation,
 };

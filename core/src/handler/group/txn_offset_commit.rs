@@ -2,6 +2,14 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    errors::ErrorCode,
+    offset_commit::OffsetCommitResponse,
+    transaction::error_for_version,
+    txn_offset_commit::{TxnOffsetCommitRequest, TxnOffsetCommitResponse},
+};
+
 use super::{
     coordinator::Group,
     offset_commit::{denied, select_offsets, set_results},
@@ -12,13 +20,6 @@ use crate::{
     handler::{
         handlers::{Handler, Handlers},
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
-    },
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        errors::ErrorCode,
-        offset_commit::OffsetCommitResponse,
-        transaction::error_for_version,
-        txn_offset_commit::{TxnOffsetCommitRequest, TxnOffsetCommitResponse},
     },
     security::authorizer::{Operation, ResourceType},
 };

@@ -3,6 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use quorate_protocol::{
+    apis::{ApiKey, ListenerPurposes},
+    bodies::{RequestBody, SaslAuthenticateRequest, SaslHandshakeRequest},
+    errors::ErrorCode,
+    frame::{Frame, FrameError},
+    header,
+};
 
 use super::{channel::Channel, credentials::Credentials, responses};
 use crate::{
@@ -13,13 +20,6 @@ use crate::{
         startup,
     },
     metadata::command::SecurityProtocol,
-    protocol::{
-        apis::{ApiKey, ListenerPurposes},
-        bodies::{RequestBody, SaslAuthenticateRequest, SaslHandshakeRequest},
-        errors::ErrorCode,
-        frame::{Frame, FrameError},
-        header,
-    },
     security::{
         audit::Event,
         sasl::{

@@ -2,15 +2,14 @@
 
 use std::io;
 
-use crate::{
-    protocol::{
-        frame::{Frame, FrameError, FrameReader},
-        memory_pool::MemoryPermit,
-        outgoing::OutgoingFrame,
-        unbuffered,
-    },
-    runtime::{Connection, ReadHalf, WriteHalf},
+use quorate_protocol::{
+    frame::{Frame, FrameError, FrameReader},
+    memory_pool::MemoryPermit,
+    outgoing::OutgoingFrame,
+    unbuffered,
 };
+
+use crate::runtime::{Connection, ReadHalf, WriteHalf};
 
 pub(super) enum Channel<'a> {
     /// Before the first login. It takes no memory from the pool of authenticated peers.

@@ -3,10 +3,11 @@
 //! A node that starts without a controller has the users and tokens of its last run, which may have been revoked since. It admits
 //! only other nodes then, and serves them only the requests of a recovery.
 
+use quorate_protocol::apis::ApiKey;
+
 use crate::{
     broker::{Broker, ControllerLocation},
     handler::request::ConnectionContext,
-    protocol::apis::ApiKey,
     security::{Principal, sasl::scram},
 };
 

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    errors::ErrorCode,
+    generations::{BackupImageRequest, FetchImageRequest},
+};
+
 use super::testing::{ALICE, Node};
 use crate::{
     handler::testing::Peer,
     metadata::{command::SecurityProtocol, security::DelegationToken},
-    protocol::{
-        errors::ErrorCode,
-        generations::{BackupImageRequest, FetchImageRequest},
-    },
 };
 
 const NODE_LOGIN: &str = "sasl.mechanism.inter.broker.protocol=SCRAM-SHA-256

@@ -1,3 +1,4 @@
+use quorate_protocol::{apis::ApiKey, bodies::ApiVersionsRequest};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::{
@@ -7,7 +8,6 @@ use super::{
 use crate::{
     handler::testing::{Peer, broker, framed},
     metadata::command::SecurityProtocol,
-    protocol::{apis::ApiKey, bodies::ApiVersionsRequest},
     security::sasl::oauth::{ERROR_CHALLENGE, KeySet},
 };
 

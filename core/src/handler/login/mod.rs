@@ -27,11 +27,12 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 
 pub(super) use self::session::ActiveSession;
+use quorate_protocol::{apis::ListenerPurposes, frame::FrameError};
+
 use self::{attempt::Attempt, channel::Channel};
 use super::{handlers::Handlers, request::ConnectionContext};
 use crate::{
     broker::{config::ListenerConfig, security::Security},
-    protocol::{apis::ListenerPurposes, frame::FrameError},
     runtime::Connection,
     security::{Principal, audit::Event, sasl::Mechanism},
 };

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_protocol::{
+    bodies::{SaslAuthenticateResponse, SaslHandshakeResponse, text},
+    errors::ErrorCode,
+    outgoing::OutgoingFrame,
+};
 
 use crate::{
     handler::request::{Request, Response},
-    protocol::{
-        bodies::{SaslAuthenticateResponse, SaslHandshakeResponse, text},
-        errors::ErrorCode,
-        outgoing::OutgoingFrame,
-    },
     security::sasl::{ListenerSettings, Mechanism, oauth},
 };
 

@@ -2,16 +2,17 @@
 
 use std::{sync::Arc, time::Duration};
 
+use quorate_protocol::{
+    apis::ApiKey,
+    frame::{Frame, FrameReader},
+    header,
+};
+
 use super::{attempt::Attempt, channel::Channel, credentials::RECOVERY_APIS};
 use crate::{
     handler::{
         handlers::Handlers,
         request::{CloseReason, ConnectionContext},
-    },
-    protocol::{
-        apis::ApiKey,
-        frame::{Frame, FrameReader},
-        header,
     },
     runtime::{Moment, ReadHalf, WriteHalf},
     security::sasl::{Session, SessionEnd},

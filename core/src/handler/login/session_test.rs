@@ -1,6 +1,7 @@
 use std::sync::Arc;
 
 use bytes::{Buf as _, BytesMut};
+use quorate_protocol::{apis::ApiKey, internal::ConnectionPurpose};
 
 use super::testing::{ALICE, Node, authenticate_body};
 use crate::{
@@ -9,7 +10,6 @@ use crate::{
         command::SecurityProtocol,
         security::{DelegationToken, ScramMechanism},
     },
-    protocol::{apis::ApiKey, internal::ConnectionPurpose},
 };
 
 const LIMITED: &str = "connections.max.reauth.ms=60000";

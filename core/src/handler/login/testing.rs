@@ -3,6 +3,10 @@
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
+use quorate_protocol::{
+    apis::ApiKey,
+    bodies::{self, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, text},
+};
 
 use crate::{
     broker::{Broker, security::Security},
@@ -16,10 +20,6 @@ use crate::{
         command::SecurityProtocol,
         image::Partition,
         security::{ScramMechanism::Sha256, SecurityMetadata},
-    },
-    protocol::{
-        apis::ApiKey,
-        bodies::{self, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, text},
     },
     security::{
         Properties, Secret,

@@ -3,6 +3,14 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{FutureExt as _, future::join_all};
+use quorate_protocol::{
+    batch::BatchHeader,
+    bodies::{StrBytes, text},
+    compression::Codec,
+    errors::ErrorCode,
+    produce::{ProducedPartition, RecordError},
+    topics::TopicRef,
+};
 use smallvec::SmallVec;
 
 use crate::{
@@ -16,14 +24,6 @@ use crate::{
     partition::{
         replica::{AckError, Acks, AppendedBatch, ProduceError, Replica, VerificationGuard},
         unknown_producers::ProducingSince,
-    },
-    protocol::{
-        batch::BatchHeader,
-        bodies::{StrBytes, text},
-        compression::Codec,
-        errors::ErrorCode,
-        produce::{ProducedPartition, RecordError},
-        topics::TopicRef,
     },
     runtime::Moment,
     security::authorizer::Operation,

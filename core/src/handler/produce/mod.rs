@@ -7,6 +7,11 @@ mod transaction_test;
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    errors::ErrorCode,
+    produce::{ProducePartition, ProduceRequest, ProduceResponse, ProducedPartition},
+};
 use smallvec::SmallVec;
 
 use self::{appended::Appended, transaction::Transaction};
@@ -18,11 +23,6 @@ use super::{
 use crate::{
     metadata::Image,
     partition::{replica::Acks, unknown_producers::ProducingSince, wakeups},
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        errors::ErrorCode,
-        produce::{ProducePartition, ProduceRequest, ProduceResponse, ProducedPartition},
-    },
     security::authorizer::Operation,
 };
 

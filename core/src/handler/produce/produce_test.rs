@@ -3,21 +3,24 @@ use std::time::Duration;
 use bytes::Bytes;
 use bytes::BytesMut;
 use futures_util::FutureExt as _;
+use quorate_protocol::{
+    apis::ApiKey,
+    bodies::{ListOffsetsRequest, list_offsets_request::*, topic_name},
+    builder::BatchBuilder,
+    compression::Codec,
+    header,
+};
 use smallvec::SmallVec;
 use tokio::io::AsyncWriteExt as _;
 
 use super::*;
 use crate::{
-    handler::testing::{Bench, LIMITS, Peer, batch, framed},
+    handler::{
+        find_api,
+        testing::{Bench, LIMITS, Peer, batch, framed},
+    },
     ids::Offset,
     metadata::image::DurabilityLevel,
-    protocol::{
-        apis::{self, ApiKey},
-        bodies::{ListOffsetsRequest, list_offsets_request::*, topic_name},
-        builder::BatchBuilder,
-        compression::Codec,
-        header,
-    },
 };
 
 const VERSION: i16 = 13;
@@ -41,7 +44,7 @@ impl Peer {
 
     async fn produced(&mut self, version: i16) -> ProduceResponse {
         let frame = self.receive().await.expect("an response");
-        let flexible = apis::find(ApiKey::PRODUCE).unwrap().has_flexible_response_header(version);
+        let flexible = find_api(ApiKey::PRODUCE).unwrap().has_flexible_response_header(version);
         let (_, _, body) = header::read_response(frame, flexible).unwrap();
         ProduceResponse::decode(&body, version).unwrap()
     }

@@ -8,6 +8,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
+use quorate_protocol::{
+    apis::ApiKey,
+    batch::{BatchHeader, Batches},
+    errors::ErrorCode,
+    produce::ProduceRequest,
+    transaction::TransactionVersion,
+};
 use tokio::sync::oneshot;
 
 use super::appended::{Appended, Target};
@@ -19,13 +26,6 @@ use crate::{
     handler::request::{ConnectionContext, Request},
     ids::ProducerId,
     partition::replica::{ProduceError, VerificationGuard},
-    protocol::{
-        apis::ApiKey,
-        batch::{BatchHeader, Batches},
-        errors::ErrorCode,
-        produce::ProduceRequest,
-        transaction::TransactionVersion,
-    },
     security::authorizer::{Operation, ResourceType},
 };
 

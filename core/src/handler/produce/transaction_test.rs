@@ -4,25 +4,25 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_util::FutureExt as _;
+use quorate_protocol::{
+    apis::ApiKey,
+    bodies::{EndTxnRequest, InitProducerIdRequest, text},
+    builder::BatchBuilder,
+    compression::Codec,
+    errors::ErrorCode,
+    header,
+    produce::{ProducePartition, ProduceRequest, ProduceResponse},
+    topics::TopicRef,
+    transaction::{Marker, TransactionResult, TransactionVersion},
+};
 
 use crate::{
     broker::cluster_test::SimulatedCluster,
-    handler::{authorization::testing::Secured, testing::Peer},
+    handler::{authorization_test::testing::Secured, testing::Peer},
     ids::ProducerId,
     metadata::{
         internal_topics::TRANSACTION_STATE,
         security::{Operation, PermissionType::Allow, ResourceType},
-    },
-    protocol::{
-        apis::ApiKey,
-        bodies::{EndTxnRequest, InitProducerIdRequest, text},
-        builder::BatchBuilder,
-        compression::Codec,
-        errors::ErrorCode,
-        header,
-        produce::{ProducePartition, ProduceRequest, ProduceResponse},
-        topics::TopicRef,
-        transaction::{Marker, TransactionResult, TransactionVersion},
     },
     runtime::USER_TIMEOUT,
 };

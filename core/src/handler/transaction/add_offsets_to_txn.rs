@@ -2,6 +2,13 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse},
+    errors::ErrorCode,
+    transaction::TransactionVersion,
+};
+
 use super::coordinator::{error_code, producer};
 use crate::{
     coordinator::{group::partition_of_group, transaction::request::AddPartitions},
@@ -11,12 +18,6 @@ use crate::{
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     metadata::internal_topics::CONSUMER_OFFSETS,
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse},
-        errors::ErrorCode,
-        transaction::TransactionVersion,
-    },
     security::authorizer::{Caller, Operation},
 };
 

@@ -7,6 +7,18 @@ use std::{
 };
 
 use futures_util::future::join_all;
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, TopicName,
+        add_partitions_to_txn_request::AddPartitionsToTxnTransaction,
+        add_partitions_to_txn_response::{
+            AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
+        },
+    },
+    errors::ErrorCode,
+    transaction::TransactionVersion,
+};
 
 use super::coordinator::{error_code, producer};
 use crate::{
@@ -18,18 +30,6 @@ use crate::{
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     metadata::{Image, image::Topic, internal_topics::is_internal},
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{
-            AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, TopicName,
-            add_partitions_to_txn_request::AddPartitionsToTxnTransaction,
-            add_partitions_to_txn_response::{
-                AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
-            },
-        },
-        errors::ErrorCode,
-        transaction::TransactionVersion,
-    },
     security::authorizer::{Allowed, Caller, Cluster, Operation},
 };
 

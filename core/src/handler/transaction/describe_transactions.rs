@@ -2,22 +2,23 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{
+        DescribeTransactionsRequest, DescribeTransactionsResponse, TransactionalId,
+        describe_transactions_response::{TopicData, TransactionState},
+        text, topic_name,
+    },
+    errors::ErrorCode,
+    unfinished_transactions::UnfinishedQuery,
+};
+
 use crate::{
     controller::distinct,
     coordinator::transaction::request::{DescribeTransaction, DescribedTransaction, ListTransactions},
     handler::{
         handlers::{Handler, Handlers},
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
-    },
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{
-            DescribeTransactionsRequest, DescribeTransactionsResponse, TransactionalId,
-            describe_transactions_response::{TopicData, TransactionState},
-            text, topic_name,
-        },
-        errors::ErrorCode,
-        unfinished_transactions::UnfinishedQuery,
     },
     security::authorizer::{Caller, Cluster, Operation},
 };

@@ -2,18 +2,19 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{EndTxnRequest, EndTxnResponse},
+    errors::ErrorCode,
+    transaction::{TransactionResult, TransactionVersion},
+};
+
 use super::coordinator::{UNKNOWN_PRODUCER, error_code, producer};
 use crate::{
     coordinator::transaction::request::{EndTransaction, Producer},
     handler::{
         handlers::{Handler, Handlers},
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
-    },
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{EndTxnRequest, EndTxnResponse},
-        errors::ErrorCode,
-        transaction::{TransactionResult, TransactionVersion},
     },
     security::authorizer::Operation,
 };

@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{InitProducerIdRequest, InitProducerIdResponse},
+    errors::ErrorCode,
+};
+
 use super::coordinator::{UNKNOWN_PRODUCER, error_code, producer};
 use crate::{
     coordinator::transaction::request::{InitProducerId, Producer},
     handler::{
         handlers::{Handler, Handlers},
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
-    },
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{InitProducerIdRequest, InitProducerIdResponse},
-        errors::ErrorCode,
     },
     security::authorizer::{Caller, Cluster, Operation},
 };

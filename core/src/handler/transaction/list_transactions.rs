@@ -3,6 +3,13 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    bodies::{ListTransactionsRequest, ListTransactionsResponse, list_transactions_response, text},
+    errors::ErrorCode,
+    re2,
+};
+
 use crate::{
     controller::distinct,
     coordinator::transaction::request::{ListTransactions, ListedTransaction, TransactionState},
@@ -12,12 +19,6 @@ use crate::{
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     ids::ProducerId,
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        bodies::{ListTransactionsRequest, ListTransactionsResponse, list_transactions_response, text},
-        errors::ErrorCode,
-        re2,
-    },
     security::authorizer::{Caller, Operation, ResourceType},
 };
 

@@ -3,16 +3,17 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    errors::ErrorCode,
+    write_txn_markers::WriteTxnMarkersRequest,
+};
+
 use crate::{
     broker::transactions::marker_response,
     handler::{
         handlers::{Handler, Handlers},
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
-    },
-    protocol::{
-        apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-        errors::ErrorCode,
-        write_txn_markers::WriteTxnMarkersRequest,
     },
     security::authorizer::{Caller, Cluster, Operation},
 };

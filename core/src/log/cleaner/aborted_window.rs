@@ -2,10 +2,11 @@
 
 use std::{collections::BTreeMap, io, ops::Range};
 
+use quorate_protocol::batch::BatchHeader;
+
 use crate::{
     ids::{Offset, ProducerId},
     log::{AbortedTransaction, transactions::AbortedReader},
-    protocol::batch::BatchHeader,
 };
 
 /// Each abort takes two offsets at least, so a window needs up to 4 MB besides the transactions that are open at its end.

@@ -2,16 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use super::{last_batches::LastBatches, offset_map::OffsetMap};
-use crate::{
-    ids::{Offset, ProducerId},
-    protocol::{
-        batch::{Batch, BatchHeader},
-        record_filter::{DecompressedBatch, FilterError, without_records},
-        records::Record,
-        transaction::MarkerRecord,
-    },
+use quorate_protocol::{
+    batch::{Batch, BatchHeader},
+    record_filter::{DecompressedBatch, FilterError, without_records},
+    records::Record,
+    transaction::MarkerRecord,
 };
+
+use super::{last_batches::LastBatches, offset_map::OffsetMap};
+use crate::ids::{Offset, ProducerId};
 
 /// The rules of one pass.
 pub(super) struct BatchFilter {

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::batch::{Batch, BatchError, BatchHeader};
+
 use super::segment_groups::SourceSegment;
 use crate::{
     ids::Offset,
@@ -9,7 +11,6 @@ use crate::{
         leader_epoch_cache::LeaderEpochCache,
         scan::{ScanError, read_ahead},
     },
-    protocol::batch::{Batch, BatchError, BatchHeader},
     runtime::DiskFile,
 };
 

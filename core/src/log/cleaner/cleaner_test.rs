@@ -3,6 +3,12 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
+use quorate_protocol::{
+    batch::{Batch, Batches},
+    builder::{BatchBuilder, NewRecord},
+    compression::Codec,
+    record_filter::DecompressedBatch,
+};
 
 use super::{CleanError, CleaningRequest, MapLimits, Throttler};
 use crate::{
@@ -13,12 +19,6 @@ use crate::{
         file_names::FileKind,
         producer_states::{ProducerStates, SequenceCheck},
         testing::{Bench, append, block_on, read_all, small, sync},
-    },
-    protocol::{
-        batch::{Batch, Batches},
-        builder::{BatchBuilder, NewRecord},
-        compression::Codec,
-        record_filter::DecompressedBatch,
     },
     runtime::{Disk as _, Rng, TaskScope, replace_file, simulated::Crash},
 };

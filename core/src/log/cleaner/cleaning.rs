@@ -2,6 +2,10 @@
 
 use std::{collections::BTreeMap, collections::VecDeque, io, sync::Arc};
 
+use quorate_protocol::{
+    batch::{Batch, BatchError, BatchHeader},
+    record_filter::FilterError,
+};
 use thiserror::Error;
 
 use super::{
@@ -21,10 +25,6 @@ use crate::{
         AbortedTransaction, DiskFailure, Log, LogConfig, ReadError, file_names::FileKind, files::Files,
         leader_epoch_cache::LeaderEpochCache, producer_states::ProducerStates, scan::ScanError,
         state::Compaction, wal::WalEntries,
-    },
-    protocol::{
-        batch::{Batch, BatchError, BatchHeader},
-        record_filter::FilterError,
     },
     runtime::{Rng, is_out_of_space},
 };

@@ -137,14 +137,13 @@ mod tests {
         time::{Duration, SystemTime},
     };
 
+    use quorate_protocol::batch::NO_TIMESTAMP;
+
     use super::*;
-    use crate::{
-        log::{
-            FileCache, LogConfig, LogContext, RecoveryOptions, SyncScope,
-            file_names::FileKind,
-            testing::{Bench, append, batch, real, small, sync},
-        },
-        protocol::batch::NO_TIMESTAMP,
+    use crate::log::{
+        FileCache, LogConfig, LogContext, RecoveryOptions, SyncScope,
+        file_names::FileKind,
+        testing::{Bench, append, batch, real, small, sync},
     };
 
     const HOUR_MS: i64 = 3_600_000;

@@ -48,6 +48,6 @@ async fn a_pass_reports_the_first_unreadable_batch_as_corrupt() {
     let Err(CleanError::Corrupt { position, reason, .. }) = result else { panic!("{result:?}") };
     assert_eq!(
         (u64::from(position), reason),
-        (2 * batch_bytes, crate::protocol::batch::BatchError::Unreadable)
+        (2 * batch_bytes, quorate_protocol::batch::BatchError::Unreadable)
     );
 }

@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use quorate_protocol::batch::BatchHeader;
+
 use crate::{
     ids::{Offset, ProducerId},
     log::producer_states::{ProducerState, ProducerStates},
-    protocol::batch::BatchHeader,
 };
 
 pub(super) struct LastBatches(BTreeMap<ProducerId, LastOffsets>);

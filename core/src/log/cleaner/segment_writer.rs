@@ -2,6 +2,8 @@
 
 use std::{io, io::IoSlice, sync::Arc};
 
+use quorate_protocol::batch::{BatchHeader, PREFIX_BYTES};
+
 use crate::{
     ids::Offset,
     log::{
@@ -12,7 +14,6 @@ use crate::{
         segment::{SEGMENT_BYTES_MAX, Segment},
         transactions::TransactionIndex,
     },
-    protocol::batch::{BatchHeader, PREFIX_BYTES},
     runtime::DiskFile,
 };
 

@@ -9,12 +9,12 @@
 use std::io;
 
 use bytes::Bytes;
+use quorate_protocol::batch::{BatchHeader, Batches};
 
 use super::{KeptName, epochs_path, tombstones_path};
 use crate::{
     ids::Offset,
     log::{LeaderEpochCache, Log, epoch_recovery::EPOCH_BYTES_MAX, intact::DamagedFile, offset_file},
-    protocol::batch::{BatchHeader, Batches},
     runtime::{Open, read_file},
 };
 

@@ -3,6 +3,12 @@
 
 use std::{error::Error, ops::Range, path::Path, sync::Arc};
 
+use quorate_protocol::{
+    batch::{MemoryRecords, patch_position},
+    builder::BatchBuilder,
+    compression::Codec,
+    transaction::{Marker, TransactionResult, TransactionVersion},
+};
 use uuid::Uuid;
 
 use super::{AbortedTransaction, CHECKPOINT_FILE};
@@ -14,12 +20,6 @@ use crate::{
         producer_states::ProducerStates,
         testing::small,
         wal::{Wal, WalOptions},
-    },
-    protocol::{
-        batch::{MemoryRecords, patch_position},
-        builder::BatchBuilder,
-        compression::Codec,
-        transaction::{Marker, TransactionResult, TransactionVersion},
     },
     runtime::{
         Clock, Disk as _, Moment, Open, Rng, read_file,

@@ -1,10 +1,11 @@
 //! The part of a log in a group commit: its unsynced bytes become an entry of the WAL.
 
+use quorate_protocol::outgoing::FileRegion;
+
 use super::{WalEntries, WalNumber, format::Location, writer::EARLY_WRITE_BACK_BYTES};
 use crate::{
     ids::Offset,
     log::{DiskFailure, Log, state::SyncPoint},
-    protocol::outgoing::FileRegion,
 };
 
 /// More unsynced bytes are synced in their segment: writing them twice takes longer than another sync.

@@ -62,7 +62,7 @@ fn keys(replica: &Arc<Replica>) -> Vec<(i64, String)> {
         for batch in Batches::of(&region.read().unwrap()) {
             let batch = batch.unwrap();
             from = batch.header().next_offset();
-            for record in crate::protocol::records::Records::of(batch.payload(), batch.header().count) {
+            for record in quorate_protocol::records::Records::of(batch.payload(), batch.header().count) {
                 let key = String::from_utf8(record.unwrap().key.unwrap().to_vec()).unwrap();
                 keys.push((batch.header().base_offset.0, key));
             }

@@ -10,12 +10,12 @@
 use std::sync::Arc;
 
 use parking_lot::MutexGuard;
+use quorate_protocol::fetch_response::EpochEndOffset;
 
 use super::{Following, Replica, Role, State};
 use crate::{
     ids::{LeaderEpoch, NodeId, Offset},
     metadata::longest_log::{EpochEnd, LogSummary},
-    protocol::fetch_response::EpochEndOffset,
 };
 
 impl Replica {

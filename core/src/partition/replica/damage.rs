@@ -15,6 +15,7 @@
 use std::{io, sync::Arc, time::Duration};
 
 use parking_lot::MutexGuard;
+use quorate_protocol::fetch_response::EpochEndOffset;
 
 use crate::{
     ids::{LeaderEpoch, NodeId, PartitionEpoch},
@@ -24,7 +25,6 @@ use crate::{
         isr::{AlterPartition, AlterPartitionResult, FollowUp, awaits_metadata},
         settings::Settings,
     },
-    protocol::fetch_response::EpochEndOffset,
     runtime::Moment,
 };
 

@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::errors::ErrorCode;
 use thiserror::Error;
 
 use super::{NotServed, Replica};
-use crate::{
-    ids::{LeaderEpoch, Offset},
-    protocol::errors::ErrorCode,
-};
+use crate::ids::{LeaderEpoch, Offset};
 
 #[derive(Debug, Error)]
 pub enum DeleteRecordsError {

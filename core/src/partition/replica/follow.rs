@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::{
+    batch::{BatchHeader, MemoryRecords},
+    fetch_response::{EpochEndOffset, FetchedPartition},
+};
 use thiserror::Error;
 
 use crate::{
     ids::{LeaderEpoch, NodeId, Offset},
     log::{AppendError, ReadError, TruncateError},
     partition::follower::{ReplicationError, check_replicated, high_watermark},
-    protocol::{
-        batch::{BatchHeader, MemoryRecords},
-        fetch_response::{EpochEndOffset, FetchedPartition},
-    },
 };
 
 use super::{Replica, Role, State, truncate::Truncating};

@@ -3,6 +3,7 @@
 
 use std::{io, sync::Arc};
 
+use quorate_protocol::batch::MemoryRecords;
 use thiserror::Error;
 
 use super::Replica;
@@ -13,7 +14,6 @@ use crate::{
         TruncateError, producer_states::ProducerStates,
     },
     partition::follower::{ReplicationError, check_replicated},
-    protocol::batch::MemoryRecords,
 };
 
 const CHUNK_BYTES: u32 = 1 << 20;

@@ -1,16 +1,16 @@
 //! Search for offsets: log start, log end, and records by timestamp.
 
+use quorate_protocol::{
+    batch::{Batch, NO_TIMESTAMP},
+    compression::{Codec, Decompressor, STORED_BYTES_MAX},
+    errors::ErrorCode,
+    records::{MalformedRecord, for_each_compressed_record, for_each_record},
+};
 use thiserror::Error;
 
 use crate::{
     ids::{LeaderEpoch, Offset},
     log::{ReadError, StoredBatch},
-    protocol::{
-        batch::{Batch, NO_TIMESTAMP},
-        compression::{Codec, Decompressor, STORED_BYTES_MAX},
-        errors::ErrorCode,
-        records::{MalformedRecord, for_each_compressed_record, for_each_record},
-    },
 };
 
 use super::{Isolation, NotServed, Replica};

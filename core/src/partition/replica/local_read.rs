@@ -1,9 +1,10 @@
 //! Reads of this node's own replica, for the coordinators: their state is that of the log.
 
+use quorate_protocol::outgoing::FileRegion;
+
 use crate::{
     ids::{LeaderEpoch, Offset},
     log::{PrefetchTarget, ReadError, ReadPace, ReadRequest},
-    protocol::outgoing::FileRegion,
 };
 
 use super::{Replica, Role};

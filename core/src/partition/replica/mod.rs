@@ -34,12 +34,12 @@ use std::sync::{
 use crate::runtime::watch;
 use arc_swap::ArcSwap;
 use parking_lot::{Mutex, MutexGuard};
+use quorate_protocol::fetch_response::EpochEndOffset;
 
 use crate::{
     ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionEpoch, PartitionId},
     log::{Log, ReadError, Unusable, producer_states::ProducerStates},
     metadata::image::Partition,
-    protocol::fetch_response::EpochEndOffset,
     runtime::{Clock, Moment},
 };
 

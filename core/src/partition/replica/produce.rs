@@ -3,6 +3,12 @@
 use std::sync::Arc;
 
 use parking_lot::MutexGuard;
+use quorate_protocol::{
+    batch::{BatchHeader, HEADER_BYTES, NO_SEQUENCE, patch_position},
+    errors::ErrorCode,
+    transaction::TransactionVersion,
+    validate::{InvalidBatch, ValidatedBatch, validate_batch, validate_batch_in_transaction},
+};
 use thiserror::Error;
 
 use crate::{
@@ -14,12 +20,6 @@ use crate::{
     partition::{
         transactions::{LeaderPosition, TransactionError, VerificationGuard, check_batch},
         unknown_producers::ProducingSince,
-    },
-    protocol::{
-        batch::{BatchHeader, HEADER_BYTES, NO_SEQUENCE, patch_position},
-        errors::ErrorCode,
-        transaction::TransactionVersion,
-        validate::{InvalidBatch, ValidatedBatch, validate_batch, validate_batch_in_transaction},
     },
     runtime::Moment,
 };

@@ -1,10 +1,11 @@
 //! Snapshots and recovery of a replica's producer states.
 
+use quorate_protocol::batch::MemoryRecords;
+
 use super::{Replica, State};
 use crate::{
     ids::Offset,
     log::{AppendError, ReadError, producer_states::ProducerStates},
-    protocol::batch::MemoryRecords,
 };
 
 impl Replica {

@@ -2,6 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use quorate_protocol::{
+    errors::ErrorCode,
+    fetch_response::{AbortedTransaction, EpochEndOffset},
+    outgoing::FileRegion,
+};
 use thiserror::Error;
 
 use crate::{
@@ -11,11 +16,6 @@ use crate::{
         last_request::LastRequest,
         leader::{FollowerError, FollowerFetch, LeaderState},
         settings::Settings,
-    },
-    protocol::{
-        errors::ErrorCode,
-        fetch_response::{AbortedTransaction, EpochEndOffset},
-        outgoing::FileRegion,
     },
     runtime::Moment,
 };

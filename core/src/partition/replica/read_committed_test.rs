@@ -3,6 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::{prelude::*, test_runner::RngSeed};
+use quorate_protocol::{
+    records::Records,
+    transaction::{Marker, MarkerRecord, TransactionResult, TransactionVersion},
+};
 
 use super::*;
 use crate::{
@@ -11,10 +15,6 @@ use crate::{
         cleaner::{CleanError, MapLimits, Throttler},
     },
     partition::unknown_producers::ProducingSince,
-    protocol::{
-        records::Records,
-        transaction::{Marker, MarkerRecord, TransactionResult, TransactionVersion},
-    },
     runtime::{Disk as _, Rng, TaskScope},
 };
 

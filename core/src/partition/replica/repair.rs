@@ -4,12 +4,12 @@
 use std::{io, sync::Arc, time::Duration};
 
 use parking_lot::MutexGuard;
+use quorate_protocol::errors::ErrorCode;
 
 use super::{Position, Replica, Role, State, truncate::Truncating};
 use crate::{
     ids::{LeaderEpoch, Offset},
     partition::follower::check_replicated,
-    protocol::errors::ErrorCode,
     runtime::Moment,
 };
 

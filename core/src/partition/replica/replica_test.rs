@@ -1,6 +1,7 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use futures_util::FutureExt as _;
+use quorate_protocol::{batch::Batches, builder::BatchBuilder, compression::Codec, errors::ErrorCode};
 use smallvec::smallvec;
 
 use crate::{
@@ -8,7 +9,6 @@ use crate::{
     log::{FileCache, LogContext, PageCache, RecoveryOptions, SyncScope},
     metadata::image::DurabilityLevel,
     partition::{last_request::LastRequest, leader::LeaderLimits},
-    protocol::{batch::Batches, builder::BatchBuilder, compression::Codec, errors::ErrorCode},
     runtime::{
         Rng,
         simulated::{Crash, SimulatedDisk},

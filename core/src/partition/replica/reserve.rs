@@ -3,15 +3,16 @@
 //! An open transaction blocks the log cleaner, and the consumers that would delete what they have read. Its marker has to reach
 //! every replica, and so have the records before it. A kept segment is deleted only when its records are fetched again.
 
+use quorate_protocol::{
+    batch::{Batch, MemoryRecords},
+    record_filter::DecompressedBatch,
+};
+
 use super::State;
 use crate::{
     ids::Offset,
     log::AppendClass,
     metadata::internal_topics::{TRANSACTION_STATE, is_internal},
-    protocol::{
-        batch::{Batch, MemoryRecords},
-        record_filter::DecompressedBatch,
-    },
 };
 
 /// A replica's use of the reserve.

@@ -2,6 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use quorate_protocol::{
+    batch::{BatchHeader, MemoryRecords, patch_position},
+    transaction::{Marker, TransactionVersion},
+};
+
 use super::{Acks, AppendedBatch, ProduceError, Replica, Role, State};
 use crate::{
     ids::{LeaderEpoch, Offset, ProducerId},
@@ -11,10 +16,6 @@ use crate::{
             IdleSince, LeaderPosition, TransactionError, VerificationGuard, check_markers, open_epoch,
         },
         unknown_producers::ProducingSince,
-    },
-    protocol::{
-        batch::{BatchHeader, MemoryRecords, patch_position},
-        transaction::{Marker, TransactionVersion},
     },
     runtime::Moment,
 };

@@ -1,5 +1,14 @@
 //! Guards, markers and the last stable offset in the replicas of a partition.
 
+use quorate_protocol::{
+    batch::BatchHeader,
+    transaction::{
+        Marker,
+        TransactionResult::{self, Abort, Commit},
+        TransactionVersion::{self, V0, V2},
+    },
+};
+
 use super::*;
 use crate::{
     log::{
@@ -7,14 +16,6 @@ use crate::{
         cleaner::{MapLimits, Throttler},
     },
     partition::unknown_producers::ProducingSince,
-    protocol::{
-        batch::BatchHeader,
-        transaction::{
-            Marker,
-            TransactionResult::{self, Abort, Commit},
-            TransactionVersion::{self, V0, V2},
-        },
-    },
     runtime::TaskScope,
 };
 

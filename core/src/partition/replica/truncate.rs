@@ -3,6 +3,7 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use parking_lot::MutexGuard;
+use quorate_protocol::fetch_response::EpochEndOffset;
 
 use super::{FollowError, NotServed, Position, Replica, State};
 use crate::{
@@ -10,7 +11,6 @@ use crate::{
     log::{Log, TruncateError, Unusable, producer_states::ProducerStates},
     metadata::restore::is_loss_between,
     partition::follower::truncation_point,
-    protocol::fetch_response::EpochEndOffset,
 };
 
 /// Marks a replica as truncating until it is dropped. Exists only while the lock is held.

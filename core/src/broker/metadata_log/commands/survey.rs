@@ -7,13 +7,13 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, stream};
+use quorate_protocol::{endpoint::Endpoint, errors::ErrorCode};
 
 use super::node::{CommandError, StoppedNode};
 use crate::{
     broker::metadata_log::remote_node::{RemoteError, RemoteNode},
     ids::NodeId,
     metadata::{Image, recovery, report::Description, version::MetadataVersion},
-    protocol::{endpoint::Endpoint, errors::ErrorCode},
     runtime::NodeListener,
 };
 

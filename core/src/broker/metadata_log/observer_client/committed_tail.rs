@@ -8,14 +8,14 @@ use futures_util::{
     stream::{BoxStream, FuturesUnordered},
 };
 use quorate_consensus::{Committed, Leader, LeaderAnnouncer, LogId, Snapshot, SnapshotError, SnapshotMeta};
+use quorate_protocol::{
+    client::{Client, ClientError},
+    observe::{ObserveContent, ObserveRequest, ObserveResponse},
+};
 
 use super::{QUORUM_CONTACT_AGE_MAX, Shared};
 use crate::{
     ids::{Epoch, LogIndex, NodeId},
-    protocol::{
-        client::{Client, ClientError},
-        observe::{ObserveContent, ObserveRequest, ObserveResponse},
-    },
     runtime::NodeListener,
 };
 

@@ -17,21 +17,21 @@ use quorate_consensus::{
     MembershipChange, MembershipError, Peer, ProposeError, Resume, Snapshot, StartError, Status, Unavailable,
     leader_channel,
 };
+use quorate_protocol::{
+    apis::ApiKey,
+    client::{Client, ClientError},
+    header::InternalFields,
+    internal::{ConnectionPurpose, HelloRequest},
+    observe::{ObserveRequest, ObserveResponse},
+    primitives::Malformed,
+    schemas,
+};
 use uuid::Uuid;
 
 use crate::{
     broker::storage::identity::observer_file::{Voters, load, path},
     ids::{BrokerEpoch, DirectoryId, Epoch, LogIndex, NodeId},
     metadata::generation::Generation,
-    protocol::{
-        apis::ApiKey,
-        client::{Client, ClientError},
-        header::InternalFields,
-        internal::{ConnectionPurpose, HelloRequest},
-        observe::{ObserveRequest, ObserveResponse},
-        primitives::Malformed,
-        schemas,
-    },
     runtime::{Moment, Runtime, watch},
 };
 

@@ -8,17 +8,18 @@ use std::{
     sync::Arc,
 };
 
+use quorate_protocol::{
+    errors::ErrorCode,
+    fetch::{FetchPartition, FetchRequest},
+    fetch_response::{FetchResponse, FetchedPartition},
+    topics::TopicRef,
+};
+
 use super::truncation::Truncation;
 use crate::{
     broker::settings::FetcherSettings,
     ids::{BrokerEpoch, NodeId, PartitionId, TopicId},
     partition::replica::{FetchedData, FollowError, Position, Replica},
-    protocol::{
-        errors::ErrorCode,
-        fetch::{FetchPartition, FetchRequest},
-        fetch_response::{FetchResponse, FetchedPartition},
-        topics::TopicRef,
-    },
     runtime::{Backoff, Moment},
 };
 

@@ -1,5 +1,6 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
+use quorate_protocol::{builder::BatchBuilder, compression::Codec};
 use smallvec::smallvec;
 
 use crate::{
@@ -7,7 +8,6 @@ use crate::{
     log::{FileCache, Log, LogContext, RecoveryOptions},
     metadata::image::Partition,
     partition::{replica::WorkQueues, settings::Settings},
-    protocol::{builder::BatchBuilder, compression::Codec},
     runtime::{Clock, Rng, TaskScope, simulated::SimulatedDisk},
 };
 

@@ -1,11 +1,9 @@
 //! The round trips of replication, on whole nodes in one thread.
 
+use quorate_protocol::{builder::BatchBuilder, compression::Codec};
+
 use super::*;
-use crate::{
-    broker::cluster_test::SimulatedCluster,
-    partition::replica::Acks,
-    protocol::{builder::BatchBuilder, compression::Codec},
-};
+use crate::{broker::cluster_test::SimulatedCluster, partition::replica::Acks};
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 

@@ -3,6 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesOrdered};
+use quorate_protocol::{
+    client::{Client, ClientError},
+    fetch_response::FetchResponse,
+    internal::ConnectionPurpose,
+    topics::TopicRef,
+};
 
 use super::{
     Updates, may_announce, session::FetchSessionHandler, sync_wait::SyncWait, throttle::FollowerThrottle,
@@ -13,12 +19,6 @@ use crate::{
     ids::{BrokerEpoch, NodeId, PartitionId},
     metadata::configs::keys,
     partition::{replica::Position, wakeups},
-    protocol::{
-        client::{Client, ClientError},
-        fetch_response::FetchResponse,
-        internal::ConnectionPurpose,
-        topics::TopicRef,
-    },
     runtime::{Backoff, Clock, Moment, NodeListener, Runtime},
 };
 

@@ -1,11 +1,12 @@
 //! The follower's side of replication quotas. While its quota is exceeded, the fetcher marks the throttled partitions in
 //! its session, and the leader withholds their records. Only the leader can exempt a follower that is about to join the ISR.
 
+use quorate_protocol::{fetch_response::FetchResponse, topics::TopicRef};
+
 use super::session::FetchSessionHandler;
 use crate::{
     broker::replication::Replication,
     ids::{LogIndex, PartitionId},
-    protocol::{fetch_response::FetchResponse, topics::TopicRef},
 };
 
 #[derive(Default)]

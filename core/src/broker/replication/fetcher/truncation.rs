@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
+use quorate_protocol::{
+    errors::ErrorCode,
+    fetch_response::{EpochEndOffset, FetchedPartition},
+};
 
 use crate::{
     ids::{Offset, PartitionId},
     partition::replica::{FetchedData, FollowError, Position, Replica},
-    protocol::{
-        errors::ErrorCode,
-        fetch_response::{EpochEndOffset, FetchedPartition},
-    },
     runtime::TaskScope,
 };
 

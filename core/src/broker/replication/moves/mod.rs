@@ -18,6 +18,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use quorate_protocol::errors::ErrorCode;
 use tokio::sync::oneshot;
 
 use crate::{
@@ -27,7 +28,6 @@ use crate::{
     },
     ids::{Offset, PartitionId},
     partition::{replica::Replica, work_queue::WorkQueue},
-    protocol::errors::ErrorCode,
     runtime::watch,
 };
 

@@ -2,6 +2,13 @@
 
 use std::{path::Path, sync::Arc, time::Duration};
 
+use quorate_protocol::{
+    bodies::{CreateTopicsRequest, create_topics_request::CreatableTopic, topic_name},
+    builder::BatchBuilder,
+    compression::Codec,
+    errors::ErrorCode,
+};
+
 use crate::{
     broker::{
         BrokerConfig,
@@ -14,12 +21,6 @@ use crate::{
     ids::{Offset, ProducerId},
     metadata::configs::resource_type::{BROKER, TOPIC},
     partition::replica::{Acks, Replica},
-    protocol::{
-        bodies::{CreateTopicsRequest, create_topics_request::CreatableTopic, topic_name},
-        builder::BatchBuilder,
-        compression::Codec,
-        errors::ErrorCode,
-    },
     runtime::{
         Disk as _,
         simulated::{Crash, Fault},

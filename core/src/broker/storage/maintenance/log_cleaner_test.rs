@@ -1,11 +1,12 @@
 use std::time::Duration;
 
+use quorate_protocol::{builder::BatchBuilder, compression::Codec};
+
 use crate::{
     broker::cluster_test::SimulatedCluster,
     ids::Offset,
     metadata::configs::resource_type::{BROKER, TOPIC},
     partition::replica::Acks,
-    protocol::{builder::BatchBuilder, compression::Codec},
 };
 
 /// Writes a record for each key with a value of 100 kB, and waits for their commit.

@@ -1,5 +1,6 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
+use quorate_protocol::{batch::BatchHeader, builder::BatchBuilder, compression::Codec};
 use uuid::Uuid;
 
 use super::*;
@@ -17,7 +18,6 @@ use crate::{
     log::{Log, RecoveryOptions},
     metadata::image::{Configs, DurabilityLevel, ProcessRoles},
     partition::{replica::WorkQueues, settings::Settings},
-    protocol::{batch::BatchHeader, builder::BatchBuilder, compression::Codec},
     runtime::{
         Clock, Rng, Runtime, TaskScope,
         simulated::{Crash, Fault, SimulatedDisk, SimulatedNetwork},

@@ -3,6 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::FutureExt as _;
+use quorate_protocol::{
+    bodies::{CreateTopicsRequest, create_topics_request::CreatableTopic, topic_name},
+    builder::BatchBuilder,
+    compression::Codec,
+};
 
 use crate::{
     broker::{
@@ -11,11 +16,6 @@ use crate::{
     },
     ids::{NodeId, Offset},
     partition::replica::{Acks, AppendedBatch, Replica},
-    protocol::{
-        bodies::{CreateTopicsRequest, create_topics_request::CreatableTopic, topic_name},
-        builder::BatchBuilder,
-        compression::Codec,
-    },
     runtime::{
         Disk as _,
         simulated::{Crash, Fault},

@@ -3,6 +3,16 @@
 use std::{cell::RefCell, net::IpAddr, sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
+use quorate_protocol::{
+    apis::ApiKey,
+    bodies::text,
+    fetch::{FetchPartition, FetchRequest},
+    header,
+    offset_commit::{OffsetCommitPartition, OffsetCommitRequest},
+    offset_fetch::{OffsetFetchGroup, OffsetFetchRequest},
+    produce::{ProducePartition, ProduceRequest},
+    topics::TopicRef,
+};
 
 use crate::{
     broker::{
@@ -10,21 +20,11 @@ use crate::{
         cluster_test::{SimulatedCluster, live},
         security::Security,
     },
-    handler::{ConnectionContext, Handlers, serve_with_context, testing::Peer},
+    handler::{ConnectionContext, Handlers, find_api, serve_with_context, testing::Peer},
     ids::Offset,
     metadata::{
         command::{Command, SecurityProtocol},
         security::{Acl, AclList, Host, Operation, PatternType, PermissionType, ResourceType},
-    },
-    protocol::{
-        apis::{self, ApiKey},
-        bodies::text,
-        fetch::{FetchPartition, FetchRequest},
-        header,
-        offset_commit::{OffsetCommitPartition, OffsetCommitRequest},
-        offset_fetch::{OffsetFetchGroup, OffsetFetchRequest},
-        produce::{ProducePartition, ProduceRequest},
-        topics::TopicRef,
     },
     runtime::Connection,
     security::{
@@ -47,7 +47,7 @@ macro_rules! message {
         message!(@set $to; $($($rest)*)?);
     };
     ($type:ident { $($fields:tt)* }) => {{
-        let mut _message = crate::protocol::bodies::$type::default();
+        let mut _message = quorate_protocol::bodies::$type::default();
         message!(@set _message; $($fields)*);
         _message
     }};
@@ -180,7 +180,7 @@ impl Peer {
         let mut body = BytesMut::new();
         encode(&mut body);
         self.send(key, version, 1, &body).await;
-        let flexible = apis::find(key).unwrap().has_flexible_response_header(version);
+        let flexible = find_api(key).unwrap().has_flexible_response_header(version);
         Some(header::read_response(self.receive().await?, flexible).unwrap().2)
     }
 }

@@ -1,5 +1,15 @@
 //! The requests of clients to a transaction coordinator, on a cluster with an authorizer.
 
+use quorate_protocol::{
+    bodies::{
+        ListTransactionsRequest, ProducerId, TransactionalId,
+        add_partitions_to_txn_request::AddPartitionsToTxnTopic, text, topic_name,
+    },
+    errors::ErrorCode,
+    response_errors::ResponseErrors,
+    unfinished_transactions::UnfinishedQuery,
+};
+
 use super::testing::{Secured, message};
 use crate::{
     coordinator::transaction::partition_of_transaction,
@@ -10,15 +20,6 @@ use crate::{
         internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE},
         security::{CLUSTER_NAME, Operation::Describe, PermissionType::Allow, ResourceType},
         version::{FEATURE, TRANSACTION_VERSION},
-    },
-    protocol::{
-        bodies::{
-            ListTransactionsRequest, ProducerId, TransactionalId,
-            add_partitions_to_txn_request::AddPartitionsToTxnTopic, text, topic_name,
-        },
-        errors::ErrorCode,
-        response_errors::ResponseErrors,
-        unfinished_transactions::UnfinishedQuery,
     },
 };
 

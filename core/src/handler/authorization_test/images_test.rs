@@ -2,6 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use quorate_protocol::{
+    errors::ErrorCode,
+    generations::{BackupImageRequest, FetchImageRequest, ImageResponse},
+};
+
 use super::testing::{AUDITED, Secured, connect, security};
 use crate::{
     broker::{
@@ -17,10 +22,6 @@ use crate::{
         image::Partition,
         security::ScramMechanism::Sha256,
         snapshot,
-    },
-    protocol::{
-        errors::ErrorCode,
-        generations::{BackupImageRequest, FetchImageRequest, ImageResponse},
     },
     runtime::NodeListener,
     security::sasl::scram,

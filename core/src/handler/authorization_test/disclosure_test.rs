@@ -1,17 +1,18 @@
 //! Responses contain nothing that their principal may not describe.
 
+use quorate_protocol::{
+    apis::ApiKey,
+    bodies::{MetadataRequest, metadata_request::MetadataRequestTopic, text, topic_name},
+    errors::ErrorCode,
+    offset_fetch::OffsetFetchResponse,
+    topics::TopicRef,
+    unfinished_transactions::UnfinishedQuery,
+};
+
 use super::testing::{AUDITED, Secured, fetch, message, named, offset_commit, offset_fetch};
 use crate::{
     ids::ProducerId,
     metadata::security::{CLUSTER_NAME, Operation::*, PermissionType::Allow, ResourceType::*},
-    protocol::{
-        apis::ApiKey,
-        bodies::{MetadataRequest, metadata_request::MetadataRequestTopic, text, topic_name},
-        errors::ErrorCode,
-        offset_fetch::OffsetFetchResponse,
-        topics::TopicRef,
-        unfinished_transactions::UnfinishedQuery,
-    },
 };
 
 const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;

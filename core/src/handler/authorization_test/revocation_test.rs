@@ -1,5 +1,15 @@
 //! A change of ACLs applies to the next request of an open connection.
 
+use quorate_protocol::{
+    apis::ApiKey,
+    bodies::text,
+    builder::BatchBuilder,
+    compression::Codec,
+    errors::ErrorCode,
+    fetch::FetchRequest,
+    produce::{ProduceRequest, ProduceResponse},
+};
+
 use super::testing::{Secured, fetch, message, named, produce};
 use crate::{
     handler::testing::{Peer, batch},
@@ -8,15 +18,6 @@ use crate::{
         Operation::*,
         PermissionType::{Allow, Deny},
         ResourceType::*,
-    },
-    protocol::{
-        apis::ApiKey,
-        bodies::text,
-        builder::BatchBuilder,
-        compression::Codec,
-        errors::ErrorCode,
-        fetch::FetchRequest,
-        produce::{ProduceRequest, ProduceResponse},
     },
 };
 

@@ -2,6 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use quorate_protocol::{apis::ApiKey, errors::ErrorCode, fetch::FetchRequest, internal::ConnectionPurpose};
+
 use super::testing::{Secured, acl, connect, fetch, message, named, security};
 use crate::{
     broker::{Broker, cluster_test::SimulatedCluster},
@@ -20,7 +22,6 @@ use crate::{
             ResourceType::*,
         },
     },
-    protocol::{apis::ApiKey, errors::ErrorCode, fetch::FetchRequest, internal::ConnectionPurpose},
 };
 
 /// A node without an image.

@@ -3,11 +3,29 @@
 use std::ops::RangeInclusive;
 
 use bytes::{Bytes, BytesMut};
+use quorate_protocol::{
+    apis::{ApiKey, ListenerPurposes, Permission},
+    bodies::{self, RequestBody, metadata_request::MetadataRequestTopic, text, topic_name},
+    errors::ErrorCode,
+    fetch_response::FetchResponse,
+    generations::{BackupImageRequest, DescribeGenerationRequest, FetchImageRequest, SwitchBackendRequest},
+    internal::{ConnectionPurpose, HelloRequest, HelloResponse},
+    lost_topics::{AdoptTopicsRequest, ListLogsRequest},
+    observe::ObserveRequest,
+    offset_commit::OffsetCommitResponse,
+    offset_fetch::OffsetFetchResponse,
+    produce::ProduceResponse,
+    response_errors::ResponseErrors,
+    status::{DescribeStatusRequest, PartitionName},
+    transaction::{Marker, TransactionResult, TransactionVersion},
+    txn_offset_commit::{TxnOffsetCommitRequest, TxnOffsetCommitResponse},
+    write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse},
+};
 
 use super::testing::{Right, Secured, fetch, message, named, offset_commit, offset_fetch, produce};
 use crate::{
     handler::{
-        permission,
+        APIS, find_api, permission,
         testing::{Peer, batch},
     },
     ids::{LogIndex, NodeId, ProducerId},
@@ -16,26 +34,6 @@ use crate::{
         Operation::{self, *},
         PermissionType::{Allow, Deny},
         ResourceType,
-    },
-    protocol::{
-        apis::{self, APIS, ApiKey, ListenerPurposes, Permission},
-        bodies::{self, RequestBody, metadata_request::MetadataRequestTopic, text, topic_name},
-        errors::ErrorCode,
-        fetch_response::FetchResponse,
-        generations::{
-            BackupImageRequest, DescribeGenerationRequest, FetchImageRequest, SwitchBackendRequest,
-        },
-        internal::{ConnectionPurpose, HelloRequest, HelloResponse},
-        lost_topics::{AdoptTopicsRequest, ListLogsRequest},
-        observe::ObserveRequest,
-        offset_commit::OffsetCommitResponse,
-        offset_fetch::OffsetFetchResponse,
-        produce::ProduceResponse,
-        response_errors::ResponseErrors,
-        status::{DescribeStatusRequest, PartitionName},
-        transaction::{Marker, TransactionResult, TransactionVersion},
-        txn_offset_commit::{TxnOffsetCommitRequest, TxnOffsetCommitResponse},
-        write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse},
     },
 };
 
@@ -152,7 +150,7 @@ impl Case {
             (version, body)
         };
         let is_for_clients =
-            apis::find(key).is_some_and(|api| api.listeners.intersects(ListenerPurposes::CLIENTS));
+            find_api(key).is_some_and(|api| api.listeners.intersects(ListenerPurposes::CLIENTS));
         let listener = if is_for_clients { "INTERNAL" } else { "CONTROLLER" };
         Self { key, needs: needs.to_vec(), bodies: versions.map(body).collect(), denial, listener }
     }
@@ -161,7 +159,7 @@ impl Case {
     fn of<R: RequestBody<Response: ResponseErrors>>(request: &R, needs: &[Right]) -> Self {
         let key = ApiKey(R::KEY);
         // Before version 3, the response is only empty.
-        let min = if key == ApiKey::DESCRIBE_LOG_DIRS { 3 } else { apis::find(key).unwrap().min };
+        let min = if key == ApiKey::DESCRIBE_LOG_DIRS { 3 } else { find_api(key).unwrap().min };
         let encode = |body: &mut BytesMut, version| bodies::encode(body, request, key, version);
         let versions = min..=bodies::newest_version::<R>();
         let versions: Vec<i16> =
@@ -173,7 +171,7 @@ impl Case {
 
     async fn send(&self, secured: &Secured, mut peer: Peer, version: i16, body: &[u8]) -> Option<ErrorCode> {
         let is_observe = self.key == ApiKey::OBSERVE;
-        if is_observe || (self.key.is_of_kafka() && !apis::find(self.key).unwrap().advertised) {
+        if is_observe || (self.key.is_of_kafka() && !find_api(self.key).unwrap().advertised) {
             let purpose = if is_observe { ConnectionPurpose::Observe } else { ConnectionPurpose::Controller };
             peer.exchange(ApiKey::HELLO, 0, |body| hello(secured, purpose).encode(body)).await;
         }

@@ -1,6 +1,11 @@
 //! The parts of DescribeStatus, and their permissions.
 
 use bytes::Bytes;
+use quorate_protocol::{
+    apis::ApiKey,
+    errors::ErrorCode,
+    status::{DescribeStatusRequest, PartitionName, TOPICS_MAX, TopicSearch},
+};
 
 use super::testing::{AUDITED, Secured, connect, named, produce};
 use crate::{
@@ -10,11 +15,6 @@ use crate::{
         Operation::Describe,
         PermissionType::Allow,
         ResourceType::{Cluster, Topic},
-    },
-    protocol::{
-        apis::ApiKey,
-        errors::ErrorCode,
-        status::{DescribeStatusRequest, PartitionName, TOPICS_MAX, TopicSearch},
     },
 };
 
