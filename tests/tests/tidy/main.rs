@@ -4,6 +4,7 @@ mod book;
 mod circles;
 mod imports;
 mod prose;
+mod test_code;
 
 use std::{
     collections::BTreeMap,
@@ -13,9 +14,10 @@ use std::{
 };
 
 use imports::{Uses, module_path};
+use test_code::is_test;
 
 /// The modules and crates of `core` from the bottom up with their permitted imports. Each module may also import `ids`.
-const MODULES: [(&str, &[&str]); 14] = [
+const MODULES: [(&str, &[&str]); 16] = [
     ("protocol", &["quorate_consensus"]),
     ("log", &["runtime", "protocol"]),
     ("metadata", &["quorate_consensus"]),
@@ -57,14 +59,20 @@ const MODULES: [(&str, &[&str]); 14] = [
             "telemetry",
         ],
     ),
+    (PROTOCOL_EXPORTS, &["protocol", "handler"]),
+    (
+        "lib",
+        &["quorate_consensus", "metadata", "metrics", "telemetry", "security", "controller", "coordinator"],
+    ),
     // Re-exported from the consensus port, which has no other dependency in the workspace.
     ("consensus", &["quorate_consensus"]),
     ("ids", &["quorate_consensus"]),
     ("runtime", &["quorate_consensus"]),
 ];
 
-/// These files only export items of all layers at their public paths.
-const FACADE: [&str; 2] = ["lib.rs", "protocol.rs"];
+/// The module of `quorate_core`, unlike the crate `quorate_protocol`. It has former paths of the handlers' table of APIs, so
+/// an import of it would close a circle.
+const PROTOCOL_EXPORTS: &str = "crate::protocol";
 
 const FILE_LINES_MAX: usize = 600;
 /// The limit for nine of ten files.
@@ -94,14 +102,11 @@ fn modules_of_core_have_only_permitted_imports() {
     let modules: BTreeMap<_, _> = MODULES.into_iter().collect();
     let mut wrong = Vec::new();
     for (name, text) in tracked(&[".rs"]) {
-        let Some(path) =
-            path_in_core(&name).filter(|path| !is_test(path) && !FACADE.contains(&path.as_str()))
-        else {
-            continue;
-        };
+        let Some(path) = path_in_core(&name).filter(|path| !is_test(path)) else { continue };
         let (_, in_crate) = name.split_once("/src/").expect("a file of a crate");
         let is_own_crate = in_crate != path;
         let module = path.split(['/', '.']).next().expect("a module");
+        let module = if is_own_crate { module } else { in_table(module) };
         let Some(allowed) = modules.get(module) else {
             wrong.push(format!("{name}: the module '{module}' is not in the table"));
             continue;
@@ -109,7 +114,7 @@ fn modules_of_core_have_only_permitted_imports() {
         let used = Uses::of(in_crate, &text).unwrap_or_else(|error| panic!("{name}: {error}"));
         for used in used.iter().filter(|used| !is_own_crate || used.starts_with("quorate_")) {
             let layer = used.strip_prefix("quorate_").filter(|layer| *layer != "consensus");
-            let used = layer.filter(|layer| modules.contains_key(layer)).unwrap_or(used);
+            let used = layer.filter(|layer| modules.contains_key(layer)).unwrap_or(in_table(used));
             let is_module = modules.contains_key(used) || used.starts_with("quorate_");
             if is_module && used != module && used != "ids" && !allowed.contains(&used) {
                 wrong.push(format!("{name}: '{module}' may not import '{used}'"));
@@ -131,15 +136,15 @@ fn crates_below_core_log_by_their_paths_in_core() {
     }
 }
 
+/// Returns the name that a module of `core/src` has in [`MODULES`].
+fn in_table(module: &str) -> &str {
+    if module == "protocol" { PROTOCOL_EXPORTS } else { module }
+}
+
 /// Returns the path that a source file of `core`, or of a crate below it, has as a module of `quorate_core`.
 fn path_in_core(name: &str) -> Option<String> {
     let (layer, path) = name.strip_prefix("core/")?.split_once("src/")?;
     Some(format!("{layer}{path}"))
-}
-
-/// Returns true for files that exist in test builds only.
-fn is_test(path: &str) -> bool {
-    path.ends_with("_test.rs") || path.ends_with("testing.rs")
 }
 
 /// The image and the broker have public functions that take plain names. Handlers use those that take `Allowed` instead.
