@@ -1,6 +1,7 @@
 //! `quorate consume`: reads records and prints their values.
 
 mod group;
+mod line_buffer;
 mod output;
 mod reader;
 
@@ -29,7 +30,7 @@ pub(crate) async fn run(args: &ConsumeArgs, mut cluster: ClusterClient) -> Resul
     };
     let topic = cluster.retry(async |cluster| cluster.topic(&args.topic, false).await).await?;
     let outcome = match &args.group {
-        Some(group) => group::consume(cluster, Reader::new(topic, args), group, start).await,
+        Some(group) => group::consume(cluster, Reader::new(topic, args)?, group, start).await,
         None => read_selected(cluster, topic, args, start).await,
     };
     match outcome {
@@ -70,7 +71,7 @@ async fn read_selected(
             ends = find(LATEST, args.isolation).await?;
         }
     }
-    let mut reader = Reader::new(topic, args);
+    let mut reader = Reader::new(topic, args)?;
     reader.assign(positions, ends);
     while !reader.is_complete() {
         reader.read(&mut cluster).await?;

@@ -4,12 +4,15 @@ use quorate_protocol::records::Record;
 
 use crate::terminal::escape::escaped_bytes;
 
-/// Formats the value of a record. A file or a pipe gets its exact bytes.
-pub(super) fn plain_line(record: &Record<'_>, is_for_terminal: bool) -> Vec<u8> {
+/// Appends the value of a record as a line. A file or a pipe gets its exact bytes.
+pub(super) fn append_plain_line(lines: &mut Vec<u8>, record: &Record<'_>, is_for_terminal: bool) {
     let value = record.value.unwrap_or_default();
-    let mut line = if is_for_terminal { escaped_bytes(value).into_bytes() } else { value.to_vec() };
-    line.push(b'\n');
-    line
+    if is_for_terminal {
+        lines.extend_from_slice(escaped_bytes(value).as_bytes());
+    } else {
+        lines.extend_from_slice(value);
+    }
+    lines.push(b'\n');
 }
 
 /// Formats partition, offset, timestamp, headers, key and value, separated by tabs; `-` stands for null or none.
@@ -33,6 +36,12 @@ mod tests {
         compression::Codec,
         records::Records,
     };
+
+    fn plain_line(record: &Record<'_>, is_for_terminal: bool) -> Vec<u8> {
+        let mut line = Vec::new();
+        append_plain_line(&mut line, record, is_for_terminal);
+        line
+    }
 
     #[test]
     fn a_record_is_printed_with_its_headers_key_and_value() {

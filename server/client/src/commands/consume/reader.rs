@@ -2,7 +2,9 @@
 
 use std::{
     collections::BTreeMap,
-    io::{IsTerminal as _, Write as _, stdout},
+    fs::File,
+    io::{IsTerminal as _, stdout},
+    os::fd::AsFd as _,
 };
 
 use bytes::Bytes;
@@ -16,7 +18,10 @@ use quorate_protocol::{
     topics::TopicRef,
 };
 
-use super::output::{line, plain_line};
+use super::{
+    line_buffer::LineBuffer,
+    output::{append_plain_line, line},
+};
 use crate::{
     cluster::{AttemptError, ClusterClient, TopicDescription},
     commands::args::ConsumeArgs,
@@ -47,14 +52,18 @@ pub(super) struct Reader {
     follow: bool,
     remaining: u64,
     details: bool,
+    /// Standard output without the buffer of `std`, which would report lines as written before they are.
+    output: File,
     is_terminal: bool,
     /// The number of fetches, which selects the next leader and partition.
     fetches: usize,
 }
 
 impl Reader {
-    pub(super) fn new(topic: TopicDescription, args: &ConsumeArgs) -> Self {
-        Self {
+    pub(super) fn new(topic: TopicDescription, args: &ConsumeArgs) -> Result<Self, String> {
+        let output = stdout().as_fd().try_clone_to_owned();
+        let output = output.map_err(|error| format!("cannot write to standard output: {error}"))?;
+        Ok(Self {
             partition_count: topic.partitions.len(),
             topic,
             positions: BTreeMap::new(),
@@ -63,9 +72,10 @@ impl Reader {
             follow: args.follow,
             remaining: args.max.unwrap_or(u64::MAX),
             details: args.details,
+            output: output.into(),
             is_terminal: stdout().is_terminal(),
             fetches: 0,
-        }
+        })
     }
 
     /// Continues with other partitions, each from its position up to its end, or without end with `--follow`.
@@ -95,8 +105,7 @@ impl Reader {
     /// # Errors
     /// The message for the user, which is empty if the standard output is closed.
     pub(super) async fn read(&mut self, cluster: &mut ClusterClient) -> Result<(), String> {
-        cluster.retry(async |cluster| self.fetch_from_next_leader(cluster).await).await?;
-        stdout().flush().map_err(record_error).map_err(|()| String::new())
+        cluster.retry(async |cluster| self.fetch_from_next_leader(cluster).await).await
     }
 
     /// Fetches from the next leader all selected partitions that it leads.
@@ -161,7 +170,10 @@ impl Reader {
             partition.records.to_bytes().map_err(|error| AttemptError::Retriable(error.to_string()))?;
         let damaged = |error: String| AttemptError::Fatal(format!("{subject}: invalid records: {error}"));
         let aborted = AbortedTransactions::new(partition.aborted.unwrap_or_default());
-        self.print_batches(partition.index, &bytes, aborted).await.map_err(|error| match error {
+        let mut lines = LineBuffer::default();
+        let outcome = self.print_batches(partition.index, &bytes, aborted, &mut lines).await;
+        // The records before an invalid one are printed.
+        self.flush(partition.index, &mut lines).and(outcome).map_err(|error| match error {
             PrintError::Output => AttemptError::Fatal(String::new()),
             PrintError::Records(problem) => damaged(problem),
         })
@@ -172,6 +184,7 @@ impl Reader {
         partition: i32,
         bytes: &Bytes,
         mut aborted: AbortedTransactions,
+        lines: &mut LineBuffer,
     ) -> Result<(), PrintError> {
         for batch in whole_batches(bytes) {
             if self.remaining == 0 {
@@ -180,19 +193,23 @@ impl Reader {
             let batch = batch.map_err(PrintError::records)?;
             batch.check_crc().map_err(PrintError::records)?;
             if aborted.outcome(&batch) == Outcome::Committed && !batch.header().attributes.is_control() {
-                self.print_batch(partition, &batch).await?;
+                self.print_batch(partition, &batch, lines).await?;
             }
             if self.remaining > 0 {
                 // Records beyond the end are not printed.
                 let end = self.ends.get(&partition).copied().unwrap_or(i64::MAX);
-                let next = batch.header().next_offset().0.min(end);
-                self.positions.entry(partition).and_modify(|at| *at = next.max(*at));
+                lines.advance_to(batch.header().next_offset().0.min(end));
             }
         }
         Ok(())
     }
 
-    async fn print_batch(&mut self, partition: i32, batch: &Batch<'_>) -> Result<(), PrintError> {
+    async fn print_batch(
+        &mut self,
+        partition: i32,
+        batch: &Batch<'_>,
+        lines: &mut LineBuffer,
+    ) -> Result<(), PrintError> {
         let payload = decompress(batch, STORED_BYTES_MAX).await.map_err(PrintError::Records)?;
         let at = self.positions.get(&partition).copied().unwrap_or_default();
         let end = self.ends.get(&partition).copied().unwrap_or(i64::MAX);
@@ -202,15 +219,22 @@ impl Reader {
                 continue;
             }
             self.remaining -= 1;
-            let line = if self.details {
-                line(partition, offset, timestamp, &record)
+            if self.details {
+                lines.bytes.extend(line(partition, offset, timestamp, &record));
             } else {
-                plain_line(&record, self.is_terminal)
-            };
-            stdout().write_all(&line).map_err(record_error).map_err(|()| PrintError::Output)?;
-            self.positions.insert(partition, offset.saturating_add(1));
+                append_plain_line(&mut lines.bytes, &record, self.is_terminal);
+            }
+            lines.advance_to(offset.saturating_add(1));
+            if lines.is_full() {
+                self.flush(partition, lines)?;
+            }
         }
         Ok(())
+    }
+
+    fn flush(&mut self, partition: i32, lines: &mut LineBuffer) -> Result<(), PrintError> {
+        let position = self.positions.entry(partition).or_default();
+        lines.flush(&self.output, position).map_err(record_error).map_err(|()| PrintError::Output)
     }
 }
 
