@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_consensus::ids::ProducerId;
 use quorate_metadata::{configs::keys, security::Operation};
 use quorate_protocol::{
-    batch::sequence_plus,
+    batch::{patch_producer, sequence_plus},
     bodies::InitProducerIdRequest,
     builder::{BatchBuilder, NewRecord},
     client::Client,
@@ -19,7 +19,7 @@ use quorate_protocol::{
 use super::partitioner::partition_of;
 use crate::{
     brokers::broker_configs,
-    cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, error_text},
+    cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, TopicDescription, error_text},
 };
 
 /// A broker closes the connection of a larger request.
@@ -49,6 +49,19 @@ pub struct Written {
     pub first_offset: i64,
     pub last_offset: i64,
     pub count: u64,
+}
+
+/// Records with the same key, and their batch, which has no producer id yet.
+pub(crate) struct EncodedRecords {
+    records: Vec<NewRecord>,
+    batch: Vec<u8>,
+}
+
+impl EncodedRecords {
+    pub(crate) fn new(records: Vec<NewRecord>, compression: Compression) -> Result<Self, String> {
+        let builder = records.iter().fold(BatchBuilder::new(compression), BatchBuilder::record);
+        Ok(Self { batch: builder.build().map_err(|error| error.to_string())?, records })
+    }
 }
 
 /// Sends one batch at a time.
@@ -113,6 +126,11 @@ impl<'a> Producer<'a> {
     /// # Errors
     /// The message for the user. Some of the records may have been written.
     pub async fn write(&mut self, records: Vec<NewRecord>) -> Result<(), String> {
+        self.write_encoded(EncodedRecords::new(records, self.compression)?).await.map(drop)
+    }
+
+    /// As [`Producer::write`]. Returns the number of written batches, which is above 1 if the records were too large for one.
+    pub(crate) async fn write_encoded(&mut self, encoded: EncodedRecords) -> Result<usize, String> {
         let name = self.topic.clone();
         let topic = self.cluster.retry(async |cluster| cluster.topic(&name, self.auto_create).await).await?;
         // After Metadata, so that a retry can ask brokers that are no bootstrap servers.
@@ -121,31 +139,35 @@ impl<'a> Producer<'a> {
         }
         let count = topic.partitions.len();
         topic.select(self.partition)?;
-        let partition = match (self.partition, records.first().and_then(|record| record.key.as_ref())) {
+        let key = encoded.records.first().and_then(|record| record.key.as_ref());
+        let partition = match (self.partition, key) {
             (Some(partition), _) => partition,
             (None, Some(key)) => i32::try_from(partition_of(key, count)).unwrap_or(0),
             (None, None) => i32::try_from(self.writes.checked_rem(count).unwrap_or(0)).unwrap_or(0),
         };
         self.writes = self.writes.wrapping_add(1);
+        // Before the first batch, the description may be older than the producer id, or lack the leaders of a new topic.
+        let mut described = Some(topic).filter(|_| !self.written.is_empty());
         // The next batch is the last element.
-        let mut batches = vec![records.as_slice()];
-        while let Some(batch) = batches.pop() {
-            match self.write_batch(partition, batch).await? {
-                Appended::At(_) => {}
-                Appended::TooLarge(problem) if batch.len() == 1 => {
-                    let values = batch.iter().filter_map(|record| record.value.as_ref());
+        let (mut batches, mut written) = (vec![encoded], 0);
+        while let Some(EncodedRecords { mut records, batch }) = batches.pop() {
+            match self.write_batch(partition, batch, records.len(), described.take()).await? {
+                Appended::At(_) => written += 1,
+                Appended::TooLarge(problem) if records.len() == 1 => {
+                    let values = records.iter().filter_map(|record| record.value.as_ref());
                     return Err(format!(
                         "{problem}; the value has {} bytes",
                         values.map(Vec::len).sum::<usize>()
                     ));
                 }
                 Appended::TooLarge(_) => {
-                    let (first, second) = batch.split_at(batch.len() / 2);
-                    batches.extend([second, first]);
+                    let second = records.split_off(records.len() / 2);
+                    batches.push(EncodedRecords::new(second, self.compression)?);
+                    batches.push(EncodedRecords::new(records, self.compression)?);
                 }
             }
         }
-        Ok(())
+        Ok(written)
     }
 
     async fn allocate_producer_id(&mut self) -> Result<(ProducerId, i16), String> {
@@ -167,19 +189,28 @@ impl<'a> Producer<'a> {
         allocated.await
     }
 
-    async fn write_batch(&mut self, partition: i32, records: &[NewRecord]) -> Result<Appended, String> {
+    /// Writes a batch of `count` records. `described` saves the first attempt its Metadata request.
+    async fn write_batch(
+        &mut self,
+        partition: i32,
+        mut batch: Vec<u8>,
+        count: usize,
+        mut described: Option<TopicDescription>,
+    ) -> Result<Appended, String> {
         let sequence = self.sequences.get(&partition).copied().unwrap_or(0);
-        let mut builder = BatchBuilder::new(self.compression);
         if let Some((id, epoch)) = self.producer {
-            builder = builder.producer(id, epoch, sequence);
+            patch_producer(&mut batch, id, epoch, sequence).map_err(|error| error.to_string())?;
         }
-        let batch = records.iter().fold(builder, |batch, record| batch.record(record));
-        let batch = Bytes::from(batch.build().map_err(|error| error.to_string())?);
+        let batch = Bytes::from(batch);
         let (name, acks) = (self.topic.clone(), self.acks);
         let mut is_in_doubt = false;
         let limits = &mut self.request_limits;
         let appended = self.cluster.retry(async |cluster| {
-            append(cluster, limits, (&name, partition), acks, &batch, &mut is_in_doubt).await
+            let topic = match described.take() {
+                Some(topic) => topic,
+                None => cluster.topic(&name, false).await?,
+            };
+            append(cluster, limits, (&topic, partition), acks, &batch, &mut is_in_doubt).await
         });
         let appended = match appended.await {
             Err(problem) if is_in_doubt => {
@@ -188,7 +219,7 @@ impl<'a> Producer<'a> {
             other => other?,
         };
         let Appended::At(base) = appended else { return Ok(appended) };
-        let count = i32::try_from(records.len()).unwrap_or(i32::MAX);
+        let count = i32::try_from(count).unwrap_or(i32::MAX);
         self.sequences.insert(partition, sequence_plus(sequence, count));
         let last = base.saturating_add(i64::from(count) - 1);
         let written = self.written.entry(partition).or_insert(Written {
@@ -229,13 +260,12 @@ pub(crate) fn default_request_limit() -> u64 {
 async fn append(
     cluster: &mut ClusterClient,
     request_limits: &mut BTreeMap<i32, u64>,
-    (name, partition): (&str, i32),
+    (topic, partition): (&TopicDescription, i32),
     acks: i16,
     batch: &Bytes,
     is_in_doubt: &mut bool,
 ) -> Result<Appended, AttemptError> {
-    let topic = cluster.topic(name, false).await?;
-    let subject = format!("partition {partition} of topic '{name}'");
+    let subject = format!("partition {partition} of topic '{}'", topic.name);
     let found = topic.partitions.iter().find(|found| found.index == partition);
     let found = found.ok_or_else(|| AttemptError::Fatal(format!("{subject} was deleted")))?;
     let node = found.reachable_leader().map_err(|error| AttemptError::new(error, &subject, None))?;

@@ -1,15 +1,18 @@
 //! Reads the lines of standard input for `quorate produce`, in bounded memory.
 
 use std::{
-    io::{self, BufRead, Read as _, stdin},
+    collections::VecDeque,
+    io::{self, BufRead, BufReader, Read, stdin},
     sync::Arc,
 };
 
 use tokio::sync::{Semaphore, mpsc};
 
-/// Lines that were read but not taken yet.
-const LINES_MAX: usize = 1024;
-/// Their bytes. A longer line is queued alone.
+/// The size of a read: the capacity of a pipe on Linux.
+const READ_BYTES: usize = 64 << 10;
+/// Chunks that were read but not taken yet.
+const CHUNKS_MAX: usize = 1024;
+/// Their bytes. A longer chunk is queued alone.
 const QUEUED_BYTES_MAX: u32 = 4 << 20;
 /// The bytes of a line above the limit that are counted for the error. Input without line ends may be endless.
 const COUNTED_BYTES_MAX: u64 = 1 << 30;
@@ -22,48 +25,83 @@ pub(super) struct SizeLimit {
     pub(super) key: &'static str,
 }
 
-/// The lines of standard input without their ends. An error is the last item.
+/// A line without its end, or the message for the user.
+type Line = Result<Vec<u8>, String>;
+/// The lines that one read has completed. They pass between the threads together.
+type Chunk = VecDeque<Line>;
+
+/// The lines of standard input. An error is the last item.
 pub(super) struct Lines {
-    receiver: mpsc::Receiver<Result<Vec<u8>, String>>,
+    receiver: mpsc::Receiver<Chunk>,
     queued_bytes: Arc<Semaphore>,
+    current: Chunk,
 }
 
 impl Lines {
     /// Reads on a separate thread, as reads of standard input block.
     pub(super) fn start(limit: SizeLimit) -> io::Result<Self> {
-        let (sender, receiver) = mpsc::channel(LINES_MAX);
+        let (sender, receiver) = mpsc::channel(CHUNKS_MAX);
         let queued_bytes = Arc::new(Semaphore::new(QUEUED_BYTES_MAX as usize));
         let (permits, runtime) = (queued_bytes.clone(), tokio::runtime::Handle::current());
         let body = move || {
-            let mut input = stdin().lock();
-            for number in 1.. {
-                let Some(line) = read_line(&mut input, number, &limit).transpose() else { return };
-                let is_last = line.is_err();
-                if let Ok(permit) = runtime.block_on(permits.acquire_many(weight(&line))) {
+            let (mut input, mut count) = (BufReader::with_capacity(READ_BYTES, stdin().lock()), 0);
+            loop {
+                let chunk = read_chunk(&mut input, &mut count, &limit);
+                let Some(is_last) = chunk.back().map(Result::is_err) else { return };
+                if let Ok(permit) = runtime.block_on(permits.acquire_many(weight(&chunk))) {
                     permit.forget();
                 }
-                if sender.blocking_send(line).is_err() || is_last {
+                if sender.blocking_send(chunk).is_err() || is_last {
                     return;
                 }
             }
         };
         std::thread::Builder::new().name("stdin".to_owned()).spawn(body)?;
-        Ok(Self { receiver, queued_bytes })
+        Ok(Self { receiver, queued_bytes, current: Chunk::new() })
     }
 
     /// Waits for the next line; `None` at the end of the input.
-    pub(super) async fn next(&mut self) -> Option<Result<Vec<u8>, String>> {
-        self.receiver.recv().await.inspect(|line| self.queued_bytes.add_permits(weight(line) as usize))
+    pub(super) async fn next(&mut self) -> Option<Line> {
+        if self.current.is_empty() {
+            let chunk = self.receiver.recv().await?;
+            self.continue_with(chunk);
+        }
+        self.current.pop_front()
     }
 
-    /// The next line if it has been read already.
-    pub(super) fn try_next(&mut self) -> Option<Result<Vec<u8>, String>> {
-        self.receiver.try_recv().ok().inspect(|line| self.queued_bytes.add_permits(weight(line) as usize))
+    /// The next line if it has been read already, is no error, and `accepts` returns true for it.
+    pub(super) fn next_if(&mut self, accepts: impl FnOnce(&[u8]) -> bool) -> Option<Vec<u8>> {
+        if self.current.is_empty() {
+            let chunk = self.receiver.try_recv().ok()?;
+            self.continue_with(chunk);
+        }
+        self.current.pop_front_if(|line| line.as_deref().is_ok_and(accepts))?.ok()
+    }
+
+    fn continue_with(&mut self, chunk: Chunk) {
+        self.queued_bytes.add_permits(weight(&chunk) as usize);
+        self.current = chunk;
     }
 }
 
-fn weight(line: &Result<Vec<u8>, String>) -> u32 {
-    u32::try_from(line.as_ref().map_or(0, Vec::len)).unwrap_or(u32::MAX).min(QUEUED_BYTES_MAX)
+fn weight(chunk: &Chunk) -> u32 {
+    let bytes = chunk.iter().flatten().map(Vec::len).sum::<usize>() + chunk.len() * size_of::<Line>();
+    u32::try_from(bytes).unwrap_or(u32::MAX).min(QUEUED_BYTES_MAX)
+}
+
+/// Waits for one line, and adds those that need no further read. Empty at the end of the input. `count` is the number of
+/// lines so far.
+fn read_chunk(input: &mut BufReader<impl Read>, count: &mut u64, limit: &SizeLimit) -> Chunk {
+    let mut chunk = Chunk::new();
+    while let Some(line) = read_line(input, *count + 1, limit).transpose() {
+        *count += 1;
+        let is_last = line.is_err() || !input.buffer().contains(&b'\n');
+        chunk.push_back(line);
+        if is_last {
+            break;
+        }
+    }
+    chunk
 }
 
 /// Reads a line that ends with LF, CRLF or the input. `None` after the last one.
@@ -111,6 +149,15 @@ mod tests {
     }
 
     #[test]
+    fn a_chunk_does_not_wait_for_the_rest_of_a_line_and_ends_with_an_error() {
+        let reads = b"a\nb\nc".chain(&b"d\nlong\ne\n"[..]);
+        let (mut input, mut count) = (BufReader::new(reads), 0);
+        assert_eq!(read_chunk(&mut input, &mut count, &LIMIT), [Ok(b"a".to_vec()), Ok(b"b".to_vec())]);
+        let error = Err("line 4 has 4 bytes, and max is 3".to_owned());
+        assert_eq!(read_chunk(&mut input, &mut count, &LIMIT), [Ok(b"cd".to_vec()), error]);
+    }
+
+    #[test]
     fn the_error_has_the_size_of_a_line_above_the_limit() {
         for size in [4, 5, 6, 65_540, 65_541, 200_000] {
             for end in ["", "\nnext", "\r\nnext"] {
@@ -122,7 +169,7 @@ mod tests {
 
     #[test]
     fn an_endless_line_is_an_error() {
-        let error = read_line(&mut io::BufReader::new(io::repeat(0)), 1, &LIMIT).unwrap_err();
+        let error = read_line(&mut BufReader::new(io::repeat(0)), 1, &LIMIT).unwrap_err();
         assert!(error.starts_with("line 1 has at least 10"), "{error}");
     }
 }

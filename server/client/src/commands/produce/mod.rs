@@ -1,10 +1,14 @@
 //! `quorate produce`: writes records.
 
+mod batching;
 mod input_lines;
 
 use quorate_protocol::{builder::NewRecord, compression::Codec};
 
-use self::input_lines::{Lines, SizeLimit};
+use self::{
+    batching::{BatchLimit, Batcher, LineBatch},
+    input_lines::{Lines, SizeLimit},
+};
 use super::args::ProduceArgs;
 use crate::{
     cluster::ClusterClient,
@@ -14,11 +18,6 @@ use crate::{
     },
     terminal::plural::plural,
 };
-
-/// Keeps a batch of ordinary lines well below the default `max.message.bytes`.
-const BATCH_RECORDS_MAX: usize = 512;
-/// A batch is full from this size on: half of the default `max.message.bytes`. One that the broker finds too large is split.
-const BATCH_BYTES_MAX: usize = 512 << 10;
 
 /// Writes the records and prints their offsets.
 ///
@@ -50,36 +49,37 @@ async fn write_input(
     args: &ProduceArgs,
     headers: &[Header],
 ) -> Result<(), String> {
-    let record = |value, timestamp| NewRecord {
-        timestamp,
-        key: args.key.as_ref().map(|key| key.clone().into_bytes()),
-        value,
+    let template = NewRecord {
+        key: args.key.clone().map(String::into_bytes),
         headers: headers.to_vec(),
+        ..NewRecord::default()
     };
+    let clock = producer.cluster.runtime.clock.clone();
     if args.value.is_some() || args.tombstone {
-        let now = producer.cluster.runtime.clock.wall_ms();
-        producer.write(vec![record(args.value.clone().map(String::into_bytes), now)]).await?;
-    } else {
-        let limit = line_limit(producer).await?;
-        let mut lines =
-            Lines::start(limit).map_err(|error| format!("cannot read standard input: {error}"))?;
-        while let Some(first) = lines.next().await {
-            let now = producer.cluster.runtime.clock.wall_ms();
-            let mut bytes = 0;
-            let mut records = Vec::new();
-            let mut next = Some(first);
-            while let Some(Ok(line)) = next {
-                bytes += line.len();
-                records.push(record(Some(line), now));
-                let full = records.len() >= BATCH_RECORDS_MAX || bytes >= BATCH_BYTES_MAX;
-                next = if full { None } else { lines.try_next() };
-            }
-            // The lines before one that cannot be read are written.
-            if !records.is_empty() {
-                producer.write(records).await?;
-            }
-            next.transpose()?;
-        }
+        let value = args.value.clone().map(String::into_bytes);
+        return producer.write(vec![NewRecord { timestamp: clock.wall_ms(), value, ..template }]).await;
+    }
+    let limit = line_limit(producer).await?;
+    let lines = Lines::start(limit).map_err(|error| format!("cannot read standard input: {error}"))?;
+    let batcher = Batcher { lines, template, compression: producer.compression, clock };
+    write_batches(producer, batcher).await
+}
+
+/// Prepares each batch during the write of the one before. Only one is in flight, so that no line follows a rejected one.
+async fn write_batches(producer: &mut Producer<'_>, mut batcher: Batcher) -> Result<(), String> {
+    let (clock, mut limit) = (batcher.clock.clone(), BatchLimit::default());
+    let mut next = batcher.next(limit).await;
+    while let Some(LineBatch { records, bytes }) = next? {
+        let write = async {
+            let begun = clock.now();
+            let batches = producer.write_encoded(records).await?;
+            Ok::<_, String>((clock.now().since(begun), batches > 1))
+        };
+        // An error of the input must not cancel the write.
+        let read = async { Ok(batcher.next(limit).await) };
+        let ((write_time, was_split), following) = tokio::try_join!(write, read)?;
+        limit.adapt(bytes, write_time, was_split);
+        next = following;
     }
     Ok(())
 }

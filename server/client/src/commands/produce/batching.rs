@@ -1,0 +1,124 @@
+//! Collects lines into batches. A batch never waits for more lines.
+
+use std::time::Duration;
+
+use quorate_consensus::runtime::Clock;
+use quorate_protocol::{builder::NewRecord, compression::Compression};
+
+use super::input_lines::Lines;
+use crate::records::producer::EncodedRecords;
+
+/// Keeps the first batches small, so that round robin spreads a short input over the partitions.
+const INITIAL_RECORDS_MAX: usize = 512;
+/// One of the first batches is full from this size on: half of the default `max.message.bytes`.
+const INITIAL_BYTES_MAX: usize = 512 << 10;
+/// Just below the default `max.message.bytes`. A batch that the broker finds too large is split.
+const GROWN_BYTES_MAX: usize = 1_000_000;
+/// A grown batch has at most an eighth of the input so far, which keeps the partitions balanced.
+const GROWTH_DIVISOR: usize = 8;
+/// Batches shrink after a slower write, long before a quota or a slow link makes a request time out.
+const SLOW_WRITE_TIME: Duration = Duration::from_secs(1);
+/// An upper estimate of the lengths and deltas in a record, or in one of its headers.
+const FRAMING_BYTES: usize = 16;
+
+/// The limit of a batch. It grows during a long input, because each batch costs a round trip and usually an fsync.
+#[derive(Clone, Copy, Default)]
+pub(super) struct BatchLimit {
+    grown_bytes: usize,
+}
+
+impl BatchLimit {
+    /// Adapts the limit to the write of a batch of `bytes`.
+    pub(super) fn adapt(&mut self, bytes: usize, write_time: Duration, was_split: bool) {
+        self.grown_bytes = if was_split || write_time > SLOW_WRITE_TIME {
+            self.grown_bytes / 2
+        } else {
+            GROWN_BYTES_MAX.min(self.grown_bytes + bytes / GROWTH_DIVISOR)
+        };
+    }
+
+    /// Returns true if a batch of `records` and `bytes` takes another record of `next_bytes`.
+    fn admits(self, records: usize, bytes: usize, next_bytes: usize) -> bool {
+        (records < INITIAL_RECORDS_MAX && bytes < INITIAL_BYTES_MAX) || bytes + next_bytes <= self.grown_bytes
+    }
+}
+
+pub(super) struct LineBatch {
+    pub(super) records: EncodedRecords,
+    /// The estimated size before compression.
+    pub(super) bytes: usize,
+}
+
+pub(super) struct Batcher {
+    pub(super) lines: Lines,
+    /// The key and the headers of every record.
+    pub(super) template: NewRecord,
+    pub(super) compression: Compression,
+    pub(super) clock: Clock,
+}
+
+impl Batcher {
+    /// Waits for a line, and adds those that have been read already. Returns `None` at the end of the input. The error of
+    /// a line follows the batch with the lines before it.
+    pub(super) async fn next(&mut self, limit: BatchLimit) -> Result<Option<LineBatch>, String> {
+        let Some(first) = self.lines.next().await.transpose()? else { return Ok(None) };
+        let overhead = overhead_bytes(&self.template);
+        let (mut bytes, mut values) = (overhead + first.len(), vec![first]);
+        while let Some(line) =
+            self.lines.next_if(|line| limit.admits(values.len(), bytes, overhead + line.len()))
+        {
+            bytes += overhead + line.len();
+            values.push(line);
+        }
+        let template = NewRecord { timestamp: self.clock.wall_ms(), ..self.template.clone() };
+        let compression = self.compression;
+        // On another thread, as this one sends the previous batch meanwhile.
+        let encoded = tokio::task::spawn_blocking(move || {
+            let records =
+                values.into_iter().map(|value| NewRecord { value: Some(value), ..template.clone() });
+            EncodedRecords::new(records.collect(), compression)
+        });
+        Ok(Some(LineBatch { records: encoded.await.map_err(|error| error.to_string())??, bytes }))
+    }
+}
+
+/// The size of a record without its value.
+fn overhead_bytes(record: &NewRecord) -> usize {
+    let length = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
+    let headers = record.headers.iter().map(|(name, value)| FRAMING_BYTES + name.len() + length(value));
+    FRAMING_BYTES + length(&record.key) + headers.sum::<usize>()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RECORD_BYTES: usize = 100;
+
+    fn records_in_a_batch(limit: BatchLimit) -> usize {
+        (1..).find(|count| !limit.admits(*count, count * RECORD_BYTES, RECORD_BYTES)).unwrap()
+    }
+
+    #[test]
+    fn batches_grow_with_the_input_up_to_the_default_limit_of_a_broker() {
+        let (mut limit, mut written) = (BatchLimit::default(), 0);
+        for _ in 0..50 {
+            let records = records_in_a_batch(limit);
+            assert!(records <= INITIAL_RECORDS_MAX.max(written / 8), "{records} after {written}");
+            limit.adapt(records * RECORD_BYTES, Duration::ZERO, false);
+            written += records;
+        }
+        assert_eq!(records_in_a_batch(limit), 10_000);
+    }
+
+    #[test]
+    fn slow_and_split_writes_halve_a_batch_down_to_its_initial_size() {
+        for (time, was_split) in [(SLOW_WRITE_TIME * 2, false), (Duration::ZERO, true)] {
+            let mut limit = BatchLimit { grown_bytes: GROWN_BYTES_MAX };
+            for expected in [5000, 2500, 1250, 625, 512, 512] {
+                limit.adapt(GROWN_BYTES_MAX, time, was_split);
+                assert_eq!(records_in_a_batch(limit), expected);
+            }
+        }
+    }
+}
