@@ -1,6 +1,7 @@
 use super::*;
 use crate::{jaas::FILE_KEY, sasl::Inputs};
 
+const MECHANISMS_KEY: &str = keys::SASL_ENABLED_MECHANISMS.key.name;
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
 /// Reads lines for a listener named SASL, whose prefix `P.` abbreviates.
