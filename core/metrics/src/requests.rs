@@ -10,7 +10,7 @@ use quorate_protocol::{
     apis::{Api, ApiKey},
     errors::ErrorCode,
     response_errors::ResponseErrors,
-    schemas::SCHEMAS,
+    schemas,
 };
 
 use super::{Histogram, HistogramSnapshot};
@@ -21,7 +21,7 @@ const ERROR_CODES: usize = 256;
 /// The metrics of all APIs of a node.
 #[derive(Debug)]
 pub struct RequestMetrics {
-    /// In the order of [`SCHEMAS`].
+    /// In the order of [`schemas::ALL`].
     apis: Vec<OnceLock<Arc<ApiMetrics>>>,
     follower_fetch: OnceLock<Arc<ApiMetrics>>,
     clock: Clock,
@@ -60,17 +60,17 @@ pub struct ApiSnapshot {
 impl RequestMetrics {
     #[must_use]
     pub fn new(clock: Clock) -> Self {
-        Self { apis: vec![OnceLock::new(); SCHEMAS.len()], follower_fetch: OnceLock::new(), clock }
+        Self { apis: vec![OnceLock::new(); schemas::ALL.len()], follower_fetch: OnceLock::new(), clock }
     }
 
-    /// Counts a request. Returns `None` for an API or a version that is not in [`SCHEMAS`].
+    /// Counts a request. Returns `None` for an API or a version that is not in [`schemas::ALL`].
     #[must_use]
     pub fn begin(&self, api: &Api, version: i16, is_from_node: bool) -> Option<RequestTimer> {
         let is_follower_fetch = is_from_node && api.key == ApiKey::FETCH;
         let slot = if is_follower_fetch {
             &self.follower_fetch
         } else {
-            self.apis.get(SCHEMAS.iter().position(|known| known.key == api.key)?)?
+            self.apis.get(schemas::ALL.iter().position(|known| known.key == api.key)?)?
         };
         let metrics = slot.get_or_init(|| {
             Arc::new(ApiMetrics {

@@ -134,7 +134,7 @@ fn every_api_without_its_own_codec_has_schemas() {
         ApiKey::HELLO,
         ApiKey::OBSERVE,
     ];
-    for api in schemas::SCHEMAS.iter().filter(|api| !own.contains(&api.key)) {
+    for api in schemas::ALL.iter().filter(|api| !own.contains(&api.key)) {
         assert!(schemas::request(api.key).is_some() && schemas::response(api.key).is_some(), "{}", api.key);
     }
 }

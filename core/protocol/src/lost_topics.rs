@@ -13,6 +13,7 @@ use super::{
 
 message! {
     /// Requests the partition directories of the receiving node, strays included.
+    #[non_exhaustive]
     request ListLogsRequest(LIST_LOGS) -> ListLogsResponse {
         /// Names of topics; none selects all.
         topics: Vec<String>,
@@ -20,6 +21,7 @@ message! {
 }
 
 message! {
+    #[non_exhaustive]
     response ListLogsResponse {
         node: NodeId,
         logs: Bytes,
@@ -28,6 +30,7 @@ message! {
 
 message! {
     /// Adds the topics and partitions to the metadata of which the brokers have logs.
+    #[non_exhaustive]
     request AdoptTopicsRequest(ADOPT_TOPICS) -> AdoptTopicsResponse {
         /// Names or ids; none selects all.
         topics: Vec<String>,
@@ -40,6 +43,7 @@ message! {
 }
 
 message! {
+    #[non_exhaustive]
     response AdoptTopicsResponse {
         /// Describes the brokers that may have further logs, and did not list them. No topic is adopted then.
         missing_brokers: Option<String>,
@@ -48,6 +52,7 @@ message! {
 }
 
 message! {
+    #[non_exhaustive]
     struct TopicAdoption {
         name: String,
         id: String,

@@ -36,15 +36,17 @@ fn list(
     _: &Arc<ConnectionContext>,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
-    let ListLogsRequest { topics } = request.decode()?;
+    let ListLogsRequest { topics, .. } = request.decode()?;
     let handlers = handlers.clone();
     Ok(PendingResponse::later(async move {
         // The semaphore is never closed.
         let _permit = handlers.large_responses.permits(ApiKey::LIST_LOGS).acquire_owned().await;
         request.respond(&match handlers.broker.stored_logs(topics).await {
             Ok(logs) => {
-                let (node, logs) = (handlers.broker.node(), StoredLog::encode_all(logs).into());
-                ListLogsResponse { node, logs, ..ListLogsResponse::default() }
+                let mut response = ListLogsResponse::default();
+                response.node = handlers.broker.node();
+                response.logs = StoredLog::encode_all(logs).into();
+                response
             }
             Err(error) => ListLogsResponse::failed(error.code, error.message),
         })
@@ -72,6 +74,7 @@ fn deny_list(request: &Request) -> Result<Response, CloseReason> {
 }
 
 fn deny_adoption(request: &Request) -> Result<Response, CloseReason> {
-    let error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
-    Ok(request.respond(&AdoptTopicsResponse { error, ..AdoptTopicsResponse::default() }))
+    let mut response = AdoptTopicsResponse::default();
+    response.error = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+    Ok(request.respond(&response))
 }

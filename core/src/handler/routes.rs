@@ -4,26 +4,26 @@
 use quorate_protocol::{
     apis::{Api, ApiKey, Declaration, ListenerPurposes, Permission, StartupWait},
     schema::Schema,
-    schemas::SCHEMAS,
+    schemas,
 };
 
 use super::handlers::{Handler, Route};
 use crate::broker::controller::{envelope::FORWARDED_APIS, service::BROKER_APIS};
 
 /// Returns the route of each API, sorted by key. One in `local` takes the place of a forwarded one with its key.
-pub(super) const fn merge(local: &[Declaration<Handler>]) -> [Route; SCHEMAS.len()] {
-    let mut routes = [route(local, &SCHEMAS[0]); SCHEMAS.len()];
+pub(super) const fn merge(local: &[Declaration<Handler>]) -> [Route; schemas::ALL.len()] {
+    let mut routes = [route(local, &schemas::ALL[0]); schemas::ALL.len()];
     let mut at = 0;
     while at < routes.len() {
-        routes[at] = route(local, &SCHEMAS[at]);
+        routes[at] = route(local, &schemas::ALL[at]);
         at += 1;
     }
     routes
 }
 
 /// Returns the API of each route.
-pub(super) const fn apis(routes: &[Route]) -> [Api; SCHEMAS.len()] {
-    let mut apis = [routes[0].api; SCHEMAS.len()];
+pub(super) const fn apis(routes: &[Route]) -> [Api; schemas::ALL.len()] {
+    let mut apis = [routes[0].api; schemas::ALL.len()];
     let mut at = 0;
     while at < apis.len() {
         apis[at] = routes[at].api;

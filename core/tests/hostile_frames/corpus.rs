@@ -91,10 +91,15 @@ fn between_nodes(node: &Node, key: ApiKey, version: i16) -> Option<BytesMut> {
             let (backend, nodes) = ("other".to_owned(), vec![NodeId(2)]);
             body = encoded(&SwitchBackendRequest { backend, nodes, ..Default::default() }, version);
         }
-        ApiKey::LIST_LOGS => body = encoded(&ListLogsRequest { topics: vec!["topic".to_owned()] }, version),
+        ApiKey::LIST_LOGS => {
+            let mut request = ListLogsRequest::default();
+            request.topics = vec!["topic".to_owned()];
+            body = encoded(&request, version);
+        }
         ApiKey::ADOPT_TOPICS => {
-            let (topics, without) = (vec!["topic".to_owned()], vec![NodeId(2)]);
-            body = encoded(&AdoptTopicsRequest { topics, without, ..Default::default() }, version);
+            let mut request = AdoptTopicsRequest::default();
+            (request.topics, request.without) = (vec!["topic".to_owned()], vec![NodeId(2)]);
+            body = encoded(&request, version);
         }
         ApiKey::DESCRIBE_STATUS => {
             let search = TopicSearch { text: "t".to_owned(), limit: 9, ..Default::default() };

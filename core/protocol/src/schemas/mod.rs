@@ -37,11 +37,15 @@ const SUBJECTS: &[&[Schema]] = &[
 ];
 
 /// Every schema, sorted by key.
-pub static SCHEMAS: [Schema; count(SUBJECTS)] = sorted();
+pub static ALL: &[Schema] = &sorted::<{ count(SUBJECTS) }>();
+
+/// The schemas of the APIs of version 0.2.0, sorted by key.
+#[deprecated(since = "0.3.0", note = "use `ALL`: the length is part of this type, so it lacks later APIs")]
+pub static SCHEMAS: [Schema; 76] = of_version_0_2();
 
 #[must_use]
 pub const fn find(key: ApiKey) -> Option<&'static Schema> {
-    let mut schemas = SCHEMAS.as_slice();
+    let mut schemas = ALL;
     while let [schema, rest @ ..] = schemas {
         if schema.key.0 == key.0 {
             return Some(schema);
@@ -94,6 +98,21 @@ const fn count(subjects: &[&[Schema]]) -> usize {
         [] => 0,
         [schemas, rest @ ..] => schemas.len() + count(rest),
     }
+}
+
+#[expect(clippy::indexing_slicing, reason = "evaluated at compile time")]
+const fn of_version_0_2<const N: usize>() -> [Schema; N] {
+    let (mut selected, mut length, mut schemas) = ([ALL[0]; N], 0, ALL);
+    while let [schema, rest @ ..] = schemas {
+        if let 0..=3 | 8..=51 | 55..=58 | 60..=69 | 71..=72 | 74..=75 | 80..=81 | 94 | 32000..=32006 =
+            schema.key.0
+        {
+            (selected[length], length) = (*schema, length + 1);
+        }
+        schemas = rest;
+    }
+    assert!(length == N, "a released API has lost its schema");
+    selected
 }
 
 /// An insertion sort, because the standard library does not sort at compile time.

@@ -54,9 +54,14 @@ pub(crate) async fn adopt_topics(
             Ok(command) if is_applied => send(replication, &command, requester).await.err(),
             planned => planned.err(),
         };
-        topics.push(TopicAdoption { name: lost.name.clone(), id, description, obstacle });
+        let mut topic = TopicAdoption::default();
+        (topic.name, topic.id) = (lost.name.clone(), id);
+        (topic.description, topic.obstacle) = (description, obstacle);
+        topics.push(topic);
     }
-    Ok(AdoptTopicsResponse { missing_brokers, topics, ..AdoptTopicsResponse::default() })
+    let mut response = AdoptTopicsResponse::default();
+    (response.missing_brokers, response.topics) = (missing_brokers, topics);
+    Ok(response)
 }
 
 /// Returns the command that adopts a topic, or the obstacle.
@@ -87,7 +92,8 @@ pub(super) async fn send(
     let node = &replication.node;
     let deadline = node.runtime.clock.now().plus(node.config.timings.request);
     let forwarded = async {
-        let request = AdoptTopicsRequest { command: command.to_entry(), ..AdoptTopicsRequest::default() };
+        let mut request = AdoptTopicsRequest::default();
+        request.command = command.to_entry();
         let request = ControllerRequest::encode(&request)?;
         let body = replication.controller.forward(&request, requester, deadline).await?;
         Ok::<_, ForwardError>(bodies::decode_response::<AdoptTopicsRequest>(body, request.version)?)

@@ -105,7 +105,9 @@ impl RemoteNode {
         timeout: Duration,
     ) -> Result<(NodeId, Vec<StoredLog>), RemoteError> {
         self.require(MetadataVersion::Adoptions, timeout).await?;
-        let response = self.client.call(&ListLogsRequest { topics }, timeout).await?;
+        let mut request = ListLogsRequest::default();
+        request.topics = topics;
+        let response = self.client.call(&request, timeout).await?;
         check(response.error, response.message)?;
         Ok((
             response.node,

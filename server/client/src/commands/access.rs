@@ -94,10 +94,6 @@ impl<'a> Access<'a> {
     pub(super) fn of_quorum(command: &QuorumCommand) -> Self {
         let cluster = match command {
             QuorumCommand::Status(cluster) => return Self::to(cluster).on_all("Describe", Cluster),
-            QuorumCommand::ResumeCleanup(args) => {
-                let access = Self::to(&args.cluster).on_all("Alter,AlterConfigs,DescribeConfigs", Cluster);
-                return access.on_all("Describe,DescribeConfigs", Topic);
-            }
             QuorumCommand::AddVoter(args) => &args.cluster,
             QuorumCommand::RemoveVoter(args) => &args.cluster,
             QuorumCommand::Backup(args) => &args.cluster,
@@ -106,6 +102,11 @@ impl<'a> Access<'a> {
             QuorumCommand::Finalize(args) => &args.cluster,
         };
         Self::to(cluster).on_all("Alter", Cluster)
+    }
+
+    pub(super) fn of_resumed_cleanup(cluster: &ClusterArgs) -> Self {
+        let access = Self::to(cluster).on_all("Alter,AlterConfigs,DescribeConfigs", Cluster);
+        access.on_all("Describe,DescribeConfigs", Topic)
     }
 
     /// Reads the client file, and returns a client that is not connected yet.

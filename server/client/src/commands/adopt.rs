@@ -11,12 +11,10 @@ use crate::{
 };
 
 pub(super) async fn run(args: &TopicAdoptArgs, mut cluster: ClusterClient) -> Result<(), String> {
-    let request = AdoptTopicsRequest {
-        topics: args.topics.clone(),
-        without: args.without.iter().copied().map(NodeId).collect(),
-        dry_run: args.dry_run,
-        ..AdoptTopicsRequest::default()
-    };
+    let mut request = AdoptTopicsRequest::default();
+    request.topics.clone_from(&args.topics);
+    request.without = args.without.iter().copied().map(NodeId).collect();
+    request.dry_run = args.dry_run;
     let response = cluster.retry(async |cluster| topics::adopt(cluster, &request).await).await?;
     let AdoptTopicsResponse { missing_brokers, topics, .. } = response;
     let is_applied = !args.dry_run && missing_brokers.is_none();

@@ -20,7 +20,7 @@ use quorate_consensus::runtime::Runtime;
 
 use self::{
     access::Access,
-    args::{ClientCommand, QuorumCommand},
+    args::{ClientCommand, QuorumCommand, ResumeCleanupArgs},
     reassign::Goal,
 };
 use crate::{cluster::ClusterClient, terminal::escape::escaped};
@@ -49,6 +49,12 @@ pub fn run(command: &ClientCommand) -> Result<(), String> {
 /// As [`run`], for the commands below `quorate consensus`.
 pub fn run_quorum(command: &QuorumCommand) -> Result<(), String> {
     block_on(&Access::of_quorum(command), async |cluster| consensus::run(command, cluster).await)
+}
+
+/// As [`run`], for `quorate consensus resume-cleanup`.
+pub fn resume_cleanup(args: &ResumeCleanupArgs) -> Result<(), String> {
+    let access = Access::of_resumed_cleanup(&args.cluster);
+    block_on(&access, async |cluster| consensus::resume_cleanup::run(args, cluster).await)
 }
 
 fn block_on(

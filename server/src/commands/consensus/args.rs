@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, value_parser};
-use quorate_client::commands::args::QuorumCommand;
+use quorate_client::commands::args::{QuorumCommand, ResumeCleanupArgs};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConsensusCommand {
@@ -12,6 +12,9 @@ pub(crate) enum ConsensusCommand {
     AcceptRestore(StoppedNodeArgs),
     #[command(flatten)]
     Quorum(QuorumCommand),
+    /// End the pause of retention and compaction that follows a recovery or a restore. It first shows the topics that are still
+    /// to adopt, and the records that retention would delete at once.
+    ResumeCleanup(ResumeCleanupArgs),
     /// Continue after the loss of the majority of the voters, or of etcd, with the newest metadata on the surviving nodes. Run
     /// it on one stopped controller, while the other survivors run.
     Recover(RecoverArgs),

@@ -83,9 +83,6 @@ pub enum QuorumCommand {
     Cancel(ClusterArgs),
     /// End a switch: the nodes stop the earlier backend and delete its files.
     Finalize(FinalizeArgs),
-    /// End the pause of retention and compaction that follows a recovery or a restore. It first shows the topics that are still
-    /// to adopt, and the records that retention would delete at once.
-    ResumeCleanup(ResumeCleanupArgs),
 }
 
 #[derive(Args, Clone, Debug)]

@@ -2,7 +2,7 @@
 
 mod backup;
 mod progress;
-mod resume_cleanup;
+pub(super) mod resume_cleanup;
 mod status;
 mod switch;
 
@@ -29,7 +29,6 @@ pub(super) async fn run(command: &QuorumCommand, mut cluster: ClusterClient) -> 
         }
         QuorumCommand::Backup(args) => backup::run(&args.file, cluster).await?,
         QuorumCommand::Switch(args) => switch::run(args, cluster).await?,
-        QuorumCommand::ResumeCleanup(args) => resume_cleanup::run(args, cluster).await?,
         QuorumCommand::Cancel(_) => switch::cancel(cluster).await?,
         QuorumCommand::Finalize(args) => switch::finalize(args, cluster).await?,
     }

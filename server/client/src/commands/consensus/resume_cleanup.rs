@@ -25,7 +25,7 @@ use crate::{
 
 const SUBJECT: &str = "the pause of the cleanup";
 
-pub(super) async fn run(args: &ResumeCleanupArgs, mut cluster: ClusterClient) -> Result<(), String> {
+pub(crate) async fn run(args: &ResumeCleanupArgs, mut cluster: ClusterClient) -> Result<(), String> {
     if !cluster.retry(is_paused).await? {
         outputln!("Nothing to do: retention and compaction are not paused.");
         return Ok(());
@@ -62,7 +62,8 @@ async fn is_paused(cluster: &mut ClusterClient) -> Result<bool, AttemptError> {
 }
 
 async fn print_lost_topics(args: &ResumeCleanupArgs, cluster: &mut ClusterClient) -> Result<(), String> {
-    let request = AdoptTopicsRequest { dry_run: true, ..AdoptTopicsRequest::default() };
+    let mut request = AdoptTopicsRequest::default();
+    request.dry_run = true;
     let lost = cluster.retry(async |cluster| topics::adopt(cluster, &request).await).await?;
     if let Some(missing) = &lost.missing_brokers {
         outputln!("Lost topics may have logs that are not listed here: {}.", escaped(missing.clone()));
