@@ -3,13 +3,16 @@
 use std::io;
 
 use quorate_consensus::runtime::Runtime;
-use quorate_core::broker::{
-    StorageState,
-    storage::{
-        directory_lock::{self, DirectoryLocks, LockError},
-        log_dirs,
-        meta_properties::{MetaError, MetaProperties},
+use quorate_core::{
+    broker::{
+        StorageState,
+        storage::{
+            directory_lock::{self, DirectoryLocks, LockError},
+            log_dirs,
+            meta_properties::{MetaError, MetaProperties},
+        },
     },
+    metadata::configs::keys,
 };
 
 use crate::{
@@ -23,7 +26,7 @@ pub(crate) fn lock(config: &ServerConfig, runtime: &Runtime) -> Result<Directory
     directory_lock::lock(runtime, &config.log_dirs).map_err(|error| match error {
         LockError::Duplicate(_) => Failure::config(error),
         LockError::InUse(_) => Failure::new(error),
-        LockError::Io { dir, error } => io_failure("log.dirs", &dir.display(), &error),
+        LockError::Io { dir, error } => io_failure(keys::LOG_DIRS.name, &dir.display(), &error),
     })
 }
 
@@ -53,7 +56,7 @@ pub(crate) fn storage_state(dirs: &[MetaProperties]) -> StorageState {
 /// The failure for a log directory that cannot be used.
 pub(crate) fn log_dir_failure(error: MetaError) -> Failure {
     match error {
-        MetaError::Io { dir, error } => io_failure("log.dirs", &dir, &error),
+        MetaError::Io { dir, error } => io_failure(keys::LOG_DIRS.name, &dir, &error),
         _ => Failure::config(error),
     }
 }

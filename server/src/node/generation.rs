@@ -5,7 +5,7 @@ use std::io;
 use quorate_consensus::runtime::{RealDisk, Runtime};
 use quorate_core::{
     broker::storage::{generation_file, log_dirs, meta_properties::MetaProperties},
-    metadata::generation::Generation,
+    metadata::{configs::keys, generation::Generation},
 };
 use tracing::warn;
 
@@ -24,7 +24,7 @@ pub(crate) fn record(config: &ServerConfig) -> Result<Option<Generation>, Failur
 fn metadata_failure(config: &ServerConfig, error: &io::Error) -> Failure {
     let is_log_dir = config.log_dirs.contains(&config.metadata_dir);
     io_failure(
-        if is_log_dir { "log.dirs" } else { "metadata.log.dir" },
+        if is_log_dir { keys::LOG_DIRS.name } else { keys::METADATA_LOG_DIR.name },
         &config.metadata_dir.display(),
         error,
     )

@@ -25,6 +25,7 @@ use quorate_core::{
     },
     handler::Handlers,
     log::wal::WalError,
+    metadata::configs::keys,
 };
 use tracing::{info, warn};
 
@@ -223,9 +224,9 @@ async fn run_broker(node: Bound, dirs: Vec<MetaProperties>, mut node_io: NodeIo)
 /// The failure for an error at the start. Invalid values and directories of another cluster are errors of the configuration.
 fn start_failure(error: &StartError) -> Failure {
     match error {
-        StartError::Metadata { dir, error } => io_failure("metadata.log.dir", dir, error),
+        StartError::Metadata { dir, error } => io_failure(keys::METADATA_LOG_DIR.name, dir, error),
         StartError::Storage(LogDirectoryError { dir, error: WalError::Io(error) }) => {
-            io_failure("log.dirs", dir, error)
+            io_failure(keys::LOG_DIRS.name, dir, error)
         }
         StartError::Foreign { .. }
         | StartError::Storage(_)

@@ -15,20 +15,6 @@ const EXCEPTIONS: &[&str] = &[
     "consensus-etcd/src/config.rs",
     // `node.id` is a field of a stored format here.
     "core/src/broker/storage/identity/meta_properties.rs",
-    // These can use the constants.
-    "core/metadata/src/configs/listener_keys.rs",
-    "core/metadata/src/configs/security_scope.rs",
-    "server/client/src/acls/why.rs",
-    "server/client/src/config/file.rs",
-    "server/client/src/config/mod.rs",
-    "server/console/src/pages/acls/list.rs",
-    "server/console/src/pages/topics/alter_config.rs",
-    "server/src/commands/secure/directory.rs",
-    "server/src/commands/secure/mod.rs",
-    "server/src/commands/secure/node_config.rs",
-    "server/src/node/directories.rs",
-    "server/src/node/generation.rs",
-    "server/src/node/mod.rs",
 ];
 
 /// The names of the keys that have a constant. Those without a dot, such as `listeners`, are also ordinary words.

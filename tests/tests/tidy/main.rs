@@ -2,6 +2,7 @@
 
 mod book;
 mod circles;
+mod config_keys;
 mod imports;
 mod prose;
 mod test_code;

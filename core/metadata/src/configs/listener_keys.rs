@@ -8,7 +8,7 @@ pub const LISTENER_PREFIX: &str = "listener.name.";
 /// The keys that take the prefix, besides those of TLS and SASL.
 const OTHER_KEYS: [&str; 5] = [
     keys::CONNECTIONS_MAX_REAUTH_MS.key.name,
-    "max.connection.creation.rate",
+    keys::MAX_CONNECTION_CREATION_RATE.key.name,
     keys::MAX_CONNECTIONS.key.name,
     "principal.builder.class",
     keys::QUORATE_TLS_MODE.key.name,

@@ -5,7 +5,10 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-use quorate_metadata::security::{Acl, Acls, CLUSTER_NAME, Operation, ResourceType, WILDCARD};
+use quorate_metadata::{
+    configs::keys,
+    security::{Acl, Acls, CLUSTER_NAME, Operation, ResourceType, WILDCARD},
+};
 use quorate_security::{
     Principal,
     authorizer::{Authorizer, Decision},
@@ -17,9 +20,9 @@ use crate::{
     cluster::{AttemptError, ClusterClient},
 };
 
-const AUTHORIZER: &str = "authorizer.class.name";
-const SUPER_USERS: &str = "super.users";
-const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
+const AUTHORIZER: &str = keys::AUTHORIZER_CLASS_NAME.key.name;
+const SUPER_USERS: &str = keys::SUPER_USERS.key.name;
+const ALLOW_EVERYONE: &str = keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND.key.name;
 const CLUSTER: (ResourceType, &str) = (ResourceType::Cluster, CLUSTER_NAME);
 
 /// An operation of a user on a resource.

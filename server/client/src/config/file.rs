@@ -2,13 +2,18 @@
 
 use std::{fmt::Write as _, fs::File, io::Write as _, os::unix::fs::OpenOptionsExt as _, path::Path};
 
-use quorate_metadata::security::ScramMechanism;
-use quorate_security::{Secret, properties_file};
+use quorate_metadata::{configs::keys, security::ScramMechanism};
+use quorate_security::{Secret, client_keys, properties_file};
 
 /// Keys that Java's client does not have.
-const LIBRDKAFKA_KEYS: [&str; 5] =
-    ["sasl.username", "sasl.mechanisms", "ssl.ca.location", "ssl.key.location", "metadata.broker.list"];
-const JAAS: &str = "sasl.jaas.config";
+const LIBRDKAFKA_KEYS: [&str; 5] = [
+    client_keys::SASL_USERNAME,
+    client_keys::SASL_MECHANISMS,
+    client_keys::SSL_CA_LOCATION,
+    client_keys::SSL_KEY_LOCATION,
+    "metadata.broker.list",
+];
+const JAAS: &str = keys::SASL_JAAS_CONFIG.key.name;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Format {
@@ -30,7 +35,7 @@ impl ClientFile {
     pub fn new(format: Format, bootstrap_servers: &str, security_protocol: &str) -> Self {
         let mut file = Self { format, configs: Vec::new() };
         file.add("bootstrap.servers", bootstrap_servers);
-        file.add("security.protocol", security_protocol);
+        file.add(client_keys::SECURITY_PROTOCOL, security_protocol);
         file
     }
 
@@ -58,7 +63,7 @@ impl ClientFile {
     }
 
     pub fn add_scram_login(&mut self, mechanism: ScramMechanism, user: &str, password: &Secret) {
-        self.add("sasl.mechanism", mechanism.name());
+        self.add(client_keys::SASL_MECHANISM, mechanism.name());
         match self.format {
             Format::Java => {
                 const MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
@@ -67,8 +72,8 @@ impl ClientFile {
                 self.add(JAAS, &format!(r#"{MODULE} required username="{user}" password="{password}";"#));
             }
             Format::Librdkafka => {
-                self.add("sasl.username", user);
-                self.add("sasl.password", password.expose());
+                self.add(client_keys::SASL_USERNAME, user);
+                self.add(client_keys::SASL_PASSWORD, password.expose());
             }
         }
     }

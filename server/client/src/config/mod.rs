@@ -13,10 +13,10 @@ use std::{
     },
 };
 
-use quorate_metadata::security::ScramMechanism;
+use quorate_metadata::{configs::keys, security::ScramMechanism};
 use quorate_protocol::client::ClientError;
 use quorate_sasl::LoginError;
-use quorate_security::{Principal, Properties, Secret};
+use quorate_security::{Principal, Properties, Secret, client_keys::SECURITY_PROTOCOL};
 
 pub use self::{
     file::{ClientFile, Format, create_private},
@@ -27,7 +27,6 @@ use crate::dial::Dialer;
 /// The environment variable with the default of `--command-config`.
 pub const VARIABLE: &str = "QUORATE_COMMAND_CONFIG";
 
-const PROTOCOL: &str = "security.protocol";
 /// Enough for all public certificate authorities inline.
 const FILE_BYTES_MAX: usize = 4 << 20;
 /// The beginnings of the keys with which a client verifies brokers.
@@ -63,8 +62,12 @@ impl ClientConfig {
         resolve_placeholders(&mut file)?;
         let properties: Properties = file.configs.iter().map(|(key, value)| (key, value.expose())).collect();
         // A misspelt key must not send records in plain text.
-        if properties.get(PROTOCOL).is_none() && file.configs.iter().any(|(key, _)| is_security_key(key)) {
-            return Err(format!("it has security settings, but no line such as {PROTOCOL}=SASL_SSL"));
+        if properties.get(SECURITY_PROTOCOL).is_none()
+            && file.configs.iter().any(|(key, _)| is_security_key(key))
+        {
+            return Err(format!(
+                "it has security settings, but no line such as {SECURITY_PROTOCOL}=SASL_SSL"
+            ));
         }
         Ok(Self {
             dialer: Arc::new(Dialer::of_client(&properties).map_err(|error| error.to_string())?),
@@ -109,7 +112,8 @@ impl ClientConfig {
 
     /// `None` if the broker derives it from a certificate or a token.
     pub(crate) fn principal(&self) -> Option<Principal> {
-        let is_token = self.properties.get("sasl.jaas.config").is_some_and(|jaas| jaas.contains("tokenauth"));
+        let is_token =
+            self.properties.get(keys::SASL_JAAS_CONFIG.name).is_some_and(|jaas| jaas.contains("tokenauth"));
         match (&self.dialer.sasl, &self.dialer.tls) {
             (Some(login), _) => login.user().filter(|_| !is_token).map(Principal::user),
             (None, Some(tls)) if tls.expiry().key_store_ms.is_some() => None,
@@ -119,7 +123,7 @@ impl ClientConfig {
 
     /// Returns a file for another user of the same listener, without this client's login and key.
     pub(crate) fn without_identity(&self, bootstrap_servers: &str) -> Result<ClientFile, String> {
-        let protocol = self.properties.get(PROTOCOL).filter(|_| self.dialer.sasl.is_some());
+        let protocol = self.properties.get(SECURITY_PROTOCOL).filter(|_| self.dialer.sasl.is_some());
         let protocol = protocol.ok_or("--output needs the --command-config of a listener with SASL")?;
         let mut file = ClientFile::new(self.file.format, bootstrap_servers, protocol);
         let trust =
@@ -141,7 +145,7 @@ impl ClientConfig {
 
 /// Without `config.providers`, `${` is text, for example of a password.
 fn resolve_placeholders(file: &mut ClientFile) -> Result<(), String> {
-    if file.configs.iter().all(|(key, _)| key != "config.providers") {
+    if file.configs.iter().all(|(key, _)| key != keys::CONFIG_PROVIDERS.name) {
         return Ok(());
     }
     let environment = environment();
@@ -183,7 +187,7 @@ mod tests {
         for text in
             ["security.protocl=SSL", "SECURITY_PROTOCOL=SSL", "ssl.ca.location=x", "security.protocol=TLS"]
         {
-            assert!(config(text).unwrap_err().contains(PROTOCOL), "{text}");
+            assert!(config(text).unwrap_err().contains(SECURITY_PROTOCOL), "{text}");
         }
         assert!(!config("acks=all").unwrap().is_secured());
     }

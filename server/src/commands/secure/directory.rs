@@ -20,7 +20,10 @@ use quorate_client::{
     users::{generate_password, hash_password},
 };
 use quorate_consensus::runtime::Rng;
-use quorate_core::{metadata::security::ScramMechanism, security::Secret};
+use quorate_core::{
+    metadata::{configs::keys, security::ScramMechanism},
+    security::{Secret, client_keys},
+};
 use quorate_tls::{Authority, Validity};
 
 use super::{
@@ -163,12 +166,12 @@ impl Directory {
         self.write_client(user, |format| {
             let mut file = self.client_file(user, format, MUTUAL_PORT, "SSL");
             if format == Format::Java {
-                file.add("ssl.keystore.type", "PEM");
-                file.add("ssl.keystore.certificate.chain", &issued.certificate);
-                file.add("ssl.keystore.key", issued.key.expose());
+                file.add(keys::SSL_KEYSTORE_TYPE.name, "PEM");
+                file.add(keys::SSL_KEYSTORE_CERTIFICATE_CHAIN.name, &issued.certificate);
+                file.add(keys::SSL_KEYSTORE_KEY.name, issued.key.expose());
             } else {
-                file.add("ssl.certificate.location", &key_store.to_string_lossy());
-                file.add("ssl.key.location", &key_store.to_string_lossy());
+                file.add(client_keys::SSL_CERTIFICATE_LOCATION, &key_store.to_string_lossy());
+                file.add(client_keys::SSL_KEY_LOCATION, &key_store.to_string_lossy());
             }
             file
         })
@@ -184,10 +187,10 @@ impl Directory {
     fn client_file(&self, user: &str, format: Format, port: u16, protocol: &str) -> ClientFile {
         let mut file = ClientFile::new(format, &self.topology.bootstrap_servers(port), protocol);
         if format == Format::Java {
-            file.add("ssl.truststore.type", "PEM");
-            file.add("ssl.truststore.certificates", self.trusted());
+            file.add(keys::SSL_TRUSTSTORE_TYPE.name, "PEM");
+            file.add(keys::SSL_TRUSTSTORE_CERTIFICATES.name, self.trusted());
         } else {
-            file.add("ssl.ca.location", &self.user_dir(user).join(NODES_CA).to_string_lossy());
+            file.add(client_keys::SSL_CA_LOCATION, &self.user_dir(user).join(NODES_CA).to_string_lossy());
         }
         file
     }

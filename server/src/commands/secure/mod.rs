@@ -8,6 +8,7 @@ pub(super) mod topology;
 use std::{fs, io::ErrorKind, path::Path};
 
 use quorate_client::terminal::shell::quoted;
+use quorate_core::metadata::configs::keys;
 
 use self::{
     args::{CertificateCommand, SecureArgs},
@@ -21,8 +22,13 @@ use crate::config::{
 };
 
 /// Configs that differ between nodes, or that certificates and client files depend on.
-const RESERVED_KEYS: [&str; 5] =
-    ["node.id", "broker.id", "process.roles", "listeners", "advertised.listeners"];
+const RESERVED_KEYS: [&str; 5] = [
+    keys::NODE_ID.key.name,
+    keys::BROKER_ID.key.name,
+    keys::PROCESS_ROLES.key.name,
+    keys::LISTENERS.key.name,
+    keys::ADVERTISED_LISTENERS.key.name,
+];
 
 pub(crate) fn run(args: &SecureArgs) -> Result<(), String> {
     let overrides = args.overrides.iter().map(|text| parse_override(text)).collect::<Result<_, _>>()?;

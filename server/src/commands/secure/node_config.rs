@@ -3,6 +3,8 @@
 //! Nodes and users have separate certificate authorities, and the listeners between nodes trust only that of the nodes. The
 //! principal of a node contains `=`, which the mapping rule for the certificates of users never yields.
 
+use quorate_core::metadata::configs::keys;
+
 use super::topology::{
     CONTROLLER_PORT, HTTP_PORT, INTERNAL_PORT, MUTUAL_PORT, Topology, is_loopback, listener,
 };
@@ -42,17 +44,17 @@ pub(super) fn text(
     // Later nodes must get the same values as the first ones.
     let (replicas, min_isr) = if topology.voters >= 3 { ("3", "2") } else { ("1", "1") };
     let mut configs = vec![
-        ("node.id", id.to_string()),
-        ("process.roles", if is_controller { "broker,controller" } else { "broker" }.to_owned()),
-        ("controller.quorum.voters", voters.join(",")),
-        ("log.dirs", beside("data")),
-        ("quorate.http.listener", format!("127.0.0.1:{}", node.port + HTTP_PORT)),
-        ("offsets.topic.replication.factor", replicas.to_owned()),
+        (keys::NODE_ID.name, id.to_string()),
+        (keys::PROCESS_ROLES.name, if is_controller { "broker,controller" } else { "broker" }.to_owned()),
+        (keys::CONTROLLER_QUORUM_VOTERS.name, voters.join(",")),
+        (keys::LOG_DIRS.name, beside("data")),
+        (keys::QUORATE_HTTP_LISTENER.name, format!("127.0.0.1:{}", node.port + HTTP_PORT)),
+        (keys::OFFSETS_TOPIC_REPLICATION_FACTOR.name, replicas.to_owned()),
     ];
     if is_controller {
-        configs.push(("default.replication.factor", replicas.to_owned()));
+        configs.push((keys::DEFAULT_REPLICATION_FACTOR.name, replicas.to_owned()));
     }
-    configs.push(("min.insync.replicas", min_isr.to_owned()));
+    configs.push((keys::MIN_INSYNC_REPLICAS.name, min_isr.to_owned()));
     configs.extend(listeners(node, is_controller));
     configs.extend(security(id <= topology.voters, token_secret));
     Ok(format!(
@@ -86,37 +88,40 @@ pub(crate) fn listeners(node: &Endpoint, is_controller: bool) -> Configs {
             .join(",")
     };
     vec![
-        ("listeners", list(&Endpoint { host: bound.to_owned(), port: node.port })),
-        ("advertised.listeners", list(node)),
+        (keys::LISTENERS.name, list(&Endpoint { host: bound.to_owned(), port: node.port })),
+        (keys::ADVERTISED_LISTENERS.name, list(node)),
         (
-            "listener.security.protocol.map",
+            keys::LISTENER_SECURITY_PROTOCOL_MAP.name,
             "CLIENT:SASL_SSL,MUTUAL:SSL,INTERNAL:SSL,CONTROLLER:SSL".to_owned(),
         ),
-        ("controller.listener.names", "CONTROLLER".to_owned()),
-        ("inter.broker.listener.name", "INTERNAL".to_owned()),
+        (keys::CONTROLLER_LISTENER_NAMES.name, "CONTROLLER".to_owned()),
+        (keys::INTER_BROKER_LISTENER_NAME.name, "INTERNAL".to_owned()),
     ]
 }
 
 pub(crate) fn security(has_first_users: bool, token_secret: &str) -> Configs {
     let node_principal = format!("User:CN={NODE_NAME}");
     let mut configs = vec![
-        ("ssl.keystore.type", "PEM".to_owned()),
-        ("ssl.keystore.location", beside(KEY_STORE)),
-        ("ssl.truststore.type", "PEM".to_owned()),
-        ("ssl.truststore.location", beside(NODES_CA)),
+        (keys::SSL_KEYSTORE_TYPE.name, "PEM".to_owned()),
+        (keys::SSL_KEYSTORE_LOCATION.name, beside(KEY_STORE)),
+        (keys::SSL_TRUSTSTORE_TYPE.name, "PEM".to_owned()),
+        (keys::SSL_TRUSTSTORE_LOCATION.name, beside(NODES_CA)),
         ("listener.name.controller.ssl.client.auth", "required".to_owned()),
         ("listener.name.internal.ssl.client.auth", "required".to_owned()),
         ("listener.name.mutual.ssl.client.auth", "required".to_owned()),
         ("listener.name.mutual.ssl.truststore.location", beside(USERS_CA)),
         ("listener.name.mutual.ssl.principal.mapping.rules", "RULE:^CN=([^=]+)$/$1/".to_owned()),
-        ("sasl.enabled.mechanisms", "SCRAM-SHA-512,SCRAM-SHA-256".to_owned()),
-        ("delegation.token.secret.key", token_secret.to_owned()),
-        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned()),
-        ("super.users", format!("User:{ADMIN};{node_principal}")),
-        ("quorate.node.principal", node_principal),
-        ("quorate.audit.log.file", beside("audit.log")),
+        (keys::SASL_ENABLED_MECHANISMS.name, "SCRAM-SHA-512,SCRAM-SHA-256".to_owned()),
+        (keys::DELEGATION_TOKEN_SECRET_KEY.name, token_secret.to_owned()),
+        (
+            keys::AUTHORIZER_CLASS_NAME.name,
+            "org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned(),
+        ),
+        (keys::SUPER_USERS.name, format!("User:{ADMIN};{node_principal}")),
+        (keys::QUORATE_NODE_PRINCIPAL.name, node_principal),
+        (keys::QUORATE_AUDIT_LOG_FILE.name, beside("audit.log")),
     ];
-    configs.extend(has_first_users.then(|| ("quorate.first.users.file", beside(FIRST_USERS))));
+    configs.extend(has_first_users.then(|| (keys::QUORATE_FIRST_USERS_FILE.name, beside(FIRST_USERS))));
     configs
 }
 

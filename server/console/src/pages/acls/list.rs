@@ -2,7 +2,10 @@
 
 use maud::{Markup, html};
 use quorate_client::{AttemptError, ClusterClient, acls, names};
-use quorate_metadata::security::{Acl, PatternType, PermissionType, ResourceType, WILDCARD_PRINCIPAL};
+use quorate_metadata::{
+    configs::keys,
+    security::{Acl, PatternType, PermissionType, ResourceType, WILDCARD_PRINCIPAL},
+};
 use quorate_security::Principal;
 
 use super::fields;
@@ -98,8 +101,8 @@ fn filters(params: &Params) -> Markup {
 fn no_authorizer() -> Markup {
     let remedy = html! {
         p {
-            "Every client may do everything. To use ACLs, set " code { "authorizer.class.name" } " and "
-            code { "super.users" } " on all nodes. To try them on a new cluster:"
+            "Every client may do everything. To use ACLs, set " code { (keys::AUTHORIZER_CLASS_NAME.name) } " and "
+            code { (keys::SUPER_USERS.name) } " on all nodes. To try them on a new cluster:"
         }
         (ui::command("quorate dev --secure"))
     };

@@ -2,6 +2,7 @@
 
 use maud::html;
 use quorate_client::topics;
+use quorate_metadata::configs::keys::topic::CLEANUP_POLICY;
 
 use super::configs;
 use crate::{
@@ -41,7 +42,7 @@ async fn page(context: &mut Context, mut form: Form) -> Result<Page, Error> {
             p { (ui::message(&current.documentation)) }
             (ui::facts(&[("Current", configs::value(current)), ("Source", configs::source(current))]))
         }
-        @if key.starts_with("retention.") || key == "cleanup.policy" { (ui::notice(Tone::Warning, WARNING)) }
+        @if key.starts_with("retention.") || key == CLEANUP_POLICY.name { (ui::notice(Tone::Warning, WARNING)) }
         (Field::text("value", "Value", value))
         @if context.params.has("inherit") || current.is_none_or(|current| current.is_override()) { (inherit) }
     };
