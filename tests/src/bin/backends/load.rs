@@ -12,7 +12,7 @@ use quorate_tests::{
     command::Background,
 };
 
-use super::{Candidate, prober::CLUSTER_TIMEOUT, table::Table};
+use super::{Candidate, evidence::Evidence, prober::CLUSTER_TIMEOUT, table::Table};
 
 /// Ten minutes at full speed would fill the disk.
 const RETENTION: &str =
@@ -27,8 +27,11 @@ pub(crate) fn table(candidates: &[Candidate], time: Duration, is_together: bool)
     for group in candidates.chunks(at_once) {
         let mut clusters: Vec<Cluster> = group.iter().map(start).collect();
         thread::scope(|threads| {
-            let loads: Vec<_> =
-                clusters.iter_mut().map(|cluster| threads.spawn(move || measure(cluster, time))).collect();
+            let loads: Vec<_> = group
+                .iter()
+                .zip(&mut clusters)
+                .map(|(candidate, cluster)| threads.spawn(move || measure(candidate.name, cluster, time)))
+                .collect();
             for (candidate, load) in group.iter().zip(loads) {
                 let Outcome { failovers, runs, passed } = load.join().expect("a measurement");
                 let (name, seconds) = (candidate.name, time.as_secs());
@@ -56,7 +59,7 @@ struct Outcome {
 }
 
 /// Runs the producers in turn, beside a consumer, for at least `time`.
-fn measure(cluster: &mut Cluster, time: Duration) -> Outcome {
+fn measure(backend: &str, cluster: &mut Cluster, time: Duration) -> Outcome {
     let bootstrap = cluster.bootstrap();
     let rdkafka = |args: &str| {
         let mut command = Command::new(installed("bin/rdkafka_performance"));
@@ -80,13 +83,15 @@ fn measure(cluster: &mut Cluster, time: Duration) -> Outcome {
             let out = run(producer, "", CLIENT_TIMEOUT);
             (runs, passed) = (runs + 1, passed + u32::from(out.ok));
             if !out.ok {
-                eprintln!("{producer:?}: {}{}", out.stdout, out.stderr);
+                let evidence = Evidence::new(backend, &format!("producer run {runs} failed"));
+                evidence.keep_output(producer, &out);
+                evidence.keep_logs(cluster);
             }
         }
     }
     let failovers = epoch(cluster) - first_epoch;
-    if failovers > 0 || passed < runs {
-        eprintln!("{}", cluster.logs());
+    if failovers > 0 {
+        Evidence::new(backend, &format!("{failovers} false failovers")).keep_logs(cluster);
     }
     Outcome { failovers, runs, passed }
 }

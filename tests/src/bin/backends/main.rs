@@ -1,7 +1,8 @@
-//! `make backends`: measures the consensus backends on this machine and writes the tables of `docs/choosing-a-backend.md`. Each
+//! `make backends`: measures the consensus backends on this machine and writes the tables of `docs/performance.md`. Each
 //! cluster has three nodes. Times are those that a client waits for a change of the metadata.
 #![expect(clippy::disallowed_methods, reason = "benchmarks measure real time")]
 
+mod evidence;
 mod links;
 mod load;
 mod measures;

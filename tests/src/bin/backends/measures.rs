@@ -16,6 +16,7 @@ use tokio::runtime::Runtime;
 
 use super::{
     Candidate,
+    evidence::Evidence,
     links::Links,
     prober::{CLUSTER_TIMEOUT, TOPIC, next_change, rate},
     table::Table,
@@ -211,7 +212,8 @@ fn faults(candidate: &Candidate, etcd: &str) -> (u64, u64) {
         };
         let out = run(&mut suite, "", CLUSTER_TIMEOUT * 4);
         if !out.ok {
-            eprintln!("{} with seed {seed}: {}{}", candidate.name, out.stdout, out.stderr);
+            Evidence::new(candidate.name, &format!("the fault run with seed {seed} failed"))
+                .keep_output(&suite, &out);
         }
         out.ok
     });

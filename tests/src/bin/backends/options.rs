@@ -9,7 +9,8 @@ parts: faults, load, switch; by default all, or faults with a BACKEND
   --seconds N         the duration of the load, by default 600
   --together          loads the clusters of all backends at the same time
   --partitions A,B,…  the sizes of the clusters that switch, by default 10000,100000
-Unless backends are selected, each part writes its table to docs/choosing-a-backend.md.";
+Unless backends are selected, each part writes its table to docs/performance.md.
+The output of a failed run is kept in target/backends.";
 
 const PARTS: [&str; 3] = ["faults", "load", "switch"];
 const BACKENDS: [&str; 4] = ["raftrs", "etcd", "openraft", "plugin"];

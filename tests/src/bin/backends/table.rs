@@ -1,8 +1,8 @@
-//! The tables of `docs/choosing-a-backend.md`.
+//! The tables of the backends in `docs/performance.md`.
 
 use std::{fmt, fs};
 
-const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/choosing-a-backend.md");
+const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/performance.md");
 const END: &str = "<!-- the table ends -->\n";
 
 /// A table in Markdown. The cells of a line are separated by ` | `.
