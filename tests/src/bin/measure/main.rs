@@ -5,6 +5,7 @@
 #![expect(clippy::disallowed_methods, reason = "benchmarks measure real time")]
 #![expect(clippy::indexing_slicing, reason = "a panic here is a failed measurement")]
 
+mod built_in_client;
 mod compaction;
 mod comparison;
 mod console;

@@ -3,7 +3,7 @@
 use std::error::Error;
 
 use crate::{
-    STEPS,
+    STEPS, built_in_client,
     comparison::{self, workloads},
     machine,
     options::Options,
@@ -12,7 +12,7 @@ use crate::{
 };
 
 pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Box<dyn Error>> {
-    let mut names = vec!["quick", "render", "soak", "details"];
+    let mut names = vec!["quick", "render", "soak", "details", built_in_client::STEP];
     names.extend(workloads::all().iter().map(|workload| workload.step).chain(STEPS.map(|(name, _)| name)));
     names.sort_unstable();
     names.dedup();
@@ -30,6 +30,11 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Box<dyn Erro
         report.save().expect("the report");
     });
     let is_full_run = options.steps.is_empty() && options.time.is_none() && !options.is_smoke;
+    if options.has(built_in_client::STEP) || is_full_run {
+        let comparison = report.built_in_client.insert(built_in_client::run(&options));
+        print!("{}", tables::built_in_client(comparison));
+        report.save()?;
+    }
     for (name, step) in STEPS {
         if options.has(name) || options.has("details") || (is_full_run && name == "console") {
             step();

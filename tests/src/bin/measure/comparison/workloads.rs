@@ -34,14 +34,6 @@ pub(crate) struct Workload {
 #[derive(Clone, Copy)]
 pub(crate) struct Row {
     pub(crate) figure: &'static str,
-    pub(crate) goal: Option<Goal>,
-}
-
-/// A goal for `synced` topics.
-#[derive(Clone, Copy)]
-pub(crate) enum Goal {
-    TimesKafka(f64),
-    AtMost(f64),
 }
 
 /// The steps of `quick`.
@@ -77,12 +69,12 @@ fn one_node() -> Vec<Workload> {
             limits: &[Contender::BareSynced, Contender::BareDirect, Contender::BareUnsynced],
             ..node.runs("frames", "produce prepared frames", frames(1000)).rows(&[MEGABYTES, CPU])
         },
-        node.runs("produce", "produce 1 KB", Job::new(Load::Produce, 1)).goal(MEGABYTES, 2.0).goal(CPU, 5.0),
+        node.runs("produce", "produce 1 KB", Job::new(Load::Produce, 1)).rows(&[MEGABYTES, CPU]),
         Workload {
             limits: &[Contender::BareUnsynced],
             ..node.runs("frames", "fetch without decoding", fetch).rows(&[MEGABYTES, CPU])
         },
-        node.runs("consume", "consume", Job::new(Load::Consume, 1)).rows(&[MEGABYTES]).goal(CPU, 1.4),
+        node.runs("consume", "consume", Job::new(Load::Consume, 1)).rows(&[MEGABYTES, CPU]),
         node.runs("cold-reader", "a reader from disk beside 1,000 records/s", Job::new(Load::ColdReader, 1))
             .rows(&[MEGABYTES, P99]),
         node.runs(
@@ -112,30 +104,24 @@ fn three_nodes() -> Vec<Workload> {
     };
     let transactions = Job::new(Load::Transactions { producers: 16 }, 10);
     let mut all = vec![
-        nodes
-            .runs("requests", "one-record requests", Job::new(Load::OneRecordRequests, 12))
-            .goal(RECORDS, 30.0),
+        nodes.runs("requests", "one-record requests", Job::new(Load::OneRecordRequests, 12)).rows(&[RECORDS]),
         nodes
             .runs("replicated-frames", "produce prepared frames", bulk(Load::Frames { record_bytes: 1000 }))
             .rows(&[MEGABYTES, CPU]),
-        nodes
-            .runs("replication", "produce 1 KB", bulk(Load::Produce))
-            .goal(MEGABYTES, 2.0)
-            .goal(CPU, 3.0)
-            .goal(MEMORY, 45.0),
+        nodes.runs("replication", "produce 1 KB", bulk(Load::Produce)).rows(&[MEGABYTES, CPU, MEMORY]),
         // Latencies suffer most from a compiler that still runs, so they follow the other loads.
-        nodes.runs("latency", "10 MB/s", steady(10_000, 1000, 6)).goal(P50, 3.0).goal(P99, 3.0),
-        nodes.runs("latency", "2,000 records/s", steady(2000, 100, 6)).rows(&[P50]).goal(P99, 3.0),
+        nodes.runs("latency", "10 MB/s", steady(10_000, 1000, 6)).rows(&[P50, P99]),
+        nodes.runs("latency", "2,000 records/s", steady(2000, 100, 6)).rows(&[P50, P99]),
         nodes
             .runs("transaction-rate", "transactions of 16 producers over 10 partitions", transactions)
             .rows(&[COMMITS])
             .warm_up(20.0),
     ];
-    all.extend([(100, None), (1000, Some(50.0)), (10_000, Some(500.0))].map(|(count, goal)| {
+    all.extend([100, 1000, 10_000].map(|count| {
         let title = format!("a record a second to each of {}", counted(count, "partition"));
-        let rows = vec![Row { figure: P50, goal: goal.map(Goal::AtMost) }];
-        Workload { rows, ..nodes.runs("active-partitions", &title, steady(count, 100, count)) }
-            .rows(&[P99, ACKNOWLEDGED_P50])
+        nodes
+            .runs("active-partitions", &title, steady(count, 100, count))
+            .rows(&[P50, P99, ACKNOWLEDGED_P50])
             .at(count)
     }));
     all
@@ -190,12 +176,7 @@ impl Workload {
     }
 
     fn rows(mut self, figures: &[&'static str]) -> Self {
-        self.rows.extend(figures.iter().map(|figure| Row { figure, goal: None }));
-        self
-    }
-
-    fn goal(mut self, figure: &'static str, ratio: f64) -> Self {
-        self.rows.push(Row { figure, goal: Some(Goal::TimesKafka(ratio)) });
+        self.rows.extend(figures.iter().map(|figure| Row { figure }));
         self
     }
 

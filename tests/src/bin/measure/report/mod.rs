@@ -12,6 +12,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    built_in_client::ClientComparison,
     comparison::{
         rounds::Measurement,
         workloads::{self, HEADLINE_STEPS, Workload},
@@ -36,6 +37,8 @@ pub(crate) struct Report {
     /// By the title of the workload.
     pub(crate) workloads: BTreeMap<String, Measurement>,
     pub(crate) soak: Option<Soak>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) built_in_client: Option<ClientComparison>,
     #[serde(skip)]
     directory: PathBuf,
 }
@@ -65,7 +68,7 @@ impl Report {
         fs::write(self.directory.join(PAGE), page)
     }
 
-    fn sections(&self) -> io::Result<[(&'static str, String); 8]> {
+    fn sections(&self) -> io::Result<[(&'static str, String); 9]> {
         let workloads = workloads::all();
         let all: Vec<Measured> = workloads
             .iter()
@@ -108,6 +111,10 @@ impl Report {
             ("further", tables::comparison(&further)),
             ("curves", curves),
             ("soak", soak),
+            (
+                "built-in-client",
+                self.built_in_client.as_ref().map(tables::built_in_client).unwrap_or_default(),
+            ),
             ("hardware", tables::hardware(&all)),
             ("settings", tables::settings()),
             ("commands", tables::commands(&all)),

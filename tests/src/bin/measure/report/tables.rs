@@ -4,18 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Measured;
 use crate::{
+    built_in_client::{ClientComparison, Times},
     comparison::{
         contender::{self, Contender},
         loads::{JIT, MEMORY, SECONDS},
-        rounds::{Measurement, Rounds, advantage, is_compiling},
-        workloads::{Goal, Row, Setup},
+        rounds::{Rounds, advantage, is_compiling},
+        workloads::Setup,
     },
-    generator::{MEGABYTES, UNDELIVERED},
+    generator::UNDELIVERED,
+    median,
     soak::{CHECKS, Soak},
 };
 
-/// The goal for the share of a physical limit.
-const LIMIT_PERCENT: f64 = 85.0;
 const ABSENT: &str = "–";
 
 pub(crate) fn comparison(measured: &[Measured]) -> String {
@@ -31,7 +31,6 @@ pub(crate) fn comparison(measured: &[Measured]) -> String {
                 [Contender::Synced, Contender::Replicated]
                     .map(|ours| optional(measurement.ratio(ours, row.figure))),
             );
-            cells.push(goal(measurement, *row));
             lines.push(cells);
         }
         for (contender, rounds) in &measurement.contenders {
@@ -47,7 +46,7 @@ pub(crate) fn comparison(measured: &[Measured]) -> String {
         }
     }
     let heading = "workload | figure | `synced` | `replicated` | Kafka default | Kafka tuned | \
-        ratio, `synced` | ratio, `replicated` | goal";
+        ratio, `synced` | ratio, `replicated`";
     table(heading, 2, &lines) + &failures
 }
 
@@ -69,24 +68,6 @@ fn cell((workload, measurement): Measured, contender: Contender, figure: &str) -
     )
 }
 
-fn goal(measurement: &Measurement, Row { figure, goal }: Row) -> String {
-    match goal {
-        Some(Goal::TimesKafka(goal)) => verdict(
-            &format!("{goal}×"),
-            measurement.ratio(Contender::Synced, figure).is_some_and(|ratio| ratio >= goal),
-        ),
-        Some(Goal::AtMost(goal)) => verdict(
-            &format!("≤ {goal}"),
-            measurement.value(Contender::Synced, figure).is_some_and(|value| value <= goal),
-        ),
-        None => String::new(),
-    }
-}
-
-fn verdict(goal: &str, is_met: bool) -> String {
-    format!("{goal}: {}", if is_met { "met" } else { "**missed**" })
-}
-
 pub(super) fn limits(measured: &[Measured]) -> String {
     let mut lines = Vec::new();
     for (workload, measurement) in measured.iter().filter(|(workload, _)| !workload.limits.is_empty()) {
@@ -102,17 +83,12 @@ pub(super) fn limits(measured: &[Measured]) -> String {
                     (measurement.value(ours, row.figure), measurement.best_of(loops, row.figure));
                 let percent =
                     value.zip(limit).map(|(value, limit)| advantage(row.figure, value, limit) * 100.0);
-                let goal = (row.figure == MEGABYTES)
-                    .then(|| verdict(&format!("{LIMIT_PERCENT} %"), percent >= Some(LIMIT_PERCENT)));
                 let names = [&workload.title, ours.name(), row.unit()].map(str::to_owned);
-                lines.push(
-                    [&names[..], &[value, limit, percent].map(optional), &[goal.unwrap_or_default()]]
-                        .concat(),
-                );
+                lines.push([names, [value, limit, percent].map(optional)].concat());
             }
         }
     }
-    table("workload | broker | figure | value | bare loop | % of the limit | goal", 3, &lines)
+    table("workload | broker | figure | value | bare loop | % of the limit", 3, &lines)
 }
 
 pub(crate) fn soak(soak: &Soak) -> String {
@@ -128,6 +104,38 @@ pub(crate) fn soak(soak: &Soak) -> String {
         soak.disk_bytes_max as f64 / 1e9,
         soak.machine,
         table("median | first third | last third | allowed", 1, &lines.collect::<Vec<_>>()),
+    )
+}
+
+pub(crate) fn built_in_client(comparison: &ClientComparison) -> String {
+    let line = |times: &Times| {
+        let [ours, kcat] = [&times.quorate, &times.kcat].map(|rounds| {
+            let mut sorted = rounds.clone();
+            sorted.sort_by(f64::total_cmp);
+            sorted
+        });
+        let cell = |sorted: &[f64]| {
+            let [fastest, slowest] =
+                [sorted.first(), sorted.last()].map(|seconds| optional(seconds.copied()));
+            format!("{} ({fastest} to {slowest})", number(median(sorted)))
+        };
+        let ratio = number(median(&kcat) / median(&ours));
+        vec![code([times.command.as_str()]), times.nodes.to_string(), cell(&ours), cell(&kcat), ratio]
+    };
+    let args: BTreeMap<_, _> =
+        comparison.commands.iter().map(|times| (&times.command, &times.kcat_args)).collect();
+    let args: Vec<_> =
+        args.iter().map(|(command, args)| format!("- To {command}: `kcat {args}`\n")).collect();
+    format!(
+        "{}{}; {}.\n\n{}",
+        table(
+            "command | nodes | `quorate`, s | kcat, s | ratio",
+            1,
+            &comparison.commands.iter().map(line).collect::<Vec<_>>()
+        ),
+        comparison.machine,
+        comparison.kcat_version,
+        args.concat(),
     )
 }
 
@@ -202,7 +210,10 @@ pub(super) fn number(value: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::comparison::workloads;
+    use crate::{
+        comparison::{rounds::Measurement, workloads},
+        generator::MEGABYTES,
+    };
 
     #[test]
     fn numbers_have_three_digits_and_separators() {
@@ -230,6 +241,18 @@ mod tests {
     }
 
     #[test]
+    fn the_built_in_client_is_compared_by_medians() {
+        let (quorate, kcat) = (vec![3.0, 0.5, 1.0], vec![2.0, 9.0, 1.5]);
+        let times = Times { nodes: 3, command: "produce".to_owned(), quorate, kcat, ..Times::default() };
+        let (machine, kcat_version) = Default::default();
+        let text = built_in_client(&ClientComparison { machine, kcat_version, commands: vec![times] });
+        assert!(
+            text.contains("| `produce` | 3 | 1.00 (0.50 to 3.00) | 2.00 (1.50 to 9.00) | 2.00 |"),
+            "{text}"
+        );
+    }
+
+    #[test]
     fn a_lost_row_and_a_failed_contender_stay_in_the_table() {
         let rounds =
             |rate| Rounds { measured: vec![[(MEGABYTES.to_owned(), rate)].into(); 3], ..Rounds::default() };
@@ -244,7 +267,7 @@ mod tests {
             &workload,
             &Measurement { contenders: contenders.into(), ..Measurement::default() },
         )]);
-        assert!(text.contains("| MB/s | 100 | – | failed | 200 | 0.50 | – | 2×: **missed** |"), "{text}");
+        assert!(text.contains("| MB/s | 100 | – | failed | 200 | 0.50 | – |\n"), "{text}");
         assert!(text.contains("    killed after a timeout"), "{text}");
     }
 }
