@@ -238,6 +238,10 @@ impl Reader {
             if sources == Sources::None {
                 return None;
             }
+            if sources == Sources::Backend {
+                // A stream that is not polled would keep its connection, and resume with an outdated response.
+                self.observed = None;
+            }
             let (observer, observed, after) = (&self.observer, &mut self.observed, self.after);
             let from_observer =
                 async { observed.get_or_insert_with(|| observer.committed(after)).next().await };
@@ -264,5 +268,37 @@ fn index_of(item: &Committed) -> LogIndex {
     match item {
         Committed::Entry { index, .. } => *index,
         Committed::Snapshot(snapshot) => snapshot.meta.index,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use futures_util::FutureExt as _;
+    use quorate_consensus::memory::Memory;
+
+    use super::*;
+    use crate::{broker::cluster_test::SimulatedCluster, ids::DirectoryId};
+
+    #[tokio::test(start_paused = true)]
+    async fn the_observer_stops_reading_when_the_backend_takes_over_without_a_new_entry() {
+        let cluster = SimulatedCluster::of_three().await;
+        let (runtime, node) = (cluster.broker(1).runtime.clone(), NodeId(1));
+        let directory = DirectoryId(runtime.rng.uuid());
+        let observer = Observer::new(runtime, node, directory, BTreeMap::new(), "/observer".into());
+        let backend = Box::new(Memory::new(&SimulatedCluster::new(1).consensus, node));
+        let sources = watch::Sender::new(Sources::BackendAndObserver);
+        let mut reader = Reader {
+            backend: backend.start(Resume::default()).await.unwrap(),
+            observer: observer.start_observing(None).unwrap(),
+            sources: sources.subscribe(),
+            own: stream::pending().boxed(),
+            observed: None,
+            after: LogIndex(0),
+        };
+        assert!(reader.next().now_or_never().is_none() && reader.observed.is_some());
+        sources.send_replace(Sources::Backend);
+        assert!(reader.next().now_or_never().is_none() && reader.observed.is_none());
     }
 }
