@@ -170,13 +170,21 @@ async fn every_form_of_a_response_gives_a_token_with_its_lifetime() {
 #[tokio::test]
 async fn a_token_outlasts_a_provider_that_fails_or_hangs_until_it_expires() {
     let (token, failure) = (jwt(100), "HTTP/1.1 503 \r\n\r\n".to_owned());
-    let (source, requests) = token_source(&[granted(&token), failure.clone(), String::new(), failure]).await;
+    let (source, requests) = token_source(&[granted(&token), failure.clone()]).await;
     for (now_ms, count) in [(0, 1), (80_000, 2), (89_000, 2), (90_000, 3)] {
         assert_eq!((source.token(now_ms).await.unwrap().expose(), requests.len()), (token.as_str(), count));
     }
     source.discard();
     assert_eq!((source.token(99_000).await.unwrap().expose(), requests.len()), (token.as_str(), 4));
     assert!(source.token(100_000).await.unwrap_err().contains("503"));
+
+    let (source, requests) = token_source(&[granted(&token), String::new()]).await;
+    for (now_ms, count) in [(0, 1), (80_000, 2), (99_000, 2)] {
+        // Well below the timeout of the request.
+        let received = Clock::system().timeout(Duration::from_secs(10), source.token(now_ms)).await.unwrap();
+        assert_eq!((received.unwrap().expose(), requests.len()), (token.as_str(), count));
+        source.discard();
+    }
 }
 
 #[tokio::test]

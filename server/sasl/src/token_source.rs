@@ -97,11 +97,7 @@ impl TokenSource {
     pub(crate) async fn token(&self, now_ms: i64) -> Result<Secret, String> {
         match &self.provider {
             Provider::File(file) => checked(&String::from_utf8_lossy(&file.fetch(None).await?)),
-            Provider::Grant(grant) => {
-                let mut pending = grant.token(now_ms);
-                let token = pending.wait_for(Option::is_some).await.ok().and_then(|token| token.clone());
-                token.ok_or("the process stops")?
-            }
+            Provider::Grant(grant) => grant.token(now_ms).await,
         }
     }
 
@@ -116,47 +112,44 @@ impl TokenSource {
 }
 
 impl Grant {
-    fn token(self: &Arc<Self>, now_ms: i64) -> PendingToken {
-        let mut state = self.state.lock();
-        // The task may have ended with the runtime of its thread.
-        if let Some(pending) = state.in_flight.as_ref().filter(|pending| pending.has_changed().is_ok()) {
-            return pending.clone();
-        }
-        let mut timeout = None;
-        if let Some(valid) = state.cached.as_mut().filter(|cached| now_ms < cached.expiry_ms) {
-            if !std::mem::take(&mut valid.is_rejected) {
-                if now_ms < valid.refresh_ms {
-                    return watch::channel(Some(Ok(valid.token.clone()))).1;
-                }
-                timeout = Some(REFRESH_TIMEOUT);
-            }
-            valid.refresh_ms = now_ms.saturating_add(REFRESH_BACKOFF_MS);
-        }
-        let (grant, (sender, pending)) = (self.clone(), watch::channel(None));
-        TaskScope::threaded().spawn(async move {
-            sender.send_replace(Some(grant.refresh(now_ms, timeout).await));
-        });
-        state.in_flight.insert(pending).clone()
+    async fn token(self: &Arc<Self>, now_ms: i64) -> Result<Secret, String> {
+        let (valid, pending) = self.valid_and_pending(now_ms);
+        let next = async { pending?.wait_for(Option::is_some).await.ok()?.clone() };
+        let Some(valid) = valid else { return next.await.ok_or("the process stops")? };
+        let next = Clock::system().timeout(REFRESH_TIMEOUT, next).await;
+        Ok(next.ok().flatten().and_then(Result::ok).unwrap_or(valid))
     }
 
-    async fn refresh(&self, now_ms: i64, timeout: Option<Duration>) -> Result<Secret, String> {
-        let response = match timeout {
-            Some(timeout) => Clock::system()
-                .timeout(timeout, self.request(now_ms))
-                .await
-                .unwrap_or_else(|_| Err(format!("no response within {timeout:?}"))),
-            None => self.request(now_ms).await,
-        };
+    /// Returns the token that has not expired, and the request for the next one. Starts that request if it is due.
+    fn valid_and_pending(self: &Arc<Self>, now_ms: i64) -> (Option<Secret>, Option<PendingToken>) {
+        let GrantState { cached, in_flight } = &mut *self.state.lock();
+        // The task may have ended with the runtime of its thread.
+        in_flight.take_if(|pending| pending.has_changed().is_err());
+        let mut valid = cached.as_mut().filter(|cached| now_ms < cached.expiry_ms);
+        let is_due = valid.as_ref().is_none_or(|valid| valid.is_rejected || now_ms >= valid.refresh_ms);
+        if is_due && in_flight.is_none() {
+            if let Some(valid) = &mut valid {
+                (valid.is_rejected, valid.refresh_ms) = (false, now_ms.saturating_add(REFRESH_BACKOFF_MS));
+            }
+            let (grant, (sender, pending)) = (self.clone(), watch::channel(None));
+            TaskScope::threaded().spawn(async move {
+                sender.send_replace(Some(grant.refresh(now_ms).await));
+            });
+            *in_flight = Some(pending);
+        }
+        (valid.map(|valid| valid.token.clone()), in_flight.clone())
+    }
+
+    async fn refresh(&self, now_ms: i64) -> Result<Secret, String> {
+        let response = self.request(now_ms).await;
         let mut state = self.state.lock();
         state.in_flight = None;
-        match (response, state.cached.as_ref().filter(|cached| now_ms < cached.expiry_ms)) {
-            (Ok(next), _) => Ok(state.cached.insert(next).token.clone()),
-            (Err(reason), Some(valid)) => {
-                tracing::warn!("no new token from {URL_KEY}, the last one stays in use: {reason}");
-                Ok(valid.token.clone())
-            }
-            (Err(reason), None) => Err(reason),
+        if let Err(reason) = &response
+            && state.cached.as_ref().is_some_and(|cached| now_ms < cached.expiry_ms)
+        {
+            tracing::warn!("no new token from {URL_KEY}, the last one stays in use: {reason}");
         }
+        Ok(state.cached.insert(response?).token.clone())
     }
 
     async fn request(&self, now_ms: i64) -> Result<CachedToken, String> {
