@@ -64,6 +64,15 @@ impl EncodedRecords {
     }
 }
 
+/// The course of a successful write.
+#[derive(Clone, Copy)]
+pub(crate) struct WriteReport {
+    /// The records were too large for one batch.
+    pub(crate) was_split: bool,
+    /// The number of partitions that such writes reach in turn.
+    pub(crate) partitions: usize,
+}
+
 /// Sends one batch at a time.
 pub struct Producer<'a> {
     pub(crate) cluster: &'a mut ClusterClient,
@@ -129,8 +138,8 @@ impl<'a> Producer<'a> {
         self.write_encoded(EncodedRecords::new(records, self.compression)?).await.map(drop)
     }
 
-    /// As [`Producer::write`]. Returns the number of written batches, which is above 1 if the records were too large for one.
-    pub(crate) async fn write_encoded(&mut self, encoded: EncodedRecords) -> Result<usize, String> {
+    /// As [`Producer::write`].
+    pub(crate) async fn write_encoded(&mut self, encoded: EncodedRecords) -> Result<WriteReport, String> {
         let name = self.topic.clone();
         let topic = self.cluster.retry(async |cluster| cluster.topic(&name, self.auto_create).await).await?;
         // After Metadata, so that a retry can ask brokers that are no bootstrap servers.
@@ -145,6 +154,7 @@ impl<'a> Producer<'a> {
             (None, Some(key)) => i32::try_from(partition_of(key, count)).unwrap_or(0),
             (None, None) => i32::try_from(self.writes.checked_rem(count).unwrap_or(0)).unwrap_or(0),
         };
+        let partitions = if self.partition.is_none() && key.is_none() { count } else { 1 };
         self.writes = self.writes.wrapping_add(1);
         // Before the first batch, the description may be older than the producer id, or lack the leaders of a new topic.
         let mut described = Some(topic).filter(|_| !self.written.is_empty());
@@ -167,7 +177,7 @@ impl<'a> Producer<'a> {
                 }
             }
         }
-        Ok(written)
+        Ok(WriteReport { was_split: written > 1, partitions })
     }
 
     async fn allocate_producer_id(&mut self) -> Result<(ProducerId, i16), String> {

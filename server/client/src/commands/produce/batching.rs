@@ -6,7 +6,7 @@ use quorate_consensus::runtime::Clock;
 use quorate_protocol::{builder::NewRecord, compression::Compression};
 
 use super::input_lines::Lines;
-use crate::records::producer::EncodedRecords;
+use crate::records::producer::{EncodedRecords, WriteReport};
 
 /// Keeps the first batches small, so that round robin spreads a short input over the partitions.
 const INITIAL_RECORDS_MAX: usize = 512;
@@ -14,7 +14,7 @@ const INITIAL_RECORDS_MAX: usize = 512;
 const INITIAL_BYTES_MAX: usize = 512 << 10;
 /// Just below the default `max.message.bytes`. A batch that the broker finds too large is split.
 const GROWN_BYTES_MAX: usize = 1_000_000;
-/// A grown batch has at most an eighth of the input so far, which keeps the partitions balanced.
+/// A grown batch has at most an eighth of a partition's share of the input so far, which keeps the partitions balanced.
 const GROWTH_DIVISOR: usize = 8;
 /// Batches shrink after a slower write, long before a quota or a slow link makes a request time out.
 const SLOW_WRITE_TIME: Duration = Duration::from_secs(1);
@@ -22,19 +22,30 @@ const SLOW_WRITE_TIME: Duration = Duration::from_secs(1);
 const FRAMING_BYTES: usize = 16;
 
 /// The limit of a batch. It grows during a long input, because each batch costs a round trip and usually an fsync.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 pub(super) struct BatchLimit {
     grown_bytes: usize,
+    /// Falls at each split, so that the broker does not reject the same size again.
+    grown_bytes_max: usize,
+}
+
+impl Default for BatchLimit {
+    fn default() -> Self {
+        Self { grown_bytes: 0, grown_bytes_max: GROWN_BYTES_MAX }
+    }
 }
 
 impl BatchLimit {
     /// Adapts the limit to the write of a batch of `bytes`.
-    pub(super) fn adapt(&mut self, bytes: usize, write_time: Duration, was_split: bool) {
-        self.grown_bytes = if was_split || write_time > SLOW_WRITE_TIME {
+    pub(super) fn adapt(&mut self, bytes: usize, write_time: Duration, report: WriteReport) {
+        if report.was_split {
+            self.grown_bytes_max = self.grown_bytes_max.min(bytes / 2);
+        }
+        self.grown_bytes = self.grown_bytes_max.min(if write_time > SLOW_WRITE_TIME {
             self.grown_bytes / 2
         } else {
-            GROWN_BYTES_MAX.min(self.grown_bytes + bytes / GROWTH_DIVISOR)
-        };
+            self.grown_bytes + bytes / GROWTH_DIVISOR / report.partitions.max(1)
+        });
     }
 
     /// Returns true if a batch of `records` and `bytes` takes another record of `next_bytes`.
@@ -94,6 +105,7 @@ mod tests {
     use super::*;
 
     const RECORD_BYTES: usize = 100;
+    const WHOLE: WriteReport = WriteReport { was_split: false, partitions: 1 };
 
     fn records_in_a_batch(limit: BatchLimit) -> usize {
         (1..).find(|count| !limit.admits(*count, count * RECORD_BYTES, RECORD_BYTES)).unwrap()
@@ -105,20 +117,41 @@ mod tests {
         for _ in 0..50 {
             let records = records_in_a_batch(limit);
             assert!(records <= INITIAL_RECORDS_MAX.max(written / 8), "{records} after {written}");
-            limit.adapt(records * RECORD_BYTES, Duration::ZERO, false);
+            limit.adapt(records * RECORD_BYTES, Duration::ZERO, WHOLE);
             written += records;
         }
         assert_eq!(records_in_a_batch(limit), 10_000);
     }
 
     #[test]
-    fn slow_and_split_writes_halve_a_batch_down_to_its_initial_size() {
-        for (time, was_split) in [(SLOW_WRITE_TIME * 2, false), (Duration::ZERO, true)] {
-            let mut limit = BatchLimit { grown_bytes: GROWN_BYTES_MAX };
-            for expected in [5000, 2500, 1250, 625, 512, 512] {
-                limit.adapt(GROWN_BYTES_MAX, time, was_split);
-                assert_eq!(records_in_a_batch(limit), expected);
+    fn round_robin_gives_each_partition_about_the_same_share() {
+        for partitions in [3, 12, 48] {
+            let (mut limit, mut counts) = (BatchLimit::default(), vec![0; partitions]);
+            for write in 0..100 * partitions {
+                let records = records_in_a_batch(limit);
+                counts[write % partitions] += records;
+                limit.adapt(records * RECORD_BYTES, Duration::ZERO, WriteReport { partitions, ..WHOLE });
+                let (least, most) = (counts.iter().min().unwrap(), counts.iter().max().unwrap());
+                assert!(most - least <= INITIAL_RECORDS_MAX.max(most / 6), "{counts:?}");
             }
+        }
+    }
+
+    #[test]
+    fn slow_writes_halve_a_batch_down_to_its_initial_size() {
+        let mut limit = BatchLimit { grown_bytes: GROWN_BYTES_MAX, ..BatchLimit::default() };
+        for expected in [5000, 2500, 1250, 625, 512, 512] {
+            limit.adapt(GROWN_BYTES_MAX, SLOW_WRITE_TIME * 2, WHOLE);
+            assert_eq!(records_in_a_batch(limit), expected);
+        }
+    }
+
+    #[test]
+    fn a_batch_does_not_grow_again_after_a_split() {
+        let mut limit = BatchLimit { grown_bytes: GROWN_BYTES_MAX, ..BatchLimit::default() };
+        for was_split in [true, false, false] {
+            limit.adapt(GROWN_BYTES_MAX, Duration::ZERO, WriteReport { was_split, ..WHOLE });
+            assert_eq!(records_in_a_batch(limit), 5000);
         }
     }
 }

@@ -72,13 +72,13 @@ async fn write_batches(producer: &mut Producer<'_>, mut batcher: Batcher) -> Res
     while let Some(LineBatch { records, bytes }) = next? {
         let write = async {
             let begun = clock.now();
-            let batches = producer.write_encoded(records).await?;
-            Ok::<_, String>((clock.now().since(begun), batches > 1))
+            let report = producer.write_encoded(records).await?;
+            Ok::<_, String>((clock.now().since(begun), report))
         };
         // An error of the input must not cancel the write.
         let read = async { Ok(batcher.next(limit).await) };
-        let ((write_time, was_split), following) = tokio::try_join!(write, read)?;
-        limit.adapt(bytes, write_time, was_split);
+        let ((write_time, report), following) = tokio::try_join!(write, read)?;
+        limit.adapt(bytes, write_time, report);
         next = following;
     }
     Ok(())
