@@ -4,11 +4,23 @@
 
 mod parallel;
 
+use std::{collections::BTreeMap, fs};
+
 use quorate_simulator::{BUGS, Bug, Options, run};
 
 /// The most seeds that are tried for a bug. Any change of timing in the broker changes which seeds find it. A bug that
 /// needs more than a few belongs in `Scenario::revealing`.
 const SEEDS: u64 = 1000;
+
+/// Lines of a bug and the seed that is tried first. `UPDATE_SCENARIOS=1` writes the seeds that have found the bugs.
+const KNOWN_SEEDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/planted-seeds.txt");
+
+fn known_seeds() -> BTreeMap<String, u64> {
+    let text = fs::read_to_string(KNOWN_SEEDS).expect(KNOWN_SEEDS);
+    let entry =
+        |line: &str| line.split_once(' ').and_then(|(bug, seed)| Some((bug.to_owned(), seed.parse().ok()?)));
+    text.lines().map(|line| entry(line).expect(line)).collect()
+}
 
 /// `PLANTED=name` tries one bug alone.
 fn wanted(bug: Bug) -> bool {
@@ -16,8 +28,9 @@ fn wanted(bug: Bug) -> bool {
 }
 
 /// Returns the first run in which a bug violates its invariant.
-fn find(bug: Bug, invariant: u32) -> Option<Options> {
-    let found = (0..SEEDS).map(|seed| Options::with(seed, bug)).find(|options| {
+fn find(bug: Bug, invariant: u32, known: Option<u64>) -> Option<Options> {
+    let seeds = known.into_iter().chain((0..SEEDS).filter(|seed| Some(*seed) != known));
+    let found = seeds.map(|seed| Options::with(seed, bug)).find(|options| {
         let violation = run(Options { only: Some(invariant), ..*options }).violation;
         violation.is_some_and(|violation| violation.invariant == invariant)
     })?;
@@ -29,12 +42,19 @@ fn find(bug: Bug, invariant: u32) -> Option<Options> {
 fn each_planted_bug_is_found_by_its_own_invariant() {
     let bugs = BUGS.iter().copied().filter(|(bug, _)| wanted(*bug));
     let (mut missed, mut controls) = (Vec::new(), Vec::new());
-    for (bug, found) in parallel::map(bugs, |(bug, invariant)| (bug, find(bug, invariant))) {
+    let mut seeds = known_seeds();
+    let search = |(bug, invariant)| (bug, find(bug, invariant, seeds.get(&format!("{bug:?}")).copied()));
+    for (bug, found) in parallel::map(bugs, search) {
+        seeds.extend(found.map(|options| (format!("{bug:?}"), options.seed)));
         match found.map(|options| Options { planted: None, ..options }) {
             None => missed.push(bug),
             Some(control) if controls.contains(&control) => {}
             Some(control) => controls.push(control),
         }
+    }
+    if std::env::var_os("UPDATE_SCENARIOS").is_some() {
+        let lines: Vec<String> = seeds.iter().map(|(bug, seed)| format!("{bug} {seed}\n")).collect();
+        fs::write(KNOWN_SEEDS, lines.concat()).expect(KNOWN_SEEDS);
     }
     assert!(missed.is_empty(), "not found in {SEEDS} seeds: {missed:?}");
 
