@@ -1,13 +1,15 @@
-# `make test` installs the test dependencies and runs the tests; `make verify` runs every check and writes only build
-# output; `make fix` applies automatic fixes.
+# CONTRIBUTING.md explains these targets. `make verify` writes only build output; `make fix` applies automatic fixes.
 .DEFAULT_GOAL := help
-.PHONY: help build deps test verify check format lint docs tidy fix simulate conformance sanitize bench soak backends \
+.PHONY: help build deps verify check format lint docs tidy fix simulate conformance sanitize bench soak backends \
 	compare corpus clients librdkafka tools
 
 CARGO ?= cargo
 # Always select the same packages, so that cargo resolves the same features for shared dependencies and builds each
 # crate once.
-TEST = $(CARGO) test --release --locked --workspace
+TEST = $(CARGO) test --locked --workspace
+# .config/nextest.toml has the tiers and the time limits.
+NEXTEST = CARGO="$(shell command -v $(CARGO))" .deps/bin/cargo-nextest nextest run --locked --workspace
+TARGET = $(or $(CARGO_TARGET_DIR),target)
 
 help: ## this text
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 14
@@ -36,22 +38,36 @@ deps: ## installs the test dependencies (clients, etcd, jars) into .deps
 test-programs:
 	MAKEFLAGS= MFLAGS= $(TEST) --no-run
 
+.PHONY: quick one test test-rest test-all
+quick: ## unit tests, scenarios, tidy and ten seeds of the simulator; needs only cargo
+	tests/install.sh nextest
+	SIMULATION_SEEDS=0+10 $(NEXTEST) --profile quick --lib --bins --test tidy --test simulation
+
+one: deps ## the tests whose names contain NAME, with their output
+	$(NEXTEST) --no-capture -- $(or $(NAME),$(error run 'make one NAME=part_of_a_name'))
+
 # The test programs are compiled during the downloads.
-# Tests that mostly wait for processes run with more threads than there are processors.
-test: ## every test
+test: ## also real clusters on every backend, conformance, real clients and the main browser flows
 	$(MAKE) -j2 deps test-programs
-	RUST_TEST_THREADS=4 $(TEST) --no-fail-fast
+	$(NEXTEST) --profile main
 
-verify: test check ## every test and every check
+test-rest: deps ## the tests that `make test` leaves out
+	$(NEXTEST) --profile main --ignore-default-filter --filterset 'not default()'
+	$(TEST) --doc
 
-check: format lint lint-others docs tidy ## formatting, lints, documentation, tidiness
+test-all: test ## both
+	$(MAKE) test-rest
+
+verify: test-all check ## every test and every check
+
+check: format lint lint-others docs api deny tidy ## formatting, lints, documentation, the public API, licences, tidiness
 
 format:
 	$(CARGO) fmt --all --check
 	rustfmt --check --edition 2024 consensus/protoc/*/lib.rs
 
 lint:
-	$(CARGO) clippy --release --locked --workspace --all-targets --test ecosystem --test rolling_upgrade -- -D warnings
+	$(CARGO) clippy --locked --workspace --all-targets --test ecosystem --test rolling_upgrade -- -D warnings
 
 .PHONY: lint-others
 lint-others: ## lints Python, Go, shell and JavaScript
@@ -59,7 +75,20 @@ lint-others: ## lints Python, Go, shell and JavaScript
 	tests/lint/run.sh
 
 docs:
-	RUSTDOCFLAGS="-D warnings -A rustdoc::private_intra_doc_links" $(CARGO) doc --release --locked --workspace --no-deps
+	RUSTDOCFLAGS="-D warnings -A rustdoc::private_intra_doc_links" $(CARGO) doc --locked --workspace --no-deps
+
+.PHONY: api record-api deny
+api: ## compares the public API of the library crates with the last release
+	cd tests/releases/programs && sha256sum --check --quiet SHA256SUMS
+	python3 -B tests/releases/api/compare_test.py
+	python3 -B tests/releases/api/main.py check $(LAST_RELEASE)
+
+record-api: ## records the public API of LAST_RELEASE, whose code must be checked out
+	python3 -B tests/releases/api/main.py record $(LAST_RELEASE)
+
+deny: ## checks the licences and the sources of the dependencies
+	tests/install.sh lint
+	.deps/bin/cargo-deny --locked --workspace check licenses sources
 
 tidy:
 	$(TEST) --test tidy
@@ -79,7 +108,7 @@ conformance: deps ## the full list of the conformance suite on every backend
 # The sanitizer checks the C code, and the host's copies of borrowed C buffers, because both use the same heap.
 # Leak detection is off: a host never unloads a library, and leaks a node whose entry point does not return.
 CHECKED = env LD_PRELOAD=$(shell cc -print-file-name=libasan.so) ASAN_OPTIONS=detect_leaks=0
-CHECK = $(CARGO) test --release --locked --config "target.'cfg(all())'.runner = '$(CHECKED)'"
+CHECK = $(CARGO) test --locked --config "target.'cfg(all())'.runner = '$(CHECKED)'"
 # Rust code on both sides of the interface is checked by the runtime that the toolchain ships, which a stable compiler
 # uses only on request. The program exports its functions, so that the libraries it loads share them.
 SANITIZED = RUSTC_BOOTSTRAP=1 RUSTFLAGS="-Zsanitizer=address -Clink-arg=-Wl,--export-dynamic" \
@@ -131,15 +160,15 @@ upgrade: deps ## a rolling upgrade under load from the last release, built from 
 	binary=$(or $(abspath $(LAST_RELEASE_BINARY)),$$(tests/releases/build.sh $(LAST_RELEASE))) && \
 		LAST_RELEASE_BINARY=$$binary $(TEST) --test cli --test rolling_upgrade -- rolling_upgrade --nocapture --test-threads 1
 
-compare: deps build ## compares every version of every API with Apache Kafka from its jars (APIS="Fetch" selects APIs)
-	$(CARGO) run --release --locked -p quorate-tests --bin compare -- $(APIS)
+compare: deps test-programs ## compares every version of every API with Apache Kafka from its jars (APIS="Fetch" selects APIs)
+	$(TARGET)/debug/compare $(APIS)
 
-corpus: deps build ## records the requests of real clients as seeds for the fuzz test
-	$(CARGO) run --release --locked -p quorate-tests --bin corpus
+corpus: deps test-programs ## records the requests of real clients as seeds for the fuzz test
+	$(TARGET)/debug/corpus
 
 # One build, so that the three programs share their dependencies.
 MEASURE = $(CARGO) build --release --locked --workspace --bin quorate --bin quorate-load --bin measure && \
-	$(or $(CARGO_TARGET_DIR),target)/release/measure
+	$(TARGET)/release/measure
 
 bench: ## compares with Apache Kafka on an idle machine and writes docs/performance.md (STEPS=quick selects steps)
 	tests/install.sh bench
@@ -148,7 +177,7 @@ bench: ## compares with Apache Kafka on an idle machine and writes docs/performa
 soak: ## checks that memory, descriptors and latency stay flat under load for 30 minutes (ARGS=--minutes=5)
 	$(MEASURE) soak $(ARGS)
 
-backends: ## measures the consensus backends and writes docs/choosing-a-backend.md (ARGS=load selects a part); keep the machine otherwise idle
+backends: ## measures the consensus backends and writes docs/performance.md (ARGS=load selects a part); keep the machine otherwise idle
 	tests/install.sh bench
 	$(CARGO) build --release --locked --workspace --examples --lib
 	$(MAKE) build

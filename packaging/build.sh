@@ -38,7 +38,7 @@ compile() (
 
 # copy_documents DIRECTORY
 copy_documents() {
-    install -D -m 644 -t "$1" README.md ARCHITECTURE.md LICENSE
+    install -D -m 644 -t "$1" README.md ARCHITECTURE.md CONTRIBUTING.md SECURITY.md LICENSE
     install -D -m 644 -t "$1/docs" docs/*.md docs/*.png docs/*.svg
 }
 

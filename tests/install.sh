@@ -5,7 +5,8 @@
 # `tests/install.sh clients` further clients, and `tests/install.sh mirror-maker` MirrorMaker 2.
 # `tests/install.sh applications NAME…` adds programs of tests/clients/applications.
 # `tests/install.sh screenshots` adds the font that the console prefers.
-# `tests/install.sh lint` installs only the linters of tests/lint/run.sh.
+# `tests/install.sh lint` installs only the linters of tests/lint/run.sh and cargo-deny.
+# `tests/install.sh nextest` installs only the test runner, and needs only cargo.
 set -eu
 root=$(cd "$(dirname "$0")/.." && pwd)
 deps="$root/.deps"
@@ -246,6 +247,28 @@ rdkafka_performance() {
     touch "$mark"
 }
 
+# conda_program NAME VERSION : takes conda-forge's build, which saves minutes of compiling. Fails without micromamba.
+conda_program() {
+    command -v micromamba >/dev/null 2>&1 &&
+        micromamba create -q -y -p "$deps/conda/$1" --override-channels -c conda-forge "$1=$2" >/dev/null &&
+        ln -sf "../conda/$1/bin/$1" "$deps/bin/$1"
+}
+
+# cargo_program NAME VERSION
+cargo_program() {
+    step "$1-$2" /dev/null || return 0
+    conda_program "$1" "$2" || again cargo install -q --locked --force --root "$deps" "$1@$2"
+    touch "$mark"
+}
+
+actionlint() {
+    version=1.7.12
+    step "actionlint-$version" /dev/null || return 0
+    conda_program actionlint "$version" ||
+        again env GOBIN="$deps/bin" "$go" install "github.com/rhysd/actionlint/cmd/actionlint@v$version"
+    touch "$mark"
+}
+
 # ShellCheck has the version of the Debian release.
 linters() {
     missing=
@@ -255,6 +278,8 @@ linters() {
     python3 -c 'import ensurepip' 2>/dev/null || missing="$missing python3-venv"
     install_missing
     find_go
+    actionlint
+    cargo_program cargo-deny 0.19.0
     lint="$root/tests/lint"
     step linters "$lint/requirements.txt" "$lint"/package*.json "$lint/eslint.config.mjs" || return 0
     python3 -m venv "$deps/lint/python"
@@ -268,6 +293,9 @@ if [ "${1:-}" = lint ]; then
     linters
     exit
 fi
+
+cargo_program cargo-nextest 0.9.132
+[ "${1:-}" != nextest ] || exit 0
 
 system_packages
 python_client

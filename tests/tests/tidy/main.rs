@@ -269,8 +269,8 @@ fn files_stay_small() {
 #[test]
 fn every_crate_of_the_workspace_inherits_the_lints() {
     for (name, text) in tracked(&["Cargo.toml"]) {
-        // Examples must also compile outside of the workspace, and the others are no members of it.
-        let standalone = ["consensus/protoc/", "examples/", "tests/clients/"];
+        // Examples must also compile outside of the workspace, released programs stay unedited, and the others are no members.
+        let standalone = ["consensus/protoc/", "examples/", "tests/clients/", "tests/releases/"];
         let is_standalone = standalone.iter().any(|directory| name.starts_with(directory));
         if name != "Cargo.toml" && !is_standalone {
             assert!(
