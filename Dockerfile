@@ -6,8 +6,8 @@ WORKDIR /source
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
     target="$(uname -m)-unknown-linux-musl" \
-    && cargo build --release --locked --bin quorate --target "$target" --no-default-features --features etcd,openraft,raftrs \
-    && packaging/image/rootfs.sh "target/$target/release/quorate" /rootfs.tar \
+    && cargo build --profile packages --locked --bin quorate --target "$target" --no-default-features --features etcd,openraft,raftrs \
+    && packaging/image/rootfs.sh "target/$target/packages/quorate" /rootfs.tar \
     && mkdir /rootfs && tar --extract --file /rootfs.tar --directory /rootfs
 
 # `make package-test` compares this stage with packaging/image/config.json.

@@ -32,8 +32,8 @@ compile() (
     require perl perl
     [ -d "$(rustc --print target-libdir --target "$static_target")" ] ||
         fail "the Rust target is missing: run 'rustup target add $static_target'"
-    cargo build --release --locked --target-dir target --bin quorate
-    with_static_options cargo build --release --locked --target-dir target --bin quorate
+    cargo build --profile packages --locked --target-dir target --bin quorate
+    with_static_options cargo build --profile packages --locked --target-dir target --bin quorate
 )
 
 # copy_documents DIRECTORY
@@ -94,7 +94,7 @@ require python3 python3
 require jq jq
 if [ $# = 0 ]; then
     compile
-    set -- "$root/target/release/quorate" "$root/target/$static_target/release/quorate"
+    set -- "$root/target/packages/quorate" "$root/target/$static_target/packages/quorate"
 fi
 [ $# = 2 ] || fail "expected no arguments, or GLIBC_BINARY STATIC_BINARY"
 glibc_binary=$(realpath -e "$1")
