@@ -179,9 +179,10 @@ async fn a_token_outlasts_a_provider_that_fails_or_hangs_until_it_expires() {
     assert!(source.token(100_000).await.unwrap_err().contains("503"));
 
     let (source, requests) = token_source(&[granted(&token), String::new()]).await;
-    for (now_ms, count) in [(0, 1), (80_000, 2), (99_000, 2)] {
-        // Well below the timeout of the request.
-        let received = Clock::system().timeout(Duration::from_secs(10), source.token(now_ms)).await.unwrap();
+    // The request would take 20 s. A timeout of 0 permits no wait.
+    for (now_ms, count, seconds) in [(0, 1, 10), (80_000, 2, 10), (99_000, 2, 0)] {
+        let received =
+            Clock::system().timeout(Duration::from_secs(seconds), source.token(now_ms)).await.unwrap();
         assert_eq!((received.unwrap().expose(), requests.len()), (token.as_str(), count));
         source.discard();
     }

@@ -120,14 +120,16 @@ impl Grant {
         Ok(next.ok().flatten().and_then(Result::ok).unwrap_or(valid))
     }
 
-    /// Returns the token that has not expired, and the request for the next one. Starts that request if it is due.
+    /// Returns the token that has not expired, and the request to wait for. Starts that request if it is due. With a token,
+    /// only the login that has started the request waits for it.
     fn valid_and_pending(self: &Arc<Self>, now_ms: i64) -> (Option<Secret>, Option<PendingToken>) {
         let GrantState { cached, in_flight } = &mut *self.state.lock();
         // The task may have ended with the runtime of its thread.
         in_flight.take_if(|pending| pending.has_changed().is_err());
         let mut valid = cached.as_mut().filter(|cached| now_ms < cached.expiry_ms);
         let is_due = valid.as_ref().is_none_or(|valid| valid.is_rejected || now_ms >= valid.refresh_ms);
-        if is_due && in_flight.is_none() {
+        let starts_request = is_due && in_flight.is_none();
+        if starts_request {
             if let Some(valid) = &mut valid {
                 (valid.is_rejected, valid.refresh_ms) = (false, now_ms.saturating_add(REFRESH_BACKOFF_MS));
             }
@@ -137,7 +139,8 @@ impl Grant {
             });
             *in_flight = Some(pending);
         }
-        (valid.map(|valid| valid.token.clone()), in_flight.clone())
+        let pending = in_flight.clone().filter(|_| starts_request || valid.is_none());
+        (valid.map(|valid| valid.token.clone()), pending)
     }
 
     async fn refresh(&self, now_ms: i64) -> Result<Secret, String> {
