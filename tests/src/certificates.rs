@@ -3,7 +3,6 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::Command,
 };
 
 use tempfile::TempDir;
@@ -90,8 +89,9 @@ impl Certificates {
 }
 
 fn openssl(directory: &Path, arguments: &str) -> String {
-    let output = Command::new("openssl").args(arguments.split_whitespace()).current_dir(directory).output();
-    let output = output.expect("openssl is missing; run tests/install.sh");
+    let output =
+        crate::cluster::program("openssl").args(arguments.split_whitespace()).current_dir(directory).output();
+    let output = output.expect("openssl runs");
     assert!(output.status.success(), "openssl {arguments}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8_lossy(&output.stdout).into_owned()
 }

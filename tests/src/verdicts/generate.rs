@@ -104,7 +104,7 @@ impl<'a> Generator<'a> {
     fn run(&self, words: &[&str]) -> Result<(), String> {
         let (program, arguments) = words.split_first().expect("a program");
         let output = Command::new(program).args(arguments).current_dir(self.directory).output();
-        let output = output.expect("openssl or faketime is missing; run tests/install.sh");
+        let output = output.expect("openssl or faketime is missing; run `make deps`");
         let error = || format!("{words:?}: {}", String::from_utf8_lossy(&output.stderr));
         output.status.success().then_some(()).ok_or_else(error)
     }

@@ -58,6 +58,11 @@ impl Fixture {
 
     pub(crate) fn run(&self, script: &str) {
         let output = self.shell(script).output().unwrap();
+        let lacks_program = output.status.code() == Some(127);
+        assert!(
+            !lacks_program,
+            "this test did not run, because openssl or keytool is not installed: run `make deps`"
+        );
         assert!(output.status.success(), "{script}: {output:?}");
     }
 
