@@ -184,7 +184,7 @@ fn log_result(node: NodeId, replica: &Replica, change: &AlterPartition, result: 
                  this node and replace the partition's directory with a complete copy, or set \
                  unclean.leader.election.enable=true for the topic: then another replica leads, the records that it lacks are \
                  lost, and the files of this replica are kept as -stray; without another replica, the records after the damage \
-                 are lost"
+                 are lost. A reassignment of the partition prevents that election: cancel it first"
             );
         }
         AlterPartitionResult::Rejected(code) if change.withdraws => {

@@ -36,6 +36,10 @@ impl Admin {
         }
         loop {
             self.client.clock.sleep(Duration::from_millis(200)).await;
+            let blocking = self.history.lock().blocking_reassignments.clone();
+            for (topic, index) in blocking {
+                super::reassigner::cancel(&mut self.client, &topic, index).await;
+            }
             let unclean_topics = self.history.lock().unclean_topics.clone();
             for name in unclean_topics {
                 self.configure(&name, UNCLEAN, "true").await;

@@ -32,6 +32,8 @@ pub(crate) struct History {
     /// Topics with a partition that no complete replica can lead, and for which the admin client enables unclean
     /// elections.
     pub(crate) unclean_topics: Vec<String>,
+    /// Topic and index of the partitions whose reassignment the admin client cancels, because it blocks that election.
+    pub(crate) blocking_reassignments: Vec<(String, i32)>,
     /// The topic to which the idempotent producers send all new batches.
     pub(crate) hot_topic: Option<Topic>,
     /// Batches without an outcome.

@@ -55,6 +55,17 @@ pub(super) async fn run(mut topics: Vec<Topic>, mut client: ClusterClient, histo
     }
 }
 
+/// The metadata shows whether the cancellation was applied.
+pub(super) async fn cancel(client: &mut ClusterClient, topic: &str, index: i32) {
+    let partition = ReassignablePartition::default().with_partition_index(index).with_replicas(None);
+    let topic = ReassignableTopic::default().with_name(topic_name(topic)).with_partitions(vec![partition]);
+    let request =
+        AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]).with_timeout_ms(1000);
+    if let Some(broker) = client.any_broker().await {
+        let _ = broker.call(&request, REQUEST_TIMEOUT).await;
+    }
+}
+
 /// A throttle below the rate of writes keeps a replica out of the ISR for good, so it ends with the faults.
 async fn lift_throttle(client: &mut ClusterClient, side: &str) {
     let request = throttle(&[], side, UNTHROTTLED_BYTES_PER_SECOND);

@@ -125,6 +125,17 @@ pub(crate) fn allow_unclean_elections(cluster: &SimulatedCluster) {
         });
     let names = without_complete_replica.filter_map(|(id, _)| Some(topic_of(&image, id)?.name.to_string()));
     cluster.history.lock().unclean_topics = names.collect();
+    // An added replica without records never replaces the only one with some: see docs/reassignment.md.
+    let blocking = partitions(&image).filter(|(id, partition)| {
+        image.reassignments.contains_key(id)
+            && partition
+                .replicas
+                .iter()
+                .all(|node| *node == partition.leader || partition.has_lost_log(*node))
+            && is_damaged(cluster, *id, partition.leader)
+    });
+    let blocking = blocking.filter_map(|(id, _)| Some((topic_of(&image, id)?.name.to_string(), id.index)));
+    cluster.history.lock().blocking_reassignments = blocking.collect();
 }
 
 fn is_damaged(cluster: &SimulatedCluster, id: PartitionId, node: NodeId) -> bool {
