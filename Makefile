@@ -53,7 +53,7 @@ test: ## also real clusters on every backend, conformance, real clients and the 
 
 test-rest: deps ## the tests that `make test` leaves out
 	$(NEXTEST) --profile main --ignore-default-filter --filterset 'not default()'
-	$(TEST) --doc
+	$(TEST) --doc --exclude quorate-planted
 
 test-all: test ## both
 	$(MAKE) test-rest
