@@ -17,6 +17,7 @@ use quorate_tests::{
     etcd::{EtcdServer, Release},
     test_clusters::library::{build_c_example, build_fixture},
 };
+use rustix::fs::{StatVfsMountFlags, statvfs};
 use serde_json::{Value, json};
 
 /// Runs one suite at a time, as each uses all cores.
@@ -30,7 +31,19 @@ fn full() -> bool {
 }
 
 fn quorate(arguments: &[&str]) -> Output {
-    Command::new(binary()).arg("conformance").args(arguments).output().expect("quorate runs")
+    let mut command = Command::new(binary());
+    command.envs(memory_directory().filter(|_| !full()).map(|directory| ("TMPDIR", directory)));
+    command.arg("conformance").args(arguments).output().expect("quorate runs")
+}
+
+/// A directory for the nodes' files that no other program can stall: cases limit the time of a start or an election, which
+/// include fsyncs. The suite injects the faults of disks itself, with a library that it writes there.
+fn memory_directory() -> Option<&'static str> {
+    const PATH: &str = "/dev/shm";
+    const FREE_BYTES_MIN: u64 = 1 << 30;
+    let found = statvfs(PATH).ok()?;
+    let has_space = found.f_bavail * found.f_frsize >= FREE_BYTES_MIN;
+    (has_space && !found.f_flag.contains(StatVfsMountFlags::NOEXEC)).then_some(PATH)
 }
 
 /// Runs the suite and returns its report.
