@@ -55,7 +55,7 @@ test-rest: deps ## the tests that `make test` leaves out
 	$(NEXTEST) --profile main --ignore-default-filter --filterset 'not default()'
 	$(TEST) --doc --exclude quorate-planted
 
-test-all: test ## both
+test-all: test ## every test
 	$(MAKE) test-rest
 
 verify: test-all check ## every test and every check

@@ -33,7 +33,10 @@ impl Release {
     #[must_use]
     pub fn binary(self) -> PathBuf {
         match (self, std::env::var_os("ETCD_BINARY")) {
-            (Self::Current, Some(named)) => named.into(),
+            (Self::Current, Some(named)) => {
+                assert!(Path::new(&named).exists(), "ETCD_BINARY: {} does not exist", named.display());
+                named.into()
+            }
             (Self::Current, None) => installed("bin/etcd"),
             (Self::Oldest, _) => installed("etcd-floor/usr/bin/etcd"),
         }
