@@ -104,6 +104,12 @@ impl Disk for MonitoredDisk {
         Ok(self.monitor(path, self.call(path, |disk| disk.create_private(path))?))
     }
 
+    /// An error is no fault of the disk: the caller writes through the page cache instead.
+    fn open_direct(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        let _call = self.begin_call(path, CallKind::Background);
+        Ok(self.monitor(path, self.inner.open_direct(path)?))
+    }
+
     fn make_private(&self, path: &Path) -> io::Result<()> {
         // A denied change of a mode is no fault of the disk.
         self.inner.make_private(path)
@@ -261,6 +267,10 @@ impl DiskFile for MonitoredFile {
     fn read_ahead(&self, offset: u64, len: u64) {
         let _call = self.health.begin_call(CallKind::Background);
         self.inner.read_ahead(offset, len);
+    }
+
+    fn advise_sequential(&self) {
+        self.inner.advise_sequential();
     }
 
     fn start_write_back(&self, len: u32) {

@@ -88,6 +88,9 @@ pub fn is_out_of_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
+/// The unit of direct writes, see [`Disk::open_direct`].
+pub const DIRECT_ALIGNMENT: usize = 4096;
+
 /// The mode in which a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Open {
@@ -112,6 +115,14 @@ pub trait Disk: Send + Sync + 'static {
     /// The system's error.
     fn create_private(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         self.open(path, Open::CreateNew)
+    }
+    /// Opens an existing file for writes that bypass the page cache (`O_DIRECT`). Their offsets, lengths and addresses must be
+    /// multiples of [`DIRECT_ALIGNMENT`]. They are durable after a sync through any descriptor.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::Unsupported`] if the file system has no such writes, which is the default; otherwise the system's error.
+    fn open_direct(&self, _path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        Err(io::ErrorKind::Unsupported.into())
     }
     /// Removes the permissions of the group and of others from a file or directory. The default is for a disk without users.
     ///
@@ -246,6 +257,8 @@ pub trait DiskFile: Send + Sync + 'static {
     }
     /// Starts to read `len` bytes into the page cache, and does not wait for them.
     fn read_ahead(&self, offset: u64, len: u64);
+    /// Announces that the file is read from front to back, so that the kernel reads further ahead. The default does nothing.
+    fn advise_sequential(&self) {}
     /// Starts to write the first `len` bytes to the disk, so that a later sync has less to do. It makes nothing durable, and
     /// leaves errors to that sync. Blocks while the disk's queue is full.
     fn start_write_back(&self, len: u32);
@@ -281,6 +294,21 @@ impl Disk for RealDisk {
     fn create_private(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         let file = fs::OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path)?;
         Ok(Arc::new(RealFile(file)))
+    }
+
+    #[cfg(target_os = "linux")]
+    fn open_direct(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        let direct = rustix::fs::OFlags::DIRECT.bits().cast_signed();
+        let file = match fs::OpenOptions::new().write(true).custom_flags(direct).open(path) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidInput => None,
+            file => Some(RealFile(file?)),
+        };
+        // With larger pages, the last part of a write would share a page with direct ones.
+        let fits = |file: &RealFile| {
+            rustix::param::page_size() <= DIRECT_ALIGNMENT
+                && file.file_system().is_some_and(|kind| DIRECT_FILE_SYSTEMS.contains(&kind))
+        };
+        Ok(Arc::new(file.filter(fits).ok_or(io::ErrorKind::Unsupported)?))
     }
 
     fn make_private(&self, path: &Path) -> io::Result<()> {
@@ -382,9 +410,14 @@ const SLICES_MAX: usize = 1024;
 const SYNCFS_KERNEL_MIN: (u32, u32) = (5, 17);
 
 const EXT4: u32 = 0xEF53;
+const XFS: u32 = 0x5846_5342;
+
+/// Others accept `O_DIRECT` and copy anyway, or give up compression for it.
+#[cfg(target_os = "linux")]
+const DIRECT_FILE_SYSTEMS: [u32; 2] = [EXT4, XFS];
 
 /// The magic numbers of ext4, XFS and Btrfs. Network and user-space file systems may ignore `syncfs`.
-const SYNCFS_FILE_SYSTEMS: [u32; 3] = [EXT4, 0x5846_5342, 0x9123_683E];
+const SYNCFS_FILE_SYSTEMS: [u32; 3] = [EXT4, XFS, 0x9123_683E];
 
 #[async_trait]
 impl DiskFile for RealFile {
@@ -469,6 +502,10 @@ impl DiskFile for RealFile {
             // Only a hint: without it, the first read loads the pages.
             let _ = rustix::fs::fadvise(&self.0, offset, Some(len), rustix::fs::Advice::WillNeed);
         }
+    }
+
+    fn advise_sequential(&self) {
+        let _ = rustix::fs::fadvise(&self.0, 0, None, rustix::fs::Advice::Sequential);
     }
 
     fn start_write_back(&self, len: u32) {

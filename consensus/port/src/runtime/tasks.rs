@@ -81,6 +81,12 @@ impl TaskScope {
         self.on(Handle::current())
     }
 
+    /// The number of threads that can run at once: the cores that this process may use, and 1 in a single-threaded scope.
+    #[must_use]
+    pub fn cores(&self) -> usize {
+        if self.threads { std::thread::available_parallelism().map_or(1, usize::from) } else { 1 }
+    }
+
     /// Runs `task` until it returns or the scope is killed. The task itself waits for [`TaskScope::stopping`], so that
     /// it can complete its current step.
     pub fn spawn<F>(&self, task: F)

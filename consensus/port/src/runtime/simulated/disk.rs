@@ -342,6 +342,10 @@ impl Disk for SimulatedDisk {
         Ok(Arc::new(SimulatedFile { disk: self.clone(), path: path.to_owned(), content, boot, writable }))
     }
 
+    fn open_direct(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        self.open(path, Open::Read).and_then(|_| self.open(path, Open::Write))
+    }
+
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         check_name(path)?;
         if self.0.state.lock().names.dir(path).is_ok() {
