@@ -110,6 +110,10 @@ impl Disk for MonitoredDisk {
         Ok(self.monitor(path, self.inner.open_direct(path)?))
     }
 
+    fn direct_block_bytes(&self) -> usize {
+        self.inner.direct_block_bytes()
+    }
+
     fn make_private(&self, path: &Path) -> io::Result<()> {
         // A denied change of a mode is no fault of the disk.
         self.inner.make_private(path)
@@ -281,6 +285,12 @@ impl DiskFile for MonitoredFile {
     fn preallocate(&self, offset: u64, len: u64) {
         let _call = self.health.begin_call(CallKind::Foreground);
         self.inner.preallocate(offset, len);
+    }
+
+    /// An error is no fault of the disk: the write that follows reports it.
+    fn allocate(&self, offset: u64, len: u64) -> io::Result<()> {
+        let _call = self.health.begin_call(CallKind::Foreground);
+        self.inner.allocate(offset, len)
     }
 
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {

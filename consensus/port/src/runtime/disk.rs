@@ -88,8 +88,8 @@ pub fn is_out_of_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// The unit of direct writes, see [`Disk::open_direct`].
-pub const DIRECT_ALIGNMENT: usize = 4096;
+/// The unit of direct writes on a real disk: a page.
+const DIRECT_BLOCK_BYTES: usize = 4096;
 
 /// The mode in which a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,12 +117,16 @@ pub trait Disk: Send + Sync + 'static {
         self.open(path, Open::CreateNew)
     }
     /// Opens an existing file for writes that bypass the page cache (`O_DIRECT`). Their offsets, lengths and addresses must be
-    /// multiples of [`DIRECT_ALIGNMENT`]. They are durable after a sync through any descriptor.
+    /// multiples of [`Disk::direct_block_bytes`]. They are durable after a sync through any descriptor.
     ///
     /// # Errors
     /// [`io::ErrorKind::Unsupported`] if the file system has no such writes, which is the default; otherwise the system's error.
     fn open_direct(&self, _path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         Err(io::ErrorKind::Unsupported.into())
+    }
+    /// The unit of direct writes: a power of two, and at most a page.
+    fn direct_block_bytes(&self) -> usize {
+        DIRECT_BLOCK_BYTES
     }
     /// Removes the permissions of the group and of others from a file or directory. The default is for a disk without users.
     ///
@@ -265,6 +269,13 @@ pub trait DiskFile: Send + Sync + 'static {
     /// Allocates the space for later writes to a range, where that makes them cheaper. Length and content of the file do not
     /// change, and a truncation frees the space. It leaves errors to those writes. The default does nothing.
     fn preallocate(&self, _offset: u64, _len: u64) {}
+    /// As [`DiskFile::preallocate`] on any file system, for writes that must not fail for a lack of space.
+    ///
+    /// # Errors
+    /// The system's error. The default is [`io::ErrorKind::Unsupported`].
+    fn allocate(&self, _offset: u64, _len: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
     /// The file descriptor, for `sendfile`; `None` on a simulated disk.
     fn descriptor(&self) -> Option<BorrowedFd<'_>>;
 }
@@ -303,9 +314,10 @@ impl Disk for RealDisk {
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => None,
             file => Some(RealFile(file?)),
         };
-        // With larger pages, the last part of a write would share a page with direct ones.
+        // A larger page or block would have bytes of both kinds of writes.
         let fits = |file: &RealFile| {
-            rustix::param::page_size() <= DIRECT_ALIGNMENT
+            rustix::param::page_size() <= DIRECT_BLOCK_BYTES
+                && rustix::fs::fstatvfs(&file.0).is_ok_and(|stat| stat.f_bsize <= DIRECT_BLOCK_BYTES as u64)
                 && file.file_system().is_some_and(|kind| DIRECT_FILE_SYSTEMS.contains(&kind))
         };
         Ok(Arc::new(file.filter(fits).ok_or(io::ErrorKind::Unsupported)?))
@@ -517,8 +529,12 @@ impl DiskFile for RealFile {
     fn preallocate(&self, offset: u64, len: u64) {
         // XFS allocates ahead by itself, Btrfs would stop compressing the file, and a network file system needs a round trip.
         if self.file_system() == Some(EXT4) {
-            let _ = rustix::fs::fallocate(&self.0, rustix::fs::FallocateFlags::KEEP_SIZE, offset, len);
+            let _ = self.allocate(offset, len);
         }
+    }
+
+    fn allocate(&self, offset: u64, len: u64) -> io::Result<()> {
+        Ok(rustix::fs::fallocate(&self.0, rustix::fs::FallocateFlags::KEEP_SIZE, offset, len)?)
     }
 
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {

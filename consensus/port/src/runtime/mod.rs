@@ -24,8 +24,8 @@ pub use clock::{Clock, Elapsed, Moment};
 pub use connection::{Connection, ReadHalf, TlsRead, TlsWrite, USER_TIMEOUT, WriteHalf};
 pub use descriptors::{Descriptors, is_out_of_descriptors};
 pub use disk::{
-    DIRECT_ALIGNMENT, Disk, DiskFile, Open, RealDisk, create_dir_durably, is_out_of_space, is_path_error,
-    read_file, replace_file,
+    Disk, DiskFile, Open, RealDisk, create_dir_durably, is_out_of_space, is_path_error, read_file,
+    replace_file,
 };
 pub use error_class::ErrorClass;
 pub use network::{Listener, Network, NodeListener, RealNetwork};

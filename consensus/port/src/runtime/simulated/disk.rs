@@ -16,6 +16,7 @@ use tokio::sync::Notify;
 use super::{
     content::Content,
     digest::Digest,
+    faults::{Crash, Fault},
     names::{Names, Node},
 };
 use crate::runtime::{Clock, Disk, DiskFile, Open, Rng};
@@ -57,36 +58,6 @@ struct Injection {
     path_part: String,
     fault: Fault,
     times: u32,
-}
-
-/// An injected fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
-    /// A read fails with EIO.
-    FailRead,
-    /// A write fails with EIO after half of its bytes.
-    FailWrite,
-    /// A sync fails with EIO. As on Linux the next one succeeds, although the data are lost.
-    FailSync,
-    /// A sync reports success and does nothing.
-    ForgetSync,
-    /// A sync does not return until [`SimulatedDisk::heal`].
-    HangSync,
-    /// A file or directory cannot be opened at the descriptor limit (EMFILE).
-    NoDescriptor,
-    /// A file or directory cannot be opened without permission (EACCES).
-    Denied,
-}
-
-/// A failure that ends the process. It determines which unsynced data remain.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Crash {
-    /// The process has failed, and the machine has not: all data remain.
-    Process,
-    /// A power loss while the kernel writes unsynced data to the disk: a random part of them remains.
-    PowerLossDuringWriteback,
-    /// A power loss: no unsynced data remain.
-    PowerLoss,
 }
 
 impl SimulatedDisk {
@@ -346,6 +317,11 @@ impl Disk for SimulatedDisk {
         self.open(path, Open::Read).and_then(|_| self.open(path, Open::Write))
     }
 
+    /// Small, so that the short batches of a simulation span many blocks.
+    fn direct_block_bytes(&self) -> usize {
+        4
+    }
+
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         check_name(path)?;
         if self.0.state.lock().names.dir(path).is_ok() {
@@ -592,6 +568,13 @@ impl DiskFile for SimulatedFile {
         if let (Ok(()), Ok(end)) = (self.check_boot(&state), index(end)) {
             content.preallocate(end);
         }
+    }
+
+    fn allocate(&self, offset: u64, len: u64) -> io::Result<()> {
+        self.check_boot(&self.disk.0.state.lock())?;
+        self.preallocate(offset, len);
+        let is_allocated = self.content.lock().used_bytes() as u64 >= offset.saturating_add(len);
+        if is_allocated { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
     }
 
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {

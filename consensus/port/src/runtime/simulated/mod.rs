@@ -6,10 +6,12 @@ mod digest;
 mod disk;
 #[cfg(test)]
 mod disk_test;
+mod faults;
 mod names;
 mod network;
 #[cfg(test)]
 mod network_test;
 
-pub use disk::{Crash, Fault, SimulatedDisk};
+pub use disk::SimulatedDisk;
+pub use faults::{Crash, Fault};
 pub use network::SimulatedNetwork;
