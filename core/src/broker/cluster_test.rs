@@ -61,6 +61,8 @@ pub(crate) struct SimulatedCluster {
     pub(crate) configure: fn(&mut BrokerConfig),
     /// Returns the security settings of each node that starts.
     pub(crate) security: fn(&BrokerConfig) -> Security,
+    /// Replaces the network of each node that starts.
+    pub(crate) wrap_network: fn(&mut Runtime),
     starts: u64,
 }
 
@@ -95,6 +97,7 @@ impl SimulatedCluster {
             disks: BTreeMap::new(),
             configure: |_| {},
             security: |_| Security::default(),
+            wrap_network: |_| {},
             starts: 0,
         }
     }
@@ -129,13 +132,14 @@ impl SimulatedCluster {
             disk
         });
         let tasks = TaskScope::single_threaded();
-        let runtime = Runtime {
+        let mut runtime = Runtime {
             clock: self.clock.clone(),
             rng: Rng::seeded(1000 + self.starts),
             disk: Arc::new(disk.clone()),
             network: self.network.machine(&machine),
             tasks: tasks.clone(),
         };
+        (self.wrap_network)(&mut runtime);
         let backends = self.logs.backends(config(node), storage_state.directories[0]);
         let mut config = config(node);
         (self.configure)(&mut config);

@@ -39,6 +39,14 @@ pub(super) fn config(node: NodeId, shared: &Shared) -> BrokerConfig {
                 _ => "0",
             },
         ),
+        (
+            "num.replica.fetchers",
+            match shared.seed % 13 {
+                0 | 2 | 4 | 6 | 8 | 10 => "1",
+                1 | 5 | 9 => "2",
+                _ => "5",
+            },
+        ),
         ("offsets.topic.num.partitions", "1"),
         ("transaction.state.log.num.partitions", "1"),
         ("transaction.max.timeout.ms", &TRANSACTION_AGE_MAX.as_millis().to_string()),

@@ -19,6 +19,8 @@ mod dormant_test;
 #[cfg(test)]
 mod durable_metadata_test;
 #[cfg(test)]
+mod fetchers_test;
+#[cfg(test)]
 mod follower_fetch_test;
 #[cfg(test)]
 mod reassignment_test;
@@ -64,7 +66,7 @@ impl Replication {
     pub(super) fn spawn(self: &Arc<Self>, stored: Vec<PartitionName>) {
         let tasks = &self.node.runtime.tasks;
         tasks.spawn_thread("reconciler", reconciler::run(self.clone(), stored));
-        tasks.spawn_thread("replica-fetcher", fetcher::run(self.clone()));
+        tasks.spawn_thread("fetcher-manager", fetcher::run(self.clone()));
         tasks.spawn_thread("alter-partition", alter_partition::run(self.clone()));
         self.node.spawn_disk_thread("durability", durability_changes::run(self.clone()));
         self.node.spawn_disk_thread("log-repair", repairs::run(self.clone()));

@@ -12,7 +12,10 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::{
     broker::node::NodeContext,
     ids::{LogIndex, NodeId, PartitionId, TopicId},
-    metadata::configs::{TypedKey, items, keys},
+    metadata::{
+        Image,
+        configs::{TypedKey, items, keys},
+    },
     runtime::RateLimiter,
 };
 
@@ -103,6 +106,17 @@ impl ReplicationQuota {
         state.limiter.refill(node.runtime.clock.now());
         state
     }
+}
+
+/// Returns whether the quota of the leader or of `follower` may apply to a partition.
+pub(super) fn may_apply(image: &Image, id: PartitionId, follower: NodeId) -> bool {
+    let Some(topic) = image.topics.get(&id.topic) else { return false };
+    let lists = [
+        keys::topic::LEADER_REPLICATION_THROTTLED_REPLICAS,
+        keys::topic::FOLLOWER_REPLICATION_THROTTLED_REPLICAS,
+    ];
+    lists.iter().any(|key| topic.configs.get(key.name).is_some_and(|replicas| !replicas.is_empty()))
+        && topic.partition(id.index).is_some_and(|partition| !partition.isr.contains(&follower))
 }
 
 /// Returns the partitions of `node` in a list of `partition:broker`.

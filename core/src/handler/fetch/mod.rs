@@ -21,7 +21,7 @@ use quorate_protocol::{
     errors::ErrorCode,
     fetch::FetchRequest,
     fetch_response::{FetchResponse, FetchedPartition},
-    header::InternalFields,
+    header::{self, InternalFields},
     internal::ConnectionPurpose,
     throttle_time,
 };
@@ -40,7 +40,7 @@ use super::{
 use crate::{
     broker::ColdRead,
     metadata::configs::keys,
-    partition::{replica::Isolation, wakeups},
+    partition::{fetcher_id::FetcherId, replica::Isolation, wakeups},
     runtime::Moment,
     security::{
         authorizer::{Caller, Cluster, Operation},
@@ -78,11 +78,11 @@ fn begin(
             FetchResponse { error: ErrorCode::NONE, ..response },
         )));
     };
-    let fetcher = match fetcher(context, &requested) {
+    let fetcher = match fetcher(context, &request, &requested) {
         Ok(fetcher) => fetcher,
         Err(error) => return Ok(PendingResponse::Ready(respond(&request, refused(&requested, error)))),
     };
-    if let Fetcher::Replica { node, .. } = fetcher {
+    if let Some(node) = fetcher.announced_to() {
         handlers.broker.partitions.first_records.contacts.record(node, handlers.broker.runtime.clock.now());
     }
     let rng = &handlers.broker.runtime.rng;
@@ -146,7 +146,11 @@ fn reader(caller: &Caller, requested: &FetchRequest) -> Result<Caller, ErrorCode
 }
 
 /// Identifies the client. A replica must use an inter-broker listener and the node id of its Hello request.
-fn fetcher(context: &ConnectionContext, requested: &FetchRequest) -> Result<Fetcher, ErrorCode> {
+fn fetcher(
+    context: &ConnectionContext,
+    request: &Request,
+    requested: &FetchRequest,
+) -> Result<Fetcher, ErrorCode> {
     if requested.replica.0 < 0 {
         return Ok(Fetcher::Consumer);
     }
@@ -156,7 +160,8 @@ fn fetcher(context: &ConnectionContext, requested: &FetchRequest) -> Result<Fetc
             if hello.node == requested.replica
                 && context.purposes.intersects(ListenerPurposes::INTER_BROKER) =>
         {
-            Ok(Fetcher::Replica { node: hello.node, broker_epoch: hello.broker_epoch })
+            let id = FetcherId::from_client_id(header::read_client_id(&request.frame).unwrap_or_default());
+            Ok(Fetcher::Replica { node: hello.node, broker_epoch: hello.broker_epoch, id })
         }
         _ => Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
     }

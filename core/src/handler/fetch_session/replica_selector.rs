@@ -105,8 +105,9 @@ impl RackSelector {
     /// The image of a broker that is cut off still has it in the ISR.
     fn is_in_sync(&self, broker: &Broker, image: &Image, follower: &Replica) -> bool {
         let Some(partition) = image.partition(follower.partition) else { return false };
-        let contact = broker.partitions.last_fetch_response(partition.leader);
-        partition.isr.contains(&broker.node())
-            && contact.is_some_and(|at| broker.runtime.clock.now().since(at) <= 2 * self.contact_timeout)
+        let contact = follower.last_leader_contact();
+        partition.has_leader()
+            && partition.isr.contains(&broker.node())
+            && contact.is_none_or(|at| broker.runtime.clock.now().since(at) <= 2 * self.contact_timeout)
     }
 }

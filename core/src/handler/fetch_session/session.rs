@@ -264,7 +264,7 @@ impl FetchSession {
         self.withheld.release(broker, fetcher, &self.slots, &mut self.due);
         let loading = if self.is_replica { self.loading_places(broker, bytes_max) } else { BTreeSet::new() };
         let (image, unloaded) = (broker.image_arc(), std::mem::take(&mut self.unloaded));
-        if let Fetcher::Replica { node, .. } = fetcher {
+        if let Some(node) = fetcher.announced_to() {
             self.announcements.collect(&broker.partitions.first_records, |id| {
                 !self.places.contains_key(&(TopicRef::Id(id.topic), id.index))
                     && image.partition(*id).is_some_and(|partition| partition.has_replica(node))

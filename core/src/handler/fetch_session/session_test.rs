@@ -5,10 +5,11 @@ use crate::{
     handler::testing::{Bench, batch},
     ids::{BrokerEpoch, NodeId},
     metadata::image::DurabilityLevel,
-    partition::replica::Acks,
+    partition::{fetcher_id::FetcherId, replica::Acks},
 };
 
-const FOLLOWER: Fetcher = Fetcher::Replica { node: NodeId(2), broker_epoch: BrokerEpoch(200) };
+const FOLLOWER: Fetcher =
+    Fetcher::Replica { node: NodeId(2), broker_epoch: BrokerEpoch(200), id: FetcherId::first(1) };
 
 fn position(bench: &Bench, index: i32, offset: i64) -> FetchPartition {
     FetchPartition::new(bench.named(true), index, Offset(offset), 1 << 20)

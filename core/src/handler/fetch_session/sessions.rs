@@ -1,8 +1,13 @@
 //! The cache of fetch sessions (KIP-227). It is bounded, and replicas take precedence over consumers.
+//!
+//! The sessions are in shards by their random ids. A request locks one shard, and only the opening of a session visits all.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, AtomicUsize, Ordering},
+    },
     time::Duration,
 };
 
@@ -11,11 +16,11 @@ use quorate_protocol::{errors::ErrorCode, fetch::FetchRequest, schema::ELEMENTS_
 
 use super::{fetcher::Fetcher, session::FetchSession};
 use crate::{
-    ids::NodeId,
     runtime::{Clock, Moment, Rng},
     security::Principal,
 };
 
+const SHARDS: usize = 64;
 /// Limits the sum of [`FetchSession::peak_len`]. Each partition takes about 1 kB.
 const PARTITIONS_MAX: usize = 500_000;
 /// A session that is unused for this time may be evicted, as in Kafka.
@@ -32,17 +37,30 @@ const INITIAL_EPOCH: i32 = 0;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SessionError(pub(crate) ErrorCode);
 
+type Shard = Arc<Mutex<BTreeMap<i32, Kept>>>;
+
 /// The cache of fetch sessions of all connections.
 pub(crate) struct FetchSessions {
-    kept: Arc<Mutex<BTreeMap<i32, Kept>>>,
-    next_expiry: Mutex<Moment>,
+    shards: [Shard; SHARDS],
+    usage: Arc<Usage>,
+    /// Held while a session is added, and locked before a shard.
+    allocation: Mutex<()>,
+    next_expiry: AtomicU64,
     clock: Clock,
     /// `max.incremental.fetch.session.cache.slots`.
     sessions_max: usize,
 }
 
+/// The sums over all shards.
+#[derive(Default)]
+struct Usage {
+    /// See [`cache_slots`].
+    slots: AtomicUsize,
+    peak_partitions: AtomicUsize,
+}
+
 struct Kept {
-    owner: NodeId,
+    owner: Fetcher,
     /// Only this principal continues or closes the session.
     principal: Option<Principal>,
     by_id: bool,
@@ -53,33 +71,66 @@ struct Kept {
     peak_partitions: usize,
     /// `None` while a request reads from it.
     session: Option<FetchSession>,
+    usage: Arc<Usage>,
 }
 
 impl Kept {
     fn belongs_to(&self, fetcher: Fetcher, principal: Option<&Principal>) -> bool {
-        self.owner == fetcher.node() && self.principal.as_ref() == principal
+        self.owner.node() == fetcher.node() && self.principal.as_ref() == principal
     }
+
+    /// Sets the number of partitions. Returns whether they have grown beyond [`PARTITIONS_MAX`].
+    fn resize(&mut self, session: &FetchSession) -> bool {
+        let added = session.peak_len() - self.peak_partitions;
+        (self.partitions, self.peak_partitions) = (session.len(), session.peak_len());
+        added > 0 && self.usage.peak_partitions.fetch_add(added, Ordering::Relaxed) + added > PARTITIONS_MAX
+    }
+}
+
+impl Drop for Kept {
+    fn drop(&mut self) {
+        self.usage.slots.fetch_sub(cache_slots(self.owner), Ordering::Relaxed);
+        self.usage.peak_partitions.fetch_sub(self.peak_partitions, Ordering::Relaxed);
+    }
+}
+
+/// The sessions of a follower count as one, so that more fetchers do not displace consumers.
+fn cache_slots(owner: Fetcher) -> usize {
+    usize::from(owner == Fetcher::Consumer || owner.announced_to().is_some())
 }
 
 /// A session that one request uses. Dropping it without `release` closes the session, because the connection has
 /// ended.
 pub(crate) struct CheckedOut {
-    kept: Arc<Mutex<BTreeMap<i32, Kept>>>,
+    /// The id and its shard; `None` if the session is not cached.
+    cached: Option<(i32, Shard)>,
     clock: Clock,
-    /// 0 if the session is not cached.
-    id: i32,
     session: FetchSession,
 }
 
 impl FetchSessions {
     pub(crate) fn new(clock: Clock, sessions_max: usize) -> Self {
-        Self { kept: Arc::default(), next_expiry: Mutex::default(), clock, sessions_max }
+        Self {
+            shards: std::array::from_fn(|_| Shard::default()),
+            usage: Arc::default(),
+            allocation: Mutex::default(),
+            next_expiry: AtomicU64::default(),
+            clock,
+            sessions_max,
+        }
     }
 
     /// The number of cached sessions, and of their partitions.
     pub(crate) fn size(&self) -> (usize, usize) {
-        let kept = self.kept.lock();
-        (kept.len(), kept.values().map(|kept| kept.partitions).sum())
+        self.shards.iter().fold((0, 0), |(sessions, partitions), shard| {
+            let kept = shard.lock();
+            (sessions + kept.len(), partitions + kept.values().map(|kept| kept.partitions).sum::<usize>())
+        })
+    }
+
+    #[expect(clippy::indexing_slicing, reason = "the index is a remainder of the length")]
+    fn shard(&self, id: i32) -> &Shard {
+        &self.shards[id.unsigned_abs() as usize % SHARDS]
     }
 
     /// Returns the session of a request, updated with the request's partitions.
@@ -98,7 +149,9 @@ impl FetchSessions {
         if requested.session_epoch > INITIAL_EPOCH && is_cacheable {
             return self.resume(requested, fetcher, principal, by_id);
         }
-        if let Entry::Occupied(found) = self.kept.lock().entry(requested.session_id)
+        if requested.session_id != 0
+            && let Entry::Occupied(found) =
+                self.shard(requested.session_id).lock().entry(requested.session_id)
             && found.get().belongs_to(fetcher, principal)
         {
             found.remove();
@@ -112,19 +165,24 @@ impl FetchSessions {
             && is_cacheable
             && (fetcher != Fetcher::Consumer || !requested.partitions.is_empty());
         requested.partitions.drain(..).for_each(|partition| session.update(partition, is_kept));
-        let id = if is_kept { self.allocate(fetcher, principal, by_id, &session, rng) } else { 0 };
+        let id = if is_kept { self.allocate(fetcher, principal, by_id, &session, rng) } else { None };
         Ok(self.checked_out(id, session))
     }
 
     /// Closes the idle sessions, a few times in each [`IDLE_TIMEOUT`].
     fn expire(&self) {
         let now = self.clock.now();
-        let Some(mut next) = self.next_expiry.try_lock().filter(|next| now >= **next) else { return };
-        *next = now.plus(IDLE_TIMEOUT / 5);
-        let is_idle =
-            |_: &i32, kept: &mut Kept| kept.session.is_some() && now.since(kept.used_at) >= IDLE_TIMEOUT;
-        let idle: Vec<_> = self.kept.lock().extract_if(.., is_idle).collect();
-        drop(idle); // Outside of the lock.
+        if now.0 >= self.next_expiry.load(Ordering::Relaxed) {
+            self.next_expiry.store(now.plus(IDLE_TIMEOUT / 5).0, Ordering::Relaxed);
+            self.close(|kept| kept.session.is_some() && now.since(kept.used_at) >= IDLE_TIMEOUT);
+        }
+    }
+
+    fn close(&self, is_closed: impl Fn(&Kept) -> bool) {
+        for shard in &self.shards {
+            let closed: Vec<_> = shard.lock().extract_if(.., |_, kept| is_closed(kept)).collect();
+            drop(closed); // Outside of the lock.
+        }
     }
 
     fn resume(
@@ -134,8 +192,7 @@ impl FetchSessions {
         principal: Option<&Principal>,
         by_id: bool,
     ) -> Result<CheckedOut, SessionError> {
-        let mut kept = self.kept.lock();
-        let others: usize = kept.values().map(|kept| kept.peak_partitions).sum();
+        let mut kept = self.shard(requested.session_id).lock();
         let unknown = SessionError(ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
         let found = kept
             .get_mut(&requested.session_id)
@@ -153,75 +210,81 @@ impl FetchSessions {
         session.begin(in_flight(requested, fetcher), self.clock.now());
         requested.partitions.drain(..).for_each(|partition| session.update(partition, true));
         requested.forgotten.drain(..).for_each(|(topic, index)| session.forget(&topic, index));
-        let grown = others.saturating_sub(found.peak_partitions) + session.peak_len();
-        (found.partitions, found.peak_partitions) = (session.len(), session.peak_len());
-        if session.len() > ELEMENTS_MAX || grown > PARTITIONS_MAX {
+        if found.resize(&session) || session.len() > ELEMENTS_MAX {
             kept.remove(&requested.session_id);
             return Err(unknown);
         }
-        Ok(self.checked_out(requested.session_id, session))
+        Ok(self.checked_out(Some(requested.session_id), session))
     }
 
-    /// Allocates an id for a new session, and evicts others if the cache is full. Returns 0 if that is not permitted;
+    /// Allocates an id for a new session, and evicts others if the cache is full. Returns `None` if that is not permitted;
     /// the client then fetches without a session.
     fn allocate(
         &self,
-        fetcher: Fetcher,
+        owner: Fetcher,
         principal: Option<&Principal>,
         by_id: bool,
         session: &FetchSession,
         rng: &Rng,
-    ) -> i32 {
-        let now = self.clock.now();
-        let owner = fetcher.node();
-        let mut kept = self.kept.lock();
-        // A follower uses one session. An abandoned one would prevent the eviction of its replicas.
-        kept.retain(|_, kept| owner == NodeId::NONE || kept.owner != owner);
-        let is_full = |kept: &BTreeMap<i32, Kept>| {
-            let partitions: usize = kept.values().map(|kept| kept.peak_partitions).sum();
-            // Followers cannot do without a session, which announces first records.
-            (owner == NodeId::NONE && kept.len() >= self.sessions_max)
-                || partitions + session.len() > PARTITIONS_MAX
-        };
-        while is_full(&kept) {
-            let may_go = |kept: &Kept| {
+    ) -> Option<i32> {
+        let (now, is_consumer) = (self.clock.now(), owner == Fetcher::Consumer);
+        let _allocation = self.allocation.lock();
+        if !is_consumer {
+            self.close(|kept| owner.replaces(kept.owner));
+        }
+        // Followers cannot do without a session, which announces first records.
+        while (is_consumer && self.usage.slots.load(Ordering::Relaxed) >= self.sessions_max)
+            || self.usage.peak_partitions.load(Ordering::Relaxed) + session.len() > PARTITIONS_MAX
+        {
+            self.evict_oldest(|kept| {
                 now.since(kept.used_at) > EVICTION_AGE_MIN
-                    || (owner != NodeId::NONE && kept.owner == NodeId::NONE)
-            };
-            let mut candidates = kept.iter().filter(|(_, kept)| may_go(kept));
-            let first = candidates.next();
-            let oldest = first
-                .map(|first| candidates.fold(first, |a, b| if b.1.used_at < a.1.used_at { b } else { a }));
-            let Some((id, _)) = oldest else { return 0 };
-            let id = *id;
-            kept.remove(&id);
+                    || (!is_consumer && kept.owner == Fetcher::Consumer)
+            })?;
         }
         let id = loop {
             let drawn = rng.below(i32::MAX as u64 - 1) + 1;
             match i32::try_from(drawn) {
-                Ok(id) if !kept.contains_key(&id) => break id,
+                Ok(id) if !self.shard(id).lock().contains_key(&id) => break id,
                 _ => {}
             }
         };
-        let (partitions, peak_partitions) = (session.len(), session.peak_len());
-        kept.insert(
-            id,
-            Kept {
-                owner,
-                principal: principal.cloned(),
-                by_id,
-                epoch: 1,
-                used_at: now,
-                partitions,
-                peak_partitions,
-                session: None,
-            },
-        );
-        id
+        let mut kept = Kept {
+            owner,
+            principal: principal.cloned(),
+            by_id,
+            epoch: 1,
+            used_at: now,
+            partitions: 0,
+            peak_partitions: 0,
+            session: None,
+            usage: self.usage.clone(),
+        };
+        self.usage.slots.fetch_add(cache_slots(owner), Ordering::Relaxed);
+        // Another session may have grown meanwhile.
+        if kept.resize(session) {
+            return None;
+        }
+        self.shard(id).lock().insert(id, kept);
+        Some(id)
     }
 
-    fn checked_out(&self, id: i32, session: FetchSession) -> CheckedOut {
-        CheckedOut { kept: self.kept.clone(), clock: self.clock.clone(), id, session }
+    /// Closes the least recently used of the candidates; `None` if there is none.
+    fn evict_oldest(&self, is_candidate: impl Fn(&Kept) -> bool) -> Option<()> {
+        let oldest_in = |shard: &Shard| {
+            shard
+                .lock()
+                .iter()
+                .filter(|(_, kept)| is_candidate(kept))
+                .map(|(id, kept)| (kept.used_at, *id))
+                .min()
+        };
+        let (_, id) = self.shards.iter().filter_map(oldest_in).min()?;
+        self.shard(id).lock().remove(&id);
+        Some(())
+    }
+
+    fn checked_out(&self, id: Option<i32>, session: FetchSession) -> CheckedOut {
+        CheckedOut { cached: id.map(|id| (id, self.shard(id).clone())), clock: self.clock.clone(), session }
     }
 }
 
@@ -241,12 +304,9 @@ impl CheckedOut {
 
     /// Returns the session to the cache, and its id; 0 if it is not cached.
     pub(crate) fn release(mut self) -> i32 {
-        let id = std::mem::take(&mut self.id);
-        if id == 0 {
-            return 0;
-        }
+        let Some((id, shard)) = self.cached.take() else { return 0 };
         let session = std::mem::replace(&mut self.session, FetchSession::new(false));
-        let mut kept = self.kept.lock();
+        let mut kept = shard.lock();
         if session.is_unused() {
             kept.remove(&id);
             return 0;
@@ -261,8 +321,12 @@ impl CheckedOut {
 
 impl Drop for CheckedOut {
     fn drop(&mut self) {
-        if self.id != 0 {
-            self.kept.lock().remove(&self.id);
+        if let Some((id, shard)) = &self.cached {
+            shard.lock().remove(id);
         }
     }
 }
+
+#[cfg(test)]
+#[path = "sessions_test.rs"]
+mod tests;

@@ -165,7 +165,7 @@ impl Slot {
             reader: match fetcher {
                 Fetcher::Consumer if self.route == Route::AnyReplica => Reader::ConsumerOfAnyReplica,
                 Fetcher::Consumer => Reader::Consumer,
-                Fetcher::Replica { node, broker_epoch } => {
+                Fetcher::Replica { node, broker_epoch, .. } => {
                     let FetchPartition {
                         log_start,
                         synced_end,

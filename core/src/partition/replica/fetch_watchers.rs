@@ -1,5 +1,5 @@
 //! The fetches that watch a replica. A session may watch thousands of replicas, so a watch is no future: the replica adds
-//! the place of its partition to a queue of the session.
+//! the place of its partition to a queue of the session. A follower reports its syncs to its fetcher in the same way.
 
 use std::sync::Arc;
 
@@ -7,12 +7,27 @@ use parking_lot::Mutex;
 use slab::Slab;
 
 use super::{Progress, Replica};
-use crate::partition::work_queue::WorkQueue;
+use crate::{
+    ids::PartitionId,
+    partition::{
+        fetcher_link::{FetchUpdate, FetcherLink},
+        work_queue::WorkQueue,
+    },
+    runtime::Moment,
+};
 
 #[derive(Default)]
 pub(super) struct FetchWatchers {
     consumers: Mutex<Watchers>,
     followers: Mutex<Watchers>,
+    fetcher: Mutex<Option<SyncWatcher>>,
+}
+
+/// The fetcher of a follower.
+struct SyncWatcher {
+    link: Arc<FetcherLink>,
+    partition: PartitionId,
+    is_queued: bool,
 }
 
 #[derive(Default)]
@@ -43,6 +58,24 @@ impl Replica {
         FetchWatch { replica: self.clone(), is_follower, round: watchers.round, key }
     }
 
+    /// Sets the fetcher that receives [`FetchUpdate::Synced`].
+    pub(crate) fn set_fetcher(&self, link: Option<Arc<FetcherLink>>) {
+        *self.fetch_watchers.fetcher.lock() =
+            link.map(|link| SyncWatcher { link, partition: self.partition, is_queued: false });
+    }
+
+    /// Marks [`FetchUpdate::Synced`] as taken: the next sync enqueues it again.
+    pub(crate) fn take_sync_update(&self) {
+        if let Some(watcher) = self.fetch_watchers.fetcher.lock().as_mut() {
+            watcher.is_queued = false;
+        }
+    }
+
+    /// See [`FetcherLink::last_contact`]. `None` until a follower has a fetcher.
+    pub(crate) fn last_leader_contact(&self) -> Option<Moment> {
+        self.fetch_watchers.fetcher.lock().as_ref().map(|watcher| watcher.link.last_contact())
+    }
+
     #[cfg(test)]
     pub(crate) fn fetch_watch_count(&self, is_follower: bool) -> usize {
         self.fetch_watchers.of(is_follower).lock().places.len()
@@ -62,6 +95,12 @@ impl FetchWatchers {
         }
         if concerns_all || now.log_end != before.log_end || now.position_checks != before.position_checks {
             self.followers.lock().fire();
+        }
+        if now.synced_end > before.synced_end
+            && let Some(watcher) = self.fetcher.lock().as_mut()
+            && !std::mem::replace(&mut watcher.is_queued, true)
+        {
+            watcher.link.updates.push(FetchUpdate::Synced(watcher.partition));
         }
     }
 

@@ -15,7 +15,6 @@ const CONNECTING: &str = "socket.connection.setup.timeout.ms applies to every at
 const CONTROLLER_TIMEOUT: &str = "request.timeout.ms limits requests to the controller";
 const CORDONS: &str = "log directories cannot be cordoned yet";
 const ELECTIONS: &str = "a leader is elected as soon as a replica may lead";
-const FETCHERS: &str = "one replica fetcher per broker pipelines its requests";
 const INTERNAL: &str = "it is for Kafka's own tests";
 const LISTENERS: &str = "all listeners are bound before the broker starts";
 const LOG: &str = "the metadata log belongs to the consensus backend, whose keys begin with 'consensus.'";
@@ -98,7 +97,6 @@ pub(super) const KEYS: &[Key] = &[
     key("num.io.threads", Int(1, MAX), Some("8"), ClusterWide, THREADS),
     key("num.network.threads", Int(1, MAX), Some("3"), ClusterWide, THREADS),
     key("num.replica.alter.log.dirs.threads", ANY_INT, None, ReadOnly, MOVES),
-    key("num.replica.fetchers", Int(1, MAX), Some("1"), ClusterWide, FETCHERS),
     key("producer.id.expiration.check.interval.ms", Int(1, MAX), Some("600000"), ReadOnly, PRODUCER_CHECK),
     key("producer.purgatory.purge.interval.requests", ANY_INT, Some("1000"), ReadOnly, PURGATORY),
     key("queued.max.requests", Int(1, MAX), Some("500"), ReadOnly, QUEUE),

@@ -1,76 +1,71 @@
-//! Replica fetchers: one task for each other broker, with one connection and one
-//! fetch session (KIP-227). An idle partition costs no message; a new fetch position is sent at once. They share a thread
-//! of their own, because they write logs.
+//! Replica fetchers: `num.replica.fetchers` threads, which write the logs of a share of the followers each. A thread has one
+//! task for each leader of its partitions, with one connection and one fetch session (KIP-227). An idle partition costs no
+//! message; a new fetch position is sent at once.
+//!
+//! The first fetcher stays connected to every other broker, for announcements. The others have a thread and connections only
+//! for running replicas. A connection holds at most two responses of `replica.fetch.response.max.bytes` in memory.
 
+mod fetch_size;
+mod pool;
 mod session;
 mod sync_wait;
 mod task;
 mod throttle;
 mod truncation;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
+use self::pool::FetcherPool;
 use crate::{
     broker::{node::NodeContext, replication::Replication},
-    ids::{BrokerEpoch, NodeId, PartitionId},
-    partition::{replica::Replica, work_queue::WorkQueue},
+    ids::{BrokerEpoch, NodeId},
+    metadata::{
+        configs::keys,
+        version::{self, MetadataVersion},
+    },
+    partition::fetcher_id::FETCHERS_MAX,
 };
 
-/// The updated replicas of one fetcher.
-type Updates = Arc<WorkQueue<Arc<Replica>>>;
+/// Limits the default number of fetchers, because each adds a connection to every leader.
+const DEFAULT_FETCHERS_MAX: usize = 8;
 
-/// Passes each updated follower to the fetcher of its leader's node, and to the fetcher that had it before.
+/// Assigns followers to fetchers when their leaders or the number of fetchers change. Responses and syncs do not pass here.
 pub(crate) async fn run(replication: Arc<Replication>) {
-    let mut fetchers: BTreeMap<NodeId, Updates> = BTreeMap::new();
-    let mut leaders: BTreeMap<PartitionId, NodeId> = BTreeMap::new();
-    let mut applied = replication.node.applied();
-    spawn_for_announcements(&replication, &mut fetchers);
+    let node = &replication.node;
+    // Each fetcher has its own requests and wake-ups, which pay off only with spare cores.
+    let default = (node.runtime.tasks.cores() / 2).clamp(1, DEFAULT_FETCHERS_MAX);
+    let mut applied = node.applied();
+    let mut pool = FetcherPool::new(replication.clone(), fetcher_count(node, default));
+    pool.connect_for_announcements();
     loop {
-        let updated = tokio::select! { biased;
-            () = replication.node.runtime.tasks.stopping() => return,
+        tokio::select! { biased;
+            () = node.runtime.tasks.stopping() => return pool.stop().await,
             Ok(()) = applied.changed() => {
-                spawn_for_announcements(&replication, &mut fetchers);
-                continue;
+                pool.resize(fetcher_count(node, default)).await;
+                pool.connect_for_announcements();
             }
-            updated = replication.partitions.fetch_updates.take() => updated,
-        };
-        for replica in updated {
-            // Updates after this are queued again.
-            replica.take_fetch_update();
-            let leader = replica.position().map(|position| position.leader);
-            let before = match leader {
-                Some(leader) => leaders.insert(replica.partition, leader),
-                None => leaders.remove(&replica.partition),
-            };
-            if before != leader
-                && let Some(updates) = before.and_then(|before| fetchers.get(&before))
-            {
-                updates.push(replica.clone());
-            }
-            if let Some(leader) = leader {
-                fetchers.entry(leader).or_insert_with(|| spawn(&replication, leader)).push(replica);
+            updated = replication.partitions.fetch_updates.take() => {
+                for replica in updated {
+                    // Updates after this are queued again.
+                    replica.take_fetch_update();
+                    pool.assign(replica);
+                }
             }
         }
     }
 }
 
-/// Returns whether the fetch session with `leader` stays open without partitions.
+fn fetcher_count(node: &NodeContext, default: usize) -> usize {
+    // A leader that lacks this version keeps one session for each follower.
+    if version::of(&node.image()) < MetadataVersion::Adoptions {
+        return 1;
+    }
+    node.value(keys::NUM_REPLICA_FETCHERS).unwrap_or(default).clamp(1, FETCHERS_MAX)
+}
+
+/// Returns whether the first fetcher's session with `leader` stays open without partitions.
 fn may_announce(node: &NodeContext, leader: NodeId) -> bool {
     super::dormant::may_announce(&node.image(), leader)
         && leader != node.id()
         && node.broker_epoch() != BrokerEpoch::NONE
-}
-
-fn spawn_for_announcements(replication: &Arc<Replication>, fetchers: &mut BTreeMap<NodeId, Updates>) {
-    for leader in
-        replication.node.image_arc().brokers.keys().filter(|leader| may_announce(&replication.node, **leader))
-    {
-        fetchers.entry(*leader).or_insert_with(|| spawn(replication, *leader));
-    }
-}
-
-fn spawn(replication: &Arc<Replication>, leader: NodeId) -> Updates {
-    let updates = Updates::default();
-    replication.node.runtime.tasks.here().spawn(task::run(replication.clone(), leader, updates.clone()));
-    updates
 }

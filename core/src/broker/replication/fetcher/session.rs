@@ -55,6 +55,8 @@ struct PartitionState {
     is_disk_full: bool,
     /// See [`FetchPartition::is_throttled`].
     is_throttled: bool,
+    /// Replaces `replica.fetch.max.bytes` if it is larger.
+    fetch_size: i32,
     failures: u32,
     /// The position is not sent before this time.
     not_before: Option<Moment>,
@@ -92,7 +94,7 @@ impl FetchSessionHandler {
         self.in_flight = 0;
         self.delayed.clear();
         for slot in self.slots.values_mut() {
-            slot.not_before = None;
+            (slot.not_before, slot.fetch_size) = (None, 0);
         }
     }
 
@@ -109,6 +111,7 @@ impl FetchSessionHandler {
     /// Adds, updates or removes a replica after its leader or its position has changed.
     pub(super) fn update(&mut self, replica: Arc<Replica>) {
         let partition = replica.partition;
+        replica.take_sync_update();
         self.updated.insert(partition);
         match self.slots.get_mut(&partition) {
             // A replica that was removed and created again is another object.
@@ -122,6 +125,7 @@ impl FetchSessionHandler {
                     must_resend: false,
                     is_disk_full: false,
                     is_throttled: false,
+                    fetch_size: 0,
                     failures: 0,
                     not_before: None,
                 };
@@ -129,6 +133,21 @@ impl FetchSessionHandler {
             }
         }
         self.remove_if_moved(partition);
+    }
+
+    /// Schedules the report of a higher synced end.
+    pub(super) fn synced(&mut self, partition: PartitionId) {
+        if let Some(slot) = self.slots.get(&partition) {
+            slot.replica.take_sync_update();
+            self.updated.insert(partition);
+        }
+    }
+
+    /// Sets the bytes to fetch from a partition, from its next position on.
+    pub(super) fn set_fetch_size(&mut self, partition: PartitionId, bytes: i32) {
+        if let Some(slot) = self.slots.get_mut(&partition) {
+            slot.fetch_size = bytes;
+        }
     }
 
     /// Sets the partitions whose records the leader withholds from the next request on.
@@ -218,6 +237,7 @@ impl FetchSessionHandler {
             self.forgotten.remove(&partition);
             requested.positions.push((partition, position));
             requested.request.partitions.push(FetchPartition {
+                max_bytes: slot.fetch_size.max(limits.partition_bytes_max),
                 is_disk_full: slot.is_disk_full,
                 is_throttled: slot.is_throttled || slot.is_disk_full,
                 ..fetch_partition(partition, &position, limits)

@@ -11,15 +11,24 @@ use quorate_protocol::{
 };
 
 use super::{
-    Updates, may_announce, session::FetchSessionHandler, sync_wait::SyncWait, throttle::FollowerThrottle,
-    truncation,
+    fetch_size::FetchSize, may_announce, session::FetchSessionHandler, sync_wait::SyncWait,
+    throttle::FollowerThrottle, truncation,
 };
 use crate::{
-    broker::{node::NodeContext, replication::Replication, settings::FetcherSettings},
+    broker::{
+        node::NodeContext,
+        replication::{Replication, quota},
+        settings::FetcherSettings,
+    },
     ids::{BrokerEpoch, NodeId, PartitionId},
     metadata::configs::keys,
-    partition::{replica::Position, wakeups},
-    runtime::{Backoff, Clock, Moment, NodeListener, Runtime},
+    partition::{
+        fetcher_id::FetcherId,
+        fetcher_link::{FetchUpdate, FetcherLink},
+        replica::Position,
+        wakeups,
+    },
+    runtime::{Backoff, Clock, Moment, NodeListener, Runtime, TaskScope},
 };
 
 /// One request that waits at the leader, and a newer one that makes it return.
@@ -31,25 +40,34 @@ const FIRST_PAUSE: Duration = Duration::from_millis(20);
 /// With the default backoff about 15 s: the controller has fenced a failed leader by then.
 const FAILURES_UNTIL_WARNING: u32 = 30;
 
-/// Fetches the replicas in `updates` from `leader` until the node stops.
-pub(super) async fn run(replication: Arc<Replication>, leader: NodeId, updates: Updates) {
+/// Fetches the replicas of `link` from `leader` until `tasks` stops.
+pub(super) async fn run(
+    replication: Arc<Replication>,
+    tasks: TaskScope,
+    id: FetcherId,
+    leader: NodeId,
+    link: Arc<FetcherLink>,
+) {
     let pause_max = replication.node.value(keys::REPLICA_FETCH_BACKOFF_MS);
     let backoff = Backoff::new(FIRST_PAUSE, pause_max).with_jitter(replication.node.runtime.rng.clone());
     let session = FetchSessionHandler::new(leader, backoff.clone());
     let mut fetcher = Fetcher {
         node: replication.node.clone(),
+        limits: replication.node.settings(FetcherSettings::read),
         replication,
+        tasks: tasks.clone(),
+        id,
         leader,
-        updates,
+        link,
         session,
+        fetch_size: FetchSize::default(),
         backoff,
         throttle: FollowerThrottle::default(),
         failures: 0,
         unclean_elections: 0,
     };
-    let stopping = fetcher.replication.node.runtime.tasks.clone();
     tokio::select! { biased;
-        () = stopping.stopping() => {}
+        () = tasks.stopping() => {}
         () = fetcher.run() => {}
     }
 }
@@ -57,9 +75,13 @@ pub(super) async fn run(replication: Arc<Replication>, leader: NodeId, updates: 
 struct Fetcher {
     node: Arc<NodeContext>,
     replication: Arc<Replication>,
+    limits: FetcherSettings,
+    tasks: TaskScope,
+    id: FetcherId,
     leader: NodeId,
-    updates: Updates,
+    link: Arc<FetcherLink>,
     session: FetchSessionHandler,
+    fetch_size: FetchSize,
     backoff: Backoff,
     throttle: FollowerThrottle,
     /// Connections since the last response.
@@ -68,8 +90,8 @@ struct Fetcher {
     unclean_elections: u64,
 }
 
-/// A response, and the positions in its request.
-type Response = (Vec<(PartitionId, Position)>, Result<FetchResponse, ClientError>);
+/// The time and the positions of a request, and its response.
+type Response = (Moment, Vec<(PartitionId, Position)>, Result<FetchResponse, ClientError>);
 
 impl Fetcher {
     async fn run(&mut self) {
@@ -79,9 +101,10 @@ impl Fetcher {
                 // The leader's next process starts without a backoff.
                 self.failures = 0;
                 tokio::select! { biased;
-                    updated = self.updates.take() => updated.into_iter().for_each(|replica| self.session.update(replica)),
-                    Ok(()) = applied.changed() => {}
+                    updates = self.link.updates.take() => self.update(updates),
+                    Ok(()) = applied.changed(), if self.id.gets_announcements() => {}
                 }
+                self.link.record_contact(self.node.runtime.clock.now());
             }
             let error = match self.connect().await {
                 Ok((client, epoch)) => self.fetch(&client, epoch).await,
@@ -106,14 +129,21 @@ impl Fetcher {
             let pause = self.backoff.after(self.failures);
             self.failures = self.failures.saturating_add(1);
             self.node.runtime.clock.sleep(pause).await;
-            for replica in self.updates.take_now() {
-                self.session.update(replica);
+            self.update(self.link.updates.take_now());
+        }
+    }
+
+    fn update(&mut self, updates: Vec<FetchUpdate>) {
+        for update in updates {
+            match update {
+                FetchUpdate::Replica(replica) => self.session.update(replica),
+                FetchUpdate::Synced(partition) => self.session.synced(partition),
             }
         }
     }
 
     fn is_unused(&self) -> bool {
-        self.session.is_empty() && !may_announce(&self.node, self.leader)
+        self.session.is_empty() && !(self.id.gets_announcements() && may_announce(&self.node, self.leader))
     }
 
     /// Connects to the leader's node, and identifies this broker by a Hello request.
@@ -128,10 +158,10 @@ impl Fetcher {
             return Err(format!("the leader is not registered with a listener '{listener}'"));
         };
         let timeout = replication.node.config.timings.connect;
-        let runtime =
-            Runtime { tasks: replication.node.runtime.tasks.here(), ..replication.node.runtime.clone() };
+        let runtime = Runtime { tasks: self.tasks.here(), ..replication.node.runtime.clone() };
+        let client_id = self.id.client_id();
         let client =
-            Client::connect_node(&runtime, NodeListener::InterBroker, &endpoint, "replica", timeout).await;
+            Client::connect_node(&runtime, NodeListener::InterBroker, &endpoint, &client_id, timeout).await;
         let client = client.map_err(|error| error.to_string())?;
         let hello =
             client.hello(&replication.controller.hello(ConnectionPurpose::Replication), timeout).await;
@@ -146,17 +176,21 @@ impl Fetcher {
     async fn fetch(&mut self, client: &Client, epoch: BrokerEpoch) -> String {
         self.session.reset();
         let clock = self.node.runtime.clock.clone();
-        let (own, limits) = ((self.node.id(), epoch), self.node.settings(FetcherSettings::read));
+        let (own, limits) = ((self.node.id(), epoch), self.limits);
         let timeout = Duration::from_millis(limits.wait_ms.unsigned_abs().into()) + limits.timeout;
         let mut in_flight: FuturesOrdered<BoxFuture<'static, Response>> = FuturesOrdered::new();
         let mut applied = self.node.applied();
         let mut sync_wait = SyncWait::default();
         let leader_process = self.node.image().broker_epoch(self.leader);
         loop {
-            if self.is_unused() {
+            let now = clock.now();
+            // A running leader evicts its empty replicas when a request removes them from the session.
+            if self.is_unused()
+                && (!may_announce(&self.node, self.leader)
+                    || (in_flight.is_empty() && !self.session.has_updates(now)))
+            {
                 return "no partitions to fetch".to_owned();
             }
-            let now = clock.now();
             let sync_deadline = sync_wait.deadline(now);
             let may_send = match in_flight.len() {
                 _ if sync_deadline.is_some() => false,
@@ -169,17 +203,13 @@ impl Fetcher {
                 let client = client.clone();
                 in_flight.push_back(Box::pin(async move {
                     let response = client.fetch(&sent.request, timeout).await;
-                    (sent.positions, response)
+                    (now, sent.positions, response)
                 }));
             }
             // A retry that is due already waits for a response.
             let retry = self.session.next_retry().filter(|moment| *moment > now);
             tokio::select! { biased;
-                updated = self.updates.take() => {
-                    for replica in updated {
-                        self.session.update(replica);
-                    }
-                }
+                updates = self.link.updates.take() => self.update(updates),
                 Some(response) = in_flight.next() => {
                     if let Err(reason) = self.apply(response, &mut sync_wait) {
                         return reason;
@@ -196,18 +226,36 @@ impl Fetcher {
     }
 
     /// Appends the records of a response. An error is the reason to close the connection.
-    fn apply(&mut self, (positions, response): Response, sync_wait: &mut SyncWait) -> Result<(), String> {
-        let (response, clock) = (response.map_err(|error| error.to_string())?, &self.node.runtime.clock);
+    fn apply(
+        &mut self,
+        (sent_at, positions, response): Response,
+        sync_wait: &mut SyncWait,
+    ) -> Result<(), String> {
+        let (response, now) = (response.map_err(|error| error.to_string())?, self.node.runtime.clock.now());
         self.throttle.update(&self.replication, &mut self.session, &response);
         for partition in &response.announced {
             self.replication.activate_announced(*partition);
         }
-        let (appended, _wakeups) = (partitions_with_records(&response), wakeups::defer());
-        self.session.handle_response(positions, response, clock.now()).map_err(|lost| lost.0.to_string())?;
-        sync_wait.appended(appended.into_iter().filter_map(|id| self.session.replica(id)), clock.now());
+        let (appended, _wakeups) = (record_bytes(&response), wakeups::defer());
+        self.set_fetch_sizes(&appended, (sent_at, now));
+        self.session.handle_response(positions, response, now).map_err(|lost| lost.0.to_string())?;
+        let now = self.node.runtime.clock.now();
+        sync_wait.appended(appended.into_iter().filter_map(|(id, _)| self.session.replica(id)), now);
         self.failures = 0;
-        self.replication.partitions.fetch_responses.lock().insert(self.leader, clock.now());
+        self.link.record_contact(now);
         Ok(())
+    }
+
+    fn set_fetch_sizes(&mut self, received: &[(PartitionId, usize)], times: (Moment, Moment)) {
+        let next_size =
+            self.fetch_size.record(&self.limits, received.iter().map(|(_, bytes)| bytes).sum(), times);
+        for (partition, bytes) in received {
+            let size = next_size(*bytes);
+            // A quota is exceeded by up to one fetch.
+            let is_raised = size > self.limits.partition_bytes_max
+                && !quota::may_apply(&self.node.image(), *partition, self.node.id());
+            self.session.set_fetch_size(*partition, if is_raised { size } else { 0 });
+        }
     }
 
     async fn truncate(&mut self) {
@@ -219,17 +267,18 @@ impl Fetcher {
                 self.node.durable_metadata.wait_for(image.index).await;
                 self.unclean_elections = image.unclean_elections;
             }
-            for (partition, result) in truncation::run_all(&runtime.tasks, truncations).await {
+            for (partition, result) in truncation::run_all(&self.tasks, truncations).await {
                 self.session.complete_truncation(partition, result, runtime.clock.now());
             }
         }
     }
 }
 
-fn partitions_with_records(response: &FetchResponse) -> Vec<PartitionId> {
+/// Returns the partitions with records, and the bytes of each.
+fn record_bytes(response: &FetchResponse) -> Vec<(PartitionId, usize)> {
     let ids = response.partitions.iter().filter_map(|fetched| match fetched.topic {
         TopicRef::Id(topic) if !fetched.records.is_empty() => {
-            Some(PartitionId { topic, index: fetched.index })
+            Some((PartitionId { topic, index: fetched.index }, fetched.records.len()))
         }
         _ => None,
     });

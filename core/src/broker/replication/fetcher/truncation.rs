@@ -1,5 +1,5 @@
 //! Truncations that a leader's response requires. Each takes several fsyncs, so they run beside each other and leave the
-//! fetchers' thread to the other leaders.
+//! fetcher's thread to the other leaders.
 
 use std::sync::Arc;
 
