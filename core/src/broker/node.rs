@@ -24,7 +24,7 @@ use crate::{
     ids::{BrokerEpoch, Epoch, LogIndex, NodeId},
     metadata::{
         Image,
-        configs::{TypedKey, Value, Values, broker_key, broker_setting},
+        configs::{TypedKey, Value, Values, broker_key, broker_setting, keys},
         generation::Generation,
         image::Endpoint,
     },
@@ -39,6 +39,9 @@ use crate::{
 
 /// The logger of failures that concern the whole node.
 pub(super) const LOGGER: &str = "quorate_core::broker";
+
+/// Limits the threads of an idle node with many cores.
+const DEFAULT_COORDINATOR_THREADS_MAX: usize = 8;
 
 /// The identity of a node, its view of the cluster, and its health.
 pub struct NodeContext {
@@ -302,6 +305,13 @@ impl NodeContext {
     /// The current value of one broker config.
     pub(crate) fn value<T: Value>(&self, key: &'static TypedKey<T>) -> T {
         Values::of_broker(&self.image(), self.id(), &self.config.file).get(key)
+    }
+
+    /// The maximum number of threads of each coordinator.
+    pub(super) fn coordinator_threads(&self) -> usize {
+        // The network threads have most of the work for a request, and fewer threads need fewer wake-ups.
+        let by_cores = || (self.runtime.tasks.cores() / 2).min(DEFAULT_COORDINATOR_THREADS_MAX);
+        self.value(keys::GROUP_COORDINATOR_THREADS).unwrap_or_else(by_cores).max(1)
     }
 
     /// Subscribes to the record in this node's generation file. In a switch it is written after the adoption.

@@ -49,9 +49,9 @@ fn context<'a>(node: &'a NodeContext, clock: &SteadyClock, image: &'a Image) -> 
 impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
     /// Serves requests until the leader epoch ends, or the sessions have to begin again.
     pub(super) async fn lead(&mut self, epoch: LeaderEpoch) {
-        let tasks = self.node.runtime.tasks.clone();
+        let tasks = self.thread.tasks.clone();
         let mut seen = self.replica.progress();
-        let mut applied = self.node.applied();
+        let mut image_changes = self.thread.image_changes.subscribe();
         self.image = self.node.image_arc();
         self.decide(epoch, S::become_leader);
         // An image that lacks topics of which the shard may have state.
@@ -83,12 +83,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
             tokio::select! { biased;
                 () = tasks.stopping() => break,
                 now = self.replica.wait_for(Interest::Committed, move |now| *now != seen) => seen = now,
-                changed = applied.changed() => {
-                    if changed.is_err() {
-                        break;
-                    }
-                    deletion = self.update_image(epoch).or(deletion);
-                }
+                Ok(()) = image_changes.changed() => deletion = self.update_image(epoch).or(deletion),
                 () = durable.wait_for(deletion.unwrap_or_default()), if deletion.is_some() => {
                     deletion = self.update_image(epoch);
                     if deletion.is_none() {
@@ -100,6 +95,8 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
                 }
                 message = self.messages.recv() => match message {
                     Some(message) => {
+                        // The request may depend on an image that has not woken this task yet.
+                        deletion = self.update_image(epoch).or(deletion);
                         self.receive(message, epoch);
                         if !self.messages.is_empty() {
                             tokio::task::yield_now().await;
@@ -136,6 +133,9 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
 
     /// Returns the index of the new image if topics were deleted, or a pause of the cleanup has ended.
     fn update_image(&mut self, epoch: LeaderEpoch) -> Option<LogIndex> {
+        if Arc::ptr_eq(&self.image, &self.node.image()) {
+            return None;
+        }
         let image = self.node.image_arc();
         let before = std::mem::replace(&mut self.image, image);
         self.decide(epoch, |shard, context| shard.image_changed(&before, context));

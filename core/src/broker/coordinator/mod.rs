@@ -1,8 +1,8 @@
 //! Runs coordinators: the state machines of [`crate::coordinator`] in the partitions of an internal topic.
 //!
 //! Each replica of such a partition has a task. As a follower, it applies the committed records, so that it can take over at
-//! once. As the leader, it handles requests, appends their records, and responds when these are committed. All tasks of a
-//! coordinator share a thread, so that a slow disk does not delay other requests.
+//! once. As the leader, it handles requests, appends their records, and responds when these are committed. The tasks run on
+//! the [threads] of their coordinator, so that a slow disk does not delay other requests.
 
 pub(crate) mod groups;
 mod incoming_markers;
@@ -14,6 +14,9 @@ mod replay;
 mod shard_task;
 pub(crate) mod shards;
 mod steady_clock;
+mod threads;
+#[cfg(test)]
+mod threads_test;
 pub(crate) mod transactional_offsets;
 pub(crate) mod transactions;
 #[cfg(test)]
@@ -27,6 +30,7 @@ use parking_lot::Mutex;
 use self::{
     groups::GroupShards,
     local::LocalShards,
+    threads::{Coordinator, Threads},
     transactions::{TransactionShards, next_connection_number},
 };
 use crate::{
@@ -74,18 +78,19 @@ impl Coordinators {
         })
     }
 
-    /// Spawns the thread of each coordinator.
+    /// Spawns the tasks that start the shards of each coordinator.
     pub(super) fn spawn(self: &Arc<Self>, producer_ids: Arc<ProducerIds>) {
         let coordinators = self.clone();
-        self.node.runtime.tasks.spawn_thread("group-coordinator", async move {
+        self.node.runtime.tasks.spawn(async move {
             let new_shard = |node: &NodeContext, _| GroupShard::new(node.settings(GroupConfig::read));
-            let groups = coordinators.groups.run_shards(coordinators.clone(), new_shard);
-            tokio::join!(groups, coordinators.spawn_transactions(producer_ids));
+            let threads = Threads::new(&coordinators.node, Coordinator::Groups);
+            coordinators.groups.run_shards(&coordinators, threads, new_shard).await;
         });
+        self.node.runtime.tasks.spawn(self.clone().run_transactions(producer_ids));
     }
 
-    /// Spawns the thread of the transaction coordinator once its topic exists. Many clusters never have it.
-    async fn spawn_transactions(self: &Arc<Self>, producer_ids: Arc<ProducerIds>) {
+    /// Runs the transaction coordinator once its topic exists. Many clusters never have it.
+    async fn run_transactions(self: Arc<Self>, producer_ids: Arc<ProducerIds>) {
         let tasks = &self.node.runtime.tasks;
         let mut applied = self.node.applied();
         while self.node.image().topic(TRANSACTION_STATE).is_none() {
@@ -94,7 +99,7 @@ impl Coordinators {
                 changed = applied.changed() => if changed.is_err() { return },
             }
         }
-        let (coordinators, counters) = (self.clone(), self.transactions.counters.clone());
+        let counters = self.transactions.counters.clone();
         let resignations = Arc::new(Mutex::new(BTreeMap::new()));
         let new_shard = move |node: &NodeContext, partition| {
             let never = || Arc::new(Resignation::new(next_connection_number));
@@ -102,9 +107,10 @@ impl Coordinators {
             let (config, ids) = (node.settings(TransactionConfig::read), producer_ids.clone());
             TransactionShard::new(config, Box::new(move || ids.take()), resignation, counters.clone())
         };
-        tasks.spawn_thread("txn-coordinator", async move {
-            let shards = coordinators.transactions.run_shards(coordinators.clone(), new_shard);
-            tokio::join!(shards, coordinators.transaction_client.abort_hanging());
-        });
+        let mut threads = Threads::new(&self.node, Coordinator::Transactions);
+        let Some(first) = threads.get(0).await else { return };
+        let client = self.transaction_client.clone();
+        first.tasks.spawn(async move { client.abort_hanging().await });
+        self.transactions.run_shards(&self, threads, new_shard).await;
     }
 }

@@ -16,6 +16,7 @@ use super::{
     replay::{Position, Replay},
     shards::ShardState,
     steady_clock::SteadyClock,
+    threads::ShardThread,
     writes::{PendingAppend, VerifiedTransaction},
 };
 use crate::{
@@ -60,6 +61,7 @@ pub(super) struct ShardTask<S: Shard, F> {
     pub(super) lifecycle: Arc<Lifecycle>,
     pub(super) transaction_client: Arc<TransactionClient>,
     pub(super) replica: Arc<Replica>,
+    pub(super) thread: Arc<ShardThread>,
     pub(super) clock: Arc<SteadyClock>,
     /// The time by which the records of a request must be committed.
     pub(super) commit_timeout: Duration,
@@ -91,7 +93,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
     pub(super) fn new(
         coordinators: &Coordinators,
         replica: Arc<Replica>,
-        clock: Arc<SteadyClock>,
+        thread: Arc<ShardThread>,
         new_shard: F,
         (messages, state): (mpsc::Receiver<Message<S>>, watch::Sender<ShardState>),
     ) -> Self {
@@ -100,7 +102,8 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
             lifecycle: coordinators.lifecycle.clone(),
             transaction_client: coordinators.transaction_client.clone(),
             replica,
-            clock,
+            clock: thread.clock.clone(),
+            thread,
             commit_timeout: coordinators.node.value(keys::OFFSETS_COMMIT_TIMEOUT_MS),
             shard: new_shard(),
             new_shard,
@@ -118,7 +121,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
 
     /// Runs until the replica is removed or the node stops.
     pub(super) async fn run(mut self) {
-        let tasks = self.node.runtime.tasks.clone();
+        let tasks = self.thread.tasks.clone();
         let runtime_clock = self.node.runtime.clock.clone();
         let replica = self.replica.clone();
         while !self.replica.is_stopped() && !tasks.is_stopping() {
@@ -168,7 +171,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
         let mut progress = self.replica.watch();
         loop {
             let applied = self.apply_next();
-            if !self.leads(epoch) || self.node.runtime.tasks.is_stopping() {
+            if !self.leads(epoch) || self.thread.tasks.is_stopping() {
                 return false;
             }
             match applied {
@@ -216,7 +219,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
     }
 
     async fn apply_available(&mut self) -> Result<(), ()> {
-        // All coordinators of the node share the thread.
+        // Other shards share the thread.
         while self.apply_next()? {
             tokio::task::yield_now().await;
         }

@@ -3,13 +3,13 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
 
-use parking_lot::RwLock;
+use arc_swap::ArcSwap;
 use quorate_protocol::{errors::ErrorCode, transaction::Marker};
 use tokio::sync::{mpsc, oneshot};
 
@@ -17,14 +17,14 @@ use super::{
     Coordinators,
     incoming_markers::WriteMarkers,
     shard_task::{Message, ShardTask},
-    steady_clock::SteadyClock,
+    threads::Threads,
     writes::VerifiedTransaction,
 };
 use crate::{
     broker::node::NodeContext,
     coordinator::{Call, RequestId, Shard},
     ids::{NodeId, PartitionId},
-    metadata::configs::keys,
+    metadata::{Image, configs::keys},
     partition::{replica::Replica, transactions::IdleSince},
     runtime::watch,
 };
@@ -41,13 +41,17 @@ const REPLICA_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// The shards of one internal topic on this node, with counters of the type `C`.
 pub(crate) struct Shards<S: Shard, C> {
     topic: &'static str,
-    shards: RwLock<BTreeMap<PartitionId, ShardHandle<S>>>,
+    /// Changed only by [`Shards::run_shards`].
+    shards: ArcSwap<ShardHandles<S>>,
     next_request: AtomicU64,
     pub(crate) counters: Arc<C>,
 }
 
+type ShardHandles<S> = BTreeMap<PartitionId, Arc<ShardHandle<S>>>;
+
 struct ShardHandle<S: Shard> {
-    replica: Arc<Replica>,
+    replica: Weak<Replica>,
+    thread: usize,
     messages: mpsc::Sender<Message<S>>,
     state: watch::Receiver<ShardState>,
 }
@@ -65,7 +69,7 @@ impl<S: Shard, C: Default> Shards<S, C> {
     pub(super) fn new(topic: &'static str) -> Self {
         Self {
             topic,
-            shards: RwLock::default(),
+            shards: ArcSwap::default(),
             next_request: AtomicU64::default(),
             counters: Arc::default(),
         }
@@ -132,7 +136,7 @@ impl<S: Shard, C: Default> Shards<S, C> {
         if node.image().partition(partition)?.leader != node.id() {
             return None;
         }
-        let shards = self.shards.read();
+        let shards = self.shards.load();
         let shard = shards.get(&partition).filter(|shard| *shard.state.borrow() == ShardState::Leader)?;
         let permit = shard.messages.clone().try_reserve_owned().ok()?;
         Some(ReservedCall { permit, id: RequestId(self.next_request.fetch_add(1, Ordering::Relaxed)) })
@@ -155,7 +159,7 @@ impl<S: Shard, C: Default> Shards<S, C> {
                 return Err(ErrorCode::NOT_COORDINATOR);
             }
             let shard =
-                self.shards.read().get(&partition).map(|shard| (shard.messages.clone(), shard.state.clone()));
+                self.shards.load().get(&partition).map(|shard| (shard.messages.clone(), shard.state.clone()));
             let left = deadline.since(clock.now());
             if left.is_zero() {
                 return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
@@ -174,7 +178,7 @@ impl<S: Shard, C: Default> Shards<S, C> {
 
     /// The partitions in a state, in order of their index.
     pub(super) fn partitions_in(&self, state: ShardState) -> Vec<i32> {
-        let shards = self.shards.read();
+        let shards = self.shards.load();
         let found = shards.iter().filter(|(_, shard)| *shard.state.borrow() == state);
         found.map(|(partition, _)| partition.index).collect()
     }
@@ -182,23 +186,14 @@ impl<S: Shard, C: Default> Shards<S, C> {
     /// Runs a task for each replica of the topic, until the node stops.
     pub(super) async fn run_shards(
         &self,
-        coordinators: Arc<Coordinators>,
-        new_shard: impl Fn(&NodeContext, PartitionId) -> S + Clone + Send + 'static,
+        coordinators: &Coordinators,
+        mut threads: Threads,
+        new_shard: impl Fn(&NodeContext, PartitionId) -> S + Clone + Send + Sync + 'static,
     ) {
-        let clock = Arc::new(SteadyClock::new(coordinators.node.runtime.clock.clone()));
-        let tasks = coordinators.node.runtime.tasks.here();
-        let ticks = clock.clone();
-        let stopping = coordinators.node.runtime.tasks.clone();
-        tasks.spawn(async move {
-            tokio::select! { biased;
-                () = stopping.stopping() => {}
-                () = ticks.run() => {}
-            }
-        });
         let (mut applied, mut moves) =
             (coordinators.node.applied(), coordinators.partitions.moves.changes.subscribe());
         loop {
-            let is_complete = self.start_shards(&coordinators, &clock, &new_shard);
+            let is_complete = self.start_shards(coordinators, &mut threads, &new_shard).await;
             let retry = async {
                 if is_complete {
                     std::future::pending::<()>().await;
@@ -216,42 +211,62 @@ impl<S: Shard, C: Default> Shards<S, C> {
     }
 
     /// Starts the tasks of new replicas, and forgets those of removed ones. Returns false if a replica is not open yet.
-    fn start_shards(
+    async fn start_shards(
         &self,
-        coordinators: &Arc<Coordinators>,
-        clock: &Arc<SteadyClock>,
-        new_shard: &(impl Fn(&NodeContext, PartitionId) -> S + Clone + Send + 'static),
+        coordinators: &Coordinators,
+        threads: &mut Threads,
+        new_shard: &(impl Fn(&NodeContext, PartitionId) -> S + Clone + Send + Sync + 'static),
     ) -> bool {
         let image = coordinators.node.image_arc();
-        let topic = image.topic(self.topic);
-        let partitions = topic.into_iter().flat_map(|topic| {
-            let partitions = (0_i32..).zip(&topic.partitions);
-            let own = partitions.filter(|(_, partition)| partition.has_replica(coordinators.node.id()));
-            own.map(|(index, _)| PartitionId { topic: topic.id, index })
-        });
-        let mut shards = self.shards.write();
+        let mut shards = ShardHandles::clone(&self.shards.load());
         shards.retain(|_, shard| !shard.messages.is_closed());
         let mut is_complete = true;
-        for partition in partitions {
+        for (partition, replicas) in own_partitions(&image, self.topic, coordinators.node.id()) {
             let Some(replica) = coordinators.partitions.get(partition) else {
                 is_complete = false;
                 continue;
             };
-            if shards.get(&partition).is_some_and(|shard| Arc::ptr_eq(&shard.replica, &replica)) {
+            if shards.get(&partition).is_some_and(|shard| shard.replica.as_ptr() == Arc::as_ptr(&replica)) {
                 continue;
             }
+            shards.remove(&partition);
+            let running = shards
+                .iter()
+                .filter_map(|(id, shard)| Some((shard.thread, image.partition(*id)?.replicas.as_slice())));
+            let number = threads.choose(replicas, running);
+            let Some(thread) = threads.get(number).await else { break };
             let (messages, received) = mpsc::channel(QUEUED_REQUESTS_MAX);
             let state = watch::Sender::new(ShardState::Follower);
-            let handle = ShardHandle { replica: replica.clone(), messages, state: state.subscribe() };
-            shards.insert(partition, handle);
+            let handle = ShardHandle {
+                replica: Arc::downgrade(&replica),
+                thread: number,
+                messages,
+                state: state.subscribe(),
+            };
+            shards.insert(partition, Arc::new(handle));
             let new_shard = new_shard.clone();
             let node = coordinators.node.clone();
             let new_shard = move || new_shard(&node, partition);
-            let task = ShardTask::new(coordinators, replica, clock.clone(), new_shard, (received, state));
-            coordinators.node.runtime.tasks.here().spawn(task.run());
+            let task = ShardTask::new(coordinators, replica, thread.clone(), new_shard, (received, state));
+            thread.tasks.spawn(task.run());
         }
+        self.shards.store(Arc::new(shards));
         is_complete
     }
+
+    /// The thread of each shard, by the index of its partition.
+    #[cfg(test)]
+    pub(super) fn threads(&self) -> BTreeMap<i32, usize> {
+        self.shards.load().iter().map(|(partition, shard)| (partition.index, shard.thread)).collect()
+    }
+}
+
+/// The partitions of a topic with a replica on `node`, and their assignments.
+fn own_partitions<'a>(image: &'a Image, topic: &str, node: NodeId) -> Vec<(PartitionId, &'a [NodeId])> {
+    let Some(topic) = image.topic(topic) else { return Vec::new() };
+    let own = (0_i32..).zip(&topic.partitions).filter(|(_, partition)| partition.has_replica(node));
+    own.map(|(index, partition)| (PartitionId { topic: topic.id, index }, partition.replicas.as_slice()))
+        .collect()
 }
 
 /// A place in the queue of a shard.

@@ -10,7 +10,7 @@ use super::{
 };
 
 const ASSIGNOR_THREAD: &str = "the coordinator's thread computes the assignments";
-const COORDINATOR: &str = "the coordinators of a node share one thread, and append records at once";
+const COORDINATOR: &str = "a coordinator does all its work on its own thread, and appends records at once";
 const STREAMS: &str = "streams groups are not supported yet";
 const PURGATORY: &str = "pending requests are not kept in a purgatory";
 const NO_BACKOFF: &str = "the coordinator holds a request until the previous transaction has ended";
@@ -44,7 +44,6 @@ pub(super) const KEYS: &[Key] = &[
         ReadOnly,
         "the classic and the consumer protocol are always available",
     ),
-    key("group.coordinator.threads", Int(1, MAX), Some("4"), ReadOnly, COORDINATOR),
     key("group.share.assignment.interval.ms", Int(0, MAX), Some("1000"), ClusterWide, SHARE),
     key("group.share.assignor.offload.enable", Boolean, Some("true"), ClusterWide, SHARE),
     key("group.share.assignors", List(&[]), Some("simple"), ReadOnly, SHARE),

@@ -65,6 +65,10 @@ keys! {
     GROUP_CONSUMER_SESSION_TIMEOUT_MS: Duration =
         key("group.consumer.session.timeout.ms", Int(1, MAX), Some("45000"), ReadOnly);
 
+    /// Maximum number of threads of the group coordinator, and of the transaction coordinator. The default is one for every
+    /// two cores, and at most 8.
+    GROUP_COORDINATOR_THREADS: Option<usize> = key("group.coordinator.threads", Int(1, MAX), None, ReadOnly);
+
     /// Time that an empty group waits for further members before its first rebalance, in milliseconds.
     GROUP_INITIAL_REBALANCE_DELAY_MS: Duration =
         key("group.initial.rebalance.delay.ms", Int(0, MAX), Some("3000"), ReadOnly);
