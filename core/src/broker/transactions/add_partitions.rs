@@ -13,7 +13,7 @@ use quorate_protocol::{
 };
 
 use super::{
-    batcher::{BatchedApi, Batcher, Entries, Results, by_topic},
+    batcher::{BatchedApi, Batchers, Entries, Results, by_topic},
     connections::Connections,
     errors::is_retriable,
     leaders::Leader,
@@ -35,14 +35,14 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct PartitionAdder {
     node: Arc<NodeContext>,
     local: Arc<dyn LocalCoordinators>,
-    requests: Arc<Batcher<AddPartitionsToTxn>>,
+    requests: Batchers<AddPartitionsToTxn>,
 }
 
 impl PartitionAdder {
     pub(super) fn new(replication: &Arc<Replication>, local: Arc<dyn LocalCoordinators>) -> Self {
         let node = replication.node.clone();
-        let api = AddPartitionsToTxn { connections: Connections::new(replication) };
-        Self { requests: Batcher::new(api, node.runtime.tasks.clone()), node, local }
+        let api = || AddPartitionsToTxn { connections: Connections::new(replication) };
+        Self { requests: Batchers::new(&node, api), node, local }
     }
 
     pub(super) async fn add(&self, request: AddPartitions) -> Vec<ErrorCode> {
@@ -82,7 +82,7 @@ impl PartitionAdder {
             .with_producer_id(request.producer_id.0.into())
             .with_producer_epoch(request.producer_epoch)
             .with_verify_only(request.verify_only);
-        self.requests.send(broker, header, &request.partitions, is_retry).await
+        self.requests.of(request.producer_id).send(broker, header, &request.partitions, is_retry).await
     }
 }
 

@@ -15,8 +15,8 @@ use quorate_protocol::{client::ClientError, errors::ErrorCode};
 use tokio::sync::oneshot;
 
 use crate::{
-    broker::storage::layout::checkpoints::PartitionName,
-    ids::NodeId,
+    broker::{node::NodeContext, storage::layout::checkpoints::PartitionName},
+    ids::{NodeId, ProducerId},
     runtime::{Clock, TaskScope},
 };
 
@@ -25,6 +25,9 @@ pub(super) const REQUEST_PARTITIONS_MAX: usize = 10_000;
 
 /// The time for which the completed entries of a request wait for the others: several rounds of replication.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(50);
+
+/// Limits the connections of one API to a broker.
+const BATCHERS_MAX: usize = 16;
 
 /// The entries of a request: a header and the partitions that it applies to.
 pub(super) type Entries<H> = Vec<(H, BTreeSet<PartitionName>)>;
@@ -49,7 +52,24 @@ pub(super) trait BatchedApi: Send + Sync + 'static {
     ) -> impl Future<Output = Result<Results<Self::Key>, ClientError>> + Send;
 }
 
-/// The queues of one API. A caller waits for its entry, which limits their size.
+/// The batchers of one API, as many as a coordinator has threads. Each has locks and connections of its own, so that several
+/// threads of the receiver serve a broker.
+pub(super) struct Batchers<A: BatchedApi>(Vec<Arc<Batcher<A>>>);
+
+impl<A: BatchedApi> Batchers<A> {
+    pub(super) fn new(node: &NodeContext, api: impl Fn() -> A) -> Self {
+        let count = node.coordinator_threads().min(BATCHERS_MAX);
+        Self((0..count).map(|_| Batcher::new(api(), node.runtime.tasks.child())).collect())
+    }
+
+    /// The entries of a producer share a connection, which keeps their order.
+    #[expect(clippy::indexing_slicing, reason = "there is at least one")]
+    pub(super) fn of(&self, producer: ProducerId) -> &Arc<Batcher<A>> {
+        &self.0[producer.0 as usize % self.0.len()]
+    }
+}
+
+/// A queue for each broker. A caller waits for its entry, which limits their size.
 pub(super) struct Batcher<A: BatchedApi> {
     api: A,
     tasks: TaskScope,
@@ -64,7 +84,7 @@ struct Queued<A: BatchedApi> {
 }
 
 impl<A: BatchedApi> Batcher<A> {
-    pub(super) fn new(api: A, tasks: TaskScope) -> Arc<Self> {
+    fn new(api: A, tasks: TaskScope) -> Arc<Self> {
         Arc::new(Self { api, tasks, queues: Mutex::default() })
     }
 

@@ -1,4 +1,5 @@
 use super::*;
+use crate::broker::cluster_test::SimulatedCluster;
 
 /// Records its requests. The error of a partition is its index, and broker 9 is unreachable.
 #[derive(Default)]
@@ -78,4 +79,17 @@ async fn stragglers_are_measured_from_the_fastest_entry() {
     let clock = Clock::simulated(0).0;
     let entries = [1_060, 1_000, 1_040].map(|ms| clock.sleep(Duration::from_millis(ms)));
     assert_eq!(join_without_stragglers(&clock, entries.into()).await, [None, Some(()), Some(())]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_thread_of_a_coordinator_adds_a_batcher_and_a_producer_keeps_its_own() {
+    let cluster = SimulatedCluster::configured(|config| {
+        config.file.insert("group.coordinator.threads".into(), "2".into());
+    })
+    .await;
+    let (batchers, partitions) = (Batchers::new(cluster.broker(1), Recorder::default), [("t".into(), 0)]);
+    let send = |(id, header)| batchers.of(ProducerId(id)).send(NodeId(2), header, &partitions, false);
+    join_all([(0, "a0"), (1, "b0"), (2, "c0"), (3, "d0"), (0, "a1")].map(send)).await;
+    let sent: Vec<_> = batchers.0.iter().map(|batcher| batcher.api.0.lock().join(", ")).collect();
+    assert_eq!(sent, ["2: a0x1 c0x1, 2: a1x1", "2: b0x1 d0x1"]);
 }

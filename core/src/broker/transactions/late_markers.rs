@@ -8,7 +8,7 @@ use std::{
     sync::atomic::{AtomicI64, Ordering::Relaxed},
 };
 
-use parking_lot::Mutex;
+use arc_swap::ArcSwap;
 use quorate_protocol::{
     errors::ErrorCode,
     transaction::{Marker, TransactionVersion},
@@ -69,7 +69,7 @@ impl AbandonedAttempts {
 
 /// The highest generation that each registered broker has sent.
 #[derive(Default)]
-pub(super) struct SenderGenerations(Mutex<BTreeMap<NodeId, (BrokerEpoch, i64)>>);
+pub(super) struct SenderGenerations(ArcSwap<BTreeMap<NodeId, (BrokerEpoch, i64)>>);
 
 impl SenderGenerations {
     /// Returns the leader epoch in which the markers may be appended. A sender that still waits for them retries the error.
@@ -82,12 +82,18 @@ impl SenderGenerations {
         if !image.brokers.contains_key(&sender) {
             return Err(ErrorCode::BROKER_ID_NOT_REGISTERED);
         }
-        let mut generations = self.0.lock();
-        let highest = generations.entry(sender).or_insert(fence.generation);
-        if fence.generation < *highest {
+        let highest = || self.0.load().get(&sender).copied();
+        if highest() < Some(fence.generation) {
+            self.0.rcu(|generations| {
+                let mut generations = BTreeMap::clone(generations);
+                let highest = generations.entry(sender).or_insert(fence.generation);
+                *highest = fence.generation.max(*highest);
+                generations
+            });
+        }
+        if highest() > Some(fence.generation) {
             return Err(ErrorCode::REQUEST_TIMED_OUT);
         }
-        *highest = fence.generation;
         let current = image.partition(partition).map(|state| state.leader_epoch);
         current
             .filter(|epoch| fence.leader_epochs.get(&partition) == Some(epoch))

@@ -13,6 +13,9 @@ use crate::{
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(2);
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(500);
 
+/// A request waits for changes of the image after this time. Most end before, and so take no lock of the whole node.
+const WATCH_DELAY: Duration = Duration::from_millis(20);
+
 /// The process that leads a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Leader {
@@ -28,7 +31,7 @@ impl Leader {
         Some(Self { broker, broker_epoch: image.broker_epoch(broker) })
     }
 
-    /// Runs `request` after the pause for the earlier `failures`. Returns `None` as soon as one of the partitions has another
+    /// Runs `request` after the pause for the earlier `failures`. Returns `None` when one of the partitions has another
     /// leader or is deleted. For offline partitions it only waits for that.
     pub(super) async fn attempt<T>(
         self,
@@ -47,11 +50,17 @@ impl Leader {
             }
             request.await
         };
-        let mut applied = node.applied();
         let has_moved =
             |image: &Image| partitions.iter().any(|partition| Self::of(image, partition) != Some(self));
+        let moved = async {
+            if self.broker != NodeId::NONE && !has_moved(&node.image()) {
+                node.runtime.clock.sleep(WATCH_DELAY).await;
+            }
+            // The node holds the sender.
+            let _ = node.applied().wait_for(|_| has_moved(&node.image())).await;
+        };
         tokio::select! { biased;
-            _ = applied.wait_for(|_| has_moved(&node.image())) => None,
+            () = moved => None,
             response = request, if self.broker != NodeId::NONE => Some(response),
         }
     }

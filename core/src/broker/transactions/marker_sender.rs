@@ -13,7 +13,7 @@ use quorate_protocol::{
 };
 
 use super::{
-    batcher::{BatchedApi, Batcher, Entries, REQUEST_PARTITIONS_MAX, Results, by_topic},
+    batcher::{BatchedApi, Batchers, Entries, REQUEST_PARTITIONS_MAX, Results, by_topic},
     connections::Connections,
     late_markers::AbandonedAttempts,
     leaders::Leader,
@@ -45,7 +45,7 @@ pub(super) struct MarkerSender {
     /// Limits these searches to one at a time.
     search_lock: tokio::sync::Mutex<()>,
     abandoned: Arc<AbandonedAttempts>,
-    requests: Arc<Batcher<WriteTxnMarkers>>,
+    requests: Batchers<WriteTxnMarkers>,
 }
 
 /// Partitions that still need the marker.
@@ -56,17 +56,17 @@ struct Remaining {
 }
 
 impl MarkerSender {
-    pub(super) fn new(replication: &Arc<Replication>, local: MarkerWriter) -> Self {
+    pub(super) fn new(replication: &Arc<Replication>, local: &MarkerWriter) -> Self {
         let node = replication.node.clone();
         let abandoned = Arc::<AbandonedAttempts>::default();
-        let api = WriteTxnMarkers {
+        let api = || WriteTxnMarkers {
             node: node.clone(),
             abandoned: abandoned.clone(),
-            local,
+            local: local.clone(),
             connections: Connections::new(replication),
         };
         Self {
-            requests: Batcher::new(api, node.runtime.tasks.clone()),
+            requests: Batchers::new(&node, api),
             node,
             abandoned,
             replication: replication.clone(),
@@ -152,7 +152,8 @@ impl MarkerSender {
         Remaining { partitions, failures }: Remaining,
     ) -> Remaining {
         let attempt = self.abandoned.begin();
-        let request = self.requests.send(leader.broker, marker, &partitions, failures > 0);
+        let request =
+            self.requests.of(marker.producer).send(leader.broker, marker, &partitions, failures > 0);
         let Some(errors) = leader.attempt(&self.node, &partitions, failures, request).await else {
             return Remaining { partitions, failures: 0 };
         };

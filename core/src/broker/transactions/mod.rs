@@ -61,7 +61,7 @@ impl TransactionClient {
                 coordinators: coordinators.clone(),
             },
             adder: PartitionAdder::new(replication, coordinators),
-            sender: MarkerSender::new(replication, writer.clone()),
+            sender: MarkerSender::new(replication, &writer),
             writer,
         })
     }
