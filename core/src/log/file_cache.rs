@@ -2,6 +2,8 @@
 //! first.
 //!
 //! The cache of a node borrows descriptors from the share of connections, and returns one for each open connection.
+//!
+//! The use of an open file locks only the stripe of its log. Opening and closing one lock the whole cache.
 
 use std::{
     io,
@@ -12,7 +14,8 @@ use std::{
 };
 
 use hashbrown::HashMap;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
+use smallvec::SmallVec;
 
 use super::file_names::FileKind;
 use crate::{
@@ -22,6 +25,11 @@ use crate::{
 
 /// Limits the kernel's memory for open files under a very high limit of descriptors.
 const BORROWED_MAX: usize = 65_536;
+
+/// A small cache has one stripe.
+const FILES_PER_STRIPE: usize = 16;
+/// Enough that the threads of a large machine rarely meet at a lock.
+const STRIPES_MAX: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct FileKey {
@@ -39,7 +47,9 @@ pub struct FileCache {
     /// Further files that are cached while no connection is open.
     borrowed_max: usize,
     next_log: AtomicU64,
+    /// Locked before a stripe of `index`.
     ring: Mutex<Ring>,
+    index: Index,
     /// Each [`PinnedFile`] has a reference.
     pins: Arc<()>,
 }
@@ -66,18 +76,29 @@ impl Drop for ReservedDescriptor {
 #[derive(Default)]
 struct Ring {
     slots: Vec<Option<Slot>>,
-    places: HashMap<FileKey, usize>,
     free: Vec<usize>,
     hand: usize,
     /// `None` before the first reservation: the cache borrows nothing from a server that does not count its connections.
     connections: Option<usize>,
-    /// Evicted files that were in use, for example by a response that its client has not read yet.
-    in_use: HashMap<FileKey, Weak<dyn DiskFile>>,
 }
 
 struct Slot {
     key: FileKey,
     file: Arc<dyn DiskFile>,
+}
+
+/// Finds the files of the ring, and evicted ones that are in use, for example by a response that its client has not read yet.
+struct Index(SmallVec<[Stripe; 1]>);
+
+/// The files of a share of the logs, with a cache line of its own.
+#[derive(Default)]
+#[repr(align(64))]
+struct Stripe(Mutex<HashMap<FileKey, Entry>>);
+
+struct Entry {
+    file: Weak<dyn DiskFile>,
+    /// The slot in the ring; `None` after the eviction.
+    place: Option<usize>,
     used: bool,
 }
 
@@ -91,11 +112,15 @@ impl FileCache {
     /// Creates the cache of a node. It never borrows the last quarter of the share of connections, because they are accepted
     /// before they [reserve](Self::reserve_descriptor) their descriptors.
     pub(crate) fn sharing(descriptors: Descriptors) -> Arc<Self> {
+        let borrowed_max = (descriptors.connections / 4 * 3).min(BORROWED_MAX);
+        let stripes =
+            (descriptors.files.saturating_add(borrowed_max) / FILES_PER_STRIPE).clamp(1, STRIPES_MAX);
         Arc::new(Self {
             budget: descriptors.files.max(1),
-            borrowed_max: (descriptors.connections / 4 * 3).min(BORROWED_MAX),
+            borrowed_max,
             next_log: AtomicU64::new(1),
             ring: Mutex::default(),
+            index: Index(std::iter::repeat_with(Stripe::default).take(stripes).collect()),
             pins: Arc::default(),
         })
     }
@@ -103,14 +128,14 @@ impl FileCache {
     /// The number of cached open files.
     #[must_use]
     pub fn open_files(&self) -> usize {
-        self.ring.lock().places.len()
+        self.ring.lock().len()
     }
 
     /// Counts a connection, and closes a file if the cache has borrowed its descriptor.
     pub(crate) fn reserve_descriptor(self: &Arc<Self>) -> ReservedDescriptor {
         let mut ring = self.ring.lock();
         *ring.connections.get_or_insert(0) += 1;
-        let evicted = (ring.places.len() > self.capacity(&ring)).then(|| ring.evict());
+        let evicted = (ring.len() > self.capacity(&ring)).then(|| ring.evict(&self.index));
         drop((ring, evicted)); // Closes the file outside the lock.
         ReservedDescriptor(self.clone())
     }
@@ -131,7 +156,7 @@ impl FileCache {
         key: FileKey,
         mut open: impl FnMut() -> io::Result<Arc<dyn DiskFile>>,
     ) -> io::Result<Arc<dyn DiskFile>> {
-        if let Some(file) = self.ring.lock().get(key) {
+        if let Some(file) = self.index.get(key) {
             return Ok(file);
         }
         let file = match open() {
@@ -143,7 +168,7 @@ impl FileCache {
         };
         let mut ring = self.ring.lock();
         let capacity = self.capacity(&ring);
-        let evicted = ring.insert(key, file.clone(), capacity);
+        let evicted = ring.insert(&self.index, Slot { key, file: file.clone() }, capacity);
         drop((ring, evicted)); // Closes the file outside the lock.
         Ok(file)
     }
@@ -156,13 +181,13 @@ impl FileCache {
 
     /// Removes all files from the cache. Files in use are closed by their last user.
     pub(crate) fn clear(&self) {
-        let all = self.ring.lock().take();
+        let all = self.ring.lock().take(&self.index);
         drop(all);
     }
 
     /// Removes a file from the cache.
     pub(super) fn remove(&self, key: FileKey) -> Option<Arc<dyn DiskFile>> {
-        self.ring.lock().remove(key).map(|slot| slot.file)
+        self.ring.lock().remove(&self.index, key).map(|slot| slot.file)
     }
 }
 
@@ -172,41 +197,64 @@ impl std::fmt::Debug for FileCache {
     }
 }
 
-impl Ring {
-    fn get(&mut self, key: FileKey) -> Option<Arc<dyn DiskFile>> {
-        let Some(&place) = self.places.get(&key) else { return self.in_use.get(&key)?.upgrade() };
-        let slot = self.slots.get_mut(place)?.as_mut()?;
-        slot.used = true;
-        Some(slot.file.clone())
+impl Index {
+    #[expect(clippy::indexing_slicing, reason = "there is at least one stripe")]
+    fn stripe(&self, key: FileKey) -> MutexGuard<'_, HashMap<FileKey, Entry>> {
+        self.0[key.log as usize % self.0.len()].0.lock()
     }
 
-    fn take(&mut self) -> Vec<Option<Slot>> {
-        self.places.clear();
+    fn get(&self, key: FileKey) -> Option<Arc<dyn DiskFile>> {
+        let mut stripe = self.stripe(key);
+        let entry = stripe.get_mut(&key)?;
+        entry.used = true;
+        entry.file.upgrade()
+    }
+
+    fn insert(&self, slot: &Slot, place: usize) {
+        let mut stripe = self.stripe(slot.key);
+        // Closed files are removed before the table grows, and it then has space for as many again as it keeps.
+        if stripe.len() == stripe.capacity() {
+            stripe.retain(|_, entry| entry.file.strong_count() > 0);
+            let kept = stripe.len();
+            stripe.reserve(kept);
+        }
+        stripe.insert(slot.key, Entry { file: Arc::downgrade(&slot.file), place: Some(place), used: true });
+    }
+
+    /// Returns whether a file was used since the last call.
+    fn take_used(&self, key: FileKey) -> bool {
+        self.stripe(key).get_mut(&key).is_some_and(|entry| std::mem::take(&mut entry.used))
+    }
+
+    /// Forgets a file that has left the ring, unless it is in use.
+    fn evict(&self, slot: &Slot) {
+        let mut stripe = self.stripe(slot.key);
+        if Arc::strong_count(&slot.file) == 1 {
+            stripe.remove(&slot.key);
+        } else if let Some(entry) = stripe.get_mut(&slot.key) {
+            entry.place = None;
+        }
+    }
+}
+
+impl Ring {
+    fn len(&self) -> usize {
+        self.slots.len() - self.free.len()
+    }
+
+    fn take(&mut self, index: &Index) -> Vec<Option<Slot>> {
         self.free.clear();
         self.hand = 0;
         let slots = std::mem::take(&mut self.slots);
-        slots.iter().flatten().for_each(|slot| self.remember_if_in_use(slot));
+        slots.iter().flatten().for_each(|slot| index.evict(slot));
         slots
     }
 
-    fn remember_if_in_use(&mut self, evicted: &Slot) {
-        if Arc::strong_count(&evicted.file) == 1 {
-            return;
-        }
-        // Closed files are removed before the table grows, and it then has space for as many again as it keeps.
-        if self.in_use.len() == self.in_use.capacity() {
-            self.in_use.retain(|_, file| file.strong_count() > 0);
-            self.in_use.reserve(self.in_use.len());
-        }
-        self.in_use.insert(evicted.key, Arc::downgrade(&evicted.file));
-    }
-
-    fn insert(&mut self, key: FileKey, file: Arc<dyn DiskFile>, budget: usize) -> Option<Slot> {
-        let evicted = match self.remove(key) {
-            None if self.places.len() >= budget => self.evict(),
+    fn insert(&mut self, index: &Index, slot: Slot, budget: usize) -> Option<Slot> {
+        let evicted = match self.remove(index, slot.key) {
+            None if self.len() >= budget => self.evict(index),
             replaced => replaced,
         };
-        let slot = Some(Slot { key, file, used: true });
         let place = match self.free.pop() {
             Some(place) => place,
             None => {
@@ -214,32 +262,34 @@ impl Ring {
                 self.slots.len() - 1
             }
         };
+        index.insert(&slot, place);
         if let Some(target) = self.slots.get_mut(place) {
-            *target = slot;
+            *target = Some(slot);
         }
-        self.places.insert(key, place);
         evicted
     }
 
-    fn evict(&mut self) -> Option<Slot> {
-        // Two rounds: the first may only clear the `used` flags.
-        for _ in 0..self.slots.len() * 2 {
-            self.hand = if self.hand + 1 < self.slots.len() { self.hand + 1 } else { 0 };
-            match self.slots.get_mut(self.hand) {
-                Some(Some(slot)) if slot.used => slot.used = false,
-                Some(Some(slot)) => {
-                    let key = slot.key;
-                    return self.remove(key).inspect(|slot| self.remember_if_in_use(slot));
-                }
-                _ => {}
+    fn evict(&mut self, index: &Index) -> Option<Slot> {
+        let round = self.slots.len();
+        for step in 0..round * 2 {
+            self.hand = if self.hand + 1 < round { self.hand + 1 } else { 0 };
+            // The second round takes any file, because other threads may use all of them again meanwhile.
+            if let Some(Some(slot)) = self.slots.get(self.hand)
+                && (step >= round || !index.take_used(slot.key))
+            {
+                index.evict(slot);
+                return self.vacate(self.hand);
             }
         }
         None
     }
 
-    fn remove(&mut self, key: FileKey) -> Option<Slot> {
-        self.in_use.remove(&key);
-        let place = self.places.remove(&key)?;
+    fn remove(&mut self, index: &Index, key: FileKey) -> Option<Slot> {
+        let place = index.stripe(key).remove(&key)?.place?;
+        self.vacate(place)
+    }
+
+    fn vacate(&mut self, place: usize) -> Option<Slot> {
         self.free.push(place);
         self.slots.get_mut(place)?.take()
     }
@@ -247,7 +297,7 @@ impl Ring {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
+    use std::{path::Path, sync::mpsc, time::Duration};
 
     use super::*;
     use crate::runtime::{Disk, Open, RealDisk};
@@ -305,6 +355,32 @@ mod tests {
         }
         drop(connections);
         assert_eq!(fill(), 10);
+    }
+
+    #[test]
+    fn the_use_of_an_open_file_waits_neither_for_the_ring_nor_for_another_log() {
+        let dir = tempfile::tempdir().unwrap();
+        let file_cache = FileCache::new(1024);
+        file_cache.get(key(0), || open(dir.path(), 0)).unwrap();
+        let _locks = (file_cache.ring.lock(), file_cache.index.stripe(FileKey { log: 2, ..key(0) }));
+        let ((found, result), shared) = (mpsc::channel(), file_cache.clone());
+        let get = move || found.send(shared.get(key(0), || panic!("opened twice")).is_ok());
+        std::thread::Builder::new().spawn(get).unwrap();
+        assert_eq!(result.recv_timeout(Duration::from_secs(60)), Ok(true));
+    }
+
+    #[test]
+    fn the_logs_of_all_stripes_share_the_budget_and_a_used_file_stays() {
+        let dir = tempfile::tempdir().unwrap();
+        let file_cache = FileCache::new(64);
+        let get = |log| file_cache.get(FileKey { log, ..key(0) }, || open(dir.path(), 0)).unwrap();
+        (0..70).for_each(|log| drop(get(log)));
+        let busy = Arc::downgrade(&get(69));
+        for log in 70..1000 {
+            drop((get(log), get(69)));
+            assert_eq!((file_cache.open_files(), busy.strong_count()), (64, 1));
+        }
+        assert_eq!(file_cache.index.0.iter().map(|stripe| stripe.0.lock().len()).sum::<usize>(), 64);
     }
 
     #[test]

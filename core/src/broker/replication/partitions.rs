@@ -4,29 +4,35 @@ use std::{
     collections::BTreeMap,
     ops::RangeInclusive,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicBool, Ordering},
     },
 };
 
+use hashbrown::HashMap;
 use parking_lot::{Mutex, RwLock};
 
 use super::{dormant::DormantReplicas, load_queue::LoadQueue, moves::Moves, repairs::Repairs};
 use crate::{
     broker::storage::{Replicas, layout::log_directory::LogDirectory},
-    ids::{LogIndex, NodeId, PartitionId, TopicId},
+    ids::{LogIndex, PartitionId, TopicId},
     metadata::image::Partition,
     partition::{
         first_records::FirstRecords, outages::Outages, replica::Replica, traffic::TrafficCounts,
         work_queue::WorkQueue,
     },
-    runtime::{Moment, watch},
+    runtime::watch,
 };
+
+/// Enough that the threads of a large machine rarely meet at a lock.
+const STRIPES: usize = 256;
 
 /// The replicas of a node by partition, and the queues of their tasks.
 #[derive(Default)]
 pub struct Partitions {
     running: RwLock<BTreeMap<PartitionId, Arc<Replica>>>,
+    /// Finds the replicas of `running` without its lock. Changed under that lock.
+    lookup: Lookup,
     /// Locked after `running`.
     removed_traffic: Mutex<BTreeMap<TopicId, TrafficCounts>>,
     /// Locked before `running`. A replica is in one of the two.
@@ -41,14 +47,33 @@ pub struct Partitions {
     pub(crate) alter_partition: Arc<WorkQueue<Arc<Replica>>>,
     /// Followers with a new fetch position or another leader.
     pub(crate) fetch_updates: Arc<WorkQueue<Arc<Replica>>>,
-    /// The time of the last Fetch response from each other broker.
-    pub(super) fetch_responses: Mutex<BTreeMap<NodeId, Moment>>,
     /// The index of the last image that the reconciler has applied to the replicas.
     pub(super) reconciled: watch::Sender<LogIndex>,
     /// The highest `synced_since` among the topics that the reconciler has applied.
     pub(super) last_durability_change: watch::Sender<LogIndex>,
     pub(super) loads: LoadQueue,
     pub(super) are_logs_loaded: AtomicBool,
+}
+
+struct Lookup(Box<[Stripe]>);
+
+/// A share of the replicas, with a cache line of its own.
+#[derive(Default)]
+#[repr(align(64))]
+struct Stripe(RwLock<HashMap<PartitionId, Weak<Replica>>>);
+
+impl Default for Lookup {
+    fn default() -> Self {
+        Self(std::iter::repeat_with(Stripe::default).take(STRIPES).collect())
+    }
+}
+
+impl Lookup {
+    #[expect(clippy::indexing_slicing, reason = "there are `STRIPES` stripes")]
+    fn stripe(&self, partition: PartitionId) -> &RwLock<HashMap<PartitionId, Weak<Replica>>> {
+        let number = (partition.topic.0.as_u128() as usize).wrapping_add(partition.index as usize);
+        &self.0[number % STRIPES].0
+    }
 }
 
 /// The metrics of the running replicas of a node.
@@ -68,11 +93,7 @@ impl Partitions {
     /// Returns a running replica. Requests use [`Broker::replica`](crate::broker::Broker::replica).
     #[must_use]
     pub fn get(&self, partition: PartitionId) -> Option<Arc<Replica>> {
-        self.running.read().get(&partition).cloned()
-    }
-
-    pub(crate) fn last_fetch_response(&self, leader: NodeId) -> Option<Moment> {
-        self.fetch_responses.lock().get(&leader).copied()
+        self.lookup.stripe(partition).read().get(&partition)?.upgrade()
     }
 
     /// Returns whether this node has an empty replica that is not in memory.
@@ -95,10 +116,12 @@ impl Partitions {
             return;
         }
         let (mut dormant, mut running) = (self.dormant.lock(), self.running.write());
+        let mut stripe = self.lookup.stripe(replica.partition).write();
         // A leader stays while a request or a fetch session has it, besides the map and the argument.
         if leads && (Arc::strong_count(&replica) > 2 || !replica.evict(applied)) {
             return;
         }
+        stripe.remove(&replica.partition);
         running.remove(&replica.partition);
         self.keep_traffic(&running, &replica);
         dormant.insert(replica.partition, count, directory.clone());
@@ -130,6 +153,7 @@ impl Partitions {
     pub fn insert(&self, replica: Arc<Replica>) -> Option<Arc<Replica>> {
         let mut running = self.running.write();
         replica.report_to(&self.outages);
+        self.lookup.stripe(replica.partition).write().insert(replica.partition, Arc::downgrade(&replica));
         running.insert(replica.partition, replica).inspect(|replaced| self.keep_traffic(&running, replaced))
     }
 
@@ -182,6 +206,7 @@ impl Partitions {
     /// Takes a replica out of the map. Its files are not affected.
     pub fn remove(&self, partition: PartitionId) -> Option<Arc<Replica>> {
         let mut running = self.running.write();
+        self.lookup.stripe(partition).write().remove(&partition);
         running.remove(&partition).inspect(|removed| self.keep_traffic(&running, removed))
     }
 
@@ -210,5 +235,24 @@ impl Replicas for Partitions {
 
     fn is_copying(&self, partition: PartitionId) -> bool {
         self.moves.is_copying(partition)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{sync::mpsc, time::Duration};
+
+    use crate::broker::cluster_test::SimulatedCluster;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_finds_its_replica_without_the_locks_of_all_replicas() {
+        let cluster = SimulatedCluster::configured(|_| ()).await;
+        let (broker, partition) = (cluster.broker(1).clone(), cluster.partition());
+        let (_replica, partitions) = (broker.replica(partition).unwrap(), broker.partitions.clone());
+        let _locks = (partitions.dormant.lock(), partitions.running.write());
+        let (found, result) = mpsc::channel();
+        let lookup = move || found.send(broker.replica(partition).is_some());
+        std::thread::Builder::new().spawn(lookup).unwrap();
+        assert_eq!(result.recv_timeout(Duration::from_secs(60)), Ok(true));
     }
 }
