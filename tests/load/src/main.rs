@@ -8,6 +8,7 @@
 mod bulk;
 mod cluster;
 mod connection;
+mod disk;
 mod fetch;
 mod frames;
 mod latency;
@@ -38,6 +39,7 @@ fn run(mode: &Mode) -> Result<()> {
         Mode::Latency(options) => latency::run(options)?.print(),
         Mode::Produce(options) => bulk::produce(options)?.print(),
         Mode::Fetch(options) => bulk::fetch(options)?.print(),
+        Mode::Disk(options) => disk::run(options)?.print(),
         Mode::Limit(options) => limit::serve(options),
     }
 }

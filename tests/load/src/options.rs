@@ -15,6 +15,8 @@ pub(crate) enum Mode {
     Fetch(Fetch),
     /// Serves the other modes with a bare loop from socket to file and a bare sendfile
     Limit(Limit),
+    /// Writes new files from memory as fast as the disk allows, until they are durable
+    Disk(Disk),
 }
 
 #[derive(Args)]
@@ -71,6 +73,9 @@ pub(crate) struct Latency {
     /// Also prints a line for each interval of so many seconds
     #[arg(long, value_parser = positive_seconds)]
     pub(crate) interval: Option<Duration>,
+    /// Ends before --seconds when the standard input is closed
+    #[arg(long, conflicts_with = "interval")]
+    pub(crate) until_eof: bool,
 }
 
 #[derive(Args)]
@@ -120,6 +125,19 @@ pub(crate) struct Limit {
     /// The expected records at most. With request headers and padding, the file may reach twice this size
     #[arg(long, default_value = "4000000000")]
     pub(crate) max_bytes: u64,
+}
+
+#[derive(Args)]
+pub(crate) struct Disk {
+    /// Holds the files, which disappear with the process
+    #[arg(long)]
+    pub(crate) directory: PathBuf,
+    /// The size of all files, rounded up to whole writes
+    #[arg(long, default_value = "4000000000", value_parser = up_to(1 << 40))]
+    pub(crate) bytes: usize,
+    /// Writes with O_DIRECT instead of through the page cache
+    #[arg(long)]
+    pub(crate) direct: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]

@@ -6,6 +6,9 @@ mod schedule;
 
 use std::{
     collections::HashMap,
+    io,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    thread,
     time::{Duration, Instant},
 };
 
@@ -27,6 +30,9 @@ use crate::{
 /// A short slice lets the generator keep its schedule on cores that it shares with the server.
 const TIME_SLICE: Duration = Duration::from_micros(100);
 
+/// Set for `--until-eof`.
+static IS_INPUT_CLOSED: AtomicBool = AtomicBool::new(false);
+
 pub(crate) fn run(options: &Latency) -> Result<Report> {
     let common = &options.common;
     let bytes =
@@ -37,7 +43,12 @@ pub(crate) fn run(options: &Latency) -> Result<Report> {
     let (mut run, mut poller) = Run::connect(options)?;
     let schedule = run.schedule;
     let (count_from, end) = (schedule.due(schedule.lead_in), schedule.due(schedule.total));
-    let deadline = end + common.timeout;
+    if options.until_eof {
+        thread::spawn(|| {
+            let _ = io::copy(&mut io::stdin(), &mut io::sink());
+            IS_INPUT_CLOSED.store(true, Relaxed);
+        });
+    }
     run.drive(&mut poller, count_from, |_| false)?;
     let start = Usage::now(&common.pids)?;
     let mut elapsed = Duration::ZERO;
@@ -51,7 +62,10 @@ pub(crate) fn run(options: &Latency) -> Result<Report> {
             .with("records", run.acknowledged.interval.count());
         run.stages().fold(line, |line, stage| stage.end_interval(line)).print()?;
     }
-    run.drive(&mut poller, end, |_| false)?;
+    run.drive(&mut poller, end, |_| IS_INPUT_CLOSED.load(Relaxed))?;
+    let total = run.released.passed;
+    run.stages().for_each(|stage| stage.end_at(total));
+    let deadline = schedule.due(total) + common.timeout;
     run.drive(&mut poller, deadline, |run| run.acknowledged.is_complete() && run.delivered.is_complete())?;
     let now = Instant::now();
     let report = Report::of_run("latency", run.volume, &start, &Usage::now(&common.pids)?)

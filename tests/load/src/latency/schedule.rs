@@ -75,6 +75,11 @@ impl Stage {
         self.passed == self.schedule.total
     }
 
+    /// Ends the schedule after `total` records.
+    pub(super) fn end_at(&mut self, total: usize) {
+        self.schedule.total = total;
+    }
+
     /// Records the latencies of the next `count` records of a stream. Returns how many of them follow the lead-in.
     pub(super) fn pass(&mut self, stream: usize, count: usize, now: Instant) -> usize {
         let Some(passed) = self.passed_by_stream.get_mut(stream) else { return 0 };

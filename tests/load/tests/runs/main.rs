@@ -68,6 +68,25 @@ fn each_record_after_the_lead_in_is_measured_once() {
 }
 
 #[test]
+fn a_run_ends_with_its_input() {
+    let server = Server::start("unsynced").unwrap();
+    let report =
+        run(server.address, "latency --rate 100 --record-bytes 10 --seconds 86400 --until-eof").unwrap();
+    assert!(report["unacknowledged"] == 0 && report["undelivered"] == 0, "{report}");
+    assert_eq!(report["records"], report["lateness_us"]["count"]);
+}
+
+#[test]
+fn each_bare_loop_writes_whole_blocks_and_leaves_no_file() {
+    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    for flag in ["", "--direct"] {
+        let arguments = format!("disk --bytes 14000000 --directory {} {flag}", directory.path().display());
+        assert_eq!(lines(&arguments).unwrap()[0]["bytes"], 15 << 20);
+        assert_eq!(directory.path().read_dir().unwrap().count(), 0);
+    }
+}
+
+#[test]
 fn a_stall_shows_in_all_records_that_were_due_meanwhile() {
     static STALLED: AtomicBool = AtomicBool::new(false);
     let server = Server::start("unsynced").unwrap();

@@ -3,7 +3,6 @@
 use std::{
     collections::BTreeMap,
     fs,
-    io::Write as _,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     process::Command,
@@ -154,9 +153,11 @@ pub(crate) fn drain_disks() {
 /// Uses and frees memory for the page cache. A virtual machine returns free memory to its host, and the next use of such a
 /// page costs several times as much as the write that fills it.
 pub(crate) fn touch_memory(bytes: u64) {
-    let (mut file, block) = (tempfile::tempfile().expect("a temporary file"), vec![1; 1 << 20]);
-    // The file is gone before its write-back starts.
-    (0..bytes >> 20).for_each(|_| file.write_all(&block).expect("disk space"));
+    // The pages of a hole are filled with zeros, and never written to the disk.
+    let (file, sink) = (tempfile::tempfile().expect("a temporary file"), fs::File::create("/dev/null"));
+    let sink = sink.expect("/dev/null");
+    file.set_len(bytes).expect("a sparse file");
+    while rustix::fs::sendfile(&sink, &file, None, 1 << 30).expect("the pages of a hole") > 0 {}
 }
 
 /// Child processes inherit the limit.

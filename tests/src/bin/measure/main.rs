@@ -1,5 +1,5 @@
 //! `make bench` and `make soak`: measure Quorate and Apache Kafka on this machine. `docs/performance.md` lists the steps.
-//! `QUORATE_BINARY` selects another build of Quorate.
+//! `QUORATE_BINARY` selects another build of Quorate, and `QUORATE_LOAD_BINARY` one of the generator.
 //!
 //! Clients and brokers share the cores of a small machine, so the ratios are meaningful, and the absolute numbers are not.
 #![expect(clippy::disallowed_methods, reason = "benchmarks measure real time")]

@@ -21,13 +21,19 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Box<dyn Erro
         Report::open(options.is_smoke).map_err(|error| format!("cannot read results.json: {error}"))?;
     if !options.is_smoke && options.steps != ["render"] {
         machine::check_on_disk(&std::env::temp_dir())?;
-        machine::check_idle()?;
+        // Two builds suffer equally from a busy machine, and their figures are not published.
+        if options.baseline.is_none() {
+            machine::check_idle()?;
+        }
     }
     machine::raise_open_files();
     let compared = comparison::run(&options, |workload, measurement| {
         print!("{}", tables::comparison(&[(workload, &measurement)]));
-        report.workloads.insert(workload.title.clone(), measurement);
-        report.save().expect("the report");
+        if options.baseline.is_none() {
+            report.workloads.insert(workload.title.clone(), measurement);
+            // The next row saves this one again.
+            report.save().unwrap_or_else(|error| eprintln!("cannot save the results: {error}"));
+        }
     });
     let is_full_run = options.steps.is_empty() && options.time.is_none() && !options.is_smoke;
     if options.has(built_in_client::STEP) || is_full_run {

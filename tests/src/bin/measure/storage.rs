@@ -29,7 +29,7 @@ const IDLE_TIME: Duration = Duration::from_secs(20);
 /// A virtual machine may return freed memory to its host, and its disk stalls meanwhile: for 300 ms after 2 GB were evicted.
 const FREED_MEMORY_TIME: Duration = Duration::from_secs(8);
 /// Exceeds what a node has read from the disk and not sent yet.
-const READ_AHEAD_BYTES: u64 = 16 << 20;
+const READ_AHEAD_BYTES: u64 = 128 << 20;
 
 /// Creates 100,000 partitions with three replicas, and restarts a node.
 pub(super) fn idle_partitions() {

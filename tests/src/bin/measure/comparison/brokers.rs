@@ -3,13 +3,13 @@
 use std::{
     fs,
     os::unix::process::ExitStatusExt as _,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::{Command, ExitStatus},
     time::Duration,
 };
 
 use quorate_tests::{
-    cluster::{Backend, Cluster, Node, quorate, run, wait_for},
+    cluster::{Backend, Cluster, Node, binary, quorate, run, wait_for},
     kafka::Kafka,
     security::Credentials,
 };
@@ -17,22 +17,32 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use super::{
-    contender::{Contender, HARNESS_CONFIGS, TUNED_CONFIGS, TUNED_FAILOVER_CONFIGS, TUNED_JVM},
+    contender::{HARNESS_CONFIGS, TUNED_CONFIGS, TUNED_FAILOVER_CONFIGS, TUNED_JVM},
+    delay::DelayingProxy,
+    journal,
     loads::Target,
-    workloads::Setup,
+    workloads::{Setup, Workload},
 };
 use crate::{first_acknowledged, machine};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Timers that expired during a suspension run at its end.
 const RESUME_TIMEOUT: Duration = Duration::from_millis(250);
+/// From the port of a node's clients.
+const INTERNAL_PORT_OFFSET: u16 = 3;
 const TLS_PORT_OFFSET: u16 = 5;
+const PROXY_PORT_OFFSET: u16 = 6;
 
 pub(super) struct Brokers {
+    /// The time that the present processes have spent under load.
+    pub(super) load_seconds: f64,
     nodes: Nodes,
     count: u16,
-    /// A single node has a TLS listener too.
-    credentials: Credentials,
+    /// The program that starts a node of Quorate.
+    binary: PathBuf,
+    /// For the TLS listener of a single node.
+    credentials: Option<Credentials>,
+    _proxies: Vec<DelayingProxy>,
 }
 
 enum Nodes {
@@ -41,40 +51,70 @@ enum Nodes {
 }
 
 impl Brokers {
-    pub(super) fn start(contender: Contender, setup: Setup) -> Self {
-        let (count, credentials) = (setup.nodes(), Credentials::generate());
-        let mut configs = format!("offsets.topic.replication.factor={count}\n");
-        configs += if setup == Setup::Failover { "" } else { HARNESS_CONFIGS };
-        configs += match contender {
-            Contender::Replicated => "quorate.durability=replicated\n",
-            Contender::KafkaTuned if setup == Setup::Failover => TUNED_FAILOVER_CONFIGS,
-            Contender::KafkaTuned => TUNED_CONFIGS,
-            _ => "",
-        };
-        let nodes = match contender {
-            Contender::KafkaDefault => Nodes::Kafka(Kafka::formatted(count, &configs)),
-            Contender::KafkaTuned => {
-                Nodes::Kafka(Kafka::formatted(count, &configs).with_jvm_options(&TUNED_JVM))
-            }
-            _ => Nodes::Quorate(Cluster::prepare_with(count.into(), &Backend::Raftrs, &configs)),
-        };
-        let mut brokers = Self { nodes, count, credentials };
-        if setup == Setup::OneNode {
-            brokers.add_tls_listener();
+    pub(super) fn start_quorate(workload: &Workload, is_synced: bool, baseline: Option<&Path>) -> Self {
+        let setup = workload.setup;
+        let configs = configs(setup) + if is_synced { "" } else { "quorate.durability=replicated\n" };
+        let mut cluster = Cluster::prepare_with(setup.nodes().into(), &Backend::Raftrs, &configs);
+        let (mut program, mut proxies) = (baseline.map_or_else(binary, Path::to_owned), Vec::new());
+        if setup == Setup::Journal {
+            program = journal::launcher(cluster.node(1).data().parent().expect("its directory"), &program);
         }
-        (1..=count).for_each(|id| brokers.run(id));
-        match &mut brokers.nodes {
+        if setup == Setup::Delayed {
+            proxies.extend(cluster.ids().into_iter().map(|id| delay_replication(cluster.node(id))));
+        }
+        Self { binary: program, _proxies: proxies, ..Self::new(Nodes::Quorate(cluster), setup) }
+            .start(workload.job.is_tls)
+    }
+
+    pub(super) fn start_kafka(setup: Setup) -> Self {
+        let tuned = if setup == Setup::Failover { TUNED_FAILOVER_CONFIGS } else { TUNED_CONFIGS };
+        let kafka = Kafka::formatted(setup.nodes(), &(configs(setup) + tuned)).with_jvm_options(&TUNED_JVM);
+        Self::new(Nodes::Kafka(kafka), setup).start(setup == Setup::OneNode)
+    }
+
+    fn new(nodes: Nodes, setup: Setup) -> Self {
+        let (binary, credentials, proxies) = Default::default();
+        Self { load_seconds: 0.0, nodes, count: setup.nodes(), binary, credentials, _proxies: proxies }
+    }
+
+    fn start(mut self, has_tls: bool) -> Self {
+        if has_tls {
+            self.add_tls_listener();
+        }
+        (1..=self.count).for_each(|id| self.run(id));
+        self.wait_ready();
+        self
+    }
+
+    fn wait_ready(&mut self) {
+        match &mut self.nodes {
             Nodes::Quorate(cluster) => cluster.wait_ready(),
             Nodes::Kafka(kafka) => kafka.wait_ready(),
         }
-        first_acknowledged(&brokers.bootstrap());
-        brokers
+        first_acknowledged(&self.bootstrap());
     }
 
-    pub(super) fn target(&mut self, topic: &str) -> Target {
-        let pids = self.pids();
-        let tls = Some((self.tls_address(), self.credentials.authority_file()));
-        Target { bootstrap: self.bootstrap(), topic: topic.to_owned(), pids, tls, log_dir: self.log_dir(1) }
+    pub(super) fn target(&mut self, topic: &str, other_topic: &str) -> Target {
+        Target {
+            bootstrap: self.bootstrap(),
+            topic: topic.to_owned(),
+            other_topic: other_topic.to_owned(),
+            pids: self.pids(),
+            tls: self
+                .credentials
+                .as_ref()
+                .map(|credentials| (self.tls_address(), credentials.authority_file())),
+            log_dir: self.log_dir(1),
+        }
+    }
+
+    /// Restarts a single node of Quorate, to which all batches are then old. Kafka verifies none when it serves them.
+    pub(super) fn forget_verified_batches(&mut self) {
+        if let Nodes::Quorate(cluster) = &mut self.nodes {
+            cluster.node(1).terminate();
+            self.run(1);
+            self.wait_ready();
+        }
     }
 
     /// Stops the processes, so that their timers, compilers and collectors take nothing from another contender.
@@ -116,7 +156,7 @@ impl Brokers {
 
     pub(super) fn run(&mut self, id: u16) {
         match &mut self.nodes {
-            Nodes::Quorate(cluster) => cluster.node(id.into()).start(),
+            Nodes::Quorate(cluster) => cluster.node(id.into()).start_binary(&self.binary),
             Nodes::Kafka(kafka) => kafka.run(id),
         }
     }
@@ -191,8 +231,20 @@ impl Brokers {
             .expect("the properties")
             .replace("\nlisteners=", &format!("\nlisteners=SSL://{},", self.tls_address()))
             .replace("protocol.map=", "protocol.map=SSL:SSL,");
-        let key_store = self.credentials.key_store("node-1");
+        let key_store = self.credentials.insert(Credentials::generate()).key_store("node-1");
         let text = format!("{text}ssl.keystore.type=PEM\nssl.keystore.location={}\n", key_store.display());
         fs::write(file, text).expect("the properties");
     }
+}
+
+fn configs(setup: Setup) -> String {
+    let harness = if setup == Setup::Failover { "" } else { HARNESS_CONFIGS };
+    format!("offsets.topic.replication.factor={}\n{harness}", setup.nodes())
+}
+
+/// Lets the followers of a node reach it through a proxy.
+fn delay_replication(node: &Node) -> DelayingProxy {
+    let proxy = node.port() + PROXY_PORT_OFFSET;
+    node.set("advertised.listeners", &format!("PLAINTEXT://{},INTERNAL://127.0.0.1:{proxy}", node.address()));
+    DelayingProxy::start(proxy, node.port() + INTERNAL_PORT_OFFSET)
 }

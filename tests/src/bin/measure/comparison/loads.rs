@@ -3,56 +3,96 @@
 use std::{
     path::PathBuf,
     process::Command,
-    thread,
     time::{Duration, Instant},
 };
 
-use quorate_tests::cluster::{installed, run};
+use quorate_tests::{
+    clients::java,
+    cluster::{installed, run},
+};
 
 use crate::{
     generator::{self, Figures, MEGABYTES, RECORDS},
     go_client,
-    machine::{MachineCpu, ProcessCpu},
+    machine::{self, MachineCpu, ProcessCpu},
     rdkafka_megabytes_per_second, resident,
-    storage::{evict, evict_behind},
+    storage::evict,
 };
 
-pub(super) const CPU: &str = "broker_cpu_seconds_per_gigabyte";
+pub(crate) const CPU: &str = "broker_cpu_seconds_per_gigabyte";
+pub(crate) const MACHINE_CPU: &str = "machine_cpu_seconds_per_gigabyte";
 pub(crate) const MEMORY: &str = "peak_memory_mib";
+pub(super) const BURST: &str = "acknowledged_megabytes_per_second";
+pub(super) const BYTES: &str = "bytes";
 pub(super) const COMMITS: &str = "commits_per_second";
 pub(super) const GAP: &str = "gap_ms";
 pub(crate) const SECONDS: &str = "seconds";
 pub(crate) const JIT: &str = "jit_cpu_seconds";
 
 /// Above the generator's own timeouts, whose messages are more precise.
-const CLIENT_TIMEOUT: Duration = Duration::from_secs(330);
-/// The batches of 1 MB that fill a topic for its readers.
-const FILL: Load = Load::Frames { record_bytes: 1000 };
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(130);
+/// The limit for filling a topic.
+const FILL_SECONDS: f64 = 90.0;
+/// A generator that fetches passes through its topic several times.
+const FETCHED_TOPIC_BYTES: u64 = 400_000_000;
 
 /// A topic on a running server.
 #[derive(Clone)]
 pub(super) struct Target {
     pub(super) bootstrap: String,
     pub(super) topic: String,
+    /// An unused name, for a round with a second topic.
+    pub(super) other_topic: String,
     pub(super) pids: Vec<u32>,
     /// The address of the TLS listener, and the certificate of its authority.
     pub(super) tls: Option<(String, PathBuf)>,
     pub(super) log_dir: PathBuf,
 }
 
+impl Target {
+    pub(super) fn with_topic(&self, topic: &str) -> Self {
+        Self { topic: topic.to_owned(), ..self.clone() }
+    }
+
+    pub(super) fn first_partition(&self) -> PathBuf {
+        self.log_dir.join(format!("{}-0", self.topic))
+    }
+}
+
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Load {
     Produce,
     Consume,
+    WithConsumers,
     OneRecordRequests,
-    Frames { record_bytes: u32 },
+    /// Prepared batches of records of 1,000 bytes, with `depth` requests in flight on each connection.
+    Frames {
+        connections: u32,
+        depth: u32,
+        batch_records: u32,
+    },
     Fetch,
     Connections(u32),
-    Steady { rate: u32, record_bytes: u32 },
+    Steady {
+        rate: u32,
+        record_bytes: u32,
+    },
+    AfterDeletion,
+    Zstd,
+    BesideGzip,
     ColdReader,
-    OffsetCommits { groups: u32 },
-    Transactions { producers: u32 },
+    OffsetCommits {
+        groups: u32,
+    },
+    Transactions {
+        producers: u32,
+    },
     Failover,
+}
+
+impl Load {
+    /// Batches of 1 MB.
+    pub(super) const LARGE_FRAMES: Self = Self::Frames { connections: 3, depth: 5, batch_records: 990 };
 }
 
 /// A load with the size of one round.
@@ -60,7 +100,7 @@ pub(crate) enum Load {
 pub(crate) struct Job {
     pub(crate) load: Load,
     pub(super) partitions: u32,
-    /// A bulk load is limited by `bytes`, any other by `seconds`.
+    /// `rdkafka_performance` is limited by `bytes`, kcat by `seconds`, and the generator by both.
     pub(super) bytes: u64,
     pub(super) seconds: f64,
     pub(super) is_tls: bool,
@@ -68,56 +108,65 @@ pub(crate) struct Job {
 
 impl Job {
     pub(super) fn new(load: Load, partitions: u32) -> Self {
-        Self { load, partitions, bytes: 400_000_000, seconds: 1.0, is_tls: false }
+        Self { load, partitions, bytes: 0, seconds: 1.0, is_tls: false }
     }
 
+    pub(super) fn at_most(self, bytes: u64, seconds: f64) -> Self {
+        Self { bytes: self.bytes.min(bytes), seconds: self.seconds.min(seconds), ..self }
+    }
+
+    /// Returns true if each round needs a new topic, and lasts until its records are on disk.
     pub(super) fn writes_bulk(self) -> bool {
-        matches!(self.load, Load::Produce | Load::Frames { .. })
+        matches!(self.load, Load::Produce | Load::WithConsumers | Load::Frames { .. } | Load::Zstd)
     }
 
     /// The client and its arguments, without address and topic.
     pub(super) fn command(self) -> String {
         let Self { partitions, bytes, seconds, .. } = self;
         let (records, whole_seconds) = (bytes / 1000, seconds.ceil());
-        let generate =
-            |mode: &str, args: String| format!("quorate-load {mode} --partitions {partitions} {args}");
+        let generate = |mode: &str, args: String| {
+            format!("quorate-load {mode} --partitions {partitions} {args} --seconds {seconds}")
+        };
         match self.load {
             // The tool's own linger and backoff would add a second to a round.
-            Load::Produce => format!("rdkafka_performance -P -a -1 -s 1000 -c {records} -X linger.ms=5"),
-            Load::Consume => format!(
-                "rdkafka_performance -C -p 0 -o 0 -c {records} -X fetch.queue.backoff.ms=1 -X fetch.wait.max.ms=50"
+            Load::Produce | Load::WithConsumers => {
+                format!("rdkafka_performance -P -a -1 -s 1000 -c {records} -X linger.ms=5")
+            }
+            Load::Consume | Load::ColdReader => format!(
+                "rdkafka_performance -C {} -o 0 -c {records} -X fetch.queue.backoff.ms=1 -X fetch.wait.max.ms=50",
+                (0..partitions).map(|index| format!("-p {index}")).collect::<Vec<_>>().join(" ")
             ),
             Load::OneRecordRequests => {
                 "rdkafka_performance -P -a -1 -s 100 -X linger.ms=0 -X batch.num.messages=1 \
                 -X sticky.partitioning.linger.ms=0"
                     .to_owned()
             }
-            Load::Frames { record_bytes } => {
-                let batch = 1_000_000 / (record_bytes + 10);
-                generate(
-                    "produce",
-                    format!(
-                        "--connections 3 --record-bytes {record_bytes} --batch-records {batch} --max-bytes {bytes} --seconds 30"
-                    ),
-                )
-            }
-            Load::Fetch => generate("fetch", format!("--connections {partitions} --seconds {seconds}")),
+            Load::Frames { connections, depth, batch_records } => generate(
+                "produce",
+                format!(
+                    "--connections {connections} --depth {depth} --batch-records {batch_records} --max-bytes {bytes} --timeout 30"
+                ),
+            ),
+            Load::Fetch => generate("fetch", format!("--connections {partitions} --max-bytes {bytes}")),
             Load::Connections(count) => generate(
                 "produce",
                 format!(
-                    "--connections {count} --depth 1 --record-bytes 100 --batch-records 1 --lead-in {} --seconds {seconds}",
-                    seconds / 4.0
+                    "--connections {count} --depth 1 --record-bytes 100 --batch-records 1 --lead-in 0.25"
                 ),
             ),
             Load::Steady { rate, record_bytes } => {
                 // The first batch of a new producer to each partition does not count.
-                let lead_in = (seconds / 4.0).max(f64::from(partitions) / f64::from(rate));
-                let time = format!("--lead-in {lead_in} --seconds {seconds}");
+                let lead_in = (seconds / 4.0).min(2.0).max(f64::from(partitions) / f64::from(rate));
+                let time = format!("--lead-in {lead_in} --interval {:.2}", (seconds / 0.03).floor() / 100.0);
                 generate("latency", format!("--rate {rate} --record-bytes {record_bytes} {time}"))
             }
-            Load::ColdReader => {
-                Self { load: Load::Steady { rate: 1000, record_bytes: 100 }, ..self }.command()
-            }
+            Load::AfterDeletion => format!(
+                "kafka-producer-perf-test --throughput 10000 --record-size 1000 --num-records {:.0} --warmup-records {:.0}",
+                (self.java_lead_in_seconds() + seconds) * 1e4,
+                self.java_lead_in_seconds() * 1e4
+            ),
+            Load::Zstd => "kcat -P -z zstd -X message.timeout.ms=60000".to_owned(),
+            Load::BesideGzip => "kcat -P -X message.timeout.ms=60000".to_owned(),
             Load::OffsetCommits { groups } => format!("quorate-go-client commits {groups} {whole_seconds}"),
             Load::Transactions { producers } => {
                 format!("quorate-go-client transaction-rate 2 {partitions} {producers} {whole_seconds}")
@@ -126,25 +175,57 @@ impl Job {
         }
     }
 
+    /// The time in which the producer's own JVM compiles.
+    pub(super) fn java_lead_in_seconds(self) -> f64 {
+        self.seconds.min(3.0)
+    }
+
     /// Passes a record through each partition of a new topic, so that its files exist and its followers fetch.
-    pub(super) fn create_topic(self, target: &Target) {
+    pub(super) fn create_topic(self, target: &Target, flushes: bool) {
         let (partitions, replicas) = (self.partitions, target.pids.len());
-        let rate = partitions * 20;
-        self.client(
-            target,
-            &format!(
-                "quorate-load latency --partitions {partitions} --replicas {replicas} --rate {rate} \
-                 --seconds 0.05 --setup-timeout 240 --timeout 60"
-            ),
+        let mut line = format!(
+            "quorate-load latency --partitions {partitions} --replicas {replicas} --rate {} \
+             --seconds 0.05 --setup-timeout 60 --timeout 60",
+            partitions * 20
         );
+        line += if flushes { " --config flush.messages=1" } else { "" };
+        line += if self.load == Load::BesideGzip { " --config compression.type=gzip" } else { "" };
+        self.client(target, &line);
     }
 
     /// Writes the records that a reader needs.
     pub(super) fn fill(self, target: &Target) {
-        if matches!(self.load, Load::Consume | Load::Fetch | Load::ColdReader) {
-            // The addition covers the headers of the records and a last, incomplete batch.
-            let bytes = self.bytes + self.bytes / 50 + 2_000_000;
-            Self { load: FILL, bytes, is_tls: false, ..self }.run(target, None);
+        match self.load {
+            Load::Consume | Load::ColdReader => self.write(target, self.bytes),
+            Load::Fetch => self.write(target, self.bytes.min(FETCHED_TOPIC_BYTES)),
+            _ => {}
+        }
+    }
+
+    fn write(self, target: &Target, bytes: u64) {
+        // The addition covers the headers of the records and a last, incomplete batch.
+        let bytes = bytes + bytes / 50 + 2_000_000;
+        Self { load: Load::LARGE_FRAMES, bytes, seconds: FILL_SECONDS, is_tls: false, ..self }
+            .run(target, None);
+    }
+
+    /// The part of a round that does not count.
+    pub(super) fn prepare(self, target: &Target) {
+        match self.load {
+            Load::ColdReader => evict(&target.first_partition(), u64::MAX),
+            Load::AfterDeletion => {
+                let other = target.with_topic(&target.other_topic);
+                self.create_topic(&other, false);
+                self.write(&other, self.bytes);
+                rustix::fs::sync();
+            }
+            // The compressed records take a fraction of their size.
+            Load::Zstd => machine::touch_memory(self.bytes / 8),
+            // The client's buffers take some of it.
+            _ if self.writes_bulk() => {
+                machine::touch_memory(self.bytes * target.pids.len() as u64 + self.bytes / 10);
+            }
+            _ => {}
         }
     }
 
@@ -152,21 +233,26 @@ impl Job {
     pub(super) fn measure(self, target: &Target, previous: Option<&Figures>) -> Figures {
         let (cpu, machine, begun) = (ProcessCpu::now(&target.pids), MachineCpu::now(), Instant::now());
         let mut figures = self.run(target, previous);
-        let (seconds, stolen, used) =
-            (begun.elapsed(), MachineCpu::now().stolen - machine.stolen, cpu.used());
+        let seconds = begun.elapsed();
         rustix::fs::sync();
+        let (write_back, used, after) =
+            ((begun.elapsed() - seconds).as_secs_f64(), cpu.used(), MachineCpu::now());
         // An overloaded broker may deliver nothing. Its latencies are then lower bounds.
-        if let Some(bytes) = figures.get("bytes").filter(|bytes| **bytes > 0.0) {
-            figures.insert(CPU.to_owned(), (used.total - used.jit) * 1e9 / bytes);
+        if let Some(gigabytes) = figures.get(BYTES).filter(|bytes| **bytes > 0.0).map(|bytes| bytes / 1e9) {
+            figures.extend(named([
+                (CPU, (used.total - used.jit) / gigabytes),
+                (MACHINE_CPU, (after.busy - machine.busy - used.jit) / gigabytes),
+            ]));
+        }
+        if self.writes_bulk() {
+            count_write_back(&mut figures, write_back);
         }
         figures.extend(named([
             (SECONDS, seconds.as_secs_f64()),
             (JIT, used.jit),
             (MEMORY, target.pids.iter().map(|pid| resident(*pid).1).fold(0.0, f64::max)),
-            ("broker_cpu_seconds", used.total - used.jit),
-            ("machine_cpu_seconds", MachineCpu::now().busy - machine.busy),
-            ("steal_seconds", stolen),
-            ("write_back_seconds", (begun.elapsed() - seconds).as_secs_f64()),
+            ("steal_seconds", after.stolen - machine.stolen),
+            ("write_back_seconds", write_back),
         ]));
         figures
     }
@@ -175,10 +261,16 @@ impl Job {
         let output = || self.client(target, &self.command());
         match self.load {
             Load::Produce | Load::Consume => {
-                named([(MEGABYTES, rdkafka_megabytes_per_second(&output())), ("bytes", self.bytes as f64)])
+                let report = output();
+                assert!(self.load == Load::Consume || report.contains(", 0 failed)"), "{report}");
+                named([(MEGABYTES, rdkafka_megabytes_per_second(&report)), (BYTES, self.bytes as f64)])
             }
+            Load::WithConsumers => self.with_consumers(target),
             Load::OneRecordRequests => self.one_record_requests(target, previous),
-            Load::ColdReader => self.beside_cold_reader(target),
+            Load::AfterDeletion => self.after_deletion(target),
+            Load::Zstd => self.produce_json(target),
+            Load::BesideGzip => self.beside_quiet_client(target, || self.produce_json(target)),
+            Load::ColdReader => self.beside_quiet_client(target, || self.read_from_disk(target)),
             Load::OffsetCommits { .. } | Load::Transactions { .. } => {
                 named([(COMMITS, output().trim().parse().expect("a rate"))])
             }
@@ -197,36 +289,19 @@ impl Job {
             rate.expect(&report)
         };
         let expected = previous.map_or_else(|| rate(RATE_MIN * self.seconds), |round| round[RECORDS]);
-        named([(RECORDS, rate(expected.max(RATE_MIN) * self.seconds))])
+        let count = expected.max(RATE_MIN) * self.seconds;
+        named([(RECORDS, rate(count)), (BYTES, count * 100.0)])
     }
 
-    /// Returns the latencies on another topic, and the rate of the reader.
-    fn beside_cold_reader(self, target: &Target) -> Figures {
-        let partition = target.log_dir.join(format!("{}-0", target.topic));
-        let other = Target { topic: "first".to_owned(), ..target.clone() };
-        evict(&partition, u64::MAX);
-        thread::scope(|scope| {
-            let probe = scope.spawn(|| generator::figures(&self.client(&other, &self.command())));
-            let mut rates = Vec::new();
-            while rates.is_empty() || !probe.is_finished() {
-                evict_behind(&partition, target.pids[0], || {
-                    rates.push(
-                        generator::figures(&self.client(target, "quorate-load fetch --passes 1"))[MEGABYTES],
-                    );
-                });
-            }
-            let mut figures = probe.join().unwrap_or_else(|failure| std::panic::resume_unwind(failure));
-            figures.remove("bytes");
-            figures.insert(
-                MEGABYTES.to_owned(),
-                rates.len() as f64 / rates.iter().map(|rate| rate.recip()).sum::<f64>(),
-            );
-            figures
-        })
+    /// Runs a line of [`Job::command`], and returns its output.
+    pub(super) fn client(self, target: &Target, line: &str) -> String {
+        let out = run(&mut self.program(target, line), "", CLIENT_TIMEOUT);
+        assert!(out.ok, "{line}\n{}{}", out.stdout, out.stderr);
+        out.stdout
     }
 
-    /// Completes a line of [`Job::command`], runs it, and returns its output.
-    fn client(self, target: &Target, line: &str) -> String {
+    /// Completes a line of [`Job::command`].
+    pub(super) fn program(self, target: &Target, line: &str) -> Command {
         let Target { bootstrap, topic, .. } = target;
         let (program, args) = line.split_once(' ').expect("a program with arguments");
         let mut command;
@@ -244,17 +319,44 @@ impl Job {
                 command = go_client(bootstrap, mode, &[topic]);
                 command.args(args.split(' '));
             }
+            ("kafka-producer-perf-test", _) => {
+                command = java("org.apache.kafka.tools.ProducerPerformance");
+                command.args(args.split(' ')).args(["--bootstrap-server", bootstrap, "--topic", topic]);
+            }
+            ("kcat", _) => {
+                command = Command::new(program);
+                command.args(args.split(' ')).args(["-b", bootstrap, "-t", topic]);
+            }
             _ => {
                 command = Command::new(installed(&format!("bin/{program}")));
                 command.args(args.split(' ')).args(["-b", bootstrap, "-t", topic]).args(crate::RDKAFKA_FLAGS);
             }
         }
-        let out = run(&mut command, "", CLIENT_TIMEOUT);
-        assert!(out.ok, "{line}\n{}{}", out.stdout, out.stderr);
-        out.stdout
+        command
     }
 }
 
-pub(super) fn named<const N: usize>(figures: [(&str, f64); N]) -> Figures {
+/// Turns the rate of the acknowledgements into the rate at which the records reached the disk.
+fn count_write_back(figures: &mut Figures, seconds: f64) {
+    let (megabytes, acknowledged) = (figures[BYTES] / 1e6, figures[MEGABYTES]);
+    figures.extend(named([
+        (BURST, acknowledged),
+        (MEGABYTES, megabytes / (megabytes / acknowledged + seconds)),
+    ]));
+}
+
+pub(crate) fn named<const N: usize>(figures: [(&str, f64); N]) -> Figures {
     figures.map(|(name, value)| (name.to_owned(), value)).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bulk_round_lasts_until_its_records_are_on_disk() {
+        let mut figures = named([(BYTES, 4e9), (MEGABYTES, 1000.0)]);
+        count_write_back(&mut figures, 6.0);
+        assert_eq!([figures[BURST], figures[MEGABYTES]], [1000.0, 400.0]);
+    }
 }

@@ -1,87 +1,93 @@
-//! Compares Quorate with a warmed-up Kafka. `docs/performance.md` describes the method.
+//! Compares Quorate with a warmed-up Kafka, or with another build. `docs/performance.md` describes the method.
 
 mod brokers;
 pub(crate) mod contender;
+mod delay;
+mod journal;
 pub(crate) mod loads;
+mod mixed_loads;
 pub(crate) mod rounds;
 mod runner;
 pub(crate) mod workloads;
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
 use self::{
-    contender::Contender,
+    brokers::Brokers,
+    contender::{Contender, Pair},
     loads::{JIT, Job, SECONDS},
     rounds::{Measurement, Rounds},
     runner::Runner,
-    workloads::{HEADLINE_STEPS, Setup, Workload},
+    workloads::{Setup, Workload},
 };
 use crate::{generator::Figures, machine, options::Options};
 
-/// The measured rounds of each contender.
-const PAIRS: usize = 3;
-/// Kafka's further rounds while it improves.
-const EXTRA_ROUNDS_MAX: usize = 2;
-/// The time in a turn after which Kafka starts no optional round.
-const TURN_TIME_MAX: Duration = Duration::from_secs(30);
-/// Quorate has no compiler to wait for, but its buffers and WAL files grow at first.
-const QUORATE_WARM_UP_SHARE: f64 = 0.05;
+/// The time beyond a workload's least warm-up after which Kafka starts no further round of it.
+const WARM_UP_EXTENSION: Duration = Duration::from_secs(3);
 
 /// Runs the chosen workloads, and passes each result to `save`. Returns an error at the end if one is incomplete.
 pub(crate) fn run(options: &Options, mut save: impl FnMut(&Workload, Measurement)) -> Result<(), String> {
-    let mut workloads = workloads::all();
-    workloads.retain(|Workload { step, .. }| {
-        options.steps.is_empty()
-            || options.has(step)
-            || (options.has("quick") && HEADLINE_STEPS.contains(step))
-    });
-    let schedule = Schedule { options, begun: Instant::now() };
-    let (machine, mut incomplete, mut finished) = (machine::describe(), Vec::new(), Vec::new());
-    for shared in workloads.chunk_by(|one, next| one.setup == next.setup) {
-        let order =
-            [Contender::Synced, Contender::KafkaDefault, Contender::Replicated, Contender::KafkaTuned];
-        let mut runners = Vec::from(order.map(|contender| Runner::new(contender, shared[0].setup)));
-        // One warm Kafka is a harder contender than two that share the time for a warm-up.
-        runners.retain(|runner| !options.has("quick") || runner.contender != Contender::KafkaDefault);
-        for (at, workload) in shared.iter().enumerate() {
-            if schedule.is_over() {
-                incomplete.push(format!("{} (STEPS={}): no time left", workload.title, workload.step));
-                continue;
-            }
-            println!("[{:4} s] {}", schedule.begun.elapsed().as_secs(), workload.title);
-            let contenders = schedule.measure(workload, &mut runners, at + 1 == shared.len());
-            for (contender, _) in contenders.iter().filter(|(_, rounds)| rounds.failure.is_some()) {
-                incomplete.push(format!(
-                    "{} (STEPS={}): {} failed",
-                    workload.title,
-                    workload.step,
-                    contender.name()
-                ));
-            }
-            let command = schedule.job(workload).command();
-            save(
-                workload,
-                Measurement {
-                    machine: machine.clone(),
-                    command,
-                    contenders: contenders.into_iter().collect(),
-                },
-            );
+    let workloads = chosen(options);
+    let mut schedule = Schedule { options, begun: Instant::now(), kafka: BTreeMap::new() };
+    let (machine, mut incomplete) = (machine::describe(), Vec::new());
+    for (at, workload) in workloads.iter().enumerate() {
+        let name = format!("{} (STEPS={})", workload.title, workload.step);
+        if options.time.is_some_and(|time| schedule.begun.elapsed() > time) {
+            incomplete.push(format!("{name}: no time left"));
+            continue;
         }
-        runners.iter_mut().for_each(Runner::kill);
-        finished.extend(runners);
-        machine::drain_disks();
-    }
-    if !finished.is_empty() {
-        println!("[{:4} s] the results are saved; deleting the logs", schedule.begun.elapsed().as_secs());
+        println!("[{:6.1}] {name}", schedule.begun.elapsed().as_secs_f64());
+        let (runners, rounds): (Vec<_>, Vec<_>) = schedule.measure(workload).into_iter().unzip();
+        let contenders: BTreeMap<_, _> = runners.iter().map(|runner| runner.contender).zip(rounds).collect();
+        let failed = contenders.iter().filter(|(_, rounds)| rounds.failure.is_some());
+        incomplete.extend(failed.map(|(contender, _)| format!("{name}: {} failed", contender.name())));
+        save(workload, Measurement { machine: machine.clone(), command: workload.job.command(), contenders });
+        if workloads[at + 1..].iter().all(|later| later.setup != workload.setup) {
+            schedule.kafka.remove(&workload.setup);
+        }
+        for mut runner in runners {
+            if !runner.contender.is_kafka() || schedule.kafka.contains_key(&workload.setup) {
+                // After a failure, the next workload starts a new cluster.
+                let _ = schedule.turn(&mut runner, Runner::discard_topic);
+            }
+        }
     }
     if incomplete.is_empty() { Ok(()) } else { Err(format!("incomplete rows:\n{}", incomplete.join("\n"))) }
+}
+
+/// The workloads of the command line, with the sizes and contenders that its options select.
+fn chosen(options: &Options) -> Vec<Workload> {
+    let mut workloads = workloads::all();
+    workloads.retain(|workload| {
+        options.steps.is_empty()
+            || options.has(workload.step)
+            || (options.has("quick") && workload.is_headline)
+    });
+    for workload in &mut workloads {
+        if options.baseline.is_some() {
+            let is_synced = !options.is_unsynced && workload.contenders().contains(&Contender::Synced);
+            let ours = if is_synced { Contender::Synced } else { Contender::Replicated };
+            workload.pairs = vec![Pair { name: ours.name(), ours, other: Some(Contender::Baseline) }];
+            (workload.limits, workload.rounds) = (&[], workloads::ROUNDS);
+            workload.job = workload.job.at_most(2_000_000_000 / u64::from(workload.setup.nodes()), 5.0);
+        }
+        if options.is_smoke {
+            (workload.job, workload.rounds) = (workload.job.at_most(20_000_000, 0.3), 1);
+            workload.job.partitions = workload.job.partitions.min(100);
+        }
+    }
+    workloads
 }
 
 /// Determines the number and the order of the rounds.
 struct Schedule<'a> {
     options: &'a Options,
     begun: Instant,
+    /// Suspended clusters, which stay warm from one workload to the next.
+    kafka: BTreeMap<Setup, Brokers>,
 }
 
 /// The parts of a contender's work on one workload.
@@ -89,101 +95,109 @@ struct Schedule<'a> {
 enum Phase {
     WarmUp,
     Round,
-    /// Kafka's further rounds.
-    Extension,
 }
 
-impl Schedule<'_> {
-    fn measure(
-        &self,
-        workload: &Workload,
-        brokers: &mut [Runner],
-        is_last: bool,
-    ) -> Vec<(Contender, Rounds)> {
-        let mut limits: Vec<_> =
-            workload.limits.iter().map(|limit| Runner::new(*limit, workload.setup)).collect();
-        let mut all: Vec<_> =
-            limits.iter_mut().chain(brokers).map(|runner| (runner, Rounds::default())).collect();
+impl<'a> Schedule<'a> {
+    fn measure(&mut self, workload: &'a Workload) -> Vec<(Runner<'a>, Rounds)> {
+        let runner = |contender| (Runner::new(contender, workload, self.options), Rounds::default());
+        let mut all: Vec<_> = workload.contenders().into_iter().map(runner).collect();
         let mut turns = vec![vec![Phase::WarmUp]];
-        turns.extend(vec![vec![Phase::Round]; if self.options.is_smoke { 0 } else { PAIRS - 1 }]);
-        turns.push(vec![Phase::Round, Phase::Extension]);
+        turns.extend(vec![vec![Phase::Round]; workload.rounds]);
         if !workload.alternates() {
             turns = vec![turns.concat()];
         }
-        for (at, phases) in turns.iter().enumerate() {
+        let begun = self.begun;
+        for phases in &turns {
             for (runner, rounds) in all.iter_mut().filter(|(_, rounds)| rounds.failure.is_none()) {
-                // Deleting thousands of partitions can take minutes, so their files remain until the results are saved.
-                let keeps_files = is_last || workload.has_many_partitions();
-                let clean_up = if keeps_files { Runner::abandon_topic } else { Runner::delete_topic };
-                let turn = runner.turn(|runner| {
-                    self.take_turn(workload, phases, runner, rounds);
-                    if at + 1 == turns.len() {
-                        clean_up(runner);
-                    }
-                });
-                if let Err(failure) = turn {
-                    rounds.failure = Some(failure + &runner.turn(clean_up).err().unwrap_or_default());
+                rounds.failure = self.turn(runner, |runner| take_turn(begun, phases, runner, rounds)).err();
+                if rounds.failure.is_some() {
+                    // Its topic may be large, or its cluster may still be busy.
+                    let _ = self.turn(runner, Runner::discard_topic);
                 }
             }
         }
-        all.into_iter().map(|(runner, rounds)| (runner.contender, rounds)).collect()
+        all
     }
 
-    fn take_turn(&self, workload: &Workload, phases: &[Phase], runner: &mut Runner, rounds: &mut Rounds) {
-        let is_kafka = runner.contender.is_kafka();
-        let seconds = workload.setup.warm_up_seconds()
-            * f64::from(self.options.warm_up_factor.unwrap_or(1))
-            * if is_kafka { 1.0 } else { QUORATE_WARM_UP_SHARE };
-        runner.start(if self.options.is_smoke { seconds.min(0.1) } else { seconds });
-        // Timeouts determine a failover, not compiled code.
-        let warms_up = is_kafka && workload.setup != Setup::Failover && !self.options.is_smoke;
-        let begun = Instant::now();
-        let may_continue = || warms_up && begun.elapsed() < TURN_TIME_MAX;
-        for phase in phases {
-            match phase {
-                Phase::WarmUp => {
-                    rounds.earlier_load_seconds = runner.load_seconds.round();
-                    while may_continue() && !rounds.is_warm(workload.rows[0].figure, workload.warm_up_seconds)
-                    {
-                        rounds.warm_up.push(self.round(workload, runner, rounds));
-                    }
-                }
-                Phase::Round => rounds.measured.push(self.round(workload, runner, rounds)),
-                Phase::Extension => {
-                    while may_continue()
-                        && rounds.measured.len() < PAIRS + EXTRA_ROUNDS_MAX
-                        && workload.rows.iter().any(|row| rounds.is_improving(row.figure))
-                    {
-                        rounds.measured.push(self.round(workload, runner, rounds));
-                    }
-                }
-            }
+    /// Both durabilities of Kafka use the same cluster.
+    fn turn(&mut self, runner: &mut Runner<'a>, work: impl FnOnce(&mut Runner<'a>)) -> Result<(), String> {
+        if !runner.contender.is_kafka() {
+            return runner.turn(work);
+        }
+        let setup = runner.workload.setup;
+        runner.brokers = self.kafka.remove(&setup);
+        let result = runner.turn(work);
+        self.kafka.extend(runner.brokers.take().map(|brokers| (setup, brokers)));
+        result
+    }
+}
+
+fn take_turn(begun: Instant, phases: &[Phase], runner: &mut Runner, rounds: &mut Rounds) {
+    let workload = runner.workload;
+    for phase in phases {
+        match phase {
+            Phase::WarmUp => warm_up(begun, runner, rounds),
+            Phase::Round => rounds.measured.push(round(begun, workload.job, runner, rounds)),
         }
     }
+}
 
-    fn round(&self, workload: &Workload, runner: &mut Runner, rounds: &Rounds) -> Figures {
-        let figures = runner.round(self.job(workload), rounds.measured.last().or(rounds.warm_up.last()));
-        let names = workload.rows.iter().map(|row| row.figure).chain([SECONDS, JIT]);
-        let shown: Vec<_> =
-            names.filter_map(|name| Some(format!("{name} {:.2}", figures.get(name)?))).collect();
-        println!(
-            "[{:6.1}]   {:<20} {}",
-            self.begun.elapsed().as_secs_f64(),
-            runner.contender.name(),
-            shown.join("  ")
-        );
-        figures
+/// Runs small rounds that do not count. Quorate has no compiler to wait for, but its buffers and WAL files grow at first.
+fn warm_up(begun: Instant, runner: &mut Runner, rounds: &mut Rounds) {
+    let Workload { job, setup, warm_up_seconds, figures, .. } = runner.workload;
+    let is_kafka = runner.contender.is_kafka();
+    if is_kafka {
+        rounds.earlier_load_seconds = runner.start().load_seconds.round();
     }
-
-    fn job(&self, workload: &Workload) -> Job {
-        let job = workload.job;
-        if !self.options.is_smoke {
-            return job;
+    // Timeouts determine a failover, not compiled code.
+    if *setup == Setup::Failover || (job.writes_bulk() && !is_kafka) || runner.options.is_smoke {
+        return;
+    }
+    let deadline = Instant::now() + Duration::from_secs_f64(*warm_up_seconds) + WARM_UP_EXTENSION;
+    loop {
+        rounds.warm_up.push(round(begun, job.at_most(job.bytes / 8, 1.0), runner, rounds));
+        if !is_kafka || Instant::now() > deadline || rounds.is_warm(figures[0], *warm_up_seconds) {
+            return;
         }
-        Job { bytes: job.bytes / 20, seconds: job.seconds / 5.0, partitions: job.partitions.min(100), ..job }
+    }
+}
+
+fn round(begun: Instant, job: Job, runner: &mut Runner, rounds: &Rounds) -> Figures {
+    let figures = runner.round(job, rounds.measured.last().or(rounds.warm_up.last()));
+    let names = runner.workload.figures.iter().chain(&[SECONDS, JIT]);
+    let shown: Vec<_> = names.filter_map(|name| Some(format!("{name} {:.2}", figures.get(*name)?))).collect();
+    println!(
+        "[{:6.1}]   {:<20} {}",
+        begun.elapsed().as_secs_f64(),
+        runner.contender.name(),
+        shown.join("  ")
+    );
+    figures
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Contender::*, *};
+
+    fn contenders(args: &str) -> Vec<Vec<Contender>> {
+        let options = Options::parse(args.split(' ').map(str::to_owned), &["produce", "gzip"]).unwrap();
+        chosen(&options).iter().map(Workload::contenders).collect()
     }
 
-    fn is_over(&self) -> bool {
-        self.options.time.is_some_and(|time| self.begun.elapsed() > time)
+    #[test]
+    fn quorate_and_kafka_alternate() {
+        assert_eq!(contenders("produce"), [[Synced, KafkaSynced, Replicated, Kafka, BareDirect, BareCached]]);
+    }
+
+    #[test]
+    fn a_baseline_replaces_kafka_and_the_bare_loops() {
+        assert_eq!(contenders("produce --baseline=/bin/sh"), [[Synced, Baseline]]);
+        assert_eq!(contenders("produce --baseline=/bin/sh --unsynced"), [[Replicated, Baseline]]);
+        assert_eq!(contenders("gzip --baseline=/bin/sh"), [[Replicated, Baseline]]);
+    }
+
+    #[test]
+    fn a_former_step_selects_its_successor() {
+        assert_eq!(contenders("frames"), contenders("produce"));
     }
 }

@@ -1,14 +1,17 @@
-//! The rounds of a workload: when Kafka is warm, which round counts, and the ratios.
+//! The rounds of a workload: when Kafka is warm, the medians and their ratios.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use super::{
-    contender::Contender,
+    contender::{Contender, Pair},
     loads::{JIT, SECONDS},
 };
-use crate::{generator::Figures, median};
+use crate::{
+    generator::{Figures, part_names},
+    median,
+};
 
 /// A round that is better by this factor shows that the JVM still warms up.
 const IMPROVEMENT: f64 = 1.1;
@@ -37,12 +40,8 @@ pub(crate) struct Rounds {
 }
 
 /// The factor by which `value` is better than `other`. A rate is better if it is higher, any other figure if it is lower.
-pub(crate) fn advantage(figure: &str, value: f64, other: f64) -> f64 {
+fn advantage(figure: &str, value: f64, other: f64) -> f64 {
     if figure.ends_with("_per_second") { value / other } else { other / value }
-}
-
-fn best(figure: &str, values: impl IntoIterator<Item = f64>) -> Option<f64> {
-    values.into_iter().reduce(|best, value| if advantage(figure, value, best) > 1.0 { value } else { best })
 }
 
 /// Returns true if the compilers took a notable part of the machine in this round.
@@ -51,49 +50,47 @@ pub(crate) fn is_compiling(round: &Figures) -> bool {
 }
 
 impl Rounds {
-    pub(crate) fn values(&self, figure: &str) -> Vec<f64> {
-        self.warm_up.iter().chain(&self.measured).filter_map(|round| round.get(figure).copied()).collect()
+    /// The values of the measured rounds, in ascending order.
+    fn sorted(&self, figure: &str) -> Vec<f64> {
+        let mut values = values(&self.measured, figure);
+        values.sort_by(f64::total_cmp);
+        values
+    }
+
+    /// The least and the greatest value of the rounds, or of the parts of a single round.
+    pub(crate) fn spread(&self, figure: &str) -> Option<(f64, f64)> {
+        let mut values = self.sorted(figure);
+        if values.len() == 1 {
+            values = part_names(figure).iter().flat_map(|name| self.sorted(name)).collect();
+        }
+        values.first().copied().zip(values.last().copied())
     }
 
     /// Returns true after `floor_seconds` of load, if the last round is less than 10 % better than the one before, and the
     /// compilers rest. While they take the cores, rounds are equally slow.
     pub(super) fn is_warm(&self, figure: &str, floor_seconds: f64) -> bool {
-        let [.., before, last] = self.values(figure)[..] else { return false };
-        self.values(SECONDS).iter().sum::<f64>() >= floor_seconds
+        let [.., before, last] = values(&self.warm_up, figure)[..] else { return false };
+        values(&self.warm_up, SECONDS).iter().sum::<f64>() >= floor_seconds
             && advantage(figure, last, before) < IMPROVEMENT
             && !self.warm_up.last().is_some_and(is_compiling)
     }
+}
 
-    /// Returns true if one of the last two rounds is 10 % better than all before them. This catches a warm-up that one slow
-    /// round has ended, and one that proceeds in small steps.
-    pub(crate) fn is_improving(&self, figure: &str) -> bool {
-        let values = self.values(figure);
-        let Some((earlier, last)) = values.split_last_chunk::<2>() else { return true };
-        best(figure, earlier.iter().copied())
-            .is_none_or(|earlier| last.iter().any(|last| advantage(figure, *last, earlier) >= IMPROVEMENT))
-    }
+fn values(rounds: &[Figures], figure: &str) -> Vec<f64> {
+    rounds.iter().filter_map(|round| round.get(figure).copied()).collect()
 }
 
 impl Measurement {
-    /// The best round of Kafka or a bare loop, even if a later one failed. For Quorate the median, unless a round failed.
+    /// The median of the measured rounds, unless one has failed.
     pub(crate) fn value(&self, contender: Contender, figure: &str) -> Option<f64> {
-        let rounds = self.contenders.get(&contender)?;
-        let mut values = rounds.values(figure);
-        if !matches!(contender, Contender::Synced | Contender::Replicated) {
-            return best(figure, values);
-        }
-        values.sort_by(f64::total_cmp);
-        (rounds.failure.is_none() && !values.is_empty()).then(|| median(&values))
+        let rounds = self.contenders.get(&contender).filter(|rounds| rounds.failure.is_none())?;
+        Some(median(&rounds.sorted(figure))).filter(|value| !value.is_nan())
     }
 
-    pub(crate) fn best_of(&self, contenders: &[Contender], figure: &str) -> Option<f64> {
-        best(figure, contenders.iter().filter_map(|contender| self.value(*contender, figure)))
-    }
-
-    /// The advantage over the better of Kafka's two settings.
-    pub(crate) fn ratio(&self, contender: Contender, figure: &str) -> Option<f64> {
-        let kafka = self.best_of(&[Contender::KafkaDefault, Contender::KafkaTuned], figure)?;
-        Some(advantage(figure, self.value(contender, figure)?, kafka))
+    /// The advantage of Quorate over the other side.
+    pub(crate) fn ratio(&self, pair: Pair, figure: &str) -> Option<f64> {
+        let ratio = advantage(figure, self.value(pair.ours, figure)?, self.value(pair.other?, figure)?);
+        ratio.is_normal().then_some(ratio)
     }
 }
 
@@ -101,24 +98,34 @@ impl Measurement {
 mod tests {
     use super::{Contender::*, *};
     use crate::{
-        comparison::loads::{CPU, named},
+        comparison::{
+            contender::{DEFAULTS, SYNCED, UNSYNCED},
+            loads::{CPU, named},
+        },
         generator::{MEGABYTES, P99},
     };
 
-    /// Rounds of one second, of which the first is a warm-up.
-    fn rounds(values: &[f64]) -> Rounds {
-        let mut all = values
+    /// Rounds of one second.
+    fn figures(values: &[f64]) -> Vec<Figures> {
+        values
             .iter()
-            .map(|&value| named([(MEGABYTES, value), (P99, value), (CPU, value), (SECONDS, 1.0)]));
-        Rounds { warm_up: all.next().into_iter().collect(), measured: all.collect(), ..Rounds::default() }
+            .map(|&value| named([(MEGABYTES, value), (P99, value), (CPU, value), (SECONDS, 1.0)]))
+            .collect()
+    }
+
+    fn rounds(values: &[f64]) -> Rounds {
+        Rounds { warm_up: figures(values), ..Rounds::default() }
     }
 
     fn measurement() -> Measurement {
         let contenders = [
-            (Synced, rounds(&[900.0, 100.0, 400.0])),
-            (KafkaDefault, rounds(&[200.0, 60.0, 70.0])),
-            (KafkaTuned, rounds(&[90.0, 40.0, 80.0])),
+            (Synced, [900.0, 100.0, 400.0]),
+            (KafkaSynced, [90.0, 40.0, 80.0]),
+            (Kafka, [800.0, 60.0, 200.0]),
         ];
+        let contenders = contenders.map(|(contender, values)| {
+            (contender, Rounds { measured: figures(&values), ..rounds(&[1.0, 2.0]) })
+        });
         Measurement { contenders: contenders.into(), ..Measurement::default() }
     }
 
@@ -146,32 +153,28 @@ mod tests {
     }
 
     #[test]
-    fn neither_a_slow_round_nor_small_steps_hide_an_improvement() {
-        assert!(rounds(&[100.0, 90.0, 130.0, 95.0]).is_improving(MEGABYTES));
-        assert!(rounds(&[100.0, 106.0, 112.0, 119.0]).is_improving(MEGABYTES));
-        assert!(!rounds(&[100.0, 60.0, 70.0, 105.0]).is_improving(MEGABYTES));
+    fn a_median_meets_a_median_without_the_warm_up() {
+        assert_eq!(measurement().ratio(SYNCED, MEGABYTES), Some(5.0));
+        assert_eq!(measurement().ratio(DEFAULTS, MEGABYTES), Some(2.0));
+        assert_eq!(measurement().ratio(DEFAULTS, CPU), Some(0.5));
+        assert_eq!(measurement().ratio(UNSYNCED, CPU), None);
     }
 
     #[test]
-    fn the_median_of_quorate_meets_the_best_round_of_either_kafka() {
-        assert_eq!(measurement().ratio(Synced, MEGABYTES), Some(2.0));
-        assert_eq!(measurement().ratio(Synced, CPU), Some(0.1));
-        assert_eq!(measurement().ratio(Replicated, CPU), None);
+    fn the_spread_is_that_of_the_rounds_or_of_the_parts_of_one() {
+        assert_eq!(measurement().contenders[&Kafka].spread(MEGABYTES), Some((60.0, 800.0)));
+        let line = |p99| format!(r#"{{"end_to_end_us":{{"p99":{p99}}}}}"#);
+        let run = crate::generator::figures(&[9000, 2000, 4000, 5000].map(line).join("\n"));
+        assert_eq!(run[P99], 5.0);
+        assert_eq!(Rounds { measured: vec![run], ..Rounds::default() }.spread(P99), Some((2.0, 9.0)));
     }
 
     #[test]
-    fn a_physical_limit_is_the_best_round_of_its_loop() {
-        let contenders = [(BareUnsynced, rounds(&[700.0, 2000.0, 500.0]))].into();
-        let measurement = Measurement { contenders, ..Measurement::default() };
-        assert_eq!(measurement.value(BareUnsynced, MEGABYTES), Some(2000.0));
-    }
-
-    #[test]
-    fn a_failure_voids_the_rounds_of_quorate_only() {
-        for (failed, ratio) in [(KafkaDefault, Some(2.0)), (Synced, None)] {
+    fn a_failure_voids_the_rounds_of_its_contender_only() {
+        for (failed, ratio) in [(KafkaSynced, Some(2.0)), (Kafka, None), (Synced, None)] {
             let mut measurement = measurement();
             measurement.contenders.get_mut(&failed).unwrap().failure = Some("timeout".to_owned());
-            assert_eq!(measurement.ratio(Synced, MEGABYTES), ratio);
+            assert_eq!(measurement.ratio(DEFAULTS, MEGABYTES), ratio);
         }
     }
 }

@@ -1,18 +1,32 @@
 //! The workloads in the order in which they run, and the rows that each adds to the table.
 
 use super::{
-    contender::Contender,
-    loads::{COMMITS, CPU, GAP, Job, Load, MEMORY},
+    contender::{ALONE, Contender, DEFAULTS, Pair, SYNCED, UNSYNCED},
+    loads::{BURST, COMMITS, CPU, GAP, Job, Load, MEMORY},
 };
-use crate::generator::{ACKNOWLEDGED_P50, MEGABYTES, P50, P99, RECORDS};
+use crate::generator::{ACKNOWLEDGED_MAX, ACKNOWLEDGED_P50, ACKNOWLEDGED_P99, MEGABYTES, P50, P99, RECORDS};
 
-/// Workloads with the same setup share their clusters.
-#[derive(Clone, Copy, PartialEq, Eq)]
+/// The measured rounds of each contender.
+pub(super) const ROUNDS: usize = 3;
+
+/// The bytes that a bulk round writes to the disk, with all replicas, or reads.
+const ROUND_BYTES: u64 = 4_000_000_000;
+
+/// Former steps, and the steps that replace them.
+pub(crate) const ALIASES: [(&str, &str); 3] =
+    [("frames", "produce"), ("record-size", "produce"), ("replicated-frames", "replication")];
+
+/// Workloads with the same setup share Kafka's cluster.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Setup {
     OneNode,
     ThreeNodes,
     /// Three nodes with their failure detection.
     Failover,
+    /// One node of Quorate on a file system with a journal.
+    Journal,
+    /// Three nodes of Quorate with a delay between them.
+    Delayed,
 }
 
 pub(crate) struct Workload {
@@ -20,168 +34,184 @@ pub(crate) struct Workload {
     pub(crate) step: &'static str,
     /// Also the key in the results.
     pub(crate) title: String,
-    pub(crate) rows: Vec<Row>,
-    /// The position on the curve of the step.
-    pub(crate) point: Option<u32>,
-    /// The physical limits that run beside the brokers.
-    pub(crate) limits: &'static [Contender],
+    /// Part of `quick`, and of the first table.
+    pub(crate) is_headline: bool,
+    pub(crate) pairs: Vec<Pair>,
+    pub(crate) figures: &'static [&'static str],
     pub(crate) setup: Setup,
-    pub(super) job: Job,
+    pub(crate) job: Job,
+    /// The bare loops that run beside the brokers.
+    pub(super) limits: &'static [Contender],
+    pub(super) rounds: usize,
     /// Kafka's least warm-up, for code that no earlier load has run.
     pub(super) warm_up_seconds: f64,
 }
 
-#[derive(Clone, Copy)]
-pub(crate) struct Row {
-    pub(crate) figure: &'static str,
-}
-
-/// The steps of `quick`.
-pub(crate) const HEADLINE_STEPS: [&str; 5] = ["produce", "consume", "requests", "replication", "latency"];
-
+/// A run that reaches its time limit omits the last ones.
 pub(crate) fn all() -> Vec<Workload> {
-    let failover =
-        Setup::Failover.runs("leader-failover", "SIGKILL of a leader", Job::new(Load::Failover, 1));
-    // A run that reaches its time limit omits the rows that are quickest to repeat.
-    three_nodes().into_iter().chain(one_node()).chain([failover.rows(&[GAP])]).collect()
+    let headline = headline().into_iter().map(|workload| Workload { is_headline: true, ..workload });
+    headline.chain(data_path()).chain(features()).collect()
 }
 
-fn one_node() -> Vec<Workload> {
-    let node = Setup::OneNode;
-    let frames = |record_bytes| Job::new(Load::Frames { record_bytes }, 3);
-    let fetch = Job { seconds: 0.6, ..Job::new(Load::Fetch, 3) };
-    let mut all = Vec::new();
-    // With 20,000 open files, Quorate admits 10,000 clients, and its idle TLS listener reserves one of them.
-    all.extend([1, 100, 9999].map(|count| {
-        let job = Job::new(Load::Connections(count), 1);
-        node.runs("connections", &format!("one-record requests, {}", counted(count, "connection")), job)
-            .rows(&[RECORDS])
-            .at(count)
-    }));
-    all.extend([100, 1000, 100_000].map(|size| {
-        let job = Job { bytes: 120_000_000, ..frames(size) };
-        node.runs("record-size", &format!("records of {}", counted(size, "byte")), job)
-            .rows(&[MEGABYTES, CPU])
-            .at(size)
-    }));
-    all.extend([
+fn headline() -> Vec<Workload> {
+    let (node, nodes) = (Setup::OneNode, Setup::ThreeNodes);
+    let java = Job { seconds: 24.0, ..nodes.bulk(Load::AfterDeletion, 6) };
+    vec![
         Workload {
-            limits: &[Contender::BareSynced, Contender::BareDirect, Contender::BareUnsynced],
-            ..node.runs("frames", "produce prepared frames", frames(1000)).rows(&[MEGABYTES, CPU])
+            limits: &Contender::BARE_LOOPS,
+            ..node
+                .runs("produce", "bulk produce", node.bulk(Load::Produce, 3))
+                .rows(&[SYNCED, UNSYNCED], &[MEGABYTES, CPU])
         },
-        node.runs("produce", "produce 1 KB", Job::new(Load::Produce, 1)).rows(&[MEGABYTES, CPU]),
+        nodes
+            .runs("replication", "bulk produce", nodes.bulk(Load::Produce, 6))
+            .rows(&[SYNCED, UNSYNCED, DEFAULTS], &[MEGABYTES, CPU, MEMORY]),
+        nodes
+            .runs("requests", "one-record requests", Job::new(Load::OneRecordRequests, 12))
+            .rows(&[SYNCED, UNSYNCED, DEFAULTS], &[RECORDS])
+            .warm_up(4.0),
+        // Latencies suffer most from a compiler that still runs, so they follow the other loads.
+        nodes
+            .runs("deletion", "Java producer at 10 MB/s after a deletion", java)
+            .rows(&[DEFAULTS], &[ACKNOWLEDGED_P50, ACKNOWLEDGED_P99]),
+    ]
+}
+
+fn data_path() -> Vec<Workload> {
+    let (node, nodes) = (Setup::OneNode, Setup::ThreeNodes);
+    let frames = |connections, depth, batch_records| Load::Frames { connections, depth, batch_records };
+    let burst = Job { bytes: 1_000_000_000, ..Job::new(Load::Produce, 3) };
+    let distant = Setup::Delayed.bulk(frames(1, 32, 990), 1);
+    let steady = Job { seconds: 72.0, ..Job::new(Load::Steady { rate: 2000, record_bytes: 100 }, 6) };
+    vec![
+        node.runs(
+            "gzip",
+            "a quiet client beside a gzip topic",
+            Job { seconds: 4.0, ..Job::new(Load::BesideGzip, 1) },
+        )
+        .rows(&[UNSYNCED], &[ACKNOWLEDGED_MAX]),
+        node.runs("cold-reader", "a reader of old records from disk", node.bulk(Load::ColdReader, 1))
+            .rows(&[UNSYNCED, DEFAULTS], &[MEGABYTES, CPU, P99]),
+        node.runs("zstd", "JSON in zstd batches", node.bulk(Load::Zstd, 1)).rows(&[UNSYNCED], &[CPU]),
+        node.runs("medium-batches", "batches of 16 KB over 96 partitions", node.bulk(frames(16, 30, 16), 96))
+            .rows(&[SYNCED], &[MEGABYTES, CPU]),
+        node.runs("burst", "a burst of 1 GB", burst).rows(&[UNSYNCED, DEFAULTS], &[BURST]),
+        nodes
+            .runs("consumers", "bulk produce with three consumers", nodes.bulk(Load::WithConsumers, 6))
+            .rows(&[DEFAULTS], &[MEGABYTES, CPU]),
+        Setup::Delayed
+            .runs("round-trip", "one partition over a round trip of 30 ms", distant)
+            .rows(&[ALONE], &[MEGABYTES]),
+        Setup::Journal
+            .runs("journal", "bulk produce with a journal", node.bulk(Load::Produce, 3))
+            .rows(&[ALONE], &[MEGABYTES, CPU]),
+        Setup::Journal
+            .runs("journal", "one request at a time with a journal", Job::new(Load::Connections(1), 1))
+            .rows(&[ALONE], &[RECORDS]),
+        // One long run contains the work that a broker does once a minute.
         Workload {
-            limits: &[Contender::BareUnsynced],
-            ..node.runs("frames", "fetch without decoding", fetch).rows(&[MEGABYTES, CPU])
+            rounds: 1,
+            ..nodes.runs("latency", "2,000 records/s", steady).rows(&[DEFAULTS], &[P50, P99])
         },
-        node.runs("consume", "consume", Job::new(Load::Consume, 1)).rows(&[MEGABYTES, CPU]),
-        node.runs("cold-reader", "a reader from disk beside 1,000 records/s", Job::new(Load::ColdReader, 1))
-            .rows(&[MEGABYTES, P99]),
+    ]
+}
+
+fn features() -> Vec<Workload> {
+    let (node, nodes) = (Setup::OneNode, Setup::ThreeNodes);
+    let tls = |load| Job { is_tls: true, ..node.bulk(load, 3) };
+    let transactions = Job::new(Load::Transactions { producers: 16 }, 10);
+    let partitions = Job { seconds: 2.0, ..Job::new(Load::Steady { rate: 1000, record_bytes: 100 }, 1000) };
+    vec![
+        node.runs("connections", "one request at a time", Job::new(Load::Connections(1), 1))
+            .rows(&[SYNCED, UNSYNCED, DEFAULTS], &[RECORDS]),
+        node.runs("consume", "consume from the page cache", node.bulk(Load::Consume, 1))
+            .rows(&[DEFAULTS], &[MEGABYTES, CPU]),
         node.runs(
             "offset-commits",
             "offset commits of 16 groups",
             Job::new(Load::OffsetCommits { groups: 16 }, 1),
         )
-        .rows(&[COMMITS])
-        .warm_up(8.0),
+        .rows(&[UNSYNCED, DEFAULTS], &[COMMITS])
+        .warm_up(6.0),
+        Setup::Failover
+            .runs("leader-failover", "SIGKILL of a leader", Job::new(Load::Failover, 1))
+            .rows(&[DEFAULTS], &[GAP]),
+        nodes
+            .runs("transaction-rate", "transactions of 16 producers", transactions)
+            .rows(&[UNSYNCED, DEFAULTS], &[COMMITS])
+            .warm_up(15.0),
+        // With 20,000 open files, Quorate admits 10,000 clients.
+        node.runs(
+            "connections",
+            "one-record requests on 9,999 connections",
+            Job::new(Load::Connections(9999), 1),
+        )
+        .rows(&[DEFAULTS], &[RECORDS]),
         // TLS comes last, because a second transport makes the JVM compile the plaintext path again.
-        node.runs("tls", "fetch over TLS", Job { is_tls: true, ..fetch })
-            .rows(&[MEGABYTES, CPU])
-            .warm_up(6.0),
-        node.runs("tls", "produce over TLS", Job { is_tls: true, bytes: 200_000_000, ..frames(1000) })
-            .rows(&[MEGABYTES, CPU])
+        node.runs("tls", "fetch over TLS", tls(Load::Fetch))
+            .rows(&[DEFAULTS], &[MEGABYTES, CPU])
             .warm_up(4.0),
-    ]);
-    all
-}
-
-fn three_nodes() -> Vec<Workload> {
-    let nodes = Setup::ThreeNodes;
-    let bulk = |load| Job { bytes: 300_000_000, ..Job::new(load, 6) };
-    let steady = |rate, record_bytes, partitions| Job {
-        seconds: 2.0,
-        ..Job::new(Load::Steady { rate, record_bytes }, partitions)
-    };
-    let transactions = Job::new(Load::Transactions { producers: 16 }, 10);
-    let mut all = vec![
-        nodes.runs("requests", "one-record requests", Job::new(Load::OneRecordRequests, 12)).rows(&[RECORDS]),
+        node.runs("tls", "produce over TLS", tls(Load::LARGE_FRAMES))
+            .rows(&[DEFAULTS], &[MEGABYTES, CPU])
+            .warm_up(2.0),
         nodes
-            .runs("replicated-frames", "produce prepared frames", bulk(Load::Frames { record_bytes: 1000 }))
-            .rows(&[MEGABYTES, CPU]),
-        nodes.runs("replication", "produce 1 KB", bulk(Load::Produce)).rows(&[MEGABYTES, CPU, MEMORY]),
-        // Latencies suffer most from a compiler that still runs, so they follow the other loads.
-        nodes.runs("latency", "10 MB/s", steady(10_000, 1000, 6)).rows(&[P50, P99]),
-        nodes.runs("latency", "2,000 records/s", steady(2000, 100, 6)).rows(&[P50, P99]),
-        nodes
-            .runs("transaction-rate", "transactions of 16 producers over 10 partitions", transactions)
-            .rows(&[COMMITS])
-            .warm_up(20.0),
-    ];
-    all.extend([100, 1000, 10_000].map(|count| {
-        let title = format!("a record a second to each of {}", counted(count, "partition"));
-        nodes
-            .runs("active-partitions", &title, steady(count, 100, count))
-            .rows(&[P50, P99, ACKNOWLEDGED_P50])
-            .at(count)
-    }));
-    all
-}
-
-fn counted(count: u32, noun: &str) -> String {
-    match count {
-        1 => format!("1 {noun}"),
-        ..1000 => format!("{count} {noun}s"),
-        _ => format!("{},{:03} {noun}s", count / 1000, count % 1000),
-    }
+            .runs("active-partitions", "a record a second to each of 1,000 partitions", partitions)
+            .rows(&[DEFAULTS], &[P50]),
+    ]
 }
 
 impl Setup {
-    pub(super) fn nodes(self) -> u16 {
-        if self == Self::OneNode { 1 } else { 3 }
+    pub(crate) fn nodes(self) -> u16 {
+        if matches!(self, Self::OneNode | Self::Journal) { 1 } else { 3 }
     }
 
     /// The time for which a new cluster of Kafka runs a mixed load. Three JVMs compile the same code on the same cores.
     pub(super) fn warm_up_seconds(self) -> f64 {
         match self {
-            Self::OneNode => 30.0,
-            Self::ThreeNodes => 200.0,
-            Self::Failover => 0.0,
+            Self::OneNode => 25.0,
+            Self::ThreeNodes => 100.0,
+            Self::Failover | Self::Journal | Self::Delayed => 0.0,
         }
     }
 
+    fn bulk(self, load: Load, partitions: u32) -> Job {
+        Job { bytes: ROUND_BYTES.div_ceil(self.nodes().into()), seconds: 10.0, ..Job::new(load, partitions) }
+    }
+
     fn runs(self, step: &'static str, title: &str, job: Job) -> Workload {
-        let title = format!("{}, {title}", counted(self.nodes().into(), "node"));
         Workload {
             step,
-            title,
-            rows: Vec::new(),
-            point: None,
-            limits: &[],
+            title: format!("{}, {title}", if self.nodes() == 1 { "1 node" } else { "3 nodes" }),
+            is_headline: false,
+            pairs: Vec::new(),
+            figures: &[],
             setup: self,
             job,
+            limits: &[],
+            rounds: ROUNDS,
             warm_up_seconds: 0.0,
         }
     }
 }
 
 impl Workload {
+    /// In the order of their turns.
+    pub(super) fn contenders(&self) -> Vec<Contender> {
+        let sides = self.pairs.iter().flat_map(|pair| [Some(pair.ours), pair.other]).flatten();
+        let mut all: Vec<_> = sides.chain(self.limits.iter().copied()).collect();
+        all.sort_unstable();
+        all.dedup();
+        all
+    }
+
     /// Returns false if each contender runs all its rounds at once. Failure detection does not survive a suspension, and
-    /// thousands of partitions would be idle ones after it.
+    /// a thousand partitions would be idle ones after it.
     pub(super) fn alternates(&self) -> bool {
-        self.setup != Setup::Failover && !self.has_many_partitions()
+        self.setup != Setup::Failover && self.job.partitions < 1000
     }
 
-    pub(super) fn has_many_partitions(&self) -> bool {
-        self.job.partitions >= 1000
-    }
-
-    fn rows(mut self, figures: &[&'static str]) -> Self {
-        self.rows.extend(figures.iter().map(|figure| Row { figure }));
-        self
-    }
-
-    fn at(self, point: u32) -> Self {
-        Self { point: Some(point), ..self }
+    fn rows(self, pairs: &[Pair], figures: &'static [&'static str]) -> Self {
+        Self { pairs: pairs.to_vec(), figures, ..self }
     }
 
     fn warm_up(self, warm_up_seconds: f64) -> Self {
@@ -189,19 +219,18 @@ impl Workload {
     }
 }
 
-impl Row {
-    pub(crate) fn unit(self) -> &'static str {
-        match self.figure {
-            MEGABYTES => "MB/s",
-            RECORDS => "requests/s",
-            COMMITS => "commits/s",
-            CPU => "broker CPU s per GB",
-            MEMORY => "peak memory of a node, MiB",
-            P50 => "p50 ms",
-            P99 => "p99 ms",
-            ACKNOWLEDGED_P50 => "p50 ms to the acknowledgement",
-            GAP => "ms without an acknowledgement",
-            other => other,
-        }
+pub(crate) fn unit(figure: &'static str) -> &'static str {
+    match figure {
+        MEGABYTES => "MB/s",
+        BURST => "MB/s acknowledged",
+        RECORDS => "requests/s",
+        COMMITS => "commits/s",
+        CPU => "CPU s per GB",
+        MEMORY => "MiB of a node",
+        P50 | ACKNOWLEDGED_P50 => "p50 ms",
+        P99 | ACKNOWLEDGED_P99 => "p99 ms",
+        ACKNOWLEDGED_MAX => "longest wait, ms",
+        GAP => "ms without an acknowledgement",
+        other => other,
     }
 }

@@ -1,6 +1,8 @@
-//! Keeps the results as JSON, and generates the tables and plots of `docs/performance.md` from them.
+//! Keeps the results as JSON, and generates the tables and plots of `docs/performance.md` and `README.md` from them.
 
 mod plots;
+mod rows;
+mod sizing;
 pub(crate) mod tables;
 
 use std::{
@@ -15,20 +17,14 @@ use crate::{
     built_in_client::ClientComparison,
     comparison::{
         rounds::Measurement,
-        workloads::{self, HEADLINE_STEPS, Workload},
+        workloads::{self, Workload},
     },
     soak::Soak,
 };
 
-const PAGE: &str = "performance.md";
-const RESULTS: &str = "performance/results.json";
-
-/// The steps with a curve, and their horizontal axes.
-const CURVES: [(&str, &str); 3] = [
-    ("connections", "connections"),
-    ("record-size", "bytes per record"),
-    ("active-partitions", "partitions in use"),
-];
+const PAGE: &str = "docs/performance.md";
+const README: &str = "README.md";
+const RESULTS: &str = "docs/performance/results.json";
 
 type Measured<'a> = (&'a Workload, &'a Measurement);
 
@@ -39,6 +35,7 @@ pub(crate) struct Report {
     pub(crate) soak: Option<Soak>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) built_in_client: Option<ClientComparison>,
+    /// Takes the place of the root of the repository.
     #[serde(skip)]
     directory: PathBuf,
 }
@@ -46,7 +43,7 @@ pub(crate) struct Report {
 impl Report {
     /// Reads the earlier results. Those of smoke runs are in `target/smoke`.
     pub(crate) fn open(is_smoke: bool) -> io::Result<Self> {
-        let directory = root().join(if is_smoke { "target/smoke" } else { "docs" });
+        let directory = if is_smoke { root().join("target/smoke") } else { root() };
         let earlier = match fs::read(directory.join(RESULTS)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Self::default(),
             json => serde_json::from_slice(&json?)?,
@@ -54,42 +51,33 @@ impl Report {
         Ok(Self { directory, ..earlier })
     }
 
-    /// Replaces the JSON atomically, and then generates the page.
+    /// Replaces the JSON atomically, and then generates the pages.
     pub(crate) fn save(&self) -> io::Result<()> {
-        fs::create_dir_all(self.directory.join("performance"))?;
+        fs::create_dir_all(self.directory.join("docs/performance"))?;
         let file = self.directory.join(RESULTS);
         fs::write(file.with_extension("tmp"), serde_json::to_string_pretty(self)? + "\n")?;
         fs::rename(file.with_extension("tmp"), file)?;
-        let mut page = fs::read_to_string(root().join("docs").join(PAGE))?;
-        for (name, text) in self.sections()? {
-            page = replace_section(&page, name, &text)
-                .ok_or_else(|| io::Error::other(format!("{PAGE} lacks the markers of {name}")))?;
-        }
-        fs::write(self.directory.join(PAGE), page)
-    }
-
-    fn sections(&self) -> io::Result<[(&'static str, String); 9]> {
         let workloads = workloads::all();
         let all: Vec<Measured> = workloads
             .iter()
             .filter_map(|workload| Some((workload, self.workloads.get(&workload.title)?)))
             .collect();
-        let select = |wanted: &dyn Fn(&Workload) -> bool| -> Vec<Measured> {
-            all.iter().copied().filter(|(workload, _)| wanted(workload)).collect()
-        };
-        let headline = select(&|workload| HEADLINE_STEPS.contains(&workload.step));
-        let further =
-            select(&|workload| !HEADLINE_STEPS.contains(&workload.step) && workload.point.is_none());
-        let mut curves = String::new();
-        for (step, axis) in CURVES {
-            let points = select(&|workload| workload.step == step);
-            curves += &self.image(
-                step,
-                &format!("The next table as curves over the {axis}"),
-                plots::curves(axis, &points),
-            )?;
-            curves += &tables::comparison(&points);
+        self.write_page(PAGE, &self.sections(&all)?)?;
+        self.write_page(README, &[("performance", tables::summary(&all))])
+    }
+
+    fn write_page(&self, path: &str, sections: &[(&str, String)]) -> io::Result<()> {
+        let mut page = fs::read_to_string(root().join(path))?;
+        for (name, text) in sections {
+            page = replace_section(&page, name, text)
+                .ok_or_else(|| io::Error::other(format!("{path} lacks the markers of {name}")))?;
         }
+        fs::write(self.directory.join(path), page)
+    }
+
+    fn sections(&self, all: &[Measured]) -> io::Result<[(&'static str, String); 9]> {
+        let (headline, further): (Vec<Measured>, Vec<Measured>) =
+            all.iter().partition(|(workload, _)| workload.is_headline);
         let soak = match &self.soak {
             Some(soak) => {
                 tables::soak(soak)
@@ -104,20 +92,20 @@ impl Report {
         Ok([
             (
                 "headline",
-                self.image("ratios", "The ratios of the next table", plots::ratios(&headline))?
-                    + &tables::comparison(&headline),
+                tables::headline(&headline)
+                    + &self.image("ratios", "The ratios of the table", plots::ratios(&headline))?,
             ),
-            ("limits", tables::limits(&all)),
             ("further", tables::comparison(&further)),
-            ("curves", curves),
+            ("limits", sizing::disk_shares(all)),
+            ("sizing", sizing::cores(all)),
             ("soak", soak),
             (
                 "built-in-client",
                 self.built_in_client.as_ref().map(tables::built_in_client).unwrap_or_default(),
             ),
-            ("hardware", tables::hardware(&all)),
+            ("hardware", tables::hardware(all)),
             ("settings", tables::settings()),
-            ("commands", tables::commands(&all)),
+            ("commands", tables::commands(all)),
         ])
     }
 
@@ -125,7 +113,7 @@ impl Report {
     fn image(&self, name: &str, description: &str, svg: plots::Svg) -> io::Result<String> {
         let Some(svg) = svg.map_err(io::Error::other)? else { return Ok(String::new()) };
         let path = format!("performance/{name}.svg");
-        fs::write(self.directory.join(&path), svg)?;
+        fs::write(self.directory.join("docs").join(&path), svg)?;
         Ok(format!("![{description}]({path})\n\n"))
     }
 }
@@ -150,8 +138,10 @@ mod tests {
     fn the_page_is_generated_from_the_stored_results() {
         let directory = tempfile::tempdir().unwrap();
         Report { directory: directory.path().to_owned(), ..Report::open(false).unwrap() }.save().unwrap();
-        let [generated, stored] =
-            [directory.path(), &root().join("docs")].map(|docs| fs::read(docs.join(PAGE)).unwrap());
-        assert!(generated == stored, "{PAGE} is out of date: run `make bench STEPS=render`");
+        for page in [PAGE, README] {
+            let [generated, stored] =
+                [directory.path(), &root()].map(|root| fs::read(root.join(page)).unwrap());
+            assert!(generated == stored, "{page} is out of date: run `make bench STEPS=render`");
+        }
     }
 }

@@ -8,9 +8,13 @@ use plotters::{
     style::text_anchor::{HPos, Pos, VPos},
 };
 
-use super::{Measured, tables::number};
+use super::{
+    Measured,
+    rows::{self, PAIRS},
+    tables::number,
+};
 use crate::{
-    comparison::{contender::Contender, workloads::Row},
+    comparison::{contender::Contender, loads::MEMORY, workloads::unit},
     soak::{CHECKS, ELAPSED, Soak},
 };
 
@@ -22,28 +26,22 @@ type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
 const WIDTH: u32 = 860;
 const LEGEND_HEIGHT: u32 = 30;
 const INK: RGBColor = RGBColor(122, 128, 136);
-/// In the order of [`Contender::BROKERS`].
-const COLORS: [RGBColor; 4] =
-    [RGBColor(47, 129, 247), RGBColor(0, 158, 115), RGBColor(213, 94, 0), RGBColor(204, 121, 167)];
+/// In the order of [`PAIRS`].
+const COLORS: [RGBColor; 3] = [RGBColor(47, 129, 247), RGBColor(0, 158, 115), RGBColor(213, 94, 0)];
+const LABEL_WIDTH: i32 = 440;
 
-/// Draws a bar from 1 to each ratio, on a logarithmic axis.
+/// Draws a bar from 1 to each ratio, on a logarithmic axis. Kafka's memory follows from its settings, and is left out.
 pub(super) fn ratios(measured: &[Measured]) -> Svg {
-    let mut rows = Vec::new();
-    for (workload, measurement) in measured {
-        for row in &workload.rows {
-            let ratios = [Contender::Synced, Contender::Replicated]
-                .map(|ours| measurement.ratio(ours, row.figure).filter(|ratio| ratio.is_normal()));
-            rows.push((format!("{}: {}", workload.title, row.unit()), ratios));
-        }
-    }
+    let rows = rows::by_pair(measured).into_iter().filter(|row| row.figure != MEMORY);
+    let rows: Vec<_> = rows.filter_map(|row| Some((row, row.ratio()?))).collect();
     if rows.is_empty() {
         return Ok(None);
     }
-    let range = logarithmic_range(rows.iter().flat_map(|(_, ratios)| *ratios).flatten().chain([1.0]));
-    draw(90 + 36 * rows.len() as u32, 2, |area| {
+    let range = logarithmic_range(rows.iter().map(|(_, ratio)| *ratio).chain([0.6, 2.0]));
+    draw(80 + 26 * rows.len() as u32, &PAIRS.map(|pair| pair.name), |area| {
         let mut chart = ChartBuilder::on(area)
-            .margin_left(370)
-            .margin_right(30)
+            .margin_left(LABEL_WIDTH + 10)
+            .margin_right(40)
             .x_label_area_size(45)
             .build_cartesian_2d(range.log_scale(), 0.0..rows.len() as f64)?;
         let mut mesh = chart.configure_mesh();
@@ -52,60 +50,25 @@ pub(super) fn ratios(measured: &[Measured]) -> Svg {
             .label_style(font())
             .bold_line_style(INK.mix(0.3))
             .light_line_style(TRANSPARENT);
-        mesh.x_desc("times as good as Kafka's best round").x_label_formatter(&tick).draw()?;
-        for (at, (title, ratios)) in rows.iter().rev().enumerate() {
-            let middle = at as f64 + 0.5;
+        mesh.x_desc("times as good as Kafka").x_label_formatter(&tick).draw()?;
+        for (at, (row, ratio)) in rows.iter().rev().enumerate() {
+            let (middle, title) = (at as f64 + 0.5, format!("{}: {}", row.workload.title, unit(row.figure)));
             let height = chart.backend_coord(&(1.0, middle)).1 - area.get_base_pixel().1;
-            area.draw_text(title, &font().pos(Pos::new(HPos::Right, VPos::Center)), (360, height))?;
-            for ((ratio, color), side) in ratios.iter().zip(COLORS).zip([0.38, -0.38]) {
-                let Some(ratio) = *ratio else { continue };
-                chart
-                    .draw_series([Rectangle::new([(1.0, middle), (ratio, middle + side)], color.filled())])?;
-                chart.draw_series([Text::new(
-                    number(ratio),
-                    (ratio.max(1.0) * 1.05, middle + side / 2.0),
-                    font(),
-                )])?;
-            }
+            area.draw_text(&title, &font().pos(Pos::new(HPos::Right, VPos::Center)), (LABEL_WIDTH, height))?;
+            let color = COLORS[PAIRS.iter().position(|pair| *pair == row.pair).unwrap_or(0)];
+            chart.draw_series([Rectangle::new(
+                [(1.0, middle - 0.35), (*ratio, middle + 0.35)],
+                color.filled(),
+            )])?;
+            chart.draw_series([Text::new(number(*ratio), (ratio.max(1.0) * 1.05, middle), font())])?;
         }
         Ok(())
     })
 }
 
-/// Draws the first two figures of a step side by side.
-pub(super) fn curves(axis: &str, points: &[Measured]) -> Svg {
-    let Some((first, _)) = points.first() else { return Ok(None) };
-    draw(340, COLORS.len(), |area| {
-        let panels = area.split_evenly((1, first.rows.len().min(2)));
-        panels.iter().zip(&first.rows).try_for_each(|(panel, row)| curve(panel, axis, *row, points))
-    })
-}
-
-fn curve(area: &Area, axis: &str, row: Row, points: &[Measured]) -> Drawn {
-    let lines = Contender::BROKERS.map(|contender| {
-        let point = |(workload, measurement): &Measured| {
-            Some((f64::from(workload.point?), measurement.value(contender, row.figure)?))
-        };
-        points.iter().filter_map(point).filter(|(_, y)| *y > 0.0).collect::<Vec<_>>()
-    });
-    let horizontal = logarithmic_range(lines.iter().flatten().map(|point| point.0));
-    let vertical = logarithmic_range(lines.iter().flatten().map(|point| point.1));
-    // Whole decades, so that the axis has labels.
-    let vertical =
-        10_f64.powf(vertical.start.log10().floor()) * 0.99..10_f64.powf(vertical.end.log10().ceil()) * 1.01;
-    let mut chart = frame(area).build_cartesian_2d(horizontal.log_scale(), vertical.log_scale())?;
-    let mut mesh = chart.configure_mesh();
-    mesh.axis_style(INK).label_style(font()).bold_line_style(INK.mix(0.3)).light_line_style(INK.mix(0.1));
-    mesh.x_desc(axis).y_desc(row.unit()).x_label_formatter(&tick).y_label_formatter(&tick).draw()?;
-    for (line, color) in lines.into_iter().zip(COLORS) {
-        chart.draw_series(LineSeries::new(line, color.filled().stroke_width(2)).point_size(4))?;
-    }
-    Ok(())
-}
-
 pub(super) fn soak(soak: &Soak) -> Svg {
     let Some(last) = soak.samples.last() else { return Ok(None) };
-    draw(580, 1, |area| {
+    draw(580, &[Contender::Synced.name()], |area| {
         for (panel, check) in area.split_evenly((2, 2)).iter().zip(CHECKS) {
             let line = soak.samples.iter().map(|sample| (sample[ELAPSED] / 60.0, sample[check.figure]));
             let top = line.clone().map(|point| point.1).fold(1.0, f64::max) * 1.15;
@@ -128,17 +91,15 @@ pub(super) fn soak(soak: &Soak) -> Svg {
     })
 }
 
-/// Draws `content` below a legend of the first `contenders`.
-fn draw(height: u32, contenders: usize, content: impl FnOnce(&Area) -> Drawn) -> Svg {
+/// Draws `content` below a legend of the first colours.
+fn draw(height: u32, names: &[&str], content: impl FnOnce(&Area) -> Drawn) -> Svg {
     let mut svg = String::new();
     {
         let root = SVGBackend::with_string(&mut svg, (WIDTH, height)).into_drawing_area();
         let (legend, area) = root.split_vertically(LEGEND_HEIGHT);
-        for ((contender, color), left) in
-            Contender::BROKERS.iter().zip(COLORS).zip((90..).step_by(180)).take(contenders)
-        {
+        for ((name, color), left) in names.iter().zip(COLORS).zip((90..).step_by(180)) {
             legend.draw(&Rectangle::new([(left, 9), (left + 12, 21)], color.filled()))?;
-            legend.draw_text(contender.name(), &font(), (left + 18, 15))?;
+            legend.draw_text(name, &font(), (left + 18, 15))?;
         }
         content(&area)?;
         root.present()?;

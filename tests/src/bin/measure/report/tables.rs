@@ -2,14 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Measured;
+use super::{
+    Measured,
+    rows::{self, Row},
+};
 use crate::{
     built_in_client::{ClientComparison, Times},
     comparison::{
-        contender::{self, Contender},
-        loads::{JIT, MEMORY, SECONDS},
-        rounds::{Rounds, advantage, is_compiling},
-        workloads::Setup,
+        contender::{self, Contender, UNSYNCED},
+        loads::{CPU, MACHINE_CPU, MEMORY},
+        rounds::is_compiling,
+        workloads::unit,
     },
     generator::UNDELIVERED,
     median,
@@ -18,77 +21,93 @@ use crate::{
 
 const ABSENT: &str = "–";
 
+/// The rows in the order of their workloads.
 pub(crate) fn comparison(measured: &[Measured]) -> String {
-    let (mut lines, mut failures) = (Vec::new(), String::new());
-    for &(workload, measurement) in measured {
-        for (at, row) in workload.rows.iter().enumerate() {
-            let mut cells =
-                vec![if at == 0 { workload.title.clone() } else { String::new() }, row.unit().to_owned()];
-            cells.extend(
-                Contender::BROKERS.map(|contender| cell((workload, measurement), contender, row.figure)),
-            );
-            cells.extend(
-                [Contender::Synced, Contender::Replicated]
-                    .map(|ours| optional(measurement.ratio(ours, row.figure))),
-            );
-            lines.push(cells);
-        }
-        for (contender, rounds) in &measurement.contenders {
-            if let Some(failure) = &rounds.failure {
-                let output: Vec<_> = failure.trim().lines().take(2).collect();
-                failures += &format!(
-                    "{} failed in \"{}\":\n\n    {}\n\n",
-                    contender.name(),
-                    workload.title,
-                    output.join("\n    ")
-                );
-            }
-        }
-    }
-    let heading = "workload | figure | `synced` | `replicated` | Kafka default | Kafka tuned | \
-        ratio, `synced` | ratio, `replicated`";
-    table(heading, 2, &lines) + &failures
+    let rows = rows::by_workload(measured);
+    let is_baseline = rows.iter().any(|row| row.pair.other == Some(Contender::Baseline));
+    let other = if is_baseline { "baseline" } else { "Kafka" };
+    let heading = format!("workload | durability | figure | Quorate | {other} | ratio | machine's CPU");
+    table(&heading, 3, &lines(&rows, |row| [&row.workload.title, row.pair.name])) + &failures(measured)
 }
 
-fn cell((workload, measurement): Measured, contender: Contender, figure: &str) -> String {
+/// The rows in the order of their durabilities.
+pub(super) fn headline(measured: &[Measured]) -> String {
+    let lines = lines(&rows::by_pair(measured), |row| [row.pair.name, &row.workload.title]);
+    table("durability | workload | figure | Quorate | Kafka | ratio | machine's CPU", 3, &lines)
+        + &failures(measured)
+}
+
+/// The medians of three nodes in which Quorate syncs, and the workloads in which it is behind.
+pub(super) fn summary(measured: &[Measured]) -> String {
+    let all = rows::by_pair(measured);
+    let mut shown = all.clone();
+    shown.retain(|row| row.workload.is_headline && row.workload.setup.nodes() == 3 && row.pair != UNSYNCED);
+    let mut lines = lines(&shown, |row| [row.pair.name, row.workload.title.trim_start_matches("3 nodes, ")]);
+    for (line, row) in lines.iter_mut().zip(&shown) {
+        let medians =
+            [Some(row.pair.ours), row.pair.other].map(|side| row.measurement.value(side?, row.figure));
+        line.splice(3.., medians.map(optional));
+    }
+    let ratios: Vec<f64> = all.iter().filter_map(Row::ratio).collect();
+    if ratios.is_empty() {
+        return String::new();
+    }
+    format!(
+        "{}Quorate is behind Kafka in {} of all {} rows.",
+        table("durability | workload | figure | Quorate | Kafka", 3, &lines),
+        ratios.iter().filter(|ratio| **ratio < 1.0).count(),
+        ratios.len()
+    )
+}
+
+/// The two first cells of a line are empty where they repeat those of the line above.
+fn lines<'a>(rows: &[Row<'a>], names: fn(&Row<'a>) -> [&'a str; 2]) -> Vec<Vec<String>> {
+    let mut above = [""; 2];
+    let line = |row: &Row<'a>| {
+        let (names, Row { measurement, pair, figure, .. }) = (names(row), *row);
+        let shown =
+            [if names[0] == above[0] { "" } else { names[0] }, if names == above { "" } else { names[1] }];
+        above = names;
+        let sides = [Some(pair.ours), pair.other];
+        let mut cells = Vec::from([shown[0], shown[1], unit(figure)].map(str::to_owned));
+        cells.extend(sides.map(|side| side.map_or(ABSENT.to_owned(), |side| cell(row, side))));
+        cells.push(match row.ratio() {
+            Some(lost @ ..1.0) => format!("**{}**", number(lost)),
+            ratio => optional(ratio),
+        });
+        let machine = sides.map(|side| optional(side.and_then(|side| measurement.value(side, MACHINE_CPU))));
+        cells.push(if figure == CPU { machine.join(" / ") } else { String::new() });
+        cells
+    };
+    rows.iter().map(line).collect()
+}
+
+fn cell(&Row { measurement, figure, .. }: &Row, contender: Contender) -> String {
     let Some(rounds) = measurement.contenders.get(&contender) else { return ABSENT.to_owned() };
     let Some(value) = measurement.value(contender, figure) else { return "failed".to_owned() };
-    let counted =
-        rounds.warm_up.iter().chain(&rounds.measured).find(|round| round.get(figure) == Some(&value));
-    let is_lower_bound =
-        counted.and_then(|round| round.get(UNDELIVERED)).is_some_and(|records| *records > 0.0);
-    let is_improving =
-        contender.is_kafka() && workload.setup != Setup::Failover && rounds.is_improving(figure);
+    let counted = rounds.measured.iter().find(|round| round.get(figure) == Some(&value));
+    let undelivered = counted.and_then(|round| round.get(UNDELIVERED));
+    let is_lower_bound = figure.ends_with("_ms") && undelivered.is_some_and(|records| *records > 0.0);
+    let spread = rounds.spread(figure).map(|(least, most)| format!(" ({}–{})", number(least), number(most)));
     format!(
         "{}{}{}{}",
         if is_lower_bound { "≥ " } else { "" },
         number(value),
-        if is_improving { " †" } else { "" },
+        spread.unwrap_or_default(),
         if figure != MEMORY && counted.is_some_and(is_compiling) { " ‡" } else { "" }
     )
 }
 
-pub(super) fn limits(measured: &[Measured]) -> String {
-    let mut lines = Vec::new();
-    for (workload, measurement) in measured.iter().filter(|(workload, _)| !workload.limits.is_empty()) {
-        let unsynced = &[Contender::BareUnsynced][..];
-        let synced = if workload.limits == unsynced {
-            unsynced
-        } else {
-            &[Contender::BareSynced, Contender::BareDirect]
-        };
-        for (ours, loops) in [(Contender::Synced, synced), (Contender::Replicated, unsynced)] {
-            for row in &workload.rows {
-                let (value, limit) =
-                    (measurement.value(ours, row.figure), measurement.best_of(loops, row.figure));
-                let percent =
-                    value.zip(limit).map(|(value, limit)| advantage(row.figure, value, limit) * 100.0);
-                let names = [&workload.title, ours.name(), row.unit()].map(str::to_owned);
-                lines.push([names, [value, limit, percent].map(optional)].concat());
-            }
+fn failures(measured: &[Measured]) -> String {
+    let mut text = String::new();
+    for (workload, measurement) in measured {
+        for (contender, rounds) in &measurement.contenders {
+            let Some(failure) = &rounds.failure else { continue };
+            let output = failure.trim().lines().take(3).collect::<Vec<_>>().join("\n    ");
+            text += &format!("{} failed in \"{}\":\n\n    {output}\n\n", contender.name(), workload.title);
         }
     }
-    table("workload | broker | figure | value | bare loop | % of the limit", 3, &lines)
+    text
 }
 
 pub(crate) fn soak(soak: &Soak) -> String {
@@ -151,38 +170,22 @@ pub(super) fn hardware(measured: &[Measured]) -> String {
 pub(super) fn settings() -> String {
     let lines = [
         ("all, except in the failover", code(contender::HARNESS_CONFIGS.lines())),
-        ("Kafka tuned", code(contender::TUNED_CONFIGS.lines())),
-        ("Kafka tuned, in the failover", code(contender::TUNED_FAILOVER_CONFIGS.lines())),
-        ("Kafka tuned, JVM", code(contender::TUNED_JVM)),
+        ("Kafka, except in the failover", code(contender::TUNED_CONFIGS.lines())),
+        ("Kafka, in the failover", code(contender::TUNED_FAILOVER_CONFIGS.lines())),
+        ("Kafka's JVM", code(contender::TUNED_JVM)),
     ];
     table("contender | settings", 2, &lines.map(|(contender, settings)| vec![contender.to_owned(), settings]))
 }
 
 pub(super) fn commands(measured: &[Measured]) -> String {
     let line = |(workload, measurement): &Measured| {
-        let of_kafka = |figure: fn(&Rounds) -> Option<f64>| {
-            let values = [Contender::KafkaDefault, Contender::KafkaTuned]
-                .map(|kafka| measurement.contenders.get(&kafka).and_then(figure));
-            values.map(|value| value.map_or(ABSENT.to_owned(), |value| format!("{value:.0}"))).join(" / ")
-        };
-        vec![
-            workload.title.clone(),
-            code([workload.step]),
-            code([measurement.command.as_str()]),
-            of_kafka(|rounds| Some(rounds.earlier_load_seconds)),
-            of_kafka(|rounds| Some((rounds.warm_up.len() + rounds.measured.len()) as f64)),
-            of_kafka(|rounds| Some(rounds.values(JIT).last()? / rounds.values(SECONDS).last()? * 100.0)),
-        ]
+        vec![workload.title.clone(), code([workload.step]), code([measurement.command.as_str()])]
     };
-    table(
-        "workload | step | client | earlier load, s | rounds | JIT, %",
-        3,
-        &measured.iter().map(line).collect::<Vec<_>>(),
-    )
+    table("workload | step | client", 3, &measured.iter().map(line).collect::<Vec<_>>())
 }
 
 /// The columns after the first `text_columns` are aligned to the right.
-fn table(heading: &str, text_columns: usize, lines: &[Vec<String>]) -> String {
+pub(super) fn table(heading: &str, text_columns: usize, lines: &[Vec<String>]) -> String {
     let Some(first) = lines.first() else { return String::new() };
     let rule = "---|".repeat(text_columns) + &"--:|".repeat(first.len() - text_columns);
     let lines: Vec<String> = lines.iter().map(|cells| format!("| {} |", cells.join(" | "))).collect();
@@ -193,7 +196,7 @@ fn code<'a>(items: impl IntoIterator<Item = &'a str>) -> String {
     items.into_iter().map(|item| format!("`{item}`")).collect::<Vec<_>>().join(", ")
 }
 
-fn optional(value: Option<f64>) -> String {
+pub(super) fn optional(value: Option<f64>) -> String {
     value.map_or(ABSENT.to_owned(), number)
 }
 
@@ -211,7 +214,11 @@ pub(super) fn number(value: f64) -> String {
 mod tests {
     use super::*;
     use crate::{
-        comparison::{rounds::Measurement, workloads},
+        comparison::{
+            loads::{JIT, SECONDS, named},
+            rounds::{Measurement, Rounds},
+            workloads,
+        },
         generator::MEGABYTES,
     };
 
@@ -224,19 +231,14 @@ mod tests {
     }
 
     #[test]
-    fn a_best_round_beside_busy_compilers_is_marked() {
-        for (jit, expected) in [(0.2, "200"), (1.0, "200 ‡")] {
-            let round = [(MEGABYTES, 200.0), (JIT, jit), (SECONDS, 2.0)]
-                .map(|(name, value)| (name.to_owned(), value));
-            let rounds = Rounds { measured: vec![round.into(); 3], ..Rounds::default() };
-            let measurement = Measurement {
-                contenders: [(Contender::KafkaTuned, rounds)].into(),
-                ..Measurement::default()
-            };
-            assert_eq!(
-                cell((&workloads::all()[0], &measurement), Contender::KafkaTuned, MEGABYTES),
-                expected
-            );
+    fn a_median_beside_busy_compilers_is_marked() {
+        for (jit, expected) in [(0.2, "| 200 (200–200) |"), (1.0, "| 200 (200–200) ‡ |")] {
+            let round = named([(MEGABYTES, 200.0), (JIT, jit), (SECONDS, 2.0)]);
+            let rounds = Rounds { measured: vec![round; 3], ..Rounds::default() };
+            let measurement =
+                Measurement { contenders: [(Contender::Kafka, rounds)].into(), ..Measurement::default() };
+            let text = comparison(&[(&workloads::all()[0], &measurement)]);
+            assert!(text.contains(expected), "{text}");
         }
     }
 
@@ -259,15 +261,16 @@ mod tests {
         let failed = Rounds { failure: Some("killed after a timeout".to_owned()), ..Rounds::default() };
         let contenders = [
             (Contender::Synced, rounds(100.0)),
-            (Contender::KafkaDefault, failed),
-            (Contender::KafkaTuned, rounds(200.0)),
+            (Contender::Kafka, failed),
+            (Contender::KafkaSynced, rounds(200.0)),
         ];
         let workload = workloads::all().into_iter().find(|workload| workload.step == "produce").unwrap();
         let text = comparison(&[(
             &workload,
             &Measurement { contenders: contenders.into(), ..Measurement::default() },
         )]);
-        assert!(text.contains("| MB/s | 100 | – | failed | 200 | 0.50 | – |\n"), "{text}");
+        assert!(text.contains("| both synced | MB/s | 100 (100–100) | 200 (200–200) | **0.50** |"), "{text}");
+        assert!(text.contains("| both unsynced | MB/s | – | failed | – |"), "{text}");
         assert!(text.contains("    killed after a timeout"), "{text}");
     }
 }

@@ -1,0 +1,47 @@
+//! The rows of the comparison: one for each workload, pair of contenders and figure.
+
+use super::Measured;
+use crate::comparison::{
+    contender::{DEFAULTS, Pair, SYNCED, UNSYNCED},
+    loads::MEMORY,
+    rounds::Measurement,
+    workloads::Workload,
+};
+
+/// Like with like comes first.
+pub(super) const PAIRS: [Pair; 3] = [SYNCED, UNSYNCED, DEFAULTS];
+
+#[derive(Clone, Copy)]
+pub(super) struct Row<'a> {
+    pub(super) workload: &'a Workload,
+    pub(super) measurement: &'a Measurement,
+    pub(super) pair: Pair,
+    pub(super) figure: &'static str,
+}
+
+impl Row<'_> {
+    pub(super) fn ratio(&self) -> Option<f64> {
+        self.measurement.ratio(self.pair, self.figure)
+    }
+}
+
+pub(super) fn by_workload<'a>(measured: &[Measured<'a>]) -> Vec<Row<'a>> {
+    let mut rows = Vec::new();
+    for &(workload, measurement) in measured {
+        for &pair in &workload.pairs {
+            // Both durabilities of Kafka run in the same processes.
+            let figures = workload
+                .figures
+                .iter()
+                .filter(|figure| **figure != MEMORY || workload.pairs.last() == Some(&pair));
+            rows.extend(figures.map(|figure| Row { workload, measurement, pair, figure }));
+        }
+    }
+    rows
+}
+
+pub(super) fn by_pair<'a>(measured: &[Measured<'a>]) -> Vec<Row<'a>> {
+    let mut rows = by_workload(measured);
+    rows.sort_by_key(|row| PAIRS.iter().position(|pair| *pair == row.pair));
+    rows
+}
