@@ -97,7 +97,8 @@ impl TaskScope {
     }
 
     fn spawn_boxed(&self, task: Task) {
-        let killed = self.killed.clone();
+        // Each poll locks the token, so the tasks of a scope must not share one.
+        let killed = self.killed.child_token();
         self.tracker.spawn_on(
             async move {
                 tokio::select! { biased;
@@ -165,7 +166,7 @@ impl TaskScope {
             self.spawn_boxed(task);
             return Ok(());
         }
-        let killed = self.killed.clone();
+        let killed = self.killed.child_token();
         let token = self.tracker.token();
         let body = move || {
             let _token = token;
