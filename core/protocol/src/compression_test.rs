@@ -1,5 +1,6 @@
-use std::io::Write as _;
+use std::io::{Read as _, Write as _};
 
+use lz4_flex::frame::{BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
 use proptest::prelude::*;
 
 use super::*;
@@ -126,8 +127,8 @@ fn a_zstd_window_above_kafkas_maximum_is_rejected() {
 #[test]
 fn lz4_frames_that_clients_do_not_read_are_refused() {
     let plain = b"dependent".repeat(20_000);
-    let info = lz4_flex::frame::FrameInfo::new().block_mode(lz4_flex::frame::BlockMode::Linked);
-    let mut encoder = lz4_flex::frame::FrameEncoder::with_frame_info(info, Vec::new());
+    let info = FrameInfo::new().block_mode(lz4_flex::frame::BlockMode::Linked);
+    let mut encoder = FrameEncoder::with_frame_info(info, Vec::new());
     encoder.write_all(&plain).unwrap();
     assert!(decompressed(Codec::Lz4, &encoder.finish().unwrap(), 1 << 20).is_err());
 
@@ -138,6 +139,72 @@ fn lz4_frames_that_clients_do_not_read_are_refused() {
     let mut trailing = compressed(Codec::Lz4, &plain);
     trailing.push(0);
     assert!(decompressed(Codec::Lz4, &trailing, 1 << 20).is_err());
+}
+
+/// A frame with a block for each part. The bits of `options` select the optional fields and the block size.
+fn lz4_frame(parts: &[Vec<u8>], options: u8) -> Vec<u8> {
+    let sizes = [BlockSize::Max64KB, BlockSize::Max256KB, BlockSize::Max1MB, BlockSize::Max4MB];
+    let info = FrameInfo::new()
+        .block_checksums(options & 1 != 0)
+        .content_checksum(options & 2 != 0)
+        .content_size((options & 4 != 0).then(|| parts.concat().len() as u64))
+        .block_size(sizes[usize::from(options >> 3)]);
+    let mut encoder = FrameEncoder::with_frame_info(info, Vec::new());
+    for part in parts {
+        encoder.write_all(part).and_then(|()| encoder.flush()).unwrap();
+    }
+    encoder.finish().unwrap()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    #[test]
+    fn lz4_frames_are_read_with_all_options_and_no_damage_passes_that_the_library_rejects(
+        parts in prop::collection::vec(prop::collection::vec(0..3_u8, 1..100), 1..5),
+        options in 0..32_u8,
+        bit in 0..8_u8,
+    ) {
+        let frame = lz4_frame(&parts, options);
+        prop_assert_eq!(decompressed(Codec::Lz4, &frame, 1 << 20), Ok(parts.concat()));
+        for at in 0..frame.len() {
+            prop_assert!(decompressed(Codec::Lz4, &frame[..at], 1 << 20).is_err());
+            let mut damaged = frame.clone();
+            damaged[at] ^= 1 << bit;
+            if let Ok(read) = decompressed(Codec::Lz4, &damaged, 1 << 20) {
+                let mut expected = Vec::new();
+                prop_assert!(FrameDecoder::new(&damaged[..]).read_to_end(&mut expected).is_ok(), "{at}");
+                prop_assert_eq!(read, expected);
+            }
+        }
+    }
+}
+
+#[test]
+fn the_limit_is_exact_and_the_largest_lz4_block_is_read() {
+    let plain = vec![0; 4 << 20];
+    let others = CODECS.map(|codec| (codec, compressed(codec, &plain)));
+    for (codec, bytes) in
+        others.into_iter().chain([(Codec::Lz4, lz4_frame(std::slice::from_ref(&plain), 24))])
+    {
+        let cap = plain.len() as u64;
+        assert!(decompressed(codec, &bytes, cap).unwrap() == plain, "{codec:?}");
+        assert_eq!(decompressed(codec, &bytes, cap - 1), Err(CompressionError::TooLarge(cap - 1)));
+    }
+}
+
+#[test]
+fn an_abandoned_stream_leaves_nothing_to_the_next_one_of_its_thread() {
+    for codec in CODECS {
+        let earlier = compressed(codec, &b"earlier".repeat(10_000));
+        Decompressor::new(codec, &earlier, 1 << 20).unwrap().fill(&mut [0; 10]).unwrap();
+        assert_eq!(decompressed(codec, &compressed(codec, b"next"), 100).unwrap(), b"next", "{codec:?}");
+    }
+    // A match at offset 0 would keep the bytes that the buffer has.
+    let header = &compressed(Codec::Lz4, b"a")[..7];
+    let block = |offset| [header, &[6, 0, 0, 0, 0x14, b'a', offset, 0, 0x10, b'b'], &[0; 4]].concat();
+    assert_eq!(decompressed(Codec::Lz4, &block(1), 100).unwrap(), b"aaaaaaaaab");
+    assert!(decompressed(Codec::Lz4, &block(0), 100).is_err());
 }
 
 #[test]

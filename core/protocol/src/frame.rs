@@ -6,7 +6,10 @@ use bytes::{Buf as _, BufMut as _, BytesMut};
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-use super::memory_pool::{MemoryPermit, MemoryPool, SMALL_BYTES};
+use super::{
+    frame_buffers::{self, Reservation},
+    memory_pool::{MemoryPermit, MemoryPool, SMALL_BYTES},
+};
 
 /// The length prefix.
 const PREFIX_BYTES: usize = 4;
@@ -83,6 +86,10 @@ pub struct FrameReader<R> {
     pool: Option<MemoryPool>,
     /// The permit of the current large frame.
     memory: MemoryPermit,
+    /// The bytes that the current large frame may fill; 0 without one. A reused buffer has more capacity.
+    room: usize,
+    /// Set while the buffer is a reused one.
+    reused: Option<Reservation>,
     read_bytes: usize,
 }
 
@@ -91,7 +98,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     #[must_use]
     pub fn new(input: R, max_bytes: usize, pool: Option<MemoryPool>) -> Self {
         let (buffer, memory, read_bytes) = (BytesMut::new(), MemoryPermit::default(), READ_MIN_BYTES);
-        Self { input, buffer, max_bytes, pool, memory, read_bytes }
+        Self { input, buffer, max_bytes, pool, memory, room: 0, reused: None, read_bytes }
     }
 
     /// True if a frame has been received partly.
@@ -174,7 +181,13 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             None => {}
         }
         self.buffer.advance(PREFIX_BYTES);
-        Ok(Some(Frame { bytes: self.buffer.split_to(length), memory: mem::take(&mut self.memory) }))
+        let bytes = self.buffer.split_to(length);
+        // A large frame is read to its end and no further.
+        if mem::take(&mut self.room) > 0 {
+            self.reused = None;
+            frame_buffers::keep(mem::take(&mut self.buffer), PREFIX_BYTES + length);
+        }
+        Ok(Some(Frame { bytes, memory: mem::take(&mut self.memory) }))
     }
 
     /// The length of the next frame. Its prefix stays in the buffer.
@@ -208,16 +221,16 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Ok(count)
     }
 
-    /// True if the buffer needs more capacity for the bytes up to `end`.
-    fn needs_growth(&self, end: usize) -> bool {
+    /// True if `room` is too little to continue with the bytes up to `end`.
+    fn needs_growth(&self, room: usize, end: usize) -> bool {
         let missing = end.saturating_sub(self.buffer.len());
-        self.buffer.capacity() - self.buffer.len() < missing.min(SPARE_MIN_BYTES)
+        room.saturating_sub(self.buffer.len()) < missing.min(SPARE_MIN_BYTES)
     }
 
     /// Reads once into the connection's own buffer. The buffer grows to `end` only after its current capacity is used
     /// up.
     async fn read_on(&mut self, end: usize) -> Result<(), FrameError> {
-        if self.needs_growth(end) {
+        if self.needs_growth(self.buffer.capacity(), end) {
             self.buffer.reserve(end - self.buffer.len());
         }
         match self.input.read_buf(&mut self.buffer).await? {
@@ -230,20 +243,32 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// bytes.
     async fn grow(&mut self, end: usize) -> Result<(), FrameError> {
         let received = self.buffer.len();
-        if self.needs_growth(end) {
-            let capacity = end.min((received * 2).max(GROWTH_MIN_BYTES));
+        if self.needs_growth(self.room, end) {
+            let room = end.min((received * 2).max(GROWTH_MIN_BYTES));
             if let Some(pool) = &self.pool {
-                pool.grow_permit(&mut self.memory, capacity - PREFIX_BYTES).await;
+                pool.grow_permit(&mut self.memory, room - PREFIX_BYTES).await;
             }
-            self.buffer.reserve(capacity - received);
+            self.make_room(room, end);
         }
-        let limit = end.min(self.buffer.capacity());
+        let limit = self.room;
         let goal = limit.min(received + MemoryPool::part_bytes(end));
         let part = pin!(read_to(&mut self.input, &mut self.buffer, goal, limit));
         match &self.pool {
             Some(pool) => pool.await_part(part).await.map_err(|_| FrameError::Stalled)?,
             None => part.await,
         }
+    }
+
+    /// Grows the buffer to `room` bytes, or moves its bytes to a reused one that holds all up to `end`.
+    fn make_room(&mut self, room: usize, end: usize) {
+        if mem::replace(&mut self.room, room) == 0
+            && let Some((mut buffer, reservation)) = frame_buffers::take(end)
+        {
+            buffer.extend_from_slice(&self.buffer);
+            (self.buffer, self.reused) = (buffer, Some(reservation));
+        }
+        let capacity = if room == end { frame_buffers::capacity_for(end) } else { room };
+        self.buffer.reserve(capacity - self.buffer.len());
     }
 }
 

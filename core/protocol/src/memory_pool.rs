@@ -13,6 +13,8 @@ use std::{sync::Arc, time::Duration};
 use quorate_consensus::runtime::{Clock, Elapsed};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::byte_semaphore::{BytePermit, ByteSemaphore};
+
 /// The maximum size of a frame that allocates all at once.
 pub const SMALL_BYTES: usize = 64 << 10;
 
@@ -25,10 +27,8 @@ const FRAME_PARTS: usize = 32;
 /// sockets.
 #[derive(Clone, Debug)]
 pub struct MemoryPool {
-    small: Arc<Semaphore>,
-    large: Arc<Semaphore>,
-    small_bytes: usize,
-    large_bytes: usize,
+    small: Arc<ByteSemaphore>,
+    large: Arc<ByteSemaphore>,
     /// Permits one frame at a time to exceed `large`.
     overdraft: Arc<Semaphore>,
     clock: Clock,
@@ -37,7 +37,7 @@ pub struct MemoryPool {
 /// The memory of a frame, released on drop.
 #[derive(Debug, Default)]
 pub struct MemoryPermit {
-    permit: Option<OwnedSemaphorePermit>,
+    permit: Option<BytePermit>,
     overdraft: Option<OwnedSemaphorePermit>,
 }
 
@@ -49,32 +49,28 @@ impl MemoryPool {
         let small = (bytes / 4).max(SMALL_BYTES);
         let large = bytes.saturating_sub(small);
         Self {
-            small: Arc::new(Semaphore::new(small)),
-            large: Arc::new(Semaphore::new(large)),
-            small_bytes: small,
-            large_bytes: large,
+            small: ByteSemaphore::new(small),
+            large: ByteSemaphore::new(large),
             overdraft: Arc::new(Semaphore::new(1)),
             clock,
         }
     }
 
-    /// True if frames may be waiting: a waiting frame takes all released memory.
+    /// True if frames wait for memory, or the next one would.
     #[must_use]
     pub fn is_exhausted(&self) -> bool {
-        self.small.available_permits() == 0 || self.large.available_permits() == 0
+        self.small.is_exhausted() || self.large.is_exhausted()
     }
 
     /// The used and the total bytes of the parts for small and for large frames.
     #[must_use]
     pub fn usage(&self) -> [(usize, usize); 2] {
-        let parts = [(&self.small, self.small_bytes), (&self.large, self.large_bytes)];
-        parts.map(|(part, bytes)| (bytes.saturating_sub(part.available_permits()), bytes))
+        [self.small.usage(), self.large.usage()]
     }
 
     /// Allocates memory for a frame of at most [`SMALL_BYTES`]; waits until it is available.
     pub(super) async fn allocate(&self, bytes: usize) -> MemoryPermit {
-        let permit = self.small.clone().acquire_many_owned(permits(bytes)).await;
-        MemoryPermit { permit: permit.ok(), overdraft: None }
+        MemoryPermit { permit: Some(self.small.acquire(bytes).await), overdraft: None }
     }
 
     /// Raises the memory of a large frame to `bytes`; waits until it is available.
@@ -84,7 +80,7 @@ impl MemoryPool {
             return;
         }
         tokio::select! { biased;
-            more = self.large.clone().acquire_many_owned(permits(more)) => permit.add(more.ok()),
+            more = self.large.acquire(more) => permit.add(more),
             overdraft = self.overdraft.clone().acquire_owned() => permit.overdraft = overdraft.ok(),
         }
     }
@@ -96,7 +92,7 @@ impl MemoryPool {
     ) -> Result<T, Elapsed> {
         loop {
             match self.clock.timeout(PART_TIMEOUT, &mut part).await {
-                Err(elapsed) if self.large.available_permits() == 0 => return Err(elapsed),
+                Err(elapsed) if self.large.is_exhausted() => return Err(elapsed),
                 Err(_) => {}
                 Ok(received) => return Ok(received),
             }
@@ -115,17 +111,13 @@ impl MemoryPermit {
     }
 
     fn bytes(&self) -> usize {
-        self.permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits)
+        self.permit.as_ref().map_or(0, BytePermit::bytes)
     }
 
-    fn add(&mut self, more: Option<OwnedSemaphorePermit>) {
-        match (&mut self.permit, more) {
-            (Some(permit), Some(more)) => permit.merge(more),
-            (permit, more) => *permit = more,
+    fn add(&mut self, more: BytePermit) {
+        match &mut self.permit {
+            Some(permit) => permit.merge(more),
+            None => self.permit = Some(more),
         }
     }
-}
-
-fn permits(bytes: usize) -> u32 {
-    u32::try_from(bytes).unwrap_or(u32::MAX)
 }

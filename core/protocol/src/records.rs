@@ -171,28 +171,106 @@ pub fn for_each_record<E: From<MalformedRecord>>(
     count: i32,
     mut visit: impl FnMut(RecordSummary) -> Result<(), E>,
 ) -> Result<(), E> {
-    for record in Records::of(payload, count) {
-        visit(record?.summary())?;
+    let mut rest = payload;
+    for left in (0..count).rev() {
+        let summary;
+        (summary, rest) = match split_common(rest) {
+            Some(split) if left > 0 || split.1.is_empty() => split,
+            _ => split_any(rest, left)?,
+        };
+        visit(summary)?;
     }
     Ok(())
 }
 
 /// [`for_each_record`] for a compressed payload. Decompression can fail as well.
 pub fn for_each_compressed_record<E: From<MalformedRecord>>(
-    decompressor: Decompressor<'_>,
+    mut decompressor: Decompressor<'_>,
+    count: i32,
+    visit: impl FnMut(RecordSummary) -> Result<(), E>,
+) -> Result<(), E> {
+    for_each_streamed_record(&mut decompressor, count, visit)
+}
+
+pub(super) fn for_each_streamed_record<E: From<MalformedRecord>>(
+    decompressor: &mut Decompressor<'_>,
     count: i32,
     mut visit: impl FnMut(RecordSummary) -> Result<(), E>,
 ) -> Result<(), E> {
     let mut stream = Stream { decompressor, chunk: vec![0; CHUNK_BYTES], used: 0, filled: 0, left: 0 };
+    let mut unread: &[u8] = &[];
     for _ in 0..count {
-        visit(stream.summary()?)?;
+        let summary;
+        (summary, unread) = match split_common(unread) {
+            Some(split) => split,
+            None => {
+                stream.used = stream.filled - unread.len();
+                (stream.summary()?, stream.chunk.get(stream.used..stream.filled).unwrap_or_default())
+            }
+        };
+        visit(summary)?;
     }
+    stream.used = stream.filled - unread.len();
     stream.left = 1;
     match stream.byte() {
         Err(MalformedRecord::Truncated) => Ok(()),
         Ok(_) => Err(MalformedRecord::Trailing.into()),
         Err(error) => Err(error.into()),
     }
+}
+
+/// Splits off a record that `left` others follow.
+#[cold]
+fn split_any(bytes: &[u8], left: i32) -> Result<(RecordSummary, &[u8]), MalformedRecord> {
+    let mut records = Records::of(bytes, left);
+    Ok((records.read()?.summary(), records.cursor.0))
+}
+
+/// Splits off a valid and complete record whose varints have at most four bytes. Returns `None` for any other, which the
+/// general readers accept or explain.
+#[inline(always)]
+fn split_common(mut bytes: &[u8]) -> Option<(RecordSummary, &[u8])> {
+    let length = usize::try_from(take_short_varint(&mut bytes)?).ok()?;
+    let (body, rest) = bytes.split_at_checked(length)?;
+    let body = &mut body.get(1..)?;
+    let summary = RecordSummary {
+        timestamp_delta: take_short_varint(body)?.into(),
+        offset_delta: take_short_varint(body)?,
+        key_bytes: skip_short_field(body)?,
+        value_bytes: skip_short_field(body)?,
+        headers: usize::try_from(take_short_varint(body)?).ok()?,
+    };
+    for _ in 0..summary.headers {
+        // A name is never null.
+        skip_short_field(body)??;
+        skip_short_field(body)?;
+    }
+    body.is_empty().then_some((summary, rest))
+}
+
+/// Skips a nullable field and returns its length.
+#[inline(always)]
+fn skip_short_field(bytes: &mut &[u8]) -> Option<Option<usize>> {
+    let length = match take_short_varint(bytes)? {
+        -1 => return Some(None),
+        length => usize::try_from(length).ok()?,
+    };
+    *bytes = bytes.get(length..)?;
+    Some(Some(length))
+}
+
+#[inline(always)]
+fn take_short_varint(bytes: &mut &[u8]) -> Option<i32> {
+    let bits = |byte: &u8, place: u32| i32::from(byte & 0x7f) << (7 * place);
+    let raw;
+    (raw, *bytes) = match *bytes {
+        [a @ ..0x80, rest @ ..] => (bits(a, 0), rest),
+        [a, b @ ..0x80, rest @ ..] => (bits(a, 0) | bits(b, 1), rest),
+        [a, b, c @ ..0x80, rest @ ..] => (bits(a, 0) | bits(b, 1) | bits(c, 2), rest),
+        [a, b, c, d @ ..0x80, rest @ ..] => (bits(a, 0) | bits(b, 1) | bits(c, 2) | bits(d, 3), rest),
+        _ => return None,
+    };
+    Some((raw >> 1) ^ -(raw & 1))
 }
 
 impl Record<'_> {
@@ -308,15 +386,16 @@ impl Source for Cursor<'_> {
 }
 
 /// The decompressed stream, read in chunks. `left` counts the remaining bytes of the current record.
-struct Stream<'a> {
-    decompressor: Decompressor<'a>,
+struct Stream<'a, 'b> {
+    decompressor: &'a mut Decompressor<'b>,
     chunk: Vec<u8>,
     used: usize,
     filled: usize,
     left: usize,
 }
 
-impl Stream<'_> {
+impl Stream<'_, '_> {
+    #[inline(never)]
     fn summary(&mut self) -> Result<RecordSummary, MalformedRecord> {
         // The length field is not part of the record.
         self.left = 5;
@@ -344,7 +423,7 @@ impl Stream<'_> {
     }
 }
 
-impl Source for Stream<'_> {
+impl Source for Stream<'_, '_> {
     #[inline]
     fn byte(&mut self) -> Result<u8, MalformedRecord> {
         self.left = self.left.checked_sub(1).ok_or(MalformedRecord::Mismatch)?;

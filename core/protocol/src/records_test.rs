@@ -57,6 +57,24 @@ proptest! {
     }
 
     #[test]
+    fn the_summaries_agree_with_the_iterator_on_damaged_records(
+        records in prop::collection::vec(arbitrary_record(), 1..5),
+        to in any::<u8>(),
+    ) {
+        let count = i32::try_from(records.len()).unwrap();
+        let add = |batch: BatchBuilder, record: NewRecord| batch.record(&NewRecord { timestamp: record.timestamp >> 36, ..record });
+        let batch = records.into_iter().fold(BatchBuilder::new(Codec::None.into()), add).build().unwrap();
+        let payload = &batch[crate::batch::HEADER_BYTES..];
+        for at in 0..payload.len() {
+            let mut damaged = payload.to_vec();
+            damaged[at] = to;
+            let expected: Result<Vec<_>, _> = Records::of(&damaged, count).map(|record| Ok(record?.summary())).collect();
+            prop_assert_eq!(&summaries(&damaged, count), &expected);
+            prop_assert_eq!(stream_summaries(Codec::None, &damaged, count).ok(), expected.ok());
+        }
+    }
+
+    #[test]
     fn arbitrary_bytes_are_iterated_until_an_error_or_the_end(bytes in prop::collection::vec(any::<u8>(), 0..300), count in -2..50_i32) {
         prop_assert_eq!(summaries(&bytes, count).is_ok(), stream_summaries(Codec::None, &bytes, count).is_ok() || count <= 0);
     }

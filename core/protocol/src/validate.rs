@@ -4,7 +4,7 @@
 //! `message.timestamp.type=LogAppendTime`, a largest timestamp in the header that does not match the records, and a
 //! topic's `compression.type` that differs from the batch's codec.
 
-use std::{borrow::Cow, fmt};
+use std::{borrow::Cow, fmt, ops::RangeInclusive};
 
 use smallvec::SmallVec;
 use thiserror::Error;
@@ -16,7 +16,7 @@ use super::{
     },
     compression::{Codec, Compression, CompressionError, Decompressor, decompressed_bytes_max, recompress},
     errors::ErrorCode,
-    records::{MalformedRecord, RecordSummary, for_each_compressed_record, for_each_record},
+    records::{MalformedRecord, RecordSummary, for_each_record, for_each_streamed_record},
 };
 
 /// The topic configs that apply to a produced batch.
@@ -189,6 +189,15 @@ pub fn validate_batch_in_transaction<'a>(
     records: &'a [u8],
     rules: &BatchRules,
 ) -> Result<ValidatedBatch<'a>, InvalidBatch> {
+    validate_up_to(records, rules, &mut decompressed_bytes_max(records.len()))
+}
+
+/// As [`validate_batch_in_transaction`] for records that decompress to at most `allowance` bytes, which it reduces by these.
+pub(super) fn validate_up_to<'a>(
+    records: &'a [u8],
+    rules: &BatchRules,
+    allowance: &mut u64,
+) -> Result<ValidatedBatch<'a>, InvalidBatch> {
     let batch = single_batch(records)?;
     if records.len() > rules.batch_bytes_max {
         return Err(InvalidBatch::TooLarge(rules.batch_bytes_max as u64));
@@ -196,7 +205,7 @@ pub fn validate_batch_in_transaction<'a>(
     batch.check_crc()?;
     let header = *batch.header();
     let codec = check_header(&header)?;
-    let max_timestamp = check_records(&batch, codec, rules)?;
+    let max_timestamp = check_records(&batch, codec, rules, allowance)?;
     let log_append_time = rules.timestamps == TimestampType::LogAppendTime;
     let max_timestamp = if log_append_time { rules.now_ms } else { max_timestamp };
     let bytes = match rules.compression {
@@ -276,16 +285,22 @@ fn check_header(header: &BatchHeader) -> Result<Codec, InvalidBatch> {
 }
 
 /// Checks every record and returns the largest timestamp.
-fn check_records(batch: &Batch<'_>, codec: Codec, rules: &BatchRules) -> Result<i64, InvalidBatch> {
+fn check_records(
+    batch: &Batch<'_>,
+    codec: Codec,
+    rules: &BatchRules,
+    allowance: &mut u64,
+) -> Result<i64, InvalidBatch> {
     let header = batch.header();
-    let mut check =
-        RecordCheck { header, rules, index: 0, max_timestamp: NO_TIMESTAMP, invalid: SmallVec::new() };
+    let mut check = RecordCheck::new(header, rules);
     if codec == Codec::None {
         for_each_record(batch.payload(), header.count, |summary| check.record(summary))?;
     } else {
-        let cap = decompressed_bytes_max(batch.bytes().len());
-        let source = Decompressor::new(codec, batch.payload(), cap).map_err(MalformedRecord::from)?;
-        for_each_compressed_record(source, header.count, |summary| check.record(summary))?;
+        let mut source =
+            Decompressor::new(codec, batch.payload(), *allowance).map_err(MalformedRecord::from)?;
+        let checked = for_each_streamed_record(&mut source, header.count, |summary| check.record(summary));
+        *allowance = allowance.saturating_sub(source.made());
+        checked?;
     }
     if check.invalid.is_empty() {
         return Ok(check.max_timestamp);
@@ -293,53 +308,69 @@ fn check_records(batch: &Batch<'_>, codec: Codec, rules: &BatchRules) -> Result<
     Err(InvalidBatch::InvalidRecords(check.invalid.into_vec()))
 }
 
-struct RecordCheck<'a> {
-    header: &'a BatchHeader,
-    rules: &'a BatchRules,
+struct RecordCheck {
+    requires_key: bool,
+    base_timestamp: i64,
+    /// The timestamp of all records, if the batch claims to have one from a leader.
+    leader_timestamp: Option<i64>,
+    /// `None` if the leader sets the timestamps.
+    permitted: Option<RangeInclusive<i64>>,
     index: i32,
     max_timestamp: i64,
     invalid: SmallVec<[InvalidRecord; 1]>,
 }
 
-impl RecordCheck<'_> {
-    #[inline]
+impl RecordCheck {
+    fn new(header: &BatchHeader, rules: &BatchRules) -> Self {
+        let permitted = match rules.timestamps {
+            TimestampType::CreateTime { before_ms_max, after_ms_max } => {
+                Some(rules.now_ms.saturating_sub(before_ms_max)..=rules.now_ms.saturating_add(after_ms_max))
+            }
+            TimestampType::LogAppendTime => None,
+        };
+        Self {
+            requires_key: rules.requires_key,
+            base_timestamp: header.base_timestamp,
+            leader_timestamp: header.attributes.is_log_append_time().then_some(header.max_timestamp),
+            permitted,
+            index: 0,
+            max_timestamp: NO_TIMESTAMP,
+            invalid: SmallVec::new(),
+        }
+    }
+
+    #[inline(always)]
     fn record(&mut self, summary: RecordSummary) -> Result<(), InvalidBatch> {
         let index = self.index;
         if summary.offset_delta != index {
             return Err(InvalidBatch::OffsetDelta { index, delta: summary.offset_delta });
         }
         self.index = index.saturating_add(1);
-        if let Err(rule) = self.check(summary)
-            && self.invalid.len() < INVALID_RECORDS_MAX
-        {
-            self.invalid.push(InvalidRecord { index, rule });
+        if let Err(rule) = self.check(summary) {
+            self.reject(InvalidRecord { index, rule });
         }
         Ok(())
     }
 
+    #[cold]
+    fn reject(&mut self, record: InvalidRecord) {
+        if self.invalid.len() < INVALID_RECORDS_MAX {
+            self.invalid.push(record);
+        }
+    }
+
+    #[inline(always)]
     fn check(&mut self, summary: RecordSummary) -> Result<(), BrokenRule> {
-        if self.rules.requires_key && summary.key_bytes.is_none() {
+        if self.requires_key && summary.key_bytes.is_none() {
             return Err(BrokenRule::NoKey);
         }
-        let stamped_by_leader = self.header.attributes.is_log_append_time();
-        let timestamp = if stamped_by_leader {
-            self.header.max_timestamp
-        } else {
-            self.header
-                .base_timestamp
-                .checked_add(summary.timestamp_delta)
-                .ok_or(BrokenRule::TimestampOverflow)?
-        };
-        match self.rules.timestamps {
-            TimestampType::CreateTime { before_ms_max, after_ms_max } if timestamp != NO_TIMESTAMP => {
-                // `i128`, so that no difference overflows.
-                let age = i128::from(self.rules.now_ms) - i128::from(timestamp);
-                if age > i128::from(before_ms_max) || -age > i128::from(after_ms_max) {
-                    return Err(BrokenRule::Timestamp(timestamp));
-                }
-            }
-            _ if stamped_by_leader => return Err(BrokenRule::TimestampType),
-            _ => {}
+        let timestamp = self.leader_timestamp.or(self.base_timestamp.checked_add(summary.timestamp_delta));
+        let timestamp = timestamp.ok_or(BrokenRule::TimestampOverflow)?;
+        match self.permitted.as_ref().filter(|_| timestamp != NO_TIMESTAMP) {
+            Some(permitted) if permitted.contains(&timestamp) => {}
+            Some(_) => return Err(BrokenRule::Timestamp(timestamp)),
+            None if self.leader_timestamp.is_some() => return Err(BrokenRule::TimestampType),
+            None => {}
         }
         self.max_timestamp = self.max_timestamp.max(timestamp);
         Ok(())

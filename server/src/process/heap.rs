@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use quorate_consensus::runtime::{Clock, TaskScope};
+use quorate_core::protocol::frame_buffers;
 
 /// Long enough that a busy node spends no measurable time on the page faults that follow.
 const TRIM_INTERVAL: Duration = Duration::from_secs(15);
@@ -13,7 +14,12 @@ pub(crate) fn spawn_trimming(scope: &TaskScope) {
     let tasks = scope.clone();
     scope.spawn(async move {
         while Clock::system().timeout(TRIM_INTERVAL, tasks.stopping()).await.is_err() {
-            tasks.run_blocking(quorate_os::trim_heap).await;
+            tasks.run_blocking(trim).await;
         }
     });
+}
+
+fn trim() {
+    frame_buffers::release();
+    quorate_os::trim_heap();
 }

@@ -1,8 +1,8 @@
 //! Streaming decompression with a size limit.
 
-use std::io::{self, Read};
+use std::io::Read as _;
 
-use super::{Codec, CompressionError, XERIAL_MAGIC};
+use super::{Codec, CompressionError, XERIAL_MAGIC, blocks::BlockBuffer, lz4::Lz4, zstandard::Zstd};
 
 /// The maximum decompressed size of a stored batch: that of an uncompressed one. Its ratio may be higher than as it was
 /// produced, after a recompression or a compaction.
@@ -16,9 +16,6 @@ pub fn decompressed_bytes_max(compressed: usize) -> u64 {
     ALLOWANCE.saturating_add((compressed as u64).saturating_mul(100)).min(STORED_BYTES_MAX)
 }
 
-/// 2²⁷ bytes, the largest zstd window that Kafka reads. The memory is touched only as output fills it.
-const ZSTD_WINDOW_LOG_MAX: u32 = 27;
-
 /// Decompresses borrowed bytes in chunks.
 pub struct Decompressor<'a> {
     decoder: Decoder<'a>,
@@ -31,8 +28,8 @@ enum Decoder<'a> {
     None(&'a [u8]),
     Gzip(Box<flate2::bufread::MultiGzDecoder<&'a [u8]>>),
     Snappy(Snappy<'a>),
-    Lz4(Box<lz4_flex::frame::FrameDecoder<Input<'a>>>),
-    Zstd(Box<zstd::stream::read::Decoder<'static, &'a [u8]>>),
+    Lz4(Lz4<'a>),
+    Zstd(Zstd<'a>),
 }
 
 impl<'a> Decompressor<'a> {
@@ -45,16 +42,8 @@ impl<'a> Decompressor<'a> {
             Codec::None => Decoder::None(bytes),
             Codec::Gzip => Decoder::Gzip(Box::new(flate2::bufread::MultiGzDecoder::new(bytes))),
             Codec::Snappy => Decoder::Snappy(Snappy::new(bytes)?),
-            Codec::Lz4 => {
-                check_lz4_header(bytes)?;
-                let input = Input { rest: bytes, starved: false };
-                Decoder::Lz4(Box::new(lz4_flex::frame::FrameDecoder::new(input)))
-            }
-            Codec::Zstd => {
-                let mut decoder = zstd::stream::read::Decoder::with_buffer(bytes)?;
-                decoder.window_log_max(ZSTD_WINDOW_LOG_MAX)?;
-                Decoder::Zstd(Box::new(decoder))
-            }
+            Codec::Lz4 => Decoder::Lz4(Lz4::new(bytes)?),
+            Codec::Zstd => Decoder::Zstd(Zstd::new(bytes)?),
         };
         Ok(Self { decoder, made: 0, cap, ended: false })
     }
@@ -72,15 +61,17 @@ impl<'a> Decompressor<'a> {
             Err(CompressionError::TooLarge(_)) => return Err(CompressionError::TooLarge(self.cap)),
             other => other?,
         };
-        if count == 0 {
-            self.ended = true;
-            self.decoder.check_end()?;
-        }
+        self.ended = count == 0;
         self.made = self.made.saturating_add(count as u64);
         if self.made > self.cap {
             return Err(CompressionError::TooLarge(self.cap));
         }
         Ok(count)
+    }
+
+    /// The number of bytes that were decompressed.
+    pub(crate) fn made(&self) -> u64 {
+        self.made
     }
 
     /// Appends all remaining output to `into`.
@@ -105,47 +96,9 @@ impl Decoder<'_> {
             Self::None(rest) => rest.read(buffer)?,
             Self::Gzip(decoder) => decoder.read(buffer)?,
             Self::Snappy(decoder) => decoder.read(buffer, left)?,
-            Self::Lz4(decoder) => decoder.read(buffer)?,
+            Self::Lz4(decoder) => decoder.read(buffer, left)?,
             Self::Zstd(decoder) => decoder.read(buffer)?,
         })
-    }
-
-    /// Rejects ends that the decoder accepts and other Kafka clients do not.
-    fn check_end(&self) -> Result<(), CompressionError> {
-        let Self::Lz4(decoder) = self else { return Ok(()) };
-        let input = decoder.get_ref();
-        if input.starved {
-            return Err(CompressionError::Corrupt("the LZ4 frame has no end mark".to_owned()));
-        }
-        if !input.rest.is_empty() {
-            return Err(CompressionError::Corrupt("bytes follow the LZ4 frame".to_owned()));
-        }
-        Ok(())
-    }
-}
-
-/// Kafka's clients read only the current frame format with independent blocks.
-fn check_lz4_header(bytes: &[u8]) -> Result<(), CompressionError> {
-    const MAGIC: [u8; 4] = 0x184D_2204_u32.to_le_bytes();
-    const INDEPENDENT_BLOCKS: u8 = 1 << 5;
-    match bytes.split_first_chunk() {
-        Some((&MAGIC, [flags, ..])) if flags & INDEPENDENT_BLOCKS != 0 => Ok(()),
-        Some((&MAGIC, _)) => Err(CompressionError::Corrupt("the LZ4 blocks are not independent".to_owned())),
-        _ => Err(CompressionError::Corrupt("not an LZ4 frame".to_owned())),
-    }
-}
-
-/// Borrowed input that records whether the decoder requested more than was left.
-struct Input<'a> {
-    rest: &'a [u8],
-    starved: bool,
-}
-
-impl Read for Input<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.rest.read(buffer)?;
-        self.starved |= count < buffer.len();
-        Ok(count)
     }
 }
 
@@ -157,8 +110,7 @@ const SNAPPY_RATIO_MAX: usize = 32;
 struct Snappy<'a> {
     rest: &'a [u8],
     framed: bool,
-    block: Vec<u8>,
-    used: usize,
+    block: BlockBuffer,
     decoder: snap::raw::Decoder,
 }
 
@@ -168,22 +120,19 @@ impl<'a> Snappy<'a> {
         let rest = if framed { bytes.get(XERIAL_HEADER_BYTES..) } else { Some(bytes) };
         let rest =
             rest.ok_or_else(|| CompressionError::Corrupt("the Snappy header is truncated".to_owned()))?;
-        Ok(Self { rest, framed, block: Vec::new(), used: 0, decoder: snap::raw::Decoder::new() })
+        Ok(Self { rest, framed, block: BlockBuffer::new(), decoder: snap::raw::Decoder::new() })
     }
 
     fn read(&mut self, buffer: &mut [u8], left: u64) -> Result<usize, CompressionError> {
         // Every iteration consumes input, so that the loop ends even with empty blocks.
-        while self.used == self.block.len() {
+        while self.block.is_empty() {
             if self.rest.is_empty() {
                 return Ok(0);
             }
             let block = self.next_block()?;
             self.decompress(block, left)?;
         }
-        let mut unread = self.block.get(self.used..).unwrap_or_default();
-        let count = unread.read(buffer)?;
-        self.used += count;
-        Ok(count)
+        Ok(self.block.read(buffer))
     }
 
     fn next_block(&mut self) -> Result<&'a [u8], CompressionError> {
@@ -212,10 +161,7 @@ impl<'a> Snappy<'a> {
         if length as u64 > left {
             return Err(CompressionError::TooLarge(left));
         }
-        self.block.clear();
-        self.block.resize(length, 0);
-        self.used = 0;
-        self.decoder.decompress(block, &mut self.block).map_err(corrupt)?;
+        self.block.fill(length, |output| self.decoder.decompress(block, output)).map_err(corrupt)?;
         Ok(())
     }
 }

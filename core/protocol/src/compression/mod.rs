@@ -1,8 +1,12 @@
 //! The compression codecs of record batches. Decompression streams through a size limit, so that a small batch cannot
 //! use much memory.
 
+mod blocks;
 mod compressor;
 mod decompressor;
+mod lz4;
+mod xxhash;
+mod zstandard;
 
 use std::io;
 

@@ -32,7 +32,7 @@ struct Budget {
 const SMALL_PRODUCE: Budget =
     Budget { request: "small produce", calls: 5, allocations: 20, allocated_kib: 16 };
 const BULK_PRODUCE: Budget =
-    Budget { request: "bulk produce", calls: 7, allocations: 22, allocated_kib: 1300 };
+    Budget { request: "bulk produce", calls: 7, allocations: 22, allocated_kib: 400 };
 const WIDE_PRODUCE: Budget =
     Budget { request: "wide produce", calls: 24, allocations: 84, allocated_kib: 120 };
 /// Of all three nodes, with the three round trips of followers whose syncs are slow.
