@@ -8,13 +8,16 @@
 //! A Produce may begin while earlier ones wait for replicas, and a request to the active controller while others of its
 //! kind wait. Every other request begins after the responses to all earlier ones, so that a client reads its own writes.
 //! Requests that may not begin yet stay in the input buffer, or in the socket if they are large: no request holds memory
-//! while it waits for another one. If the peer closes the connection, a waiting Fetch is cancelled.
+//! while it waits for the response to another one. If the peer closes the connection, a waiting Fetch is cancelled.
+//!
+//! A connection reads, begins requests and appends only during its turns of the thread, see `turn`.
 //!
 //! On a multiplexed connection of another broker, no request waits for an earlier one, and responses are sent as they complete.
 
 use std::{
     future::poll_fn,
     net::SocketAddr,
+    pin::pin,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -33,17 +36,21 @@ use super::{
     controller,
     handlers::Handlers,
     login::{ActiveSession, audit_tls_client, login},
+    produce::backlog,
     request::{CloseReason, ConnectionContext, PendingResponse, Response},
     response_queue::ResponseQueue,
     throttling,
+    turn::{Turn, TurnReader},
 };
 use crate::{
     broker::config::{ListenerConfig, ListenerPurpose},
-    runtime::{Clock, Connection, ReadHalf, TaskScope, WriteHalf},
+    runtime::{Clock, Connection, TaskScope, WriteHalf},
 };
 
 /// Responses are collected up to this size before they are written.
 const WRITE_BATCH_BYTES: usize = 256 << 10;
+/// The part of a turn that a request takes beside the time of its handler.
+const REQUEST_COST: Duration = Duration::from_micros(2);
 
 /// Serves a connection until the peer closes it or violates the protocol, a disk hangs, or `tasks` stop.
 ///
@@ -91,14 +98,24 @@ async fn serve_connection(
     let (read, output) = connection.into_split();
     let limits = handlers.limits;
     let memory = handlers.memory(listener).clone();
+    let read = TurnReader { input: read, turn: context.turn.clone() };
     let input = FrameReader::new(read, limits.request_bytes, Some(memory.clone()));
     let clock = handlers.broker.runtime.clock.clone();
     let mut hanging_disk = handlers.broker.hanging_disk();
-    // The set polls its future only after that is woken, and not with each request.
-    let mut suspended = FuturesUnordered::from_iter(
-        (listener.purpose != ListenerPurpose::Controller)
-            .then_some(async move { hanging_disk.wait_for(Option::is_some).await.is_ok() }),
-    );
+    let suspended = async move {
+        if listener.purpose == ListenerPurpose::Controller
+            || hanging_disk.wait_for(Option::is_some).await.is_err()
+        {
+            std::future::pending::<()>().await;
+        }
+    };
+    // These take locks that all connections share. The set polls its future only after that is woken.
+    let mut interrupted = FuturesUnordered::from_iter([async {
+        tokio::select! { biased;
+            () = tasks.stopping() => Ok(()),
+            () = suspended => Err(CloseReason("a disk of this node hangs".to_owned())),
+        }
+    }]);
     let mut connection_loop = ConnectionLoop {
         session: ActiveSession::of(&handlers, &context),
         handlers,
@@ -111,9 +128,8 @@ async fn serve_connection(
         open: true,
     };
     let ended = tokio::select! { biased;
-        () = tasks.stopping() => Ok(()),
-        Some(true) = suspended.next() => Err(CloseReason("a disk of this node hangs".to_owned())),
-        ended = connection_loop.run(limits.idle) => ended,
+        Some(ended) = interrupted.next() => ended,
+        ended = connection_loop.run_and_drain(limits.idle) => ended,
     };
     controller::connection_closed(&connection_loop.handlers, &connection_loop.context);
     if let Err(CloseReason(reason)) = ended {
@@ -130,7 +146,8 @@ async fn pause(clock: Clock, duration: Duration) {
 }
 
 /// Reads as much of the next request as is permitted.
-async fn read(input: &mut FrameReader<ReadHalf>, next: NextRequest) -> Event {
+async fn read(input: &mut FrameReader<TurnReader>, turn: &Arc<Turn>, next: NextRequest) -> Event {
+    turn.proceed().await;
     match next {
         NextRequest::NotReceived => match input.readable().await {
             Ok(true) => Event::Arrived,
@@ -150,7 +167,7 @@ struct ConnectionLoop {
     context: Arc<ConnectionContext>,
     /// `None` without SASL.
     session: Option<Box<ActiveSession>>,
-    input: FrameReader<ReadHalf>,
+    input: FrameReader<TurnReader>,
     /// The pool that holds the memory of requests.
     memory: MemoryPool,
     output: WriteHalf,
@@ -183,6 +200,15 @@ enum Event {
 }
 
 impl ConnectionLoop {
+    /// Requests that have begun are appended even if the connection ends with an error.
+    async fn run_and_drain(&mut self, idle: Option<Duration>) -> Result<(), CloseReason> {
+        let ended = self.run(idle).await;
+        while self.pending.is_appending() {
+            poll_fn(|context| self.pending.poll(context)).await;
+        }
+        ended
+    }
+
     async fn run(&mut self, idle: Option<Duration>) -> Result<(), CloseReason> {
         let mut waiting = Waiting::since(self.clock.now());
         let mut tick = Box::pin(pause(self.clock.clone(), waiting.until_check(self.clock.now(), idle)));
@@ -238,7 +264,7 @@ impl ConnectionLoop {
         let (pending, input) = (&mut self.pending, &mut self.input);
         tokio::select! { biased;
             () = poll_fn(|context| pending.poll(context)) => Event::ResponseReady,
-            event = read(input, next), if reads => event,
+            event = read(input, &self.context.turn, next), if reads => event,
             () = self.context.quotas.unmute(&self.clock), if self.context.quotas.is_muted() => Event::Unmuted,
             () = tick => Event::Tick,
         }
@@ -250,6 +276,7 @@ impl ConnectionLoop {
             // Received requests begin before responses are written, so that one write has several responses.
             while self.pending.ready_bytes() < WRITE_BATCH_BYTES
                 && self.input.has_frame()
+                && !self.context.turn.is_over()
                 && !self.session.as_ref().is_some_and(|session| session.has_handshake())
                 && self.next_request() == NextRequest::Ready
             {
@@ -273,7 +300,8 @@ impl ConnectionLoop {
         match frame {
             Ok(Some(frame)) => {
                 self.context.record_client_id(&frame.bytes);
-                self.context.record_request(self.clock.now());
+                let begun = self.clock.now();
+                self.context.record_request(begun);
                 let request_bytes = frame.bytes.len();
                 let admitted = match &mut self.session {
                     Some(session) => session.admit(frame),
@@ -285,6 +313,7 @@ impl ConnectionLoop {
                     Err(reason) => PendingResponse::Ready(Response::Close(reason)),
                 };
                 self.pending.push(pending, request_bytes, self.context.is_multiplexed());
+                self.context.turn.spend(REQUEST_COST + self.clock.now().since(begun));
                 Ok(())
             }
             Err(error @ FrameError::Length { .. }) => {
@@ -316,7 +345,11 @@ impl ConnectionLoop {
 
     /// True if a request may begin while earlier ones wait. Its header must have been received.
     fn may_begin(&self, request: &[u8]) -> bool {
-        if self.context.quotas.is_muted() && !self.input.holds_memory() {
+        // It was permitted when it took the memory, which others may wait for.
+        if self.input.holds_memory() {
+            return true;
+        }
+        if self.context.quotas.is_muted() {
             return false;
         }
         if self.pending.is_empty() {
@@ -324,7 +357,7 @@ impl ConnectionLoop {
         }
         let Ok(peek) = header::read_prefix(request) else { return false };
         let next = self.handlers.route(peek.key).map_or(Pipelining::None, |route| route.pipelining);
-        self.pending.permits(next)
+        self.pending.permits(next) && backlog::has_room(&self.handlers, &self.context)
     }
 
     /// Writes the responses that are ready, in order. Returns true if there were any.
@@ -345,7 +378,17 @@ impl ConnectionLoop {
         }
         if !frames.is_empty() {
             let held = self.input.holds_memory().then_some(&self.memory);
-            connection_timeouts::write(frames, &mut self.output, &self.clock, held).await?;
+            self.context.turn.spend_on_socket(frames.iter().map(OutgoingFrame::len).sum());
+            let mut written = pin!(connection_timeouts::write(frames, &mut self.output, &self.clock, held));
+            // Requests hold memory until they are appended, which must not wait for a peer that does not read.
+            let write = poll_fn(|context| {
+                let written = written.as_mut().poll(context);
+                if written.is_pending() {
+                    let _ = self.pending.poll(context);
+                }
+                written
+            });
+            write.await?;
         }
         closed?;
         Ok(any)

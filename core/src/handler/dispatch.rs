@@ -17,7 +17,8 @@ use super::{
 };
 use crate::{broker::Broker, security::authorizer::Caller};
 
-/// Begins a request. Everything that depends on the order of requests is complete when this returns.
+/// Begins a request. Everything that depends on the order of requests is complete when this returns, unless it returns
+/// [`PendingResponse::Appending`].
 pub(super) fn begin(
     handlers: &Arc<Handlers>,
     context: &Arc<ConnectionContext>,
@@ -113,10 +114,7 @@ async fn handle_when_loaded(
     if waits_for_image(broker, &context, route) {
         startup::wait(broker, &context).await?;
     }
-    Ok(match handle(&handlers, &context, route, route.handler, request)? {
-        PendingResponse::Ready(response) => response,
-        PendingResponse::Waiting { response, .. } => response.await,
-    })
+    Ok(handle(&handlers, &context, route, route.handler, request)?.complete().await)
 }
 
 fn handle(

@@ -21,6 +21,7 @@ use super::{
     other_thread::LargeResponses,
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
     telemetry_receiver::Telemetry,
+    validation_pool::ValidationPool,
 };
 use crate::{
     broker::{
@@ -51,6 +52,7 @@ pub struct Handlers {
     /// Topics whose automatic creation is in progress.
     pub(super) creations: Mutex<BTreeSet<String>>,
     pub(super) large_responses: LargeResponses,
+    pub(super) validation_pool: Arc<ValidationPool>,
     pub(super) sessions: FetchSessions,
     pub(super) request_metrics: RequestMetrics,
     pub(super) telemetry: Telemetry,
@@ -107,7 +109,8 @@ pub(super) struct Route {
 pub(super) enum Handler {
     /// Responds at once.
     Immediate(fn(&Handlers, &ConnectionContext, &Request) -> Result<Response, CloseReason>),
-    /// May respond later. Everything that depends on the order of requests is complete when the function returns.
+    /// May respond later. Everything that depends on the order of requests is complete when the function returns, unless
+    /// it returns [`PendingResponse::Appending`].
     Deferred(Begin),
     /// The handler of an API with [`Permission::Cluster`], and the response to a principal without that permission.
     Guarded(&'static Handler, fn(&Request) -> Result<Response, CloseReason>),
@@ -121,7 +124,7 @@ type Begin = fn(&Arc<Handlers>, &Arc<ConnectionContext>, Request) -> Result<Pend
 
 impl Handlers {
     pub(super) fn with_routes(broker: Arc<Broker>, limits: Limits, routes: &'static [Route]) -> Arc<Self> {
-        let clock = &broker.runtime.clock;
+        let (clock, tasks) = (&broker.runtime.clock, &broker.runtime.tasks);
         Arc::new(Self {
             client_memory: MemoryPool::new(limits.queued_bytes, clock.clone()),
             node_memory: MemoryPool::new(NODE_QUEUED_BYTES_MAX, clock.clone()),
@@ -129,6 +132,7 @@ impl Handlers {
             routes,
             creations: Mutex::default(),
             large_responses: LargeResponses::default(),
+            validation_pool: ValidationPool::new(tasks.clone(), clock.clone(), tasks.cores()),
             sessions: FetchSessions::new(clock.clone(), limits.fetch_sessions),
             request_metrics: RequestMetrics::new(clock.clone()),
             telemetry: Telemetry::new(&broker),

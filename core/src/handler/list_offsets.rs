@@ -50,32 +50,23 @@ const EARLIEST_PENDING_UPLOAD: i64 = -6;
 /// The newest version with its own schema. Version 11 adds only a special timestamp (KIP-1023).
 const SCHEMA_MAX: i16 = 10;
 
-/// A request with more searches by timestamp is served by another thread. Each may decompress a batch.
-const INLINE_SEARCHES_MAX: usize = 4;
-
 fn begin(
     handlers: &Arc<Handlers>,
     context: &Arc<ConnectionContext>,
     request: Request,
 ) -> Result<PendingResponse, CloseReason> {
     let requested: ListOffsetsRequest = request.decode_up_to(SCHEMA_MAX)?;
-    let cold = cold_reads(handlers, &request.caller.unaudited(), &requested);
-    let partitions = requested.topics.iter().flat_map(|topic| &topic.partitions);
-    let searches =
-        partitions.filter(|partition| partition.timestamp >= 0 || partition.timestamp == MAX_TIMESTAMP);
-    let is_inline = searches.count() <= INLINE_SEARCHES_MAX;
-    if cold.is_empty() && is_inline {
+    let mut partitions = requested.topics.iter().flat_map(|topic| &topic.partitions);
+    // A search by timestamp reads a batch and may decompress it, which takes longer than a turn.
+    if !partitions.any(|partition| partition.timestamp >= 0 || partition.timestamp == MAX_TIMESTAMP) {
         return Ok(PendingResponse::Ready(respond(handlers, &request, &requested)));
     }
+    let cold = cold_reads(handlers, &request.caller.unaudited(), &requested);
     let (handlers, context) = (handlers.clone(), context.clone());
     Ok(PendingResponse::later(async move {
         handlers.broker.prefetch(cold, usize::MAX).await;
         let list = move |handlers: &Arc<Handlers>, request: &Request| respond(handlers, request, &requested);
-        if is_inline {
-            list(&handlers, &request)
-        } else {
-            handlers.on_other_thread(context, request, list).await
-        }
+        handlers.on_other_thread(context, request, list).await
     }))
 }
 

@@ -67,7 +67,9 @@ mod telemetry_receiver;
 mod testing;
 mod throttling;
 mod transaction;
+mod turn;
 mod unregister_controller;
+mod validation_pool;
 
 use std::sync::Arc;
 

@@ -5,7 +5,7 @@ use std::{
     net::SocketAddr,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicU64, AtomicUsize, Ordering},
     },
 };
 
@@ -23,7 +23,11 @@ use quorate_protocol::{
 };
 use tokio::sync::oneshot;
 
-use super::connection_quotas::{ClientQuotas, ConnectionQuotas};
+use super::{
+    connection_quotas::{ClientQuotas, ConnectionQuotas},
+    turn::Turn,
+    validation_pool::Share,
+};
 use crate::{
     broker::{
         Broker,
@@ -61,6 +65,10 @@ pub struct ConnectionContext {
     last_request: AtomicU64,
     pub(super) producing_since: OnceLock<crate::partition::unknown_producers::ProducingSince>,
     pub(super) transactions: parking_lot::Mutex<super::connection_transactions::ConnectionTransactions>,
+    /// The size of the Produce requests that have batches left to append.
+    pub(super) backlog_bytes: AtomicUsize,
+    pub(super) pool_share: Arc<Share>,
+    pub(super) turn: Arc<Turn>,
     pub(super) quotas: ConnectionQuotas,
     pub(super) redirects: parking_lot::Mutex<super::redirects::Redirects>,
 }
@@ -88,6 +96,9 @@ impl ConnectionContext {
             last_request: AtomicU64::new(0),
             producing_since: OnceLock::new(),
             transactions: parking_lot::Mutex::default(),
+            backlog_bytes: AtomicUsize::new(0),
+            pool_share: Arc::default(),
+            turn: Arc::default(),
             quotas: ConnectionQuotas::default(),
             redirects: parking_lot::Mutex::default(),
         }
@@ -188,6 +199,8 @@ impl From<Malformed> for CloseReason {
 /// A request that has begun, with its response or a future of it.
 pub(super) enum PendingResponse {
     Ready(Response),
+    /// A Produce with batches left to append. Its future is polled only after those of earlier requests are complete.
+    Appending(BoxFuture<'static, Self>),
     Waiting {
         /// The response. Dropping the future cancels the request.
         response: BoxFuture<'static, Response>,
@@ -202,6 +215,17 @@ pub(super) enum PendingResponse {
 }
 
 impl PendingResponse {
+    /// Waits for the response of a request that is the only one of its connection.
+    pub(super) async fn complete(mut self) -> Response {
+        loop {
+            match self {
+                Self::Ready(response) => return response,
+                Self::Appending(next) => self = next.await,
+                Self::Waiting { response, .. } => return response.await,
+            }
+        }
+    }
+
     /// Returns a response that is completed by a future.
     pub(super) fn later(response: impl Future<Output = Response> + Send + 'static) -> Self {
         Self::pipelined(response, Pipelining::None)

@@ -11,10 +11,14 @@ use quorate_protocol::apis::Pipelining;
 use super::request::{PendingResponse, Response};
 
 /// Limits the Produce requests of a connection that wait for replicas, and so those that share a sync. Java has five in
-/// flight, librdkafka any number.
+/// flight, librdkafka any number. Each event of the connection visits all of them.
 const WAITING_PRODUCE_MAX: usize = 256;
-/// Limits their records, estimated from the latest request, so that a producer cannot run far ahead of the followers.
-const WAITING_BYTES_MAX: usize = 8 << 20;
+/// The limit for requests of at least [`BULK_REQUEST_BYTES`]: 100 MB/s in batches of 16 KB wait for 160 ms.
+const WAITING_BULK_MAX: usize = 1024;
+const BULK_REQUEST_BYTES: usize = 8 << 10;
+/// Limits their records, estimated from the latest request, so that a producer cannot run far ahead of the followers. An
+/// acknowledgement takes up to three of their round trips and a sync: this is 300 MB/s if they are 30 ms away.
+const WAITING_BYTES_MAX: usize = 32 << 20;
 /// Limits the waiting requests of a multiplexed connection. A blocked transaction has one.
 const MULTIPLEXED_MAX: usize = 10_000;
 
@@ -29,7 +33,9 @@ pub(super) struct ResponseQueue {
 
 impl ResponseQueue {
     pub(super) fn push(&mut self, pending: PendingResponse, request_bytes: usize, is_multiplexed: bool) {
-        self.ordered_max = (WAITING_BYTES_MAX / request_bytes.max(1)).clamp(2, WAITING_PRODUCE_MAX);
+        let requests_max =
+            if request_bytes < BULK_REQUEST_BYTES { WAITING_PRODUCE_MAX } else { WAITING_BULK_MAX };
+        self.ordered_max = (WAITING_BYTES_MAX / request_bytes.max(1)).clamp(2, requests_max);
         match pending {
             PendingResponse::Waiting { response, .. } if is_multiplexed => {
                 self.multiplexed.get_or_insert_default().push(response);
@@ -46,6 +52,7 @@ impl ResponseQueue {
     pub(super) fn permits(&self, next: Pipelining) -> bool {
         let permits = |pending: &PendingResponse| match pending {
             PendingResponse::Ready(_) => true,
+            PendingResponse::Appending(_) => Pipelining::Produce.permits(next),
             PendingResponse::Waiting { pipelining, .. } => pipelining.permits(next),
         };
         self.ordered.len() < self.ordered_max
@@ -53,10 +60,21 @@ impl ResponseQueue {
             && self.multiplexed.as_ref().is_none_or(|waiting| waiting.len() < MULTIPLEXED_MAX)
     }
 
-    /// Resolves when a response has become ready.
+    /// True if a Produce has batches left to append.
+    pub(super) fn is_appending(&self) -> bool {
+        self.ordered.iter().any(|pending| matches!(pending, PendingResponse::Appending(_)))
+    }
+
+    /// Resolves when a response has become ready, or a Produce has appended its last batch.
     pub(super) fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let mut any = Poll::Pending;
         for one in &mut self.ordered {
+            if let PendingResponse::Appending(appending) = one {
+                // All later requests wait for this one, or have nothing to append.
+                let Poll::Ready(next) = appending.as_mut().poll(context) else { break };
+                *one = next;
+                any = Poll::Ready(());
+            }
             if let PendingResponse::Waiting { response, .. } = one
                 && let Poll::Ready(response) = response.as_mut().poll(context)
             {
@@ -78,7 +96,7 @@ impl ResponseQueue {
     pub(super) fn pop_ready(&mut self) -> Option<Response> {
         match self.ordered.pop_front()? {
             PendingResponse::Ready(response) => Some(response),
-            waiting @ PendingResponse::Waiting { .. } => {
+            waiting => {
                 self.ordered.push_front(waiting);
                 None
             }

@@ -4,7 +4,7 @@
 //! of Produce and the time of all requests are counted here. Fetch and the controller count their own amounts, because they
 //! withhold what exceeds the quota, and pass their throttle time in the response.
 
-use std::{future::poll_fn, sync::Arc, task::Poll, time::Duration};
+use std::{future::poll_fn, sync::Arc, time::Duration};
 
 use quorate_protocol::{apis::ApiKey, frame::Frame, header, throttle_time};
 
@@ -28,16 +28,8 @@ pub(super) fn begin(
     let Some(mut meter) = Meter::start(&handlers.broker, context, &frame.bytes) else {
         return dispatch::begin(handlers, context, frame);
     };
-    match meter.time(|| dispatch::begin(handlers, context, frame)) {
-        PendingResponse::Ready(response) => PendingResponse::Ready(meter.finish(response)),
-        PendingResponse::Waiting { mut response, complete_early, pipelining, is_cancelled_on_close } => {
-            let response = Box::pin(poll_fn(move |task| match meter.time(|| response.as_mut().poll(task)) {
-                Poll::Ready(response) => Poll::Ready(meter.finish(response)),
-                Poll::Pending => Poll::Pending,
-            }));
-            PendingResponse::Waiting { response, complete_early, pipelining, is_cancelled_on_close }
-        }
-    }
+    let pending = meter.time(|| dispatch::begin(handlers, context, frame));
+    meter.attach(pending)
 }
 
 /// The usage of one request.
@@ -65,6 +57,23 @@ impl Meter {
         context.quotas.mute(now, produce_throttle);
         let (broker, context) = (broker.clone(), context.clone());
         Some(Self { broker, context, quotas, key, version, busy: Duration::ZERO, produce_throttle })
+    }
+
+    /// Counts the time of the remaining steps of a request, and finishes its response.
+    fn attach(mut self, pending: PendingResponse) -> PendingResponse {
+        match pending {
+            PendingResponse::Ready(response) => PendingResponse::Ready(self.finish(response)),
+            PendingResponse::Appending(mut appending) => PendingResponse::Appending(Box::pin(async move {
+                let next = poll_fn(|task| self.time(|| appending.as_mut().poll(task))).await;
+                self.attach(next)
+            })),
+            PendingResponse::Waiting { mut response, complete_early, pipelining, is_cancelled_on_close } => {
+                let response = Box::pin(poll_fn(move |task| {
+                    self.time(|| response.as_mut().poll(task)).map(|response| self.finish(response))
+                }));
+                PendingResponse::Waiting { response, complete_early, pipelining, is_cancelled_on_close }
+            }
+        }
     }
 
     fn time<T>(&mut self, work: impl FnOnce() -> T) -> T {

@@ -36,6 +36,9 @@ const LOGGER: &str = "quorate::listener";
 /// The pause after a failed accept, which usually means that the process has reached its limit of open files.
 const ACCEPT_RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
+/// A busy event loop looks at its sockets and timers after so many polls of tasks. Each may take a connection's whole turn.
+const EVENT_INTERVAL: u32 = 8;
+
 #[derive(Debug, Error)]
 pub(crate) enum BindError {
     #[error(
@@ -142,7 +145,8 @@ impl NetworkThreads {
         let ended = CancellationToken::new();
         let mut handles = Vec::with_capacity(count);
         for number in 0..count.max(1) {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            let mut builder = tokio::runtime::Builder::new_current_thread();
+            let runtime = builder.enable_all().event_interval(EVENT_INTERVAL).build()?;
             handles.push(runtime.handle().clone());
             let ended = ended.clone();
             let body = move || runtime.block_on(ended.cancelled());

@@ -16,7 +16,7 @@ use crate::{
     handler::{
         dispatch,
         handlers::Handlers,
-        request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
+        request::{CloseReason, ConnectionContext, Request, Response},
         startup,
     },
     metadata::command::SecurityProtocol,
@@ -298,10 +298,7 @@ impl Attempt<'_> {
 
     /// Serves a request that needs no principal.
     async fn dispatch(&mut self, frame: Frame) -> Result<(), Ended> {
-        let response = match dispatch::begin(self.handlers, self.context, frame) {
-            PendingResponse::Ready(response) => response,
-            PendingResponse::Waiting { response, .. } => response.await,
-        };
+        let response = dispatch::begin(self.handlers, self.context, frame).complete().await;
         self.send(response).await
     }
 

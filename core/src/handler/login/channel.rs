@@ -9,13 +9,16 @@ use quorate_protocol::{
     unbuffered,
 };
 
-use crate::runtime::{Connection, ReadHalf, WriteHalf};
+use crate::{
+    handler::turn::TurnReader,
+    runtime::{Connection, WriteHalf},
+};
 
 pub(super) enum Channel<'a> {
     /// Before the first login. It takes no memory from the pool of authenticated peers.
     New(&'a mut Connection),
     /// During a re-authentication.
-    Served(&'a mut FrameReader<ReadHalf>, &'a mut WriteHalf),
+    Served(&'a mut FrameReader<TurnReader>, &'a mut WriteHalf),
 }
 
 impl Channel<'_> {

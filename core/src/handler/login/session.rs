@@ -13,8 +13,9 @@ use crate::{
     handler::{
         handlers::Handlers,
         request::{CloseReason, ConnectionContext},
+        turn::TurnReader,
     },
-    runtime::{Moment, ReadHalf, WriteHalf},
+    runtime::{Moment, WriteHalf},
     security::sasl::{Session, SessionEnd},
 };
 
@@ -93,7 +94,7 @@ impl ActiveSession {
 
     pub(in crate::handler) async fn reauthenticate(
         &mut self,
-        input: &mut FrameReader<ReadHalf>,
+        input: &mut FrameReader<TurnReader>,
         output: &mut WriteHalf,
     ) -> Result<(), CloseReason> {
         let failed = || CloseReason("the re-authentication has failed".to_owned());

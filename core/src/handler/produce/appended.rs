@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use futures_util::{FutureExt as _, future::join_all};
 use quorate_protocol::{
     batch::BatchHeader,
@@ -9,6 +10,7 @@ use quorate_protocol::{
     compression::Codec,
     errors::ErrorCode,
     produce::{ProducedPartition, RecordError},
+    produced_batch::ProducedBatch,
     topics::TopicRef,
 };
 use smallvec::SmallVec;
@@ -69,11 +71,11 @@ impl Appended {
         image: &Image,
         request: &Request,
         (topic, index): (TopicRef, i32),
-        records: &[u8],
-    ) -> Option<Target> {
+        records: Bytes,
+    ) -> Option<(Target, ProducedBatch)> {
         let found = find_topic(image, &request.caller, Operation::Write, &topic);
         let mut result = ProducedPartition::failed(topic, index, ErrorCode::NONE);
-        let is_zstd = || BatchHeader::parse(records).is_ok_and(|header| header.codec() == Some(Codec::Zstd));
+        let is_zstd = || BatchHeader::parse(&records).is_ok_and(|header| header.codec() == Some(Codec::Zstd));
         let mut target = None;
         match found.and_then(|topic| find_replica(&handlers.broker, topic, index)) {
             Err(error) => result.error = error,
@@ -85,24 +87,27 @@ impl Appended {
             Ok(_) if request.version < ZSTD_VERSION_MIN && is_zstd() => {
                 result.error = ErrorCode::UNSUPPORTED_COMPRESSION_TYPE;
             }
-            Ok(replica) => target = Some(Target { at: self.partitions.len(), replica }),
+            Ok(replica) => match replica.receive_batch(records) {
+                Ok(batch) => target = Some((Target { at: self.partitions.len(), replica }, batch)),
+                Err(error) => result.error = error.error_code(),
+            },
         }
         self.partitions.push(result);
         target
     }
 
-    pub(super) fn append(&mut self, target: Target, records: &[u8]) {
-        let written = target.replica.append_from(self.connection, records, self.acks);
+    pub(super) fn append(&mut self, target: Target, batch: ProducedBatch) {
+        let written = target.replica.append_produced(self.connection, batch, self.acks);
         self.record(target, written);
     }
 
     pub(super) fn append_in_transaction(
         &mut self,
         target: Target,
-        records: &[u8],
+        batch: ProducedBatch,
         guard: Option<VerificationGuard>,
     ) {
-        let written = target.replica.append_in_transaction(self.connection, records, guard);
+        let written = target.replica.append_produced_in_transaction(self.connection, batch, guard);
         self.record(target, written);
     }
 

@@ -1,6 +1,9 @@
 //! Produce: appends records to leader replicas, then waits for the replicas that `acks` requires.
 
 mod appended;
+pub(super) mod backlog;
+#[cfg(test)]
+mod backlog_test;
 mod transaction;
 #[cfg(test)]
 mod transaction_test;
@@ -11,14 +14,20 @@ use quorate_protocol::{
     apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
     errors::ErrorCode,
     produce::{ProducePartition, ProduceRequest, ProduceResponse, ProducedPartition},
+    produced_batch::ProducedBatch,
 };
 use smallvec::SmallVec;
 
-use self::{appended::Appended, transaction::Transaction};
+use self::{
+    appended::{Appended, Target},
+    backlog::{Backlog, Validator},
+    transaction::Transaction,
+};
 use super::{
     handlers::{Handler, Handlers},
     partitions::{CurrentLeaders, find_topic, is_denied},
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response, polled_when_woken},
+    turn::TURN,
 };
 use crate::{
     metadata::Image,
@@ -36,7 +45,7 @@ pub(super) const API: Declaration<Handler> = Declaration {
     handler: Handler::Deferred(begin),
 };
 
-/// Appends or defers the records before it returns, so that requests are appended in order. The response waits for replicas.
+/// Appends or defers the records that fit a turn, and leaves the others in a backlog. The response waits for replicas.
 fn begin(
     handlers: &Arc<Handlers>,
     context: &Arc<ConnectionContext>,
@@ -56,18 +65,61 @@ fn begin(
         *context.producing_since.get_or_init(|| ProducingSince(handlers.broker.runtime.clock.now())),
         handlers.deadline(requested.timeout_ms),
     );
+    let (mut budget, mut rest, mut is_next) = (TURN, None, !backlog::exists(context));
     let _wakeups = wakeups::defer();
     for ProducePartition { topic, index, records } in requested.partitions {
         let records = records.unwrap_or_default();
-        let Some(target) = appended.add_partition(handlers, &image, &request, (topic, index), &records)
+        let Some((target, mut batch)) =
+            appended.add_partition(handlers, &image, &request, (topic, index), records)
         else {
             continue;
         };
-        match transaction.as_mut().filter(|transaction| transaction.includes(&records)) {
-            Some(transaction) => transaction.append_or_defer(&mut appended, target, records),
-            None => appended.append(target, &records),
+        // A small batch behind a backlog is validated too, which saves it the way through the pool.
+        is_next &= !budget.is_zero() && batch.validate_within(&mut budget);
+        if is_next {
+            budget = budget.saturating_sub(backlog::append_cost(&batch));
+            append(&mut transaction, &mut appended, target, batch);
+        } else {
+            let new = || Backlog::new(Validator::new(handlers, context, &request, acks), request.frame.len());
+            rest.get_or_insert_with(new).push(target, batch);
         }
     }
+    context.turn.spend(TURN - budget);
+    let Some(mut rest) = rest else {
+        return acknowledge(handlers, context, request, transaction, appended, acks);
+    };
+    rest.submit();
+    let (handlers, context) = (handlers.clone(), context.clone());
+    Ok(PendingResponse::Appending(Box::pin(async move {
+        let drained =
+            rest.drain(|target, batch| append(&mut transaction, &mut appended, target, batch)).await;
+        drained
+            .and_then(|()| acknowledge(&handlers, &context, request, transaction, appended, acks))
+            .unwrap_or_else(|reason| PendingResponse::Ready(Response::Close(reason)))
+    })))
+}
+
+fn append(
+    transaction: &mut Option<Box<Transaction>>,
+    appended: &mut Appended,
+    target: Target,
+    batch: ProducedBatch,
+) {
+    match transaction.as_mut().filter(|transaction| transaction.includes(batch.records())) {
+        Some(transaction) => transaction.append_or_defer(appended, target, batch),
+        None => appended.append(target, batch),
+    }
+}
+
+/// Responds to a request whose batches are appended or deferred, when they are acknowledged.
+fn acknowledge(
+    handlers: &Arc<Handlers>,
+    context: &Arc<ConnectionContext>,
+    request: Request,
+    transaction: Option<Box<Transaction>>,
+    mut appended: Appended,
+    acks: Acks,
+) -> Result<PendingResponse, CloseReason> {
     // The connection of a throttled producer reads no further request.
     let pipelining = if appended.is_throttled() { Pipelining::None } else { Pipelining::Produce };
     if let Some(transaction) = transaction {
@@ -79,6 +131,7 @@ fn begin(
         return without_response(handlers, &request, appended);
     }
     if appended.is_acknowledged() {
+        let image = handlers.broker.image();
         return Ok(PendingResponse::Ready(respond(&request, &image, context, appended.partitions)));
     }
     // Waiting needs none of the frame, which is large.
@@ -101,7 +154,8 @@ async fn respond_in_transaction(
     acks: Acks,
 ) -> Response {
     if transaction.has_deferred() {
-        transaction.append_deferred(&handlers.broker, &mut appended).await;
+        let validator = Validator::new(&handlers, &context, &request, acks);
+        transaction.append_deferred(&handlers.broker, &validator, &mut appended).await;
     }
     appended.detach();
     let request = request.without_body();

@@ -233,20 +233,22 @@ async fn the_ends_of_a_partition_are_listed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_producer_of_large_batches_waits_for_the_followers_after_a_few_megabytes() {
-    let bench = Bench::new(DurabilityLevel::Replicated, &[1, 2]);
-    let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
-    let large =
-        BatchBuilder::new(Codec::None.into()).simple(0, None, Some(&vec![0; 500_000])).build().unwrap();
-    let requested = ProduceRequest { acks: -1, ..request(&bench, VERSION, 0, large.to_vec().into()) };
-    let sending = async {
-        for _ in 0..100 {
-            peer.send_produce(&requested, VERSION).await;
-        }
-    };
-    let clock = &bench.handlers.broker.runtime.clock;
-    assert!(clock.timeout(Duration::from_millis(500), sending).await.is_err());
-    assert_eq!(bench.replica.progress().log_end, Offset(16));
+async fn a_producer_waits_for_the_followers_after_32_mebibytes_or_many_requests() {
+    for (value_bytes, appended) in [(500_000, 67), (16_000, 1024), (100, 256)] {
+        let bench = Bench::new(DurabilityLevel::Replicated, &[1, 2]);
+        let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
+        let value = vec![0; value_bytes];
+        let records = BatchBuilder::new(Codec::None.into()).simple(0, None, Some(&value)).build().unwrap();
+        let requested = ProduceRequest { acks: -1, ..request(&bench, VERSION, 0, records.into()) };
+        let sending = async {
+            for _ in 0..2_000 {
+                peer.send_produce(&requested, VERSION).await;
+            }
+        };
+        let clock = &bench.handlers.broker.runtime.clock;
+        assert!(clock.timeout(Duration::from_millis(500), sending).await.is_err());
+        assert_eq!(bench.replica.progress().log_end, Offset(appended));
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,18 +6,21 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures_util::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use quorate_protocol::{
     apis::ApiKey,
     batch::{BatchHeader, Batches},
     errors::ErrorCode,
     produce::ProduceRequest,
+    produced_batch::ProducedBatch,
     transaction::TransactionVersion,
 };
 use tokio::sync::oneshot;
 
-use super::appended::{Appended, Target};
+use super::{
+    appended::{Appended, Target},
+    backlog::{Validator, append_cost, needs_pool},
+};
 use crate::{
     broker::{
         Broker,
@@ -46,7 +49,7 @@ pub(super) struct Transaction {
 
 struct Deferred {
     target: Target,
-    records: Bytes,
+    records: ProducedBatch,
     guard: Option<VerificationGuard>,
     /// Releases the next batch of the series.
     end: oneshot::Sender<ErrorCode>,
@@ -55,6 +58,18 @@ struct Deferred {
 enum Admission {
     Append,
     Verify(Option<VerificationGuard>),
+}
+
+impl Deferred {
+    fn new(
+        target: Target,
+        mut records: ProducedBatch,
+        guard: Option<VerificationGuard>,
+        end: oneshot::Sender<ErrorCode>,
+    ) -> Self {
+        records.discard_growth();
+        Self { target, records, guard, end }
+    }
 }
 
 impl Transaction {
@@ -96,17 +111,22 @@ impl Transaction {
                 .is_ok_and(|header| header.attributes.is_transactional() && !header.attributes.is_control())
     }
 
-    pub(super) fn append_or_defer(&mut self, appended: &mut Appended, target: Target, records: Bytes) {
+    pub(super) fn append_or_defer(
+        &mut self,
+        appended: &mut Appended,
+        target: Target,
+        records: ProducedBatch,
+    ) {
         let series = (target.replica.partition, self.producer, self.epoch);
         let earlier = self.context.transactions.lock().take_earlier(series);
         let end = || self.context.transactions.lock().defer(series);
         if let Some(earlier) = earlier {
-            return self.queued.push((earlier, Deferred { target, records, guard: None, end: end() }));
+            return self.queued.push((earlier, Deferred::new(target, records, None, end())));
         }
         match self.admission(&target) {
-            Ok(Admission::Append) => appended.append_in_transaction(target, &records, None),
+            Ok(Admission::Append) => appended.append_in_transaction(target, records, None),
             Ok(Admission::Verify(guard)) => {
-                self.unverified.push(Deferred { target, records, guard, end: end() })
+                self.unverified.push(Deferred::new(target, records, guard, end()))
             }
             Err(error) => appended.record(target, Err(error)),
         }
@@ -117,7 +137,12 @@ impl Transaction {
     }
 
     /// Appends or rejects each deferred batch as soon as its own wait has ended.
-    pub(super) async fn append_deferred(mut self: Box<Self>, broker: &Broker, appended: &mut Appended) {
+    pub(super) async fn append_deferred(
+        mut self: Box<Self>,
+        broker: &Broker,
+        validator: &Validator,
+        appended: &mut Appended,
+    ) {
         let (unverified, queued) = (std::mem::take(&mut self.unverified), std::mem::take(&mut self.queued));
         let mut waiting = FuturesUnordered::new();
         if !unverified.is_empty() {
@@ -128,7 +153,7 @@ impl Transaction {
         }
         while let Some(batches) = waiting.next().await {
             for (batch, error) in batches {
-                self.complete(appended, batch, error);
+                self.complete(validator, appended, batch, error).await;
             }
         }
         self.context.transactions.lock().remove_ended();
@@ -192,13 +217,33 @@ impl Transaction {
         }
     }
 
-    fn complete(&self, appended: &mut Appended, batch: Deferred, error: ErrorCode) {
-        let Deferred { target, records, guard, end } = batch;
+    async fn complete(
+        &self,
+        validator: &Validator,
+        appended: &mut Appended,
+        batch: Deferred,
+        error: ErrorCode,
+    ) {
+        let Deferred { target, mut records, guard, end } = batch;
         if error.is_none() {
-            return appended.append_in_transaction(target, &records, guard);
+            if needs_pool(&records) {
+                let Some(validated) =
+                    validator.submit(vec![records]).result().await.and_then(|mut one| one.pop())
+                else {
+                    return appended.reject(
+                        &target,
+                        ErrorCode::UNKNOWN_SERVER_ERROR,
+                        "the validation has failed".into(),
+                    );
+                };
+                records = validated;
+            }
+            self.context.turn.proceed().await;
+            self.context.turn.spend(append_cost(&records));
+            return appended.append_in_transaction(target, records, guard);
         }
         if errors::is_retriable(error)
-            && let Ok(header) = BatchHeader::parse(&records)
+            && let Ok(header) = BatchHeader::parse(records.records())
         {
             target.replica.defer_batch(appended.connection, &header);
         }

@@ -6,7 +6,11 @@ use bytes::BytesMut;
 use futures_util::FutureExt as _;
 use quorate_protocol::{
     apis::ApiKey,
-    bodies::{EndTxnRequest, InitProducerIdRequest, text},
+    bodies::{
+        EndTxnRequest, IncrementalAlterConfigsRequest, InitProducerIdRequest,
+        incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+        text,
+    },
     builder::BatchBuilder,
     compression::Codec,
     errors::ErrorCode,
@@ -48,6 +52,8 @@ struct Producer {
     id: ProducerId,
     epoch: i16,
     acks: i16,
+    /// The codec and the size of the next values.
+    value: (Codec, usize),
     leader: Peer,
     coordinator: Peer,
 }
@@ -65,6 +71,7 @@ impl Producer {
             id: ProducerId(response.producer_id.0),
             epoch: response.producer_epoch,
             acks: -1,
+            value: (Codec::None, 0),
             leader,
             coordinator,
         }
@@ -73,8 +80,9 @@ impl Producer {
     /// Sends one record for each pair of partition and sequence number.
     async fn send(&mut self, batches: &[(i32, i32)]) {
         let partitions = batches.iter().map(|(index, sequence)| {
-            let builder = BatchBuilder::new(Codec::None.into()).producer(self.id, self.epoch, *sequence);
-            let records = builder.transactional().simple(1_000, None, None).build().unwrap();
+            let builder = BatchBuilder::new(self.value.0.into()).producer(self.id, self.epoch, *sequence);
+            let records =
+                builder.transactional().simple(1_000, None, Some(&vec![0; self.value.1])).build().unwrap();
             ProducePartition {
                 topic: TopicRef::Name(text("t")),
                 index: *index,
@@ -127,6 +135,31 @@ async fn a_first_batch_delays_only_the_later_batches_of_its_partition() {
     cluster.network.heal_all();
     for offset in 0..4 {
         assert_eq!(alice.receive().await, [Ok(offset), Ok(offset + 1)]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn deferred_batches_keep_their_order_with_and_without_the_validation_pool() {
+    let secured = start().await;
+    let mut alice = Producer::init(&secured, "alice").await;
+    secured.add("alice", Allow, &[(Operation::AlterConfigs, ResourceType::Topic, "t")]).await;
+    for partition in [0, 1] {
+        for (sequence, value) in (0..).zip([(Codec::Zstd, 600_000), (Codec::None, 1)].repeat(2)) {
+            alice.value = value;
+            alice.send(&[(partition, sequence)]).await;
+        }
+        for offset in 0..4 {
+            assert_eq!(alice.receive().await, [Ok(offset)]);
+        }
+        // The second partition decompresses its batches, which are validated again after their wait.
+        let config = AlterableConfig::default()
+            .with_name(text("compression.type"))
+            .with_value(Some(text("uncompressed")));
+        let topic = AlterConfigsResource::default().with_resource_type(2).with_resource_name(text("t"));
+        let request =
+            IncrementalAlterConfigsRequest::default().with_resources(vec![topic.with_configs(vec![config])]);
+        assert_eq!(alice.coordinator.call(&request, 1).await.responses[0].error_code, 0);
+        secured.cluster.clock.sleep(PROMPTLY).await;
     }
 }
 

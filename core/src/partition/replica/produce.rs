@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use parking_lot::MutexGuard;
 use quorate_protocol::{
     batch::{BatchHeader, HEADER_BYTES, NO_SEQUENCE, patch_position},
     errors::ErrorCode,
+    produced_batch::ProducedBatch,
     transaction::TransactionVersion,
-    validate::{InvalidBatch, ValidatedBatch, validate_batch, validate_batch_in_transaction},
+    validate::{BatchRules, InvalidBatch, ValidatedBatch, validate_batch_in_transaction},
 };
 use thiserror::Error;
 
@@ -208,17 +210,62 @@ impl Replica {
         self.append_batch(Origin::Coordinator(epoch), records, Mode::Transactional(guard))
     }
 
+    /// Returns a client's batch with the rules of the topic, so that the caller can choose the thread of its validation.
+    pub(crate) fn receive_batch(&self, records: Bytes) -> Result<ProducedBatch, ProduceError> {
+        Ok(ProducedBatch::new(records, self.batch_rules()?))
+    }
+
+    /// As [`Replica::append_from`], for a batch of [`Replica::receive_batch`].
+    pub(crate) fn append_produced(
+        self: &Arc<Self>,
+        connection: ProducingSince,
+        mut batch: ProducedBatch,
+        acks: Acks,
+    ) -> Result<AppendedBatch, ProduceError> {
+        let produced = batch.finish(self.clock.wall_ms())?;
+        self.append_validated(Origin::Client(connection), produced, Mode::Plain(acks))
+    }
+
+    /// As [`Replica::append_in_transaction`], for a batch of [`Replica::receive_batch`].
+    pub(crate) fn append_produced_in_transaction(
+        self: &Arc<Self>,
+        connection: ProducingSince,
+        mut batch: ProducedBatch,
+        guard: Option<VerificationGuard>,
+    ) -> Result<AppendedBatch, ProduceError> {
+        let produced = batch.finish(self.clock.wall_ms())?;
+        self.append_validated(Origin::Client(connection), produced, Mode::Transactional(guard))
+    }
+
+    fn batch_rules(&self) -> Result<BatchRules, ProduceError> {
+        // An early check, to save the validation. It is repeated under the lock.
+        if !self.progress.borrow().leads {
+            return Err(ProduceError::NotLeader);
+        }
+        Ok(self.settings.load().rules(self.clock.wall_ms()))
+    }
+
     fn append_batch(
         self: &Arc<Self>,
         origin: Origin,
         records: &[u8],
         mode: Mode,
     ) -> Result<AppendedBatch, ProduceError> {
-        // An early check, to save the validation. It is repeated under the lock.
-        if !self.progress.borrow().leads {
-            return Err(ProduceError::NotLeader);
+        let mut rules = self.batch_rules()?;
+        if let Origin::Coordinator(_) = origin {
+            // The record of a large group exceeds `max.message.bytes`, which is a limit for clients.
+            rules.batch_bytes_max = self.settings.load().log.segment_bytes as usize;
         }
-        let produced = self.validate(origin, records, mode)?;
+        self.append_validated(origin, validate_batch_in_transaction(records, &rules)?, mode)
+    }
+
+    fn append_validated(
+        self: &Arc<Self>,
+        origin: Origin,
+        produced: ValidatedBatch<'_>,
+        mode: Mode,
+    ) -> Result<AppendedBatch, ProduceError> {
+        self.check_validated(origin, &produced, mode)?;
         let now = self.clock.now();
         let epoch = if let Origin::Coordinator(epoch) = origin { Some(epoch) } else { None };
         let mut guard = self.lock_for_append(epoch)?;
@@ -237,30 +284,25 @@ impl Replica {
         Ok(written)
     }
 
-    fn validate<'a>(
+    /// Applies the rules that depend on the writer or the log.
+    fn check_validated(
         &self,
         origin: Origin,
-        records: &'a [u8],
+        produced: &ValidatedBatch<'_>,
         mode: Mode,
-    ) -> Result<ValidatedBatch<'a>, ProduceError> {
-        let settings = self.settings.load();
-        let mut rules = settings.rules(self.clock.wall_ms());
-        let is_client = matches!(origin, Origin::Client(_));
-        if !is_client {
-            // The record of a large group exceeds `max.message.bytes`, which is a limit for clients.
-            rules.batch_bytes_max = settings.log.segment_bytes as usize;
+    ) -> Result<(), ProduceError> {
+        if matches!(mode, Mode::Plain(_)) && produced.header.attributes.is_transactional() {
+            return Err(InvalidBatch::Transactional.into());
         }
-        let produced = match mode {
-            Mode::Plain(_) => validate_batch(records, &rules)?,
-            Mode::Transactional(_) => validate_batch_in_transaction(records, &rules)?,
-        };
+        let is_client = matches!(origin, Origin::Client(_));
         if is_client && produced.header.has_producer() && produced.header.base_sequence < 0 {
             return Err(InvalidBatch::Header("a transactional batch needs a sequence number").into());
         }
-        if produced.bytes.len() > settings.log.segment_bytes as usize {
-            return Err(ProduceError::LargerThanSegment(settings.log.segment_bytes));
+        let segment_bytes = self.settings.load().log.segment_bytes;
+        if produced.bytes.len() > segment_bytes as usize {
+            return Err(ProduceError::LargerThanSegment(segment_bytes));
         }
-        Ok(produced)
+        Ok(())
     }
 
     /// Takes the lock, unless the replica has another leader epoch than `epoch`.
@@ -306,7 +348,7 @@ impl Replica {
     pub async fn acknowledged(&self, written: &AppendedBatch, acks: Acks) -> Result<(), AckError> {
         let leads = |progress: &Progress| progress.leads && progress.truncations == written.truncations;
         let has_arrived = |progress: &Progress| match acks {
-            _ if written.is_throttled && progress.synced_end < written.end => false,
+            _ if written.is_throttled && self.is_throttled(progress, written.end) => false,
             Acks::None => true,
             Acks::Leader => progress.synced_end >= written.end || !self.settings.load().is_synced(),
             Acks::All => progress.high_watermark >= written.end,
