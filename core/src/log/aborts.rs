@@ -8,7 +8,6 @@ use super::{
     log::Log,
     producer_states::ProducerStates,
     read::ReadError,
-    segment::Segment,
     transactions::{AbortedReader, AbortedTransaction},
 };
 use crate::ids::Offset;
@@ -62,7 +61,7 @@ impl Log {
 
     fn repair_indexes_of(&mut self, range: &Range<Offset>) -> Result<(), ReadError> {
         for base in self.aborted.find_damaged(&self.files, range).map_err(|source| self.failure(source))? {
-            self.aborted.discard(base, self.segments.get(self.segment_of(base) + 1).map(Segment::base));
+            self.aborted.discard(base, self.segments.next_base(self.segment_of(base)));
         }
         if let Some(missing) = self.aborted.missing() {
             self.replay_from_snapshot(missing, self.end)?;

@@ -1,6 +1,10 @@
 //! The files in the directory of one partition, opened on first use.
 
-use std::{io, path::PathBuf, sync::Arc};
+use std::{
+    io,
+    path::PathBuf,
+    sync::{Arc, OnceLock},
+};
 
 use super::{
     file_cache::{FileCache, FileKey},
@@ -20,18 +24,31 @@ pub(super) struct Files {
     /// Follows the names of Kafka's files.
     suffix: &'static str,
     mode: Open,
+    /// In [`Files::for_reader`], the files that `file_cache` lacked.
+    reader_cache: Option<OnceLock<Arc<FileCache>>>,
 }
 
 impl Files {
     pub(super) fn new(disk: Arc<dyn Disk>, file_cache: Arc<FileCache>, dir: PathBuf) -> Self {
         let log = file_cache.next_log();
-        Self { disk, dir, file_cache, log, suffix: "", mode: Open::Write }
+        Self { disk, dir, file_cache, log, suffix: "", mode: Open::Write, reader_cache: None }
     }
 
     /// The same files for a reader without the replica's lock. They bypass the node's cache, which must not get a file
     /// that the log is replacing.
     pub(super) fn read_only(&self) -> Self {
         Self { file_cache: FileCache::new(FileKind::SEGMENT.len()), mode: Open::Read, ..self.clone() }
+    }
+
+    /// As [`Files::read_only`], but uses the files that the node's cache has. Any of them may have been replaced since this call.
+    pub(super) fn for_reader(&self) -> Self {
+        Self { mode: Open::Read, reader_cache: Some(OnceLock::new()), ..self.clone() }
+    }
+
+    /// Returns a file that [`Files::for_reader`] has opened because the node's cache lacked it.
+    pub(super) fn opened_by_reader(&self, base: Offset, kind: FileKind) -> Option<Arc<dyn DiskFile>> {
+        let cache = self.reader_cache.as_ref()?.get()?;
+        cache.get(self.key(base, kind), || Err(io::ErrorKind::WouldBlock.into())).ok()
     }
 
     /// The files of segments that the log cleaner writes into the same directory.
@@ -58,7 +75,12 @@ impl Files {
 
     /// Opens an existing file. Never creates one: a missing file is an error, not an empty log.
     pub(super) fn open(&self, base: Offset, kind: FileKind) -> io::Result<Arc<dyn DiskFile>> {
-        self.file_cache.get(self.key(base, kind), || {
+        let cache = match &self.reader_cache {
+            None => &self.file_cache,
+            Some(_) if let Some(file) = self.get_open(base, kind) => return Ok(file),
+            Some(cache) => cache.get_or_init(|| FileCache::new(FileKind::SEGMENT.len())),
+        };
+        cache.get(self.key(base, kind), || {
             let path = self.path(base, kind);
             if !self.disk.exists(&path)? {
                 return Err(io::Error::new(

@@ -156,7 +156,8 @@ impl<const N: usize> IndexFile<N> {
                 high = middle;
             }
         }
-        let mut block = vec![[0; N]; (high - low) as usize];
+        let mut block = [[0; N]; SEARCH_ENTRIES as usize];
+        let block = block.get_mut(..(high - low) as usize).unwrap_or_default();
         self.read(&*file, block.as_flattened_mut(), low)?;
         let more = block.partition_point(&holds);
         Ok(low.saturating_add(u32::try_from(more).unwrap_or(u32::MAX)))

@@ -198,7 +198,7 @@ impl Log {
         }
         let at = self.segment_of(request.from);
         let base = self.segments.get(at).map_or(self.start, |segment| segment.base());
-        let next_base = self.segments.get(at + 1).map(|next| next.base());
+        let next_base = self.segments.next_base(at);
         let (path, is_compacted) = (self.files.path(base, FileKind::Log), self.is_compacted());
         let is_resumed =
             self.resume_points.before(&path, request.from).is_some_and(|(end, _)| end == request.from);

@@ -22,12 +22,14 @@ use super::{
     recent_batches::RecentBatches,
     scan::{BatchScanner, SCAN_BYTES, ScanError},
     segment::Segment,
+    segments::Segments,
     state::{
         Availability, CacheEstimate, Checkpointed, Compaction, Durability, FailedRead, Gaps, NewestSnapshot,
         WalState,
     },
     transactions::AbortedTransactions,
     wal::WalReleases,
+    writer::LogWriter,
 };
 use crate::{
     ids::{LeaderEpoch, Offset},
@@ -63,11 +65,12 @@ pub struct Log {
     /// The log is a copy that is deleted after any failure.
     pub(super) is_future: bool,
 
-    /// Oldest first; never empty. The last segment is active.
-    pub(super) segments: Vec<Segment>,
+    /// Never empty. The last segment is active.
+    pub(super) segments: Segments,
     pub(super) start: Offset,
     pub(super) end: Offset,
     pub(super) epochs: LeaderEpochCache,
+    pub(super) writer: LogWriter,
     pub(super) recent: RecentBatches,
     pub(super) aborted: AbortedTransactions,
     /// The high watermark in the checkpoint when the log was opened.
@@ -170,7 +173,7 @@ impl Log {
     /// The size of all segments.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
-        self.segments.iter().map(|segment| u64::from(segment.size())).sum()
+        self.segments.size_bytes()
     }
 
     /// The number of segments, including the active one.
@@ -193,9 +196,9 @@ impl Log {
         self.unusable().cloned().map_or(Ok(()), Err)
     }
 
-    /// The index of the segment that contains `offset`, or of the one before the gap around it; 0 for earlier offsets.
+    /// See [`Segments::index_of`].
     pub(super) fn segment_of(&self, offset: Offset) -> usize {
-        self.segments.partition_point(|segment| segment.base() <= offset).saturating_sub(1)
+        self.segments.index_of(offset)
     }
 
     /// The active segment, with the files and configs that its methods need. A log has at least one segment.
@@ -265,6 +268,8 @@ impl Log {
     /// long as the log is referenced, for example by an abandoned fetch session.
     pub fn close_files(&mut self) {
         self.recent.free_copy();
+        // A sync in flight must not write them later, when the files may belong to another `Log`. The disk records an error.
+        let _ = self.writer.flush();
         for segment in &mut self.segments {
             segment.close(&self.files);
             if let Some(unsynced) = &mut segment.unsynced {

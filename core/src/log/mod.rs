@@ -9,7 +9,8 @@
 //!  leader-epoch-checkpoint, partition.metadata, *.snapshot, *.txnindex
 //! ```
 //! - A [`Log`] has one owner, the replica, and is called under the replica's lock. Its methods are synchronous. A sync
-//!   takes long and runs as a [`SyncJob`] without the lock; small appends share a sync in the [`wal`].
+//!   takes long and runs as a [`SyncJob`] without the lock; small appends share a sync in the [`wal`]. Fetches look up
+//!   and verify their batches on a snapshot of the segments, also without the lock.
 //! - Everything below the *synced end* survives a power cut. The *recovery point* is raised together with synced
 //!   indexes; recovery trusts everything below it and reads only the rest.
 //! - Above the recovery point recovery keeps the longest valid prefix and truncates a torn tail. Below it an invalid
@@ -20,7 +21,7 @@
 
 mod aborts;
 mod append;
-mod cached_read;
+mod backlog;
 pub mod cleaner;
 mod config;
 mod damage_marker;
@@ -49,13 +50,12 @@ mod log_test;
 #[cfg(test)]
 mod model_test;
 mod offset_file;
+mod parallel_syncs;
 mod partition_dir;
-mod preallocation;
-mod prefetch;
 mod producer_snapshots;
 pub mod producer_states;
 mod read;
-mod read_committed;
+mod reader;
 mod recent_batches;
 mod recovery;
 mod recovery_report;
@@ -64,6 +64,7 @@ mod retention;
 mod scan;
 mod search;
 mod segment;
+mod segments;
 mod state;
 mod sync;
 #[cfg(test)]
@@ -78,8 +79,10 @@ mod unreadable;
 mod unreadable_test;
 mod verified_ranges;
 pub mod wal;
+mod writer;
 
 pub use append::{AppendError, AppendInfo};
+pub(crate) use backlog::WriteBackStep;
 pub use config::{CompactionConfig, LogConfig};
 pub use deleted_files::DeletedFiles;
 pub use error::{Damage, DiskFailure, Unusable};
@@ -93,13 +96,16 @@ pub use health::DiskHealth;
 pub(crate) use health::{AppendClass, CallKind};
 pub use leader_epoch_cache::{EpochCheckpointError, EpochEntry, LeaderEpochCache};
 pub use log::{Log, LogContext, LogDirState};
+pub(crate) use parallel_syncs::{PendingSync, sync_in_parallel};
 pub(crate) use partition_dir::read_leader_epoch;
 pub use partition_dir::{PARTITION_METADATA, read_topic_id};
-pub use prefetch::{Prefetch, PrefetchTarget, ReadPace};
 pub use read::{FetchDataInfo, ReadError, ReadRequest, StoredBatch};
+pub(crate) use reader::{Fetched, LogSnapshot, Prefetched, ReadKind, Renewal, SnapshotError};
+pub use reader::{Prefetch, PrefetchTarget, ReadPace};
 pub use recovery_report::{OpenError, PageCache, RecoveryOptions, RecoveryReport, TornTail};
 pub use retention::{DeletedSegments, DirSync};
 pub use state::{SyncPoint, SyncScope};
 pub use sync::SyncJob;
 pub use transactions::{AbortedReader, AbortedTransaction};
 pub use truncate::TruncateError;
+pub(crate) use writer::DirectBuffers;

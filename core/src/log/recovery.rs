@@ -33,11 +33,13 @@ use super::{
     recovery_report::{OpenError, PageCache, RecoveryOptions, RecoveryReport, TornTail},
     scan::{BatchScanner, SCAN_BYTES, ScanError, find_batch},
     segment::{SEGMENT_BYTES_MAX, Segment},
+    segments::Segments,
     state::{
         Availability, CacheEstimate, Checkpointed, Compaction, Durability, FailedRead, Gaps, NewestSnapshot,
         WalState,
     },
     transactions::AbortedTransactions,
+    writer::LogWriter,
 };
 use crate::{
     ids::{LeaderEpoch, Offset, TopicId},
@@ -76,7 +78,7 @@ impl Log {
     #[must_use]
     pub fn create(dir: &Path, topic: TopicId, config: LogConfig, context: &LogContext) -> Self {
         let mut log = Self::blank(dir, config, context, RecoveryOptions::unknown());
-        log.segments = vec![Segment::empty(log.end, log.clock.wall_ms())];
+        log.segments.push(Segment::empty(log.end, log.clock.wall_ms()));
         (log.dir_state, log.wal) = (DirState::Missing(topic), WalState::default());
         log
     }
@@ -98,10 +100,11 @@ impl Log {
             clock: context.clock.clone(),
             shared: context.shared.clone(),
             is_future: false,
-            segments: Vec::new(),
+            segments: Segments::default(),
             start: Offset(0),
             end: Offset(0),
             epochs: LeaderEpochCache::default(),
+            writer: LogWriter::default(),
             recent: RecentBatches::default(),
             aborted: AbortedTransactions::default(),
             opened_high_watermark: options.high_watermark.unwrap_or_default(),
@@ -114,7 +117,7 @@ impl Log {
             wal: WalState::replayed(),
             compaction: Compaction::new(options.first_dirty.unwrap_or_default()),
             snapshot: NewestSnapshot::default(),
-            cache: CacheEstimate::new(context.clock.now()),
+            cache: CacheEstimate::default(),
             gaps: Gaps::default(),
             kept: KeptSegments::default(),
             resume_points: ResumePoints::default(),
@@ -401,7 +404,7 @@ impl LogLoader {
         {
             return Err(ScanError::Corrupt { position, reason: BatchError::FutureEpoch { found, current } });
         }
-        let Log { segments, files, config, epochs, end, aborted, .. } = &mut self.log;
+        let Log { segments, files, config, epochs, end, aborted, clock, .. } = &mut self.log;
         let Some(segment) = segments.last_mut() else { return Ok(()) };
         let newest = epochs.latest().map_or(LeaderEpoch::NONE, |entry| entry.epoch);
         let fell = header.base_offset >= trusted && header.leader_epoch < newest;
@@ -412,7 +415,7 @@ impl LogLoader {
         segment.add_batch(files, config, header)?;
         if header.base_offset >= trusted {
             epochs.assign(header.leader_epoch, header.base_offset);
-            segment.verified.insert(position..segment.size());
+            segment.verified.insert(position..segment.size(), clock.now());
             if header.attributes.is_control() {
                 aborted.note_marker();
             }

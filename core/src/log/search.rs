@@ -82,6 +82,28 @@ impl Segment {
         Ok(end)
     }
 
+    /// Returns the offset after the last batch that begins before position `end`; `None` if the offset index is invalid.
+    pub(super) fn end_offset_at(
+        &mut self,
+        files: &Files,
+        config: &LogConfig,
+        end: u32,
+    ) -> Result<Option<Offset>, ScanError> {
+        let Ok(mut entry) = self.indexes(files, config)?.entry_before(files, end) else { return Ok(None) };
+        let file = self.file(files)?;
+        let mut scan =
+            BatchScanner::new(&*file, entry.map_or(0, |entry| entry.position), self.size(), LOOKUP_BYTES);
+        while let Ok(Some((position, header))) = scan.next() {
+            if entry.take().is_some_and(|entry| self.relative(header.last_offset()) != Some(entry.offset)) {
+                break;
+            }
+            if position as usize + header.size_bytes >= end as usize {
+                return Ok(Some(header.next_offset()));
+            }
+        }
+        Ok(None)
+    }
+
     /// Scans for [`Segment::locate`]. The outer `None` means that `start` is not the start of a batch at or before
     /// `offset`.
     fn scan_to(

@@ -199,13 +199,7 @@ impl Segment {
         if self.max_timestamp.is_none() {
             self.max_timestamp(files, config)?;
         }
-        let start = self.size;
-        for header in batches {
-            self.add_batch(files, config, header)?;
-        }
-        // The caller has verified their checksums.
-        self.verified.insert(start..self.size);
-        Ok(())
+        batches.iter().try_for_each(|header| self.add_batch(files, config, header))
     }
 
     /// Adds one batch to size, indexes and timestamps.
@@ -437,19 +431,19 @@ impl Segment {
         Ok(())
     }
 
-    /// Verifies the batches in `range` that are not verified yet: their checksums, and also their offsets and leader epochs,
-    /// which the checksum does not cover. `range` starts at a batch and may end inside of one. No batch may end after
-    /// `limit`.
-    pub(super) fn verify(
-        &mut self,
+    /// Verifies the first run of unverified batches in `range`, and returns it: their checksums, and also their offsets and
+    /// leader epochs, which the checksum does not cover. `range` starts at a batch and may end inside of one. No batch may end
+    /// after `limit`.
+    pub(super) fn verify_next(
+        &self,
         files: &Files,
         range: Range<u32>,
         limit: Offset,
         epochs: &LeaderEpochCache,
-    ) -> Result<(), ScanError> {
+    ) -> Result<Range<u32>, ScanError> {
         let from = self.verified.first_unverified(range.start);
         if from >= range.end {
-            return Ok(());
+            return Ok(from..from);
         }
         let file = self.file(files)?;
         let mut scan = BatchScanner::new(&*file, from, self.size, VERIFY_BYTES);
@@ -462,15 +456,28 @@ impl Segment {
                 let (base, delta) = (header.base_offset.0, header.last_offset_delta);
                 return Err(ScanError::Corrupt { position, reason: BatchError::Offsets { base, delta } });
             }
-            if end >= range.end {
+            if end >= range.end || self.verified.first_unverified(end) > end {
                 break;
             }
             scan.check(position, &header)?;
             expected = header.next_offset();
             end = position.saturating_add(u32::try_from(header.size_bytes).unwrap_or(u32::MAX));
         }
-        self.verified.insert(from..end);
-        Ok(())
+        Ok(from..end)
+    }
+
+    /// Takes over the indexes and the largest timestamp that were read on a copy of this segment.
+    pub(super) fn take_over_lookups(&mut self, copy: &Self) {
+        if self.size != copy.size {
+            return;
+        }
+        if self.indexes.is_none() {
+            self.indexes.clone_from(&copy.indexes);
+        }
+        if self.max_timestamp.is_none() && copy.max_timestamp.is_some() {
+            self.max_timestamp = copy.max_timestamp;
+            self.bytes_since_last_index_entry = copy.bytes_since_last_index_entry;
+        }
     }
 
     pub(super) fn close(&self, files: &Files) {

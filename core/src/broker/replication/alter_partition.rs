@@ -15,7 +15,10 @@ use quorate_protocol::{
 
 use super::Replication;
 use crate::{
-    broker::controller::alter_partition::{TAG_LOG_SUMMARY, TAG_WITHDRAWS},
+    broker::{
+        controller::alter_partition::{TAG_LOG_SUMMARY, TAG_WITHDRAWS},
+        storage::cold_reads,
+    },
     ids::{BrokerEpoch, LeaderEpoch, LogIndex, NodeId, PartitionEpoch, PartitionId, TopicId},
     metadata::configs::keys,
     partition::{
@@ -58,13 +61,15 @@ async fn shrink_isrs(replication: Arc<Replication>) {
             () = replication.node.runtime.clock.sleep(interval) => {}
         }
         let mut unwritten = Vec::new();
-        for replica in replication.partitions.all() {
+        let replicas = replication.partitions.all();
+        for replica in &replicas {
             replica.tick();
             unwritten.extend(replica.is_unwritten().then_some(replica.partition));
         }
         replication.partitions.evictions.push(unwritten);
         // These may belong to deleted topics. Leaders repeat the others.
         replication.partitions.dormant.lock().announced.clear();
+        cold_reads::renew_verified(&replication.node, &replicas).await;
     }
 }
 

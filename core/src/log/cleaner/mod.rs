@@ -34,6 +34,8 @@ mod offset_map;
 mod replacement;
 mod segment_groups;
 mod segment_writer;
+#[cfg(test)]
+mod snapshot_test;
 mod throttler;
 
 pub use cleaning::{CleanError, CleanedBytes, Cleaning, CleaningRequest};

@@ -71,7 +71,7 @@ impl Log {
             .and_then(|()| self.aborted.replace(&self.files, base..end, cleaned.aborted, &cleaned.files))
             .map_err(|source| self.fail_log(source))?;
         let end = at + cleaned.sources.len();
-        self.segments.splice(at..end, [cleaned.segment]);
+        self.segments.replace(at..end, cleaned.segment);
         self.compaction.segments_replaced();
         self.durability.dir_changed();
         self.validate();

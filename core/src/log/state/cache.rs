@@ -1,31 +1,21 @@
 //! Estimates which batches of a log are in the page cache.
 
-use std::time::Duration;
-
-use crate::{ids::Offset, runtime::Moment};
+use crate::ids::Offset;
 
 /// Up to twice as many bytes at the end of a log count as cached.
 const CACHED_BYTES: u64 = 16 << 20;
 
-/// Checksums are verified again after this time, because the batches may have left the page cache and come from the disk.
-const VERIFICATION_LIFETIME: Duration = Duration::from_secs(60);
-
-/// Recently written and recently verified batches count as cached.
+/// Recently written batches count as cached.
+#[derive(Default)]
 pub(in crate::log) struct CacheEstimate {
     tail_start: Offset,
     /// The log end offset when `tail_start` last moved.
     next_tail_start: Offset,
     /// Bytes appended since then.
     appended_bytes: u64,
-    /// The verified ranges of all segments are from after this time.
-    verified_since: Moment,
 }
 
 impl CacheEstimate {
-    pub(in crate::log) fn new(now: Moment) -> Self {
-        Self { tail_start: Offset(0), next_tail_start: Offset(0), appended_bytes: 0, verified_since: now }
-    }
-
     pub(in crate::log) fn tail_start(&self) -> Offset {
         self.tail_start
     }
@@ -45,17 +35,5 @@ impl CacheEstimate {
 
     pub(in crate::log) fn clear_tail(&mut self, end: Offset) {
         (self.tail_start, self.next_tail_start, self.appended_bytes) = (end, end, 0);
-    }
-
-    pub(in crate::log) fn verified_since(&self) -> Moment {
-        self.verified_since
-    }
-
-    pub(in crate::log) fn is_verification_expired(&self, now: Moment) -> bool {
-        now.since(self.verified_since) >= VERIFICATION_LIFETIME
-    }
-
-    pub(in crate::log) fn restart_verification(&mut self, now: Moment) {
-        self.verified_since = now;
     }
 }

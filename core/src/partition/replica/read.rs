@@ -11,7 +11,7 @@ use thiserror::Error;
 
 use crate::{
     ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset},
-    log::{ReadError, ReadRequest},
+    log::{Fetched, LogSnapshot, ReadError, ReadKind, ReadRequest, SnapshotError},
     partition::{
         last_request::LastRequest,
         leader::{FollowerError, FollowerFetch, LeaderState},
@@ -21,6 +21,9 @@ use crate::{
 };
 
 use super::{Isolation, Replica, Role, State};
+
+/// A read that truncations, deletions or the log cleaner have outdated this often is done under the lock.
+const SNAPSHOTS_MAX: usize = 3;
 
 /// The replica does not serve the partition.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
@@ -113,6 +116,15 @@ pub struct LogReadResult {
     pub cleaned_end: Option<EpochEndOffset>,
 }
 
+impl LogReadResult {
+    fn with_batches(self, Fetched { data, aborted }: Fetched) -> Self {
+        Self { region: data.region, has_more: data.has_more, aborted: self.aborted.map(|_| aborted), ..self }
+    }
+}
+
+/// The part of a read that runs without the lock.
+type PendingRead = (LogSnapshot, ReadRequest, ReadKind);
+
 #[derive(Debug, Error)]
 pub enum FetchError {
     /// The partition is not served here, or not to this reader.
@@ -181,8 +193,8 @@ impl Replica {
         self.read_with(query, Isolation::ReadUncommitted)
     }
 
-    /// As [`Replica::read`], with the isolation level of a consumer. Offsets, batches and aborted transactions are read under
-    /// one lock, so that neither a marker nor the log cleaner comes between them.
+    /// As [`Replica::read`], with the isolation level of a consumer. Offsets, batches and aborted transactions are from one
+    /// moment, so that neither a marker nor the log cleaner comes between them. Files are read without the lock.
     ///
     /// # Errors
     /// [`FetchError`].
@@ -191,6 +203,30 @@ impl Replica {
         query: &FetchQuery,
         isolation: Isolation,
     ) -> Result<LogReadResult, FetchError> {
+        let mut snapshots_left = SNAPSHOTS_MAX;
+        loop {
+            let (result, pending) = self.begin_read(query, isolation, snapshots_left > 0)?;
+            let Some((mut snapshot, request, kind)) = pending else { return Ok(result) };
+            let read = snapshot.read(request, kind);
+            let mut state = self.lock_unless_truncating()?;
+            if state.is_stopped() {
+                return Err(NotServed::NotLeader.into());
+            }
+            match state.log.finish_read(&snapshot, read) {
+                Ok(read) => return Ok(result.with_batches(read)),
+                Err(SnapshotError::Outdated) => snapshots_left -= 1,
+                Err(SnapshotError::Failed) => snapshots_left = 0,
+            }
+        }
+    }
+
+    /// The part of a read under the lock. With `may_defer`, batches that need a lookup or a verification are left to the caller.
+    pub(super) fn begin_read(
+        self: &Arc<Self>,
+        query: &FetchQuery,
+        isolation: Isolation,
+        may_defer: bool,
+    ) -> Result<(LogReadResult, Option<PendingRead>), FetchError> {
         let now = self.clock.now();
         let mut guard = self.lock_unless_truncating()?;
         let state = &mut *guard;
@@ -215,7 +251,7 @@ impl Replica {
                 return Err(NotServed::NotLeader.into());
             }
             result.diverging = Some(diverging);
-            return Ok(result);
+            return Ok((result, None));
         }
         let end = state.log.end_offset();
         if query.from < log_start || query.from > end {
@@ -232,15 +268,21 @@ impl Replica {
         }
         let FetchQuery { from, max_bytes, at_least_one, .. } = *query;
         let request = ReadRequest { from, below, max_bytes, at_least_one };
-        let slice = match (&query.reader, &mut result.aborted) {
-            (Reader::Replica { .. }, _) => state.read_for_follower(request),
-            (_, Some(aborted)) => state.log.read_committed(request, aborted),
-            (_, None) => state.log.read_records(request),
+        let kind = match (&query.reader, isolation) {
+            (Reader::Replica { .. }, _) => ReadKind::Batches,
+            (_, Isolation::ReadCommitted) => ReadKind::Committed,
+            (_, Isolation::ReadUncommitted) => ReadKind::Records,
+        };
+        let snapshot = may_defer.then(|| state.log.begin_read(request, kind)).flatten();
+        let read = match kind {
+            _ if snapshot.is_some() => Ok(Fetched::default()),
+            ReadKind::Batches => {
+                state.read_for_follower(request).map(|data| Fetched { data, aborted: Vec::new() })
+            }
+            ReadKind::Records | ReadKind::Committed => state.log.read_as(request, kind),
         };
         self.advance_and_notify(guard, now);
-        let slice = slice?;
-        (result.region, result.has_more) = (slice.region, slice.has_more);
-        Ok(result)
+        Ok((result.with_batches(read?), snapshot.map(|snapshot| (snapshot, request, kind))))
     }
 
     /// Returns a follower that can serve a consumer from an offset, and has sent a request within `contact_timeout`. `None`

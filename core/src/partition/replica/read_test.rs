@@ -72,3 +72,37 @@ async fn requests_and_timers_do_not_wait_for_a_truncation() {
     replica.tick();
     assert!(!replica.is_unwritten() && !replica.is_stopped());
 }
+
+#[tokio::test(start_paused = true)]
+async fn no_file_is_read_under_the_lock_for_a_consumer_or_a_follower() {
+    let bench = Bench::new(DurabilityLevel::Replicated);
+    let (leader, disk) = (bench.leader(), &bench.disks[0]);
+    for _ in 0..100 {
+        leader.append_as_leader(&batch(&"x".repeat(5000)), Acks::All).unwrap();
+    }
+    bench.catch_up().await;
+    let fail_reads = || disk.inject("orders", crate::runtime::simulated::Fault::FailRead, u32::MAX);
+    for (reader, from) in [(Reader::Consumer, 3), (reader(NODES[1], BrokerEpoch(200)), 50)] {
+        bench.clock.sleep(Duration::from_secs(60)).await;
+        assert!(leader.begin_renewal().is_none(), "all batches have expired");
+        let (leader_epoch, last_epoch) = (LeaderEpoch::NONE, LeaderEpoch::NONE);
+        let query = FetchQuery {
+            reader,
+            from: Offset(from),
+            leader_epoch,
+            last_epoch,
+            max_bytes: 1,
+            at_least_one: true,
+        };
+        fail_reads();
+        let (_, pending) = leader.begin_read(&query, Isolation::ReadUncommitted, true).unwrap();
+        let (mut snapshot, request, kind) = pending.unwrap();
+        disk.heal();
+        let read = snapshot.read(request, kind);
+        fail_reads();
+        leader.append_as_leader(&batch("between"), Acks::Leader).unwrap();
+        let read = leader.with_log(|log, _| log.finish_read(&snapshot, read)).unwrap();
+        disk.heal();
+        assert_eq!(read.data.region.unwrap().read().unwrap()[..8], from.to_be_bytes());
+    }
+}

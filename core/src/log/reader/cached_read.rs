@@ -1,37 +1,61 @@
 //! Recognizes reads of old batches that need no [`Prefetch`](super::Prefetch), without waiting for a disk.
 
-use super::{Log, file_names::FileKind, scan::LOOKUP_BYTES};
-use crate::ids::Offset;
+use super::Prefetched;
+use crate::{
+    ids::Offset,
+    log::{Log, file_names::FileKind, files::Files, scan::LOOKUP_BYTES, segment::Segment},
+};
+
+/// Looks up a read in the page cache, without the replica's lock.
+pub(crate) struct CacheProbe {
+    from: Offset,
+    segment: Segment,
+    has_later_records: bool,
+    files: Files,
+}
 
 impl Log {
     /// Estimates the size of a read whose batches are verified and in the page cache, together with their index. `None` if
     /// the read needs a prefetch.
     #[must_use]
     pub fn cached_bytes(&self, from: Offset, max_bytes: u32) -> Option<u32> {
-        if !self.is_usable() || self.cache.is_verification_expired(self.clock.now()) {
-            return None;
-        }
-        let at = self.segment_of(from);
-        let (segment, segment_end) = (self.segments.get(at)?, self.end_of(at));
+        Some(self.cache_probe(from)?.run(max_bytes)?.bytes)
+    }
+
+    /// Returns `None` if the read needs a prefetch in any case.
+    pub(crate) fn cache_probe(&self, from: Offset) -> Option<CacheProbe> {
+        let at = self.segments.index_of(from);
+        let segment_end = self.end_of(at);
         // These reads also look up the first batch of the next leader epoch, or the transaction index.
-        if self.epochs.next_start_after(from).is_some_and(|next| next < segment_end)
+        if !self.is_usable()
+            || self.epochs.next_start_after(from).is_some_and(|next| next < segment_end)
             || self.has_aborted_transactions(from..segment_end)
         {
             return None;
         }
+        let mut segment = self.segments.get(at)?.clone();
+        segment.verified.expire(self.clock.now());
+        let (has_later_records, files) = (segment_end < self.end, self.files.for_reader());
+        Some(CacheProbe { from, segment, has_later_records, files })
+    }
+}
+
+impl CacheProbe {
+    /// See [`Log::cached_bytes`].
+    pub(crate) fn run(&self, max_bytes: u32) -> Option<Prefetched> {
+        let Self { from, segment, files, .. } = self;
         let size = segment.size();
-        let positions =
-            segment.open_indexes()?.cached_positions(&self.files, segment.relative_clamped(from), size)?;
-        let [start, first_start_max, first_end_max] = positions;
+        let [start, first_start_max, first_end_max] =
+            segment.open_indexes()?.cached_positions(files, segment.relative_clamped(*from), size)?;
         let end = first_start_max.saturating_add(max_bytes).max(first_end_max).min(size);
         // After emptied batches, the read may continue in the next segment.
-        let may_leave_segment = end == size && segment_end < self.end;
+        let may_leave_segment = end == size && self.has_later_records;
         if may_leave_segment || segment.verified.first_unverified(start) < end {
             return None;
         }
         let len = end.saturating_add(LOOKUP_BYTES as u32).min(size).checked_sub(start)?;
-        let file = self.files.get_open(segment.base(), FileKind::Log)?;
-        file.is_cached(start.into(), len.into()).then_some(max_bytes.min(len))
+        let file = files.get_open(segment.base(), FileKind::Log)?;
+        file.is_cached(start.into(), len.into()).then(|| Prefetched::new(segment, start, max_bytes.min(len)))
     }
 }
 
