@@ -42,6 +42,7 @@ mod silence;
 mod slow_lookups;
 mod startup;
 mod switch;
+mod thread_shares;
 mod topic_commands;
 mod transactions;
 mod upgrade;
