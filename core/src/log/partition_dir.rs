@@ -93,9 +93,13 @@ pub(super) fn write_topic_id(disk: &dyn Disk, dir: &Path, topic: TopicId) -> io:
 
 /// Syncs the topic id of a new directory, and its name in the log directory.
 pub(super) fn sync_new_dir(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-    match disk.open(&dir.join(PARTITION_METADATA), Open::Read) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        file => file?.sync_now()?,
-    }
+    sync_topic_id(disk, dir)?;
     dir.parent().map_or(Ok(()), |parent| disk.sync_dir(parent))
+}
+
+pub(super) fn sync_topic_id(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    match disk.open(&dir.join(PARTITION_METADATA), Open::Read) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        file => file?.sync_now(),
+    }
 }

@@ -19,7 +19,7 @@ pub struct DeletedSegments {
     pub held_by_timestamp: Option<i64>,
 }
 
-/// The sync of a partition's directory that precedes a deletion.
+/// The sync of a partition's directory, for which a deletion or a roll would otherwise wait.
 pub struct DirSync {
     files: Files,
     /// The last write that it covers.
@@ -53,8 +53,12 @@ impl Log {
         }
         let (by_age, _) = self.count_past_retention_ms(now_ms, high_watermark)?;
         let count = self.roll_to_delete(by_age.max(self.count_past_retention_bytes(high_watermark)))?;
-        let write = self.durability.unsynced_dir_write().filter(|_| count > 0);
-        Ok(write.map(|write| DirSync { files: self.files.clone(), write }))
+        Ok(self.begin_dir_sync().filter(|_| count > 0))
+    }
+
+    /// Returns `None` if the names of the segments are durable.
+    pub(crate) fn begin_dir_sync(&self) -> Option<DirSync> {
+        self.durability.unsynced_dir_write().map(|write| DirSync { files: self.files.clone(), write })
     }
 
     /// The offset where the oldest `count` segments end; `None` if the log has no further one.

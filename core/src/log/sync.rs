@@ -1,17 +1,24 @@
 //! Syncs a log: files are collected under the replica's lock, synced without it, and the result is recorded under it
 //! again.
 
-use std::{io, io::IoSlice, path::PathBuf, sync::Arc};
+use std::{
+    io,
+    io::IoSlice,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
+use futures_util::FutureExt as _;
 use smallvec::SmallVec;
 
 use super::{
     error::{DiskFailure, SegmentError},
-    file_names::FileKind,
+    file_names::{FileKind, file_path},
     files::Files,
     leader_epoch_cache::EPOCH_FILE,
     log::Log,
-    partition_dir::{DirState, sync_new_dir},
+    parallel_syncs::{PendingSync, sync_in_parallel},
+    partition_dir::{DirState, sync_new_dir, sync_topic_id},
     scan::SCAN_BYTES,
     segment::{Segment, Unsynced},
     state::{SyncPoint, SyncScope},
@@ -20,27 +27,40 @@ use super::{
 };
 use crate::{
     ids::Offset,
-    runtime::{Disk, DiskFile, Open, is_out_of_descriptors, is_path_error},
+    runtime::{Disk, DiskFile, Open, TaskScope, is_out_of_descriptors, is_path_error},
 };
 
-/// A job keeps as many files open. It opens further ones by name, one at a time.
+/// A job keeps as many files open, beside pinned ones. It opens further ones by name, one at a time.
 const OPEN_FILES_MAX: usize = 6;
 
 #[derive(Default)]
 struct UnsyncedFiles {
-    open: SmallVec<[Arc<dyn DiskFile>; 2]>,
+    open: SmallVec<[OpenFile; 2]>,
     closed: Vec<PathBuf>,
+    /// The descriptor of a segment may be younger than its writes. It misses an error that another one has reported.
+    has_unpinned: bool,
+}
+
+struct OpenFile {
+    file: Arc<dyn DiskFile>,
+    base: Offset,
+    kind: FileKind,
 }
 
 impl UnsyncedFiles {
     fn add(&mut self, segment: &Segment, files: &Files, kind: FileKind) -> io::Result<()> {
+        let base = segment.base();
+        self.has_unpinned |= segment.unsynced.as_ref().is_some_and(|unsynced| unsynced.file.is_none());
         match kind {
-            _ if self.open.len() >= OPEN_FILES_MAX => self.closed.push(files.path(segment.base(), kind)),
-            FileKind::Log => self.open.push(segment.file(files)?),
+            // A pinned file is open anyway.
+            FileKind::Log if is_pinned(segment) || self.open.len() < OPEN_FILES_MAX => {
+                self.open.push(OpenFile { file: segment.file(files)?, base, kind });
+            }
+            _ if self.open.len() >= OPEN_FILES_MAX => self.closed.push(files.path(base, kind)),
             // The indexes of thousands of logs would evict the files of their batches from the cache.
-            _ => match files.take_cached(segment.base(), kind) {
-                Some(file) => self.open.push(file),
-                None => self.closed.push(files.path(segment.base(), kind)),
+            _ => match files.take_cached(base, kind) {
+                Some(file) => self.open.push(OpenFile { file, base, kind }),
+                None => self.closed.push(files.path(base, kind)),
             },
         }
         Ok(())
@@ -81,12 +101,72 @@ impl SyncJob {
         self.sync().await.map_err(|source| self.failure(source))
     }
 
+    /// Replaces [`SyncJob::run`] if acknowledgements wait: the segments and the names of a new or rolled log are synced at the
+    /// same time.
+    pub(crate) async fn run_for_acks(&self, tasks: &TaskScope) -> Result<(), DiskFailure> {
+        let is_single = self.files.open.len() <= 1 && !self.syncs_directory && !self.is_new_dir;
+        if is_single || self.scope == SyncScope::Full || !self.files.closed.is_empty() {
+            self.run().await?;
+        } else {
+            let errors = sync_in_parallel(Some(tasks), OPEN_FILES_MAX, self.independent_syncs()).await;
+            errors.into_iter().next().map_or(Ok(()), |source| Err(self.failure(source)))?;
+        }
+        let is_pinned = !self.files.has_unpinned && self.files.closed.is_empty();
+        if is_pinned { Ok(()) } else { self.check_other_syncs().await }
+    }
+
+    /// Replaces [`SyncJob::run`] beside a job of [`SyncJob::run_for_acks`]. Linux reports an error once to each descriptor, so this
+    /// job opens the segments again, and leaves the errors of the pinned descriptors to the other one.
+    pub(crate) async fn run_in_background(&mut self) -> Result<(), DiskFailure> {
+        self.close_segments().map_err(|source| self.failure(source))?;
+        self.run().await?;
+        self.check_other_syncs().await
+    }
+
+    /// Fails if a descriptor that was opened earlier has got the error of a file.
+    async fn check_other_syncs(&self) -> Result<(), DiskFailure> {
+        self.wal.segment_syncs.succeeded().await.map_err(|source| self.failure(source))
+    }
+
+    /// Replaces the open segments with their names.
+    fn close_segments(&mut self) -> io::Result<()> {
+        for open in self.files.open.iter().filter(|open| open.kind == FileKind::Log) {
+            // Moves the bytes that the file buffers to the page cache, where other descriptors find them.
+            open.file.len()?;
+            self.files.closed.push(file_path(&self.dir, open.base, FileKind::Log));
+        }
+        self.files.open.retain(|open| open.kind != FileKind::Log);
+        Ok(())
+    }
+
+    /// The syncs of open batches and their names. A power cut may keep any subset of them, as it may without a sync.
+    fn independent_syncs(&self) -> Vec<PendingSync> {
+        let segment = |open: &OpenFile| {
+            let (wal, file) = (self.wal.clone(), open.file.clone());
+            async move { wal.segment_syncs.sync(&*file).await }.boxed()
+        };
+        let mut syncs: Vec<PendingSync> = self.files.open.iter().map(segment).collect();
+        let mut add = |sync: fn(&dyn Disk, &Path) -> io::Result<()>| {
+            let (disk, dir) = (self.disk.clone(), self.dir.clone());
+            syncs.push(async move { sync(&*disk, &dir) }.boxed());
+        };
+        if self.syncs_directory {
+            add(|disk, dir| disk.sync_dir(dir));
+        }
+        if self.is_new_dir {
+            add(sync_topic_id);
+            add(|disk, dir| dir.parent().map_or(Ok(()), |parent| disk.sync_dir(parent)));
+        }
+        syncs
+    }
+
     /// Replaces [`SyncJob::run`] for many logs at once: call this, sync the file system, call
     /// [`SyncJob::rename_files`], and sync the file system again if a job has renamed a file. Closes the job's files.
     ///
     /// # Errors
     /// A file cannot be written.
     pub fn write_files(&mut self) -> Result<(), DiskFailure> {
+        self.close_segments().map_err(|source| self.failure(source))?;
         self.files = UnsyncedFiles::default();
         self.write_checkpoints().map(drop).map_err(|source| self.failure(source))
     }
@@ -107,7 +187,8 @@ impl SyncJob {
                 file => self.wal.segment_syncs.sync(&*file?).await?,
             }
         }
-        for file in self.files.open.iter().chain(&self.write_checkpoints()?) {
+        let checkpoints = self.write_checkpoints()?;
+        for file in self.files.open.iter().map(|open| &open.file).chain(&checkpoints) {
             self.wal.segment_syncs.sync(&**file).await?;
         }
         if self.rename_checkpoints()? || self.syncs_directory {
@@ -330,6 +411,10 @@ impl Log {
             segment.unsynced_index_write = write;
         }
     }
+}
+
+fn is_pinned(segment: &Segment) -> bool {
+    segment.unsynced.as_ref().is_some_and(|unsynced| unsynced.file.is_some())
 }
 
 fn has_unsynced_batches(segment: &Segment) -> bool {

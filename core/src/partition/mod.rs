@@ -11,7 +11,10 @@
 //! the high watermark, for joining the ISR, and for the lag), replicas use the *ack end offset*: the synced end in a
 //! `synced` topic, the log end in a `replicated` one.
 
+pub(crate) mod directory_syncs;
 pub mod durable_metadata;
+pub(crate) mod fetcher_id;
+pub(crate) mod fetcher_link;
 pub mod first_records;
 pub mod follower;
 pub mod follower_contacts;

@@ -288,6 +288,7 @@ fn new_replica(
     };
     let node = (replication.node.id(), replication.node.runtime.clock.clone());
     Replica::new(load.partition, load.topic.clone(), log, load.settings.clone(), node, queues)
+        .inspect(|replica| replica.join_syncs(&directory.syncs))
 }
 
 fn path(directory: &LogDirectory, load: &Load) -> PathBuf {

@@ -12,15 +12,18 @@ use super::{
         partition_dirs::PartitionDirs,
     },
     maintenance::{
+        file_deletion,
         log_cleaner::{self, LogCleaner},
-        log_maintenance, log_removal,
+        log_maintenance,
     },
     previous_run::{PreviousRun, RunFile},
-    sync::{syncer::Syncer, wal},
+    sync::{flusher, syncer::Syncer, wal},
 };
 use crate::{
     broker::{node::NodeContext, settings::StorageSettings},
     log::{PageCache, wal::WalError},
+    metadata::configs::keys,
+    partition::directory_syncs::SyncLimits,
     runtime::watch,
 };
 
@@ -41,11 +44,18 @@ pub(crate) struct OpenedDirectories(Vec<OpenedDirectory>);
 impl OpenedDirectories {
     /// Reads the checkpoints and replays the WALs.
     pub(crate) fn open(node: &NodeContext, previous: &PreviousRun) -> Result<Self, LogDirectoryError> {
-        let wal_bytes = node.settings(StorageSettings::read).wal_bytes;
+        // With a selector, consumers read from followers.
+        let has_selector = node.settings(|values| values.text(keys::REPLICA_SELECTOR_CLASS).is_some());
+        let writes_directly = node.value(keys::QUORATE_LOG_DIRECT_WRITES) && !has_selector;
+        let limits = SyncLimits {
+            direct_block_bytes: writes_directly.then(|| node.runtime.disk.direct_block_bytes()),
+            wal_bytes: node.settings(StorageSettings::read).wal_bytes,
+            unsynced_bytes: node.value(keys::QUORATE_LOG_UNSYNCED_BYTES),
+        };
         let directories = node.config.log_dirs.iter().enumerate().map(|(at, path)| {
             let id = previous.storage.directories.get(at).copied().unwrap_or_default();
             let health = node.disk.health_of(path).cloned().unwrap_or_default();
-            LogDirectory::open(&node.runtime, path, id, previous, wal_bytes, health)
+            LogDirectory::open(&node.runtime, path, id, previous, limits, health)
                 .map_err(|error| LogDirectoryError { dir: path.display().to_string(), error })
         });
         let mut opened = Self(directories.collect::<Result<_, _>>()?);
@@ -120,6 +130,8 @@ impl Storage {
             let name = |task: &str| format!("{task}-{number}");
             let (requests, requested) = watch::channel(());
             Syncer::start(self, &name("sync"), directory.clone(), requested.clone());
+            let flushes = flusher::flush_backlogs(self.clone(), directory.clone(), requested.clone());
+            node.spawn_disk_thread(&name("flush"), flushes);
             let commits = wal::commit_appends(self.clone(), directory.clone(), requested.clone());
             node.spawn_disk_thread(&name("wal"), commits);
             let write_back = wal::write_back(self.clone(), directory.clone(), write_back, requested);
@@ -128,7 +140,7 @@ impl Storage {
             node.spawn_disk_thread(&name("checkpoint"), checkpoints);
             let retention = log_maintenance::apply_retention(self.clone(), directory.clone());
             node.spawn_disk_thread(&name("retention"), retention);
-            let deletion = log_removal::delete_files(node.clone(), directory.clone());
+            let deletion = file_deletion::delete_files(node.clone(), directory.clone());
             node.spawn_disk_thread(&name("delete"), deletion);
             node.spawn_disk_thread(&name("monitor"), log_maintenance::monitor_disk(node.clone(), directory));
             names.extend(stored);

@@ -51,6 +51,8 @@ pub(in crate::log) struct Durability {
     appended_bytes: u64,
     /// The part of `appended_bytes` that survives a power cut.
     synced_bytes: u64,
+    /// The part of `appended_bytes` whose write-back has started.
+    started_bytes: u64,
     bytes_past_recovery_point: u64,
     /// The content of the leader epoch checkpoint, if this process has synced it.
     synced_epochs: Option<String>,
@@ -80,6 +82,16 @@ impl Durability {
 
     pub(in crate::log) fn unsynced_bytes(&self) -> u64 {
         self.appended_bytes - self.synced_bytes
+    }
+
+    /// The unsynced bytes whose write-back has not started.
+    pub(in crate::log) fn backlog_bytes(&self) -> u64 {
+        self.appended_bytes - self.synced_bytes.max(self.started_bytes)
+    }
+
+    /// Records that the write-back of the oldest `bytes` of the backlog has started.
+    pub(in crate::log) fn write_back_started(&mut self, bytes: u64) {
+        self.started_bytes = self.appended_bytes - self.backlog_bytes().saturating_sub(bytes);
     }
 
     pub(in crate::log) fn bytes_past_recovery_point(&self) -> u64 {

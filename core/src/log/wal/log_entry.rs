@@ -2,14 +2,14 @@
 
 use quorate_protocol::outgoing::FileRegion;
 
-use super::{WalEntries, WalNumber, format::Location, writer::EARLY_WRITE_BACK_BYTES};
+use super::{WalEntries, WalNumber, early_write_backs::EARLY_WRITE_BACK_BYTES, format::Location};
 use crate::{
     ids::Offset,
     log::{DiskFailure, Log, state::SyncPoint},
 };
 
-/// More unsynced bytes are synced in their segment: writing them twice takes longer than another sync.
-const ENTRY_BYTES_MAX: u32 = 64 << 10;
+/// Limits the bytes by which a block exceeds its size. The caller chooses among the logs that fit.
+const ENTRY_BYTES_MAX: u32 = 1 << 20;
 
 /// The unsynced bytes of a log, for [`WalWriter::add`](super::WalWriter::add).
 #[derive(Debug)]

@@ -14,6 +14,7 @@
 //! Two files alternate, and the write-back of one releases it as a whole, so that the WAL needs no trim point and no
 //! order between files.
 
+mod early_write_backs;
 mod epoch;
 mod format;
 mod log_entry;
@@ -26,6 +27,7 @@ mod wal_test;
 mod write_back;
 mod writer;
 
+pub(crate) use early_write_backs::EarlyWriteBacks;
 pub(super) use epoch::{read_wal_epoch, write_wal_epoch};
 pub use log_entry::WalAppend;
 pub use open::{Wal, WalError, WalOptions};

@@ -112,6 +112,8 @@ impl Wal {
             releases: releases.clone(),
             active: None,
             free: Vec::new(),
+            wanted_bytes: 0,
+            tasks: None,
             sealed: Some(SealedFiles { files, number: WalNumber::REPLAYED, dirty }),
         };
         Ok(Self { writer, write_back, releases, replayed, damage: reader.damage })

@@ -1,5 +1,5 @@
 //! The syncs of segments that run beside the write-back. Linux does not repeat a reported error to a descriptor that is
-//! opened later, so the success of the write-back counts only if they succeed as well.
+//! opened later, so a sync through such a descriptor counts only if they succeed as well.
 
 use std::{collections::BTreeSet, io};
 
@@ -29,7 +29,7 @@ impl SegmentSyncs {
     }
 
     /// Waits for the syncs in flight. Returns an error if any sync has failed.
-    pub(super) async fn succeeded(&self) -> io::Result<()> {
+    pub(in crate::log) async fn succeeded(&self) -> io::Result<()> {
         let (next, mut state) = (self.0.borrow().next, self.0.subscribe());
         let ended =
             state.wait_for(|state| state.in_flight.first().is_none_or(|oldest| *oldest >= next)).await;

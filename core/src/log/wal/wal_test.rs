@@ -4,6 +4,7 @@ use std::{
     error::Error,
     path::Path,
     sync::{Arc, atomic::Ordering},
+    time::Duration,
 };
 
 use uuid::Uuid;
@@ -12,12 +13,12 @@ use super::{format::ALIGNMENT, open::FILE_NAMES, *};
 use crate::{
     ids::{DirectoryId, Offset, PartitionId, TopicId},
     log::{
-        FileCache, Log, LogConfig, LogContext, LogDirState, PageCache, RecoveryOptions, SyncScope,
+        FileCache, Log, LogConfig, LogContext, LogDirState, PageCache, RecoveryOptions, SyncJob, SyncScope,
         read_topic_id,
         testing::{append, batch, read_all, small},
     },
     runtime::{
-        Clock, Disk as _, Open, Rng,
+        Clock, Disk as _, Open, Rng, TaskScope,
         simulated::{Crash, Fault, SimulatedDisk},
     },
 };
@@ -68,7 +69,8 @@ struct Expected {
 
 impl Process {
     fn open(disk: &SimulatedDisk, count: usize) -> Fallible<Self> {
-        let wal = Wal::open(&options(disk))?;
+        let mut wal = Wal::open(&options(disk))?;
+        wal.write_back.tasks = Some(TaskScope::single_threaded());
         let context = LogContext {
             disk: Arc::new(disk.clone()),
             file_cache: FileCache::new(64),
@@ -130,6 +132,26 @@ impl Process {
         Ok(())
     }
 
+    /// Runs `job` for acknowledgements, or in the background while the WAL commits or a later job overtakes it.
+    async fn sync_beside_acks(&mut self, index: usize, mut job: SyncJob, variant: u64) -> Fallible {
+        let tasks = TaskScope::single_threaded();
+        match variant {
+            0 => job.run_for_acks(&tasks).await?,
+            1 => {
+                job.run_in_background().await?;
+                self.commit().await?;
+            }
+            _ => {
+                let later = self.logs[index].begin_sync(SyncScope::Batches)?.ok_or("a job is needed")?;
+                later.run_for_acks(&tasks).await?;
+                self.logs[index].finish_sync(later);
+                job.run_in_background().await?;
+            }
+        }
+        self.logs[index].finish_sync(job);
+        Ok(())
+    }
+
     async fn random_step(&mut self, rng: &Rng, expected: &mut [Expected]) -> Fallible {
         let index = rng.below(expected.len() as u64) as usize;
         let (log, model) = (&mut self.logs[index], &mut expected[index]);
@@ -145,8 +167,7 @@ impl Process {
             15 => self.wal.write_back.run().await?,
             16 => {
                 let Some(job) = log.begin_sync(SyncScope::Batches)? else { return Ok(()) };
-                job.run().await?;
-                log.finish_sync(job);
+                self.sync_beside_acks(index, job, rng.below(3)).await?;
             }
             17 => {
                 model.start = offset.min(model.synced).max(model.start);
@@ -344,9 +365,15 @@ async fn the_write_back_of_a_segment_starts_as_it_grows_and_excludes_its_last_pa
     for offset in 0..10 {
         append(&mut process.logs[0], &[&batch(offset, 1, 0, 0, 60_000)]).unwrap();
         process.commit().await.unwrap();
+        let by_commit = disk.write_back_len(segment).unwrap();
+        assert_eq!(by_commit, started.last().copied().unwrap_or(0), "a commit starts no write-back");
+        process.wal.writer.lock().await.early_write_backs.start();
         started.push(disk.write_back_len(segment).unwrap());
     }
-    assert_eq!(started, [0, 0, 0, 0, 1, 1, 1, 1, 2, 2].map(|steps| steps * writer::EARLY_WRITE_BACK_BYTES));
+    assert_eq!(
+        started,
+        [0, 0, 0, 0, 1, 1, 1, 1, 2, 2].map(|steps| steps * early_write_backs::EARLY_WRITE_BACK_BYTES)
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -360,5 +387,49 @@ async fn a_write_back_syncs_the_file_system_if_a_segment_could_not_stay_open() {
         process.wal.write_back.run().await.unwrap();
         assert_eq!(disk.is_clean(other).unwrap(), syncs_file_system, "{logs} logs");
         assert_eq!(process.logs[0].shared.has_unpinned_writes.load(Ordering::Relaxed), syncs_file_system);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_background_sync_does_not_count_after_another_descriptor_has_got_the_error() {
+    let disk = disk(1);
+    let mut process = Process::with_entries(&disk, 1, 1).await;
+    let mut begin = || process.logs[0].begin_sync(SyncScope::Batches).unwrap().unwrap();
+    let (for_acks, mut background) = (begin(), begin());
+    disk.set_sync_delay(Duration::from_millis(1), Duration::from_millis(1));
+    disk.inject(".log", Fault::FailSync, 1);
+    let (failed, unaware) = tokio::join!(for_acks.run(), async {
+        tokio::task::yield_now().await;
+        background.run_in_background().await
+    });
+    assert!(failed.is_err() && unaware.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_back_syncs_its_logs_in_parallel() {
+    let (disk, clock, sync) = (disk(1), Clock::simulated(0).0, Duration::from_secs(1));
+    let mut process = Process::with_entries(&disk, 16, 1).await;
+    disk.set_sync_delay(sync, sync);
+    let begun = clock.now();
+    process.wal.write_back.run().await.unwrap();
+    // Zeros and header of the next file, eight logs at a time, and the release.
+    assert_eq!(clock.now().since(begun).as_secs(), 2 + 2 + 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn files_grow_in_the_write_back_and_not_in_a_commit_unless_space_is_short() {
+    for (capacity, expected) in [(None, [256 << 10, 2 << 20]), (Some(20 << 20), [256 << 10, 16 << 10])] {
+        let disk = disk(1);
+        disk.set_capacity(capacity);
+        let mut process = Process::open(&disk, 1).unwrap();
+        process.wal = Wal::open(&WalOptions { bytes_max: 128 << 20, ..options(&disk) }).unwrap();
+        process.wal.write_back.run().await.unwrap();
+        let len = |name| disk.open(&Path::new("/data").join(name), Open::Read).unwrap().len().unwrap();
+        process.logs[0].reconfigure(LogConfig::default());
+        append(&mut process.logs[0], &[&batch(0, 1, 0, 0, 200_000)]).unwrap();
+        process.commit().await.unwrap();
+        process.wal.releases.write_back_requested().await;
+        process.wal.write_back.run().await.unwrap();
+        assert_eq!([len(FILE_NAMES[1]), len(FILE_NAMES[0])], expected);
     }
 }

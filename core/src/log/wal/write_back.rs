@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use futures_util::FutureExt as _;
 use tokio::sync::Mutex;
 
 use super::{
@@ -14,16 +15,29 @@ use super::{
     writer::{ActiveFile, DirtyLogFiles},
 };
 use crate::{
-    ids::DirectoryId,
+    ids::{DirectoryId, Offset},
     log::{
         FileSystemSync,
         file_names::{FileKind, parse_file_name},
         partition_dir::sync_new_dir,
+        sync_in_parallel,
     },
-    runtime::{Disk, DiskFile, Open, Rng, is_path_error},
+    runtime::{Disk, DiskFile, Open, Rng, TaskScope, is_out_of_space, is_path_error},
 };
 
 const FILE_BYTES_MIN: u64 = 4 * ALIGNMENT as u64;
+
+/// A file that is half full is replaced by one that is this much larger, up to its maximum size.
+const GROWTH_FACTOR: u64 = 8;
+
+/// The zeros are synced in steps, so that a commit never waits behind many of them. One step is the initial size.
+const GROWTH_STEP_BYTES: u64 = 256 << 10;
+
+/// Zeros take only a small part of the free space.
+const FREE_BYTES_PER_GROWTH: u64 = 32;
+
+/// More syncs at a time would lengthen the disk's queue for the commits.
+const PARALLEL_SYNCS_MAX: usize = 8;
 
 /// Alternates between the two files of a WAL. It opens segments by name, and needs neither their logs nor their locks.
 pub struct WriteBack {
@@ -39,6 +53,10 @@ pub struct WriteBack {
     /// Released files.
     pub(super) free: Vec<Arc<dyn DiskFile>>,
     pub(super) sealed: Option<SealedFiles>,
+    /// The size up to which a file is filled with zeros before its use.
+    pub(super) wanted_bytes: u64,
+    /// Without it, the logs are synced one after the other.
+    pub(crate) tasks: Option<TaskScope>,
 }
 
 /// WAL files that take no more entries and are not released.
@@ -62,10 +80,7 @@ impl WriteBack {
     pub async fn run(&mut self) -> io::Result<()> {
         self.release_sealed().await?;
         let next = match self.free.pop() {
-            Some(file) => {
-                let header = self.write_header(&*file, self.rng.next_u64().max(RELEASED_SALT + 1)).await?;
-                Some(ActiveFile { file, header, position: ALIGNMENT as u64 })
-            }
+            Some(file) => Some(self.activate(file).await?),
             None => None,
         };
         self.switch(next).await
@@ -104,30 +119,54 @@ impl WriteBack {
         if self.file_system.is_preferred_for(logs.len(), has_unpinned) {
             return self.file_system.sync().await;
         }
-        let mut has_unopened = false;
-        for log in logs {
-            match self.sync_log(log).await {
-                Err(error) if is_path_error(&error) => has_unopened = true,
-                synced => synced?,
-            }
-        }
+        let sync = |log: &DirtyLogFiles| {
+            let dir = self.dir.join(&log.dir_name);
+            sync_log(self.disk.clone(), dir, log.first_segment, log.is_new_dir).boxed()
+        };
+        let syncs = logs.iter().map(sync).collect();
+        let errors = sync_in_parallel(self.tasks.as_ref(), PARALLEL_SYNCS_MAX, syncs).await;
+        let has_unopened = !errors.is_empty();
+        errors.into_iter().find(|error| !is_path_error(error)).map_or(Ok(()), Err)?;
         // Covers files that were denied or moved, so that one partition does not stop the WAL of all.
         if has_unopened || has_unpinned { self.file_system.sync().await } else { Ok(()) }
     }
 
-    async fn sync_log(&self, log: &DirtyLogFiles) -> io::Result<()> {
-        let dir = self.dir.join(&log.dir_name);
-        for name in self.disk.list(&dir)? {
-            if matches!(parse_file_name(&name), Some((base, FileKind::Log)) if base >= log.first_segment) {
-                match self.disk.open(&dir.join(name), Open::Read) {
-                    // Deleted since. The sync of the directory makes that durable.
-                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                    file => file?.sync().await?,
-                }
-            }
+    /// Makes a released file ready for entries.
+    async fn activate(&mut self, file: Arc<dyn DiskFile>) -> io::Result<ActiveFile> {
+        let (bytes_max, is_outgrown) = {
+            let writer = self.writer.lock().await;
+            (writer.file_bytes_max, writer.is_switch_due())
+        };
+        let factor = if is_outgrown { GROWTH_FACTOR } else { 1 };
+        self.wanted_bytes = (self.wanted_bytes * factor).max(GROWTH_STEP_BYTES).min(bytes_max);
+        let has_grown = self.grow(&*file).await?;
+        let header = self.write_header(&*file, self.rng.next_u64().max(RELEASED_SALT + 1)).await?;
+        let can_grow = has_grown && header.file_bytes < bytes_max;
+        let switch_position = if can_grow { header.file_bytes / 2 } else { bytes_max / 8 * 7 };
+        let position = ALIGNMENT as u64;
+        Ok(ActiveFile { file, header, position, switch_position: switch_position.max(position) })
+    }
+
+    /// Fills a released file with zeros up to the wanted size: the sync of a block that grows its file also commits the file
+    /// system's journal. Returns false if the disk lacks the space.
+    async fn grow(&self, file: &dyn DiskFile) -> io::Result<bool> {
+        let mut len = file.len()?;
+        let needed = self.wanted_bytes.saturating_sub(len);
+        if self.disk.free_bytes(&self.dir).is_ok_and(|free| free / FREE_BYTES_PER_GROWTH < needed) {
+            return Ok(false);
         }
-        self.disk.sync_dir(&dir)?;
-        if log.is_new_dir { sync_new_dir(&*self.disk, &dir) } else { Ok(()) }
+        while len < self.wanted_bytes {
+            let zeros = vec![0; GROWTH_STEP_BYTES.min(self.wanted_bytes - len) as usize];
+            let written = file.write_at(&mut [IoSlice::new(&zeros)], len);
+            // Also after a partial write: the length that the header states must be durable.
+            file.sync().await?;
+            match written {
+                Err(error) if is_out_of_space(&error) => return Ok(false),
+                written => written?,
+            }
+            len += zeros.len() as u64;
+        }
+        Ok(true)
     }
 
     async fn write_header(&self, file: &dyn DiskFile, salt: u64) -> io::Result<Header> {
@@ -140,4 +179,23 @@ impl WriteBack {
         file.sync().await?;
         Ok(header)
     }
+}
+
+async fn sync_log(
+    disk: Arc<dyn Disk>,
+    dir: PathBuf,
+    first_segment: Offset,
+    is_new_dir: bool,
+) -> io::Result<()> {
+    for name in disk.list(&dir)? {
+        if matches!(parse_file_name(&name), Some((base, FileKind::Log)) if base >= first_segment) {
+            match disk.open(&dir.join(name), Open::Read) {
+                // Deleted since. The sync of the directory makes that durable.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                file => file?.sync().await?,
+            }
+        }
+    }
+    disk.sync_dir(&dir)?;
+    if is_new_dir { sync_new_dir(&*disk, &dir) } else { Ok(()) }
 }

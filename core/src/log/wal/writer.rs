@@ -7,8 +7,8 @@ use std::{
 };
 
 use super::{
-    WalAppend, WalNumber, WalReleases,
-    format::{ALIGNMENT, BLOCK_HEADER_BYTES, EntryHeader, Header},
+    EarlyWriteBacks, WalAppend, WalNumber, WalReleases,
+    format::{BLOCK_HEADER_BYTES, EntryHeader, Header},
 };
 use crate::{
     ids::{Offset, PartitionId},
@@ -19,16 +19,6 @@ use crate::{
 /// Limits the buffer, and the time that the first entry of a block waits for the others.
 const BLOCK_BYTES_MAX: usize = 4 << 20;
 
-/// A file grows by zeros ahead of its blocks: the sync of a file that has grown also commits the file system's journal.
-const GROWTH_BYTES: u64 = 256 << 10;
-
-/// The write-back of a segment starts whenever it has grown by this size. The fsyncs of the WAL would otherwise wait behind
-/// the content of a whole WAL file at once.
-pub(super) const EARLY_WRITE_BACK_BYTES: u32 = 256 << 10;
-
-/// Limits the descriptors and the time that one block takes for them. The next write-back of a segment covers a skipped one.
-const EARLY_WRITE_BACKS_MAX: usize = 16;
-
 /// The writer of the active WAL file. One block is in flight at a time.
 pub struct WalWriter {
     /// `None` until the replayed entries are written back, and after a write without space.
@@ -37,9 +27,8 @@ pub struct WalWriter {
     /// The logs with entries in the active file.
     dirty: BTreeMap<PartitionId, DirtyLogFiles>,
     block: Vec<u8>,
-    /// Segments with an entry in the block, and the length up to which their write-back starts.
-    early_write_backs: Vec<(Arc<dyn DiskFile>, u32)>,
-    file_bytes_max: u64,
+    pub(crate) early_write_backs: Arc<EarlyWriteBacks>,
+    pub(super) file_bytes_max: u64,
     releases: Arc<WalReleases>,
 }
 
@@ -48,6 +37,9 @@ pub(super) struct ActiveFile {
     pub(super) header: Header,
     /// The position of the next block.
     pub(super) position: u64,
+    /// A block that passes this position requests the switch to the other file. The rest of this one takes the blocks until
+    /// then, and it grows with them if necessary.
+    pub(super) switch_position: u64,
 }
 
 /// The files of a log that the write-back has to sync.
@@ -87,7 +79,7 @@ impl WalWriter {
             number: WalNumber::REPLAYED.next(),
             dirty: BTreeMap::new(),
             block: vec![0; BLOCK_HEADER_BYTES],
-            early_write_backs: Vec::new(),
+            early_write_backs: Arc::default(),
             file_bytes_max,
             releases,
         }
@@ -126,12 +118,7 @@ impl WalWriter {
         });
         dirty.is_pinned &= is_pinned;
         dirty.first_segment = dirty.first_segment.min(location.base);
-        // Whole steps only: appends never change a page that is being written.
-        let len =
-            (location.position + region.length as u32) / EARLY_WRITE_BACK_BYTES * EARLY_WRITE_BACK_BYTES;
-        if len > location.position && self.early_write_backs.len() < EARLY_WRITE_BACKS_MAX {
-            self.early_write_backs.push((region.file.clone(), len));
-        }
+        self.early_write_backs.add(&region.file, location.position, location.position + region.length as u32);
         Some(point)
     }
 
@@ -142,7 +129,6 @@ impl WalWriter {
     pub async fn commit(&mut self) -> Result<(), CommitError> {
         let committed = self.write_block().await;
         self.block.truncate(BLOCK_HEADER_BYTES);
-        self.early_write_backs.drain(..).for_each(|(segment, len)| segment.start_write_back(len));
         if committed.is_err() {
             // The block may be valid or torn: none may follow it.
             self.active = None;
@@ -155,22 +141,22 @@ impl WalWriter {
         active.header.seal_block(&mut self.block);
         let (start, end) = (active.position, active.position + self.block.len() as u64);
         active.write(&self.block, start)?;
-        let mut file_bytes = active.header.file_bytes;
-        if (end + GROWTH_BYTES / 2).min(self.file_bytes_max).max(end) > file_bytes {
-            let written = file_bytes.max(end);
-            file_bytes = (end + GROWTH_BYTES).min(self.file_bytes_max).max(end);
-            if file_bytes > written {
-                active.write(&vec![0; (file_bytes - written) as usize], written)?;
-            }
-        }
         active.file.sync().await.map_err(CommitError::Failed)?;
-        (active.position, active.header.file_bytes) = (end, file_bytes);
-        // The rest of the file takes the blocks until the write-back has switched to the other one.
-        let nearly_full = (self.file_bytes_max / 8 * 7).max(ALIGNMENT as u64);
-        if start <= nearly_full && nearly_full < end {
+        (active.position, active.header.file_bytes) = (end, active.header.file_bytes.max(end));
+        if (start..end).contains(&active.switch_position) {
             self.releases.request_write_back();
         }
         Ok(())
+    }
+
+    /// The size of the next block.
+    pub(crate) fn block_bytes(&self) -> u64 {
+        self.block.len() as u64
+    }
+
+    /// Returns whether the active file has requested the switch.
+    pub(super) fn is_switch_due(&self) -> bool {
+        self.active.as_ref().is_some_and(|active| active.position > active.switch_position)
     }
 
     pub(super) fn has_entries(&self) -> bool {

@@ -8,6 +8,7 @@ mod damage;
 mod delete_records;
 mod evict;
 mod fetch_watchers;
+mod flush;
 mod follow;
 mod future_log;
 mod isolation;
@@ -22,13 +23,14 @@ mod repair;
 mod reserve;
 mod retention;
 mod sync;
+mod sync_state;
 mod transactions;
 mod truncate;
 mod waiters;
 
 use std::sync::{
     Arc, OnceLock,
-    atomic::{AtomicBool, Ordering},
+    atomic::{AtomicBool, AtomicI64, Ordering},
 };
 
 use crate::runtime::watch;
@@ -47,6 +49,7 @@ use damage::DamageRecovery;
 pub use delete_records::DeleteRecordsError;
 pub(crate) use fetch_watchers::FetchWatch;
 use fetch_watchers::FetchWatchers;
+pub(crate) use flush::Flush;
 pub use follow::{FetchedData, FollowError, Position};
 pub use future_log::{CopiedChunk, CopyError, FutureLog};
 pub use isolation::Isolation;
@@ -57,7 +60,7 @@ pub use read::{FetchError, FetchQuery, LogReadResult, NotServed, Reader};
 pub(crate) use repair::RepairStep;
 use reserve::ReserveUse;
 pub use sync::FullSync;
-use sync::SyncBacklog;
+use sync_state::SyncState;
 pub use transactions::AppendedMarkers;
 pub(crate) use waiters::Interest;
 use waiters::Waiters;
@@ -89,8 +92,10 @@ pub struct Replica {
     waiters: Arc<Waiters>,
     fetch_watchers: FetchWatchers,
     outages: OnceLock<Arc<Outages>>,
-    /// Set from the request of a sync to its end, so that one sync runs at a time.
+    /// Set from the request of a sync for acknowledgements to its end, so that one runs at a time.
     is_syncing: AtomicBool,
+    /// The throttled producers of the batches below this offset may resume.
+    resumed_end: AtomicI64,
     /// Set while a follower waits for the disk with its lock held, see [`Replica::lock_unless_truncating`].
     is_truncating: AtomicBool,
     in_alter_partition: AtomicBool,
@@ -158,8 +163,7 @@ struct State {
     damage_recovery: DamageRecovery,
     /// Set while a follower copies a compacted log, see [`removed_tombstones`](super::removed_tombstones).
     cleaned_end: Option<EpochEndOffset>,
-    full_sync: Option<FullSync>,
-    backlog: SyncBacklog,
+    syncs: SyncState,
     reserve: ReserveUse,
     /// The partition epoch in the image of the settings, see [`Replica::reconfigure`].
     settings_epoch: PartitionEpoch,
@@ -214,8 +218,7 @@ impl Replica {
             role: Role::None,
             damage_recovery,
             cleaned_end: None,
-            full_sync: None,
-            backlog: SyncBacklog::default(),
+            syncs: SyncState::default(),
             reserve: ReserveUse::of(&topic),
             settings_epoch: PartitionEpoch(0),
         };
@@ -234,6 +237,7 @@ impl Replica {
             fetch_watchers: FetchWatchers::default(),
             outages: OnceLock::new(),
             is_syncing: AtomicBool::new(false),
+            resumed_end: AtomicI64::new(0),
             is_truncating: AtomicBool::new(false),
             in_alter_partition: AtomicBool::new(false),
             in_fetch_updates: AtomicBool::new(false),
@@ -379,6 +383,7 @@ impl Replica {
         let mut guard = self.state.lock();
         guard.role = Role::Removed;
         guard.log.close_files();
+        guard.syncs.count_backlog(0);
         self.enqueue(&self.in_fetch_updates, &self.queues.fetch_updates);
         self.publish(&guard);
     }
@@ -479,7 +484,7 @@ impl Replica {
         if self.publish(&guard) && guard.log.has_dir() {
             self.enqueue(&self.in_checkpoint, &self.queues.checkpoint);
         }
-        self.request_sync(&guard, &settings);
+        self.request_sync(&mut guard, &settings);
         drop(guard); // Before the wake-ups.
     }
 

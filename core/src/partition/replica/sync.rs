@@ -1,12 +1,11 @@
 //! Group commit of a replica: requests a sync, creates the job, and applies the new synced end.
 //!
-//! One sync runs at a time, through the WAL, in the segments, or with all other files. The next one covers what is appended
-//! in the meantime.
+//! One sync for acknowledgements runs at a time, through the WAL or in the segments. The next one covers what is appended in the
+//! meantime. Checkpoints and flushes run beside it.
 
 use std::{
     io,
     sync::{Arc, atomic::Ordering},
-    time::Duration,
 };
 
 use parking_lot::MutexGuard;
@@ -18,42 +17,15 @@ use crate::{
         DiskFailure, SyncJob, SyncPoint, SyncScope,
         wal::{WalAppend, WalNumber},
     },
-    partition::{settings::Settings, wakeups, work_queue::WorkQueue},
-    runtime::Moment,
+    partition::{directory_syncs::DirectorySyncs, settings::Settings, wakeups, work_queue::WorkQueue},
 };
 
 use super::{Progress, Replica, Role, State};
 
-/// A log of any topic with as many unsynced bytes is synced, so that the disk works evenly and no sync finds much.
-const EARLY_SYNC_BYTES: u64 = 16 << 20;
-
-/// Producers wait for the disk if a log has as many unsynced bytes, or has had [`EARLY_SYNC_BYTES`] for this time.
-const BACKLOG_BYTES_MAX: u64 = 128 << 20;
-const BACKLOG_AGE_MAX: Duration = Duration::from_secs(1);
-
-/// Back-pressure on producers that write faster than the disk.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct SyncBacklog {
-    /// The time at which the log had [`EARLY_SYNC_BYTES`], and its synced end then.
-    since: Option<(Moment, Offset)>,
-    /// A producer or the log cleaner waits for the sync of the batches below.
-    awaited_end: Offset,
-}
-
 impl State {
-    /// Returns whether the producer of the last batch has to wait for its sync, whatever `acks` and the topic require.
-    pub(super) fn throttle(&mut self, now: Moment) -> bool {
-        let (bytes, synced) = (self.log.unsynced_bytes(), self.log.synced_end());
-        if bytes < EARLY_SYNC_BYTES {
-            return false;
-        }
-        let since = self.backlog.since.filter(|(_, end)| *end == synced).map_or(now, |(since, _)| since);
-        self.backlog.since = Some((since, synced));
-        let is_throttled = bytes >= BACKLOG_BYTES_MAX || now.since(since) >= BACKLOG_AGE_MAX;
-        if is_throttled {
-            self.backlog.awaited_end = self.log.end_offset();
-        }
-        is_throttled
+    /// A log that is out of service or removed is never synced.
+    pub(super) fn is_served(&self) -> bool {
+        !self.is_stopped() && self.log.unusable().is_none()
     }
 }
 
@@ -61,27 +33,40 @@ impl State {
 pub type FullSync = oneshot::Sender<io::Result<()>>;
 
 impl Replica {
-    /// Requests a sync if it is needed and none is pending: in a `synced` topic for unsynced batches, and in any topic
-    /// for a backlog or a requested full sync.
-    pub(super) fn request_sync(self: &Arc<Self>, state: &State, settings: &Settings) {
-        // A log that is out of service or removed is never synced.
-        let is_served = !state.is_stopped() && state.log.unusable().is_none();
-        let (log, synced) = (&state.log, state.log.synced_end());
-        let has_backlog = log.unsynced_bytes() >= EARLY_SYNC_BYTES || synced < state.backlog.awaited_end;
-        let lags = is_served && synced < log.end_offset() && (settings.is_synced() || has_backlog);
-        if state.full_sync.is_some() || (lags && !log.fits_wal_entry()) {
-            self.enqueue(&self.is_syncing, &self.queues.sync);
-        } else if lags {
-            self.enqueue(&self.is_syncing, &self.queues.wal);
+    /// Adds the replica to the syncs of its log directory, before it serves.
+    pub(crate) fn join_syncs(&self, directory: &Arc<DirectorySyncs>) {
+        self.state.lock().syncs.directory = Some(directory.clone());
+    }
+
+    /// Requests a sync if one is awaited and none is pending, and the flush of a backlog.
+    pub(super) fn request_sync(self: &Arc<Self>, state: &mut State, settings: &Settings) {
+        state.count_backlog(settings);
+        self.request_flush(state, settings);
+        let synced = state.log.synced_end();
+        let is_awaited = settings.is_synced() || synced < state.syncs.awaited_end;
+        let lags = is_awaited && synced < state.log.end_offset() && state.is_served();
+        let is_full = state.syncs.full_sync.is_some();
+        if !(lags || is_full) || self.is_syncing.swap(true, Ordering::AcqRel) {
+            return;
         }
+        let prefers_wal = !is_full && state.syncs.prefers_wal(&state.log, 0);
+        state.syncs.set_syncs_segments(!prefers_wal);
+        let queue = if prefers_wal { &self.queues.wal } else { &self.queues.sync };
+        queue.push(self.clone());
+    }
+
+    /// Passes a sync that the WAL has not taken to the segments.
+    pub(crate) fn sync_in_segments(self: Arc<Self>) {
+        self.state.lock().syncs.set_syncs_segments(true);
+        self.queues.sync.push(self.clone());
     }
 
     /// Syncs the committed records of any topic. Returns early if the log is truncated or out of service.
     pub(super) async fn sync_to_high_watermark(self: &Arc<Self>) {
         let before = {
             let mut state = self.state.lock();
-            state.backlog.awaited_end = state.backlog.awaited_end.max(state.high_watermark);
-            self.request_sync(&state, &self.settings.load());
+            state.syncs.awaited_end = state.syncs.awaited_end.max(state.high_watermark);
+            self.request_sync(&mut state, &self.settings.load());
             state.progress()
         };
         let is_done = |now: &Progress| {
@@ -95,14 +80,21 @@ impl Replica {
     /// Returns the log end offset if its acknowledgement waits for a commit of the WAL.
     pub(crate) fn pending_wal_end(&self) -> Option<Offset> {
         let state = self.state.lock();
-        (self.settings.load().is_synced() && state.log.fits_wal_entry()).then(|| state.log.end_offset())
+        let is_pending = self.settings.load().is_synced() && state.syncs.prefers_wal(&state.log, 0);
+        is_pending.then(|| state.log.end_offset())
     }
 
     /// Returns the unsynced batches for the WAL file `number`; `None` if they have to be synced in their segments.
     #[must_use]
     pub fn begin_wal_append(&self, number: WalNumber) -> Option<WalAppend> {
+        self.begin_wal_append_among(number, 1)
+    }
+
+    /// As [`Replica::begin_wal_append`], in a round of `round` replicas.
+    pub(crate) fn begin_wal_append_among(&self, number: WalNumber, round: usize) -> Option<WalAppend> {
         let mut state = self.state.lock();
-        if state.is_stopped() { None } else { state.log.begin_wal_append(number) }
+        let is_taken = !state.is_stopped() && state.syncs.prefers_wal(&state.log, round);
+        if is_taken { state.log.begin_wal_append(number) } else { None }
     }
 
     /// Applies a committed WAL entry as [`Replica::finish_sync`] does, and allows the next sync.
@@ -119,15 +111,15 @@ impl Replica {
     pub fn request_full_sync(self: &Arc<Self>) -> oneshot::Receiver<io::Result<()>> {
         let (request, outcome) = oneshot::channel();
         let mut state = self.state.lock();
-        state.full_sync = Some(request);
-        self.request_sync(&state, &self.settings.load());
+        state.syncs.full_sync = Some(request);
+        self.request_sync(&mut state, &self.settings.load());
         outcome
     }
 
     /// Takes the request for a full sync.
     #[must_use]
     pub fn take_full_sync(&self) -> Option<FullSync> {
-        self.state.lock().full_sync.take()
+        self.state.lock().syncs.full_sync.take()
     }
 
     /// Marks the replica as taken from [`WorkQueues::checkpoint`](super::WorkQueues::checkpoint): the next change enqueues it
@@ -145,7 +137,7 @@ impl Replica {
     #[must_use]
     pub fn needs_sync(&self, scope: SyncScope) -> bool {
         let state = self.state.lock();
-        !state.is_stopped() && state.log.unusable().is_none() && state.log.needs_sync(scope)
+        state.is_served() && state.log.needs_sync(scope)
     }
 
     /// Creates a sync job; `None` if everything is synced.
@@ -162,6 +154,16 @@ impl Replica {
             state.snapshot_producers_if_due();
         }
         state.log.begin_sync(scope)
+    }
+
+    /// Creates the job that acknowledgements wait for, and returns it with its bytes.
+    pub(crate) fn begin_sync_for_acks(&self) -> Result<Option<(SyncJob, u64)>, DiskFailure> {
+        let mut state = self.state.lock();
+        if state.is_stopped() {
+            return Ok(None);
+        }
+        state.log.clear_backlog();
+        Ok(state.log.begin_sync(SyncScope::Batches)?.map(|job| (job, state.log.unsynced_bytes())))
     }
 
     /// Applies the result of a job: a leader's high watermark may advance, and a follower reports its new synced end.
@@ -184,8 +186,9 @@ impl Replica {
     /// are lost.
     pub fn end_sync(self: &Arc<Self>) {
         let _wakeups = wakeups::defer();
-        let state = self.state.lock();
+        let mut state = self.state.lock();
+        state.syncs.set_syncs_segments(false);
         self.is_syncing.store(false, Ordering::Release);
-        self.request_sync(&state, &self.settings.load());
+        self.request_sync(&mut state, &self.settings.load());
     }
 }

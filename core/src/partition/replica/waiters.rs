@@ -50,7 +50,16 @@ pub(super) struct Waiters {
 impl Waiters {
     /// Wakes the tasks that a published change concerns.
     pub(super) fn notify(self: &Arc<Self>, before: &Progress, now: &Progress) {
-        self.changed.fetch_or(1 << Interest::in_change(before, now) as u8, Ordering::AcqRel);
+        self.notify_from(Interest::in_change(before, now));
+    }
+
+    /// Wakes the tasks that wait for the disk, without a change of the progress.
+    pub(super) fn notify_synced(self: &Arc<Self>) {
+        self.notify_from(Interest::Synced);
+    }
+
+    fn notify_from(self: &Arc<Self>, first: Interest) {
+        self.changed.fetch_or(1 << first as u8, Ordering::AcqRel);
         wakeups::wake(self.clone().into());
     }
 

@@ -5,10 +5,11 @@ use std::{
     io,
     path::{Path, PathBuf},
     sync::{Arc, atomic::AtomicUsize},
+    time::Duration,
 };
 
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::oneshot;
 
 use super::{
     checkpoints::{Checkpoints, PartitionName},
@@ -16,22 +17,23 @@ use super::{
     strays::Strays,
 };
 use crate::{
-    broker::storage::previous_run::PreviousRun,
+    broker::storage::{cold_reads::ColdReads, previous_run::PreviousRun},
     ids::{DirectoryId, PartitionId},
     log::{
         DiskHealth, FileSystemSync, LogDirState, is_renamed_dir_name, parse_partition_dir_name,
         wal::{Replayed, Wal, WalError, WalOptions, WalWriter, WriteBack},
     },
     metrics::Histogram,
-    partition::{replica::Replica, work_queue::WorkQueue},
+    partition::{
+        directory_syncs::{DirectorySyncs, SyncLimits},
+        replica::Replica,
+        work_queue::WorkQueue,
+    },
     runtime::{Disk, Moment, Runtime, create_dir_durably},
 };
 
 /// Kafka's suffix of a directory that is being deleted.
 pub(crate) const DELETED: &str = "-delete";
-
-/// Requests of clients whose batches are loaded from one disk at the same time, each by a thread.
-const COLD_READS_MAX: usize = 16;
 
 pub(crate) struct LogDirectory {
     pub(crate) path: PathBuf,
@@ -39,6 +41,7 @@ pub(crate) struct LogDirectory {
     pub(crate) wal_queue: Arc<WorkQueue<Arc<Replica>>>,
     /// The replicas whose own files are synced next.
     pub(crate) sync_queue: Arc<WorkQueue<Arc<Replica>>>,
+    pub(crate) syncs: Arc<DirectorySyncs>,
     /// The replicas for the next checkpoint.
     pub(crate) checkpoint_queue: Arc<WorkQueue<Arc<Replica>>>,
     /// Requests for a checkpoint before its interval has passed. Each is completed when the files are durable.
@@ -47,7 +50,7 @@ pub(crate) struct LogDirectory {
     pub(crate) sync_latency: Histogram,
     /// The start of the newest commit of the WAL.
     pub(crate) last_wal_commit: Mutex<Option<Moment>>,
-    pub(crate) cold_reads: Arc<Semaphore>,
+    pub(crate) cold_reads: ColdReads,
     pub(crate) wal_writer: Arc<tokio::sync::Mutex<WalWriter>>,
     pub(crate) checkpoints: Checkpoints,
     /// For the task that writes the checkpoints.
@@ -79,25 +82,26 @@ impl LogDirectory {
         path: &Path,
         id: DirectoryId,
         previous: &PreviousRun,
-        wal_bytes: u64,
+        limits: SyncLimits,
         health: Arc<DiskHealth>,
     ) -> Result<OpenedDirectory, WalError> {
         let disk = &runtime.disk;
         create_dir_durably(&**disk, path)?;
         let checkpoints = Checkpoints::new(disk.clone(), path);
         checkpoints.load()?;
-        let wal = Wal::open(&WalOptions {
+        let mut wal = Wal::open(&WalOptions {
             disk: disk.clone(),
             rng: runtime.rng.clone(),
             dir: path,
             directory: id,
-            bytes_max: wal_bytes,
+            bytes_max: limits.wal_bytes,
             page_cache: previous.page_cache(),
             rewrite: previous.is_page_cache_suspect,
             was_clean: previous.was_clean,
             is_expected: previous.had_wal,
             is_checkpointed: &|topic, index| checkpoints.contains(topic, index),
         })?;
+        wal.write_back.tasks = Some(runtime.tasks.clone());
         let shared = Arc::new(LogDirState { health, wal: wal.releases, ..LogDirState::default() });
         let (mut stored, strays) = (Vec::new(), Strays::default());
         let names = disk.list(path)?;
@@ -118,11 +122,12 @@ impl LogDirectory {
             path: path.to_owned(),
             wal_queue: Arc::default(),
             sync_queue: Arc::default(),
+            syncs: Arc::new(DirectorySyncs::new(runtime.clock.clone(), limits)),
             checkpoint_queue: Arc::default(),
             checkpoint_requests: WorkQueue::default(),
             sync_latency: Histogram::default(),
             last_wal_commit: Mutex::default(),
-            cold_reads: Arc::new(Semaphore::new(COLD_READS_MAX)),
+            cold_reads: ColdReads::default(),
             wal_writer: wal.writer,
             checkpoints,
             file_system: Wal::file_system(&**disk, path)?,
@@ -133,6 +138,16 @@ impl LogDirectory {
         });
         let futures = names.iter().filter_map(|name| FutureDir::parse(&directory, name)).collect();
         Ok(OpenedDirectory { directory, write_back: wal.write_back, stored, futures, wal_damage: wal.damage })
+    }
+
+    /// The smoothed duration of the fsyncs for acknowledgements; `None` if none has ended in the last half second.
+    pub(crate) fn recent_sync_time(&self) -> Option<Duration> {
+        self.syncs.times.recent()
+    }
+
+    /// The duration of such an fsync on the undisturbed disk; `None` before the first one.
+    pub(crate) fn usual_sync_time(&self) -> Option<Duration> {
+        self.syncs.times.usual()
     }
 
     /// Deletes the deferred WAL entries of the partitions for which `is_removed` returns true, without a sync.

@@ -23,7 +23,15 @@ fn disk() -> (SimulatedDisk, Runtime) {
 fn open(runtime: &Runtime, paths: &[impl AsRef<Path>], page_cache: PageCache) -> PartitionDirs {
     let previous = PreviousRun { has_torn_logs: page_cache == PageCache::Lost, ..PreviousRun::default() };
     let open = |path: &Path| {
-        LogDirectory::open(runtime, path, DirectoryId::default(), &previous, 0, Arc::default()).unwrap()
+        LogDirectory::open(
+            runtime,
+            path,
+            DirectoryId::default(),
+            &previous,
+            Default::default(),
+            Arc::default(),
+        )
+        .unwrap()
     };
     let directories = paths.iter().map(|path| open(path.as_ref()).directory).collect();
     PartitionDirs::new(runtime, FileCache::new(16), directories, previous)

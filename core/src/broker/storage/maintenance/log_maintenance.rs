@@ -62,6 +62,9 @@ const COLLECT_ATTEMPTS: usize = 3;
 const SHUTDOWN_SYNC_ATTEMPTS: u32 = 20;
 const SHUTDOWN_SYNC_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
+/// No producer waits at shutdown, so the logs are synced in parallel.
+const SHUTDOWN_SYNC_THREADS: usize = 16;
+
 impl Storage {
     /// Requests a checkpoint with the current offsets of a replica. The receiver completes when it is durable, and fails if the
     /// node stops before.
@@ -98,12 +101,16 @@ pub(crate) async fn write_checkpoints(
             return;
         }
         let is_periodic = clock.now() >= due_at;
+        directory.syncs.direct_buffers.iter().filter(|_| is_periodic).for_each(|buffers| buffers.trim());
         round = round.wrapping_add(u32::from(is_periodic));
         let all = is_periodic && round.is_multiple_of(FULL_SYNC_CHECKPOINTS);
         let is_due = |replica: &Replica| {
             // A new log is synced at once, so that the checkpoints list it and its loss is detected.
-            let is_urgent =
-                |log: &Log| !log.is_dir_synced() || log.bytes_past_recovery_point() >= FULL_SYNC_BYTES;
+            let is_urgent = |log: &Log| {
+                !log.is_dir_synced()
+                    || (log.bytes_past_recovery_point() >= FULL_SYNC_BYTES
+                        && !would_delay_acks(&directory, log))
+            };
             (all || replica.with_log(|log, _| is_urgent(log))) && replica.needs_sync(SyncScope::Full)
         };
         // Idle partitions are visited once a minute, and after an incomplete checkpoint.
@@ -135,6 +142,11 @@ pub(crate) async fn write_checkpoints(
     }
 }
 
+/// Returns whether the fsyncs of other logs would wait behind a large backlog. Its sync is left to the flusher, for up to a minute.
+fn would_delay_acks(directory: &LogDirectory, log: &Log) -> bool {
+    directory.recent_sync_time().is_some() && directory.syncs.budget.step_bytes(log.backlog_bytes()).is_some()
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CheckpointResult {
     Durable,
@@ -154,7 +166,7 @@ async fn write_once(
         return CheckpointResult::Durable;
     }
     let due: Vec<_> = changed.iter().filter(|replica| is_due(replica)).cloned().collect();
-    // One at a time, so that the threads stay available for the syncs that producers wait for.
+    // One at a time, so that the disk stays available for the syncs that producers wait for.
     let unsynced = sync_replicas(storage, directory, &due, 1).await.into_iter().next();
     if storage.node.fatal().borrow().is_some() {
         return CheckpointResult::NodeFailed;
@@ -170,12 +182,12 @@ async fn write_once(
 }
 
 /// Syncs everything at shutdown, so that the next start recovers nothing. False if a replica is not synced.
-async fn sync_all(storage: &Storage, directory: &LogDirectory) -> bool {
+async fn sync_all(storage: &Arc<Storage>, directory: &LogDirectory) -> bool {
     let mut unsynced = 0;
     for _ in 0..SHUTDOWN_SYNC_ATTEMPTS {
         let mut left = replicas(storage, directory);
         left.retain(|replica| replica.needs_sync(SyncScope::Full));
-        let errors = sync_replicas(storage, directory, &left, usize::MAX).await;
+        let errors = sync_replicas(storage, directory, &left, SHUTDOWN_SYNC_THREADS).await;
         unsynced = errors.iter().filter(|error| is_out_of_descriptors(error)).count();
         if unsynced == 0 {
             if let Some(error) = errors.first() {
@@ -201,8 +213,8 @@ fn collect_and_write(directory: &LogDirectory, running: &[Arc<Replica>]) -> io::
                 if log.unusable().is_some() || !log.is_dir_synced() {
                     return None;
                 }
-                // The log may have been truncated since.
-                let high_watermark = high_watermark.min(log.end_offset());
+                // The log may have been truncated since. After a crash of the process, the files must reach this offset.
+                let high_watermark = high_watermark.min(log.written_end());
                 let recovery_point = log.recovery_point_to_checkpoint(high_watermark);
                 let first_dirty = log.is_compacted().then(|| log.first_dirty_offset());
                 Some(Checkpoint {

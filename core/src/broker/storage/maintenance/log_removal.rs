@@ -4,15 +4,11 @@
 use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
 use crate::{
-    broker::{
-        node::NodeContext,
-        storage::{
-            Storage,
-            layout::{
-                checkpoints::PartitionName,
-                log_directory::{DELETED, LogDirectory},
-                partition_dirs::{Disposal, PartitionDirs},
-            },
+    broker::storage::{
+        Storage,
+        layout::{
+            checkpoints::PartitionName,
+            partition_dirs::{Disposal, PartitionDirs},
         },
     },
     log::wal::{WalEntries, WalNumber},
@@ -21,10 +17,10 @@ use crate::{
     runtime::ErrorClass,
 };
 
-const LOGGER: &str = "quorate_core::broker::storage::log_removal";
+pub(super) const LOGGER: &str = "quorate_core::broker::storage::log_removal";
 
 /// Pause before a removal is repeated after the disk was full or file descriptors were exhausted.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The request to remove the directories, checkpoints and WAL entries of a name.
 pub(crate) struct Removal {
@@ -134,27 +130,4 @@ fn remove(
     }
     deleted.into_iter().for_each(|(directory, path)| directory.shared.deleted_files.push(path));
     synced.and(result).map(|()| results)
-}
-
-/// Deletes the renamed segments and partition directories of a log directory, until the node stops.
-pub(crate) async fn delete_files(node: Arc<NodeContext>, directory: Arc<LogDirectory>) {
-    let disk = &node.runtime.disk;
-    loop {
-        let path = tokio::select! { biased;
-            () = node.runtime.tasks.stopping() => return,
-            path = directory.shared.deleted_files.next() => path,
-        };
-        let is_dir = path.to_string_lossy().ends_with(DELETED);
-        match if is_dir { disk.remove_dir_all(&path) } else { disk.remove_file(&path) } {
-            Err(error) if ErrorClass::of(&error) == ErrorClass::NoDescriptors => {
-                directory.shared.deleted_files.push(path);
-                node.runtime.clock.sleep(RETRY_INTERVAL).await;
-            }
-            // A segment may have been deleted with its partition.
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                tracing::warn!(target: LOGGER, "{}: deletion failed: {error}; remove it to free its space", path.display());
-            }
-            _ => {}
-        }
-    }
 }

@@ -5,25 +5,21 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use futures_util::future::join_all;
-
+use super::background::sync_replica;
 use crate::{
-    broker::{
-        node::NodeContext,
-        storage::{
-            Storage,
-            layout::{log_directory::LogDirectory, partition_dirs::with_path},
-        },
+    broker::storage::{
+        Storage,
+        layout::{log_directory::LogDirectory, partition_dirs::with_path},
     },
-    log::{DiskFailure, SyncScope},
+    log::{DiskFailure, PendingSync, SyncScope, sync_in_parallel},
     partition::replica::Replica,
     runtime::ErrorClass,
 };
 
-/// Syncs replicas of one log directory: many of them together, few by `concurrency` requests at a time. Returns the errors
+/// Syncs replicas of one log directory: many of them together, few by `concurrency` threads. Returns the errors
 /// of those that are not synced. A failed fsync fails the node.
 pub(crate) async fn sync_replicas(
-    storage: &Storage,
+    storage: &Arc<Storage>,
     directory: &LogDirectory,
     replicas: &[Arc<Replica>],
     concurrency: usize,
@@ -36,22 +32,12 @@ pub(crate) async fn sync_replicas(
             vec![error]
         });
     }
-    let mut errors = Vec::new();
-    for chunk in replicas.chunks(concurrency) {
-        let results = join_all(chunk.iter().map(|replica| sync_replica(&storage.node, replica))).await;
-        errors.extend(results.into_iter().filter_map(Result::err));
-    }
-    errors
-}
-
-/// Requests the sync from the [`Syncer`](super::syncer::Syncer), and waits for it.
-async fn sync_replica(node: &NodeContext, replica: &Arc<Replica>) -> io::Result<()> {
-    let failed = || io::Error::other("this node has failed");
-    let mut fatal = node.fatal();
-    tokio::select! { biased;
-        result = replica.request_full_sync() => result.unwrap_or_else(|_| Err(failed())),
-        _ = fatal.wait_for(Option::is_some) => Err(failed()),
-    }
+    let sync = |replica: &Arc<Replica>| -> PendingSync {
+        let (storage, replica) = (storage.clone(), replica.clone());
+        Box::pin(async move { sync_replica(&storage, &replica, SyncScope::Full).await })
+    };
+    sync_in_parallel(Some(&storage.node.runtime.tasks), concurrency, replicas.iter().map(sync).collect())
+        .await
 }
 
 /// Needs at most two syncs of the file system. The replicas' own syncs continue meanwhile.

@@ -1,28 +1,22 @@
-//! The threads of a log directory that fsync the files of replicas, one partition at a time each: large appends, which
-//! bypass the WAL, and full syncs. There is no timer: records that are appended during an fsync are
-//! covered by the next one.
+//! The threads of a log directory that fsync segments for acknowledgements, one partition at a time each: the appends that bypass
+//! the WAL. There is no timer: records that are appended during an fsync are covered by the next one.
 
 use std::{io, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 
+use super::background::{handle_failure, sync_replica};
 use crate::{
-    broker::storage::{
-        Storage,
-        layout::{log_directory::LogDirectory, partition_dirs::with_path},
-    },
+    broker::storage::{Storage, layout::log_directory::LogDirectory},
     log::{DiskFailure, SyncScope},
-    partition::replica::Replica,
-    runtime::{is_out_of_descriptors, is_out_of_space, watch},
+    partition::{directory_syncs::SEGMENT_SYNCS_MAX, replica::Replica},
+    runtime::{is_out_of_descriptors, watch},
 };
 
-/// Threads per log directory. Disks process several fsyncs at once, and a file system combines them in its journal;
-/// more threads gain little.
-const THREADS_MAX: usize = 16;
 /// Idle time after which a thread ends. One thread stays.
 const THREAD_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause before a replica is synced again after file descriptors were exhausted.
-const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Fsyncs the replicas of one log directory. A failed fsync ends the process: the state of the disk is unknown then,
 /// and a repeated fsync would not reveal it.
@@ -76,7 +70,7 @@ impl Syncer {
     async fn run(self: Arc<Self>) {
         while let Some(replica) = self.next().await {
             let threads = *self.threads.lock();
-            if threads.idle == 0 && threads.running < THREADS_MAX {
+            if threads.idle == 0 && threads.running < SEGMENT_SYNCS_MAX {
                 // Without another thread, what is requested during this sync waits for its end.
                 let _ = self.add_thread();
             }
@@ -111,48 +105,30 @@ impl Syncer {
 
     /// Fsyncs the batches of one replica, and its indexes and snapshots if a full sync is requested.
     async fn sync(&self, replica: &Arc<Replica>) -> Result<(), NodeFailed> {
-        let full_sync = replica.take_full_sync();
-        let scope = if full_sync.is_some() { SyncScope::Full } else { SyncScope::Batches };
-        let (synced, mut result) = match self.try_sync(replica, scope).await {
-            // The indexes and snapshots only shorten the next start. The batches have their space and their file already.
-            Err(failure) if full_sync.is_some() && is_out_of_space(&failure.source) => (
-                self.try_sync(replica, SyncScope::Batches).await,
-                Err(with_path(&failure.path, failure.source)),
-            ),
-            synced => (synced, Ok(())),
-        };
-        let mut is_out_of_fds = false;
-        // The directory of a partition may be deleted during the fsync.
-        if let Err(failure) = synced
-            && !replica.can_ignore(&failure)
-        {
-            is_out_of_fds = is_out_of_descriptors(&failure.source);
-            if failure.is_inaccessible() {
-                replica.mark_inaccessible(&failure.source);
-            } else if !is_out_of_fds {
-                self.storage
-                    .fail_disk(&format!("fsync of {}-{}", replica.topic, replica.partition.index), &failure);
-                return Err(NodeFailed);
-            }
-            result = Err(with_path(&failure.path, failure.source));
+        let synced = self.sync_batches(replica).await;
+        let synced = synced.or_else(|failure| handle_failure(&self.storage, replica, failure));
+        if let Some(full_sync) = replica.take_full_sync() {
+            drop(full_sync.send(sync_replica(&self.storage, replica, SyncScope::Full).await));
         }
-        if let Some(full_sync) = full_sync {
-            // The receiver is gone if the node has failed.
-            let _ = full_sync.send(result);
+        if self.storage.node.fatal().borrow().is_some() {
+            return Err(NodeFailed);
         }
-        if is_out_of_fds {
+        if synced.is_err_and(|error| is_out_of_descriptors(&error)) {
             self.storage.node.runtime.clock.sleep(RETRY_INTERVAL).await;
         }
         replica.end_sync();
         Ok(())
     }
 
-    async fn try_sync(&self, replica: &Arc<Replica>, scope: SyncScope) -> Result<(), DiskFailure> {
-        let Some(job) = replica.begin_sync(scope)? else { return Ok(()) };
-        let begun = self.storage.node.runtime.clock.now();
-        let synced = job.run().await;
-        self.directory.sync_latency.record(self.storage.node.runtime.clock.now().since(begun));
+    async fn sync_batches(&self, replica: &Arc<Replica>) -> Result<(), DiskFailure> {
+        let Some((job, bytes)) = replica.begin_sync_for_acks()? else { return Ok(()) };
+        let (runtime, syncs) = (&self.storage.node.runtime, &self.directory.syncs);
+        let (begun, waiting) = (runtime.clock.now(), syncs.segment_syncs());
+        let synced = job.run_for_acks(&runtime.tasks).await;
+        let duration = runtime.clock.now().since(begun);
+        self.directory.sync_latency.record(duration);
         synced?;
+        syncs.times.record_segment_sync(bytes, duration, waiting);
         replica.finish_sync(job);
         Ok(())
     }

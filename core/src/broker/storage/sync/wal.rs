@@ -32,8 +32,9 @@ pub(crate) async fn commit_appends(
             replicas = directory.wal_queue.take() => replicas.into_iter(),
             _ = requests.changed() => return,
         };
+        let round = replicas.len();
         while replicas.len() > 0 {
-            if let Err(error) = commit_block(&storage.node, &directory, &mut replicas).await {
+            if let Err(error) = commit_block(&storage.node, &directory, &mut replicas, round).await {
                 let failed = format!("fsync of the write-ahead log in {}", directory.path.display());
                 return storage.fail_disk(&failed, &error);
             }
@@ -46,6 +47,7 @@ async fn commit_block(
     node: &NodeContext,
     directory: &LogDirectory,
     replicas: &mut impl Iterator<Item = Arc<Replica>>,
+    round: usize,
 ) -> io::Result<()> {
     let mut writer = directory.wal_writer.lock().await;
     let number = writer.number().filter(|_| version::of(&node.image()) >= MetadataVersion::WriteAheadLog);
@@ -53,28 +55,31 @@ async fn commit_block(
     while !writer.is_block_full()
         && let Some(replica) = replicas.next()
     {
-        let append = number.and_then(|number| replica.begin_wal_append(number));
+        let append = number.and_then(|number| replica.begin_wal_append_among(number, round));
         match append.and_then(|append| writer.add(replica.partition, &replica.topic, &append)) {
             Some(point) => added.push((replica, point)),
-            None => directory.sync_queue.push(replica),
+            None => replica.sync_in_segments(),
         }
     }
     if added.is_empty() {
         return Ok(());
     }
-    let begun = node.runtime.clock.now();
+    let (begun, bytes) = (node.runtime.clock.now(), writer.block_bytes());
+    let early_write_backs = writer.early_write_backs.clone();
     *directory.last_wal_commit.lock() = Some(begun);
     let committed = writer.commit().await;
     drop(writer);
-    directory.sync_latency.record(node.runtime.clock.now().since(begun));
-    let _wakeups = wakeups::defer();
+    let duration = node.runtime.clock.now().since(begun);
+    directory.sync_latency.record(duration);
+    let wakeups = wakeups::defer();
     match committed {
         Ok(()) => added.iter().for_each(|(replica, point)| replica.finish_wal_append(*point)),
-        Err(CommitError::NoSpace) => {
-            added.into_iter().for_each(|(replica, _)| directory.sync_queue.push(replica))
-        }
+        Err(CommitError::NoSpace) => added.into_iter().for_each(|(replica, _)| replica.sync_in_segments()),
         Err(CommitError::Failed(error)) => return Err(error),
     }
+    drop(wakeups);
+    directory.syncs.times.record_wal_commit(bytes, duration);
+    early_write_backs.request();
     Ok(())
 }
 
@@ -86,6 +91,7 @@ pub(crate) async fn write_back(
     mut requests: watch::Receiver<()>,
 ) {
     let (clock, mut is_due, mut is_closing) = (&storage.node.runtime.clock, true, false);
+    let early_write_backs = directory.wal_writer.lock().await.early_write_backs.clone();
     // After a failed fsync the segments may lack what only the WAL has.
     while storage.node.fatal().borrow().is_none() {
         let written = match (is_closing, is_due) {
@@ -104,10 +110,17 @@ pub(crate) async fn write_back(
         if is_closing {
             return;
         }
+        let start_early = async {
+            loop {
+                early_write_backs.requested().await;
+                early_write_backs.start();
+            }
+        };
         tokio::select! { biased;
             _ = requests.changed() => is_closing = true,
             () = directory.shared.wal.write_back_requested() => is_due = true,
             () = clock.sleep(pause) => is_due = write_back.has_entries().await,
+            () = start_early => {}
         }
     }
 }

@@ -11,10 +11,12 @@ use quorate_protocol::{
 
 use crate::{
     broker::{
+        BrokerConfig,
         cluster_test::{SimulatedCluster, client_identity, live},
         replication::replication_test::{delete, values},
     },
     ids::{NodeId, Offset},
+    metadata::configs::keys,
     partition::replica::{Acks, AppendedBatch, Replica},
     runtime::{
         Disk as _,
@@ -22,15 +24,20 @@ use crate::{
     },
 };
 
-async fn single_node() -> SimulatedCluster {
+pub(super) async fn single_node() -> SimulatedCluster {
+    single_node_with(|_| {}).await
+}
+
+pub(super) async fn single_node_with(configure: fn(&mut BrokerConfig)) -> SimulatedCluster {
     let mut cluster = SimulatedCluster::new(1);
+    cluster.configure = configure;
     cluster.start(1).await;
     cluster.until("it runs", |image| live(image) == 1).await;
     cluster
 }
 
 /// Creates a topic on node 1, and returns its leaders.
-async fn create(cluster: &SimulatedCluster, name: &str, partitions: usize) -> Vec<Arc<Replica>> {
+pub(super) async fn create(cluster: &SimulatedCluster, name: &str, partitions: usize) -> Vec<Arc<Replica>> {
     let topic = CreatableTopic::default()
         .with_name(topic_name(name.to_owned()))
         .with_num_partitions(partitions as i32)
@@ -41,7 +48,7 @@ async fn create(cluster: &SimulatedCluster, name: &str, partitions: usize) -> Ve
     leaders(cluster, name, partitions).await
 }
 
-async fn leaders(cluster: &SimulatedCluster, name: &str, count: usize) -> Vec<Arc<Replica>> {
+pub(super) async fn leaders(cluster: &SimulatedCluster, name: &str, count: usize) -> Vec<Arc<Replica>> {
     let serving = || {
         let topic = cluster.broker(1).image().topic(name).map(|topic| topic.id);
         let replica = |index| cluster.broker(1).replica(crate::ids::PartitionId { topic: topic?, index });
@@ -56,19 +63,19 @@ async fn leaders(cluster: &SimulatedCluster, name: &str, count: usize) -> Vec<Ar
     serving()
 }
 
-fn append(replica: &Arc<Replica>, value: &str) -> AppendedBatch {
+pub(super) fn append(replica: &Arc<Replica>, value: &str) -> AppendedBatch {
     let batch = BatchBuilder::new(Codec::None.into()).simple(1_700_000_000_000, None, Some(value.as_bytes()));
     replica.append_as_leader(&batch.build().unwrap(), Acks::All).unwrap()
 }
 
-async fn write_to_all(replicas: &[Arc<Replica>], value: &str) {
+pub(super) async fn write_to_all(replicas: &[Arc<Replica>], value: &str) {
     let written: Vec<AppendedBatch> = replicas.iter().map(|replica| append(replica, value)).collect();
     for (replica, written) in replicas.iter().zip(written) {
         replica.acknowledged(&written, Acks::All).await.unwrap();
     }
 }
 
-async fn cut_power(cluster: &mut SimulatedCluster) {
+pub(super) async fn cut_power(cluster: &mut SimulatedCluster) {
     cluster.kill(1);
     cluster.disks[&1].crash(Crash::PowerLoss);
     cluster.start(1).await;
@@ -157,12 +164,14 @@ async fn a_deletion_that_hangs_delays_no_other_topic() {
 #[tokio::test(start_paused = true)]
 async fn without_space_for_the_wal_records_are_synced_in_their_segments() {
     let mut cluster = single_node().await;
-    let replicas = create(&cluster, "orders", 1).await;
-    cluster.disks[&1].set_capacity(Some(cluster.disks[&1].used_bytes() + 1000));
-    write_to_all(&replicas, "one").await;
+    // The block is larger than the zeros of the WAL file.
+    let (replicas, value) = (create(&cluster, "orders", 10).await, "x".repeat(30_000));
+    cluster.disks[&1].set_capacity(Some(cluster.disks[&1].used_bytes() + 310_000));
+    write_to_all(&replicas, &value).await;
+    assert!(cluster.disks[&1].is_clean("/data/orders-0/00000000000000000000.log".as_ref()).unwrap());
     cluster.disks[&1].heal();
     cut_power(&mut cluster).await;
-    assert_eq!(values(&leaders(&cluster, "orders", 1).await[0]), ["one"]);
+    assert_eq!(values(&leaders(&cluster, "orders", 10).await[0]), [value]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -185,13 +194,16 @@ async fn a_node_that_has_lost_its_wal_in_a_power_cut_does_not_lead() {
 
 #[tokio::test(start_paused = true)]
 async fn a_busy_disk_slows_the_producer_and_does_not_fence_the_broker() {
-    let cluster = single_node().await;
+    let budget = |config: &mut BrokerConfig| {
+        config.file.insert(keys::QUORATE_LOG_UNSYNCED_BYTES.name.to_owned(), "30500000".to_owned());
+    };
+    let cluster = single_node_with(budget).await;
     let replica = create(&cluster, "orders", 1).await.remove(0);
     let (epoch, large) = (replica.progress().leader_epoch, "x".repeat(1_000_000));
     cluster.disks[&1].set_sync_delay(Duration::from_secs(5), Duration::from_secs(5));
     assert!((0..30).all(|_| !append(&replica, &large).is_throttled));
     cluster.clock.sleep(Duration::from_secs(2)).await;
-    let written = append(&replica, "late");
+    let written = append(&replica, &large);
     assert!(replica.acknowledged(&written, Acks::None).now_or_never().is_none());
     cluster.disks[&1].set_sync_delay(Duration::ZERO, Duration::ZERO);
     replica.acknowledged(&written, Acks::None).await.unwrap();

@@ -1,0 +1,78 @@
+use std::io::IoSlice;
+
+use super::*;
+use crate::{
+    broker::cluster_test::{SimulatedCluster, live},
+    runtime::{
+        Disk as _, RealDisk,
+        simulated::{Crash, SimulatedDisk},
+    },
+};
+
+const SEGMENT: &str = "/data/old/00000000000000000000.log";
+const RENAMED: &str = "/data/old/00000000000000000000.log.deleted";
+const SYNC: Duration = Duration::from_millis(200);
+
+/// Returns a node that has just been asked to delete a segment, and a reader of that segment.
+async fn deleting(bytes: u64) -> (SimulatedCluster, SimulatedDisk, Arc<dyn DiskFile>) {
+    let mut cluster = SimulatedCluster::new(1);
+    cluster.start(1).await;
+    cluster.until("it runs", |image| live(image) == 1).await;
+    let disk = cluster.disks[&1].clone();
+    disk.create_dir_all("/data/old".as_ref()).unwrap();
+    let file = disk.open(SEGMENT.as_ref(), Open::Write).unwrap();
+    file.write_at(&mut [IoSlice::new(&vec![7; bytes as usize])], 0).unwrap();
+    file.sync_file_system().await.unwrap();
+    disk.rename(SEGMENT.as_ref(), RENAMED.as_ref()).unwrap();
+    disk.set_sync_delay(SYNC, SYNC);
+    cluster.broker(1).log_directories()[0].shared.deleted_files.push(RENAMED.into());
+    (cluster, disk, file)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_file_stays_for_its_readers_and_is_then_shortened_in_paced_steps() {
+    let (cluster, disk, reader) = deleting(LARGE_FILE_BYTES + 100).await;
+    cluster.clock.sleep(DELAY - SYNC).await;
+    assert!(disk.exists(RENAMED.as_ref()).unwrap());
+    let mut lengths = Vec::new();
+    for _ in 0..5 {
+        lengths.push(reader.len().unwrap());
+        cluster.clock.sleep(SYNC * (1 + PAUSE_FACTOR)).await;
+    }
+    assert_eq!(lengths, [LARGE_FILE_BYTES + 100, 4 * STEP_BYTES, 3 * STEP_BYTES, 2 * STEP_BYTES, STEP_BYTES]);
+    assert_eq!(disk.list("/data/old".as_ref()).unwrap(), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_power_cut_does_not_bring_back_a_shortened_segment() {
+    let (mut cluster, disk, reader) = deleting(LARGE_FILE_BYTES).await;
+    cluster.clock.sleep(DELAY + 5 * SYNC).await;
+    assert!((1..LARGE_FILE_BYTES).contains(&reader.len().unwrap()));
+    cluster.kill(1);
+    disk.crash(Crash::PowerLoss);
+    assert!(!disk.exists(SEGMENT.as_ref()).unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_file_is_unlinked_at_once_and_stays_readable_if_it_is_small_or_space_is_short() {
+    for (bytes, capacity) in [(LARGE_FILE_BYTES - 1, None), (LARGE_FILE_BYTES, Some(SPARE_BYTES_MIN))] {
+        let (cluster, disk, reader) = deleting(bytes).await;
+        cluster.clock.sleep(SYNC).await;
+        disk.set_capacity(capacity);
+        cluster.clock.sleep(SPACE_CHECK_INTERVAL).await;
+        assert!(!disk.exists(RENAMED.as_ref()).unwrap());
+        assert_eq!(reader.len().unwrap(), bytes);
+    }
+}
+
+#[test]
+fn a_file_with_a_hard_link_is_not_shortened() {
+    let dir = tempfile::tempdir().unwrap();
+    let (segment, backup) = (dir.path().join("segment"), dir.path().join("backup"));
+    let file = RealDisk.open(&segment, Open::Write).unwrap();
+    std::fs::hard_link(&segment, &backup).unwrap();
+    RealDisk.remove_file(&segment).unwrap();
+    assert!(has_other_name(&*file));
+    RealDisk.remove_file(&backup).unwrap();
+    assert!(!has_other_name(&*file));
+}
