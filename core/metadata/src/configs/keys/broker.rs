@@ -207,6 +207,10 @@ keys! {
     NUM_RECOVERY_THREADS_PER_DATA_DIR: usize =
         key("num.recovery.threads.per.data.dir", Int(1, MAX), Some("2"), ClusterWide);
 
+    /// Number of threads that copy records from leaders, each with a connection to every leader of its partitions. The
+    /// default is one for every two cores, from 1 to 8; at most 64 are used.
+    NUM_REPLICA_FETCHERS: Option<usize> = key("num.replica.fetchers", Int(1, MAX), None, ClusterWide);
+
     /// Roles of this node.
     PROCESS_ROLES: String =
         key("process.roles", List(&["broker", "controller"]), Some("broker,controller"), ReadOnly);
@@ -244,6 +248,10 @@ keys! {
     /// Pauses retention and compaction of all topics. Every recovery and restore sets it, because the configs may be outdated.
     QUORATE_LOG_CLEANUP_PAUSED: bool = key("quorate.log.cleanup.paused", Boolean, Some("false"), ClusterOnly);
 
+    /// Lets followers write large appends of 'synced' topics past the page cache, which takes less CPU and leaves the cache to
+    /// the leaders. It applies on ext4 and XFS, and not while replica.selector.class is set.
+    QUORATE_LOG_DIRECT_WRITES: bool = key("quorate.log.direct.writes", Boolean, Some("true"), ReadOnly);
+
     /// Format of the messages that this process logs to standard error. It does not concern the records in log.dirs.
     QUORATE_LOG_FORMAT: String = key("quorate.log.format", OneOf(&["text", "json"]), Some("text"), ReadOnly);
 
@@ -251,6 +259,10 @@ keys! {
     /// of metadata continue. So do consumer groups, until a quarter of it or 64 MiB is left, whichever is less.
     QUORATE_LOG_RESERVE_BYTES: u64 =
         key("quorate.log.reserve.bytes", Long(0, i64::MAX), Some("268435456"), ReadOnly);
+
+    /// Size of the records in a log directory that are not synced yet, in bytes, above which its producers wait for the disk.
+    QUORATE_LOG_UNSYNCED_BYTES: u64 =
+        key("quorate.log.unsynced.bytes", Long(1 << 20, i64::MAX), Some("2147483648"), ReadOnly);
 
     /// Size of the write-ahead log of each log directory, in bytes. Small appends to 'synced' topics share its fsyncs.
     /// With 0, each partition is synced in its segments.
@@ -284,7 +296,8 @@ keys! {
     /// Maximum backoff of a replica fetcher after failed fetches, in milliseconds. It starts with a shorter one.
     REPLICA_FETCH_BACKOFF_MS: Duration = key("replica.fetch.backoff.ms", Int(0, MAX), Some("640"), ReadOnly);
 
-    /// Maximum number of bytes that a follower fetches from a partition with one request.
+    /// Number of bytes that a follower fetches from a partition with one request. Over a long round trip it fetches up to 16
+    /// times as many, within replica.fetch.response.max.bytes.
     REPLICA_FETCH_MAX_BYTES: i32 = key("replica.fetch.max.bytes", Int(0, MAX), Some("1048576"), ReadOnly);
 
     /// Minimum size of the response to a follower's fetch, in bytes, before replica.fetch.wait.max.ms has passed.
