@@ -3,18 +3,18 @@
 use std::{
     hash::{DefaultHasher, Hash as _, Hasher as _},
     io,
-    io::IoSlice,
     sync::{Arc, atomic::Ordering},
 };
 
 use quorate_protocol::batch::{BatchError, BatchHeader, HEADER_BYTES, NO_TIMESTAMP};
-use smallvec::SmallVec;
 use thiserror::Error;
 
 use super::{
     error::{DiskFailure, SegmentError, Unusable},
+    file_cache::PinnedFile,
     log::Log,
     segment::{SEGMENT_BYTES_MAX, Segment, Unsynced},
+    writer::{Append, DirectBuffers, WriteError},
 };
 use crate::{
     ids::{LeaderEpoch, Offset},
@@ -77,6 +77,16 @@ impl Log {
     /// # Errors
     /// [`AppendError`]. The log may have been rolled.
     pub fn append(&mut self, batches: &[BatchHeader], pieces: &[&[u8]]) -> Result<AppendInfo, AppendError> {
+        self.append_with(batches, pieces, None)
+    }
+
+    /// As [`Log::append`]. With `buffers`, large batches may stay in them until their sync, see [`super::writer`].
+    pub(crate) fn append_with(
+        &mut self,
+        batches: &[BatchHeader],
+        pieces: &[&[u8]],
+        buffers: Option<&Arc<DirectBuffers>>,
+    ) -> Result<AppendInfo, AppendError> {
         self.check_usable()?;
         let extent = self.check_batches(batches, pieces)?;
         self.create_dir().map_err(|error| self.failure(error))?;
@@ -89,17 +99,30 @@ impl Log {
         let file = self.open_active();
         let file = file.map_err(|error| self.handle_scan_error(self.segments.len() - 1, error.into()))?;
         let position = self.active().0.size();
-        self.preallocate(&*file, position, extent.size);
-        self.write_batches(&*file, position, pieces)?;
+        let (pinned, is_buffered) = self.write_batches(file, pieces, extent.size, buffers)?;
         let bytes = u64::from(extent.size);
         self.durability.appended(bytes);
         self.snapshot.appended(bytes);
         self.cache.appended(bytes, extent.last_offset.plus(1));
         self.recent.copy_append(position, pieces);
-        self.add_batches(batches, file, position)?;
+        if is_buffered {
+            // The WAL has to read them from the file, which moves them to the page cache.
+            self.recent.free_copy();
+        }
+        self.add_batches(batches, pinned, position)?;
+        if is_buffered {
+            self.mark_append_uncached(position)
+        } else {
+            self.mark_append_verified(position)
+        }
         debug_assert_eq!(self.active().0.size(), position + extent.size);
         self.validate();
         Ok(AppendInfo { first: extent.first_offset, end: self.end, rolled })
+    }
+
+    /// Batches below this offset survive a crash of the process.
+    pub(crate) fn written_end(&self) -> Offset {
+        if self.writer.has_buffered() { self.synced_end() } else { self.end }
     }
 
     /// Checks size, offsets and leader epochs.
@@ -127,27 +150,47 @@ impl Log {
         Ok(Extent { size, first_offset, last_offset, max_timestamp, has_gap })
     }
 
+    /// Returns the file for the next sync, unless too many are pinned, and whether the batches are in buffers.
     fn write_batches(
         &mut self,
-        file: &dyn DiskFile,
-        position: u32,
+        file: Arc<dyn DiskFile>,
         pieces: &[&[u8]],
-    ) -> Result<(), DiskFailure> {
-        let mut slices: SmallVec<[IoSlice<'_>; 16]> =
-            pieces.iter().map(|piece| IoSlice::new(piece)).collect();
-        let Err(error) = file.write_at(&mut slices, u64::from(position)) else { return Ok(()) };
-        // The next append would overwrite a partly written batch, but recovery must not find it.
-        match file.set_len(u64::from(position)) {
-            Ok(()) => Err(self.failure(error)),
-            Err(second) => Err(self.fail_log(second)),
+        size: u32,
+        buffers: Option<&Arc<DirectBuffers>>,
+    ) -> Result<(Option<PinnedFile>, bool), DiskFailure> {
+        let (active, files, _) = self.active();
+        let pinned = active.unsynced.as_ref().and_then(|unsynced| unsynced.file.clone());
+        let mut pinned = pinned.or_else(|| files.file_cache.pin(file.clone()));
+        let (base, start) = (active.base(), u64::from(active.size()));
+        let append = Append {
+            pieces,
+            range: start..start + u64::from(size),
+            base,
+            segment_bytes: self.config.segment_bytes.into(),
+            unsynced_bytes: self.unsynced_bytes() + u64::from(size),
+            files: &self.files,
+            health: &self.shared.health,
+        };
+        // Only a pinned file keeps its buffers.
+        let buffers = buffers.filter(|_| pinned.is_some());
+        let buffered = buffers.and_then(|buffers| self.writer.buffer(&file, &append, buffers));
+        let is_buffered = buffered.is_some();
+        let written = match buffered.map_or_else(|| self.writer.write(file, &append), Ok) {
+            Ok(written) => written,
+            Err(WriteError::Unchanged(error)) => return Err(self.failure(error)),
+            Err(WriteError::Torn(error)) => return Err(self.fail_log(error)),
+        };
+        if let Some(pinned) = &mut pinned {
+            pinned.file = written;
         }
+        Ok((pinned, is_buffered))
     }
 
     /// Adds written batches to the state of the log and of its active segment.
     fn add_batches(
         &mut self,
         batches: &[BatchHeader],
-        file: Arc<dyn DiskFile>,
+        pinned: Option<PinnedFile>,
         mut position: u32,
     ) -> Result<(), AppendError> {
         for header in batches {
@@ -161,8 +204,6 @@ impl Log {
         }
         let (write, now) = (self.durability.next_write(), self.clock.wall_ms());
         let (active, files, config) = self.active();
-        let pinned = active.unsynced.take().and_then(|unsynced| unsynced.file);
-        let pinned = pinned.or_else(|| files.file_cache.pin(file));
         let is_pinned = pinned.is_some();
         active.unsynced = Some(Unsynced { write, file: pinned });
         if active.size() == 0 {
@@ -235,6 +276,8 @@ impl Log {
     /// # Errors
     /// The disk failed. The active segment stays active.
     pub(super) fn roll(&mut self, base: Offset) -> Result<Offset, DiskFailure> {
+        // A crash of the process must not leave a gap before the next segment.
+        self.writer.flush().map_err(|error| self.failure(error))?;
         let at = self.segments.len().saturating_sub(1);
         let (active, files, config) = self.active();
         if let Err(error) = active.write_indexes(files, config, true) {
@@ -250,6 +293,7 @@ impl Log {
         next.create(&self.files).map_err(|error| self.failure(error))?;
         self.durability.dir_changed();
         self.recent.clear();
+        self.writer.restart();
         self.segments.push(next);
         Ok(base)
     }
@@ -259,6 +303,7 @@ impl Log {
         let mut next = Segment::empty(base, self.clock.wall_ms());
         next.create(&self.files).map_err(|error| self.failure(error))?;
         self.durability.dir_changed();
+        self.writer.restart();
         if let Some(old) = self.segments.pop() {
             let removed = self.delete_segment_files(old.base(), old.size());
             self.segments.push(next);

@@ -205,6 +205,7 @@ impl Log {
         self.aborted.truncated(end);
         self.epochs.truncate_to(end);
         self.recent.clear();
+        self.writer.restart();
         self.resume_points = ResumePoints::default();
     }
 

@@ -10,7 +10,8 @@ use thiserror::Error;
 
 use crate::{
     ids::{LeaderEpoch, NodeId, Offset},
-    log::{AppendError, ReadError, TruncateError},
+    log::{AppendError, DirectBuffers, ReadError, TruncateError},
+    metadata::internal_topics::is_internal,
     partition::follower::{ReplicationError, check_replicated, high_watermark},
 };
 
@@ -162,7 +163,8 @@ impl Replica {
             state.log.raise_removed_tombstones_end(end).map_err(AppendError::Disk)?;
         }
         if !records.headers().is_empty() {
-            if let Err(error) = state.append_records(&records) {
+            let buffers = self.direct_buffers(state);
+            if let Err(error) = state.append_records_with(&records, buffers.as_ref()) {
                 return Err(self.append_failed(guard, error.into()));
             }
             self.expire_producers_before_gap(&mut state.producers);
@@ -173,6 +175,14 @@ impl Replica {
         state.follow_offsets(response);
         self.advance_and_notify(guard, self.clock.now());
         Ok(())
+    }
+
+    /// Returns the buffers for direct writes if fetched batches count only when they are synced, and nothing reads them soon.
+    /// Coordinators read the internal topics, and the log cleaner the compacted ones.
+    fn direct_buffers(&self, state: &State) -> Option<Arc<DirectBuffers>> {
+        let settings = self.settings.load();
+        let is_unread = !settings.compacted && !is_internal(&self.topic);
+        state.syncs.directory.as_ref().filter(|_| settings.is_synced() && is_unread)?.direct_buffers.clone()
     }
 }
 
@@ -202,7 +212,7 @@ impl State {
     }
 
     fn follow_offsets(&mut self, response: &FetchedData<'_>) {
-        // All followers share this thread, so retention deletes the files.
+        // Many followers share this thread, so retention deletes the files.
         if self.log.unusable().is_none() {
             self.log.raise_start(response.log_start);
         }

@@ -1,11 +1,13 @@
 //! Snapshots and recovery of a replica's producer states.
 
+use std::sync::Arc;
+
 use quorate_protocol::batch::MemoryRecords;
 
 use super::{Replica, State};
 use crate::{
     ids::Offset,
-    log::{AppendError, ReadError, producer_states::ProducerStates},
+    log::{AppendError, DirectBuffers, ReadError, producer_states::ProducerStates},
 };
 
 impl Replica {
@@ -25,8 +27,17 @@ impl Replica {
 impl State {
     /// Appends and applies batches that have their offsets: replicated ones, or markers.
     pub(super) fn append_records(&mut self, records: &MemoryRecords<'_>) -> Result<(), AppendError> {
+        self.append_records_with(records, None)
+    }
+
+    /// See [`Log::append_with`](crate::log::Log).
+    pub(super) fn append_records_with(
+        &mut self,
+        records: &MemoryRecords<'_>,
+        buffers: Option<&Arc<DirectBuffers>>,
+    ) -> Result<(), AppendError> {
         let end = self.log.end_offset();
-        let appended = self.log.append(records.headers(), &[records.bytes()])?;
+        let appended = self.log.append_with(records.headers(), &[records.bytes()], buffers)?;
         if let Some(base) = appended.rolled {
             self.snapshot_producers(base);
         }

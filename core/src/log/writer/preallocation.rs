@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use super::log::Log;
+use super::Append;
 use crate::runtime::DiskFile;
 
 /// A smaller append gains little, and its producer should not wait for the allocator of the file system.
@@ -20,22 +20,43 @@ const STEP_BYTES_MIN: u64 = 1 << 20;
 /// The largest extent that ext4 itself sets aside for a growing file.
 const STEP_BYTES_MAX: u64 = 8 << 20;
 
-impl Log {
-    /// Prepares the active segment for an append of `size` bytes at `position`.
-    pub(super) fn preallocate(&self, file: &dyn DiskFile, position: u32, size: u32) {
-        let append = u64::from(position)..u64::from(position) + u64::from(size);
-        if let Some(end) = allocation_end(&append, self.config.segment_bytes.into())
-            && self.shared.health.take_spare_bytes(end - append.start)
+impl Append<'_> {
+    /// Prepares the file for an append through the page cache.
+    pub(super) fn preallocate(&self, file: &dyn DiskFile) {
+        let Range { start, .. } = self.range;
+        if let Some(end) = allocation_end(&self.range, self.segment_bytes)
+            && self.health.take_spare_bytes(end - start)
         {
-            file.preallocate(append.start, end - append.start);
+            file.preallocate(start, end - start);
         }
     }
+
+    /// Allocates the blocks of a deferred write, which must not fail for a lack of space. `allocated_end` is the end of the
+    /// earlier allocations. Returns false without enough space.
+    pub(super) fn allocate(&self, file: &dyn DiskFile, allocated_end: &mut u64) -> bool {
+        if self.range.end <= *allocated_end {
+            return true;
+        }
+        let start = self.range.start.max(*allocated_end);
+        let step = step_bytes(&self.range).filter(|step| *step >= STEP_BYTES_MIN).unwrap_or(1);
+        let end = self.range.end.next_multiple_of(step).min(self.segment_bytes).max(self.range.end);
+        let is_allocated =
+            self.health.take_spare_bytes(end - start) && file.allocate(start, end - start).is_ok();
+        if is_allocated {
+            *allocated_end = end;
+        }
+        is_allocated
+    }
+}
+
+/// A power of two, so that the end of a step is also the end of all smaller ones.
+fn step_bytes(append: &Range<u64>) -> Option<u64> {
+    Some(STEP_BYTES_MAX.min(1 << (append.end / SEGMENT_STEPS_MIN).checked_ilog2()?))
 }
 
 /// Returns the end of the step that a large append enters; `None` if it stays within a step.
 fn allocation_end(append: &Range<u64>, segment_bytes: u64) -> Option<u64> {
-    // A power of two, so that the end of a step is also the end of all smaller ones.
-    let step = STEP_BYTES_MAX.min(1 << (append.end / SEGMENT_STEPS_MIN).checked_ilog2()?);
+    let step = step_bytes(append)?;
     let is_worthwhile = step >= STEP_BYTES_MIN && append.end - append.start >= APPEND_BYTES_MIN;
     let enters_step = append.start.next_multiple_of(step) < append.end;
     let end = append.end.next_multiple_of(step).min(segment_bytes);
