@@ -39,7 +39,8 @@ pub(crate) fn figures(output: &str) -> Figures {
     let mut parts: Vec<Figures> = output.lines().map(line_figures).collect();
     let mut figures = parts.pop().expect("a report of the generator");
     for figure in [P50, P99] {
-        let values = || parts.iter().filter_map(|part| part.get(figure).copied());
+        // An interval without a record reports 0.
+        let values = || parts.iter().filter_map(|part| part.get(figure).copied()).filter(|ms| *ms > 0.0);
         let bounds =
             part_names(figure).into_iter().zip([values().reduce(f64::min), values().reduce(f64::max)]);
         figures.extend(bounds.filter_map(|(name, bound)| Some((name, bound?))));

@@ -33,6 +33,8 @@ pub(crate) const JIT: &str = "jit_cpu_seconds";
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(130);
 /// The limit for filling a topic.
 const FILL_SECONDS: f64 = 90.0;
+/// Leaves a margin above ten seconds for a round that is faster than the one before.
+const SLOW_ROUND_SECONDS: f64 = 13.0;
 /// A generator that fetches passes through its topic several times.
 const FETCHED_TOPIC_BYTES: u64 = 400_000_000;
 
@@ -113,6 +115,15 @@ impl Job {
 
     pub(super) fn at_most(self, bytes: u64, seconds: f64) -> Self {
         Self { bytes: self.bytes.min(bytes), seconds: self.seconds.min(seconds), ..self }
+    }
+
+    /// Shortens the round of a slow contender, for a producer without a time limit.
+    pub(super) fn after(self, previous: Option<&Figures>) -> Self {
+        let rate = previous.filter(|_| self.load == Load::Produce).map(|round| round[MEGABYTES]);
+        self.at_most(
+            rate.map_or(self.bytes, |rate| (rate * SLOW_ROUND_SECONDS).ceil() as u64 * 1_000_000),
+            self.seconds,
+        )
     }
 
     /// Returns true if each round needs a new topic, and lasts until its records are on disk.
@@ -281,14 +292,15 @@ impl Job {
     /// The tool has no time limit, and the rates differ by orders of magnitude, so the last rate determines the count.
     fn one_record_requests(self, target: &Target, previous: Option<&Figures>) -> Figures {
         /// With fewer records, a round would measure the start of the client.
-        const RATE_MIN: f64 = 1000.0;
+        const RATE_MIN: f64 = 200.0;
+        const RATE_FIRST: f64 = 2000.0;
         let rate = |count: f64| -> f64 {
             let report = self.client(target, &format!("{} -c {}", self.command(), count.ceil()));
             let rate =
                 report.rsplit_once(" msgs/s").and_then(|(before, _)| before.rsplit(' ').next()?.parse().ok());
             rate.expect(&report)
         };
-        let expected = previous.map_or_else(|| rate(RATE_MIN * self.seconds), |round| round[RECORDS]);
+        let expected = previous.map_or_else(|| rate(RATE_FIRST * self.seconds), |round| round[RECORDS]);
         let count = expected.max(RATE_MIN) * self.seconds;
         named([(RECORDS, rate(count)), (BYTES, count * 100.0)])
     }
@@ -358,5 +370,12 @@ mod tests {
         let mut figures = named([(BYTES, 4e9), (MEGABYTES, 1000.0)]);
         count_write_back(&mut figures, 6.0);
         assert_eq!([figures[BURST], figures[MEGABYTES]], [1000.0, 400.0]);
+    }
+
+    #[test]
+    fn only_a_slow_contender_gets_fewer_bytes() {
+        let job = Job { bytes: 4_000_000_000, ..Job::new(Load::Produce, 1) };
+        let bytes = [100.0, 400.0].map(|rate| job.after(Some(&named([(MEGABYTES, rate)]))).bytes);
+        assert_eq!(bytes, [1_300_000_000, 4_000_000_000]);
     }
 }

@@ -150,13 +150,17 @@ fn warm_up(begun: Instant, runner: &mut Runner, rounds: &mut Rounds) {
         rounds.earlier_load_seconds = runner.start().load_seconds.round();
     }
     // Timeouts determine a failover, not compiled code.
-    if *setup == Setup::Failover || (job.writes_bulk() && !is_kafka) || runner.options.is_smoke {
+    if *setup == Setup::Failover || (job.writes_bulk() && !is_kafka) {
         return;
     }
     let deadline = Instant::now() + Duration::from_secs_f64(*warm_up_seconds) + WARM_UP_EXTENSION;
     loop {
         rounds.warm_up.push(round(begun, job.at_most(job.bytes / 8, 1.0), runner, rounds));
-        if !is_kafka || Instant::now() > deadline || rounds.is_warm(figures[0], *warm_up_seconds) {
+        if !is_kafka
+            || runner.options.is_smoke
+            || Instant::now() > deadline
+            || rounds.is_warm(figures[0], *warm_up_seconds)
+        {
             return;
         }
     }

@@ -93,6 +93,7 @@ impl<'a> Runner<'a> {
             brokers.forget_verified_batches();
             target = brokers.target(&target.topic, &target.other_topic);
         }
+        let job = job.after(previous);
         job.prepare(&target);
         let mut figures = job.measure(&target, previous);
         assert!(figures.values().all(|value| value.is_finite()), "an incomplete report: {figures:?}");

@@ -49,11 +49,10 @@ pub(crate) struct Workload {
 
 /// A run that reaches its time limit omits the last ones.
 pub(crate) fn all() -> Vec<Workload> {
-    let headline = headline().into_iter().map(|workload| Workload { is_headline: true, ..workload });
-    headline.chain(data_path()).chain(features()).collect()
+    [bulk_and_latency(), data_path(), features()].into_iter().flatten().collect()
 }
 
-fn headline() -> Vec<Workload> {
+fn bulk_and_latency() -> Vec<Workload> {
     let (node, nodes) = (Setup::OneNode, Setup::ThreeNodes);
     let java = Job { seconds: 24.0, ..nodes.bulk(Load::AfterDeletion, 6) };
     vec![
@@ -62,10 +61,12 @@ fn headline() -> Vec<Workload> {
             ..node
                 .runs("produce", "bulk produce", node.bulk(Load::Produce, 3))
                 .rows(&[SYNCED, UNSYNCED], &[MEGABYTES, CPU])
+                .headline()
         },
         nodes
             .runs("replication", "bulk produce", nodes.bulk(Load::Produce, 6))
-            .rows(&[SYNCED, UNSYNCED, DEFAULTS], &[MEGABYTES, CPU, MEMORY]),
+            .rows(&[SYNCED, UNSYNCED, DEFAULTS], &[MEGABYTES, CPU, MEMORY])
+            .headline(),
         nodes
             .runs("requests", "one-record requests", Job::new(Load::OneRecordRequests, 12))
             .rows(&[SYNCED, UNSYNCED, DEFAULTS], &[RECORDS])
@@ -73,7 +74,8 @@ fn headline() -> Vec<Workload> {
         // Latencies suffer most from a compiler that still runs, so they follow the other loads.
         nodes
             .runs("deletion", "Java producer at 10 MB/s after a deletion", java)
-            .rows(&[DEFAULTS], &[ACKNOWLEDGED_P50, ACKNOWLEDGED_P99]),
+            .rows(&[DEFAULTS], &[ACKNOWLEDGED_P50, ACKNOWLEDGED_P99])
+            .headline(),
     ]
 }
 
@@ -91,7 +93,7 @@ fn data_path() -> Vec<Workload> {
         )
         .rows(&[UNSYNCED], &[ACKNOWLEDGED_MAX]),
         node.runs("cold-reader", "a reader of old records from disk", node.bulk(Load::ColdReader, 1))
-            .rows(&[UNSYNCED, DEFAULTS], &[MEGABYTES, CPU, P99]),
+            .rows(&[DEFAULTS], &[MEGABYTES, CPU, P99]),
         node.runs("zstd", "JSON in zstd batches", node.bulk(Load::Zstd, 1)).rows(&[UNSYNCED], &[CPU]),
         node.runs("medium-batches", "batches of 16 KB over 96 partitions", node.bulk(frames(16, 30, 16), 96))
             .rows(&[SYNCED], &[MEGABYTES, CPU]),
@@ -104,15 +106,13 @@ fn data_path() -> Vec<Workload> {
             .rows(&[ALONE], &[MEGABYTES]),
         Setup::Journal
             .runs("journal", "bulk produce with a journal", node.bulk(Load::Produce, 3))
-            .rows(&[ALONE], &[MEGABYTES, CPU]),
+            .rows(&[ALONE], &[MEGABYTES, CPU])
+            .one_round(),
         Setup::Journal
             .runs("journal", "one request at a time with a journal", Job::new(Load::Connections(1), 1))
             .rows(&[ALONE], &[RECORDS]),
         // One long run contains the work that a broker does once a minute.
-        Workload {
-            rounds: 1,
-            ..nodes.runs("latency", "2,000 records/s", steady).rows(&[DEFAULTS], &[P50, P99])
-        },
+        nodes.runs("latency", "2,000 records/s", steady).rows(&[DEFAULTS], &[P50, P99]).one_round(),
     ]
 }
 
@@ -151,7 +151,7 @@ fn features() -> Vec<Workload> {
         node.runs("tls", "fetch over TLS", tls(Load::Fetch))
             .rows(&[DEFAULTS], &[MEGABYTES, CPU])
             .warm_up(4.0),
-        node.runs("tls", "produce over TLS", tls(Load::LARGE_FRAMES))
+        node.runs("tls", "produce over TLS", Job { bytes: 1_000_000_000, ..tls(Load::LARGE_FRAMES) })
             .rows(&[DEFAULTS], &[MEGABYTES, CPU])
             .warm_up(2.0),
         nodes
@@ -212,6 +212,14 @@ impl Workload {
 
     fn rows(self, pairs: &[Pair], figures: &'static [&'static str]) -> Self {
         Self { pairs: pairs.to_vec(), figures, ..self }
+    }
+
+    fn headline(self) -> Self {
+        Self { is_headline: true, ..self }
+    }
+
+    fn one_round(self) -> Self {
+        Self { rounds: 1, ..self }
     }
 
     fn warm_up(self, warm_up_seconds: f64) -> Self {
