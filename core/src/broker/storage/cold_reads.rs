@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::Semaphore;
 
 use super::layout::log_directory::LogDirectory;
 use crate::{
@@ -17,7 +17,7 @@ use crate::{
     ids::PartitionId,
     log::{PrefetchTarget, Prefetched, ReadPace},
     partition::replica::Replica,
-    runtime::Moment,
+    runtime::{Moment, watch},
 };
 
 /// Requests of clients whose batches are loaded from one disk at the same time, each by a thread.
