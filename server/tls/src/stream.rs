@@ -195,6 +195,10 @@ impl TlsWrite for Writer {
             self.session.lock().writer().write(buffer.split_at(count).0)
         })
     }
+
+    fn socket(&self) -> Option<&TcpStream> {
+        Some(self.socket.as_ref())
+    }
 }
 
 impl Drop for Writer {

@@ -15,7 +15,7 @@ use tokio::{
     net::{TcpStream, tcp},
 };
 
-use super::DiskFile;
+use super::{DiskFile, send_buffer};
 
 /// TCP's user timeout of connections between nodes: a connection ends after this time without an acknowledgement, with
 /// data in flight or idle. Otherwise TCP retransmits at intervals that double: after a minute of packet loss a
@@ -53,6 +53,11 @@ pub trait TlsWrite: AsyncWrite + Debug + Send + Sync + Unpin {
     /// # Errors
     /// The disk's error.
     fn encrypt_file(&mut self, file: &dyn DiskFile, offset: u64, length: usize) -> io::Result<usize>;
+
+    /// The socket, for its options. The default has none.
+    fn socket(&self) -> Option<&TcpStream> {
+        None
+    }
 }
 
 impl Connection {
@@ -126,6 +131,16 @@ pub enum WriteHalf {
 const COPY_BYTES: usize = 64 << 10;
 
 impl WriteHalf {
+    /// Lets the connection send as much in a round trip as the system permits.
+    pub fn enlarge_send_buffer(&self) {
+        let socket = match self {
+            Self::Tcp(half) => Some(half.as_ref()),
+            Self::Memory(_) => None,
+            Self::Tls(half) => half.socket(),
+        };
+        socket.into_iter().for_each(send_buffer::enlarge);
+    }
+
     /// Sends a part of a file, with `sendfile` where that is possible. Not cancel safe: a part may have been sent.
     ///
     /// # Errors

@@ -222,6 +222,10 @@ pub trait DiskFile: Send + Sync + 'static {
     fn len(&self) -> io::Result<u64>;
     /// The time of the last write in milliseconds since 1970, if the disk records it.
     fn modified_ms(&self) -> Option<i64>;
+    /// Returns whether a removed file may still have another name. The default is for a disk without links.
+    fn may_have_links(&self) -> bool {
+        false
+    }
     /// Returns true if the file is empty.
     ///
     /// # Errors
@@ -469,6 +473,10 @@ impl DiskFile for RealFile {
     fn modified_ms(&self) -> Option<i64> {
         let modified = self.0.metadata().ok()?.modified().ok()?;
         modified.duration_since(std::time::UNIX_EPOCH).ok()?.as_millis().try_into().ok()
+    }
+
+    fn may_have_links(&self) -> bool {
+        !rustix::fs::fstat(&self.0).is_ok_and(|stat| stat.st_nlink == 0)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

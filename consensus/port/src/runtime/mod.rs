@@ -15,6 +15,7 @@ mod network;
 mod rate_limiter;
 mod resolver;
 mod rng;
+mod send_buffer;
 pub mod simulated;
 mod tasks;
 pub mod watch;
