@@ -143,7 +143,8 @@ impl Producer {
     }
 
     fn batch(&self, topic: &Topic, values: &[String], (id, epoch): Identity, sequence: i32) -> Vec<u8> {
-        let mut batch = BatchBuilder::new(Compression::from(Codec::None)).producer(id, epoch, sequence);
+        let codec = if sequence % 2 == 0 { Codec::Lz4 } else { Codec::None };
+        let mut batch = BatchBuilder::new(Compression::from(codec)).producer(id, epoch, sequence);
         for value in values {
             let (key, value) = topics::record(topic, value);
             let (key, value) = (key.as_deref().map(str::as_bytes), value.map(str::as_bytes));

@@ -47,7 +47,7 @@
 //! | 36 | nodes apply committed entries only; an epoch has one controller | `metadata` | `YieldsUncommitted` |
 //! | 37 | only a registered process leads partitions | `records` | `LeadsUnregistered` |
 //! | 38 | no batch with a wrong checksum is stored, served or replicated | `scan`, consumers | `SkipsChecksum`, `VerifiesNothing` |
-//! | 39 | a reopened log has all synced records | `restarts` | `OpensShort`, `IgnoresFailedSyncs` |
+//! | 39 | a reopened log has all synced records | `restarts` | `OpensShort`, `IgnoresFailedSyncs`, `KeepsBuffers`, `AcksBeforeSegmentSync` |
 //! | 40 | after faults end, the cluster converges; writes continue without followers that are cut off | `convergence`, `machine_faults`, `replication_cut` | `UnfencedStaysOut`, `EpochsSurviveCut`, `SilentRejoins` |
 //! | 41 | a change of metadata is applied once, however often brokers forward it to controllers | clients | |
 //! | 42 | one metadata log accepts commands at a time: the source until its barrier, the target after it | `generations` | `SourceContinues`, `AdoptsRehearsal` |
