@@ -1,7 +1,7 @@
 use std::io::{Read as _, Write as _};
 
 use lz4_flex::frame::{BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
-use proptest::prelude::*;
+use proptest::{prelude::*, test_runner::RngSeed};
 
 use super::*;
 
@@ -157,7 +157,22 @@ fn lz4_frame(parts: &[Vec<u8>], options: u8) -> Vec<u8> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(64) })]
+
+    /// All streams of the test share a context, so most follow one that has failed.
+    #[test]
+    fn a_reused_zstd_context_reads_damaged_frames_as_a_new_one_does(
+        parts in prop::collection::vec(prop::collection::vec(0..3_u8, 0..100), 1..3),
+        bit in 0..8_u8,
+    ) {
+        let frames: Vec<u8> = parts.iter().flat_map(|part| compressed(Codec::Zstd, part)).collect();
+        for at in 0..frames.len() {
+            let mut damaged = frames.clone();
+            damaged[at] ^= 1 << bit;
+            prop_assert_eq!(decompressed(Codec::Zstd, &damaged, 1 << 20).ok(), zstd::decode_all(&damaged[..]).ok());
+            prop_assert_eq!(decompressed(Codec::Zstd, &frames, 1 << 20), Ok(parts.concat()));
+        }
+    }
 
     #[test]
     fn lz4_frames_are_read_with_all_options_and_no_damage_passes_that_the_library_rejects(

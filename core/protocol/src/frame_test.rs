@@ -1,6 +1,7 @@
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use proptest::{prelude::*, test_runner::RngSeed};
 use quorate_consensus::runtime::Clock;
 use tokio::{
     io::{AsyncWriteExt as _, DuplexStream},
@@ -32,6 +33,24 @@ async fn frames_of_any_size_are_read_in_order() {
     let (frames, end) = read_all(&framed(&[b"one", b"", &large, b"two"]), 1 << 20).await;
     assert_eq!(frames, [b"one".to_vec(), vec![], large, b"two".to_vec()]);
     assert!(end.is_ok());
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(16) })]
+
+    /// The connections of all cases share the buffers of this thread.
+    #[test]
+    fn a_reused_buffer_yields_exactly_the_bytes_of_its_frame(
+        frames in prop::collection::vec(
+            (any::<u8>(), prop_oneof![0..100_usize, 60_000..140_000_usize, 1_000_000..2_500_000_usize]),
+            1..8,
+        ),
+    ) {
+        let sent: Vec<_> = frames.into_iter().map(|(value, bytes)| vec![value; bytes]).collect();
+        let input = framed(&sent.iter().map(Vec::as_slice).collect::<Vec<_>>());
+        let (received, end) = read_all(&input, LARGE).now_or_never().unwrap();
+        prop_assert!(received == sent && end.is_ok());
+    }
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-use proptest::prelude::*;
+use proptest::{prelude::*, test_runner::RngSeed};
 
 use super::*;
 use crate::{
@@ -57,6 +57,15 @@ proptest! {
     }
 
     #[test]
+    fn arbitrary_bytes_are_iterated_until_an_error_or_the_end(bytes in prop::collection::vec(any::<u8>(), 0..300), count in -2..50_i32) {
+        prop_assert_eq!(summaries(&bytes, count).is_ok(), stream_summaries(Codec::None, &bytes, count).is_ok() || count <= 0);
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(128) })]
+
+    #[test]
     fn the_summaries_agree_with_the_iterator_on_damaged_records(
         records in prop::collection::vec(arbitrary_record(), 1..5),
         to in any::<u8>(),
@@ -72,11 +81,6 @@ proptest! {
             prop_assert_eq!(&summaries(&damaged, count), &expected);
             prop_assert_eq!(stream_summaries(Codec::None, &damaged, count).ok(), expected.ok());
         }
-    }
-
-    #[test]
-    fn arbitrary_bytes_are_iterated_until_an_error_or_the_end(bytes in prop::collection::vec(any::<u8>(), 0..300), count in -2..50_i32) {
-        prop_assert_eq!(summaries(&bytes, count).is_ok(), stream_summaries(Codec::None, &bytes, count).is_ok() || count <= 0);
     }
 }
 

@@ -1,6 +1,6 @@
 //! The validation pool has no threads here, and its jobs run as a task.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use futures_util::FutureExt as _;
@@ -15,9 +15,9 @@ use quorate_protocol::{
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::{
-    handler::testing::{Bench, Peer, batch, framed},
-    ids::Offset,
-    metadata::image::DurabilityLevel,
+    handler::testing::{Bench, Peer, apply_state, batch, framed},
+    ids::{LeaderEpoch, NodeId, Offset, PartitionEpoch},
+    metadata::image::{DurabilityLevel, Partition},
 };
 
 const VERSION: i16 = 13;
@@ -170,6 +170,38 @@ async fn a_backlog_holds_memory_of_requests_until_its_last_append() {
     assert_eq!(used_memory(&bench), request.len() - 4);
     settle(&bench).await;
     assert_eq!((appended(&bench), used_memory(&bench)), (400, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_begins_only_the_requests_that_keep_the_pool_busy() {
+    let bench = bench(1);
+    let noise: Vec<u8> = (0..10_000_u32).flat_map(|at| at.wrapping_mul(0x9E37_79B1).to_be_bytes()).collect();
+    let records = BatchBuilder::new(Codec::Gzip.into()).simple(1_000, None, Some(&noise)).build().unwrap();
+    let request = produce(&bench, 0, &[records.into()]);
+    let _peer = connect_and_send(&bench, &request.repeat(20));
+    // The first job of the pool runs when the connection has to wait.
+    let memory = bench.handlers.client_memory.clone();
+    let probe =
+        bench.handlers.validation_pool.submit(&Arc::default(), Duration::ZERO, move || memory.usage());
+    let [(used, _), _] = probe.result().await.unwrap();
+    assert_eq!(used, 2 * (request.len() - 4));
+    settle(&bench).await;
+    assert_eq!(appended(&bench), 20);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backlog_is_rejected_after_the_loss_of_the_leadership() {
+    let bench = Bench::with_partitions(DurabilityLevel::Replicated, &[1, 2], 400);
+    let mut peer = connect_and_send(&bench, &produce(&bench, 1, &vec![zeros(Codec::Lz4, 50_000); 400]));
+    let before = largest_turn(&bench, 1).await;
+    let (leader, leader_epoch, partition_epoch) = (NodeId(2), LeaderEpoch(4), PartitionEpoch(6));
+    let moved = Partition { leader, leader_epoch, partition_epoch, ..bench.state.clone() };
+    for replica in &bench.replicas {
+        apply_state(replica, &moved);
+    }
+    let expected = |at| if at < before { Ok(0) } else { Err(ErrorCode::NOT_LEADER_OR_FOLLOWER) };
+    assert_eq!(offsets(&mut peer).await, (0..400).map(expected).collect::<Vec<_>>());
+    assert!(before < 400 && appended(&bench) == before);
 }
 
 #[tokio::test(start_paused = true)]
