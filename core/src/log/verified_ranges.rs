@@ -2,7 +2,7 @@
 //!
 //! A verification holds for the pages in the page cache, not for the disk. Read-ahead can bring an evicted page back unseen, so
 //! a page that is cached now may not be the verified one. A range therefore expires unless it is found in the cache at short
-//! intervals, and a reader drops the missing parts that its read-ahead may load.
+//! intervals, and a reader drops the ranges with missing pages that its read-ahead may load.
 
 use std::{ops::Range, time::Duration};
 
@@ -28,7 +28,7 @@ const MERGE_INTERVAL: Duration = Duration::from_secs(15);
 /// Enough for the appends and for several readers at other positions. With more, the shortest is verified again.
 const RANGES_MAX: usize = 64;
 
-/// Ends at the end of a batch.
+/// Whole batches: a verification continues at the end of a range, and takes anything but a batch there for damage.
 #[derive(Clone, Debug)]
 struct VerifiedRange {
     bytes: Range<u32>,
@@ -56,10 +56,11 @@ impl VerifiedRanges {
         })
     }
 
-    /// The verified parts of `window`.
-    pub(super) fn within(&self, window: Range<u32>) -> impl Iterator<Item = Range<u32>> {
+    /// The ranges that overlap `window`, each with its part in it.
+    pub(super) fn overlapping(&self, window: Range<u32>) -> impl Iterator<Item = (Range<u32>, Range<u32>)> {
         let clip = move |bytes: &Range<u32>| bytes.start.max(window.start)..bytes.end.min(window.end);
-        self.0.iter().map(move |range| clip(&range.bytes)).filter(|part| !part.is_empty())
+        let ranges = self.0.iter().map(move |range| (range.bytes.clone(), clip(&range.bytes)));
+        ranges.filter(|(_, part)| !part.is_empty())
     }
 
     /// Adds whole batches.
@@ -80,7 +81,7 @@ impl VerifiedRanges {
         self.limit_ranges();
     }
 
-    /// Removes bytes that begin with a batch. They may end inside of one, which is verified again from its start.
+    /// Removes whole batches.
     pub(super) fn remove(&mut self, bytes: &Range<u32>) {
         let surrounds =
             |range: &VerifiedRange| range.bytes.start < bytes.start && bytes.end < range.bytes.end;
@@ -153,7 +154,8 @@ mod tests {
         verified.insert(10..100, at(0));
         assert_eq!((verified.first_unverified(0), verified.start_before(200)), (200, 0));
         verified.remove(&(20..30));
-        assert_eq!(verified.within(10..110).collect::<Vec<_>>(), [10..20, 30..100, 100..110]);
+        let overlapping: Vec<_> = verified.overlapping(10..110).collect();
+        assert_eq!(overlapping, [(0..20, 10..20), (30..100, 30..100), (100..200, 100..110)]);
         verified.truncate(50);
         assert_eq!([30, 150].map(|at| verified.first_unverified(at)), [50, 150]);
     }

@@ -202,12 +202,13 @@ impl LogReader<'_> {
     fn missing_bytes(&mut self, at: usize, position: u32, len: u32) -> Result<Vec<Range<u32>>, ReaderError> {
         let window = position..position.saturating_add(len).saturating_add(KERNEL_READ_AHEAD_BYTES);
         self.with_segment(at, |segment, files, _| {
-            let mut verified = segment.verified.within(window).peekable();
+            let mut verified = segment.verified.overlapping(window).peekable();
             if verified.peek().is_none() {
                 return Ok(Vec::new());
             }
             let file = segment.file(files)?;
-            Ok(verified.filter(|bytes| !file.is_cached(bytes.start.into(), bytes.len() as u64)).collect())
+            let missing = verified.filter(|(_, part)| !file.is_cached(part.start.into(), part.len() as u64));
+            Ok(missing.map(|(bytes, _)| bytes).collect())
         })
     }
 

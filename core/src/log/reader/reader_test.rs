@@ -175,6 +175,26 @@ async fn batches_that_were_missing_once_are_not_renewed_when_they_are_back() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn overlapping_prefetches_of_evicted_batches_leave_a_healthy_log_in_service() {
+    let bench = Bench { config: LogConfig::default(), ..Bench::new(1) };
+    let mut log = bench.open(known(0)).0;
+    append_batches(&mut log, 1800, 0);
+    let path = log.files.path(Offset(0), FileKind::Log);
+    // The simulated disk reports its broken sector as not cached. The first read-ahead may end inside of batch 1678.
+    bench.disk.break_sector(&path, 5_000_000).unwrap();
+    prefetch(&mut log, 0, 1);
+    bench.disk.break_sector(&path, 17_995_000).unwrap();
+    let target = PrefetchTarget::Batches { from: Offset(1600), max_bytes: BATCH_BYTES };
+    let mut slow = log.begin_prefetch(target).unwrap();
+    slow.run(ReadPace::Full);
+    prefetch(&mut log, 1670, 20);
+    log.finish_prefetch(slow);
+    for from in 1670..1690 {
+        log.read(request(&log, from)).unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_prefetch_drops_the_missing_batches_that_its_read_ahead_may_load() {
     let (bench, mut log) = log_of(100);
     bench.disk.break_sector(&log.files.path(Offset(0), FileKind::Log), 900_000).unwrap();
