@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use super::layout::log_directory::LogDirectory;
 use crate::{
     broker::{node::NodeContext, storage::Storage},
-    ids::PartitionId,
+    ids::{Offset, PartitionId},
     log::{PrefetchTarget, Prefetched, ReadPace},
     partition::replica::Replica,
     runtime::{Moment, watch},
@@ -54,8 +54,8 @@ type Loaded = SmallVec<[Prefetched; 4]>;
 pub(crate) struct ColdReads {
     requests: Arc<Semaphore>,
     read_ahead_threads: Semaphore,
-    /// The partitions that are being read ahead. A sender is dropped at the end.
-    read_aheads: Mutex<BTreeMap<PartitionId, watch::Sender<()>>>,
+    /// The partitions that are being read ahead, each from an offset on. A sender is dropped at the end.
+    read_aheads: Mutex<BTreeMap<PartitionId, (Offset, watch::Sender<()>)>>,
     pacing: Mutex<Pacing>,
 }
 
@@ -67,6 +67,16 @@ impl Default for ColdReads {
             read_aheads: Mutex::default(),
             pacing: Mutex::default(),
         }
+    }
+}
+
+impl ColdReads {
+    /// Returns the read-ahead that may load the batches of a read.
+    fn read_ahead_for(&self, (replica, target): &ColdRead) -> Option<watch::Receiver<()>> {
+        let PrefetchTarget::Batches { from, .. } = target else { return None };
+        let running = self.read_aheads.lock();
+        let (start, ended) = running.get(&replica.partition)?;
+        (start <= from).then(|| ended.subscribe())
     }
 }
 
@@ -106,12 +116,12 @@ struct ReadAhead {
 
 impl ReadAhead {
     /// Returns `None` if the partition is being read ahead, or too many others are.
-    fn begin(directory: &Arc<LogDirectory>, partition: PartitionId) -> Option<Self> {
+    fn begin(directory: &Arc<LogDirectory>, partition: PartitionId, from: Offset) -> Option<Self> {
         let mut running = directory.cold_reads.read_aheads.lock();
         if running.len() >= READ_AHEADS_MAX || running.contains_key(&partition) {
             return None;
         }
-        running.insert(partition, watch::Sender::new(()));
+        running.insert(partition, (from, watch::Sender::new(())));
         Some(Self { directory: directory.clone(), partition })
     }
 }
@@ -128,12 +138,10 @@ impl Storage {
     pub(crate) async fn prefetch(&self, reads: Vec<ColdRead>, bytes_max: usize) -> usize {
         let mut loaded = Loaded::new();
         let share = u32::try_from(READ_AHEAD_TOTAL_BYTES / reads.len().max(1)).unwrap_or(u32::MAX);
-        while let Some((replica, _)) = add_cached(&reads, bytes_max, &mut loaded) {
+        while let Some(read @ (replica, _)) = add_cached(&reads, bytes_max, &mut loaded) {
             let Some(directory) = self.log_directory_of(replica) else { return 0 };
             // The read-ahead may have the batches, which would be verified twice.
-            let running =
-                directory.cold_reads.read_aheads.lock().get(&replica.partition).map(watch::Sender::subscribe);
-            if let Some(mut running) = running {
+            if let Some(mut running) = directory.cold_reads.read_ahead_for(read) {
                 let _ = running.changed().await;
                 let before = loaded.len();
                 if add_cached(&reads, bytes_max, &mut loaded).is_none() || loaded.len() > before {
@@ -161,9 +169,8 @@ impl Storage {
         bytes_max: usize,
     ) -> Option<Loaded> {
         let (first, later) = reads.get(loaded.len()..)?.split_first()?;
-        let later = later.iter().take_while(|(replica, _)| {
-            replica.is_synced_by(&directory.sync_queue)
-                && !directory.cold_reads.read_aheads.lock().contains_key(&replica.partition)
+        let later = later.iter().take_while(|read| {
+            read.0.is_synced_by(&directory.sync_queue) && directory.cold_reads.read_ahead_for(read).is_none()
         });
         let reads = std::iter::once(first).chain(later).cloned().collect();
         let bytes_left = bytes_max.saturating_sub(total_bytes(loaded));
@@ -179,11 +186,9 @@ impl Storage {
 
     /// Loads and verifies the batches of a consumer's next requests in the background.
     fn read_ahead(&self, replica: &Arc<Replica>, target: PrefetchTarget) {
-        let directory = self.log_directory_of(replica);
-        let Some(place) = directory.and_then(|directory| ReadAhead::begin(directory, replica.partition))
-        else {
-            return;
-        };
+        let PrefetchTarget::Batches { from, .. } = target else { return };
+        let Some(directory) = self.log_directory_of(replica) else { return };
+        let Some(place) = ReadAhead::begin(directory, replica.partition, from) else { return };
         let (replica, runtime) = (replica.clone(), &self.node.runtime);
         let (tasks, clock) = (runtime.tasks.clone(), runtime.clock.clone());
         runtime.tasks.spawn(async move {

@@ -1,5 +1,5 @@
 use super::*;
-use crate::{broker::cluster_test::SimulatedCluster, ids::Offset};
+use crate::broker::cluster_test::SimulatedCluster;
 
 const FROM_THE_START: PrefetchTarget = PrefetchTarget::Batches { from: Offset(0), max_bytes: 1 << 20 };
 
@@ -14,6 +14,17 @@ async fn a_prefetch_loads_no_more_than_the_response_can_hold() {
         assert_eq!(load(reads.clone(), bytes_max, bytes_max, ReadPace::Full).len(), 3 - excluded);
         assert_eq!(cluster.broker(node).prefetch(reads, bytes_max).await, excluded, "{bytes_max} bytes");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_reads_that_a_read_ahead_may_serve_wait_for_it() {
+    let cluster = SimulatedCluster::with_orders().await;
+    let ((_, leader), cold_reads) = (cluster.leader().await, ColdReads::default());
+    cold_reads.read_aheads.lock().insert(leader.partition, (Offset(5), watch::Sender::new(())));
+    let batches = |from| PrefetchTarget::Batches { from: Offset(from), max_bytes: 1 };
+    let waits = [batches(4), batches(5), batches(6), PrefetchTarget::Timestamp(0)]
+        .map(|target| cold_reads.read_ahead_for(&(leader.clone(), target)).is_some());
+    assert_eq!(waits, [false, true, true, false]);
 }
 
 /// The pace in each second, for the recent times of fsyncs that usually take `usual_ms`.
