@@ -125,6 +125,11 @@ impl Log {
         if self.writer.has_buffered() { self.synced_end() } else { self.end }
     }
 
+    /// Moves the buffered batches to the page cache. The disk records an error, and the buffers stay then.
+    pub(crate) fn flush_buffers(&self) {
+        let _ = self.writer.flush();
+    }
+
     /// Checks size, offsets and leader epochs.
     fn check_batches(&self, batches: &[BatchHeader], pieces: &[&[u8]]) -> Result<Extent, AppendError> {
         let have = pieces.iter().map(|piece| piece.len()).sum();

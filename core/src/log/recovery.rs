@@ -229,9 +229,8 @@ impl LogLoader {
         for name in names {
             match parse_file_name(name) {
                 Some((base, FileKind::Log)) => bases.push(base),
-                None if name.ends_with(".tmp") || name.ends_with(DELETED) => {
-                    files.disk.remove_file(&files.dir.join(name))?;
-                }
+                None if name.ends_with(".tmp") => files.disk.remove_file(&files.dir.join(name))?,
+                None if name.ends_with(DELETED) => self.log.shared.deleted_files.push(files.dir.join(name)),
                 _ => {}
             }
         }
@@ -472,7 +471,7 @@ impl LogLoader {
         } else {
             let file = files.open(*base, FileKind::Log)?;
             file.set_len(u64::from(position))?;
-            self.log.shared.wal.segment_syncs.sync_now(&*file)?;
+            self.log.shared.wal.segment_syncs.sync_now(&self.log.files.dir, &*file)?;
         }
         files.disk.sync_dir(&files.dir)?;
         let file = files.path(*base, FileKind::Log);

@@ -125,7 +125,7 @@ impl SyncJob {
 
     /// Fails if a descriptor that was opened earlier has got the error of a file.
     async fn check_other_syncs(&self) -> Result<(), DiskFailure> {
-        self.wal.segment_syncs.succeeded().await.map_err(|source| self.failure(source))
+        self.wal.segment_syncs.succeeded(&self.dir).await.map_err(|source| self.failure(source))
     }
 
     /// Replaces the open segments with their names.
@@ -142,8 +142,8 @@ impl SyncJob {
     /// The syncs of open batches and their names. A power cut may keep any subset of them, as it may without a sync.
     fn independent_syncs(&self) -> Vec<PendingSync> {
         let segment = |open: &OpenFile| {
-            let (wal, file) = (self.wal.clone(), open.file.clone());
-            async move { wal.segment_syncs.sync(&*file).await }.boxed()
+            let (wal, dir, file) = (self.wal.clone(), self.dir.clone(), open.file.clone());
+            async move { wal.segment_syncs.sync(&dir, &*file).await }.boxed()
         };
         let mut syncs: Vec<PendingSync> = self.files.open.iter().map(segment).collect();
         let mut add = |sync: fn(&dyn Disk, &Path) -> io::Result<()>| {
@@ -180,18 +180,21 @@ impl SyncJob {
     }
 
     async fn sync(&self) -> io::Result<()> {
+        let mut syncs_directory = self.syncs_directory;
         for path in &self.files.closed {
             match self.disk.open(path, Open::Read) {
-                // Retention or a truncation has removed the segment.
-                Err(error) if error.kind() == io::ErrorKind::NotFound && self.disk.exists(&self.dir)? => {}
-                file => self.wal.segment_syncs.sync(&*file?).await?,
+                // Retention or a truncation has removed the segment. A power cut must not bring it back without its batches.
+                Err(error) if error.kind() == io::ErrorKind::NotFound && self.disk.exists(&self.dir)? => {
+                    syncs_directory = true;
+                }
+                file => self.wal.segment_syncs.sync(&self.dir, &*file?).await?,
             }
         }
         let checkpoints = self.write_checkpoints()?;
         for file in self.files.open.iter().map(|open| &open.file).chain(&checkpoints) {
-            self.wal.segment_syncs.sync(&**file).await?;
+            self.wal.segment_syncs.sync(&self.dir, &**file).await?;
         }
-        if self.rename_checkpoints()? || self.syncs_directory {
+        if self.rename_checkpoints()? || syncs_directory {
             self.disk.sync_dir(&self.dir)?;
         }
         if self.is_new_dir {
@@ -373,7 +376,7 @@ impl Log {
                 .skip(usize::from(!is_complete))
                 .filter(|segment| has_unsynced_batches(segment))
             {
-                shared.wal.segment_syncs.sync_now(&*segment.file(files)?)?;
+                shared.wal.segment_syncs.sync_now(&files.dir, &*segment.file(files)?)?;
             }
             if is_complete {
                 files.disk.sync_dir(&files.dir)?;
@@ -419,4 +422,30 @@ fn is_pinned(segment: &Segment) -> bool {
 
 fn has_unsynced_batches(segment: &Segment) -> bool {
     segment.unsynced.is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        log::testing::{Bench, append, batch, known},
+        runtime::simulated::Crash,
+    };
+
+    #[tokio::test(start_paused = true)]
+    async fn a_segment_that_is_deleted_before_its_sync_does_not_return_after_a_power_cut() {
+        let mut bench = Bench::new(1);
+        let (mut log, _) = bench.open(known(0));
+        for offset in 0..2 {
+            append(&mut log, &[&batch(offset, 1, 0, 0, 1500)]).unwrap();
+        }
+        let names = log.begin_dir_sync().unwrap();
+        log.finish_dir_sync(&names, names.run()).unwrap();
+        let mut job = log.begin_sync(SyncScope::Batches).unwrap().unwrap();
+        assert_eq!(log.delete_before(Offset(1)).unwrap().segments, 1);
+        job.run_in_background().await.unwrap();
+        assert_eq!(log.finish_sync(job), Offset(2));
+        let (log, _) = bench.crash(log, Crash::PowerLoss, known(0));
+        assert_eq!((log.start_offset(), log.end_offset()), (Offset(1), Offset(2)));
+    }
 }

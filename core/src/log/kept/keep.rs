@@ -127,7 +127,8 @@ impl Log {
         }
         let synced = bases.partition_point(|base| *base <= self.recovery_point()).saturating_sub(1);
         for base in bases.iter().skip(synced) {
-            self.shared.wal.segment_syncs.sync_now(&*self.files.open(*base, FileKind::Log)?)?;
+            let file = self.files.open(*base, FileKind::Log)?;
+            self.shared.wal.segment_syncs.sync_now(&self.files.dir, &*file)?;
         }
         Ok(())
     }

@@ -433,3 +433,23 @@ async fn files_grow_in_the_write_back_and_not_in_a_commit_unless_space_is_short(
         assert_eq!([len(FILE_NAMES[1]), len(FILE_NAMES[0])], expected);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_sync_through_a_new_descriptor_waits_for_the_write_back_of_its_own_log_only() {
+    async fn hangs(sync: impl Future) -> bool {
+        let clock = Clock::simulated(0).0;
+        tokio::select! { biased;
+            _ = sync => false,
+            () = clock.sleep(Duration::from_secs(60)) => true,
+        }
+    }
+    let disk = disk(1);
+    let Process { mut wal, mut logs } = Process::with_entries(&disk, 2, 1).await;
+    disk.inject("orders-0/00000000000000000000.log", Fault::HangSync, 1);
+    let mut write_back = std::pin::pin!(wal.write_back.run());
+    assert!(hangs(&mut write_back).await);
+    for (log, waits) in logs.iter_mut().zip([true, false]) {
+        let mut job = log.begin_sync(SyncScope::Batches).unwrap().unwrap();
+        assert_eq!(hangs(job.run_in_background()).await, waits);
+    }
+}

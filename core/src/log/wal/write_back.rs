@@ -105,7 +105,7 @@ impl WriteBack {
     async fn release_sealed(&mut self) -> io::Result<()> {
         let Some(sealed) = &self.sealed else { return Ok(()) };
         self.sync_logs(&sealed.dirty).await?;
-        self.releases.segment_syncs.succeeded().await?;
+        self.releases.segment_syncs.succeeded(&self.dir).await?;
         for file in &sealed.files {
             self.write_header(&**file, RELEASED_SALT).await?;
         }
@@ -121,7 +121,7 @@ impl WriteBack {
         }
         let sync = |log: &DirtyLogFiles| {
             let dir = self.dir.join(&log.dir_name);
-            sync_log(self.disk.clone(), dir, log.first_segment, log.is_new_dir).boxed()
+            sync_log(self.disk.clone(), self.releases.clone(), dir, log.first_segment, log.is_new_dir).boxed()
         };
         let syncs = logs.iter().map(sync).collect();
         let errors = sync_in_parallel(self.tasks.as_ref(), PARALLEL_SYNCS_MAX, syncs).await;
@@ -183,6 +183,7 @@ impl WriteBack {
 
 async fn sync_log(
     disk: Arc<dyn Disk>,
+    releases: Arc<WalReleases>,
     dir: PathBuf,
     first_segment: Offset,
     is_new_dir: bool,
@@ -192,7 +193,7 @@ async fn sync_log(
             match disk.open(&dir.join(name), Open::Read) {
                 // Deleted since. The sync of the directory makes that durable.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                file => file?.sync().await?,
+                file => releases.segment_syncs.sync(&dir, &*file?).await?,
             }
         }
     }

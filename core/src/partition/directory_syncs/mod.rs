@@ -11,9 +11,12 @@ mod budget;
 mod tests;
 mod times;
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
 };
 
 pub(crate) use budget::BacklogBudget;
@@ -36,6 +39,12 @@ const CROWDED_WAL_APPEND_BYTES: u64 = 128 << 10;
 
 /// The WAL has space for at least as many appends.
 const WAL_APPENDS_MIN: u64 = 64;
+
+/// Limits the pause after a step, so that backlogs drain even if fsyncs are slow for another reason.
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+
+/// Followers do not wait for the budget. Above this multiple of it, only steps without pauses limit their backlogs.
+const UNPACED_BUDGETS: u64 = 2;
 
 /// The configs of a log directory's syncs.
 #[derive(Clone, Copy, Debug, Default)]
@@ -83,6 +92,13 @@ impl DirectorySyncs {
             bytes = bytes.max(measured.unwrap_or(CROWDED_WAL_APPEND_BYTES));
         }
         bytes.min(self.wal_bytes / WAL_APPENDS_MIN)
+    }
+
+    /// Acknowledgements are delayed by the disk's queue. A pause of that length keeps about one step of a backlog in it.
+    pub(crate) fn pause_after_step(&self) -> Duration {
+        let is_paced = self.budget.used_bytes() / UNPACED_BUDGETS <= self.budget.limit();
+        let times = self.times.recent().zip(self.times.usual()).filter(|_| is_paced);
+        times.map_or(Duration::ZERO, |(recent, usual)| recent.saturating_sub(usual).min(PAUSE_MAX))
     }
 
     pub(crate) fn segment_syncs(&self) -> usize {

@@ -1,5 +1,3 @@
-use std::time::Duration;
-
 use super::*;
 
 const KIB: u64 = 1 << 10;
@@ -59,4 +57,16 @@ async fn the_budget_is_what_the_disk_writes_in_seconds_and_ignores_small_backlog
     assert!(budget.is_exceeded() && budget.is_flush_due(MIB));
     budget.update(&mut large, 0);
     assert_eq!(budget.used_bytes(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn steps_pause_for_delayed_acknowledgements_unless_followers_are_far_over_the_budget() {
+    let ((_clock, syncs), mut counted) = (directory(), 0);
+    syncs.times.record_wal_commit(4 * KIB, 8 * MS);
+    syncs.times.record_wal_commit(4 * KIB, 88 * MS);
+    let pauses = [1, 2, 3].map(|budgets| {
+        syncs.budget.update(&mut counted, budgets * syncs.budget.limit());
+        syncs.pause_after_step()
+    });
+    assert_eq!(pauses, [10 * MS, 10 * MS, Duration::ZERO]);
 }

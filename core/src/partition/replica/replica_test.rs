@@ -27,6 +27,8 @@ mod delete_records;
 mod read_committed;
 #[path = "read_test.rs"]
 mod read_test;
+#[path = "sync_test.rs"]
+mod sync_test;
 #[path = "transactions_test.rs"]
 mod transactions;
 

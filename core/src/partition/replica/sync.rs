@@ -20,7 +20,7 @@ use crate::{
     partition::{directory_syncs::DirectorySyncs, settings::Settings, wakeups, work_queue::WorkQueue},
 };
 
-use super::{Progress, Replica, Role, State};
+use super::{Progress, Replica, State};
 
 impl State {
     /// A log that is out of service or removed is never synced.
@@ -40,6 +40,10 @@ impl Replica {
 
     /// Requests a sync if one is awaited and none is pending, and the flush of a backlog.
     pub(super) fn request_sync(self: &Arc<Self>, state: &mut State, settings: &Settings) {
+        // No sync will write them: a `replicated` topic relies on the page cache, and a repair reads the files by name.
+        if !settings.is_synced() || !state.is_served() {
+            state.log.flush_buffers();
+        }
         state.count_backlog(settings);
         self.request_flush(state, settings);
         let synced = state.log.synced_end();
@@ -100,10 +104,9 @@ impl Replica {
     /// Applies a committed WAL entry as [`Replica::finish_sync`] does, and allows the next sync.
     pub fn finish_wal_append(self: &Arc<Self>, point: SyncPoint) {
         let mut guard = self.state.lock();
-        let before = guard.log.synced_end();
         guard.log.finish_wal_append(point);
         self.is_syncing.store(false, Ordering::Release);
-        self.notify_synced(guard, before);
+        self.notify_synced(guard);
     }
 
     /// Requests a sync of batches, indexes, leader epochs and producer states. The receiver gets the result at the end:
@@ -169,16 +172,12 @@ impl Replica {
     /// Applies the result of a job: a leader's high watermark may advance, and a follower reports its new synced end.
     pub fn finish_sync(self: &Arc<Self>, job: SyncJob) {
         let mut guard = self.state.lock();
-        let before = guard.log.synced_end();
         guard.log.finish_sync(job);
-        self.notify_synced(guard, before);
+        self.notify_synced(guard);
     }
 
-    fn notify_synced(self: &Arc<Self>, guard: MutexGuard<'_, State>, before: Offset) {
+    fn notify_synced(self: &Arc<Self>, guard: MutexGuard<'_, State>) {
         let _wakeups = wakeups::defer();
-        if guard.log.synced_end() > before && matches!(guard.role, Role::Follower(_)) {
-            self.enqueue(&self.in_fetch_updates, &self.queues.fetch_updates);
-        }
         self.advance_and_notify(guard, self.clock.now());
     }
 

@@ -1,7 +1,7 @@
 //! The thread of a log directory that writes backlogs to the disk: the batches of `replicated` topics, and large appends ahead of
 //! their sync. The replicas take turns.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use super::{background::sync_replica, syncer::RETRY_INTERVAL};
 use crate::{
@@ -10,9 +10,6 @@ use crate::{
     partition::replica::{Flush, Replica},
     runtime::watch,
 };
-
-/// Limits the pause after a step, so that backlogs drain even if fsyncs are slow for another reason.
-const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// Runs until the sender of `requests` is dropped.
 pub(crate) async fn flush_backlogs(
@@ -38,11 +35,9 @@ async fn flush(storage: &Storage, directory: &LogDirectory, replica: &Arc<Replic
         Some(Flush::WriteAhead(step)) => step.start(),
         Some(Flush::Step(step)) => {
             step.start();
-            // Acknowledgements are delayed by the disk's queue. A pause of that length keeps about one step in it.
-            let times = directory.recent_sync_time().zip(directory.usual_sync_time());
-            let delay = times.map_or(Duration::ZERO, |(recent, usual)| recent.saturating_sub(usual));
-            if !delay.is_zero() {
-                clock.sleep(delay.min(PAUSE_MAX)).await;
+            let pause = directory.syncs.pause_after_step();
+            if !pause.is_zero() {
+                clock.sleep(pause).await;
             }
         }
         Some(Flush::Sync(bytes)) => {

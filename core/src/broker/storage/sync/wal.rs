@@ -66,7 +66,6 @@ async fn commit_block(
     }
     let (begun, bytes) = (node.runtime.clock.now(), writer.block_bytes());
     let early_write_backs = writer.early_write_backs.clone();
-    *directory.last_wal_commit.lock() = Some(begun);
     let committed = writer.commit().await;
     drop(writer);
     let duration = node.runtime.clock.now().since(begun);
@@ -110,17 +109,19 @@ pub(crate) async fn write_back(
         if is_closing {
             return;
         }
-        let start_early = async {
-            loop {
-                early_write_backs.requested().await;
-                early_write_backs.start();
+        // Early write-backs come last: a busy disk always has one more.
+        let due_at = clock.now().plus(pause);
+        loop {
+            tokio::select! { biased;
+                _ = requests.changed() => is_closing = true,
+                () = directory.shared.wal.write_back_requested() => is_due = true,
+                () = clock.sleep_until(due_at) => is_due = write_back.has_entries().await,
+                () = early_write_backs.requested() => {
+                    early_write_backs.start();
+                    continue;
+                }
             }
-        };
-        tokio::select! { biased;
-            _ = requests.changed() => is_closing = true,
-            () = directory.shared.wal.write_back_requested() => is_due = true,
-            () = clock.sleep(pause) => is_due = write_back.has_entries().await,
-            () = start_early => {}
+            break;
         }
     }
 }
