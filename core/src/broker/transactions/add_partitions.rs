@@ -93,14 +93,18 @@ struct AddPartitionsToTxn {
 impl BatchedApi for AddPartitionsToTxn {
     type Header = AddPartitionsToTxnTransaction;
     type Key = TransactionalId;
+    type Stamp = ();
 
     fn key(header: &Self::Header) -> Self::Key {
         header.transactional_id.clone()
     }
 
+    fn stamp(&self) {}
+
     async fn exchange(
         &self,
         broker: NodeId,
+        (): &(),
         entries: Entries<Self::Header>,
     ) -> Result<Results<Self::Key>, ClientError> {
         let transactions = entries.into_iter().map(|(header, partitions)| {

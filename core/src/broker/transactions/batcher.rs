@@ -41,13 +41,19 @@ pub(super) trait BatchedApi: Send + Sync + 'static {
     type Header: Clone + PartialEq + Send + Sync;
     /// Identifies an entry in the response, so it is unique in a request.
     type Key: Clone + Ord + Send + Sync;
+    /// The state of the sender that a request carries.
+    type Stamp: Send + Sync;
 
     fn key(header: &Self::Header) -> Self::Key;
+
+    /// Reads the state for the next requests. It is older than the cancellation of any of their entries.
+    fn stamp(&self) -> Self::Stamp;
 
     /// Sends one request. Returns within a timeout.
     fn exchange(
         &self,
         broker: NodeId,
+        stamp: &Self::Stamp,
         entries: Entries<Self::Header>,
     ) -> impl Future<Output = Result<Results<Self::Key>, ClientError>> + Send;
 }
@@ -62,7 +68,7 @@ impl<A: BatchedApi> Batchers<A> {
         Self((0..count).map(|_| Batcher::new(api(), node.runtime.tasks.child())).collect())
     }
 
-    /// The entries of a producer share a connection, which keeps their order.
+    /// The entries of a producer share a connection.
     #[expect(clippy::indexing_slicing, reason = "there is at least one")]
     pub(super) fn of(&self, producer: ProducerId) -> &Arc<Batcher<A>> {
         &self.0[producer.0 as usize % self.0.len()]
@@ -112,6 +118,8 @@ impl<A: BatchedApi> Batcher<A> {
 
     async fn flush(self: Arc<Self>, broker: NodeId) {
         let queue = self.queues.lock().remove(&broker).unwrap_or_default();
+        // Before the cancelled entries are dropped: a caller on another thread may cancel its entry at any later time.
+        let stamp = self.api.stamp();
         let mut requests = Vec::new();
         let mut shared = Batch::new();
         for queued in queue.into_iter().filter(|queued| !queued.respond.is_closed()) {
@@ -127,7 +135,7 @@ impl<A: BatchedApi> Batcher<A> {
         requests.retain(|batch| !batch.callers.is_empty());
         tokio::select! { biased;
             () = self.tasks.stopping() => {}
-            _ = join_all(requests.into_iter().map(|batch| batch.exchange(&self.api, broker))) => {}
+            _ = join_all(requests.into_iter().map(|batch| batch.exchange(&self.api, broker, &stamp))) => {}
         }
     }
 }
@@ -158,12 +166,12 @@ impl<A: BatchedApi> Batch<A> {
         self
     }
 
-    async fn exchange(self, api: &A, broker: NodeId) {
-        let results =
-            api.exchange(broker, self.entries.into_values().collect()).await.unwrap_or_else(|error| {
-                tracing::info!(%broker, %error, "a request for transactions failed");
-                Results::new()
-            });
+    async fn exchange(self, api: &A, broker: NodeId, stamp: &A::Stamp) {
+        let entries = self.entries.into_values().collect();
+        let results = api.exchange(broker, stamp, entries).await.unwrap_or_else(|error| {
+            tracing::info!(%broker, %error, "a request for transactions failed");
+            Results::new()
+        });
         for Queued { header, partitions, respond, .. } in self.callers {
             let errors = partitions.into_iter().map(|partition| {
                 results.get(&(A::key(&header), partition)).copied().unwrap_or(ErrorCode::NETWORK_EXCEPTION)

@@ -1,22 +1,29 @@
 use super::*;
 use crate::broker::cluster_test::SimulatedCluster;
 
-/// Records its requests. The error of a partition is its index, and broker 9 is unreachable.
+/// Records its requests. The error of a partition is its index, and broker 9 is unreachable. The caller in the second field
+/// cancels its entry while the stamp is read.
 #[derive(Default)]
-struct Recorder(Mutex<Vec<String>>);
+struct Recorder(Mutex<Vec<String>>, Mutex<Option<oneshot::Receiver<Vec<ErrorCode>>>>);
 
 impl BatchedApi for Recorder {
     /// A producer and its epoch, such as `a5`.
     type Header = &'static str;
     type Key = &'static str;
+    type Stamp = ();
 
     fn key(header: &Self::Header) -> Self::Key {
         &header[..1]
     }
 
+    fn stamp(&self) {
+        *self.1.lock() = None;
+    }
+
     async fn exchange(
         &self,
         broker: NodeId,
+        (): &(),
         entries: Entries<Self::Header>,
     ) -> Result<Results<Self::Key>, ClientError> {
         let (mut request, mut results) = (vec![format!("{broker}:")], Results::new());
@@ -72,6 +79,16 @@ async fn a_cancelled_entry_is_not_sent_and_a_lost_one_fails() {
     assert!(batcher.send(NodeId(9), "a5", &partitions, false).now_or_never().is_none());
     assert_eq!(batcher.send(NodeId(9), "b0", &partitions, false).await, [ErrorCode::NETWORK_EXCEPTION]);
     assert_eq!(*batcher.api.0.lock(), ["9: b0x1"]);
+}
+
+#[tokio::test]
+async fn an_entry_never_has_a_stamp_from_after_its_cancellation() {
+    let (batcher, (respond, response)) = (batcher(), oneshot::channel());
+    *batcher.api.1.lock() = Some(response);
+    let queued = Queued { header: "a5", partitions: vec![("t".into(), 0)], is_retry: false, respond };
+    batcher.queues.lock().insert(NodeId(1), vec![queued]);
+    batcher.clone().flush(NodeId(1)).await;
+    assert!(batcher.api.0.lock().is_empty());
 }
 
 #[tokio::test(start_paused = true)]

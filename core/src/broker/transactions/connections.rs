@@ -80,7 +80,8 @@ async fn connect(replication: &Replication, broker: NodeId) -> Result<Client, Cl
     let endpoint = node.inter_broker_endpoint(broker);
     let endpoint =
         endpoint.ok_or_else(|| unreachable(format!("it is not registered with a listener '{listener}'")))?;
-    let runtime = Runtime { tasks: node.runtime.tasks.here(), ..node.runtime.clone() };
+    // Each poll of the connection's tasks locks the stop token of their scope.
+    let runtime = Runtime { tasks: node.runtime.tasks.child().here(), ..node.runtime.clone() };
     let client =
         Client::connect_node(&runtime, NodeListener::InterBroker, &endpoint, "transactions", timeout).await?;
     let hello = client.hello(&replication.controller.hello(ConnectionPurpose::Transactions), timeout).await?;

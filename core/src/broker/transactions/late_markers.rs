@@ -5,7 +5,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::atomic::{AtomicI64, Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering},
+    },
 };
 
 use arc_swap::ArcSwap;
@@ -41,7 +44,7 @@ impl Attempt<'_> {
 impl Drop for Attempt<'_> {
     fn drop(&mut self) {
         if !self.has_response {
-            self.abandoned.0.fetch_add(1, Relaxed);
+            self.abandoned.0.fetch_add(1, Ordering::Release);
         }
     }
 }
@@ -51,19 +54,30 @@ impl AbandonedAttempts {
         Attempt { abandoned: self, has_response: false }
     }
 
+    pub(super) fn sender_state(&self, node: &NodeContext) -> SenderState {
+        let generation = (node.broker_epoch(), self.0.load(Ordering::Acquire));
+        SenderState { generation, image: node.image_arc() }
+    }
+}
+
+/// The source of a fence. If it were read after an attempt is abandoned, its markers would pass for those of the retry.
+pub(super) struct SenderState {
+    generation: (BrokerEpoch, i64),
+    image: Arc<Image>,
+}
+
+impl SenderState {
     /// `None` if the producer epochs fence all markers.
-    pub(super) fn fence(&self, node: &NodeContext, entries: &Entries<Marker>) -> Option<MarkerFence> {
+    pub(super) fn fence(&self, entries: &Entries<Marker>) -> Option<MarkerFence> {
         if entries.iter().all(|(marker, _)| marker.version == TransactionVersion::V2) {
             return None;
         }
-        let image = node.image();
         let partitions = entries.iter().flat_map(|(_, partitions)| partitions);
         let leader_epochs = partitions.filter_map(|(topic, index)| {
-            let topic = image.topic(topic)?;
+            let topic = self.image.topic(topic)?;
             Some((PartitionId { topic: topic.id, index: *index }, topic.partition(*index)?.leader_epoch))
         });
-        let generation = (node.broker_epoch(), self.0.load(Relaxed));
-        Some(MarkerFence { generation, leader_epochs: leader_epochs.collect() })
+        Some(MarkerFence { generation: self.generation, leader_epochs: leader_epochs.collect() })
     }
 }
 

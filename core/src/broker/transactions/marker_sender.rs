@@ -15,7 +15,7 @@ use quorate_protocol::{
 use super::{
     batcher::{BatchedApi, Batchers, Entries, REQUEST_PARTITIONS_MAX, Results, by_topic},
     connections::Connections,
-    late_markers::AbandonedAttempts,
+    late_markers::{AbandonedAttempts, SenderState},
     leaders::Leader,
     marker_writer::{MarkerWriter, REPLICATION_TIMEOUT},
 };
@@ -186,17 +186,23 @@ struct WriteTxnMarkers {
 impl BatchedApi for WriteTxnMarkers {
     type Header = Marker;
     type Key = ProducerId;
+    type Stamp = SenderState;
 
     fn key(marker: &Marker) -> ProducerId {
         marker.producer
     }
 
+    fn stamp(&self) -> SenderState {
+        self.abandoned.sender_state(&self.node)
+    }
+
     async fn exchange(
         &self,
         broker: NodeId,
+        sender: &SenderState,
         entries: Entries<Marker>,
     ) -> Result<Results<ProducerId>, ClientError> {
-        let fence = self.abandoned.fence(&self.node, &entries);
+        let fence = sender.fence(&entries);
         let markers = entries.into_iter().map(|(marker, partitions)| {
             let topics = by_topic(partitions).into_iter();
             (marker, topics.map(|(topic, indexes)| (text(&*topic), indexes)).collect())
