@@ -40,8 +40,11 @@ use crate::{
 /// The logger of failures that concern the whole node.
 pub(super) const LOGGER: &str = "quorate_core::broker";
 
-/// Limits the threads of an idle node with many cores.
-const DEFAULT_COORDINATOR_THREADS_MAX: usize = 8;
+/// Limits the threads and connections of a node with many cores.
+const DEFAULT_THREADS_MAX: usize = 8;
+/// The part of the limit of open files for each default thread. A fetcher and a coordinator's thread add up to six connections
+/// with each other broker, which must fit into the quarter that files and clients leave.
+const DESCRIPTORS_PER_THREAD: usize = 2048;
 
 /// The identity of a node, its view of the cluster, and its health.
 pub struct NodeContext {
@@ -309,9 +312,12 @@ impl NodeContext {
 
     /// The maximum number of threads of each coordinator.
     pub(super) fn coordinator_threads(&self) -> usize {
-        // The network threads have most of the work for a request, and fewer threads need fewer wake-ups.
-        let by_cores = || (self.runtime.tasks.cores() / 2).min(DEFAULT_COORDINATOR_THREADS_MAX);
-        self.value(keys::GROUP_COORDINATOR_THREADS).unwrap_or_else(by_cores).max(1)
+        self.value(keys::GROUP_COORDINATOR_THREADS).unwrap_or_else(|| self.default_threads()).max(1)
+    }
+
+    /// The default number of replica fetchers, and of the threads of each coordinator.
+    pub(super) fn default_threads(&self) -> usize {
+        default_threads(self.runtime.tasks.cores(), self.runtime.disk.descriptors_max())
     }
 
     /// Subscribes to the record in this node's generation file. In a switch it is written after the adoption.
@@ -372,5 +378,19 @@ impl NodeContext {
         if let Err(error) = self.runtime.tasks.spawn_disk_thread(name, task) {
             self.fail(&format!("the thread '{name}' cannot be started: {error}"));
         }
+    }
+}
+
+/// Each thread has its own requests and wake-ups, which pay off only with spare cores.
+fn default_threads(cores: usize, descriptors: usize) -> usize {
+    (cores / 2).min(descriptors / DESCRIPTORS_PER_THREAD).clamp(1, DEFAULT_THREADS_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_default_threads_need_cores_and_open_files() {
+        let machines = [(1, 65_536), (8, 65_536), (64, 65_536), (64, 4096), (64, 1024)];
+        assert_eq!(machines.map(|(cores, files)| super::default_threads(cores, files)), [1, 4, 8, 2, 1]);
     }
 }

@@ -1,6 +1,6 @@
 //! Several replica fetchers, and replication over a long round trip, on whole nodes in one thread.
 
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{cell::Cell, io, net::SocketAddr, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use quorate_protocol::{
@@ -13,7 +13,7 @@ use tokio::{
     sync::mpsc,
 };
 
-use super::reassignment_test::call;
+use super::reassignment_test::{call, reassign};
 use crate::{
     broker::{
         BrokerConfig,
@@ -22,10 +22,11 @@ use crate::{
     ids::{NodeId, PartitionId},
     metadata::{
         Image,
-        configs::resource_type::BROKER,
+        configs::resource_type::{BROKER, TOPIC},
         version::{FEATURE, MetadataVersion},
     },
     partition::{
+        fetcher_id::FetcherId,
         fetcher_link::{FetchUpdate, FetcherLink},
         replica::Acks,
     },
@@ -41,6 +42,10 @@ fn four_fetchers(config: &mut BrokerConfig) {
     config.file.insert("num.replica.fetchers".into(), "4".into());
 }
 
+fn one_mib_per_fetch(config: &mut BrokerConfig) {
+    config.file.insert("replica.fetch.max.bytes".into(), "1048576".into());
+}
+
 fn batch(bytes: usize) -> Vec<u8> {
     BatchBuilder::new(Codec::None.into()).simple(0, None, Some(&vec![7; bytes])).build().unwrap()
 }
@@ -48,15 +53,39 @@ fn batch(bytes: usize) -> Vec<u8> {
 impl SimulatedCluster {
     async fn with_many_partitions() -> Self {
         let cluster = Self::configured(four_fetchers).await;
+        cluster.create_many_partitions().await;
+        cluster
+    }
+
+    /// Returns three nodes, of which those from `first_distant` on connect through a [`DistantNetwork`].
+    async fn distant(first_distant: i32, configure: fn(&mut BrokerConfig)) -> Self {
+        let mut cluster = Self::new(3);
+        cluster.network.set_delay(Duration::ZERO..Duration::ZERO);
+        cluster.configure = configure;
+        for node in 1..=3 {
+            if node == first_distant {
+                cluster.wrap_network = |runtime| runtime.network = Arc::new(DistantNetwork(runtime.clone()));
+            }
+            cluster.start(node).await;
+        }
+        cluster.until("all brokers run", |image| live(image) == 3).await;
+        cluster.create(1, "orders").await.unwrap();
+        cluster
+    }
+
+    async fn create_many_partitions(&self) {
         let topic = CreatableTopic::default().with_name(topic_name("many")).with_replication_factor(3);
         let topics = vec![topic.with_num_partitions(PARTITIONS)];
-        call(&cluster, CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(5000)).await;
-        cluster.clock.sleep(SETTLING_TIME).await;
-        cluster
+        call(self, CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(5000)).await;
+        self.clock.sleep(SETTLING_TIME).await;
     }
 
     /// Asserts that all replicas acknowledge a record in each partition without waiting for a long poll.
     async fn write_to_all(&self) {
+        self.write_to_all_within(Duration::from_millis(100)).await;
+    }
+
+    async fn write_to_all_within(&self, limit: Duration) {
         let image = self.broker(1).image_arc();
         let topic = image.topic("many").unwrap();
         for index in 0..PARTITIONS {
@@ -65,7 +94,7 @@ impl SimulatedCluster {
             let leader = self.broker(state.leader.0).replica(PartitionId { topic: topic.id, index }).unwrap();
             let written = leader.append_as_leader(&batch(1), Acks::All).unwrap();
             let acknowledged = leader.acknowledged(&written, Acks::All);
-            self.clock.timeout(Duration::from_millis(100), acknowledged).await.unwrap().unwrap();
+            self.clock.timeout(limit, acknowledged).await.unwrap().unwrap();
         }
     }
 
@@ -127,6 +156,16 @@ async fn a_sync_of_a_follower_is_reported_to_its_fetcher() {
     assert!(matches!(link.updates.take_now()[..], [FetchUpdate::Synced(_)]));
 }
 
+thread_local! {
+    /// The fetcher whose requests a [`DistantNetwork`] loses.
+    static STUCK: Cell<Option<FetcherId>> = const { Cell::new(None) };
+}
+
+fn is_stuck(piece: &[u8]) -> bool {
+    let client_id = STUCK.get().map(FetcherId::client_id);
+    client_id.is_some_and(|id| piece.windows(id.len()).any(|bytes| bytes == id.as_bytes()))
+}
+
 /// Delays the bytes of outgoing connections by [`ONE_WAY`] in both directions, without limiting their rate.
 struct DistantNetwork(Runtime);
 
@@ -160,7 +199,9 @@ async fn delay(clock: Clock, mut from: impl AsyncRead + Unpin, mut to: impl Asyn
             if clock.now() < due {
                 clock.sleep_until(due).await;
             }
-            _ = to.write_all(&piece).await;
+            if !is_stuck(&piece) {
+                _ = to.write_all(&piece).await;
+            }
         }
         _ = to.shutdown().await;
     };
@@ -170,15 +211,7 @@ async fn delay(clock: Clock, mut from: impl AsyncRead + Unpin, mut to: impl Asyn
 #[tokio::test(start_paused = true)]
 async fn a_synced_partition_replicates_at_more_than_100_mb_per_second_over_30_ms() {
     const BYTES: usize = 64_000_000;
-    let mut cluster = SimulatedCluster::new(3);
-    cluster.network.set_delay(Duration::ZERO..Duration::ZERO);
-    cluster.wrap_network = |runtime| runtime.network = Arc::new(DistantNetwork(runtime.clone()));
-    cluster.configure = |config| _ = config.file.insert("replica.fetch.max.bytes".into(), "1048576".into());
-    for node in 1..=3 {
-        cluster.start(node).await;
-    }
-    cluster.until("all brokers run", |image| live(image) == 3).await;
-    cluster.create(1, "orders").await.unwrap();
+    let cluster = SimulatedCluster::distant(1, one_mib_per_fetch).await;
     cluster.write("first").await;
     let ((_, leader), begun, batch) = (cluster.leader().await, cluster.clock.now(), batch(500_000));
     let append = |_| leader.append_as_leader(&batch, Acks::All).unwrap();
@@ -187,4 +220,56 @@ async fn a_synced_partition_replicates_at_more_than_100_mb_per_second_over_30_ms
     let took = cluster.clock.now().since(begun);
     assert!(took > 8 * 2 * ONE_WAY && BYTES as f64 / took.as_secs_f64() > 150e6, "{took:?}");
     assert_eq!(cluster.state(&cluster.broker(1).image()).isr.len(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_under_a_quota_keeps_the_configured_fetch_size() {
+    for side in ["leader", "follower"] {
+        let cluster = SimulatedCluster::distant(1, one_mib_per_fetch).await;
+        reassign(&cluster, &[1]).await;
+        cluster.until("node 1 is alone", |image| cluster.state(image).replicas[..] == [NodeId(1)]).await;
+        for _ in 0..16 {
+            cluster.write(&"x".repeat(500_000)).await;
+        }
+        cluster.set_config((TOPIC, "orders"), &format!("{side}.replication.throttled.replicas"), "*").await;
+        cluster.set_config((BROKER, ""), &format!("{side}.replication.throttled.rate"), "2000000").await;
+        reassign(&cluster, &[1, 2]).await;
+        let copied = Cell::new(0);
+        let is_copied = || {
+            let end = cluster.replica(2).map_or(0, |replica| replica.progress().log_end.0);
+            assert!(end - copied.replace(end) <= 2, "{side}: one fetch has more than 1 MiB");
+            end == 16
+        };
+        cluster.eventually("all records are copied", is_copied).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stuck_fetcher_takes_only_its_own_partitions_out_of_the_isr() {
+    // Without the first fetcher, dormant followers would hear of no record.
+    for (index, is_dormant) in [(0, false), (1, false), (1, true)] {
+        let configure = |config: &mut BrokerConfig| {
+            four_fetchers(config);
+            config.file.insert("replica.lag.time.max.ms".into(), "2000".into());
+        };
+        let cluster = SimulatedCluster::distant(3, configure).await;
+        cluster.create_many_partitions().await;
+        if !is_dormant {
+            cluster.write_to_all_within(Duration::from_millis(400)).await;
+        }
+        let stuck = FetcherId { index, count: 4 };
+        STUCK.set(Some(stuck));
+        cluster.write_to_all_within(Duration::from_secs(4)).await;
+        cluster.clock.sleep(SETTLING_TIME).await;
+        let image = cluster.broker(1).image_arc();
+        let topic = image.topic("many").unwrap();
+        for (index, state) in (0..).zip(&topic.partitions) {
+            let fetcher = FetcherId::of(PartitionId { topic: topic.id, index }, 4);
+            let is_out = fetcher == stuck && state.leader != NodeId(3);
+            assert_eq!(state.isr.len(), if is_out { 2 } else { 3 }, "{stuck:?}: {state:?}");
+        }
+        STUCK.set(None);
+        cluster.clock.sleep(Duration::from_secs(40)).await;
+        cluster.write_to_all_within(Duration::from_millis(400)).await;
+    }
 }

@@ -26,14 +26,10 @@ use crate::{
     partition::fetcher_id::FETCHERS_MAX,
 };
 
-/// Limits the default number of fetchers, because each adds a connection to every leader.
-const DEFAULT_FETCHERS_MAX: usize = 8;
-
 /// Assigns followers to fetchers when their leaders or the number of fetchers change. Responses and syncs do not pass here.
 pub(crate) async fn run(replication: Arc<Replication>) {
     let node = &replication.node;
-    // Each fetcher has its own requests and wake-ups, which pay off only with spare cores.
-    let default = (node.runtime.tasks.cores() / 2).clamp(1, DEFAULT_FETCHERS_MAX);
+    let default = node.default_threads();
     let mut applied = node.applied();
     let mut pool = FetcherPool::new(replication.clone(), fetcher_count(node, default));
     pool.connect_for_announcements();

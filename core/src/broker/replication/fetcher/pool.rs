@@ -89,7 +89,8 @@ impl FetcherPool {
         let Self { replication, tasks, threads, links, .. } = self;
         let start_thread = || {
             let leaders = NewLeaders::default();
-            let thread = run_thread(replication.clone(), tasks.clone(), id, leaders.clone());
+            // Each poll of a stop token takes its lock, so every thread has a scope of its own.
+            let thread = run_thread(replication.clone(), tasks.child(), id, leaders.clone());
             tasks.spawn_thread(&format!("replica-fetcher-{}", id.index), thread);
             leaders
         };
@@ -106,7 +107,7 @@ impl FetcherPool {
 async fn run_thread(replication: Arc<Replication>, tasks: TaskScope, id: FetcherId, leaders: NewLeaders) {
     loop {
         let (leader, link) = tokio::select! { biased;
-            () = tasks.stopping() => return,
+            () = tasks.stopping() => return tasks.stop().await,
             next = leaders.next() => next,
         };
         tasks.here().spawn(task::run(replication.clone(), tasks.clone(), id, leader, link));

@@ -2,7 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesOrdered};
+use futures_util::{
+    StreamExt as _,
+    future::BoxFuture,
+    stream::{FuturesOrdered, FuturesUnordered},
+};
 use quorate_protocol::{
     client::{Client, ClientError},
     fetch_response::FetchResponse,
@@ -28,7 +32,7 @@ use crate::{
         replica::Position,
         wakeups,
     },
-    runtime::{Backoff, Clock, Moment, NodeListener, Runtime, TaskScope},
+    runtime::{Backoff, Clock, Moment, NodeListener, Runtime, TaskScope, watch},
 };
 
 /// One request that waits at the leader, and a newer one that makes it return.
@@ -179,8 +183,9 @@ impl Fetcher {
         let (own, limits) = ((self.node.id(), epoch), self.limits);
         let timeout = Duration::from_millis(limits.wait_ms.unsigned_abs().into()) + limits.timeout;
         let mut in_flight: FuturesOrdered<BoxFuture<'static, Response>> = FuturesOrdered::new();
-        let mut applied = self.node.applied();
         let mut sync_wait = SyncWait::default();
+        // It takes a lock that all fetchers share. The set polls its future only after that is woken.
+        let mut images = FuturesUnordered::from_iter([next_image(self.node.applied())]);
         let leader_process = self.node.image().broker_epoch(self.leader);
         loop {
             let now = clock.now();
@@ -218,9 +223,12 @@ impl Fetcher {
                 }
                 () = sleep_until(&clock, sync_deadline.or(retry)) => {}
                 // After a power cut of the leader's machine, the connection would last until the timeout.
-                Ok(()) = applied.changed() => if self.node.image().broker_epoch(self.leader) != leader_process {
-                    return "the leader has restarted".to_owned();
-                },
+                Some(Some(applied)) = images.next() => {
+                    if self.node.image().broker_epoch(self.leader) != leader_process {
+                        return "the leader has restarted".to_owned();
+                    }
+                    images.push(next_image(applied));
+                }
             }
         }
     }
@@ -283,6 +291,10 @@ fn record_bytes(response: &FetchResponse) -> Vec<(PartitionId, usize)> {
         _ => None,
     });
     ids.collect()
+}
+
+async fn next_image<T>(mut applied: watch::Receiver<T>) -> Option<watch::Receiver<T>> {
+    applied.changed().await.ok().map(|()| applied)
 }
 
 async fn sleep_until(clock: &Clock, moment: Option<Moment>) {
