@@ -25,7 +25,7 @@ const DELETED: &str = ".deleted";
 /// A file that never exists. The attempt to remove it writes nothing, and blocks on a frozen file system.
 pub(super) const PROBE: &str = ".quorate-probe";
 
-/// Limits the estimate for a file that was written through another descriptor: a log has no more unsynced bytes.
+/// Limits the estimate for a file that was written through another descriptor: only a fast disk has more unsynced bytes.
 const UNSYNCED_BYTES_MAX: u64 = 128 << 20;
 
 /// The estimate for a sync of a whole file system, which includes the writes of other processes.
@@ -237,6 +237,11 @@ impl DiskFile for MonitoredFile {
     fn modified_ms(&self) -> Option<i64> {
         let _call = self.health.begin_call(CallKind::Background);
         self.inner.modified_ms()
+    }
+
+    fn may_have_links(&self) -> bool {
+        let _call = self.health.begin_call(CallKind::Background);
+        self.inner.may_have_links()
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

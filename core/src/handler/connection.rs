@@ -27,6 +27,7 @@ use quorate_protocol::{
     apis::{ApiKey, Pipelining},
     frame::{Frame, FrameError, FrameReader},
     header,
+    internal::ConnectionPurpose,
     memory_pool::MemoryPool,
     outgoing::OutgoingFrame,
 };
@@ -126,6 +127,7 @@ async fn serve_connection(
         clock,
         pending: ResponseQueue::default(),
         open: true,
+        serves_follower: false,
     };
     let ended = tokio::select! { biased;
         Some(ended) = interrupted.next() => ended,
@@ -175,6 +177,7 @@ struct ConnectionLoop {
     pending: ResponseQueue,
     /// False once the peer has closed its side.
     open: bool,
+    serves_follower: bool,
 }
 
 /// The state of the next request.
@@ -302,6 +305,7 @@ impl ConnectionLoop {
                 self.context.record_client_id(&frame.bytes);
                 let begun = self.clock.now();
                 self.context.record_request(begun);
+                self.detect_follower();
                 let request_bytes = frame.bytes.len();
                 let admitted = match &mut self.session {
                     Some(session) => session.admit(frame),
@@ -331,6 +335,15 @@ impl ConnectionLoop {
                 self.pending.cancel_on_close();
                 Ok(())
             }
+        }
+    }
+
+    /// A follower may be far away, and has one connection for many partitions.
+    fn detect_follower(&mut self) {
+        let purpose = self.context.hello.get().map(|hello| hello.purpose);
+        if purpose == Some(ConnectionPurpose::Replication) && !self.serves_follower {
+            self.serves_follower = true;
+            self.output.enlarge_send_buffer();
         }
     }
 

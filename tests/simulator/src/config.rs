@@ -34,7 +34,9 @@ pub(super) fn config(node: NodeId, shared: &Shared) -> BrokerConfig {
         (
             "quorate.log.wal.bytes",
             match shared.seed % 8 {
-                0..3 => "131072",
+                // Appends above 256 bytes are synced in their segments.
+                0 => "16384",
+                1..3 => "131072",
                 3..7 => "2097152",
                 _ => "0",
             },
@@ -47,6 +49,12 @@ pub(super) fn config(node: NodeId, shared: &Shared) -> BrokerConfig {
                 _ => "5",
             },
         ),
+        // The least value scales the flusher down to the logs of a simulation.
+        ("quorate.log.unsynced.bytes", if shared.seed.is_multiple_of(3) { "1048576" } else { "2147483648" }),
+        // The validation pool decompresses every other batch of a producer.
+        ("compression.type", "uncompressed"),
+        // Markers and added partitions take as many connections to a broker.
+        ("group.coordinator.threads", if shared.seed % 7 < 4 { "3" } else { "1" }),
         ("offsets.topic.num.partitions", "1"),
         ("transaction.state.log.num.partitions", "1"),
         ("transaction.max.timeout.ms", &TRANSACTION_AGE_MAX.as_millis().to_string()),

@@ -114,7 +114,7 @@ pub struct WorkQueues {
     pub checkpoint: Arc<WorkQueue<Arc<Replica>>>,
     /// Replicas that must send an AlterPartition request.
     pub alter_partition: Arc<WorkQueue<Arc<Replica>>>,
-    /// Followers that start or stop fetching, or have a new position for their leader.
+    /// Followers that start or stop fetching, or whose log was truncated.
     pub fetch_updates: Arc<WorkQueue<Arc<Replica>>>,
     /// Leaders whose followers may be dormant and lack records.
     pub first_records: Arc<FirstRecords>,

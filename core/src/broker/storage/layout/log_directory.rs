@@ -29,7 +29,7 @@ use crate::{
         replica::Replica,
         work_queue::WorkQueue,
     },
-    runtime::{Disk, Moment, Runtime, create_dir_durably},
+    runtime::{Disk, Runtime, create_dir_durably},
 };
 
 /// Kafka's suffix of a directory that is being deleted.
@@ -48,8 +48,6 @@ pub(crate) struct LogDirectory {
     pub(crate) checkpoint_requests: WorkQueue<oneshot::Sender<()>>,
     /// The durations of the commits of the WAL, and of the syncs of single logs.
     pub(crate) sync_latency: Histogram,
-    /// The start of the newest commit of the WAL.
-    pub(crate) last_wal_commit: Mutex<Option<Moment>>,
     pub(crate) cold_reads: ColdReads,
     pub(crate) wal_writer: Arc<tokio::sync::Mutex<WalWriter>>,
     pub(crate) checkpoints: Checkpoints,
@@ -126,7 +124,6 @@ impl LogDirectory {
             checkpoint_queue: Arc::default(),
             checkpoint_requests: WorkQueue::default(),
             sync_latency: Histogram::default(),
-            last_wal_commit: Mutex::default(),
             cold_reads: ColdReads::default(),
             wal_writer: wal.writer,
             checkpoints,

@@ -21,7 +21,7 @@ use crate::{
         settings::StorageSettings,
         storage::layout::log_directory::{DELETED, LogDirectory},
     },
-    runtime::{DiskFile, ErrorClass, Moment, Open},
+    runtime::{ErrorClass, Moment, Open},
 };
 
 /// Kafka's default of `file.delete.delay.ms`.
@@ -107,7 +107,8 @@ impl Deletion {
         // The rename of a segment is not synced: a power cut must not bring back its old name with fewer bytes.
         disk.remove_file(path)?;
         path.parent().map_or(Ok(()), |dir| disk.sync_dir(dir))?;
-        let mut len = if has_other_name(&*file) { 0 } else { file.len()? };
+        // A hard link, as in a backup, or the target of a symbolic link keeps its bytes.
+        let mut len = if file.may_have_links() { 0 } else { file.len()? };
         while len > 0 && !self.is_urgent(since) && !self.node.runtime.tasks.is_stopping() {
             let begun = clock.now();
             len = (len - 1) / STEP_BYTES * STEP_BYTES;
@@ -159,12 +160,6 @@ impl Deletion {
 
 fn is_dir(path: &Path) -> bool {
     path.to_string_lossy().ends_with(DELETED)
-}
-
-/// Returns whether an unlinked file may have a hard link, as in a backup, or was the target of a symbolic link. Its bytes must stay.
-fn has_other_name(file: &dyn DiskFile) -> bool {
-    file.descriptor()
-        .is_some_and(|descriptor| !rustix::fs::fstat(descriptor).is_ok_and(|stat| stat.st_nlink == 0))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use super::*;
 use crate::{
     broker::cluster_test::{SimulatedCluster, live},
     runtime::{
-        Disk as _, RealDisk,
+        Disk as _, DiskFile, RealDisk,
         simulated::{Crash, SimulatedDisk},
     },
 };
@@ -72,7 +72,7 @@ fn a_file_with_a_hard_link_is_not_shortened() {
     let file = RealDisk.open(&segment, Open::Write).unwrap();
     std::fs::hard_link(&segment, &backup).unwrap();
     RealDisk.remove_file(&segment).unwrap();
-    assert!(has_other_name(&*file));
+    assert!(file.may_have_links());
     RealDisk.remove_file(&backup).unwrap();
-    assert!(!has_other_name(&*file));
+    assert!(!file.may_have_links());
 }
