@@ -3,9 +3,12 @@
 //! The frame decoder of `lz4_flex` allocates and clears the frame's largest block for each batch, which is 4 MiB with some
 //! clients, and copies its input.
 
-use lz4_flex::block::{DecompressError, decompress_into};
+use std::hash::Hasher as _;
 
-use super::{CompressionError, blocks::BlockBuffer, xxhash::XxHash32};
+use lz4_flex::block::{DecompressError, decompress_into};
+use twox_hash::XxHash32;
+
+use super::{CompressionError, blocks::BlockBuffer};
 
 const MAGIC: u32 = 0x184D_2204;
 /// The flags of the frame descriptor.
@@ -52,7 +55,7 @@ impl<'a> Lz4<'a> {
         };
         let content_size = has(CONTENT_SIZE).then(|| take_array(&mut rest)).transpose()?;
         let [_, checksum, ..] =
-            XxHash32::of(descriptor.split_at(descriptor.len() - rest.len()).0).to_le_bytes();
+            XxHash32::oneshot(0, descriptor.split_at(descriptor.len() - rest.len()).0).to_le_bytes();
         if take_array(&mut rest)? != [checksum] {
             return Err(corrupt("the checksum of the LZ4 frame descriptor is wrong"));
         }
@@ -62,7 +65,7 @@ impl<'a> Lz4<'a> {
             block_bytes_max,
             has_block_checksums: has(BLOCK_CHECKSUMS),
             content_size: content_size.map(u64::from_le_bytes),
-            content_hash: has(CONTENT_CHECKSUM).then(XxHash32::new),
+            content_hash: has(CONTENT_CHECKSUM).then(XxHash32::default),
             made: 0,
         })
     }
@@ -84,7 +87,7 @@ impl<'a> Lz4<'a> {
             return Err(corrupt("an LZ4 block is too large"));
         }
         let input = self.rest.split_off(..length).ok_or_else(truncated)?;
-        if self.has_block_checksums && take_u32(&mut self.rest)? != XxHash32::of(input) {
+        if self.has_block_checksums && take_u32(&mut self.rest)? != XxHash32::oneshot(0, input) {
             return Err(corrupt("the checksum of an LZ4 block is wrong"));
         }
         let block = if size & UNCOMPRESSED == 0 {
@@ -115,7 +118,7 @@ impl<'a> Lz4<'a> {
             return Err(corrupt("the size of the LZ4 frame does not match its content"));
         }
         if let Some(hash) = &self.content_hash
-            && take_u32(&mut self.rest)? != hash.finish()
+            && take_u32(&mut self.rest)? != hash.finish_32()
         {
             return Err(corrupt("the checksum of the LZ4 frame is wrong"));
         }

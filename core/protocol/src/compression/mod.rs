@@ -5,7 +5,6 @@ mod blocks;
 mod compressor;
 mod decompressor;
 mod lz4;
-mod xxhash;
 mod zstandard;
 
 use std::io;
