@@ -37,7 +37,7 @@ use super::{
     controller,
     handlers::Handlers,
     login::{ActiveSession, audit_tls_client, login},
-    produce::backlog,
+    produce::queued,
     request::{CloseReason, ConnectionContext, PendingResponse, Response},
     response_queue::ResponseQueue,
     throttling,
@@ -370,7 +370,7 @@ impl ConnectionLoop {
         }
         let Ok(peek) = header::read_prefix(request) else { return false };
         let next = self.handlers.route(peek.key).map_or(Pipelining::None, |route| route.pipelining);
-        self.pending.permits(next) && backlog::has_room(&self.handlers, &self.context)
+        self.pending.permits(next) && queued::has_room(&self.handlers, &self.context)
     }
 
     /// Writes the responses that are ready, in order. Returns true if there were any.

@@ -66,7 +66,7 @@ pub struct ConnectionContext {
     pub(super) producing_since: OnceLock<crate::partition::unknown_producers::ProducingSince>,
     pub(super) transactions: parking_lot::Mutex<super::connection_transactions::ConnectionTransactions>,
     /// The size of the Produce requests that have batches left to append.
-    pub(super) backlog_bytes: AtomicUsize,
+    pub(super) queued_bytes: AtomicUsize,
     pub(super) pool_share: Arc<Share>,
     pub(super) turn: Arc<Turn>,
     pub(super) quotas: ConnectionQuotas,
@@ -96,7 +96,7 @@ impl ConnectionContext {
             last_request: AtomicU64::new(0),
             producing_since: OnceLock::new(),
             transactions: parking_lot::Mutex::default(),
-            backlog_bytes: AtomicUsize::new(0),
+            queued_bytes: AtomicUsize::new(0),
             pool_share: Arc::default(),
             turn: Arc::default(),
             quotas: ConnectionQuotas::default(),

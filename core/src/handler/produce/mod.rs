@@ -1,9 +1,9 @@
 //! Produce: appends records to leader replicas, then waits for the replicas that `acks` requires.
 
 mod appended;
-pub(super) mod backlog;
+pub(super) mod queued;
 #[cfg(test)]
-mod backlog_test;
+mod queued_test;
 mod transaction;
 #[cfg(test)]
 mod transaction_test;
@@ -20,7 +20,7 @@ use smallvec::SmallVec;
 
 use self::{
     appended::{Appended, Target},
-    backlog::{Backlog, Validator},
+    queued::{QueuedBatches, Validator},
     transaction::Transaction,
 };
 use super::{
@@ -45,7 +45,7 @@ pub(super) const API: Declaration<Handler> = Declaration {
     handler: Handler::Deferred(begin),
 };
 
-/// Appends or defers the records that fit a turn, and leaves the others in a backlog. The response waits for replicas.
+/// Appends or defers the records that fit a turn, and queues the others. The response waits for replicas.
 fn begin(
     handlers: &Arc<Handlers>,
     context: &Arc<ConnectionContext>,
@@ -65,7 +65,7 @@ fn begin(
         *context.producing_since.get_or_init(|| ProducingSince(handlers.broker.runtime.clock.now())),
         handlers.deadline(requested.timeout_ms),
     );
-    let (mut budget, mut rest, mut is_next) = (TURN, None, !backlog::exists(context));
+    let (mut budget, mut rest, mut is_next) = (TURN, None, !queued::any(context));
     let _wakeups = wakeups::defer();
     for ProducePartition { topic, index, records } in requested.partitions {
         let records = records.unwrap_or_default();
@@ -74,13 +74,14 @@ fn begin(
         else {
             continue;
         };
-        // A small batch behind a backlog is validated too, which saves it the way through the pool.
+        // A small batch behind queued ones is validated too, which saves it the way through the pool.
         is_next &= !budget.is_zero() && batch.validate_within(&mut budget);
         if is_next {
-            budget = budget.saturating_sub(backlog::append_cost(&batch));
+            budget = budget.saturating_sub(queued::append_cost(&batch));
             append(&mut transaction, &mut appended, target, batch);
         } else {
-            let new = || Backlog::new(Validator::new(handlers, context, &request, acks), request.frame.len());
+            let new =
+                || QueuedBatches::new(Validator::new(handlers, context, &request, acks), request.frame.len());
             rest.get_or_insert_with(new).push(target, batch);
         }
     }

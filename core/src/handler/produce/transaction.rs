@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 
 use super::{
     appended::{Appended, Target},
-    backlog::{Validator, append_cost, needs_pool},
+    queued::{Validator, append_cost, needs_pool},
 };
 use crate::{
     broker::{

@@ -162,7 +162,7 @@ async fn another_api_begins_after_the_appends_and_an_error_with_acks_0_closes_th
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_backlog_holds_memory_of_requests_until_its_last_append() {
+async fn a_queued_batch_holds_memory_of_requests_until_the_last_append() {
     let bench = bench(400);
     let request = produce(&bench, 1, &vec![zeros(Codec::Lz4, 50_000); 400]);
     let _peer = connect_and_send(&bench, &request);
@@ -190,7 +190,7 @@ async fn a_connection_begins_only_the_requests_that_keep_the_pool_busy() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_backlog_is_rejected_after_the_loss_of_the_leadership() {
+async fn a_queued_batch_is_rejected_after_the_loss_of_the_leadership() {
     let bench = Bench::with_partitions(DurabilityLevel::Replicated, &[1, 2], 400);
     let mut peer = connect_and_send(&bench, &produce(&bench, 1, &vec![zeros(Codec::Lz4, 50_000); 400]));
     let before = largest_turn(&bench, 1).await;
@@ -205,7 +205,7 @@ async fn a_backlog_is_rejected_after_the_loss_of_the_leadership() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_backlog_does_not_wait_for_a_peer_that_reads_no_responses() {
+async fn a_queued_batch_does_not_wait_for_a_peer_that_reads_no_responses() {
     let bench = bench(2);
     // The errors of the first request fill the buffer of the connection.
     let requests = [vec![Bytes::new(); 200], vec![heavy(); 2]].map(|batches| produce(&bench, 1, &batches));

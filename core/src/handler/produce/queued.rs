@@ -24,14 +24,14 @@ use crate::{
 };
 
 /// A connection begins no request while earlier ones with so many bytes are not appended. They hold memory of requests.
-const BACKLOG_BYTES_MAX: usize = 8 << 20;
+const QUEUED_BYTES_MAX: usize = 8 << 20;
 /// Small batches share a job up to this cost, so that a change of threads is a small part of it.
 const JOB_COST_MAX: Duration = Duration::from_millis(4);
 /// An append is a system call that copies to the page cache.
 const APPEND_COST: Duration = Duration::from_micros(4);
 const APPENDED_BYTES_PER_NS: u64 = 2;
 
-pub(super) struct Backlog {
+pub(super) struct QueuedBatches {
     validator: Validator,
     request_bytes: usize,
     /// In the order of the request. A batch is `None` while a job has it.
@@ -55,14 +55,14 @@ pub(super) struct Validator {
 }
 
 /// True if an earlier request of the connection has batches left to append.
-pub(super) fn exists(context: &ConnectionContext) -> bool {
-    context.backlog_bytes.load(Relaxed) > 0
+pub(super) fn any(context: &ConnectionContext) -> bool {
+    context.queued_bytes.load(Relaxed) > 0
 }
 
-/// True if the connection may begin another request. Behind a backlog that is useful only to keep the pool busy.
+/// True if the connection may begin another request. Behind queued batches that is useful only to keep the pool busy.
 pub(crate) fn has_room(handlers: &Handlers, context: &ConnectionContext) -> bool {
-    let (bytes, share) = (context.backlog_bytes.load(Relaxed), &context.pool_share);
-    bytes == 0 || (bytes < BACKLOG_BYTES_MAX && share.has_jobs() && handlers.validation_pool.has_room(share))
+    let (bytes, share) = (context.queued_bytes.load(Relaxed), &context.pool_share);
+    bytes == 0 || (bytes < QUEUED_BYTES_MAX && share.has_jobs() && handlers.validation_pool.has_room(share))
 }
 
 pub(super) fn append_cost(batch: &ProducedBatch) -> Duration {
@@ -74,9 +74,9 @@ pub(super) fn needs_pool(batch: &ProducedBatch) -> bool {
     batch.needs_codec() || batch.cost() > TURN
 }
 
-impl Backlog {
+impl QueuedBatches {
     pub(super) fn new(validator: Validator, request_bytes: usize) -> Self {
-        validator.context.backlog_bytes.fetch_add(request_bytes, Relaxed);
+        validator.context.queued_bytes.fetch_add(request_bytes, Relaxed);
         let (batches, unsubmitted, submitted) = Default::default();
         Self { validator, request_bytes, batches, unsubmitted, submitted }
     }
@@ -106,7 +106,7 @@ impl Backlog {
         }
     }
 
-    /// Calls `append` with each batch. The caller has waited for the backlogs of earlier requests.
+    /// Calls `append` with each batch. The caller has waited for the queued batches of earlier requests.
     pub(super) async fn drain(
         mut self,
         mut append: impl FnMut(Target, ProducedBatch),
@@ -139,9 +139,9 @@ impl Backlog {
     }
 }
 
-impl Drop for Backlog {
+impl Drop for QueuedBatches {
     fn drop(&mut self) {
-        self.validator.context.backlog_bytes.fetch_sub(self.request_bytes, Relaxed);
+        self.validator.context.queued_bytes.fetch_sub(self.request_bytes, Relaxed);
     }
 }
 
