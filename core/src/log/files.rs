@@ -132,6 +132,10 @@ impl Files {
         let path = self.path(base, FileKind::Log);
         let mut deleted = path.clone().into_os_string();
         deleted.push(DELETED);
+        // The log cleaner may replace a segment again before its predecessor is deleted.
+        while self.disk.exists(deleted.as_ref())? {
+            deleted.push(DELETED);
+        }
         self.disk.rename(&path, deleted.as_ref())?;
         Ok(deleted.into())
     }
