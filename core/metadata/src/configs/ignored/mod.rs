@@ -12,7 +12,7 @@ use super::{
 };
 
 const DECOMPRESSION: &str = "the limit is 64 MiB plus 100 times the compressed size of a batch";
-const DELETION: &str = "deleted segments are removed at once; reads in progress keep their open file";
+const DELETION: &str = "large files are deleted after a minute, or at once if the disk is short of space";
 const FLUSHING: &str = "quorate.durability and a topic's flush.messages control fsync";
 const JAVA: &str = "Java classes are not loaded";
 const LZ4: &str = "the LZ4 encoder has one level";

@@ -208,7 +208,7 @@ keys! {
         key("num.recovery.threads.per.data.dir", Int(1, MAX), Some("2"), ClusterWide);
 
     /// Number of threads that copy records from leaders, each with a connection to every leader of its partitions. The
-    /// default is one for every two cores, from 1 to 8; at most 64 are used.
+    /// default is one for every two cores and for every 2,048 open files, from 1 to 8; at most 64 are used.
     NUM_REPLICA_FETCHERS: Option<usize> = key("num.replica.fetchers", Int(1, MAX), None, ClusterWide);
 
     /// Roles of this node.
@@ -260,7 +260,8 @@ keys! {
     QUORATE_LOG_RESERVE_BYTES: u64 =
         key("quorate.log.reserve.bytes", Long(0, i64::MAX), Some("268435456"), ReadOnly);
 
-    /// Size of the records in a log directory that are not synced yet, in bytes, above which its producers wait for the disk.
+    /// Size of the records in a log directory that wait for the disk, in bytes, above which its producers wait too. On a
+    /// slow disk the limit is lower.
     QUORATE_LOG_UNSYNCED_BYTES: u64 =
         key("quorate.log.unsynced.bytes", Long(1 << 20, i64::MAX), Some("2147483648"), ReadOnly);
 

@@ -66,7 +66,7 @@ keys! {
         key("group.consumer.session.timeout.ms", Int(1, MAX), Some("45000"), ReadOnly);
 
     /// Maximum number of threads of the group coordinator, and of the transaction coordinator. The default is one for every
-    /// two cores, and at most 8.
+    /// two cores and for every 2,048 open files, from 1 to 8.
     GROUP_COORDINATOR_THREADS: Option<usize> = key("group.coordinator.threads", Int(1, MAX), None, ReadOnly);
 
     /// Time that an empty group waits for further members before its first rebalance, in milliseconds.
