@@ -30,7 +30,7 @@ use crate::{
         fetcher_link::{FetchUpdate, FetcherLink},
         replica::Acks,
     },
-    runtime::{Clock, Connection, Listener, Network, Runtime},
+    runtime::{Clock, Connection, Listener, Network, Runtime, simulated::Fault},
 };
 
 const PARTITIONS: i32 = 48;
@@ -242,6 +242,29 @@ async fn a_replica_under_a_quota_keeps_the_configured_fetch_size() {
         };
         cluster.eventually("all records are copied", is_copied).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_is_far_ahead_of_its_disk_waits_for_it() {
+    let configure = |config: &mut BrokerConfig| {
+        config.file.insert("quorate.log.unsynced.bytes".into(), "1048576".into());
+    };
+    let cluster = SimulatedCluster::distant(4, configure).await;
+    cluster.set_config((TOPIC, "orders"), "flush.messages", &i64::MAX.to_string()).await;
+    cluster.write("first").await;
+    cluster.clock.sleep(SETTLING_TIME).await;
+    let (node, leader) = cluster.leader().await;
+    let slow = node % 3 + 1;
+    cluster.disks[&slow].inject("orders-0", Fault::HangSync, u32::MAX);
+    // The first batch is synced without steps, which holds up the flusher.
+    for bytes in [10_000].into_iter().chain([500_000; 12]) {
+        let _written = leader.append_as_leader(&batch(bytes), Acks::Leader).unwrap();
+        cluster.clock.sleep(Duration::from_millis(30)).await;
+    }
+    let end = || cluster.replica(slow).unwrap().progress().log_end.0;
+    assert_eq!(end(), 7, "the fifth large batch exceeds twice the limit");
+    cluster.disks[&slow].heal();
+    cluster.eventually("the follower catches up", || end() == 14).await;
 }
 
 #[tokio::test(start_paused = true)]

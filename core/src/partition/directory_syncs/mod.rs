@@ -43,8 +43,8 @@ const WAL_APPENDS_MIN: u64 = 64;
 /// Limits the pause after a step, so that backlogs drain even if fsyncs are slow for another reason.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// Followers do not wait for the budget. Above this multiple of it, only steps without pauses limit their backlogs.
-const UNPACED_BUDGETS: u64 = 2;
+/// Above this multiple of the budget, followers wait too, and steps have no pauses. Producers stay below it.
+const OVERLOAD_BUDGETS: u64 = 2;
 
 /// The configs of a log directory's syncs.
 #[derive(Clone, Copy, Debug, Default)]
@@ -94,10 +94,13 @@ impl DirectorySyncs {
         bytes.min(self.wal_bytes / WAL_APPENDS_MIN)
     }
 
+    pub(crate) fn is_overloaded(&self) -> bool {
+        self.budget.used_bytes() / OVERLOAD_BUDGETS > self.budget.limit()
+    }
+
     /// Acknowledgements are delayed by the disk's queue. A pause of that length keeps about one step of a backlog in it.
     pub(crate) fn pause_after_step(&self) -> Duration {
-        let is_paced = self.budget.used_bytes() / UNPACED_BUDGETS <= self.budget.limit();
-        let times = self.times.recent().zip(self.times.usual()).filter(|_| is_paced);
+        let times = self.times.recent().zip(self.times.usual()).filter(|_| !self.is_overloaded());
         times.map_or(Duration::ZERO, |(recent, usual)| recent.saturating_sub(usual).min(PAUSE_MAX))
     }
 

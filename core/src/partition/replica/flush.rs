@@ -62,6 +62,11 @@ impl Replica {
         progress.synced_end < end && self.resumed_end.load(Ordering::Acquire) < end.0
     }
 
+    /// Returns whether the fetcher of this follower has to wait for the disk.
+    pub(crate) fn overloads_disk(&self) -> bool {
+        self.state.lock().syncs.overloads_disk()
+    }
+
     /// Begins a turn. Blocks if the log was rolled: the next roll would otherwise sync the directory under the lock.
     pub(crate) fn begin_flush(&self, budget: &BacklogBudget) -> Option<Flush> {
         let (mut state, settings) = (self.state.lock(), self.settings.load_full());

@@ -105,6 +105,10 @@ impl SyncState {
         !self.is_over_budget() && std::mem::take(&mut self.has_throttled_producers)
     }
 
+    pub(super) fn overloads_disk(&self) -> bool {
+        self.counted_bytes > 0 && self.directory.as_deref().is_some_and(DirectorySyncs::is_overloaded)
+    }
+
     fn is_over_budget(&self) -> bool {
         self.counted_bytes > 0
             && self.directory.as_ref().is_some_and(|directory| directory.budget.is_exceeded())

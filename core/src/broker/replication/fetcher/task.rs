@@ -29,7 +29,7 @@ use crate::{
     partition::{
         fetcher_id::FetcherId,
         fetcher_link::{FetchUpdate, FetcherLink},
-        replica::Position,
+        replica::{Position, Replica},
         wakeups,
     },
     runtime::{Backoff, Clock, Moment, NodeListener, Runtime, TaskScope, watch},
@@ -40,6 +40,9 @@ const IN_FLIGHT_MAX: usize = 2;
 
 /// The pause after a first failure. It grows up to `replica.fetch.backoff.ms`.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
+
+/// The interval in which a fetcher checks an overloaded disk.
+const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// With the default backoff about 15 s: the controller has fenced a failed leader by then.
 const FAILURES_UNTIL_WARNING: u32 = 30;
@@ -216,10 +219,12 @@ impl Fetcher {
             tokio::select! { biased;
                 updates = self.link.updates.take() => self.update(updates),
                 Some(response) = in_flight.next() => {
-                    if let Err(reason) = self.apply(response, &mut sync_wait) {
-                        return reason;
-                    }
+                    let appended = match self.apply(response, &mut sync_wait) {
+                        Ok(appended) => appended,
+                        Err(reason) => return reason,
+                    };
                     self.truncate().await;
+                    wait_for_disks(&clock, &appended).await;
                 }
                 () = sleep_until(&clock, sync_deadline.or(retry)) => {}
                 // After a power cut of the leader's machine, the connection would last until the timeout.
@@ -233,12 +238,12 @@ impl Fetcher {
         }
     }
 
-    /// Appends the records of a response. An error is the reason to close the connection.
+    /// Appends the records of a response, and returns their replicas. An error is the reason to close the connection.
     fn apply(
         &mut self,
         (sent_at, positions, response): Response,
         sync_wait: &mut SyncWait,
-    ) -> Result<(), String> {
+    ) -> Result<Vec<Arc<Replica>>, String> {
         let (response, now) = (response.map_err(|error| error.to_string())?, self.node.runtime.clock.now());
         self.throttle.update(&self.replication, &mut self.session, &response);
         for partition in &response.announced {
@@ -248,10 +253,11 @@ impl Fetcher {
         self.set_fetch_sizes(&appended, (sent_at, now));
         self.session.handle_response(positions, response, now).map_err(|lost| lost.0.to_string())?;
         let now = self.node.runtime.clock.now();
-        sync_wait.appended(appended.into_iter().filter_map(|(id, _)| self.session.replica(id)), now);
+        let replicas: Vec<_> = appended.into_iter().filter_map(|(id, _)| self.session.replica(id)).collect();
+        sync_wait.appended(replicas.iter().cloned(), now);
         self.failures = 0;
         self.link.record_contact(now);
-        Ok(())
+        Ok(replicas)
     }
 
     fn set_fetch_sizes(&mut self, received: &[(PartitionId, usize)], times: (Moment, Moment)) {
@@ -291,6 +297,15 @@ fn record_bytes(response: &FetchResponse) -> Vec<(PartitionId, usize)> {
         _ => None,
     });
     ids.collect()
+}
+
+/// Limits the backlogs of followers that fetch faster than their disk writes. Their syncs would look like a hanging disk.
+async fn wait_for_disks(clock: &Clock, replicas: &[Arc<Replica>]) {
+    for replica in replicas {
+        while replica.overloads_disk() {
+            clock.sleep(DISK_CHECK_INTERVAL).await;
+        }
+    }
 }
 
 async fn next_image<T>(mut applied: watch::Receiver<T>) -> Option<watch::Receiver<T>> {
