@@ -126,8 +126,8 @@ impl Log {
     }
 
     /// Moves the buffered batches to the page cache. The disk records an error, and the buffers stay then.
-    pub(crate) fn flush_buffers(&self) {
-        let _ = self.writer.flush();
+    pub(crate) fn move_buffers_to_page_cache(&self) {
+        let _ = self.writer.move_to_page_cache();
     }
 
     /// Checks size, offsets and leader epochs.
@@ -282,7 +282,7 @@ impl Log {
     /// The disk failed. The active segment stays active.
     pub(super) fn roll(&mut self, base: Offset) -> Result<Offset, DiskFailure> {
         // A crash of the process must not leave a gap before the next segment.
-        self.writer.flush().map_err(|error| self.failure(error))?;
+        self.writer.move_to_page_cache().map_err(|error| self.failure(error))?;
         let at = self.segments.len().saturating_sub(1);
         let (active, files, config) = self.active();
         if let Err(error) = active.write_indexes(files, config, true) {

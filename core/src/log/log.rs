@@ -269,7 +269,7 @@ impl Log {
     pub fn close_files(&mut self) {
         self.recent.free_copy();
         // A sync in flight must not write them later, when the files may belong to another `Log`. The disk records an error.
-        let _ = self.writer.flush();
+        let _ = self.writer.move_to_page_cache();
         for segment in &mut self.segments {
             segment.close(&self.files);
             if let Some(unsynced) = &mut segment.unsynced {

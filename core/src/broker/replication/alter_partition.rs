@@ -44,15 +44,12 @@ const RETRY_INTERVAL_MS: u64 = 50;
 /// `replica.lag.time.max.ms`.
 const LAG_CHECK_INTERVAL_MS: RangeInclusive<u64> = 50..=10_000;
 
-/// Well below the lifetime of a verified range.
-const RENEWAL_CHECK_INTERVAL: Duration = Duration::from_secs(10);
-
 /// Runs until the node stops. Blocks while an append to a hanging disk holds the lock of a replica.
 pub(crate) async fn run(replication: Arc<Replication>) {
     tokio::join!(
         shrink_isrs(replication.clone()),
         send_requests(replication.clone()),
-        renew_verified_ranges(&replication)
+        cold_reads::renew_verified(&replication.node, || replication.partitions.all())
     );
 }
 
@@ -76,17 +73,6 @@ async fn shrink_isrs(replication: Arc<Replication>) {
         replication.partitions.evictions.push(unwritten);
         // These may belong to deleted topics. Leaders repeat the others.
         replication.partitions.dormant.lock().announced.clear();
-    }
-}
-
-/// Runs apart from [`shrink_isrs`], because the lookups in a large page cache take time.
-async fn renew_verified_ranges(replication: &Replication) {
-    loop {
-        tokio::select! { biased;
-            () = replication.node.runtime.tasks.stopping() => return,
-            () = replication.node.runtime.clock.sleep(RENEWAL_CHECK_INTERVAL) => {}
-        }
-        cold_reads::renew_verified(&replication.node, &replication.partitions.all()).await;
     }
 }
 

@@ -20,6 +20,9 @@ use crate::{
     runtime::{Moment, watch},
 };
 
+/// Well below the lifetime of a verified range.
+const RENEWAL_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
 /// Requests of clients whose batches are loaded from one disk at the same time, each by a thread.
 const REQUESTS_MAX: usize = 16;
 
@@ -285,13 +288,19 @@ fn load(reads: Vec<ColdRead>, bytes_left: usize, bytes_max: usize, pace: ReadPac
     loaded
 }
 
-/// Renews the verified ranges of `replicas` that stay in the page cache. Called periodically.
-pub(crate) async fn renew_verified(node: &NodeContext, replicas: &[Arc<Replica>]) {
-    let begin = |replica: &Arc<Replica>| replica.begin_renewal().map(|renewal| (replica.clone(), renewal));
-    let due: Vec<_> = replicas.iter().filter_map(begin).collect();
-    if !due.is_empty() {
-        let renew = move || due.into_iter().for_each(|(replica, renewal)| replica.renew(renewal));
-        node.runtime.tasks.run_blocking(renew).await;
+/// Renews the verified ranges of `replicas` that stay in the page cache, until the node stops.
+pub(crate) async fn renew_verified(node: &NodeContext, replicas: impl Fn() -> Vec<Arc<Replica>>) {
+    loop {
+        tokio::select! { biased;
+            () = node.runtime.tasks.stopping() => return,
+            () = node.runtime.clock.sleep(RENEWAL_CHECK_INTERVAL) => {}
+        }
+        let begin = |replica: Arc<Replica>| replica.begin_renewal().map(|renewal| (replica.clone(), renewal));
+        let due: Vec<_> = replicas().into_iter().filter_map(begin).collect();
+        if !due.is_empty() {
+            let renew = move || due.into_iter().for_each(|(replica, renewal)| replica.renew(renewal));
+            node.runtime.tasks.run_blocking(renew).await;
+        }
     }
 }
 

@@ -122,7 +122,7 @@ impl DirectFile {
     }
 
     /// Writes all chunks to the page cache. It waits for at most one direct write.
-    pub(super) fn flush(&self) -> io::Result<()> {
+    pub(super) fn move_to_page_cache(&self) -> io::Result<()> {
         self.write_chunks(Route::PageCache)
     }
 
@@ -162,18 +162,18 @@ impl DiskFile for DirectFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let end = offset + buffer.len() as u64;
         if self.chunks.lock().front().is_some_and(|first| first.range.start < end) {
-            self.flush()?;
+            self.move_to_page_cache()?;
         }
         self.cached.read_at(buffer, offset)
     }
 
     fn write_at(&self, slices: &mut [IoSlice<'_>], offset: u64) -> io::Result<()> {
-        self.flush()?;
+        self.move_to_page_cache()?;
         self.cached.write_at(slices, offset)
     }
 
     fn len(&self) -> io::Result<u64> {
-        self.flush()?;
+        self.move_to_page_cache()?;
         self.cached.len()
     }
 
@@ -182,7 +182,7 @@ impl DiskFile for DirectFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.flush()?;
+        self.move_to_page_cache()?;
         self.cached.set_len(len)
     }
 
@@ -192,7 +192,7 @@ impl DiskFile for DirectFile {
     }
 
     fn sync_now(&self) -> io::Result<()> {
-        self.flush()?;
+        self.move_to_page_cache()?;
         self.cached.sync_now()
     }
 

@@ -66,7 +66,7 @@ impl LogWriter {
         file: Arc<dyn DiskFile>,
         append: &Append<'_>,
     ) -> Result<Arc<dyn DiskFile>, WriteError> {
-        self.flush().map_err(WriteError::Unchanged)?;
+        self.move_to_page_cache().map_err(WriteError::Unchanged)?;
         let file = self.as_direct(&file).map_or(file, |direct| direct.cached().clone());
         append.preallocate(&*file);
         let mut slices: SmallVec<[IoSlice<'_>; 16]> =
@@ -107,8 +107,8 @@ impl LogWriter {
     }
 
     /// Moves the buffered batches to the page cache. It waits for at most one direct write.
-    pub(super) fn flush(&self) -> io::Result<()> {
-        self.direct.upgrade().map_or(Ok(()), |direct| direct.flush())
+    pub(super) fn move_to_page_cache(&self) -> io::Result<()> {
+        self.direct.upgrade().map_or(Ok(()), |direct| direct.move_to_page_cache())
     }
 
     /// Follows a change of the active segment, or its truncation, which frees its allocated blocks.

@@ -28,14 +28,14 @@ const STEP_BYTES: u64 = 4 << 20;
 /// From this part of the limit on, every log that counts is flushed.
 const PRESSURE_DIVISOR: u64 = 8;
 
-pub(crate) struct BacklogBudget {
+pub(crate) struct UnsyncedBudget {
     configured_bytes: u64,
     used_bytes: AtomicU64,
     /// The bytes that the disk writes in [`DRAIN_TIME_MAX`].
     drainable_bytes: AtomicU64,
 }
 
-impl BacklogBudget {
+impl UnsyncedBudget {
     pub(super) fn new(configured_bytes: u64) -> Self {
         Self { configured_bytes, used_bytes: AtomicU64::new(0), drainable_bytes: AtomicU64::new(0) }
     }

@@ -19,7 +19,7 @@ use std::{
     time::Duration,
 };
 
-pub(crate) use budget::BacklogBudget;
+pub(crate) use budget::UnsyncedBudget;
 pub(crate) use times::SyncTimes;
 
 use super::{replica::Replica, work_queue::WorkQueue};
@@ -59,7 +59,7 @@ pub(crate) struct SyncLimits {
 
 pub(crate) struct DirectorySyncs {
     pub(crate) times: SyncTimes,
-    pub(crate) budget: BacklogBudget,
+    pub(crate) budget: UnsyncedBudget,
     pub(crate) direct_buffers: Option<Arc<DirectBuffers>>,
     /// The replicas with a backlog to write.
     pub(crate) flush_queue: WorkQueue<Arc<Replica>>,
@@ -72,7 +72,7 @@ impl DirectorySyncs {
     pub(crate) fn new(clock: Clock, limits: SyncLimits) -> Self {
         Self {
             times: SyncTimes::new(clock),
-            budget: BacklogBudget::new(limits.unsynced_bytes),
+            budget: UnsyncedBudget::new(limits.unsynced_bytes),
             direct_buffers: limits.direct_block_bytes.map(DirectBuffers::new),
             flush_queue: WorkQueue::default(),
             segment_syncs: AtomicUsize::new(0),

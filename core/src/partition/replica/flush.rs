@@ -1,4 +1,4 @@
-//! Writes the backlog of a replica to the disk, one turn at a time, and resumes its throttled producers.
+//! Writes the backlog of a replica to the disk, one step at a time, and resumes its throttled producers.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -8,14 +8,13 @@ use super::{Progress, Replica, Role, State};
 use crate::{
     ids::Offset,
     log::WriteBackStep,
-    partition::{directory_syncs::BacklogBudget, settings::Settings, wakeups},
-    runtime::Moment,
+    partition::{directory_syncs::UnsyncedBudget, settings::Settings, wakeups},
 };
 
-/// The work of a replica's turn.
+/// The work of one flush.
 pub(crate) enum Flush {
     /// Bytes for the next sync of acknowledgements.
-    WriteAhead(WriteBackStep),
+    EarlyWriteBack(WriteBackStep),
     /// A part of a large backlog.
     Step(WriteBackStep),
     /// A sync of the batches. It has their size if it has to write all of them.
@@ -24,21 +23,21 @@ pub(crate) enum Flush {
 
 impl State {
     /// Returns whether the producer of the last batch has to wait for the disk, whatever `acks` and the topic require.
-    pub(super) fn throttle(&mut self, _now: Moment) -> bool {
+    pub(super) fn throttle(&mut self) -> bool {
         self.syncs.throttle(&self.log)
     }
 
     /// Updates the budget of the log directory.
-    pub(super) fn count_backlog(&mut self, settings: &Settings) {
+    pub(super) fn count_unsynced(&mut self, settings: &Settings) {
         self.syncs.is_synced_topic = settings.is_synced();
-        if self.is_served() { self.syncs.count_log(&self.log) } else { self.syncs.count_backlog(0) }
+        if self.is_served() { self.syncs.count_log(&self.log) } else { self.syncs.count_unsynced(0) }
     }
 
     fn is_flush_due(&self, settings: &Settings) -> bool {
         match settings.is_synced() {
             _ if !self.is_served() => false,
             // A follower may write past the page cache.
-            true => matches!(self.role, Role::Leader(_)) && self.syncs.can_write_ahead(&self.log),
+            true => matches!(self.role, Role::Leader(_)) && self.syncs.can_write_back_early(&self.log),
             false => self.syncs.is_flush_due(&self.log),
         }
     }
@@ -67,14 +66,14 @@ impl Replica {
         self.state.lock().syncs.overloads_disk()
     }
 
-    /// Begins a turn. Blocks if the log was rolled: the next roll would otherwise sync the directory under the lock.
-    pub(crate) fn begin_flush(&self, budget: &BacklogBudget) -> Option<Flush> {
+    /// Begins a flush. Blocks if the log was rolled: the next roll would otherwise sync the directory under the lock.
+    pub(crate) fn begin_flush(&self, budget: &UnsyncedBudget) -> Option<Flush> {
         let (mut state, settings) = (self.state.lock(), self.settings.load_full());
         if !state.is_flush_due(&settings) {
             return None;
         }
         if settings.is_synced() {
-            return state.log.take_backlog(u64::MAX).map(Flush::WriteAhead);
+            return state.log.take_backlog(u64::MAX).map(Flush::EarlyWriteBack);
         }
         let bytes = state.log.backlog_bytes();
         let Some(step_bytes) = budget.step_bytes(bytes) else {
@@ -92,11 +91,11 @@ impl Replica {
         step.map(Flush::Step)
     }
 
-    /// Ends a turn, and requests the next one if necessary.
+    /// Ends a flush, and requests the next one if necessary.
     pub(crate) fn end_flush(self: &Arc<Self>) {
         let (settings, _wakeups) = (self.settings.load(), wakeups::defer());
         let mut state = self.state.lock();
-        state.count_backlog(&settings);
+        state.count_unsynced(&settings);
         if state.syncs.end_flush() {
             self.resumed_end.store(state.log.end_offset().0, Ordering::Release);
             self.waiters.notify_synced();

@@ -383,7 +383,7 @@ impl Replica {
         let mut guard = self.state.lock();
         guard.role = Role::Removed;
         guard.log.close_files();
-        guard.syncs.count_backlog(0);
+        guard.syncs.count_unsynced(0);
         self.enqueue(&self.in_fetch_updates, &self.queues.fetch_updates);
         self.publish(&guard);
     }

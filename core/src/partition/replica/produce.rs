@@ -332,7 +332,7 @@ impl Replica {
             }
             leader.appended(written.base_offset, written.end, now);
         }
-        written.is_throttled = guard.throttle(now);
+        written.is_throttled = guard.throttle();
         self.advance_and_notify(guard, now);
         let records = written.end.0.saturating_sub(written.base_offset.0);
         self.traffic.produced(u64::try_from(records).unwrap_or_default(), bytes);

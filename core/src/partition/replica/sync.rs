@@ -42,9 +42,9 @@ impl Replica {
     pub(super) fn request_sync(self: &Arc<Self>, state: &mut State, settings: &Settings) {
         // No sync will write them: a `replicated` topic relies on the page cache, and a repair reads the files by name.
         if !settings.is_synced() || !state.is_served() {
-            state.log.flush_buffers();
+            state.log.move_buffers_to_page_cache();
         }
-        state.count_backlog(settings);
+        state.count_unsynced(settings);
         self.request_flush(state, settings);
         let synced = state.log.synced_end();
         let is_awaited = settings.is_synced() || synced < state.syncs.awaited_end;

@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// While a segment is being synced, the write-back of as many further bytes starts ahead of the next sync.
-const WRITE_AHEAD_BYTES: u64 = 1 << 20;
+const EARLY_WRITE_BACK_BYTES: u64 = 1 << 20;
 
 /// The kernel may have written an older backlog, whose sync then says nothing about the rate of the disk.
 const UNWRITTEN_AGE_MAX: Duration = Duration::from_secs(2);
@@ -53,10 +53,10 @@ impl SyncState {
     }
 
     pub(super) fn count_log(&mut self, log: &Log) {
-        self.count_backlog(if self.is_synced_topic { log.unsynced_bytes() } else { log.backlog_bytes() });
+        self.count_unsynced(if self.is_synced_topic { log.unsynced_bytes() } else { log.backlog_bytes() });
     }
 
-    pub(super) fn count_backlog(&mut self, bytes: u64) {
+    pub(super) fn count_unsynced(&mut self, bytes: u64) {
         if let Some(directory) = &self.directory {
             let was_counted = self.counted_bytes > 0;
             directory.budget.update(&mut self.counted_bytes, bytes);
@@ -82,8 +82,8 @@ impl SyncState {
     }
 
     /// Returns whether a leader's next sync of its segments has enough to write for an early start.
-    pub(super) fn can_write_ahead(&self, log: &Log) -> bool {
-        self.syncs_segments && log.backlog_bytes() >= WRITE_AHEAD_BYTES
+    pub(super) fn can_write_back_early(&self, log: &Log) -> bool {
+        self.syncs_segments && log.backlog_bytes() >= EARLY_WRITE_BACK_BYTES
     }
 
     /// Returns whether a log that no acknowledgement syncs has to be flushed.
@@ -117,7 +117,7 @@ impl SyncState {
 
 impl Drop for SyncState {
     fn drop(&mut self) {
-        self.count_backlog(0);
+        self.count_unsynced(0);
         self.set_syncs_segments(false);
     }
 }

@@ -32,7 +32,7 @@ async fn flush(storage: &Storage, directory: &LogDirectory, replica: &Arc<Replic
     let (clock, budget) = (&storage.node.runtime.clock, &directory.syncs.budget);
     match replica.begin_flush(budget) {
         None => {}
-        Some(Flush::WriteAhead(step)) => step.start(),
+        Some(Flush::EarlyWriteBack(step)) => step.start(),
         Some(Flush::Step(step)) => {
             step.start();
             let pause = directory.syncs.pause_after_step();
