@@ -316,7 +316,7 @@ impl NodeContext {
     }
 
     /// The default number of replica fetchers, and of the threads of each coordinator.
-    pub(super) fn default_threads(&self) -> usize {
+    pub(crate) fn default_threads(&self) -> usize {
         default_threads(self.runtime.tasks.cores(), self.runtime.disk.descriptors_max())
     }
 

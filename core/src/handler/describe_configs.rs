@@ -24,7 +24,8 @@ use crate::{
         Image,
         configs::{
             ConfigScope, Key, Setting, Source, broker_key, broker_keys, broker_setting, broker_synonyms,
-            client_metrics_keys, group_keys, ignored_reason, is_internal_key, listener_key, request_scope,
+            client_metrics_keys, group_keys, ignored_reason, is_internal_key, keys, listener_key,
+            request_scope,
             resource_type::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC},
             topic_keys, topic_setting,
         },
@@ -157,12 +158,12 @@ impl Describer<'_> {
     /// Describes this broker, or the cluster-wide dynamic configs if the name is empty.
     fn broker(&self, name: &str) -> Result<Vec<DescribeConfigsResourceResult>, DescribeError> {
         if name.is_empty() {
-            let keys = self
+            let set = self
                 .image
                 .cluster_configs
                 .iter()
                 .filter_map(|(name, value)| Some((broker_key(name).ok()?, value)));
-            return Ok(keys
+            return Ok(set
                 .map(|(key, value)| {
                     let setting = Setting {
                         value: Some(value.clone()),
@@ -192,7 +193,12 @@ impl Describer<'_> {
         Ok(broker_keys()
             .map(|key| (key, broker_setting(self.image, self.node, self.file, key)))
             .filter(|(key, setting)| setting.source != Source::Default || !is_internal_key(key))
-            .map(|(key, setting)| {
+            .map(|(key, mut setting)| {
+                // Clients expect a number, as from Kafka.
+                if [keys::NUM_REPLICA_FETCHERS.name, keys::GROUP_COORDINATOR_THREADS.name].contains(&key.name)
+                {
+                    setting.value.get_or_insert_with(|| self.handlers.broker.default_threads().to_string());
+                }
                 let read_only = request_scope(self.image, self.file, key) == ConfigScope::ReadOnly;
                 self.describe(key, &setting, self.broker_synonyms(key), read_only)
             })

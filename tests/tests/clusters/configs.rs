@@ -23,6 +23,8 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("broker cordoned.log.dirs", "values", UNPROTECTED),
     ("broker group.consumer.assignment.interval.ms", "scope", "coordinators read it at the start"),
     ("broker group.consumer.assignors", "values", "a Java class cannot be an assignor"),
+    ("broker group.coordinator.threads", "default", FROM_CORES),
+    ("broker num.replica.fetchers", "default", FROM_CORES),
     ("broker listener.security.protocol.map", "default", "the same in another order"),
     ("broker listener.security.protocol.map", "scope", "listeners are bound at the start"),
     ("broker listeners", "default", ONE_LINE),
@@ -46,6 +48,7 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("topic preallocate", "values", NOT_IMPLEMENTED),
     ("topic remote.storage.enable", "values", UNPROTECTED),
 ];
+const FROM_CORES: &str = "it depends on the cores";
 const NOT_IMPLEMENTED: &str = "the value would have no effect";
 const ONE_LINE: &str = "node.id alone configures a single node";
 const SOONER: &str = "failures are detected sooner";
