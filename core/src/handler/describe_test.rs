@@ -155,6 +155,9 @@ async fn configs_are_described_with_their_synonyms() {
         );
         let has = |name| response.results[1].configs.iter().any(|config| config.name.as_str() == name);
         assert!(has("num.partitions") && !has("leader.replication.throttled.rate"));
+        let fetchers =
+            response.results[1].configs.iter().find(|config| config.name.as_str() == "num.replica.fetchers");
+        assert!(fetchers.unwrap().value.as_deref().is_some_and(|count| count.parse::<u8>().is_ok()));
         assert!(response.results[3].configs.is_empty());
         // The effective durability, which the topic has not chosen.
         let [durability] = &response.results[2].configs[..] else { panic!("one key") };

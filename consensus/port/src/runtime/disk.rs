@@ -222,9 +222,9 @@ pub trait DiskFile: Send + Sync + 'static {
     fn len(&self) -> io::Result<u64>;
     /// The time of the last write in milliseconds since 1970, if the disk records it.
     fn modified_ms(&self) -> Option<i64>;
-    /// Returns whether a removed file may still have another name. The default is for a disk without links.
+    /// Returns whether a removed file may still have another name. The default is true.
     fn may_have_links(&self) -> bool {
-        false
+        true
     }
     /// Returns true if the file is empty.
     ///

@@ -524,6 +524,10 @@ impl DiskFile for SimulatedFile {
         Ok(())
     }
 
+    fn may_have_links(&self) -> bool {
+        false
+    }
+
     fn modified_ms(&self) -> Option<i64> {
         None
     }

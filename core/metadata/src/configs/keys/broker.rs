@@ -208,7 +208,7 @@ keys! {
         key("num.recovery.threads.per.data.dir", Int(1, MAX), Some("2"), ClusterWide);
 
     /// Number of threads that copy records from leaders, each with a connection to every leader of its partitions. The
-    /// default is one for every two cores and for every 2,048 open files, from 1 to 8; at most 64 are used.
+    /// default is half the cores, from 1 to 8, and lower with few open files; at most 64 are used.
     NUM_REPLICA_FETCHERS: Option<usize> = key("num.replica.fetchers", Int(1, MAX), None, ClusterWide);
 
     /// Roles of this node.

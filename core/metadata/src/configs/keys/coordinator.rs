@@ -65,8 +65,8 @@ keys! {
     GROUP_CONSUMER_SESSION_TIMEOUT_MS: Duration =
         key("group.consumer.session.timeout.ms", Int(1, MAX), Some("45000"), ReadOnly);
 
-    /// Maximum number of threads of the group coordinator, and of the transaction coordinator. The default is one for every
-    /// two cores and for every 2,048 open files, from 1 to 8.
+    /// Maximum number of threads of the group coordinator, and of the transaction coordinator. The default is half
+    /// the cores, from 1 to 8, and lower with few open files.
     GROUP_COORDINATOR_THREADS: Option<usize> = key("group.coordinator.threads", Int(1, MAX), None, ReadOnly);
 
     /// Time that an empty group waits for further members before its first rebalance, in milliseconds.
