@@ -282,3 +282,22 @@ async fn a_full_sync_detects_the_removal_of_the_open_segment() {
     assert!(log.begin_sync(SyncScope::Full).is_err());
     assert!(matches!(log.unusable(), Some(Unusable::Inaccessible(_))));
 }
+
+#[tokio::test(start_paused = true)]
+async fn deleted_segments_keep_their_names_and_are_queued_again_after_a_restart() {
+    use futures_util::FutureExt as _;
+
+    let mut bench = Bench::new(1);
+    let (log, _) = bench.open(RecoveryOptions::unknown());
+    let delete = || {
+        log.files.create(Offset(7), super::file_names::FileKind::Log).unwrap();
+        log.files.rename_to_deleted(Offset(7)).unwrap()
+    };
+    let deleted = [delete(), delete()];
+    assert_ne!(deleted[0], deleted[1]);
+
+    let (log, _) = bench.crash(log, Crash::Process, known(0));
+    let mut queued: Vec<_> = std::iter::from_fn(|| log.shared.deleted_files.next().now_or_never()).collect();
+    queued.sort();
+    assert_eq!(queued, deleted);
+}
