@@ -290,7 +290,7 @@ async fn deleted_segments_keep_their_names_and_are_queued_again_after_a_restart(
     let mut bench = Bench::new(1);
     let (log, _) = bench.open(RecoveryOptions::unknown());
     let delete = || {
-        log.files.create(Offset(7), super::file_names::FileKind::Log).unwrap();
+        log.files.create(Offset(7), file_names::FileKind::Log).unwrap();
         log.files.rename_to_deleted(Offset(7)).unwrap()
     };
     let deleted = [delete(), delete()];
