@@ -11,7 +11,7 @@ pub enum Fault {
     FailSync,
     /// A sync reports success and does nothing.
     ForgetSync,
-    /// A sync does not return until [`SimulatedDisk::heal`].
+    /// A sync does not return until [`SimulatedDisk::heal`](super::SimulatedDisk::heal).
     HangSync,
     /// A file or directory cannot be opened at the descriptor limit (EMFILE).
     NoDescriptor,
