@@ -1,6 +1,6 @@
 //! Writes batches to the file of the active segment: through the page cache, or into buffers that the next sync writes past it.
 //!
-//! Direct writes take less than half the CPU, but their readers need the disk, and a crash of the process loses the buffers. So
+//! Direct writes allocate no pages, but their readers need the disk, and a crash of the process loses the buffers. So
 //! they are for batches that nothing reads soon, and that count only when they are synced.
 
 mod buffers;
