@@ -20,6 +20,7 @@ pub use super::{
 use super::{
     lineage::{generation::Generation, switch::Switch},
     longest_log::LogSummary,
+    mirror::MirrorMetadata,
     reassignment::Reassignment,
     security::SecurityMetadata,
 };
@@ -60,6 +61,8 @@ pub struct Image {
     pub client_metrics_configs: OrdMap<Arc<str>, Arc<Configs>>,
     /// ACLs, users, delegation tokens and quotas.
     pub security: Arc<SecurityMetadata>,
+    /// Mirrors of other clusters, and their topics.
+    pub mirrors: Arc<MirrorMetadata>,
     /// Finalized features with a level above 0.
     pub features: OrdMap<Arc<str>, u32>,
     /// First producer id that is not allocated.

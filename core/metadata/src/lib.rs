@@ -22,6 +22,7 @@ mod isr_change;
 mod lineage;
 pub mod longest_log;
 pub mod lost_topics;
+pub mod mirror;
 pub mod offline;
 mod partitions;
 pub mod reassignment;

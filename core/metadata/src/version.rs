@@ -70,11 +70,13 @@ pub enum MetadataVersion {
     Generations = 14,
     /// Topics that the metadata has lost can be adopted from their logs.
     Adoptions = 15,
+    /// Topics can be mirrors of those of another cluster, and users can be imported.
+    Mirrors = 16,
 }
 
 impl MetadataVersion {
     /// The highest level that this build supports. A new cluster starts with it.
-    pub const LATEST: Self = Self::Adoptions;
+    pub const LATEST: Self = Self::Mirrors;
 
     #[must_use]
     pub fn level(self) -> u32 {
@@ -102,7 +104,8 @@ pub fn of(image: &Image) -> MetadataVersion {
         12 => MetadataVersion::Security,
         13 => MetadataVersion::Transactions,
         14 => MetadataVersion::Generations,
-        _ => MetadataVersion::Adoptions,
+        15 => MetadataVersion::Adoptions,
+        _ => MetadataVersion::Mirrors,
     }
 }
 

@@ -29,6 +29,7 @@ pub mod internal;
 pub mod java_hash;
 pub mod lost_topics;
 pub mod memory_pool;
+pub mod mirror;
 pub mod newer_bodies;
 pub mod observe;
 pub mod offset_commit;

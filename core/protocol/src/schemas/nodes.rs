@@ -121,4 +121,24 @@ schemas! {
         error_code: int16, error_message: string, missing_brokers: string,
         topics: [{ name: string, id: string, description: string, obstacle: string }],
     };
+
+    DESCRIBE_MIRRORS = 32009, versions 0..=0, flexible 0..,
+    request { mirror: string, imports_offsets: bool }
+    response { error_code: int16, error_message: string, report: bytes };
+
+    CHECK_MIRROR = 32010, versions 0..=0, flexible 0..,
+    request { spec: bytes, includes_topics: bool }
+    response { error_code: int16, error_message: string, report: bytes };
+
+    ALTER_MIRROR = 32011, versions 0..=0, flexible 0..,
+    request { request: bytes }
+    response { error_code: int16, error_message: string, index: int64 };
+
+    REPORT_MIRROR = 32012, versions 0..=0, flexible 0..,
+    request { events: bytes }
+    response { error_code: int16, error_message: string };
+
+    IMPORT_USERS = 32013, versions 0..=0, flexible 0..,
+    request { users: bytes, replaces: bool }
+    response { error_code: int16, error_message: string, kept: [string] };
 }

@@ -1,0 +1,83 @@
+//! The operator's choices for a mirror.
+
+use prost::Message;
+
+use crate::internal_topics::is_internal;
+
+const NAME_BYTES_MAX: usize = 64;
+
+/// In a pattern, `*` matches any characters.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct MirrorSpec {
+    /// See [`check_name`].
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Patterns of the topics that are added to the mirror. A topic that it has stays when the patterns change.
+    #[prost(string, repeated, tag = "2")]
+    pub topics: Vec<String>,
+    #[prost(string, repeated, tag = "3")]
+    pub excluded_topics: Vec<String>,
+    /// Patterns of the groups whose offsets are imported.
+    #[prost(string, repeated, tag = "4")]
+    pub groups: Vec<String>,
+    /// ACLs and quotas are copied too.
+    #[prost(bool, tag = "5")]
+    pub copies_access: bool,
+    /// The bytes a second that each broker fetches; 0 for no limit.
+    #[prost(uint64, tag = "6")]
+    pub throttle: u64,
+    /// An empty partition begins with the batch of the first record from this time on; with 0, at the source's log start offset.
+    #[prost(int64, tag = "7")]
+    pub from_ms: i64,
+    /// 0 selects `default.replication.factor`.
+    #[prost(int32, tag = "8")]
+    pub replication_factor: i32,
+}
+
+impl MirrorSpec {
+    /// Returns a mirror of all topics and groups.
+    #[must_use]
+    pub fn new(name: &str) -> Self {
+        Self { name: name.to_owned(), topics: vec!["*".into()], groups: vec!["*".into()], ..Self::default() }
+    }
+
+    /// Returns whether a topic of the source is added. Those of coordinators never are.
+    #[must_use]
+    pub fn selects_topic(&self, name: &str) -> bool {
+        !is_internal(name)
+            && name != "__share_group_state"
+            && matches_any(&self.topics, name)
+            && !matches_any(&self.excluded_topics, name)
+    }
+
+    #[must_use]
+    pub fn selects_group(&self, name: &str) -> bool {
+        matches_any(&self.groups, name)
+    }
+}
+
+/// Checks the name of a source, which becomes a part of a file name.
+///
+/// # Errors
+/// The rule, without the name.
+pub fn check_name(name: &str) -> Result<(), String> {
+    let is_permitted = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.bytes().all(is_permitted) {
+        return Err(format!("the name of a source has 1 to {NAME_BYTES_MAX} letters, digits, '-' and '_'"));
+    }
+    Ok(())
+}
+
+/// Returns whether one of the patterns matches the whole name.
+#[must_use]
+pub fn matches_any(patterns: &[String], name: &str) -> bool {
+    patterns.iter().any(|pattern| matches(pattern, name).is_some())
+}
+
+fn matches(pattern: &str, name: &str) -> Option<()> {
+    let mut parts = pattern.split('*');
+    let rest = name.strip_prefix(parts.next()?)?;
+    let Some(last) = parts.next_back() else { return rest.is_empty().then_some(()) };
+    parts.try_fold(rest.strip_suffix(last)?, |rest, part| Some(rest.split_once(part)?.1)).map(drop)
+}

@@ -1,0 +1,185 @@
+//! The state of a mirrored topic. Field numbers are persisted and never reused.
+
+use std::collections::BTreeMap;
+
+use prost::{Enumeration, Message};
+
+use crate::command::Id;
+
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct MirroredTopic {
+    /// Empty after the mirror was deleted: the replicas still need the [`Promotion`].
+    #[prost(string, tag = "1")]
+    pub mirror: String,
+    /// The topic's id in the source; absent if it has none.
+    #[prost(message, optional, tag = "2")]
+    pub source_id: Option<Id>,
+    #[prost(enumeration = "MirrorState", tag = "3")]
+    pub state: i32,
+    /// The controller's time when the topic began to follow the source.
+    #[prost(int64, tag = "4")]
+    pub since_ms: i64,
+    /// Recorded before the ACLs are created in the source, and until they are deleted.
+    #[prost(message, optional, tag = "5")]
+    pub fence: Option<Fence>,
+    /// The ids of earlier copies that a resync has replaced. Their logs are kept as strays.
+    #[prost(message, repeated, tag = "6")]
+    pub replaced: Vec<Id>,
+    /// By index, without those that have the default.
+    #[prost(btree_map = "int32, message", tag = "7")]
+    pub partitions: BTreeMap<i32, MirroredPartition>,
+}
+
+/// Each change of the state raises the leader epochs of the topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Enumeration)]
+#[repr(i32)]
+#[non_exhaustive]
+pub enum MirrorState {
+    /// The leaders append the batches of the source, and nothing else.
+    Mirroring = 0,
+    /// The leaders append nothing.
+    Stopped = 1,
+    /// The leaders abort the open transactions, and append nothing else.
+    FailingOver = 2,
+    /// An ordinary topic.
+    Promoted = 3,
+    /// An ordinary topic whose records a command copies to the source.
+    Returning = 4,
+    /// The leaders append only the markers of open transactions.
+    Returned = 5,
+}
+
+impl MirrorState {
+    /// Returns whether the log is a copy that has not been promoted.
+    #[must_use]
+    pub fn is_copy(self) -> bool {
+        matches!(self, Self::Mirroring | Self::Stopped | Self::FailingOver)
+    }
+
+    #[must_use]
+    pub fn is_writable(self) -> bool {
+        matches!(self, Self::Promoted | Self::Returning)
+    }
+
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Mirroring => "mirroring",
+            Self::Stopped => "stopped",
+            Self::FailingOver => "failing over",
+            Self::Promoted => "promoted",
+            Self::Returning => "returning",
+            Self::Returned => "returned",
+        }
+    }
+}
+
+/// The ACLs that a promotion adds to the topic in the source, for `User:*` from any host. They are never copied.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct Fence {
+    /// DENY Write; false if the source had it before.
+    #[prost(bool, tag = "1")]
+    pub denies_write: bool,
+    /// ALLOW All, for a topic that was open to all because it had no ACL.
+    #[prost(bool, tag = "2")]
+    pub allows_all: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct MirroredPartition {
+    /// Nothing is copied until a resync removes it.
+    #[prost(message, optional, tag = "1")]
+    pub halt: Option<Halt>,
+    /// Set by a resync while the partition is [`recovering`](crate::image::Partition::recovering): its leader keeps the records from
+    /// this offset on as a stray, and truncates its log, before it serves.
+    #[prost(int64, optional, tag = "2")]
+    pub truncate_to: Option<i64>,
+    /// Absent for a partition that was added after the promotion.
+    #[prost(message, optional, tag = "3")]
+    pub promotion: Option<Promotion>,
+    /// The last records that the source has deleted before they were copied.
+    #[prost(message, optional, tag = "4")]
+    pub skipped: Option<OffsetRange>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct Promotion {
+    /// The first leader epoch of this cluster's producers. A log that reaches it drops the states of the source's producers.
+    #[prost(int32, tag = "1")]
+    pub leader_epoch: i32,
+    /// The log end offset at the promotion.
+    #[prost(int64, tag = "2")]
+    pub end: i64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct OffsetRange {
+    #[prost(int64, tag = "1")]
+    pub start: i64,
+    /// Exclusive.
+    #[prost(int64, tag = "2")]
+    pub end: i64,
+}
+
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct Halt {
+    #[prost(enumeration = "HaltReason", tag = "1")]
+    pub reason: i32,
+    /// The observation with its offsets, epochs or ids, in at most [`Halt::TEXT_BYTES_MAX`].
+    #[prost(string, tag = "2")]
+    pub text: String,
+    /// The end of the history that both logs share, if they have diverged after it.
+    #[prost(int64, optional, tag = "3")]
+    pub common_end: Option<i64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Enumeration)]
+#[repr(i32)]
+#[non_exhaustive]
+pub enum HaltReason {
+    /// The source lacks records of this log, or has others at their offsets. Without a common end, the topic is copied again.
+    Diverged = 0,
+    /// Another cluster responds at the source's address.
+    OtherCluster = 1,
+    /// The source has another topic with this name.
+    TopicRecreated = 2,
+    TopicDeleted = 3,
+    /// A batch has message format 0 or 1.
+    OldFormat = 4,
+    Damaged = 5,
+    Oversized = 6,
+    /// The source may have removed tombstones or markers before they were copied.
+    MissedTombstones = 7,
+}
+
+impl Halt {
+    pub const TEXT_BYTES_MAX: usize = 400;
+
+    /// Cuts `text` to its limit.
+    #[must_use]
+    pub fn new(reason: HaltReason, text: impl Into<String>, common_end: Option<i64>) -> Self {
+        let mut text: String = text.into();
+        text.truncate(text.floor_char_boundary(Self::TEXT_BYTES_MAX));
+        Self { reason: reason.into(), text, common_end }
+    }
+}
+
+impl Fence {
+    #[must_use]
+    pub fn new(denies_write: bool, allows_all: bool) -> Self {
+        Self { denies_write, allows_all }
+    }
+}
+
+impl OffsetRange {
+    #[must_use]
+    pub fn new(start: i64, end: i64) -> Self {
+        Self { start, end }
+    }
+}
