@@ -3,6 +3,8 @@
 //!
 //! Every body is checked against its schema before the crate decodes it.
 
+use std::fmt;
+
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::protocol::{Decodable, Encodable, Request};
 pub use kafka_protocol::{
@@ -16,13 +18,29 @@ use super::{
     apis::ApiKey, errors::ErrorCode, primitives::Malformed, response_errors::ResponseErrors, schema, schemas,
 };
 
-/// A message cannot be encoded in a version: a field is set that the version lacks, or is too long.
+/// A message cannot be encoded in a version: a field is set that the version lacks, or is too long. Or the receiver has no
+/// suitable version.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
-#[error("{key} cannot be encoded in version {version}: {reason}")]
 pub struct EncodeError {
     pub key: ApiKey,
     pub version: i16,
     pub reason: String,
+}
+
+impl EncodeError {
+    /// The version of a request for which the receiver has no suitable one.
+    pub(crate) const NO_VERSION: i16 = -1;
+}
+
+impl fmt::Display for EncodeError {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self { version: Self::NO_VERSION, reason, .. } => formatter.write_str(reason),
+            Self { key, version, reason } => {
+                write!(formatter, "{key} cannot be encoded in version {version}: {reason}")
+            }
+        }
+    }
 }
 
 /// A response of any API that `kafka_protocol` encodes. Code that takes it as a trait object is compiled once.

@@ -13,7 +13,7 @@ use super::{
 /// The first flexible version: compact lengths and tagged fields.
 pub(super) const FLEXIBLE: i16 = 12;
 /// The first version with topic ids (KIP-516).
-const TOPIC_IDS: i16 = 13;
+pub(super) const TOPIC_IDS: i16 = 13;
 /// The first version whose replica state is a tagged field (KIP-903).
 const REPLICA_STATE: i16 = 15;
 

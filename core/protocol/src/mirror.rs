@@ -97,3 +97,34 @@ message! {
         kept: Vec<String>,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        bodies::{decode_request, decode_response},
+        own_bodies::tests::assert_codec,
+    };
+
+    #[test]
+    fn the_messages_keep_their_encoding() {
+        let describe = DescribeMirrorsRequest { mirror: "m".into(), imports_offsets: true };
+        assert_codec(&describe, decode_request, &[2, b'm', 1]);
+        let described = DescribeMirrorsResponse { report: "r".into(), ..Default::default() };
+        assert_codec(&described, decode_response::<DescribeMirrorsRequest>, &[0, 0, 0, 2, b'r']);
+        let check = CheckMirrorRequest { spec: "s".into(), includes_topics: true };
+        assert_codec(&check, decode_request, &[2, b's', 1]);
+        let checked = CheckMirrorResponse { report: "r".into(), ..Default::default() };
+        assert_codec(&checked, decode_response::<CheckMirrorRequest>, &[0, 0, 0, 2, b'r']);
+        assert_codec(&AlterMirrorRequest { request: "a".into() }, decode_request, &[2, b'a']);
+        let altered = AlterMirrorResponse { index: 7, ..Default::default() };
+        assert_codec(&altered, decode_response::<AlterMirrorRequest>, &[0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 7]);
+        assert_codec(&ReportMirrorRequest { events: "e".into() }, decode_request, &[2, b'e']);
+        let reported = ReportMirrorResponse::failed(ErrorCode(3), "f");
+        assert_codec(&reported, decode_response::<ReportMirrorRequest>, &[0, 3, 2, b'f']);
+        let import = ImportUsersRequest { users: "u".into(), replaces: true };
+        assert_codec(&import, decode_request, &[2, b'u', 1]);
+        let imported = ImportUsersResponse { kept: vec!["k".into()], ..Default::default() };
+        assert_codec(&imported, decode_response::<ImportUsersRequest>, &[0, 0, 0, 2, 2, b'k']);
+    }
+}

@@ -13,7 +13,7 @@ use super::{
 /// The first flexible version: compact lengths and tagged fields.
 const FLEXIBLE: i16 = 8;
 /// The first version with topic ids (KIP-848).
-const TOPIC_IDS: i16 = 10;
+pub(super) const TOPIC_IDS: i16 = 10;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OffsetCommitRequest {

@@ -13,7 +13,7 @@ use super::{
 /// The first flexible version: compact lengths and tagged fields.
 const FLEXIBLE: i16 = 6;
 /// The first version with several groups.
-const GROUPS: i16 = 8;
+pub(super) const GROUPS: i16 = 8;
 /// The first version with topic ids (KIP-848).
 const TOPIC_IDS: i16 = 10;
 /// The last version with topic names.

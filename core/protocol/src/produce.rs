@@ -16,7 +16,7 @@ use super::{
 /// The first flexible version: compact lengths and tagged fields.
 const FLEXIBLE: i16 = 9;
 /// The first version with topic ids (KIP-516).
-const TOPIC_IDS: i16 = 13;
+pub(super) const TOPIC_IDS: i16 = 13;
 
 fn topic_format(version: i16) -> TopicFormat {
     TopicFormat { flexible: version >= FLEXIBLE, ids: version >= TOPIC_IDS }

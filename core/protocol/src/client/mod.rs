@@ -1,7 +1,9 @@
 //! A Kafka client over one connection, for brokers and the command line. Requests are pipelined; responses are
 //! matched by their correlation ids.
 
+mod groups;
 mod own_codecs;
+mod versions;
 
 use std::{
     collections::VecDeque,
@@ -21,9 +23,10 @@ use tokio::{
     sync::{mpsc, oneshot},
 };
 
+use self::versions::{PeerVersions, versions_request};
 use super::{
     apis::{Api, ApiKey},
-    bodies::{self, ApiVersionsRequest, EncodeError, RequestBody},
+    bodies::{self, EncodeError, RequestBody},
     errors::ErrorCode,
     frame::{FrameError, FrameReader},
     header::{self, InternalFields, RequestHeader},
@@ -68,10 +71,20 @@ struct Inner {
     clock: Clock,
     requests: mpsc::Sender<QueuedRequest>,
     in_flight: InFlightRequests,
-    /// The fault of a TLS handshake that shows at the first read, as a refused client certificate does in TLS 1.3.
-    refusal: Arc<OnceLock<String>>,
+    versions: PeerVersions,
+    response_bytes_max: usize,
+    faults: Arc<ReadFaults>,
     /// Dropped with the last clone. This ends both tasks.
     _alive: watch::Sender<()>,
+}
+
+/// The reasons why responses are no longer read.
+#[derive(Debug, Default)]
+struct ReadFaults {
+    /// The fault of a TLS handshake that shows at the first read, as a refused client certificate does in TLS 1.3.
+    refusal: OnceLock<String>,
+    /// The size of a response above the limit.
+    oversized: OnceLock<usize>,
 }
 
 /// A request that waits to be written. `frame` lacks its length and its correlation id.
@@ -125,9 +138,21 @@ impl Client {
     /// Creates a client for an open connection. `names` are the endpoint, for error messages, and the client id.
     #[must_use]
     pub fn over(connection: Connection, tasks: &TaskScope, clock: Clock, names: (&str, &str)) -> Self {
+        Self::over_limited(connection, tasks, clock, names, RESPONSE_BYTES_MAX)
+    }
+
+    /// Like [`Client::over`]. A larger response closes the connection: see [`Client::oversized_response`].
+    #[must_use]
+    pub fn over_limited(
+        connection: Connection,
+        tasks: &TaskScope,
+        clock: Clock,
+        names: (&str, &str),
+        response_bytes_max: usize,
+    ) -> Self {
         let (read, write) = connection.into_split();
         let (requests, queue) = mpsc::channel(QUEUE_MAX);
-        let refusal = Arc::<OnceLock<String>>::default();
+        let faults = Arc::<ReadFaults>::default();
         let (alive, dropped) = watch::channel(());
         let in_flight: InFlightRequests = Arc::new(Mutex::new(Some(VecDeque::new())));
         tasks.spawn(until_stopping(
@@ -137,11 +162,26 @@ impl Client {
         ));
         tasks.spawn(until_stopping(
             tasks.clone(),
-            receive_all(read, dropped, in_flight.clone(), refusal.clone()),
+            receive_all(
+                FrameReader::new(read, response_bytes_max, None),
+                dropped,
+                in_flight.clone(),
+                faults.clone(),
+            ),
             in_flight.clone(),
         ));
         let (endpoint, client_id) = (names.0.to_owned(), names.1.to_owned());
-        Self(Arc::new(Inner { endpoint, client_id, clock, requests, in_flight, refusal, _alive: alive }))
+        Self(Arc::new(Inner {
+            endpoint,
+            client_id,
+            clock,
+            requests,
+            in_flight,
+            versions: PeerVersions::default(),
+            response_bytes_max,
+            faults,
+            _alive: alive,
+        }))
     }
 
     /// The broker's `host:port`.
@@ -161,7 +201,13 @@ impl Client {
         self.0.in_flight.lock().is_none()
     }
 
-    /// Sends a request in its newest version and waits for the response.
+    /// Returns the size of the response that has closed the connection because it exceeds the limit.
+    #[must_use]
+    pub fn oversized_response(&self) -> Option<usize> {
+        self.0.faults.oversized.get().copied()
+    }
+
+    /// Sends a request in its newest version, or in the highest negotiated one, and waits for the response.
     pub async fn call<R: RequestBody>(
         &self,
         request: &R,
@@ -177,7 +223,8 @@ impl Client {
         internal_fields: InternalFields,
         timeout: Duration,
     ) -> Result<(R::Response, InternalFields), ClientError> {
-        let (schema, version) = (newest(ApiKey(R::KEY))?.0, bodies::newest_version::<R>());
+        let (schema, version) =
+            self.select_version(ApiKey(R::KEY), R::VERSIONS.min..=R::VERSIONS.max, timeout).await?;
         let write = |buffer: &mut BytesMut| bodies::encode(buffer, request, schema.key, version);
         let (internal_fields, body) = self.send(schema, version, internal_fields, write, timeout).await?;
         Ok((bodies::decode_response::<R>(body, version)?, internal_fields))
@@ -185,10 +232,7 @@ impl Client {
 
     /// Returns the highest level of a feature that the node's release supports; 0 if it does not have the feature.
     pub async fn supported_level(&self, feature: &str, timeout: Duration) -> Result<u32, ClientError> {
-        let request = ApiVersionsRequest::default()
-            .with_client_software_name(bodies::text("quorate"))
-            .with_client_software_version(bodies::text(env!("CARGO_PKG_VERSION")));
-        let features = self.call(&request, timeout).await?.supported_features;
+        let features = self.call(&versions_request(), timeout).await?.supported_features;
         let supported = features.iter().find(|supported| supported.name.as_str() == feature);
         Ok(supported.and_then(|supported| supported.max_version.try_into().ok()).unwrap_or(0))
     }
@@ -231,7 +275,7 @@ impl Client {
             received.await.map_err(|_| ())
         });
         let exchanged = exchanged.await.map_err(|_| ClientError::Timeout(self.0.endpoint.clone()))?;
-        exchanged.map_err(|()| match (self.0.endpoint.clone(), self.0.refusal.get().cloned()) {
+        exchanged.map_err(|()| match (self.0.endpoint.clone(), self.0.faults.refusal.get().cloned()) {
             (endpoint, Some(fault)) => ClientError::Connect { endpoint, reason: io::Error::other(fault) },
             (endpoint, None) => ClientError::Closed(endpoint),
         })
@@ -286,13 +330,12 @@ async fn send_all(
 
 /// Reads responses until the client is dropped or the connection fails. All waiting requests fail then.
 async fn receive_all(
-    input: ReadHalf,
+    mut frames: FrameReader<ReadHalf>,
     mut dropped: watch::Receiver<()>,
     in_flight: InFlightRequests,
-    refusal: Arc<OnceLock<String>>,
+    faults: Arc<ReadFaults>,
 ) {
-    let mut first_read = Some(refusal);
-    let mut frames = FrameReader::new(input, RESPONSE_BYTES_MAX, None);
+    let mut first_read = Some(&faults.refusal);
     loop {
         let frame = tokio::select! { biased;
             _ = dropped.changed() => break,
@@ -302,6 +345,11 @@ async fn receive_all(
             && error.kind() == io::ErrorKind::InvalidData
         {
             refusal.get_or_init(|| error.to_string());
+        }
+        if let Err(FrameError::Length { length, .. }) = &frame
+            && let Ok(length) = usize::try_from(*length)
+        {
+            faults.oversized.get_or_init(|| length);
         }
         let Ok(Some(frame)) = frame else { break };
         let correlation_id = frame.bytes.first_chunk().copied().map(i32::from_be_bytes);
